@@ -24,6 +24,10 @@ import { waitElsewhere } from './waiters.js';
 export interface Wire {
   /** The number of written bytes that are still buffered in this process. */
   readonly writableLength: number;
+  readonly remoteAddress?: string | undefined;
+  readonly remotePort?: number | undefined;
+  readonly localAddress?: string | undefined;
+  readonly localPort?: number | undefined;
   write(bytes: Buffer): boolean;
   pause(): void;
   resume(): void;
@@ -49,6 +53,8 @@ interface Answer {
  * requests have their replies, and later requests wait for it.
  */
 export class Connection extends RedisSession {
+  readonly address: string;
+  readonly localAddress: string;
   readonly #wire: Wire;
   readonly #parser = new RequestParser(() => {
     // An AUTH earlier in the same chunk may authenticate the client.
@@ -75,6 +81,8 @@ export class Connection extends RedisSession {
   constructor(front: Front, id: number, wire: Wire, identity: Identity) {
     super(front, id, identity);
     this.#wire = wire;
+    this.address = formatAddress(wire.remoteAddress, wire.remotePort);
+    this.localAddress = formatAddress(wire.localAddress, wire.localPort);
   }
 
   receive(chunk: Buffer): void {
@@ -195,7 +203,8 @@ export class Connection extends RedisSession {
       return;
     }
     const slots = slotsOf(keys);
-    if (this.front.redirects && keys.length > 0) this.#redirect(slots);
+    // The slot map that cluster clients receive describes database 0.
+    if (this.front.redirects && keys.length > 0 && this.database === 0) this.#redirect(slots);
     const { waiting } = command;
     if (waiting !== undefined && waiting.timeoutMs(args) !== null) {
       if (keys.length > awaitedKeysMax)
@@ -206,13 +215,16 @@ export class Connection extends RedisSession {
         return waiting.take(...found);
       };
       const judged = { ...waiting, take };
-      this.#alone(answer, () => this.#waitFor((settle) => this.front.waiters.wait(judged, args, keys, settle)));
+      this.#alone(answer, () =>
+        this.#waitFor((settle) => this.front.waiters.wait(judged, args, keys, settle, this.database)),
+      );
       return;
     }
     const isSingle = command.look !== undefined || command.put !== undefined;
     this.front.queues.submit({
       keys: command.access === 'write' || command.isBlind === true ? [] : keys,
       slots,
+      database: this.database,
       isReadOnly: command.access === 'read',
       run: (found) => command.run(found, args, this),
       single: isSingle ? { command, args } : undefined,
@@ -363,6 +375,10 @@ export class Connection extends RedisSession {
     if (next === undefined && this.#isOver) this.#wire.end();
     else if (sent > 0) this.goOn();
   }
+}
+
+function formatAddress(host = '', port = 0): string {
+  return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
 function heldBytesOf(requests: readonly Request[]): number {

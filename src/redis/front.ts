@@ -65,9 +65,10 @@ export abstract class RedisSession implements RedisCaller {
   name = '';
   /** RESP2 or RESP3. */
   protocol = 2;
+  database = 0;
   transaction: OpenTransaction | null = null;
   /** The revisions of the watched keys, with 0 for a key that did not exist. */
-  readonly watched = new Map<string, { readonly key: Buffer; readonly revision: number }>();
+  readonly watched = new Map<string, { readonly database: number; readonly key: Buffer; readonly revision: number }>();
   readonly subscriptions = {
     channel: new Map<string, Buffer>(),
     pattern: new Map<string, Buffer>(),
@@ -87,6 +88,10 @@ export abstract class RedisSession implements RedisCaller {
     this.#listensWith = { credentials: this.credentials, rights: null };
   }
 
+  /** The host:port of the client's end of the connection, and of the store's end. */
+  abstract readonly address: string;
+  abstract readonly localAddress: string;
+
   /** Sends a Pub/Sub message. A client that does not read its messages is disconnected. */
   abstract push(message: Reply): void;
 
@@ -103,6 +108,7 @@ export abstract class RedisSession implements RedisCaller {
   reset(): void {
     this.name = '';
     this.protocol = 2;
+    this.database = 0;
     this.transaction = null;
     this.watched.clear();
     this.unsubscribe();
@@ -128,7 +134,12 @@ export abstract class RedisSession implements RedisCaller {
   }
 
   /** @throws RedisError NOPERM */
-  judge(name: string, { access }: Pick<RedisCommand, 'access'>, keys: readonly Buffer[]): void {
+  judge(
+    name: string,
+    { access, readsAllKeys }: Pick<RedisCommand, 'access' | 'readsAllKeys'>,
+    keys: readonly Buffer[],
+  ): void {
+    if (readsAllKeys === true) return this.judgeAll('read');
     const rights = this.rights();
     if (rights === null) return;
     const mayRead = access === 'write' || keys.every((key) => rights.read.has(key));
@@ -165,7 +176,7 @@ export abstract class RedisSession implements RedisCaller {
   /** Runs a task on the slots of these keys, without batching it with other commands. */
   onKeys(keys: readonly Buffer[], run: (found: Keys) => Reply | Promise<Reply>): Promise<Reply> {
     return new Promise((settle) => {
-      this.front.queues.submit({ keys: [], slots: slotsOf(keys), isAlone: true, run, settle });
+      this.front.queues.submit({ keys: [], slots: slotsOf(keys), database: this.database, isAlone: true, run, settle });
     });
   }
 }

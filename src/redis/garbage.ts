@@ -4,7 +4,16 @@ import type { Logger } from '../base/logger.js';
 import { type Runtime, sleep, type TimerHandle } from '../base/runtime.js';
 import type { SkerryClient } from '../client/index.js';
 import { decodeHead, headTag } from './data/head.js';
-import { areaOf, collectionOfRow, elementsOf, keyOfRow, keyRow, slotOfRow, slots } from './data/rows.js';
+import {
+  allDatabaseRows,
+  areaOf,
+  collectionOfRow,
+  databaseOfRow,
+  elementsOf,
+  keyOfRow,
+  keyRow,
+  slotOfRow,
+} from './data/rows.js';
 import { garbageMax, scannedRowsMax, sweepIntervalMs, sweepPauseFactor } from './limits.js';
 
 const retryDelays: DelayBounds = { firstMs: 100, maxMs: 10_000 };
@@ -68,7 +77,7 @@ export class Garbage {
   async #sweep(): Promise<void> {
     this.#isSweeping = true;
     try {
-      for (let from: Buffer | null = areaOf(0, 0); from !== null && !this.#isStopped;) {
+      for (let from: Buffer | null = allDatabaseRows.start; from !== null && !this.#isStopped;) {
         const beganMs = this.#runtime.nowMs();
         from = await sweepStep(this.#client, from, (elements) => this.add(elements));
         await sleep(this.#runtime, sweepPauseFactor * (this.#runtime.nowMs() - beganMs));
@@ -89,7 +98,7 @@ interface Found {
   readonly rows: Buffer[];
 }
 
-const end = areaOf(slots, 0);
+const { end } = allDatabaseRows;
 
 /**
  * Runs one step of the sweep over all collections, starting at `start`. It removes the orphaned elements of
@@ -127,13 +136,14 @@ async function collectionsFrom(
   const found: Found[] = [];
   const range = { start, end, keysOnly: true, limit: scannedRowsMax, pageSize: scannedRowsMax };
   for await (const { key: row } of client.scan(range)) {
+    const database = databaseOfRow(row);
     // The key rows of a slot come before its element rows.
-    if (keyOfRow(row) !== null) return { found, next: areaOf(slotOfRow(row), 1) };
+    if (keyOfRow(row) !== null) return { found, next: areaOf(slotOfRow(row), 1, database) };
     const { key, generation } = collectionOfRow(row);
-    const elements = elementsOf(key, generation);
+    const elements = elementsOf(key, generation, database);
     const last = found.at(-1);
     if (last?.elements.equals(elements) === true) last.rows.push(row);
-    else found.push({ elements, generation, keyRow: keyRow(key), rows: [row] });
+    else found.push({ elements, generation, keyRow: keyRow(key, database), rows: [row] });
   }
   const last = found.at(-1);
   return { found, next: last === undefined ? null : endOfPrefix(last.elements) };

@@ -3,13 +3,13 @@
  * other writes in the cluster, and reads are linearizable.
  *
  *     socket ─▶ Connection ─▶ SlotQueues ─▶ command ─▶ Keys ─▶ Draft ─▶ SkerryClient ─▶ shard leaders
- *               protocol/     one queue      commands/   types   reads, and one atomic write
+ *               protocol/     one queue      commands/   types   one transaction
  *               order of      for each slot
  *               the replies
  *
  * The frontend is an ordinary client of the cluster. It maps Redis types to rows and has no storage of its
- * own. Commands run as optimistic transactions and are retried after a conflict. Any store serves any key,
- * and is fastest for the slots whose shards it leads.
+ * own. Commands run as transactions of the client, which retries them after a conflict. Any store serves any
+ * key, and is fastest for the slots whose shards it leads.
  *
  * Most commands touch one row and take a fast path if their slot is idle. GET and similar commands reply
  * immediately if the store has the row in memory, and concurrent SETs are batched into one write per shard.

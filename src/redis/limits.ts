@@ -103,6 +103,8 @@ export const shardsFirst = 16;
 export const cursorsMax = 10_000;
 /** The rows that one step of a scan reads. */
 export const scannedRowsMax = 1_000;
+/** The smallest page of a scan over all keys. The pages also contain the elements of small collections. */
+export const keyPageRowsMin = 128;
 /** The elements looked up at a time in an intersection or difference, across all its collections. */
 export const lookedUpMax = 100_000;
 /** The TTL of a store's registration as a Redis node, and the interval at which it is renewed. */

@@ -11,6 +11,7 @@ import { identityOfSocket, refusalOn, type ServerTls } from '../transport/port/t
 import { TlsDialler } from '../tls/tls_dialler.js';
 import { Channels } from './channels.js';
 import { commands } from './commands/index.js';
+import { keyspaceCommandsWithin } from './commands/keyspace.js';
 import { publishingWithin } from './commands/publishing.js';
 import { Connection } from './connection.js';
 import { areaOf, slots } from './data/rows.js';
@@ -146,10 +147,10 @@ export class RedisServer {
       () => nodes.stop(),
       () => peers.close(),
     );
-    const known = { ...commands, ...publishingWithin(channels, peers) };
+    const known = { ...commands, ...publishingWithin(channels, peers), ...keyspaceCommandsWithin(() => front) };
     this.#waiters = new BlockedClients(client, queues, runtime);
     const scripts = new Scripts(client, this.#threads, logger, known);
-    return {
+    const front: Front = {
       runtime,
       logger,
       client,
@@ -166,5 +167,6 @@ export class RedisServer {
       admit,
       cursors: new Cursors(),
     };
+    return front;
   }
 }

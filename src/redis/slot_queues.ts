@@ -27,6 +27,8 @@ export interface Task {
   /** The keys that the task is known to read. They are prefetched. */
   readonly keys: readonly Buffer[];
   readonly slots: readonly number[];
+  /** The database in which the task starts. Default: 0. */
+  readonly database?: number;
   /** True if the task must not be batched with others. */
   readonly isAlone?: boolean;
   /** True if the task is known not to write. */
@@ -67,9 +69,9 @@ export class SlotQueues {
   }
 
   submit(task: Task): void {
-    const { single, slots, settle } = task;
+    const { single, slots } = task;
     const first = must(slots[0], 'a task has a slot');
-    if (single !== undefined && this.#runNow(single, first, settle)) return;
+    if (single !== undefined && this.#runNow(single, first, task)) return;
     for (const slot of slots) {
       const queue = this.#waiting.get(slot);
       if (queue === undefined) this.#waiting.set(slot, [task]);
@@ -79,12 +81,12 @@ export class SlotQueues {
   }
 
   /** Tries the fast path for a single-row command on an idle slot. Errors fall back to the normal path. */
-  #runNow({ command: { look, put }, args }: SingleRow, slot: number, settle: Task['settle']): boolean {
+  #runNow({ command: { look, put }, args }: SingleRow, slot: number, { database = 0, settle }: Task): boolean {
     const [key] = args;
     if (key === undefined || key.length > redisKeyBytesMax || this.#busy.has(slot) || this.#waiting.has(slot))
       return false;
     const { client, runtime } = this.#options;
-    const rowKey = keyRowIn(slot, key);
+    const rowKey = keyRowIn(slot, key, database);
     const found = look && client.getEntryNow(rowKey);
     let reply: Reply | undefined;
     let row: RedisRow | null | undefined;
@@ -188,11 +190,11 @@ export class SlotQueues {
     const { value } = await client.transaction(
       async (transaction) => {
         const draft = new Draft(transaction, draftOptions);
-        const keys = new Keys(draft, runtime);
         if (rows.length > 0) await draft.load(rows);
         const replies: Reply[] = [];
         for (const task of tasks) {
           draft.begin();
+          const keys = new Keys(draft, runtime, task.database);
           replies.push(await draft.runAtomically(() => task.run(keys)));
         }
         draft.end();
@@ -211,8 +213,8 @@ export class SlotQueues {
 }
 
 /** Skips oversized keys. They are rejected when their command accesses them. */
-function knownRows({ keys }: Task): Buffer[] {
-  return keys.filter(({ length }) => length <= redisKeyBytesMax).map((key) => keyRow(key));
+function knownRows({ keys, database = 0 }: Task): Buffer[] {
+  return keys.filter(({ length }) => length <= redisKeyBytesMax).map((key) => keyRow(key, database));
 }
 
 function runsAlone({ slots, isAlone = false }: Task): boolean {

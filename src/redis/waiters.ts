@@ -1,6 +1,7 @@
 import type { Runtime, TimerHandle } from '../base/runtime.js';
 import type { SkerryClient } from '../client/index.js';
 import type { Waiting } from './commands/command.js';
+import type { Draft } from './data/draft.js';
 import { type CollectionType, decodeHead, headTag } from './data/head.js';
 import type { Keys } from './data/keys.js';
 import { keyRow, nameOf, slotsOf } from './data/rows.js';
@@ -19,6 +20,7 @@ interface Waiter {
   /** The rows of the keys that it blocks on. */
   readonly rows: readonly Buffer[];
   readonly slots: readonly number[];
+  readonly database: number;
   readonly settle: (reply: Reply) => void;
   timer: TimerHandle | null;
   /** True after the timeout. An attempt that is in progress can still return an element. */
@@ -28,7 +30,7 @@ interface Waiter {
   again: boolean;
   isOver: boolean;
   /** The batch in which it has taken an element. That batch may still fail to commit. */
-  takenIn: Keys | null;
+  takenIn: Draft | null;
 }
 
 /** The clients that block on one key, in arrival order. */
@@ -65,12 +67,12 @@ export class BlockedClients {
    * client disconnects.
    * @throws RedisError
    */
-  wait(waiting: Waiting, args: Request, keys: readonly Buffer[], settle: Waiter['settle']): () => void {
+  wait(waiting: Waiting, args: Request, keys: readonly Buffer[], settle: Waiter['settle'], database = 0): () => void {
     if (this.count >= waitersMax) {
       throw new RedisError(`ERR this store already has ${waitersMax} blocked clients; use another store`);
     }
     const timeoutMs = waiting.timeoutMs(args) ?? 0;
-    const rows = waiting.sources(args).map(keyRow);
+    const rows = waiting.sources(args).map((key) => keyRow(key, database));
     const state = {
       timer: null,
       isExpired: this.#isClosed,
@@ -79,7 +81,7 @@ export class BlockedClients {
       isOver: false,
       takenIn: null,
     };
-    const waiter: Waiter = { waiting, args, rows, slots: slotsOf(keys), settle, ...state };
+    const waiter: Waiter = { waiting, args, rows, slots: slotsOf(keys), database, settle, ...state };
     this.count++;
     // Register the client before the first attempt, so that it cannot miss an element.
     for (const row of rows) this.#placeOf(row).waiters.add(waiter);
@@ -125,6 +127,7 @@ export class BlockedClients {
     this.#queues.submit({
       keys: [],
       slots: waiter.slots,
+      database: waiter.database,
       // A disconnected client must not take an element.
       run: (keys) => (waiter.isOver ? nothing : this.#take(keys, waiter, isFirst)),
       settle: (reply) => {
@@ -141,13 +144,13 @@ export class BlockedClients {
   }
 
   /** Puts an element back if the client disconnected while it was being taken. */
-  #giveBack({ waiting: { giveBack }, slots, args }: Waiter, reply: Reply): void {
+  #giveBack({ waiting: { giveBack }, slots, database, args }: Waiter, reply: Reply): void {
     if (giveBack === undefined) return;
     const run = async (keys: Keys): Promise<null> => {
       await giveBack(keys, reply, args);
       return null;
     };
-    this.#queues.submit({ keys: [], slots, run, settle: () => undefined });
+    this.#queues.submit({ keys: [], slots, database, run, settle: () => undefined });
   }
 
   async #take(keys: Keys, waiter: Waiter, isFirst: boolean): Promise<Reply> {
@@ -159,7 +162,7 @@ export class BlockedClients {
       if (!isShared && !this.#isNext(waiter, source, keys)) continue;
       const reply = await take(keys, source, waiter.args);
       if (reply === null) continue;
-      waiter.takenIn = keys;
+      waiter.takenIn = keys.draft;
       return reply;
     }
     return nothing;
@@ -167,9 +170,9 @@ export class BlockedClients {
 
   /** Returns whether all clients that have waited longer for this key have taken an element in this batch. */
   #isNext(waiter: Waiter, source: Buffer, keys: Keys): boolean {
-    for (const one of this.#places.get(nameOf(keyRow(source)))?.waiters ?? []) {
+    for (const one of this.#places.get(nameOf(keyRow(source, waiter.database)))?.waiters ?? []) {
       if (one === waiter) break;
-      if (one.waiting.type === waiter.waiting.type && one.takenIn !== keys) return false;
+      if (one.waiting.type === waiter.waiting.type && one.takenIn !== keys.draft) return false;
     }
     return true;
   }

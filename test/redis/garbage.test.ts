@@ -4,7 +4,7 @@ import { SkerryClient } from '../../src/client/index.js';
 import { Dictionary, noValue } from '../../src/redis/data/dictionary.js';
 import { Draft } from '../../src/redis/data/draft.js';
 import { Keys } from '../../src/redis/data/keys.js';
-import { areaOf, keyOfRow, slots } from '../../src/redis/data/rows.js';
+import { allDatabaseRows, areaOf, keyOfRow } from '../../src/redis/data/rows.js';
 import { rowsInPlaceMax, scannedRowsMax, sweepIntervalMs, writeAheadMsMax } from '../../src/redis/limits.js';
 import { sweepStep } from '../../src/redis/garbage.js';
 import type { TestCluster } from '../../src/testing/index.js';
@@ -20,7 +20,7 @@ async function clientOf(t: Test, cluster: TestCluster): Promise<SkerryClient> {
 
 async function countElements(client: SkerryClient): Promise<number> {
   let count = 0;
-  const range = { start: areaOf(0, 0), end: areaOf(slots, 0), keysOnly: true };
+  const range = { ...allDatabaseRows, keysOnly: true };
   for await (const { key } of client.scan(range)) if (keyOfRow(key) === null) count++;
   return count;
 }
@@ -48,6 +48,22 @@ t.test('removes the elements of keys that are deleted, expired or overwritten by
   });
   t.same(await redis.hgetall('stays'), { one: '1', two: '2' });
   t.same(await redis.zrange('{same}stays', 0, -1), ['one']);
+});
+
+t.test('the sweep tells the collections of different databases apart', async (t) => {
+  const { cluster, connect } = await redisFor(t);
+  const redis = connect();
+  const client = await clientOf(t, cluster);
+  for (const database of [0, 1, 15]) {
+    await redis.select(database);
+    await redis.sadd('set', 'a', 'b');
+    if (database === 1) await redis.set('set', 'a string');
+  }
+  await until('only the elements of two sets are left', async () => {
+    await cluster.advance(sweepIntervalMs);
+    return (await countElements(client)) === 4;
+  });
+  t.same((await redis.smembers('set')).sort(), ['a', 'b']);
 });
 
 t.test(

@@ -78,6 +78,18 @@ t.test('WATCH and PUBSUB reveal nothing that the caller may not read', async (t)
   await t.rejects(client.pubsub('NUMSUB', 'private:news'), { message: /^NOPERM/ });
 });
 
+t.test('grants apply in every database, and also to a scan in a script', async (t) => {
+  const client = await (await guarded(t)).signIn();
+  await client.select(3);
+  t.equal(await client.set('app:a', 1), 'OK');
+  t.equal(await client.move('app:a', 4), 1);
+  await t.rejects(client.get('other'), { message: /^NOPERM/ });
+  await t.rejects(client.move('other', 4), { message: /^NOPERM/ });
+  await t.rejects(client.flushdb(), { message: /^NOPERM/ });
+  await t.rejects(client.eval("return redis.call('keys', '*')", 0), { message: /^NOPERM .* whole keyspace/ });
+  await t.rejects(client.multi().dbsize().exec(), { message: /^EXECABORT/ });
+});
+
 t.test('a grant for a prefix of Redis keys gives no access to rows over the KV protocol', async (t) => {
   const { cluster, connect } = await redisFor(t);
   const redis = connect();

@@ -38,6 +38,7 @@ function slotRanges(shards: readonly KnownShard[]): SlotRange[] {
 function firstSlotOf(startKey: Buffer): number {
   const first = areaOf(0, 0);
   if (startKey.compare(first) <= 0) return 0;
+  if (startKey.compare(areaOf(slots - 1, 0)) > 0) return slots;
   // A shard's start key may be shorter than a slot prefix, so pad it with zeros.
   const slot = slotOfRow(Buffer.concat([startKey], first.length));
   return startKey.compare(areaOf(slot, 0)) <= 0 ? slot : slot + 1;
@@ -130,7 +131,13 @@ async function keysInSlot(session: RedisSession, [slotText, countText]: Request)
   if (slot < 0 || slot >= slots) throw new RedisError('ERR Invalid slot');
   const limit = countText === undefined ? undefined : Math.max(parseIntegerArgument(countText), 1);
   const found: Buffer[] = [];
-  const rows = { start: areaOf(slot, 0), end: areaOf(slot, 1), keysOnly: true, pageSize: scannedRowsMax };
+  const { database } = session;
+  const rows = {
+    start: areaOf(slot, 0, database),
+    end: areaOf(slot, 1, database),
+    keysOnly: true,
+    pageSize: scannedRowsMax,
+  };
   for await (const { key } of session.front.client.scan(limit === undefined ? rows : { ...rows, limit })) {
     found.push(keyOfRow(key) ?? key);
   }

@@ -13,6 +13,8 @@ export interface RedisCommand {
   readonly keys: KeyPlaces | ((args: Request) => readonly Buffer[]);
   /** The permission that the caller needs for these keys. */
   readonly access: 'read' | 'write' | 'both';
+  /** True if the caller needs the read grant for the whole keyspace. */
+  readonly readsAllKeys?: boolean;
   /** True if most calls do not need the current values, so the keys are not prefetched. */
   readonly isBlind?: boolean;
   /**
@@ -53,7 +55,7 @@ export interface RedisCaller {
    * Checks that the client may run the command on these keys.
    * @throws RedisError NOPERM
    */
-  judge(name: string, command: Pick<RedisCommand, 'access'>, keys: readonly Buffer[]): void;
+  judge(name: string, command: Pick<RedisCommand, 'access' | 'readsAllKeys'>, keys: readonly Buffer[]): void;
 }
 
 /** Describes how a blocking command waits for a collection to have elements. */

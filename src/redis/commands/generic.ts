@@ -3,6 +3,7 @@ import { ok, RedisError, Status, syntaxError, type Reply } from '../protocol/rep
 import type { Request } from '../protocol/request_parser.js';
 import {
   allAreKeys,
+  argument,
   type RedisCommand,
   type Commands,
   firstTwoAreKeys,
@@ -11,7 +12,7 @@ import {
   onKey,
   wordOf,
 } from './command.js';
-import { computeAbsoluteExpiry, parseIntegerArgument } from './numbers.js';
+import { computeAbsoluteExpiry, parseDatabase, parseIntegerArgument } from './numbers.js';
 import { memory, object } from './object.js';
 
 async function deleteKeys(keys: Keys, args: Request): Promise<Reply> {
@@ -76,17 +77,17 @@ function timeToLive(unitMs: number, isLength: boolean): RedisCommand {
 }
 
 /** Copies a key of any type. A collection's elements are rewritten, so they must fit into memory. */
-async function copyKey(keys: Keys, from: Buffer, to: Buffer): Promise<void> {
+async function copyKey(keys: Keys, from: Buffer, to: Buffer, targetKeys = keys): Promise<void> {
   const row = await keys.row(from);
   if (row === null) return;
   const type = typeOf(row);
-  await keys.delete(to);
+  await targetKeys.delete(to);
   if (type === 'string') {
-    keys.setString(to, row.value, row.expiresAtMs);
+    targetKeys.setString(to, row.value, row.expiresAtMs);
     return;
   }
   const source = await keys.collection(from, type);
-  const target = keys.newCollection(to, type);
+  const target = targetKeys.newCollection(to, type);
   for await (const element of keys.draft.scan({ prefix: source.elements })) {
     keys.draft.kept.add(element.value);
     keys.draft.set(
@@ -95,7 +96,7 @@ async function copyKey(keys: Keys, from: Buffer, to: Buffer): Promise<void> {
       target.elements,
     );
   }
-  keys.save({ ...target, size: source.size, first: source.first, expiresAtMs: source.expiresAtMs });
+  targetKeys.save({ ...target, size: source.size, first: source.first, expiresAtMs: source.expiresAtMs });
 }
 
 function rename(onlyNew: boolean): RedisCommand {
@@ -118,16 +119,30 @@ function rename(onlyNew: boolean): RedisCommand {
 async function copy(keys: Keys, args: Request): Promise<Reply> {
   const [from = none, to = none, ...options] = args;
   let replaces = false;
+  let target = keys;
   for (let at = 0; at < options.length; at++) {
     const word = wordOf(options[at]);
     if (word === 'REPLACE') replaces = true;
-    else if (word === 'DB' && options[++at]?.toString('latin1') === '0') continue;
-    else throw word === 'DB' ? new RedisError('ERR DB index is out of range') : syntaxError();
+    else if (word === 'DB') target = keys.inDatabase(parseDatabase(argument(options, ++at)));
+    else throw syntaxError();
   }
-  if (from.equals(to)) throw new RedisError('ERR source and destination objects are the same');
-  if ((await keys.row(from)) === null || (!replaces && (await keys.row(to)) !== null)) return 0;
-  await copyKey(keys, from, to);
+  if (from.equals(to) && target.database === keys.database) throw sameObjectError();
+  if ((await keys.row(from)) === null || (!replaces && (await target.row(to)) !== null)) return 0;
+  await copyKey(keys, from, to, target);
   return 1;
+}
+
+async function move(keys: Keys, [key = none, index = none]: Request): Promise<Reply> {
+  const target = keys.inDatabase(parseDatabase(index));
+  if (target.database === keys.database) throw sameObjectError();
+  if ((await keys.row(key)) === null || (await target.row(key)) !== null) return 0;
+  await copyKey(keys, key, key, target);
+  await keys.delete(key);
+  return 1;
+}
+
+function sameObjectError(): RedisError {
+  return new RedisError('ERR source and destination objects are the same');
 }
 
 export const genericCommands: Commands = {
@@ -140,6 +155,7 @@ export const genericCommands: Commands = {
   MEMORY: memory,
   RENAME: rename(false),
   RENAMENX: rename(true),
+  MOVE: onKey('both', 3, move),
   COPY: { arity: -3, keys: firstTwoAreKeys, access: 'both', run: copy },
   EXPIRE: expire('expire', 1000, true),
   PEXPIRE: expire('pexpire', 1, true),

@@ -1,50 +1,69 @@
+import type { RedisRow, RedisRowRange } from '../data/draft.js';
 import { Kept } from '../data/kept.js';
 import { typeOf } from '../data/keys.js';
-import { areaOf, keyOfRow, slotOfRow, slots } from '../data/rows.js';
+import { allDatabaseRows, areaOf, databaseOfRow, databaseRows, keyOfRow, slotOfRow, slots } from '../data/rows.js';
 import { Pattern } from '../glob.js';
-import type { Front, RedisSession, SessionCommands } from '../front.js';
-import { scannedRowsMax } from '../limits.js';
-import { ok, RedisError, type Reply } from '../protocol/reply.js';
+import type { Front, RedisSession, SessionCommand, SessionCommands } from '../front.js';
+import { keyPageRowsMin, scannedRowsMax } from '../limits.js';
+import { ok, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument } from './command.js';
+import { argument, type Commands, noKeys, type RedisCommand, wordOf } from './command.js';
 import { scanOptions, type Wanted } from './elements.js';
+import { parseDatabase } from './numbers.js';
+import { serverInfo } from './server.js';
+
+/** A database, as a client or as a transaction sees it. */
+interface DatabaseView {
+  readonly front: Front;
+  readonly database: number;
+  readonly rows: { scan(range: RedisRowRange): AsyncIterable<RedisRow & { readonly key: Buffer }> };
+}
 
 const any: Wanted = { pattern: null, type: null };
-const end = areaOf(slots, 0);
 
 /**
  * Scans the keys from `start` in slot order, skipping the elements of collections. `key` is null for a key
  * that does not match the filter.
  */
 async function* keysFrom(
-  { client }: Front,
+  { rows, database }: DatabaseView,
   start: Buffer,
   { pattern, type }: Wanted,
-  pageSize: number,
+  expectedKeys: number,
 ): AsyncGenerator<{ readonly row: Buffer; readonly key: Buffer | null }, void, undefined> {
+  const { end } = databaseRows(database);
+  const pageSize = Math.min(Math.max(expectedKeys, keyPageRowsMin), scannedRowsMax);
   for (let from: Buffer | null = start; from !== null;) {
-    const page = client.scan({ start: from, end, keysOnly: type === null, pageSize });
+    const entries = rows.scan({ start: from, end, keysOnly: type === null, pageSize });
     from = null;
-    for await (const entry of page) {
+    let skipped = 0;
+    for await (const entry of entries) {
       const key = keyOfRow(entry.key);
-      if (key === null) {
+      if (key !== null) {
+        skipped = 0;
+        const isWanted = (pattern === null || pattern.matches(key)) && (type === null || typeOf(entry) === type);
+        yield { row: entry.key, key: isWanted ? key : null };
+      } else if (++skipped === pageSize) {
+        // Seeking to the next slot costs a page, so it pays off only after a page of elements.
         const slot = slotOfRow(entry.key) + 1;
-        from = slot === slots ? null : areaOf(slot, 0);
+        from = slot === slots ? null : areaOf(slot, 0, database);
         break;
       }
-      const isWanted = (pattern === null || pattern.matches(key)) && (type === null || typeOf(entry) === type);
-      yield { row: entry.key, key: isWanted ? key : null };
     }
   }
 }
 
-async function scan({ front }: RedisSession, args: Request): Promise<Reply> {
+async function scan(view: DatabaseView, args: Request): Promise<Reply> {
+  const { front, database } = view;
   const place = front.cursors.placeOf(argument(args, 0));
   if (place === null || place.slot >= slots) throw new RedisError('ERR invalid cursor');
   const { count, ...wanted } = scanOptions(args.slice(1), 'TYPE');
+  // The cursor may come from a scan of another database.
+  const isKnown = place.row !== null && databaseOfRow(place.row) === database;
+  const start = isKnown ? place.row : areaOf(place.slot, 0, database);
   const found: Buffer[] = [];
   let passed = 0;
-  for await (const { row, key } of keysFrom(front, place.row ?? areaOf(place.slot, 0), wanted, count)) {
+  for await (const { row, key } of keysFrom(view, start, wanted, count + 1)) {
     if (passed === count) return [front.cursors.to({ slot: slotOfRow(row), row }), found];
     passed++;
     if (key !== null) found.push(key);
@@ -52,45 +71,89 @@ async function scan({ front }: RedisSession, args: Request): Promise<Reply> {
   return ['0', found];
 }
 
-async function listKeys({ front }: RedisSession, args: Request): Promise<Reply> {
+async function listKeys(view: DatabaseView, args: Request): Promise<Reply> {
   const wanted = { pattern: new Pattern(argument(args, 0)), type: null };
   const found: Buffer[] = [];
   const kept = new Kept();
-  for await (const { key } of keysFrom(front, areaOf(0, 0), wanted, scannedRowsMax)) {
+  for await (const { key } of keysFrom(view, databaseRows(view.database).start, wanted, Infinity)) {
     if (key !== null) found.push(kept.add(key));
   }
   return found;
 }
 
-async function countKeys({ front }: RedisSession): Promise<Reply> {
+async function countKeys(view: DatabaseView): Promise<Reply> {
   let count = 0;
-  for await (const { key } of keysFrom(front, areaOf(0, 0), any, scannedRowsMax)) count += key === null ? 0 : 1;
+  for await (const { key } of keysFrom(view, databaseRows(view.database).start, any, Infinity)) {
+    count += key === null ? 0 : 1;
+  }
   return count;
 }
 
 /** Returns the first key at or after a random slot. This favors keys that follow empty slots. */
-async function randomKey({ front }: RedisSession): Promise<Reply> {
-  const slot = Math.floor(front.runtime.random() * slots);
-  for (const start of [areaOf(slot, 0), areaOf(0, 0)]) {
-    for await (const { key } of keysFrom(front, start, any, 1)) return key;
+async function randomKey(view: DatabaseView): Promise<Reply> {
+  for (const slot of [Math.floor(view.front.runtime.random() * slots), 0]) {
+    for await (const { key } of keysFrom(view, areaOf(slot, 0, view.database), any, 1)) return key;
   }
   return null;
 }
 
 /** Deletes shard by shard, not atomically. Concurrent writes may survive. */
-async function flush({ front }: RedisSession): Promise<Reply> {
-  await front.client.deleteRange({ start: areaOf(0, 0), end });
-  return ok;
+function flushing(rowsOf: (session: RedisSession) => typeof allDatabaseRows): SessionCommand {
+  const run: SessionCommand['run'] = async (session, args) => {
+    if (!['', 'SYNC', 'ASYNC'].includes(args.map(wordOf).join(' '))) throw syntaxError();
+    await session.front.client.deleteRange(rowsOf(session));
+    return ok;
+  };
+  return { isAlone: true, access: 'write', arity: -1, run };
 }
 
-const all = { isAlone: true, access: 'read' } as const;
+interface KeyspaceRead {
+  readonly arity: number;
+  readonly run: (view: DatabaseView, args: Request) => Promise<Reply>;
+}
+
+function defineReads<T>(define: (read: KeyspaceRead) => T): Readonly<Record<string, T>> {
+  return {
+    SCAN: define({ arity: -2, run: scan }),
+    KEYS: define({ arity: 2, run: listKeys }),
+    DBSIZE: define({ arity: 1, run: countKeys }),
+    RANDOMKEY: define({ arity: 1, run: randomKey }),
+  };
+}
 
 /** The commands on all keys. They require a grant for the whole keyspace. */
 export const keyspaceCommands: SessionCommands = {
-  SCAN: { ...all, arity: -2, run: scan },
-  KEYS: { ...all, arity: 2, run: listKeys },
-  DBSIZE: { ...all, arity: 1, run: countKeys },
-  RANDOMKEY: { ...all, arity: 1, run: randomKey },
-  FLUSHDB: { ...all, access: 'write', arity: -1, run: flush },
-  FLUSHALL: { ...all, access: 'write', arity: -1, run: flush },
+  ...defineReads<SessionCommand>(({ arity, run }) => ({
+    arity,
+    isAlone: true,
+    access: 'read',
+    run: ({ front, database }, args) => run({ front, database, rows: front.client }, args),
+  })),
+  FLUSHDB: flushing(({ database }) => databaseRows(database)),
+  FLUSHALL: flushing(() => allDatabaseRows),
 };
+
+/**
+ * The variants of the commands on a whole database for transactions and scripts. A scan sees the
+ * transaction's own writes. It is not validated, because that would block every writer of the database.
+ */
+export function keyspaceCommandsWithin(getFront: () => Front): Commands {
+  const keyless = { keys: noKeys, access: 'read' } as const;
+  return {
+    ...defineReads<RedisCommand>(({ arity, run }) => ({
+      ...keyless,
+      arity,
+      readsAllKeys: true,
+      run: ({ database, draft }, args) => run({ front: getFront(), database, rows: draft }, args),
+    })),
+    INFO: { ...keyless, arity: -1, run: (_keys, args) => serverInfo(getFront(), args) },
+    SELECT: {
+      ...keyless,
+      arity: 2,
+      run: (keys, args) => {
+        keys.database = parseDatabase(argument(args, 0));
+        return ok;
+      },
+    },
+  };
+}

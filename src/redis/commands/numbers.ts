@@ -1,4 +1,5 @@
 import { expiresAtMsMax } from '../../base/limits.js';
+import { databases } from '../data/rows.js';
 import { RedisError, syntaxError } from '../protocol/reply.js';
 
 const int64Min = -(2n ** 63n);
@@ -50,6 +51,13 @@ export function integerWithin(text: Buffer, from: number, problem: string): numb
   throw new RedisError(problem);
 }
 
+/** @throws RedisError unless the text is the index of a database */
+export function parseDatabase(text: Buffer): number {
+  const index = parseIntegerArgument(text);
+  if (index >= 0 && index < databases) return index;
+  throw new RedisError('ERR DB index is out of range');
+}
+
 /** Parses a non-negative element count. */
 export function countOf(text: Buffer): number {
   return integerWithin(text, 0, 'ERR value is out of range, must be positive');
@@ -68,13 +76,16 @@ export function partOf(
   };
 }
 
-/** @throws RedisError with the message `problem` if the text is not a float, or is NaN */
-export function parseFloatArgument(text: Buffer, problem = notAFloat): number {
+/**
+ * With `mayOverflow`, a number beyond the range of a double counts as infinite.
+ * @throws RedisError with the message `problem` if the text is not a float, or is NaN
+ */
+export function parseFloatArgument(text: Buffer, problem = notAFloat, mayOverflow = false): number {
   const written = text.toString('latin1').toLowerCase();
   const infinite = /^([+-]?)inf(inity)?$/.exec(written);
   if (infinite !== null) return infinite[1] === '-' ? -Infinity : Infinity;
   const value = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/.test(written) ? Number(written) : NaN;
-  if (Number.isFinite(value)) return value;
+  if (Number.isFinite(value) || (mayOverflow && !Number.isNaN(value))) return value;
   throw new RedisError(problem);
 }
 
@@ -138,12 +149,19 @@ export function expiryOption(option: string, text: Buffer, nowMs: number, name: 
   return computeAbsoluteExpiry(given, unit.ms, unit.isLength ? nowMs : 0, name);
 }
 
-/** @throws RedisError if the time is out of range */
+/**
+ * A time after the latest one that a store accepts, the year 2200, is moved to that one.
+ * @throws RedisError if the time overflows a 64-bit integer
+ */
 export function computeAbsoluteExpiry(given: number, unitMs: number, fromMs: number, name: string): number {
   const expiresAtMs = fromMs + given * unitMs;
-  if (Math.abs(expiresAtMs) > expiresAtMsMax) throw invalidExpiry(name);
+  // parseIntegerArgument() clamps to the safe integers. Only an absolute time in milliseconds cannot
+  // overflow.
+  const isClamped =
+    unitMs > 1 ? Math.abs(given) >= Number.MAX_SAFE_INTEGER : given >= Number.MAX_SAFE_INTEGER && fromMs > 0;
+  if (isClamped) throw invalidExpiry(name);
   // 0 would mean that the key never expires.
-  return Math.max(expiresAtMs, 1);
+  return Math.min(Math.max(expiresAtMs, 1), expiresAtMsMax);
 }
 
 function invalidExpiry(name: string): RedisError {

@@ -1,7 +1,8 @@
+import { databases } from '../data/rows.js';
 import { Pattern } from '../glob.js';
 import { ok, Pairs, RedisError, type Reply, Verbatim } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import type { RedisSession, SessionCommands } from '../front.js';
+import type { Front, RedisSession, SessionCommands } from '../front.js';
 import { argument, type RedisCommand, keysOf, wordOf } from './command.js';
 
 /** The Redis version whose commands are implemented. Clients check it. */
@@ -13,7 +14,7 @@ export function linesOf(facts: Readonly<Record<string, string | number>>): strin
   return lines.join('');
 }
 
-function info({ front }: RedisSession, sections: Request): Reply {
+export function serverInfo(front: Front, sections: Request): Reply {
   const { runtime, connections, sinceMs, waiters } = front;
   const facts: Readonly<Record<string, Readonly<Record<string, string | number>>>> = {
     Server: {
@@ -38,7 +39,7 @@ function info({ front }: RedisSession, sections: Request): Reply {
 const settings: Readonly<Record<string, string>> = {
   appendonly: 'yes',
   appendfsync: 'always',
-  databases: '1',
+  databases: String(databases),
   maxmemory: '0',
   'maxmemory-policy': 'noeviction',
   save: '',
@@ -92,9 +93,25 @@ function command({ front: { commands } }: RedisSession, [verb, ...args]: Request
   }
 }
 
-function describeClient({ id, name, sinceMs, protocol, front }: RedisSession): string {
-  const ageSeconds = Math.floor((front.runtime.wallMs() - sinceMs) / 1000);
-  return `id=${id} name=${name} age=${ageSeconds} db=0 resp=${protocol}\n`;
+function describeClient(session: RedisSession): string {
+  const { subscriptions, transaction } = session;
+  const isSubscribed = subscriptions.channel.size + subscriptions.pattern.size + subscriptions.shard.size > 0;
+  const fields = {
+    id: session.id,
+    addr: session.address,
+    laddr: session.localAddress,
+    name: session.name,
+    age: Math.floor((session.front.runtime.wallMs() - session.sinceMs) / 1000),
+    flags: `${isSubscribed ? 'P' : ''}${transaction === null ? '' : 'x'}` || 'N',
+    db: session.database,
+    sub: subscriptions.channel.size,
+    psub: subscriptions.pattern.size,
+    ssub: subscriptions.shard.size,
+    multi: transaction?.commands.length ?? -1,
+    resp: session.protocol,
+  };
+  const pairs = Object.entries(fields).map(([name, value]) => `${name}=${value}`);
+  return `${pairs.join(' ')}\n`;
 }
 
 function client(session: RedisSession, [verb, ...args]: Request): Reply {
@@ -127,7 +144,7 @@ function client(session: RedisSession, [verb, ...args]: Request): Reply {
 
 /** The commands about the server and its connections. */
 export const serverCommands: SessionCommands = {
-  INFO: { arity: -1, run: info },
+  INFO: { arity: -1, run: ({ front }, args) => serverInfo(front, args) },
   CONFIG: { arity: -2, run: config },
   COMMAND: { arity: -1, run: command },
   CLIENT: { arity: -2, inTransaction: 'queued', run: client },

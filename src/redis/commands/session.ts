@@ -5,7 +5,9 @@ import { ok, Pairs, RedisError, Status, syntaxError, type Reply } from '../proto
 import type { Request } from '../protocol/request_parser.js';
 import { type PlainCommand, plainCommands } from '../scripts/scripts.js';
 import { clusterCommands } from './cluster.js';
+import { argument } from './command.js';
 import { keyspaceCommands } from './keyspace.js';
+import { parseDatabase } from './numbers.js';
 import { publishingCommands } from './publishing.js';
 import { scriptingCommands } from './scripting.js';
 import { redisVersion, serverCommands } from './server.js';
@@ -66,7 +68,13 @@ export const sessionCommands: SessionCommands = {
     run: (session, args) => (session.isListening ? ['pong', args[0] ?? ''] : plainCommands.PING(args)),
   },
   ECHO: plain(2, plainCommands.ECHO),
-  SELECT: plain(2, plainCommands.SELECT),
+  SELECT: {
+    arity: 2,
+    run: (session, args) => {
+      session.database = parseDatabase(argument(args, 0));
+      return ok;
+    },
+  },
   TIME: plain(1, plainCommands.TIME),
   AUTH: { arity: -2, isOpen: true, run: auth },
   HELLO: { arity: -1, isOpen: true, run: hello },

@@ -41,7 +41,7 @@ const closedMark = 0x5b;
 /** Parses a score bound such as `1.5`, `(1.5` or `-inf`. With `isMax` it is the upper bound. */
 function scorePlace(text: Buffer, isMax: boolean): Buffer {
   const isOpen = text[0] === openMark;
-  const score = parseFloatArgument(isOpen ? text.subarray(1) : text, 'ERR min or max is not a float');
+  const score = parseFloatArgument(isOpen ? text.subarray(1) : text, 'ERR min or max is not a float', true);
   return isOpen === isMax ? placeOf(score) : afterScore(score);
 }
 

@@ -183,7 +183,7 @@ function readingOf(args: Request): Reading {
 async function withLastIds(keys: Keys, args: Request): Promise<Request> {
   const { names, ids } = readingOf(args);
   const found = ids.map(async (id, at) => {
-    if (id.toString('latin1') !== '$') return id;
+    if (id.toString('latin1') !== '$') return Buffer.from(textOf(idOf(id.toString('latin1'), 0n)));
     const last = await (await Stream.open(keys, argument(names, at))).greatestId();
     return Buffer.from(textOf(last ?? firstId));
   });
@@ -196,7 +196,7 @@ async function read(keys: Keys, args: Request): Promise<Reply> {
   for (const [at, name] of names.entries()) {
     const text = argument(ids, at).toString('latin1');
     const stream = await Stream.open(keys, name);
-    if (stream.size === 0 || text === '$') continue;
+    if (text === '$') continue;
     const id = idOf(text, 0n);
     const entries = isLess(id, lastId) ? await entriesOf(stream, idAfter(id), lastId, count) : [];
     if (entries.length > 0) found.push([name, entries]);

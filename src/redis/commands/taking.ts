@@ -6,8 +6,11 @@ import { argument, type RedisCommand, type Waiting, wordOf } from './command.js'
 import { parseFloatArgument, integerWithin } from './numbers.js';
 
 /** Describes a command that takes elements from the first non-empty one of several collections. */
-export interface Taking
-  extends Pick<Waiting, 'type' | 'sources' | 'take' | 'giveBack'>, Partial<Pick<Waiting, 'nothing'>> {
+export interface Taking extends Pick<Waiting, 'type' | 'sources' | 'take' | 'giveBack'> {
+  /**
+   * The reply if all sources are empty and the command does not block. A timeout always gives a null array.
+   */
+  readonly nothing?: null | typeof noArray;
   readonly arity: number;
   /** All keys that the command touches. The default is the sources. */
   readonly keys?: RedisCommand['keys'];
@@ -29,7 +32,10 @@ export function taking(how: Taking): RedisCommand {
   const command = { arity, keys: how.keys ?? sources, access: 'both', run } as const;
   if (timeoutAt === undefined) return command;
   const timeoutMs = (args: Request): number => timeoutOf(argument(args, timeoutAt(args)));
-  return { ...command, waiting: { type: how.type, sources, take, giveBack: how.giveBack, nothing, timeoutMs } };
+  return {
+    ...command,
+    waiting: { type: how.type, sources, take, giveBack: how.giveBack, nothing: noArray, timeoutMs },
+  };
 }
 
 /** Parses a timeout in fractional seconds and returns milliseconds. 0 means forever. */

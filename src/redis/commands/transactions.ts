@@ -33,7 +33,7 @@ export const transactionCommands: SessionCommands = {
   WATCH: { arity: -2, isAlone: true, run: watch },
   UNWATCH: {
     arity: 1,
-    inTransaction: 'now',
+    inTransaction: 'queued',
     run: (session) => {
       session.watched.clear();
       return ok;
@@ -43,14 +43,16 @@ export const transactionCommands: SessionCommands = {
 
 async function watch(session: RedisSession, keys: Request): Promise<Reply> {
   session.judge('watch', { access: 'read' }, keys);
-  const all = new Set([...session.watched.keys(), ...keys.map((key) => key.toString('latin1'))]);
+  const { database } = session;
+  const watchName = (key: Buffer): string => `${database} ${key.toString('latin1')}`;
+  const all = new Set([...session.watched.keys(), ...keys.map(watchName)]);
   if (all.size > watchedKeysMax) throw new RedisError(`ERR a connection can watch at most ${watchedKeysMax} keys`);
   return session.onKeys(keys, async (found) => {
     await found.prepare(keys);
     for (const key of keys) {
-      const name = key.toString('latin1');
+      const name = watchName(key);
       if (!session.watched.has(name)) {
-        session.watched.set(name, { key: Buffer.from(key), revision: await found.revision(key) });
+        session.watched.set(name, { database, key: Buffer.from(key), revision: await found.revision(key) });
       }
     }
     return ok;
@@ -70,9 +72,13 @@ async function execute(session: RedisSession): Promise<Reply> {
   const all = [...watched.map(({ key }) => key), ...keys];
   if (transaction.commands.length === 0 && all.length === 0) return [];
   return session.onKeys(all, async (found) => {
-    await found.prepare(watched.map(({ key }) => key));
-    for (const { key, revision } of watched) if ((await found.revision(key)) !== revision) return noArray;
-    return runAll(found, transaction, session);
+    await found.prepare(watched.filter(({ database }) => database === found.database).map(({ key }) => key));
+    for (const { database, key, revision } of watched) {
+      if ((await found.inDatabase(database).revision(key)) !== revision) return noArray;
+    }
+    const replies = await runAll(found, transaction, session);
+    found.draft.afterwards(() => (session.database = found.database));
+    return replies;
   });
 }
 

@@ -23,12 +23,20 @@ export class Keys {
   readonly draft: Draft;
   /** Milliseconds since the Unix epoch, the same for a whole command. */
   readonly nowMs: number;
+  /** The selected database. SELECT changes it within a transaction or script. */
+  database: number;
   readonly #runtime: Runtime;
 
-  constructor(draft: Draft, runtime: Runtime) {
+  constructor(draft: Draft, runtime: Runtime, database = 0) {
+    this.database = database;
     this.draft = draft;
     this.#runtime = runtime;
     this.nowMs = runtime.wallMs();
+  }
+
+  /** Returns the keys of another database, in the same transaction. */
+  inDatabase(database: number): Keys {
+    return new Keys(this.draft, this.#runtime, database);
   }
 
   /** Returns a random number in [0, 1). */
@@ -38,7 +46,7 @@ export class Keys {
 
   /** Prefetches keys in one read. */
   async prepare(keys: readonly Buffer[]): Promise<void> {
-    await this.draft.load(keys.map(rowKeyOf));
+    await this.draft.load(keys.map((key) => this.#rowKey(key)));
   }
 
   async type(key: Buffer): Promise<KeyType | null> {
@@ -48,12 +56,12 @@ export class Keys {
 
   /** Returns the row of a key of any type. */
   async row(key: Buffer): Promise<RedisRow | null> {
-    return this.draft.read(rowKeyOf(key));
+    return this.draft.read(this.#rowKey(key));
   }
 
   /** Returns the revision of a key that the transaction has not written, or 0 if the key does not exist. */
   async revision(key: Buffer): Promise<number> {
-    return (await this.draft.read(rowKeyOf(key)))?.revision ?? 0;
+    return (await this.draft.read(this.#rowKey(key)))?.revision ?? 0;
   }
 
   /** @throws RedisError WRONGTYPE */
@@ -63,7 +71,7 @@ export class Keys {
 
   /** Overwrites a key of any type. With an `expiresAtMs` of 0 the key does not expire. */
   setString(key: Buffer, value: Buffer, expiresAtMs = 0): void {
-    this.draft.set(rowKeyOf(key), { value, tag: stringTag, expiresAtMs });
+    this.draft.set(this.#rowKey(key), { value, tag: stringTag, expiresAtMs });
   }
 
   /**
@@ -73,30 +81,30 @@ export class Keys {
   async collection(key: Buffer, type: CollectionType): Promise<Head> {
     const row = await this.row(key);
     const content = contentOf(row, type);
-    return row === null || content === null ? this.newCollection(key, type) : headOf(key, row, content);
+    return row === null || content === null ? this.newCollection(key, type) : this.#openHead(key, row, content);
   }
 
   /** Creates an empty collection. It is stored only when it is saved with elements. */
   newCollection(key: Buffer, type: CollectionType): Head {
     const generation = Buffer.allocUnsafe(generationBytes);
     for (const at of [0, 4]) generation.writeUInt32BE(Math.floor(this.random() * 2 ** 32), at);
-    const elements = elementsOf(checked(key), generation);
+    const elements = elementsOf(checked(key), generation, this.database);
     return { key, type, generation, elements, size: 0, first: 0, expiresAtMs: 0, isNew: true };
   }
 
   /** Call it after every change to a collection. An empty collection is deleted. */
   save(head: Head): void {
     const { key, size, expiresAtMs } = head;
-    if (size > 0) this.draft.set(keyRow(key), { value: encodeHead(head), tag: headTag, expiresAtMs });
-    else this.draft.delete(keyRow(key));
+    if (size > 0) this.draft.set(this.#rowKey(key), { value: encodeHead(head), tag: headTag, expiresAtMs });
+    else this.draft.delete(this.#rowKey(key));
   }
 
   /** Returns false if the key did not exist. The elements of a collection are removed in the background. */
   async delete(key: Buffer): Promise<boolean> {
     const row = await this.row(key);
     if (row === null) return false;
-    if (row.tag === headTag) this.draft.discard(headOf(key, row).elements);
-    this.draft.delete(rowKeyOf(key));
+    if (row.tag === headTag) this.draft.discard(this.#openHead(key, row).elements);
+    this.draft.delete(this.#rowKey(key));
     return true;
   }
 
@@ -104,7 +112,15 @@ export class Keys {
   async expire(key: Buffer, expiresAtMs: number): Promise<void> {
     const row = await this.row(key);
     if (expiresAtMs !== 0 && expiresAtMs <= this.nowMs) await this.delete(key);
-    else if (row !== null) this.draft.set(rowKeyOf(key), { ...row, expiresAtMs });
+    else if (row !== null) this.draft.set(this.#rowKey(key), { ...row, expiresAtMs });
+  }
+
+  #rowKey(key: Buffer): Buffer {
+    return keyRow(checked(key), this.database);
+  }
+
+  #openHead(key: Buffer, { value, expiresAtMs }: RedisRow, content = decodeHead(value)): Head {
+    return { key, ...content, elements: elementsOf(key, content.generation, this.database), expiresAtMs };
   }
 }
 
@@ -156,10 +172,6 @@ export abstract class Collection {
   }
 }
 
-function headOf(key: Buffer, { value, expiresAtMs }: RedisRow, content = decodeHead(value)): Head {
-  return { key, ...content, elements: elementsOf(key, content.generation), expiresAtMs };
-}
-
 export function typeOf({ tag, value }: RedisRow): KeyType {
   return tag === headTag ? decodeHead(value).type : 'string';
 }
@@ -179,10 +191,6 @@ export function contentOf(row: RedisRow | null, type: CollectionType): HeadConte
 export function stringOf(row: RedisRow | null): RedisRow | null {
   if (row !== null && row.tag === headTag) throw wrongType();
   return row;
-}
-
-function rowKeyOf(key: Buffer): Buffer {
-  return keyRow(checked(key));
 }
 
 function checked(key: Buffer): Buffer {

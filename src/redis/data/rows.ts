@@ -6,8 +6,11 @@ import { tokenOf } from '../../base/slot.js';
  *   ff ‖ slot u16 ‖ 0 ‖ key                                              the key itself
  *   ff ‖ slot u16 ‖ 1 ‖ key length u16 ‖ key ‖ generation u64 ‖ element    an element of a collection
  *
- * The byte ff never occurs in UTF-8. A grant for a prefix of Redis keys therefore matches no rows over the KV
- * protocol, which compares the prefix with raw keys.
+ * That is database 0. In database n, the first three bytes are the integer fb0000 + 16,384 n + slot, so
+ * databases 1 to 15 precede database 0 without a gap, and their rows have the same length.
+ *
+ * The bytes fb to ff never occur in UTF-8. A grant for a prefix of Redis keys therefore matches no rows over
+ * the KV protocol, which compares the prefix with raw keys.
  *
  * The rows of a slot are contiguous, so shards are slot ranges, as in Redis Cluster. The row of a key holds
  * either its string or the metadata of its collection. A recreated collection gets a new generation. A key of
@@ -16,11 +19,15 @@ import { tokenOf } from '../../base/slot.js';
  */
 
 export const slots = 16_384;
+export const databases = 16;
 
 const keyArea = 0;
 const elementArea = 1;
 const firstByte = 0xff;
-const slotAt = 1;
+/**
+ * The first three bytes of a row are `databaseBase + position * slots + slot`. Database 0 has position 16.
+ */
+const databaseBase = 0xfb0000;
 const areaAt = 3;
 /** The length of the prefix that all rows of an area share. */
 const areaBytes = 4;
@@ -38,20 +45,20 @@ export function slotsOf(keys: readonly Buffer[]): number[] {
     : [...new Set(only === undefined ? [0] : keys.map(slotOf))];
 }
 
-export function keyRow(key: Buffer): Buffer {
-  return keyRowIn(slotOf(key), key);
+export function keyRow(key: Buffer, database: number): Buffer {
+  return keyRowIn(slotOf(key), key, database);
 }
 
 /** Like keyRow(), for a key whose slot is already known. */
-export function keyRowIn(slot: number, key: Buffer): Buffer {
-  const row = rowIn(slot, keyArea, key.length);
+export function keyRowIn(slot: number, key: Buffer, database: number): Buffer {
+  const row = rowIn(database, slot, keyArea, key.length);
   key.copy(row, areaBytes);
   return row;
 }
 
 /** Returns the prefix of a collection's element rows. */
-export function elementsOf(key: Buffer, generation: Buffer): Buffer {
-  const row = rowIn(slotOf(key), elementArea, 2 + key.length + generationBytes);
+export function elementsOf(key: Buffer, generation: Buffer, database: number): Buffer {
+  const row = rowIn(database, slotOf(key), elementArea, 2 + key.length + generationBytes);
   row.writeUInt16BE(key.length, areaBytes);
   key.copy(row, areaBytes + 2);
   generation.copy(row, areaBytes + 2 + key.length);
@@ -76,19 +83,29 @@ export function nameOf(row: Buffer): string {
 }
 
 export function slotOfRow(row: Buffer): number {
-  return row.readUInt16BE(slotAt);
+  return row.readUIntBE(0, areaAt) % slots;
+}
+
+export function databaseOfRow(row: Buffer): number {
+  return Math.floor((row.readUIntBE(0, areaAt) - databaseBase) / slots) % databases;
 }
 
 /** Returns the start of a slot's key rows (area 0) or element rows (area 1). */
-export function areaOf(slot: number, area: 0 | 1): Buffer {
-  return rowIn(slot, area, 0);
+export function areaOf(slot: number, area: 0 | 1, database = 0): Buffer {
+  return rowIn(database, slot, area, 0);
 }
 
+/** Returns the range of the key rows and element rows of a database. */
+export function databaseRows(database: number): { readonly start: Buffer; readonly end: Buffer } {
+  return { start: areaOf(0, 0, database), end: areaOf(slots, 0, database) };
+}
+
+export const allDatabaseRows = { start: databaseRows(1).start, end: databaseRows(0).end };
+
 /** Allocates a row key with the area prefix and space for `bytes` more. */
-function rowIn(slot: number, area: number, bytes: number): Buffer {
+function rowIn(database: number, slot: number, area: number, bytes: number): Buffer {
   const row = Buffer.allocUnsafe(areaBytes + bytes);
-  row[0] = firstByte;
-  row.writeUInt16BE(slot, slotAt);
+  row.writeUIntBE(databaseBase + (database || databases) * slots + slot, 0, areaAt);
   row[areaAt] = area;
   return row;
 }

@@ -7,7 +7,7 @@ import { Kept } from '../data/kept.js';
 import type { Keys } from '../data/keys.js';
 import { scriptRow, scriptRows } from '../data/rows.js';
 import { scriptsKnownBytesMax, scriptsKnownMax } from '../limits.js';
-import { ok, RedisError, type Reply, Status } from '../protocol/reply.js';
+import { RedisError, type Reply, Status } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { Functions } from './functions.js';
 import { replyToLua, replyOf } from './lua_replies.js';
@@ -27,10 +27,6 @@ export type PlainCommand = (args: Request, nowMs: number) => Reply;
 export const plainCommands = {
   PING: ([message]) => message ?? new Status('PONG'),
   ECHO: ([message = none]) => message,
-  SELECT: ([index = none]) => {
-    if (index.toString('latin1') === '0') return ok;
-    throw new RedisError('ERR DB index is out of range');
-  },
   TIME: (_args, nowMs) => [String(Math.floor(nowMs / 1000)), String(Math.floor((nowMs % 1000) * 1000))],
 } satisfies Readonly<Record<string, PlainCommand>>;
 
@@ -100,7 +96,14 @@ export class Scripts {
         const [text = none, , ...rest] = args;
         const source = await find(text.toString('latin1'));
         const count = keysOfScript(args).length;
-        return this.#run({ source, isReadOnly: access === 'read' }, rest, count, keys, caller);
+        // A SELECT in the script does not outlast it.
+        return this.#run(
+          { source, isReadOnly: access === 'read' },
+          rest,
+          count,
+          keys.inDatabase(keys.database),
+          caller,
+        );
       },
     };
   }

@@ -1,0 +1,37 @@
+import t from 'tap';
+import { redisFor } from './support.js';
+import { WireClient } from './wire_client.js';
+
+const { ports } = await redisFor(t);
+const client = new WireClient(ports[0] ?? 0);
+t.teardown(() => client.close());
+const call = (line: string): Promise<string> => client.call(...line.split(' '));
+
+t.test('a BLMOVE that times out replies with a null array', async (t) => {
+  t.equal(await call('BLMOVE from to LEFT LEFT 0.01'), '*-1');
+});
+
+t.test('accepts an expiry in the distant future, unless it overflows', async (t) => {
+  t.equal(await call('SET k v EX 9999999999'), '+OK');
+  t.match(await call('TTL k'), /^:\d{10}$/);
+  t.match(await call('SET k v EX 9223372036854775807'), /^-ERR invalid expire time/);
+  t.match(await call('PEXPIRE k 9223372036854775807'), /^-ERR invalid expire time/);
+});
+
+t.test('a score bound may overflow to infinity, but a score may not', async (t) => {
+  await call('ZADD z 1 a');
+  t.equal(await call('ZCOUNT z -1e400 1e400'), ':1');
+  t.match(await call('ZADD z 1e400 b'), /^-ERR value is not a valid float/);
+});
+
+t.test('UNWATCH in a transaction is queued, so the watched keys still count', async (t) => {
+  for (const line of ['MULTI', 'UNWATCH']) await call(line);
+  t.equal(await call('EXEC'), '*1 +OK');
+  for (const line of ['WATCH k', 'SET k v', 'MULTI', 'UNWATCH']) await call(line);
+  t.equal(await call('EXEC'), '*-1');
+});
+
+t.test('XREAD rejects a bad id even if the stream does not exist', async (t) => {
+  t.match(await call('XREAD STREAMS none bad'), /^-ERR Invalid stream ID/);
+  t.match(await call('XREAD BLOCK 0 STREAMS none bad'), /^-ERR Invalid stream ID/);
+});
