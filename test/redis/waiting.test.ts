@@ -55,7 +55,7 @@ t.test('a client blocks until its timeout, and its pipelined requests run afterw
   // A key of another type does not unblock the client.
   await redis.set('from', 'text');
   await cluster.advance(60_000);
-  t.equal(await client.next(), '$-1');
+  t.equal(await client.next(), '*-1');
   t.equal(await client.next(), '$5 after');
   await blocked(redis, 1);
   await cluster.advance(60_000);
