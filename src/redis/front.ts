@@ -139,7 +139,7 @@ export abstract class RedisSession implements RedisCaller {
     { access, readsAllKeys }: Pick<RedisCommand, 'access' | 'readsAllKeys'>,
     keys: readonly Buffer[],
   ): void {
-    if (readsAllKeys === true) return this.judgeAll('read');
+    if (readsAllKeys === true) this.judgeAll('read');
     const rights = this.rights();
     if (rights === null) return;
     const mayRead = access === 'write' || keys.every((key) => rights.read.has(key));

@@ -24,7 +24,10 @@ export class WriteAhead {
   }
 
   add(elements: Buffer, mutation: ClientMutation & { readonly key: Buffer }): void {
-    if (this.#inTransaction.has(elements)) return this.#transaction.add(mutation);
+    if (this.#inTransaction.has(elements)) {
+      this.#transaction.add(mutation);
+      return;
+    }
     const rows = this.#staged.get(elements) ?? new Map<string, ClientMutation>();
     this.#staged.set(elements, rows.set(nameOf(mutation.key), mutation));
   }
