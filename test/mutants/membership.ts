@@ -111,7 +111,7 @@ const changeFaults: readonly Mutant[] = [
   mutant(
     'changed-quorum-commits-nothing',
     'thesis §4.1: nothing else may ask again',
-    'membership',
+    'restart',
     'confchange/apply_conf_change',
     '  if (maybeCommit(core, leadership) && core.config.eager) return;\n  for (const peer of leadership.peers.all) if (peer.id !== core.id) maybeSendAppend(core, peer, false);\n',
     '',
@@ -229,7 +229,7 @@ const sessionFaults: readonly Mutant[] = [
   mutant(
     'followers-do-not-echo-the-session',
     'INV-12',
-    'membership',
+    'async_storage',
     'core',
     'MsgAppResp, to, session)',
     'MsgAppResp, to)',

@@ -76,7 +76,7 @@ const roundFaults: readonly Mutant[] = [
   mutant(
     'somebody-elses-answer-to-a-read-counts',
     'INV-10: only the leader that was asked knows',
-    'reads',
+    'leader_change',
     'roles/follower',
     '  if (m.from !== core.leaderId) return stepOk;\n',
     '',
@@ -168,7 +168,7 @@ const answerFaults: readonly Mutant[] = [
   mutant(
     'late-answer-is-a-second-answer',
     'INV-11: exactly one answer',
-    'reads',
+    'restart',
     'reads/reads',
     '  if (forwardedReads === null || at === -1) return;\n  forwardedReads.splice(at, 1);\n  if (forwardedReads.length',
     '  forwardedReads?.splice(at, 1);\n  if (forwardedReads?.length',

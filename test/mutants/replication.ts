@@ -31,7 +31,7 @@ const commitFaults: readonly Mutant[] = [
   mutant(
     'heartbeat-tells-more-commit-than-its-receiver-has',
     'INV-5, Raft §5.3',
-    'replication',
+    'paper',
     'replication',
     'm.commit = Math.min(peer.match, core.log.commit);',
     'm.commit = core.log.commit;',
@@ -187,7 +187,7 @@ const logFaults: readonly Mutant[] = [
   mutant(
     'acknowledgement-moves-match-back',
     'INV-12: match never moves back',
-    'replication',
+    'paper',
     'tracker/progress',
     '    if (index <= this.match) return false;\n    this.match',
     '    this.match',

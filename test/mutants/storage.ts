@@ -53,7 +53,7 @@ const asyncFaults: readonly Mutant[] = [
   mutant(
     'replacing-entries-are-not-written',
     'INV-20',
-    'log',
+    'paper',
     'log/core_log',
     '    this.#handedOut = Math.min(this.#handedOut, start);\n',
     '',

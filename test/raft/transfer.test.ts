@@ -52,6 +52,20 @@ void t.test('the target marks its vote requests as part of a transfer', (t) => {
   t.end();
 });
 
+void t.test('a campaign that no transfer started requests ordinary votes, which a leader’s followers ignore', (t) => {
+  const group = new Group(3, { preVote: false });
+  const leader = group.elect(1);
+  group.peer(3).node.campaign();
+  group.work(group.peer(3));
+  const requests = group.network.filter((m) => m.type === MsgType.MsgVote);
+  t.equal(requests.length, 2);
+  t.notOk(requests.some((m) => m.context === campaignTransfer));
+  group.settle((m) => m.type === MsgType.MsgVote || m.type === MsgType.MsgVoteResp);
+  t.equal(leader.node.role, 'leader');
+  t.equal(group.peer(3).node.role, 'candidate');
+  t.end();
+});
+
 void t.test('only the current leader can force an election', (t) => {
   const group = new Group(3);
   group.elect(1);

@@ -39,6 +39,13 @@ export function voters(...ids: number[]): ConfState {
   return { ...emptyConfState, voters: ids };
 }
 
+/** No test needs nearly as many steps in one loop. The limit turns a livelock into a quick failure. */
+const stepsMax = 5_000;
+
+function checkSteps(step: number): void {
+  if (step >= stepsMax) throw new Error(`the Raft group is still busy after ${stepsMax} steps`);
+}
+
 /** One peer with its storage and a state machine that keeps what was applied. */
 export class Peer {
   readonly id: number;
@@ -86,12 +93,16 @@ export class Peer {
   }
 
   handleReadys(): void {
-    while (this.node.hasReady()) this.handleReady();
+    for (let step = 0; this.node.hasReady(); step++) {
+      checkSteps(step);
+      this.handleReady();
+    }
   }
 
   /** Runs all Readys and all storage work. */
   work(): void {
-    for (;;) {
+    for (let step = 0; ; step++) {
+      checkSteps(step);
       if (this.node.hasReady()) this.handleReady();
       else if (this.appendQueue.length > 0) this.sync();
       else if (this.applyQueue.length > 0) this.applyOne();
@@ -181,7 +192,8 @@ export class Group {
 
   /** Runs until the group is idle, delivering only the `wanted` messages. Only peers in `alive` take part. */
   settle(wanted: (m: Message) => boolean = () => true, alive: readonly number[] = this.peers.map((p) => p.id)): void {
-    for (;;) {
+    for (let step = 0; ; step++) {
+      checkSteps(step);
       for (const id of alive) this.work(this.peer(id));
       const messages = this.network;
       this.network = [];
