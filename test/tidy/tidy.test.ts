@@ -48,6 +48,19 @@ t.test('there are no circular imports', async (t) => {
   t.same(cycles, []);
 });
 
+t.test('no two modules export a type with the same name', async (t) => {
+  // Both are public: the native API's class, and the one that mirrors Deno.Kv.
+  const allowed = { Kv: [join('src', 'client', 'kv', 'kv.ts'), join('src', 'deno_kv', 'kv', 'kv.ts')] };
+  const declared = new Map<string, string[]>();
+  for (const file of files.filter((name) => !/^(test|bench)\b/.test(name))) {
+    const types = (text.get(file) ?? '').matchAll(/^export (?:abstract )?(?:class|interface|type|enum) (\w+)/gm);
+    for (const name of new Set([...types].map((match) => match[1] ?? ''))) {
+      declared.set(name, [...(declared.get(name) ?? []), file]);
+    }
+  }
+  t.strictSame(Object.fromEntries([...declared].filter(([, where]) => where.length > 1)), allowed);
+});
+
 t.test('the development engine has a single entry point', async (t) => {
   const room = join('src', 'engine', 'dev');
   const entered = files
