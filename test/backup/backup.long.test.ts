@@ -92,7 +92,7 @@ t.test('users and metadata are restored on request', async (t) => {
   await meta.delete('flag');
   await admin.changeAccess({ $case: 'deleteUser', value: 'web' });
   const back = await backup('restore', '--from', place, '--no-entries', '--access', '--metadata');
-  t.match(back, { code: 0, stderr: /restored 1 users and 1 tokens/ });
+  t.match(back, { code: 0, stderr: /restored 1 user and 1 token/ });
   t.equal((await meta.get('flag'))?.value.toString(), 'on');
   meta.close();
 });

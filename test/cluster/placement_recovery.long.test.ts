@@ -172,7 +172,7 @@ t.test('placement is recovered under load after the loss of two members, and the
   await member(1).stop();
   const values = { 'placement.yaml': configFile(1), 'HOST:PORT': seed, LOCATION: backups };
   const second = await documented('recover placement plan --config placement.yaml --stores HOST:PORT', values);
-  t.match(second, /access +required; 2 users, 1 roles, 1 tokens/);
+  t.match(second, /access +required; 2 users, 1 role, 1 token/);
   t.match(second, /the metadata table cannot be recovered/);
   await applyPlan(second);
   await member(1).start();

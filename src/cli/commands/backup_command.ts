@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { plural } from '../../base/plural.js';
 import { readManifests } from '../../backup/manifest.js';
 import { openLocation } from '../../backup/open_target.js';
 import { findWindows, mergeWindows, type RestoreWindow } from '../../backup/restore_plan.js';
@@ -54,10 +55,12 @@ function verifyCommand(): Command {
       if (wantsJson()) await printJson({ backup: backup.name, ...result, segments, problems });
       for (const problem of problems) message(problem);
       if (problems.length > 0) {
-        throw new CommandError(exitCodes.failure, `backup ${backup.name} has ${problems.length} problems`);
+        throw new CommandError(exitCodes.failure, `backup ${backup.name} has ${plural(problems.length, 'problem')}`);
       }
-      const archive = segments > 0 ? `, and ${segments} archive segments` : '';
-      message(`backup ${backup.name} is intact: ${result.entries} entries in ${result.chunks} chunks${archive}`);
+      const archive = segments > 0 ? `, and ${plural(segments, 'archive segment')}` : '';
+      message(
+        `backup ${backup.name} is intact: ${plural(result.entries, 'entry', 'entries')} in ${plural(result.chunks, 'chunk')}${archive}`,
+      );
     });
 }
 

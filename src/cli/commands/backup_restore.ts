@@ -1,4 +1,5 @@
 import type { Command } from 'commander';
+import { plural } from '../../base/plural.js';
 import type { BackupCluster } from '../../backup/backup_cluster.js';
 import type { BackupTarget } from '../../backup/backup_target.js';
 import { readChunk } from '../../backup/chunk.js';
@@ -130,7 +131,7 @@ async function restoreEntries(
   } finally {
     progress.finish();
   }
-  message(`restored ${entries} entries to ${plans.map(newName).join(', ')}`);
+  message(`restored ${plural(entries, 'entry', 'entries')} to ${plans.map(newName).join(', ')}`);
 }
 
 function notSaved(what: string): CommandError {
@@ -143,7 +144,7 @@ function notSaved(what: string): CommandError {
 async function restoreUsers({ admin }: BackupCluster, { access }: Manifest): Promise<void> {
   if (access === undefined) throw notSaved('users');
   const { users, tokens, kept, missing, isOpen } = await restoreAccess(admin, access);
-  message(`restored ${users} users and ${tokens} tokens`);
+  message(`restored ${plural(users, 'user')} and ${plural(tokens, 'token')}`);
   if (kept.length > 0) message(`these already exist and were left unchanged: ${kept.join(', ')}`);
   for (const name of missing) message(`keyspace ${name} does not exist in this cluster: its grants were skipped`);
   if (isOpen) message('this cluster does not require authentication; to enable it, run: skerry access require');
@@ -152,7 +153,7 @@ async function restoreUsers({ admin }: BackupCluster, { access }: Manifest): Pro
 async function restoreMetadataTable({ meta }: BackupCluster, target: BackupTarget, manifest: Manifest): Promise<void> {
   if (manifest.metadata === undefined) throw notSaved('metadata');
   const { entries, kept } = await restoreMetadata(meta, await readChunk(target, manifest.metadata));
-  message(`restored ${entries} entries of the metadata table`);
+  message(`restored ${plural(entries, 'entry', 'entries')} of the metadata table`);
   if (kept.length > 0) message(`these already exist and were left unchanged: ${kept.join(', ')}`);
 }
 

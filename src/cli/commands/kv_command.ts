@@ -1,4 +1,5 @@
 import { type Command, Option } from 'commander';
+import { plural } from '../../base/plural.js';
 import { must } from '../../base/assert.js';
 import {
   codecs,
@@ -99,7 +100,7 @@ async function scan(client: SkerryClient, flags: ScanFlags): Promise<void> {
     } else await write(`${(flags.keysOnly === true ? [key] : [key, value]).map(textOf).join('\t')}\n`);
     if (++count === limit) break;
   }
-  message(`${count} rows`);
+  message(plural(count, 'row'));
 }
 
 interface WriteFlags extends EncodingOptions, ConditionFlags {

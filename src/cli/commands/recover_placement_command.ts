@@ -1,4 +1,5 @@
 import { Command, InvalidArgumentError } from 'commander';
+import { plural } from '../../base/plural.js';
 import type { PlacementRecoveryPlan } from '../../../placement/rebuild/rebuild_placement.js';
 import { PlacementRecoveryError, type RecoveryErrorReason } from '../../../placement/rebuild/recovery_error.js';
 import { ConfigError } from '../../base/config_schema.js';
@@ -88,8 +89,8 @@ function formatPlan(plan: PlacementRecoveryPlan): string {
     `cluster   ${plan.clusterId}`,
     `source    ${source}`,
     `group     member ${member.memberId} at ${member.address}`,
-    `access    ${access.required ? 'required' : 'open'}; ${access.users} users, ${access.roles} roles, ${access.tokens} tokens`,
-    `metadata  ${plan.metadataEntries} entries`,
+    `access    ${access.required ? 'required' : 'open'}; ${plural(access.users, 'user')}, ${plural(access.roles, 'role')}, ${plural(access.tokens, 'token')}`,
+    `metadata  ${plural(plan.metadataEntries, 'entry', 'entries')}`,
   ];
   const warnings = plan.warnings.map((warning) => `warning: ${warning}\n`).join('');
   return [
