@@ -3,14 +3,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { exitCodes } from '../../src/cli/command_errors.js';
-import { FakeCluster, failure } from '../client/support/fake_cluster.js';
+import { MockServers, failure } from '../client/support/mock_servers.js';
 import { type Ended, noTerminal, onTerminal, runSkerry, skerryInShell } from './support/run_skerry.js';
 
 // Real processes can be slow on a busy machine.
 t.setTimeout(590_000);
 
 t.test('skerry kv', async (t) => {
-  const cluster = await FakeCluster.start();
+  const cluster = await MockServers.start();
   t.teardown(() => cluster.stop());
   const kv = (args: string[], input?: string | Buffer): Promise<Ended> =>
     runSkerry(['kv', ...args], {
@@ -161,7 +161,7 @@ t.test('skerry kv', async (t) => {
   });
 
   await t.test('a write with an unknown outcome has its own exit code', async (t) => {
-    cluster.trick = () => 'ignore';
+    cluster.fault = () => 'ignore';
     // The timeout must let the process connect on a busy machine, because only a sent write can be
     // undetermined.
     const run = await kv(['set', 'a', 'b', '--timeout', '6000']);
@@ -169,9 +169,9 @@ t.test('skerry kv', async (t) => {
     t.match(run.stderr, /may or may not take effect.*UNDETERMINED/);
     const read = await kv(['get', 'a', '--timeout', '1500']);
     t.equal(read.code, exitCodes.unavailable);
-    cluster.trick = () =>
+    cluster.fault = () =>
       failure('no', { $case: 'clusterMismatch', value: { requestedClusterId: 1, actualClusterId: 2 } });
     t.equal((await kv(['get', 'a'])).code, exitCodes.failure);
-    cluster.trick = () => null;
+    cluster.fault = () => null;
   });
 });

@@ -1,12 +1,12 @@
 import t from 'tap';
 import { Prng } from '../../src/base/prng.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
-import type { Trick } from './support/fake_cluster.js';
-import { failure } from './support/fake_cluster.js';
+import type { Fault } from './support/mock_servers.js';
+import { failure } from './support/mock_servers.js';
 import { setUp } from './support/set_up.js';
 
 /** Injects random failures of every kind, including streams that break before or after a write is applied. */
-function chaos(prng: Prng): Trick {
+function chaos(prng: Prng): Fault {
   return (op, storeId) => {
     const { shardId } = op;
     if (prng.chance(0.85)) return null;
@@ -42,7 +42,7 @@ for (const seed of [1, 2, 3]) {
       { partitioning: Partitioning.RANGE, splitKeys: ['k3', 'k6'] },
       { timeoutMs: 30_000 },
     );
-    cluster.trick = chaos(prng);
+    cluster.fault = chaos(prng);
     const rounds = 5;
     let splits = 0;
     for (let round = 0; round < rounds; round++) {

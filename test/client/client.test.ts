@@ -4,7 +4,7 @@ import { tokenOf } from '../../src/base/slot.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { batchOpsMax } from '../../src/client/limits.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
-import { clusterId, FakeCluster, type Trick } from './support/fake_cluster.js';
+import { clusterId, MockServers, type Fault } from './support/mock_servers.js';
 import { errorOf, setUp } from './support/set_up.js';
 
 for (const storeProtocol of ['tcp', 'grpc'] as const) {
@@ -26,8 +26,8 @@ for (const storeProtocol of ['tcp', 'grpc'] as const) {
 
   t.test(`a broken stream is reopened and its operations are retried, over ${storeProtocol}`, async (t) => {
     const { cluster, client } = await setUp(t, {}, { storeProtocol });
-    const tricks: Trick[] = [() => 'breakAfter', () => 'breakBefore'];
-    cluster.trick = (op, storeId) => tricks.pop()?.(op, storeId) ?? null;
+    const tricks: Fault[] = [() => 'breakAfter', () => 'breakBefore'];
+    cluster.fault = (op, storeId) => tricks.pop()?.(op, storeId) ?? null;
     await client.set('k', 'v');
     t.equal(tricks.length, 0);
     t.same(await client.get('k'), Buffer.from('v'));
@@ -239,7 +239,7 @@ t.test('invalid arguments are rejected before anything is sent', async (t) => {
 });
 
 t.test('connect says what is wrong with the given addresses', async (t) => {
-  const cluster = await FakeCluster.start();
+  const cluster = await MockServers.start();
   t.teardown(() => cluster.stop());
   const connect = (options: object): Promise<unknown> =>
     SkerryClient.connect({ placement: cluster.placement, connectTimeoutMs: 20_000, ...options });

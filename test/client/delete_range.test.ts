@@ -20,7 +20,7 @@ t.test('a deletion whose response was lost is applied once, even after a split',
   for (const key of ['a', 'k', 'z']) await client.set(key, '1');
   cluster.writes.length = 0;
   let lost = false;
-  cluster.trick = () => {
+  cluster.fault = () => {
     if (lost) return null;
     lost = true;
     return 'breakAfter';

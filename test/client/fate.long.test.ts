@@ -4,7 +4,7 @@ import t from 'tap';
 import { SkerryClient } from '../../src/client/index.js';
 import { waitingOpBytes } from '../../src/client/limits.js';
 import { WriteOperation } from '../../src/client/router/operation.js';
-import { FakeCluster, failure } from './support/fake_cluster.js';
+import { MockServers, failure } from './support/mock_servers.js';
 import { errorOf, keyIn, setUp } from './support/set_up.js';
 
 const notLeader = failure('no leader', {
@@ -15,13 +15,13 @@ const notLeader = failure('no leader', {
 /**
  * Writes to every shard, so that later operations have a session and a connection and are sent immediately.
  */
-async function warmUp(cluster: FakeCluster, client: SkerryClient): Promise<void> {
+async function warmUp(cluster: MockServers, client: SkerryClient): Promise<void> {
   for (const shardId of cluster.shards.keys()) await client.set(keyIn(cluster, shardId), 'warm');
 }
 
 t.test('a write that certainly had no effect fails with DEADLINE_EXCEEDED and names the last failure', async (t) => {
   const { cluster, client } = await setUp(t);
-  cluster.trick = () => notLeader;
+  cluster.fault = () => notLeader;
   const error = await errorOf(client.set('k', 'x', { timeoutMs: 3_000 }));
   t.equal(error.code, 'DEADLINE_EXCEEDED');
   t.equal(error.retryable, true);
@@ -34,7 +34,7 @@ t.test('a write that gets no response fails with UNDETERMINED', async (t) => {
   const { cluster, client } = await setUp(t);
   // Open the session and the connection, so that the next write is sent immediately.
   await client.set('k', '');
-  cluster.trick = () => 'ignore';
+  cluster.fault = () => 'ignore';
   const error = await errorOf(client.set('k', 'x', { timeoutMs: 1_000 }));
   t.equal(error.code, 'UNDETERMINED');
   t.equal(error.retryable, false);
@@ -42,7 +42,7 @@ t.test('a write that gets no response fails with UNDETERMINED', async (t) => {
 
 t.test('a read that gets no response fails with DEADLINE_EXCEEDED', async (t) => {
   const { cluster, client } = await setUp(t);
-  cluster.trick = () => 'ignore';
+  cluster.fault = () => 'ignore';
   t.equal((await errorOf(client.get('k', { timeoutMs: 150 }))).code, 'DEADLINE_EXCEEDED');
   t.equal((await errorOf(client.get('k', { deadline: new Date(Date.now() + 100) }))).code, 'DEADLINE_EXCEEDED');
 });
@@ -51,7 +51,7 @@ t.test('after an attempt with an unknown outcome, later rejections leave the wri
   const { cluster, client } = await setUp(t);
   await client.set('k', '');
   let asked = 0;
-  cluster.trick = () => (++asked === 1 ? 'breakBefore' : notLeader);
+  cluster.fault = () => (++asked === 1 ? 'breakBefore' : notLeader);
   const error = await errorOf(client.set('k', 'x', { timeoutMs: 2_000 }));
   t.ok(asked > 1);
   t.equal(error.code, 'UNDETERMINED');
@@ -62,7 +62,7 @@ const expired = failure('who are you', { $case: 'sessionExpired', value: { sessi
 t.test('a retry of a possibly applied write fails immediately with UNDETERMINED if the session expired', async (t) => {
   const { cluster, client } = await setUp(t);
   let asked = 0;
-  cluster.trick = () => (++asked === 1 ? 'breakBefore' : expired);
+  cluster.fault = () => (++asked === 1 ? 'breakBefore' : expired);
   const error = await errorOf(client.set('k', 'x'));
   t.equal(error.code, 'UNDETERMINED');
   t.equal(asked, 2);
@@ -71,7 +71,7 @@ t.test('a retry of a possibly applied write fails immediately with UNDETERMINED 
 t.test('a write gets a new sequence number if its old one expired before any attempt was applied', async (t) => {
   const { cluster, client } = await setUp(t);
   let asked = 0;
-  cluster.trick = () => (++asked === 1 ? expired : null);
+  cluster.fault = () => (++asked === 1 ? expired : null);
   await client.set('k', 'x');
   const sequences = cluster.operations.map(({ op }) => (op.op?.$case === 'write' ? op.op.value.sequence : 0));
   t.same(sequences, [1, 2]);
@@ -85,7 +85,7 @@ t.test('an invalid-argument error from a store is final, and means that no attem
     $case: 'invalidArgument',
     value: { field: 'value', reason: 'VALUE_TOO_LARGE' },
   });
-  cluster.trick = () => (++asked === 1 ? 'breakBefore' : refusal);
+  cluster.fault = () => (++asked === 1 ? 'breakBefore' : refusal);
   const error = await errorOf(client.set('k', 'x'));
   t.equal(error.code, 'INVALID_ARGUMENT');
   t.equal(error.details['reason'], 'VALUE_TOO_LARGE');
@@ -113,8 +113,8 @@ t.test('the first write of a connected client does not need the placement servic
 });
 
 t.test('without a session writes fail and reads do not', async (t) => {
-  const cluster = await FakeCluster.start();
-  cluster.placementTrick = (method) =>
+  const cluster = await MockServers.start();
+  cluster.placementFault = (method) =>
     method === 'allocateIds'
       ? failure('nobody leads', { $case: 'placementUnavailable', value: { leaderAddress: '' } })
       : null;
@@ -128,7 +128,7 @@ t.test('without a session writes fail and reads do not', async (t) => {
   const error = await errorOf(client.set('k', 'x', { timeoutMs: 200 }));
   t.equal(error.code, 'DEADLINE_EXCEEDED');
   t.equal(queryObjects(WriteOperation), before, 'nothing keeps a write that is over');
-  cluster.placementTrick = () => null;
+  cluster.placementFault = () => null;
   await client.set('k', 'x');
   t.equal((await client.get('k'))?.toString(), 'x');
 });
@@ -137,7 +137,7 @@ t.test('an abort rejects immediately and reports whether a write may have been a
   const { cluster, client } = await setUp(t);
   await client.set('k', 'x');
   const controller = new AbortController();
-  cluster.trick = () => {
+  cluster.fault = () => {
     setImmediate(() => controller.abort(new Error('enough')));
     return 'ignore';
   };
@@ -162,14 +162,14 @@ t.test('an aborted batch is not sent when the same abort unblocks it', async (t)
   const controller = new AbortController();
   const asked = new Promise<void>((resolve) => {
     let parts = 0;
-    cluster.trick = () => {
+    cluster.fault = () => {
       if (++parts === keys.length) resolve();
       return 'ignore';
     };
   });
   const outcomes = ['first', 'second'].map((value) => errorOf(write(value, controller.signal)));
   await asked;
-  cluster.trick = () => null;
+  cluster.fault = () => null;
   cluster.operations.length = 0;
   controller.abort();
   const [first, second] = await Promise.all(outcomes);
@@ -190,7 +190,7 @@ t.test('operations that share a signal share one listener, which is removed when
   t.equal(getEventListeners(signal, 'abort').length, 0);
 
   const giveUp = new AbortController();
-  cluster.trick = () => 'ignore';
+  cluster.fault = () => 'ignore';
   const outcomes = keys.map((key) => errorOf(client.get(key, { signal: giveUp.signal })));
   const parts = errorOf(client.batchGet(keys, { signal: giveUp.signal }));
   t.equal(getEventListeners(giveUp.signal, 'abort').length, 1);
@@ -201,7 +201,7 @@ t.test('operations that share a signal share one listener, which is removed when
 
 t.test('close fails all operations and rejects new ones', async (t) => {
   const { cluster, client } = await setUp(t);
-  cluster.trick = () => 'ignore';
+  cluster.fault = () => 'ignore';
   const pending = [errorOf(client.get('a')), errorOf(client.set('b', 'x'))];
   await new Promise((resolve) => setImmediate(resolve));
   client.close();
@@ -214,7 +214,7 @@ t.test('a client queues operations above the in-flight limits, and rejects them 
   const { cluster, client } = await setUp(t, {}, { inFlightOps: 4, waitingBytes: 6 * (waitingOpBytes + 3) });
   await client.set('warm', 'up');
   let seenAtOnce = 0;
-  cluster.trick = () => {
+  cluster.fault = () => {
     seenAtOnce = Math.max(seenAtOnce, client.stats().inFlight);
     return null;
   };
@@ -233,7 +233,7 @@ t.test('a client queues operations above the in-flight limits, and rejects them 
 t.test('a queued operation still times out at its deadline', async (t) => {
   const { cluster, client } = await setUp(t, {}, { inFlightOps: 1 });
   await warmUp(cluster, client);
-  cluster.trick = () => 'ignore';
+  cluster.fault = () => 'ignore';
   const [first, second] = await Promise.all([
     errorOf(client.set('a', '', { timeoutMs: 1_500 })),
     errorOf(client.set('b', '', { timeoutMs: 500 })),
@@ -242,7 +242,7 @@ t.test('a queued operation still times out at its deadline', async (t) => {
   t.equal(second.code, 'DEADLINE_EXCEEDED', 'it was never sent');
   t.equal(cluster.applied.size, cluster.shards.size, 'nothing took effect but what came before');
   const key = keyIn(cluster, 100);
-  cluster.trick = () => null;
+  cluster.fault = () => null;
   await client.set(key, 'x');
 });
 
@@ -250,7 +250,7 @@ t.test('a partly applied batch is never reported as having no effect', async (t)
   const { cluster, client } = await setUp(t);
   await warmUp(cluster, client);
   const refused = keyIn(cluster, 101);
-  cluster.trick = (op) => (op.shardId === 101 ? notLeader : null);
+  cluster.fault = (op) => (op.shardId === 101 ? notLeader : null);
   const error = await errorOf(
     client.batchWrite(
       [keyIn(cluster, 100), refused].map((key) => ({ type: 'set', key, value: '' }) as const),

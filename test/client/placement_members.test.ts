@@ -12,7 +12,7 @@ import { SkerryClient } from '../../src/client/index.js';
 import type { AllocateIdsRequest, AllocateIdsResponse } from '../../src/gen/skerry/v1/placement.js';
 import { GetClusterInfoResponse, PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
-import { FakeCluster, failure } from './support/fake_cluster.js';
+import { MockServers, failure } from './support/mock_servers.js';
 import { VirtualClock, VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
 import { errorOf } from './support/set_up.js';
 import type { Dial } from '../../src/rpc/channel.js';
@@ -194,7 +194,7 @@ function listOf(version: number, addresses: readonly string[]): MemberList {
 }
 
 t.test('the client waits for bootstrap, and reports it if that times out', async (t) => {
-  const cluster = await FakeCluster.start();
+  const cluster = await MockServers.start();
   t.teardown(() => cluster.stop());
   cluster.bootstrapped = false;
   const connect = (connectTimeoutMs: number): Promise<SkerryClient> =>

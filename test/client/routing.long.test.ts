@@ -2,12 +2,12 @@ import t from 'tap';
 import { SkerryClient } from '../../src/client/index.js';
 import { inFlightOpsFirst } from '../../src/client/limits.js';
 import { Partitioning, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
-import type { FakeCluster } from './support/fake_cluster.js';
-import { failure } from './support/fake_cluster.js';
+import type { MockServers } from './support/mock_servers.js';
+import { failure } from './support/mock_servers.js';
 import { errorOf, keyIn, setUp } from './support/set_up.js';
 
 /** Returns the sequence numbers of the writes that stores received, by first key. */
-function sequencesOf(cluster: FakeCluster): Map<string, Set<number>> {
+function sequencesOf(cluster: MockServers): Map<string, Set<number>> {
   const found = new Map<string, Set<number>>();
   for (const { op } of cluster.operations) {
     if (op.op?.$case !== 'write') continue;
@@ -37,7 +37,7 @@ t.test('a shard without a leader is retried until it has one', async (t) => {
   const key = keyIn(cluster, 100);
   cluster.setLeader(100, 0);
   let asked = 0;
-  cluster.trick = () => {
+  cluster.fault = () => {
     if (++asked === 5) cluster.setLeader(100, 2);
     return null;
   };
@@ -94,12 +94,12 @@ t.test('a pushed route is used without a failed attempt', async (t) => {
 t.test('a write that a split unblocks starts, even if the client is otherwise idle', async (t) => {
   const { cluster, client } = await setUp(t, { partitioning: Partitioning.RANGE });
   await client.set('a', '1');
-  cluster.trick = () => 'ignore';
+  cluster.fault = () => 'ignore';
   const unanswered = errorOf(client.set('z', '2'));
   t.equal((await errorOf(client.set('a', '2', { timeoutMs: 200 }))).code, 'UNDETERMINED');
   // The abandoned write may arrive until the low watermark passes it, which the unanswered write holds back.
   const next = client.set('a', '3', { timeoutMs: 4_000 });
-  cluster.trick = () => null;
+  cluster.fault = () => null;
   cluster.split(100, Buffer.from('m'), 200);
   cluster.publish();
   await next;
@@ -114,7 +114,7 @@ t.test('the client respects the retry delay of a busy store', async (t) => {
   await client.set(key, 'a');
   const busy = failure('busy', { $case: 'serverIsBusy', value: { limit: 'proposals', retryAfterMs: 120 } });
   const times: number[] = [];
-  cluster.trick = () => {
+  cluster.fault = () => {
     times.push(performance.now());
     return times.length <= 2 ? busy : null;
   };
@@ -159,7 +159,7 @@ t.test('a write is not applied twice if the stream breaks after it was applied',
   const key = keyIn(cluster, 100);
   await client.set(key, 'a');
   let broken = false;
-  cluster.trick = () => {
+  cluster.fault = () => {
     if (broken) return null;
     broken = true;
     return 'breakAfter';
@@ -181,7 +181,7 @@ t.test('an undetermined write is retried with the same session and sequence numb
   const key = keyIn(cluster, 100);
   await client.set(key, 'a');
   let asked = 0;
-  cluster.trick = () =>
+  cluster.fault = () =>
     ++asked === 1 ? failure('lost it', { $case: 'undetermined', value: { shardId: 100, leaderStoreId: 0 } }) : null;
   await client.set(key, 'b');
   t.same([...(sequencesOf(cluster).get(key) ?? [])], [1, 2]);
@@ -201,7 +201,7 @@ t.test('a write keeps its sequence number across every kind of failure', async (
     failure('', { $case: 'diskFull', value: { storeId: 1 } }),
     failure('', { $case: 'deadlineExceeded', value: {} }),
   ];
-  cluster.trick = () => failures.shift() ?? null;
+  cluster.fault = () => failures.shift() ?? null;
   await client.set(key, 'x');
   t.equal(failures.length, 0);
   t.same([...(sequencesOf(cluster).get(key) ?? [])], [1]);
@@ -252,8 +252,8 @@ t.test(
 t.test('a batch whose outcome is not known survives a split between its keys', async (t) => {
   const { cluster, client } = await setUp(t, { partitioning: Partitioning.RANGE });
   await client.set('warm', 'up');
-  cluster.trick = () => {
-    cluster.trick = () => null;
+  cluster.fault = () => {
+    cluster.fault = () => null;
     cluster.splitAfterwards(100, Buffer.from('m'), 200);
     return 'breakAfter';
   };
@@ -281,7 +281,7 @@ t.test('follower reads are spread over voters, and stale reads over all replicas
 
 t.test('a cluster mismatch is a final error, reported immediately', async (t) => {
   const { cluster, client } = await setUp(t);
-  cluster.trick = () =>
+  cluster.fault = () =>
     failure('wrong cluster', { $case: 'clusterMismatch', value: { requestedClusterId: 77, actualClusterId: 78 } });
   const error = await errorOf(client.get('k'));
   t.equal(error.code, 'CLUSTER_MISMATCH');

@@ -1,16 +1,16 @@
 import type { Test } from 'tap';
 import type { ConnectOptions } from '../../../src/client/index.js';
 import { SkerryClient, SkerryError } from '../../../src/client/index.js';
-import type { FakeOptions } from './fake_cluster.js';
-import { FakeCluster } from './fake_cluster.js';
+import type { MockOptions } from './mock_servers.js';
+import { MockServers } from './mock_servers.js';
 
-/** Starts a fake cluster and a client, which are both closed when the test ends. */
+/** Starts mock servers and a client, which are all closed when the test ends. */
 export async function setUp(
   test: Test,
-  options: FakeOptions = {},
+  options: MockOptions = {},
   connect: Partial<ConnectOptions> = {},
-): Promise<{ cluster: FakeCluster; client: SkerryClient }> {
-  const cluster = await FakeCluster.start(options);
+): Promise<{ cluster: MockServers; client: SkerryClient }> {
+  const cluster = await MockServers.start(options);
   const client = await SkerryClient.connect({ placement: cluster.placement, timeoutMs: 8_000, ...connect });
   test.teardown(() => {
     client.close();
@@ -31,7 +31,7 @@ export async function errorOf(promise: Promise<unknown>): Promise<SkerryError> {
 }
 
 /** Returns the `number`-th test key that lies in a shard. */
-export function keyIn(cluster: FakeCluster, shardId: number, number = 0): string {
+export function keyIn(cluster: MockServers, shardId: number, number = 0): string {
   for (let i = 0, found = 0; ; i++) {
     const key = `key-${i}`;
     if (cluster.shardOf(key).shard.shardId === shardId && found++ === number) return key;

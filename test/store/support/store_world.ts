@@ -5,7 +5,7 @@ import { silentLogger } from '../../../src/base/logger.js';
 import { Prng } from '../../../src/base/prng.js';
 import { CachedEngine } from '../../../src/engine/cached_engine.js';
 import { cacheBytesMin } from '../../../src/engine/limits.js';
-import { MemoryEngine } from '../../../src/engine/memory/memory_engine.js';
+import type { MemoryEngine } from '../../../src/engine/memory/memory_engine.js';
 import type { LostRows } from '../../../src/engine/rocksdb/rebuild.js';
 import { AccessRules } from '../../../src/gen/skerry/v1/access.js';
 import { type Replica, ReplicaRole, Shard, Store as StoreInfo } from '../../../src/gen/skerry/v1/meta.js';
@@ -18,7 +18,9 @@ import {
 } from '../../../src/gen/skerry/v1/placement.js';
 import type { StreamHandlers } from '../../../src/rpc/channel.js';
 import { openRaftLog } from '../../../src/raftlog/raft_log.js';
-import { MemoryNetwork, MemoryTransport } from '../../../src/testing/simulated/memory_network/memory_network.js';
+import { logDirectory, Machine, type MachineEnvironment } from '../../../src/testing/machines/machine.js';
+import { MachineCluster } from '../../../src/testing/machines/machine_cluster.js';
+import { type MemoryNetwork, MemoryTransport } from '../../../src/testing/simulated/memory_network/memory_network.js';
 import { decodeRow } from '../../../src/wire/row_codec.js';
 import {
   decodeErrorResult,
@@ -38,8 +40,8 @@ import type { Caller } from '../../../store/kv/kv_call.js';
 import { PlacementCalls, type PlacementConnector } from '../../../store/placement/placement_calls.js';
 import { Store } from '../../../store/store.js';
 import { write } from './machine_driver.js';
-import { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
-import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import type { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
+import { VirtualClock, type VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { RecordedVersion } from '../../../store/placement/recorded_version.js';
 import { supportedVersions } from '../../../src/base/cluster_version.js';
 
@@ -159,25 +161,103 @@ export type OpResult =
   | { readonly rows: readonly (readonly [string, string])[]; readonly more: boolean; readonly nextKey: Buffer }
   | { readonly page: CopyPage };
 
+/** A simulated machine whose store has a fixed id and takes its commands from a FakePlacement. */
+class ScriptedStoreMachine extends Machine {
+  /** The running process, or null if the machine is down. */
+  process: WorldStore | null = null;
+  /** The rows that the next start finds missing from the engine. */
+  lostRows: LostRows | null = null;
+  readonly #storeId: number;
+  readonly #placement: FakePlacement;
+  readonly #options: WorldOptions;
+  #incarnation = 0;
+
+  constructor(
+    storeId: number,
+    environment: MachineEnvironment,
+    placement: FakePlacement,
+    seed: number,
+    options: WorldOptions,
+  ) {
+    super(`store-${storeId}`, environment, seed);
+    this.#storeId = storeId;
+    this.#placement = placement;
+    this.#options = options;
+  }
+
+  protected async startProcess(runtime: VirtualRuntime): Promise<void> {
+    const storeId = this.#storeId;
+    const { disk, engine, name: address } = this;
+    const { net } = this.around;
+    const { clusterVersion: version = supportedVersions.max, raftLogCacheBytes: cacheBytesMax } = this.#options;
+    // Tests inspect fatal errors, so the process is not restarted after one.
+    const fatals: Error[] = [];
+    const fatal = (error: Error): void => void fatals.push(error);
+    const common = { runtime, logger: silentLogger, disk: disk.mount(runtime) };
+    const cache = cacheBytesMax === undefined ? {} : { cacheBytesMax };
+    const log = { directory: logDirectory, segmentBytes: 128 * 1024, onFatal: fatal };
+    const raftLog = await openRaftLog({ ...common, ...log, ...cache });
+    const incarnation = ++this.#incarnation;
+    const host = { hostId: storeId, clusterId, incarnation, runtime, logger: silentLogger };
+    const transport = new MemoryTransport({ ...host, network: net.storeRaft, address });
+    net.join(address, net.storeRaft, storeId, runtime);
+    const store = await Store.open({
+      ...common,
+      clusterId,
+      storeId,
+      incarnation,
+      engine: new CachedEngine(engine, cacheBytesMin),
+      raftLog,
+      transport,
+      connector: this.#placement.connector(storeId, runtime),
+      members: new PlacementCalls(['placement'], runtime),
+      lostRows: this.lostRows,
+      clusterVersion: new RecordedVersion({ active: version, required: version }, () => undefined),
+      registration: { address, recorded: () => undefined },
+      uptimeMs: () => runtime.uptimeMs(),
+      dataDirectory: '/',
+      stagingDirectory: '/staging',
+      reportIntervalMs: 1_000,
+      capacityBytes: 0,
+      diskReserveBytes: this.#options.diskReserveBytes ?? 0,
+      fatal,
+    });
+    await store.start();
+    this.process = { storeId, runtime, disk, engine, store, fatals };
+  }
+
+  protected forgetProcess(): void {
+    this.process = null;
+    this.#placement.sessions.delete(this.#storeId);
+  }
+}
+
 /**
- * Runs complete stores in one process on a virtual clock, network and disk, with a passive placement service.
+ * A simulated cluster without placement members. Its stores are complete, and the test sends them the
+ * commands that placement would send.
  */
 export class StoreWorld {
   readonly clock = new VirtualClock();
   readonly placement = new FakePlacement();
   readonly network: MemoryNetwork;
+  /** The running stores. */
   readonly stores = new Map<number, WorldStore>();
   readonly #options: WorldOptions;
   readonly #prng: Prng;
-  readonly #disks = new Map<number, MemoryDisk>();
-  readonly #engines = new Map<number, MemoryEngine>();
-  #incarnation = 0;
+  readonly #cluster: MachineCluster;
+  readonly #machines = new Map<number, ScriptedStoreMachine>();
+  #startFailure: Error | null = null;
   #nextOpId = 1;
 
   private constructor(seed: number, options: WorldOptions) {
     this.#options = options;
     this.#prng = new Prng(seed);
-    this.network = new MemoryNetwork({ runtime: new VirtualRuntime(this.clock, this.#prng.nextU32()) });
+    const shape = { stores: 0, placements: 0, clockDrift: 0, syncMs: 0, diskBytes: 2 ** 40 };
+    this.#cluster = new MachineCluster(this.clock, shape, this.#prng.nextU32(), {
+      note: () => undefined,
+      unexpected: (error) => (this.#startFailure = error),
+    });
+    this.network = this.#cluster.net.storeRaft;
   }
 
   static async start(stores = 3, seed = 1, options: WorldOptions = {}): Promise<StoreWorld> {
@@ -200,31 +280,30 @@ export class StoreWorld {
 
   async startStore(storeId: number, lostRows: LostRows | null = null): Promise<void> {
     this.placement.addStore(storeId);
-    await this.clock.resolve(this.#open(storeId, lostRows));
+    const machine =
+      this.#machines.get(storeId) ??
+      new ScriptedStoreMachine(storeId, this.#cluster.around, this.placement, this.#prng.nextU32(), this.#options);
+    this.#machines.set(storeId, machine);
+    machine.lostRows = lostRows;
+    machine.boot();
+    await this.clock.resolve(machine.booted());
+    if (machine.process === null) throw new Error(`store ${storeId} did not start`, { cause: this.#startFailure });
+    this.stores.set(storeId, machine.process);
   }
 
   /** Simulates a power failure, which may lose unsynced data. */
   async crashStore(storeId: number): Promise<void> {
-    const { runtime, disk, engine } = this.store(storeId);
     this.stores.delete(storeId);
-    this.placement.sessions.delete(storeId);
-    runtime.kill();
-    this.network.unlisten(`store-${storeId}`, storeId);
-    for (const other of this.#disks.keys()) if (other !== storeId) this.network.disconnect(storeId, other);
-    disk.powerCut();
-    this.#engines.set(
-      storeId,
-      engine.crash(() => this.#prng.random()),
-    );
+    this.#machine(storeId).powerCut();
     await this.clock.settle();
   }
 
+  /** Shuts a store down gracefully. */
   async stopStore(storeId: number): Promise<void> {
-    const { store, engine } = this.store(storeId);
+    const { store } = this.store(storeId);
     this.stores.delete(storeId);
     await this.clock.resolve(store.close());
-    await this.clock.resolve(engine.close());
-    this.#engines.set(storeId, engine.reopen());
+    this.#machine(storeId).kill();
   }
 
   async close(): Promise<void> {
@@ -327,48 +406,8 @@ export class StoreWorld {
     return this.op(storeId, OpKind.get, Buffer.from(key), change);
   }
 
-  async #open(storeId: number, lostRows: LostRows | null): Promise<void> {
-    const runtime = new VirtualRuntime(this.clock, this.#prng.nextU32());
-    const disk = this.#disks.get(storeId) ?? new MemoryDisk({ prng: new Prng(this.#prng.nextU32()) });
-    const engine = this.#engines.get(storeId) ?? new MemoryEngine();
-    this.#disks.set(storeId, disk);
-    this.#engines.set(storeId, engine);
-    const fatals: Error[] = [];
-    const fatal = (error: Error): void => void fatals.push(error);
-    const log = { disk, directory: '/raftlog', runtime, logger: silentLogger, segmentBytes: 128 * 1024 };
-    const { raftLogCacheBytes: cacheBytesMax } = this.#options;
-    const cache = cacheBytesMax === undefined ? {} : { cacheBytesMax };
-    const raftLog = await openRaftLog({ ...log, ...cache, onFatal: fatal });
-    const incarnation = ++this.#incarnation;
-    const address = `store-${storeId}`;
-    const host = { hostId: storeId, clusterId, incarnation, runtime, logger: silentLogger };
-    const transport = new MemoryTransport({ ...host, network: this.network, address });
-    const { clusterVersion: version = supportedVersions.max } = this.#options;
-    const store = await Store.open({
-      clusterId,
-      storeId,
-      incarnation,
-      runtime,
-      logger: silentLogger,
-      disk,
-      engine: new CachedEngine(engine, cacheBytesMin),
-      raftLog,
-      transport,
-      connector: this.placement.connector(storeId, runtime),
-      members: new PlacementCalls(['placement'], runtime),
-      lostRows,
-      clusterVersion: new RecordedVersion({ active: version, required: version }, () => undefined),
-      registration: { address, recorded: () => undefined },
-      uptimeMs: () => runtime.uptimeMs(),
-      dataDirectory: '/',
-      stagingDirectory: '/staging',
-      reportIntervalMs: 1_000,
-      capacityBytes: 0,
-      diskReserveBytes: this.#options.diskReserveBytes ?? 0,
-      fatal,
-    });
-    await store.start();
-    this.stores.set(storeId, { storeId, runtime, disk, engine, store, fatals });
+  #machine(storeId: number): ScriptedStoreMachine {
+    return must(this.#machines.get(storeId), `the machine of store ${storeId}`);
   }
 }
 

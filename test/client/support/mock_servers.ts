@@ -11,17 +11,11 @@ import type { WatchRoutesRequest, WatchRoutesResponse } from '../../../src/gen/s
 import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import { FakePort, type FakeStream } from './fake_port.js';
 
-/**
- * A cluster for client tests: in-process servers with fake stores and a fake placement member. The stores
- * respond from the true state (leaders, epochs, rows), and placement responds from a route map. A test
- * changes the state without updating the map, or makes individual operations fail, and checks that the client
- * recovers.
- */
 export const clusterId = 77;
 export const keyspaceId = 3;
 
 /** A fault injector. It returns what to do instead of serving an operation, or null to serve it. */
-export type Trick = (op: BatchOp, storeId: number) => ErrorReply | 'ignore' | 'breakBefore' | 'breakAfter' | null;
+export type Fault = (op: BatchOp, storeId: number) => ErrorReply | 'ignore' | 'breakBefore' | 'breakAfter' | null;
 
 type Result = BatchResult['result'];
 
@@ -31,7 +25,7 @@ interface FakeShard {
   term: number;
 }
 
-export interface FakeOptions {
+export interface MockOptions {
   readonly stores?: number;
   readonly shards?: number;
   readonly partitioning?: Partitioning;
@@ -41,7 +35,16 @@ export interface FakeOptions {
   readonly pageRows?: number;
 }
 
-export class FakeCluster {
+/**
+ * Scripted mocks of the servers that a client talks to. They speak the wire protocol on loopback ports, but
+ * run no Raft, storage or placement code, so this is not a cluster. Use it only for responses that real
+ * servers cannot be made to give on demand.
+ *
+ * The mock stores respond from the true state (leaders, epochs, rows), and the mock placement member responds
+ * from a route map. A test changes the state without updating the map, or makes individual operations fail,
+ * and checks that the client recovers.
+ */
+export class MockServers {
   readonly shards = new Map<number, FakeShard>();
   readonly partitioning: Partitioning;
   /** The values, keyed by the encoded key as latin1. */
@@ -53,11 +56,11 @@ export class FakeCluster {
   floorsHeld = true;
   readonly #floors = new Map<number, number>();
   readonly operations: { op: BatchOp; storeId: number }[] = [];
-  trick: Trick = () => null;
+  fault: Fault = () => null;
   bootstrapped = true;
   /** If true, a route watch is accepted but sends nothing. */
   withholdWatch = false;
-  placementTrick: (method: string) => ErrorReply | null = () => null;
+  placementFault: (method: string) => ErrorReply | null = () => null;
   readonly calls = new Map<string, number>();
   readonly #stores = new Map<number, FakePort>();
   readonly #watchers = new Set<ServerWritableStream<WatchRoutesRequest, WatchRoutesResponse>>();
@@ -68,7 +71,7 @@ export class FakeCluster {
   #nextSession = 9_000;
   readonly #onWatch: (() => void)[] = [];
 
-  private constructor(options: FakeOptions) {
+  private constructor(options: MockOptions) {
     this.partitioning = options.partitioning ?? Partitioning.HASH;
     this.#pageRows = options.pageRows ?? 1_000;
     const stores = options.stores ?? 3;
@@ -100,8 +103,8 @@ export class FakeCluster {
     });
   }
 
-  static async start(options: FakeOptions = {}): Promise<FakeCluster> {
-    const cluster = new FakeCluster(options);
+  static async start(options: MockOptions = {}): Promise<MockServers> {
+    const cluster = new MockServers(options);
     for (let storeId = 1; storeId <= (options.stores ?? 3); storeId++) await cluster.startStore(storeId);
     await cluster.startPlacement();
     cluster.publish();
@@ -229,7 +232,7 @@ export class FakeCluster {
         callback: sendUnaryData<R | { error: ErrorReply }>,
       ) => {
         this.calls.set(name, (this.calls.get(name) ?? 0) + 1);
-        const error = this.placementTrick(name);
+        const error = this.placementFault(name);
         callback(null, error === null ? answer(call.request) : { ...answer(call.request), error });
       };
     };
@@ -298,7 +301,7 @@ export class FakeCluster {
     let broken = false;
     for (const op of request.ops) {
       this.operations.push({ op, storeId });
-      const trick = this.trick(op, storeId);
+      const trick = this.fault(op, storeId);
       if (trick === 'ignore') continue;
       if (trick === 'breakBefore') broken = true;
       else if (trick === 'breakAfter') {
