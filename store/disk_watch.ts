@@ -77,10 +77,16 @@ export class DiskWatch {
     if (level === this.#level) return;
     this.#level = level;
     if (scarce)
-      logger.error({ room: level, freeBytes, diskReserveBytes }, 'the disk is nearly full: writes are refused');
+      logger.error(
+        { room: level, freeBytes, diskReserveBytes },
+        'the disk is nearly full: writes are rejected until space is freed',
+      );
     else if (level === 'full') {
       const { diskBytes, diskBytesMax, liveBytes } = log;
-      logger.error({ diskBytes, diskBytesMax, liveBytes }, 'the Raft log is near its size bound: writes are refused');
+      logger.error(
+        { diskBytes, diskBytesMax, liveBytes },
+        'the Raft log is near its size limit: writes are rejected until it is compacted',
+      );
     } else logger.info({ freeBytes }, 'the disk has free space again: writes are accepted');
     this.#setLevel(level);
   }

@@ -165,7 +165,7 @@ function readIdentity(path: string): StoreIdentity | null {
   const identity = parseIdentity(text);
   if (identity === null) {
     throw new StoreDirectoryError(
-      `${join(path, 'identity')} is damaged: restore it, or start with an empty data directory`,
+      `${join(path, 'identity')} is corrupt: restore it, or start with an empty data directory`,
     );
   }
   if (identity.formatVersion === 1) throw new StoreDirectoryError(needsMigration(path));

@@ -83,7 +83,7 @@ export class StoreServer {
       members,
       connector,
       store: () => this.#asRegistered(),
-      refused: ({ message }) => options.fatal(new StoreDirectoryError(`placement refuses this store: ${message}`)),
+      refused: ({ message }) => options.fatal(new StoreDirectoryError(`placement rejected this store: ${message}`)),
     });
   }
 

@@ -227,7 +227,7 @@ class KeyspaceRestore {
   async #raiseRevision(mutation: Mutation): Promise<void> {
     const { client, plan } = this.#context;
     const written = await client.write({ mutations: [mutation], after: plan.revision }, timeout);
-    if (!written.ok) throw new Error('a write without checks has failed');
+    if (!written.ok) throw new Error('an unconditional write was not applied');
     if (written.revision > plan.revision) return;
     const behindMs = Math.ceil((plan.revision - written.revision) / 1000);
     throw new BackupError(

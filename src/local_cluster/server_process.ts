@@ -71,7 +71,7 @@ export class ServerProcess {
 
   /** Starts the server and waits until it is ready. @throws Error with the last lines of its output */
   async start(): Promise<void> {
-    if (this.#child !== null) throw new Error(`${this.name} runs already`);
+    if (this.#child !== null) throw new Error(`${this.name} is already running`);
     const root = this.#spec.root?.() ?? packageRoot;
     const child = spawn(
       process.execPath,
@@ -105,7 +105,7 @@ export class ServerProcess {
       const fail = (why: string): void => {
         timer.cancel();
         child.kill('SIGKILL');
-        reject(new Error(`${this.name} ${why}; it said:\n${last.join('\n')}\n(log: ${this.logFile})`));
+        reject(new Error(`${this.name} ${why}; its last output was:\n${last.join('\n')}\n(log: ${this.logFile})`));
       };
       const timer = realTimers.timeout(readyMsMax, () => fail(`was not ready within ${readyMsMax} ms`));
       const follow = (input: NodeJS.ReadableStream | null, onLine: (line: string) => void): void => {

@@ -61,7 +61,7 @@ class GrpcChannel implements RpcChannel {
         over: ({ code, message }) => {
           timer.cancel();
           if (code !== 0) reject(new RpcError(code === unimplemented ? 'unimplemented' : 'failed', message));
-          else if (reply === null) reject(new RpcError('failed', 'an empty reply'));
+          else if (reply === null) reject(new RpcError('failed', 'the server sent an empty response'));
           else resolve(reply);
         },
       });

@@ -211,7 +211,7 @@ export class RemoteHost {
     this.#refusal = refusal.reason;
     this.#logger.error(
       { reason: refusal.reason, detail: refusal.message, address: this.#address, retryMs: refusedRetryMs },
-      'host refused; check cluster id, host ids, addresses and Raft timing',
+      'the remote host rejected the handshake; check cluster id, host ids, addresses and Raft timing',
     );
     this.#drop();
     this.#dialAfter(refusedRetryMs * (1 + this.#context.runtime.random() / 2));

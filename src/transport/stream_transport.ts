@@ -200,7 +200,7 @@ export class StreamTransport {
   }
 
   #refuse(stream: FrameStream, reason: string, message: string): null {
-    this.#context.logger.warn({ reason, detail: message }, 'incoming stream refused');
+    this.#context.logger.warn({ reason, detail: message }, 'rejected an incoming stream');
     stream.destroy(message);
     return null;
   }

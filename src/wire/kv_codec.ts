@@ -137,7 +137,7 @@ export function decodeBatchRequest(frame: Buffer): WireBatchRequest {
 
 /** The length is limited because the token is hashed before the client is authenticated. */
 function tokenOf(bytes: Buffer): string {
-  if (bytes.length > tokenBytesMax) throw new WireError(`a token has at most ${tokenBytesMax} bytes`);
+  if (bytes.length > tokenBytesMax) throw new WireError(`a token can have at most ${tokenBytesMax} bytes`);
   return bytes.toString('utf8');
 }
 

@@ -23,7 +23,7 @@ export function decoded<T>(codec: Pick<Codec<T>, 'decode'>, bytes: Buffer): T {
   try {
     return codec.decode(bytes);
   } catch (cause) {
-    throw new WireError('a malformed message', { cause });
+    throw new WireError('the message is malformed', { cause });
   }
 }
 

@@ -65,7 +65,7 @@ export function decodeSnapshotFrame(bytes: Buffer): SnapshotFrame {
     if (decode === undefined) reader.skip(tag);
     else frame = decode(reader.bytes());
   }
-  if (frame === null) throw new WireError('a snapshot frame without content');
+  if (frame === null) throw new WireError('a snapshot frame has no content');
   return frame;
 }
 

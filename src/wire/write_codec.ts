@@ -374,10 +374,10 @@ function readMutation(reader: Reader): Mutation {
       kind = 'deleteRange';
       value = reader.bytes();
     } else if (tag === mutationDeleteTag) {
-      if (!reader.bool()) throw new WireError('the delete field of a mutation is false');
+      if (!reader.bool()) throw new WireError('the delete field of a mutation must be true if it is set');
       kind = 'delete';
     } else if (tag === mutationTouchTag) {
-      if (!reader.bool()) throw new WireError('the touch field of a mutation is false');
+      if (!reader.bool()) throw new WireError('the touch field of a mutation must be true if it is set');
       kind = 'touch';
     } else if (tag === mutationSwapTag) {
       kind = 'swap';
@@ -404,14 +404,14 @@ function readMutation(reader: Reader): Mutation {
       return { kind, key, expected, value };
     case 'fold': {
       const by = foldingOf(folding);
-      if (by === undefined || value?.length !== counterBytes) throw new WireError('a malformed counter operation');
+      if (by === undefined || value?.length !== counterBytes) throw new WireError('the counter operation is malformed');
       const fold = { kind, key, by, operand: value, expireInMs };
       return keepExpiry ? { ...fold, keepExpiry } : fold;
     }
     case 'touch':
       return { kind, key, expireInMs, expiresAtMs };
     case null:
-      throw new WireError('a mutation without an operation');
+      throw new WireError('a mutation must have an operation');
   }
 }
 

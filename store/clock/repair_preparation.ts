@@ -113,7 +113,7 @@ export class RepairPreparation implements RepairHost<ShardStateMachine> {
     if (skipped > 0) {
       logger.warn(
         { shardId: machine.shardId, entries: skipped },
-        'these entries keep their late expiry after the repair',
+        'time repair cannot correct the expiry of these entries; they will expire late',
       );
     }
     return rows;

@@ -57,7 +57,10 @@ export class TimeRepair {
     const { clock, runtime, logger, reportNow } = this.#options;
     this.#latestRepairId = repairId;
     if (acceptClock) {
-      logger.warn({ stepMs: Math.round(clock.trusted.deviationMs) }, 'accepting the wall clock on request');
+      logger.warn(
+        { stepMs: Math.round(clock.trusted.deviationMs) },
+        'accepting the wall clock as an administrator requested',
+      );
       clock.acceptWallClock();
       await sleep(runtime, clockSettleMs);
     }
@@ -101,7 +104,7 @@ export class TimeRepair {
         await new Promise<ProposalOutcome>((resolve) => proposeAdmin(group, command, resolve));
       }
       if (machine.timeEpoch !== timeEpoch) {
-        logger.warn({ shardId, leadMs }, 'set back the time of a shard');
+        logger.warn({ shardId, leadMs }, 'time repair moved the clock of a shard back');
         break;
       }
       await sleep(runtime, repairRetryMs);

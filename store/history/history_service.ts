@@ -93,7 +93,8 @@ export class HistoryService {
   /** Decodes, validates and authorizes an operation. @throws WireError */
   check(body: Buffer, machine: ShardStateMachine, rights: Rights | null): HistoryRequest | TypedError {
     const { request, ...op } = decodeRare(HistoryOp, body);
-    if (request === undefined) return invalidArgument('op', 'MALFORMED', 'this store does not know this request');
+    if (request === undefined)
+      return invalidArgument('op', 'MALFORMED', 'this store does not support this request: upgrade the store');
     const { shard } = machine;
     const span = { startKey: viewOf(op.startKey), endKey: viewOf(op.endKey), prefix: viewOf(op.prefix) };
     const decoded = { ...span, request, version: epochOf(shard).version };
@@ -132,7 +133,7 @@ export class HistoryService {
         if (after < Number.MAX_SAFE_INTEGER && (position.length === 0 || position.length >= positionHeadBytes)) {
           return checkSpan({ startKey: viewOf(position).subarray(positionHeadBytes), endKey: noKey });
         }
-        return invalidArgument('position', 'MALFORMED', 'the position is not that of an earlier page');
+        return invalidArgument('position', 'MALFORMED', 'the position must be one that an earlier page returned');
       }
       case 'setRetention':
         return request.value === 0 || (request.value >= retainMsMin && request.value <= retainMsMax)

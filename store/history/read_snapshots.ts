@@ -62,7 +62,7 @@ export class ReadSnapshots {
   execute(op: WireOp, caller: Caller, rights: Rights | null): TypedError | null {
     const { admission } = this.#options;
     const decoded = op.body.length > rareBytesMax ? undefined : tryDecode(ReadSnapshotOp, op.body);
-    if (decoded === undefined) return invalidArgument('op', 'MALFORMED', 'a malformed snapshot request');
+    if (decoded === undefined) return invalidArgument('op', 'MALFORMED', 'the snapshot request is malformed');
     const { keyspaceId, snapshotId } = decoded;
     if (rights?.in(keyspaceId).read.isEmpty === true) return permissionDenied(rights.user, 'read', keyspaceId);
     const span = { startKey: viewOf(decoded.startKey), endKey: viewOf(decoded.endKey), prefix: viewOf(decoded.prefix) };
@@ -98,7 +98,8 @@ export class ReadSnapshots {
     caller: Caller,
     rights: Rights | null,
   ): Promise<Outcome> {
-    if (request === undefined) return invalidArgument('op', 'MALFORMED', 'this store does not know this request');
+    if (request === undefined)
+      return invalidArgument('op', 'MALFORMED', 'this store does not support this request: upgrade the store');
     if (request.$case === 'release') return this.#close(name).then(() => ({}));
     if (request.$case === 'open' && !this.#open.has(name)) {
       if (this.#open.size >= readSnapshotsMax) {

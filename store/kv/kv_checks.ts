@@ -40,7 +40,11 @@ export function checkWrite(
   const { mutations, step } = write;
   const { checks = [], partOf } = write.command;
   if (partOf.length > sessionSequencesMax) {
-    return invalidArgument('part_of', 'BATCH_TOO_LARGE', `a write is part of at most ${sessionSequencesMax} others`);
+    return invalidArgument(
+      'part_of',
+      'BATCH_TOO_LARGE',
+      `a write can be part of at most ${sessionSequencesMax} others`,
+    );
   }
   if (step !== null) {
     const wrongStep = checkStep(shard, keys, write, step, revisions);
@@ -167,7 +171,7 @@ export function checkKeys(shard: Shard, keys: ShardKeys, userKeys: readonly Buff
     if (error !== null) return error;
   }
   if (userKeys.length > commandOpsMax) {
-    return invalidArgument('keys', 'BATCH_TOO_LARGE', `a request has at most ${commandOpsMax} keys`);
+    return invalidArgument('keys', 'BATCH_TOO_LARGE', `a request can have at most ${commandOpsMax} keys`);
   }
   return engineKeys;
 }
@@ -176,13 +180,13 @@ export function checkKeys(shard: Shard, keys: ShardKeys, userKeys: readonly Buff
 export function checkSpan({ startKey, endKey, prefix }: KeySpan & { readonly prefix?: Buffer }): TypedError | null {
   const boundBytesMax = keyBytesMax + tokenBytes + 1;
   if (Math.max(startKey.length, endKey.length, prefix?.length ?? 0) <= boundBytesMax) return null;
-  return invalidArgument('range', 'KEY_TOO_LARGE', `a bound or prefix has at most ${boundBytesMax} bytes`);
+  return invalidArgument('range', 'KEY_TOO_LARGE', `a bound or prefix can have at most ${boundBytesMax} bytes`);
 }
 
 function checkRange(start: Buffer, end: Buffer): TypedError | null {
   const boundBytesMax = keyBytesMax + tokenBytes;
   if (start.length > boundBytesMax || end.length > boundBytesMax)
-    return invalidArgument('delete_range', 'KEY_TOO_LARGE', `a bound has at most ${boundBytesMax} bytes`);
+    return invalidArgument('delete_range', 'KEY_TOO_LARGE', `a bound can have at most ${boundBytesMax} bytes`);
   if (end.length > 0 && Buffer.compare(start, end) >= 0)
     return invalidArgument('delete_range', 'RANGE_EMPTY', 'the end of a range must be greater than its start');
   return null;
@@ -191,10 +195,10 @@ function checkRange(start: Buffer, end: Buffer): TypedError | null {
 function checkKey(key: Uint8Array): TypedError | null {
   if (key.length === 0) return invalidArgument('key', 'KEY_EMPTY', 'a key must not be empty');
   if (key.length > keyBytesMax)
-    return invalidArgument('key', 'KEY_TOO_LARGE', `a key has at most ${keyBytesMax} bytes`);
+    return invalidArgument('key', 'KEY_TOO_LARGE', `a key can have at most ${keyBytesMax} bytes`);
   return null;
 }
 
 function valueTooLarge(field: string): TypedError {
-  return invalidArgument(field, 'VALUE_TOO_LARGE', `a value has at most ${valueBytesMax} bytes`);
+  return invalidArgument(field, 'VALUE_TOO_LARGE', `a value can have at most ${valueBytesMax} bytes`);
 }

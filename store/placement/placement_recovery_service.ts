@@ -116,7 +116,7 @@ async function fence({ store, logger }: RecoveryServiceOptions, { memberList }: 
     generation <= (known?.generation ?? 0) ||
     memberList.version <= (known?.version ?? 0)
   ) {
-    return { error: failedPrecondition('GENERATION_TAKEN', 'another recovery has reached the store first') };
+    return { error: failedPrecondition('GENERATION_TAKEN', 'the store is already part of another placement recovery') };
   }
   await store.addresses.updateMembers(memberList);
   logger.warn({ generation, members: memberList.members }, 'placement is being recovered: ignoring its old members');

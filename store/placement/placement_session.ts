@@ -184,7 +184,7 @@ export class PlacementSession {
     // A recovery that ran without this store may not know it.
     if (error.detail?.$case === 'storeNotFound') registration.recorded('');
     if (!members.isForeign(address, error, logger)) {
-      logger.warn({ address, error: error.message }, 'the placement service refused a frame');
+      logger.warn({ address, error: error.message }, 'the placement service rejected a session message');
     }
     this.#ended(address, error.message);
   }

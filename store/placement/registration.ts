@@ -157,7 +157,7 @@ export class Registration {
       await sleep(runtime, pauseMs);
       if (this.#stopped) throw new Error('the store is stopping');
       const known = { address, problem, members: members.addresses };
-      if (!warned) logger.warn(known, 'placement does not answer yet: retrying');
+      if (!warned) logger.warn(known, 'placement is not responding yet; retrying');
     }
   }
 }

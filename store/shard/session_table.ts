@@ -191,7 +191,7 @@ export class SessionTable {
       const findings = session.reports.find((report) => report.sequence === one)?.findings ?? noFindings;
       return { revision: session.revisions[at] ?? 0, findings };
     }
-    throw new Error('a duplicate is on record');
+    throw new Error('the session table has no result for a duplicate write');
   }
 
   /** Records the result of a write at a log index. `outcome` is null if one of its conditions failed. */

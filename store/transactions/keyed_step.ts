@@ -19,10 +19,10 @@ export interface KeyedStep {
 /** @throws WireError */
 export function decodeStep(bytes: Buffer, shard: ShardKeys): KeyedStep {
   const content = decoded(TransactionStep, bytes).step;
-  if (content === undefined) throw new WireError('a transaction step of an unknown kind');
+  if (content === undefined) throw new WireError('the transaction step has an unknown kind');
   const owners = content.$case === 'settle' ? content.value.settlements : [content.value];
   if (owners.some(({ id }) => id === undefined || id.sessionId === 0)) {
-    throw new WireError('a transaction without an id');
+    throw new WireError('a transaction must have an id');
   }
   const step = { content, keys: [], lockedRanges: [] };
   switch (content.$case) {
@@ -44,7 +44,7 @@ export function decodeStep(bytes: Buffer, shard: ShardKeys): KeyedStep {
       return { content, keys: lockedRanges.map(({ start }) => start), lockedRanges };
     }
     case 'release':
-      if (content.value.range === undefined) throw new WireError('a release step without a range');
+      if (content.value.range === undefined) throw new WireError('a release step must have a range');
       return { ...step, keys: [shard.ofEncoded(content.value.range.startKey)] };
     case 'reserve':
       return step;
@@ -52,13 +52,13 @@ export function decodeStep(bytes: Buffer, shard: ShardKeys): KeyedStep {
 }
 
 function checkedKey(key: Uint8Array): Buffer {
-  if (key.length === 0 || key.length > keyBytesMax) throw new WireError('a transaction without a key');
+  if (key.length === 0 || key.length > keyBytesMax) throw new WireError('a transaction must have a key');
   return Buffer.from(key);
 }
 
 function engineRange(shard: ShardKeys, { startKey, endKey }: EncodedRange): RowRange {
   const range = shard.rangeOfEncoded(startKey, endKey);
-  if (range.start.compare(range.end) >= 0) throw new WireError('a lock on an empty range');
+  if (range.start.compare(range.end) >= 0) throw new WireError('a range lock must not have an empty range');
   return range;
 }
 

@@ -71,7 +71,7 @@ function checkSizes({ content, keys, lockedRanges }: KeyedStep): TypedError | nu
   const bounds = [...reserved, ...ranges.flatMap(({ startKey, endKey, prefix }) => [startKey, endKey, prefix])];
   const isTooLong =
     others.some(({ length }) => length > keyBytesMax) || bounds.some(({ length }) => length > boundBytesMax);
-  return isTooLong ? invalidArgument('key', 'KEY_TOO_LARGE', `a key has at most ${keyBytesMax} bytes`) : null;
+  return isTooLong ? invalidArgument('key', 'KEY_TOO_LARGE', `a key can have at most ${keyBytesMax} bytes`) : null;
 }
 
 function rangesOf({ $case, value }: StepContent): readonly EncodedRange[] {

@@ -174,5 +174,5 @@ t.test('a running store, a missing directory and a foreign directory each fail w
   await refused([path, '--shard', '9'], exitCodes.notFound, /no shard 9/);
   await refused([path, '--entries'], exitCodes.usage, /--entries requires --shard/);
   writeFileSync(join(path, 'identity'), 'garbage');
-  await refused([path], exitCodes.failure, /identity is damaged/);
+  await refused([path], exitCodes.failure, /identity is corrupt/);
 });

@@ -227,7 +227,7 @@ t.test('a directory in use, an address in use and a rejection by placement give 
   const known = await startStore(placement, dataDir);
   await placement.heard((frame) => (frame.store?.incarnation ?? 0) === 2);
   while (known.fatals.length === 0) await new Promise<void>((resolve) => setImmediate(resolve));
-  t.match(known.fatals[0], { name: 'StoreDirectoryError', message: /placement refuses this store: STORE_TOMBSTONE/ });
+  t.match(known.fatals[0], { name: 'StoreDirectoryError', message: /placement rejected this store: STORE_TOMBSTONE/ });
   await known.server.close();
 });
 

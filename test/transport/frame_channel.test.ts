@@ -117,7 +117,7 @@ t.test('a failed connection attempt reports the reason', async (t) => {
   t.match(await channelTo(t, 'no address').connected(waitMs), /no address is not host:port/);
   t.match(await channelTo(t, free).connected(50), /no connection to .* within 50 ms/, 'accepted, and nothing said');
   const http = await listening(t, (socket) => void socket.end('HTTP/1.1 400 Bad Request\r\n\r\n'));
-  t.match(await channelTo(t, http).connected(waitMs), /does not speak the protocol of Skerry/);
+  t.match(await channelTo(t, http).connected(waitMs), /does not use the Skerry protocol/);
   const host = await listening(t, (socket) => void socket.write(encodePreamble('exchange')));
   t.match(await channelTo(t, host).connected(waitMs), /expected a stream of kind client, but received exchange/);
   const closed = channelTo(t, free);

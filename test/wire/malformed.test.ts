@@ -84,7 +84,7 @@ t.test('unknown fields of every wire type are skipped', (t) => {
 t.test('an oversized token is rejected before it is hashed', (t) => {
   const frame = (length: number): Buffer => wire.encodeBatchRequest(1, 2, [], 'x'.repeat(length));
   t.equal(wire.decodeBatchRequest(frame(tokenBytesMax)).token?.length, tokenBytesMax);
-  t.throws(() => wire.decodeBatchRequest(frame(tokenBytesMax + 1)), { message: /a token has at most/ });
+  t.throws(() => wire.decodeBatchRequest(frame(tokenBytesMax + 1)), { message: /a token can have at most/ });
   t.end();
 });
 

@@ -145,7 +145,11 @@ export class Lease implements AsyncDisposable {
     if (this.#size + names.filter((name) => !this.#counts(name)).length > leaseEntriesMax) {
       // Other clients may have deleted entries. A renewal finds that out, so that a retry can succeed.
       if (this.#renewing.size === 0) this.#renewAll();
-      throw invalidArgument('lease', 'LEASE_FULL', `${title} has ${leaseEntriesMax} entries: use several`);
+      throw invalidArgument(
+        'lease',
+        'LEASE_FULL',
+        `${title} has ${leaseEntriesMax} entries, which is the limit: use several leases`,
+      );
     }
     for (const name of names) this.#countWrite(name, 1);
     const sent = this.#moment();

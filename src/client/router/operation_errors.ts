@@ -120,7 +120,7 @@ export function keysInSeveralShardsError(operation: Operation): SkerryError {
     details: { field: 'mutations', reason: 'KEYS_IN_SEVERAL_SHARDS' },
   });
   if (!isUncertain(operation)) return error;
-  return new SkerryError('UNDETERMINED', 'the shard was split while the outcome of an atomic batch was not known', {
+  return new SkerryError('UNDETERMINED', 'the shard was split while the outcome of an atomic batch was unknown', {
     cause: error,
   });
 }

@@ -62,7 +62,7 @@ export function streamKindOf(preamble: Buffer): StreamKind | null {
 
 /** @throws FramingError */
 export function decodePreamble(bytes: Buffer): StreamKind {
-  if (recognize(bytes) !== 'frames') throw new FramingError('the other side does not speak the protocol of Skerry');
+  if (recognize(bytes) !== 'frames') throw new FramingError('the other side does not use the Skerry protocol');
   const [version, number] = bytes.subarray(magic.length);
   if (version !== framingVersion) {
     const message = `the other side uses framing version ${String(version)}, this host version ${framingVersion}`;

@@ -48,7 +48,7 @@ class BoundedReader extends BinaryReader {
   }
 
   #count(): void {
-    if (--this.left < 0) throw new Error('a request with too many elements');
+    if (--this.left < 0) throw new Error('the request has too many elements');
   }
 }
 

@@ -129,7 +129,10 @@ export class Snapshots {
     const hello = frame.kind === 'head' ? frame.hello : null;
     const refusal = checkHello(this.#context.self, hello);
     if (frame.kind !== 'head' || hello === null || refusal !== null) {
-      this.#context.logger.warn({ reason: refusal?.reason, detail: refusal?.message }, 'snapshot stream refused');
+      this.#context.logger.warn(
+        { reason: refusal?.reason, detail: refusal?.message },
+        'rejected an incoming snapshot stream',
+      );
       channel.refuse(refusal?.message ?? '');
       return;
     }
@@ -263,7 +266,7 @@ async function receiveChunks(channel: SnapshotChannel, incoming: IncomingSnapsho
       throw new SnapshotError('broken', `received ${chunks} chunks (${bytes} bytes), but ${sent}`);
     }
     if (frame.kind === 'ack') throw new SnapshotError('broken', `the sender aborted: ${frame.failure}`);
-    if (frame.kind === 'head') throw new SnapshotError('broken', 'the sender sent a second head frame');
+    if (frame.kind === 'head') throw new SnapshotError('broken', 'the sender sent a second header frame');
     const { data, crc32: checksum, sequence } = frame;
     if (sequence !== chunks)
       throw new SnapshotError('broken', `expected chunk ${chunks}, but received chunk ${sequence}`);

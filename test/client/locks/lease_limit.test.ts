@@ -26,7 +26,7 @@ for (const [name, remove] of Object.entries(removals)) {
     const lease = await kv.lease({ ttl });
     const end = fill(lease, 1);
     await Promise.all([kv.set('job/1', 0, { lease }), kv.set('job/1', 1, { lease })]);
-    await t.rejects(kv.set('job/2', 1, { lease }), { message: /entries: use several/ });
+    await t.rejects(kv.set('job/2', 1, { lease }), { message: /which is the limit: use several/ });
     await world.pass(100);
     await remove(kv);
     await t.resolves(kv.set('job/2', 1, { lease }));

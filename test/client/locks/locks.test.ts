@@ -144,7 +144,7 @@ await world.test(t, 'the waiters of a lock and the entries of a lease are limite
   const lease = await kv.lease({ ttl });
   const keys = Array.from({ length: leaseEntriesMax }, (_, i) => Buffer.from(`${i}`));
   lease.begin(keys);
-  t.throws(() => lease.begin([Buffer.from('more')]), { message: /entries: use several/ });
+  t.throws(() => lease.begin([Buffer.from('more')]), { message: /which is the limit: use several/ });
   await lease.release();
   const places = KeyCodec.whole.placesFor('crowded');
   const line = Array.from(
