@@ -44,7 +44,7 @@ void t.test('the in-flight window behaves like a plain list', (t) => {
 void t.test('adding to a full window throws', (t) => {
   const window = new Inflights(1, Infinity);
   window.add(1, 0);
-  t.throws(() => window.add(2, 0), /full window/);
+  t.throws(() => window.add(2, 0), /window is full/);
   t.end();
 });
 
