@@ -40,15 +40,15 @@ export function auditTo(target: string, logger: Logger): Audit {
 }
 
 /** Redacts a request for logging. Byte fields hold keys, values or hashes, so only their length is kept. */
-export function loggable(request: object): Record<string, unknown> {
-  const hidden = (value: unknown): unknown => {
+export function redactRequest(request: object): Record<string, unknown> {
+  const redact = (value: unknown): unknown => {
     if (value instanceof Uint8Array) return `${value.length} bytes`;
-    if (Array.isArray(value)) return value.map(hidden);
-    return typeof value === 'object' && value !== null ? loggable(value) : value;
+    if (Array.isArray(value)) return value.map(redact);
+    return typeof value === 'object' && value !== null ? redactRequest(value) : value;
   };
   return Object.fromEntries(
     Object.entries(request)
       .filter(([name]) => name !== 'clusterId')
-      .map(([name, value]) => [name, hidden(value)]),
+      .map(([name, value]) => [name, redact(value)]),
   );
 }

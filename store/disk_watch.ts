@@ -56,7 +56,7 @@ export class DiskWatch {
    * again, and the last measurement may not include the staged files. With 0, returns whether a new snapshot
    * may start.
    */
-  hasRoomFor(stagedBytes: number): boolean {
+  hasSpaceFor(stagedBytes: number): boolean {
     if (stagedBytes === 0 || this.#level !== 'enough') return this.takesReplicas;
     const fits = this.freeBytes - 2 * stagedBytes >= this.#parts.diskReserveBytes;
     if (!fits) this.#pausedUntilMs = this.#parts.runtime.nowMs() + snapshotPauseMs;

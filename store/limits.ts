@@ -113,7 +113,7 @@ export const streamReplyBytesMax = 16 * 1024 * 1024;
  */
 export const answerBytesMax: number = 64 * 1024 * 1024;
 /** A write response with more results or keys than this waits until its client has capacity for it. */
-export const findingsAtOnceMax = 64;
+export const immediateResultsMax = 64;
 /** Bytes of values per fetch. A larger fetch is split in halves, down to a single value. */
 export const fetchBytesMax: number = 16 * 1024 * 1024;
 /** The same limit for existence checks. */
@@ -270,7 +270,7 @@ export const sizeRefreshShardsMax = 32;
 export const expiryPageRowsMax = 256;
 export const expiryPauseMs = 20;
 /** An entry's hints are spaced by about its TTL divided by this number. More hints use more disk space. */
-export const hintsPerLife = 16;
+export const hintsPerTtl = 16;
 /** Checksums that a store computes at once. Each one holds a view of the engine open. */
 export const checksumsInFlightMax = 4;
 /** Rows and bytes of one page of a checksum: less than a millisecond of the event loop. */

@@ -232,11 +232,11 @@ export class Store {
         addsData: entryAddsData,
         unknownGroup: (fromHost, groupId, message) => this.replicas.unknownGroup(fromHost, groupId, message),
         acceptSnapshot: (groupId, head, stagedBytes) =>
-          this.diskWatch.hasRoomFor(stagedBytes) && this.replicas.acceptSnapshot(groupId, head),
+          this.diskWatch.hasSpaceFor(stagedBytes) && this.replicas.acceptSnapshot(groupId, head),
         onUnknownSender: (groupId, message) => this.replicas.onUnknownSender(groupId, message),
         gone: (groupId, replicaId) => this.#unwanted.ask(groupId, replicaId),
         dataLost: (groupId, replicaId) =>
-          this.replicas.quarantine(groupId, replicaId, 'its data in the Raft log or the engine is damaged'),
+          this.replicas.quarantine(groupId, replicaId, 'its data in the Raft log or the engine is corrupt'),
         forwarded: (_fromHost, payload) => this.kv.forwarded(payload),
         fatal: (error) => this.#fail(error),
       },

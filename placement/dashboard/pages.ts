@@ -132,8 +132,8 @@ function storeDetailOf({ member, work }: Seen, about: About): StoreDetail {
 
 /** Omits decisions that have neither a goal nor a blocking reason. */
 function listPendingChanges({ view }: Seen['work'], decisions: readonly Decision[]): Wish[] {
-  const said = decisions.filter(({ wants, blocker }) => wants !== '' || blocker !== null);
-  return said.slice(0, rowsShownMax).map(({ by, wants, blocker }) => ({
+  const notable = decisions.filter(({ wants, blocker }) => wants !== '' || blocker !== null);
+  return notable.slice(0, rowsShownMax).map(({ by, wants, blocker }) => ({
     by,
     wants,
     heldBy: blocker === null ? '' : describeBlockingReason(blocker, view.nowMs),

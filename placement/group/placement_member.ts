@@ -527,7 +527,7 @@ export class PlacementMember {
       state: () => this.state,
       configured: () => this.#withOwnAddress(members),
       ownId: memberId,
-      poke: () => this.waiters.poke(),
+      notifyWaiters: () => this.waiters.poke(),
     });
     this.#upgrade = new VersionUpgrade({
       ...this.options,

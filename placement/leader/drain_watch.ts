@@ -47,7 +47,7 @@ export class DrainWatch {
       if (samples.length === 0) this.#samples.set(storeId, samples);
       const last = samples.at(-1);
       if (last !== undefined && nowMs - last.atMs < drainSampleMs) continue;
-      samples.push({ atMs: nowMs, load: this.#loadOf(storeId) });
+      samples.push({ atMs: nowMs, load: this.#measureLoad(storeId) });
       while (samples.length > 2 && nowMs - (samples[0]?.atMs ?? nowMs) > drainWindowMs) samples.shift();
     }
   }
@@ -55,23 +55,23 @@ export class DrainWatch {
   /** Returns null if the store is neither being drained nor in maintenance. */
   progress(storeId: number): DrainProgress | null {
     const { state, nowMs } = this.#view;
-    const wanted = state.stores.get(storeId)?.state;
-    if (wanted !== 'draining' && wanted !== 'maintenance') return null;
-    const left = this.#loadOf(storeId);
-    const goes = wanted === 'maintenance' ? { ...left, replicas: 0, bytes: 0 } : left;
-    const isDone = goes.leaders === 0 && goes.replicas === 0;
+    const storeState = state.stores.get(storeId)?.state;
+    if (storeState !== 'draining' && storeState !== 'maintenance') return null;
+    const left = this.#measureLoad(storeId);
+    const toMove = storeState === 'maintenance' ? { ...left, replicas: 0, bytes: 0 } : left;
+    const isDone = toMove.leaders === 0 && toMove.replicas === 0;
     const first = this.#samples.get(storeId)?.[0];
     if (first === undefined || nowMs - first.atMs < drainMeasureMs) {
       return { left, perSecond: null, remainingMs: isDone ? 0 : null };
     }
     const seconds = (nowMs - first.atMs) / 1_000;
     // A store under write load may grow while it is drained. Its byte rate then counts as zero.
-    const rate = (of: keyof DrainLoad): number => Math.max(0, (first.load[of] - left[of]) / seconds);
+    const rate = (metric: keyof DrainLoad): number => Math.max(0, (first.load[metric] - left[metric]) / seconds);
     const perSecond = { leaders: rate('leaders'), replicas: rate('replicas'), bytes: rate('bytes') };
-    return { left, perSecond, remainingMs: isDone ? 0 : remainingMs(goes, perSecond) };
+    return { left, perSecond, remainingMs: isDone ? 0 : remainingMs(toMove, perSecond) };
   }
 
-  #loadOf(storeId: number): DrainLoad {
+  #measureLoad(storeId: number): DrainLoad {
     const { state, leaders } = this.#view;
     const { bytes } = this.#view.useOf(storeId);
     return { leaders: leaders.countOn(storeId), replicas: state.shards.idsOn(storeId).size, bytes };
@@ -81,10 +81,10 @@ export class DrainWatch {
 /** Returns the longest of the three estimates, because leaders are transferred while replicas are copied. */
 function remainingMs(left: DrainLoad, perSecond: DrainLoad): number | null {
   let longest = 0;
-  for (const of of ['leaders', 'replicas', 'bytes'] as const) {
-    if (left[of] === 0) continue;
-    if (perSecond[of] === 0) return null;
-    longest = Math.max(longest, (left[of] * 1_000) / perSecond[of]);
+  for (const metric of ['leaders', 'replicas', 'bytes'] as const) {
+    if (left[metric] === 0) continue;
+    if (perSecond[metric] === 0) return null;
+    longest = Math.max(longest, (left[metric] * 1_000) / perSecond[metric]);
   }
   return Math.ceil(longest);
 }

@@ -384,11 +384,11 @@ export class LeaderWork {
   #refillIds(count: number): void {
     this.#options.proposer.propose({ kind: 'allocateIds', count }).then(
       (first) => {
-        this.#ids.give(first, count);
+        this.#ids.add(first, count);
         this.#options.poke();
       },
       (error: unknown) => {
-        this.#ids.giveUp();
+        this.#ids.failRefill();
         this.#failed(error, 'could not allocate ids');
       },
     );

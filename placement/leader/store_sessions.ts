@@ -46,22 +46,22 @@ export class StoreSessions {
   readonly #runtime: Runtime;
   readonly #state: () => ClusterState;
   readonly #memberList: () => MemberList;
-  readonly #ended: (storeId: number) => void;
+  readonly #onClosed: (storeId: number) => void;
   readonly #catalog: CatalogFeed;
 
-  /** `ended` is called when a store's session closes. */
+  /** `onClosed` is called when a store's session closes. */
   constructor(
     runtime: Runtime,
     state: () => ClusterState,
     memberList: () => MemberList,
-    ended: (storeId: number) => void,
+    onClosed: (storeId: number) => void,
     catalog: CatalogFeed,
   ) {
     this.#catalog = catalog;
     this.#runtime = runtime;
     this.#state = state;
     this.#memberList = memberList;
-    this.#ended = ended;
+    this.#onClosed = onClosed;
   }
 
   get size(): number {
@@ -101,7 +101,7 @@ export class StoreSessions {
       close: () => {
         if (this.#byStore.get(storeId) !== session) return;
         this.#byStore.delete(storeId);
-        this.#ended(storeId);
+        this.#onClosed(storeId);
       },
     };
     this.#byStore.set(storeId, session);
@@ -213,11 +213,11 @@ export class StoreSessions {
 /** The response of a member that is not the leader: the leader's address, or an error if none is known. */
 export function redirect(leaderAddress: string): StoreSessionResponse {
   const error = leaderAddress === '' ? placementUnavailable('') : undefined;
-  return { ...refused(error), leaderAddress };
+  return { ...closingFrame(error), leaderAddress };
 }
 
 /** The last frame of a session. */
-export function refused(error: TypedError | undefined): StoreSessionResponse {
+export function closingFrame(error: TypedError | undefined): StoreSessionResponse {
   return { ...StoreSessionResponse.create(), error };
 }
 

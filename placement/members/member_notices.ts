@@ -43,7 +43,7 @@ export class MemberNotices {
     this.#options = options;
     this.#timers = [
       options.runtime.every(memberNoticeMs, () => this.#notifyMembers()),
-      options.runtime.every(formerMemberNoticeMs, () => this.#tellFormer()),
+      options.runtime.every(formerMemberNoticeMs, () => this.#notifyFormer()),
     ];
   }
 
@@ -59,12 +59,12 @@ export class MemberNotices {
     for (const { memberId } of present.members) {
       if (memberId === ownId || (isConnected(memberId) && !hasMoved) || this.#asked.has(memberId)) continue;
       this.#asked.add(memberId);
-      void this.#tell(memberId, present).finally(() => this.#asked.delete(memberId));
+      void this.#notify(memberId, present).finally(() => this.#asked.delete(memberId));
     }
   }
 
   /** Notifies removed members. Most of them exited long ago, so timeouts and errors are ignored. */
-  #tellFormer(): void {
+  #notifyFormer(): void {
     const { runtime, connections, clusterId, list, former } = this.#options;
     for (const { address, removedAtMs } of former()) {
       if (runtime.wallMs() - removedAtMs > formerMemberKeptMs) continue;
@@ -77,7 +77,7 @@ export class MemberNotices {
     }
   }
 
-  async #tell(memberId: number, list: MemberList): Promise<void> {
+  async #notify(memberId: number, list: MemberList): Promise<void> {
     const { connections, clusterId, logger } = this.#options;
     try {
       const request = { clusterId: clusterId(), list, moved: this.#options.moved() };

@@ -22,7 +22,7 @@ export interface MembershipOptions {
   /** Whether another member's host is connected. Raft's own view may be a second out of date. */
   readonly isConnected: (memberId: number) => boolean;
   /** Called when the condition of a waiting request may have changed. */
-  readonly poke: () => void;
+  readonly notifyWaiters: () => void;
 }
 
 const noContext = Buffer.alloc(0);
@@ -41,7 +41,7 @@ export class Membership {
   readonly #timer: TimerHandle;
   #busy = false;
   #closed = false;
-  #present: MemberChange | null = null;
+  #currentChange: MemberChange | null = null;
 
   constructor(options: MembershipOptions) {
     this.#options = options;
@@ -50,7 +50,7 @@ export class Membership {
 
   /** The most recently computed change, which may be a wait. */
   get change(): MemberChange | null {
-    return this.#present;
+    return this.#currentChange;
   }
 
   check(): void {
@@ -65,8 +65,8 @@ export class Membership {
     const status = group.status();
     const progress = status.progress.map((p) => ({ ...p, recentActive: p.recentActive && isConnected(p.replicaId) }));
     const change = nextMemberChange(state().members.all(), { ...status, progress }, settled);
-    this.#present = change;
-    if (change !== null) this.#carryOut(change);
+    this.#currentChange = change;
+    if (change !== null) this.#execute(change);
   }
 
   close(): void {
@@ -87,7 +87,7 @@ export class Membership {
     return null;
   }
 
-  #carryOut(change: MemberChange): void {
+  #execute(change: MemberChange): void {
     const { group, logger } = this.#options;
     const { memberId } = change;
     switch (change.kind) {
@@ -112,23 +112,23 @@ export class Membership {
   #changeGroup(single: ConfChangeSingle): void {
     this.#busy = true;
     const change = { transition: ConfChangeTransition.Auto, changes: [single], context: noContext };
-    this.#options.group.proposeConfChange(change, (outcome) => this.#ended(outcome));
+    this.#options.group.proposeConfChange(change, (outcome) => this.#onConfChangeOutcome(outcome));
   }
 
-  #ended(outcome: ProposalOutcome): void {
+  #onConfChangeOutcome(outcome: ProposalOutcome): void {
     this.#busy = false;
-    this.#options.poke();
+    this.#options.notifyWaiters();
     if (outcome.status === 'applied') this.check();
     else this.#options.logger.debug({ outcome }, 'a placement membership change was not committed');
   }
 
   #propose(command: PlacementCommand): void {
-    const { proposer, logger, poke } = this.#options;
+    const { proposer, logger, notifyWaiters } = this.#options;
     this.#busy = true;
     proposer.tryPropose(command).then(
       (outcome) => {
         this.#busy = false;
-        poke();
+        notifyWaiters();
         if (outcome.ok) this.check();
         else logger.warn({ command, error: outcome.error }, 'a placement membership change was rejected');
       },

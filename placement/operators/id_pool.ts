@@ -11,7 +11,7 @@ export class IdPool {
   #refilling = false;
   readonly #refill: (count: number) => void;
 
-  /** `refill` requests ids from the state, and must lead to a call of give() or giveUp(). */
+  /** `refill` requests ids from the state, and must lead to a call of add() or failRefill(). */
   constructor(refill: (count: number) => void) {
     this.#refill = refill;
   }
@@ -31,13 +31,13 @@ export class IdPool {
     this.#refill(idPoolSize);
   }
 
-  give(firstId: number, count: number): void {
+  add(firstId: number, count: number): void {
     this.#refilling = false;
     this.#next = firstId;
     this.#end = firstId + count;
   }
 
-  giveUp(): void {
+  failRefill(): void {
     this.#refilling = false;
   }
 

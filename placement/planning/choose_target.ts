@@ -1,7 +1,7 @@
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import type { Rejection, RejectionKind } from './blocking_reason.js';
-import { distinctValues, isApart } from './isolation.js';
+import { distinctValues, isOnSeparateHost } from './isolation.js';
 import { replicaBaseBytes } from '../limits.js';
 import { crowdOf } from './rules/fit.js';
 import { hasLabels, type PlacementRules, spreadCounted } from './rules/placement_rules.js';
@@ -139,7 +139,7 @@ function rejectionFor(
 ): RejectionKind | null {
   if (present.has(load.store.storeId)) return 'holdsReplica';
   if (!hasLabels(load.store, labels)) return 'labels';
-  return findRejection(view, load) ?? (isApart(load.store, others) ? null : 'sharesHost');
+  return findRejection(view, load) ?? (isOnSeparateHost(load.store, others) ? null : 'sharesHost');
 }
 
 /** Returns the first store with the lowest score, or null if the list is empty. */

@@ -11,7 +11,7 @@ import type { StoreLoads } from '../view/store_loads.js';
 /**
  * Returns an error if the remaining stores could not accept all replicas of this store, and otherwise null.
  */
-export function refusalOfDrain(view: ClusterView, loads: StoreLoads, storeId: number): TypedError | null {
+export function findDrainError(view: ClusterView, loads: StoreLoads, storeId: number): TypedError | null {
   for (const keyspace of view.state.keyspaces.all()) {
     if (view.state.shards.replicasOf(keyspace.keyspaceId, storeId) === 0) continue;
     const problem = findProblem(view, loads, keyspace, storeId);

@@ -62,7 +62,7 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
 }
 
 function toDecision(context: ExplainContext, by: string, result: CheckResult): Decision {
-  if (result.kind === 'sound') return { by, wants: '', blocker: null };
+  if (result.kind === 'healthy') return { by, wants: '', blocker: null };
   if (result.kind !== 'plan')
     return { by, wants: `${result.wants.kind}: ${result.wants.reason}`, blocker: result.blocker };
   const { loads, limits } = context.planning;

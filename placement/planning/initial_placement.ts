@@ -1,6 +1,6 @@
 import HashRing from 'hashring';
 import { must } from '../../src/base/assert.js';
-import { distinctHosts, distinctValues, isApart } from './isolation.js';
+import { distinctHosts, distinctValues, isOnSeparateHost } from './isolation.js';
 import { crowdOf } from './rules/fit.js';
 import { hasLabels, type PlacementRules } from './rules/placement_rules.js';
 import type { StoreRecord } from '../state/state_records.js';
@@ -107,7 +107,7 @@ function chooseStores(order: readonly Bin[], rules: PlacementRules): Bin[] {
     for (const bin of order) {
       if (chosen.length === count) return;
       if (chosen.includes(bin) || !allowed(bin)) continue;
-      if (isApart(bin.store, storesOf(chosen))) chosen.push(bin);
+      if (isOnSeparateHost(bin.store, storesOf(chosen))) chosen.push(bin);
     }
   };
   const addsZone = (bin: Bin): boolean => {
@@ -175,7 +175,7 @@ function lessLoaded(chosen: readonly Bin[], from: Bin, bins: readonly Bin[], rul
     if (best !== null && share >= (best.replicas + 1) / best.load.weight) continue;
     if (isPlace && !hasLabels(bin.store, leaderOn)) continue;
     const after = [...others, bin.store];
-    if (!isApart(bin.store, others) || distinctValues(after, spread) < zones) continue;
+    if (!isOnSeparateHost(bin.store, others) || distinctValues(after, spread) < zones) continue;
     if (crowdOf(rules, after) <= crowd) best = bin;
   }
   return best;

@@ -34,7 +34,7 @@ export function largestShare(stores: readonly StoreRecord[], label: string): num
 }
 
 /** Whether none of the other stores is on the same host. */
-export function isApart(store: StoreRecord, others: readonly StoreRecord[]): boolean {
+export function isOnSeparateHost(store: StoreRecord, others: readonly StoreRecord[]): boolean {
   const host = hostOf(store);
   return others.every((other) => hostOf(other) !== host);
 }

@@ -6,7 +6,7 @@ import { isJointShard, replicaOn } from '../../src/base/shard_rules.js';
 import type { Operator as WireOperator } from '../../src/gen/skerry/v1/admin.js';
 import { Partitioning, type Replica, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { holders } from '../planning/choose_target.js';
-import { isApart } from '../planning/isolation.js';
+import { isOnSeparateHost } from '../planning/isolation.js';
 import { operatorWaitMs, replicaCountMax } from '../limits.js';
 import { isFinished, type Operator, type OperatorPlan } from '../operators/operator.js';
 import { toRecord } from '../operators/operator_record.js';
@@ -163,7 +163,7 @@ function checkNewHolder(ctx: LeaderContext, shard: ShardRecord, storeId: number,
   if (!ctx.work.view.acceptsReplicas(store)) {
     refuseState('STORE_NOT_UP', `store ${storeId} cannot accept replicas right now`);
   }
-  if (!isApart(store, holders(ctx.work.view, shard, withoutStoreId))) {
+  if (!isOnSeparateHost(store, holders(ctx.work.view, shard, withoutStoreId))) {
     const message = `store ${storeId} shares its host with another replica of shard ${shard.shardId}`;
     refuseState('HOST_TAKEN', message);
   }

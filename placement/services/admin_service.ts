@@ -7,7 +7,7 @@ import type {
 } from '../../src/gen/skerry/v1/admin.js';
 import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import type { Keyspace } from '../../src/gen/skerry/v1/meta.js';
-import { refusalOfDrain } from '../planning/drain_check.js';
+import { findDrainError } from '../planning/drain_check.js';
 import { createKeyspace, checkKeyspaceRequest, describePlan, planKeyspace } from '../leader/keyspace_creation.js';
 import { shardsPerPageDefault, shardsPerPageMax } from '../limits.js';
 import { shardsOf } from '../operators/operator.js';
@@ -174,7 +174,7 @@ function listShards(
 /** Rejects a drain that could never finish. */
 function checkDrain({ member, work }: LeaderContext, storeId: number): void {
   member.state.stores.find(storeId);
-  const refusal = refusalOfDrain(work.view, storeLoads(work.view, work.planner.table), storeId);
+  const refusal = findDrainError(work.view, storeLoads(work.view, work.planner.table), storeId);
   if (refusal !== null) throw new TypedFailure(refusal);
 }
 

@@ -7,7 +7,7 @@ import { anonymous, type Identity } from '../../src/base/identity.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
 import type { Headers } from '../../src/rpc/channel.js';
 import { identityOfCall, tokenHashOf } from '../../src/transport/port/tls_acceptor.js';
-import { loggable } from '../audit_log.js';
+import { redactRequest } from '../audit_log.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { forwardedKey } from '../members/member_connections.js';
 import type { AccessAuthor } from '../state/state_records.js';
@@ -77,7 +77,7 @@ export function auditCall(
     user: author.isServer ? 'a server' : author.user,
     token: author.tokenId,
     call: path.replace('/skerry.v1.', '').replace('/', '.'),
-    request: loggable(call.request),
+    request: redactRequest(call.request),
     outcome: error === undefined ? 'ok' : (error.detail?.$case ?? 'error'),
   });
 }

@@ -45,7 +45,7 @@ import type { PlacementMember } from '../group/placement_member.js';
 import { defaultKeyspaceName, type KeyspaceRecord } from '../state/state_records.js';
 import { storeRemoved } from '../state/store_table.js';
 import type { WatchSink } from '../leader/route_feed.js';
-import { redirect, refused, type StoreSession } from '../leader/store_sessions.js';
+import { redirect, closingFrame, type StoreSession } from '../leader/store_sessions.js';
 import { refuseState, refuseArgument, TypedFailure } from '../typed_failure.js';
 import { keyspaceToWire, buildRoute, storeToWire } from './convert.js';
 import { identifyCaller, isForwarded, authorizeRequest } from './call_guard.js';
@@ -296,7 +296,7 @@ function storeSession(
         (frame.store === undefined ? null : versionFault(member, frame.storeId, frame.store)) ??
         timingFault(member, work, frame.storeId, frame.store?.raftTiming);
       if (fault !== null) {
-        end(refused(fault));
+        end(closingFrame(fault));
         return;
       }
       session = work.openSession(frame.storeId, {

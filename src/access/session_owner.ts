@@ -9,38 +9,38 @@ import { assert } from '../base/assert.js';
  * With more users than tags, some users share a tag and are not protected from each other. More tags would
  * make the ids larger and therefore more expensive.
  */
-const marks = 1_024;
+const ownerTags = 1_024;
 /** The tag of sessions without an owner. Any caller may use these sessions. */
-const nobody = 0;
+const unownedTag = 0;
 /** The tag of server sessions, which carry the writes of Redis and Deno KV clients. No user has this tag. */
-const servers = marks - 1;
+const serverTag = ownerTags - 1;
 /** The user number that represents a server. */
 export const serverNumber = -1;
 
 export function sessionIdFor(id: number, userNumber: number): number {
-  const sessionId = id * marks + markOf(userNumber);
+  const sessionId = id * ownerTags + tagForUser(userNumber);
   assert(Number.isSafeInteger(sessionId), 'ids of sessions stay below 2^53');
   return sessionId;
 }
 
 export function mayUseSession(sessionId: number, userNumber: number): boolean {
-  return ownerOf(sessionId) === nobody || isSessionOf(sessionId, userNumber);
+  return ownerOf(sessionId) === unownedTag || isSessionOf(sessionId, userNumber);
 }
 
 /**
  * Returns whether the user owns the session. It is false for unowned sessions and unknown or deleted users.
  */
 export function isSessionOf(sessionId: number, userNumber: number): boolean {
-  return userNumber !== 0 && ownerOf(sessionId) === markOf(userNumber);
+  return userNumber !== 0 && ownerOf(sessionId) === tagForUser(userNumber);
 }
 
 /** Returns the owner tag of a session. All sessions of one user have the same tag. */
 export function ownerOf(sessionId: number): number {
-  return sessionId % marks;
+  return sessionId % ownerTags;
 }
 
 /** Maps a user number to its tag. User numbers start at 1, and 0 means no user. */
-function markOf(userNumber: number): number {
-  if (userNumber === serverNumber) return servers;
-  return userNumber === 0 ? nobody : 1 + (userNumber % (servers - 1));
+function tagForUser(userNumber: number): number {
+  if (userNumber === serverNumber) return serverTag;
+  return userNumber === 0 ? unownedTag : 1 + (userNumber % (serverTag - 1));
 }

@@ -13,7 +13,7 @@ export async function verifyBackup(target: BackupTarget, manifest: Manifest, pro
   // The list stays empty if the backup is intact.
   const problems: string[] = [...findGaps(manifest)];
   await forEachBounded(distinct.values(), chunksInFlightMax, async (chunk) => {
-    await collectDamage(problems, readChunk(target, chunk));
+    await collectCorruption(problems, readChunk(target, chunk));
     progress(chunk.bytes);
   });
   return { chunks: distinct.size, entries, problems };
@@ -26,10 +26,10 @@ export async function verifyArchive(target: BackupTarget, backup: NamedManifest)
   for (const { id, segments, last, keyspace } of await findWindows(target, [backup])) {
     await forEachBounded(segments, chunksInFlightMax, async (bounds) => {
       // A segment that has been replaced or pruned since the listing is not a problem.
-      const segment = await collectDamage(problems, readSegment(target, id, bounds));
+      const segment = await collectCorruption(problems, readSegment(target, id, bounds));
       if (segment === null) return;
       for (const chunk of [...segment.changes.keys, ...segment.changes.ranges]) {
-        await collectDamage(problems, readChunk(target, chunk, segmentChunkNames(id, bounds.cut)));
+        await collectCorruption(problems, readChunk(target, chunk, segmentChunkNames(id, bounds.cut)));
       }
       verified++;
     });
@@ -52,7 +52,7 @@ async function hasCutAt(target: BackupTarget, name: string, revision: number): P
 }
 
 /** Resolves with null if the read finds damage, and adds that to `problems`. */
-async function collectDamage<T>(problems: string[], read: Promise<T>): Promise<T | null> {
+async function collectCorruption<T>(problems: string[], read: Promise<T>): Promise<T | null> {
   try {
     return await read;
   } catch (error) {

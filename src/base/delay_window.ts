@@ -69,7 +69,7 @@ export class DelayWindow {
     return this.#delayMs;
   }
 
-  get hasRoom(): boolean {
+  get hasCapacity(): boolean {
     return this.#ops < this.#opsMax;
   }
 

@@ -1,4 +1,4 @@
-interface Follower {
+interface Abortable {
   /** Stops listening to the caller's signal. */
   detach: (() => void) | null;
 }
@@ -7,31 +7,31 @@ interface Follower {
  * Aborts operations when their callers' signals fire. Operations that share a signal share one listener,
  * because Node.js warns of a leak above ten listeners.
  */
-export class Signals<One extends Follower> {
-  readonly #abort: (one: One, reason: unknown) => void;
-  readonly #followers = new Map<AbortSignal, Set<One>>();
+export class Signals<T extends Abortable> {
+  readonly #abort: (operation: T, reason: unknown) => void;
+  readonly #operations = new Map<AbortSignal, Set<T>>();
 
-  constructor(abort: (one: One, reason: unknown) => void) {
+  constructor(abort: (operation: T, reason: unknown) => void) {
     this.#abort = abort;
   }
 
-  /** Registers `one` with a signal that has not fired yet, until its detach() is called. */
-  follow(one: One, signal: AbortSignal): void {
-    const followers = this.#followers.get(signal) ?? new Set();
-    if (followers.size === 0) {
-      this.#followers.set(signal, followers);
+  /** Registers `operation` with a signal that has not fired yet, until its detach() is called. */
+  register(operation: T, signal: AbortSignal): void {
+    const operations = this.#operations.get(signal) ?? new Set();
+    if (operations.size === 0) {
+      this.#operations.set(signal, operations);
       signal.addEventListener('abort', this.#onAbort);
     }
-    followers.add(one);
-    one.detach = () => {
-      if (!followers.delete(one) || followers.size > 0) return;
-      this.#followers.delete(signal);
+    operations.add(operation);
+    operation.detach = () => {
+      if (!operations.delete(operation) || operations.size > 0) return;
+      this.#operations.delete(signal);
       signal.removeEventListener('abort', this.#onAbort);
     };
   }
 
   readonly #onAbort = (event: Event): void => {
     const signal = event.target as AbortSignal;
-    for (const one of this.#followers.get(signal) ?? []) this.#abort(one, signal.reason);
+    for (const operation of this.#operations.get(signal) ?? []) this.#abort(operation, signal.reason);
   };
 }

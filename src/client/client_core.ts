@@ -78,7 +78,7 @@ export class ClientCore implements RouterPort, TransactionPort {
   #timer: TimerHandle | null = null;
   #closed = false;
   #routesKnown = false;
-  #lookReady: () => void = () => undefined;
+  #checkReady: () => void = () => undefined;
 
   /** Finds the cluster and the keyspace, and subscribes to route changes. @throws SkerryError */
   static async connect(options: CoreOptions): Promise<ClientCore> {
@@ -111,7 +111,7 @@ export class ClientCore implements RouterPort, TransactionPort {
         this.#router.applyRoutes(routes);
         this.isDropped = false;
         this.#routesKnown ||= initialDone;
-        this.#lookReady();
+        this.#checkReady();
       },
       dropped: () => this.#noteDropped(),
     });
@@ -131,7 +131,7 @@ export class ClientCore implements RouterPort, TransactionPort {
   /** Waits up to `waitMs` for the routes and a session. Whatever is still missing is fetched on demand. */
   async #ready(waitMs: number): Promise<void> {
     const ready = new Promise<void>((resolve) => {
-      this.#lookReady = () => {
+      this.#checkReady = () => {
         if (this.#routesKnown && this.sessionId !== 0) resolve();
       };
     });
@@ -235,7 +235,7 @@ export class ClientCore implements RouterPort, TransactionPort {
       operation.reject(new SkerryError('ABORTED', 'aborted by the caller', { cause: signal.reason }));
       return;
     }
-    this.#signals.follow(operation, signal);
+    this.#signals.register(operation, signal);
   }
 
   #armTimer(): void {
@@ -291,7 +291,7 @@ export class ClientCore implements RouterPort, TransactionPort {
       (id) => {
         if (this.#closed) return;
         this.#router.sessionOpened(id);
-        this.#lookReady();
+        this.#checkReady();
       },
       (error: unknown) => {
         if (this.#closed) return;

@@ -1,5 +1,5 @@
 import type { BatchApplier } from './rocksdb/batch_applier.js';
-import { reclaimFillBytes, reclaimPushesMax, reclaimCooldownCalls, reclaimRoomBytes } from './limits.js';
+import { reclaimFillBytes, reclaimPushesMax, reclaimCooldownCalls, reclaimHeadroomBytes } from './limits.js';
 import { fillKey } from './keys.js';
 import type { Database, RawBatch, RocksdbBinding } from './rocksdb/rocksdb_binding.js';
 
@@ -46,7 +46,7 @@ export class SpaceReclaimer {
   /** Runs one fill step of a few milliseconds, if needed. Returns true if more steps are needed. */
   step(scarce: boolean): boolean {
     if (this.#buffered === null && !this.#isWanted(scarce)) return false;
-    if (this.#freeBytes() < reclaimRoomBytes) {
+    if (this.#freeBytes() < reclaimHeadroomBytes) {
       this.#buffered = null;
       return false;
     }

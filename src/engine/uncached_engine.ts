@@ -58,7 +58,7 @@ export abstract class UncachedEngine {
   protected abstract finish(): Promise<void>;
 
   /** Returns the error for new calls after a failure or close(), or null if the engine is usable. */
-  protected refusal(): EngineError | null {
+  protected unavailableError(): EngineError | null {
     if (this.failure !== null) return this.failure;
     return this.closing === null ? null : new EngineError('closed', 'the engine is closed');
   }

@@ -45,7 +45,7 @@ export class Budget {
     this.bytes += bytes;
   }
 
-  give(count: number, bytes: number): void {
+  release(count: number, bytes: number): void {
     this.count -= count;
     this.bytes -= bytes;
   }

@@ -108,8 +108,8 @@ export class LogWriter {
   fits(bytes: number): boolean {
     const open = this.#open;
     const needed = bytes + frameOverheadBytes;
-    if (open === null) return needed <= this.#table.last.roomBytes;
-    return this.#buffer.pos - open.start + closingBytes(open) + needed <= open.segment.roomBytes;
+    if (open === null) return needed <= this.#table.last.freeBytes;
+    return this.#buffer.pos - open.start + closingBytes(open) + needed <= open.segment.freeBytes;
   }
 
   /** Returns the batch for the next `bytes` of records, and positions the buffer's cursor for them. */
@@ -117,8 +117,8 @@ export class LogWriter {
     const open = this.#open;
     if (open === null) return this.#begin(bytes);
     const needed = bytes + closingBytes(open);
-    const fits = this.#buffer.pos - open.start + needed <= open.segment.roomBytes;
-    if (fits && needed <= this.#buffer.roomBytes) return open;
+    const fits = this.#buffer.pos - open.start + needed <= open.segment.freeBytes;
+    if (fits && needed <= this.#buffer.freeBytes) return open;
     this.#finish(open);
     return this.#begin(bytes);
   }
@@ -197,7 +197,7 @@ export class LogWriter {
 
   #segmentFor(bytes: number): Segment {
     let segment = this.#table.last;
-    while (segment.roomBytes < bytes) {
+    while (segment.freeBytes < bytes) {
       segment = this.ahead ?? this.#parts.files.plan(segment, bytes);
       this.ahead = null;
       this.#table.push(segment);
@@ -227,7 +227,7 @@ export class LogWriter {
     batch.frame = frame;
     this.#buffer.pos = start + totalBytes;
     segment.tail = batch.offset + totalBytes;
-    assert(segment.roomBytes >= 0 && this.#buffer.roomBytes >= 0, 'space remains for the seal record');
+    assert(segment.freeBytes >= 0 && this.#buffer.freeBytes >= 0, 'space remains for the seal record');
   }
 
   #writeNext(): void {

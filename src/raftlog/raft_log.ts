@@ -183,7 +183,7 @@ export class RaftLog {
       if (entries.length > 0) hasEntries = true;
     }
     assert(bytes <= writeBytesMax, 'records that are written together fit a batch');
-    if (hasEntries && !this.#hasRoom(bytes)) return false;
+    if (hasEntries && !this.#hasCapacity(bytes)) return false;
     const batch = this.#writer.reserve(bytes);
     for (const record of records) this.#put(record, batch);
     return true;
@@ -282,7 +282,7 @@ export class RaftLog {
   }
 
   /** Returns true if a write of this size fits without using the reserve. */
-  #hasRoom(bytes: number): boolean {
+  #hasCapacity(bytes: number): boolean {
     if (this.#writer.fits(bytes)) return true;
     const taken = this.#host.table.sizeBytes + this.#files.recyclingBytes;
     return taken + this.#files.sizeFor(bytes + frameOverheadBytes) <= this.#entriesMaxBytes;

@@ -256,7 +256,7 @@ export class SegmentedGroup {
     this.#count = kept;
     if (kept === 0) this.#head = 0;
     const blocksKept = Math.ceil((this.#head + kept) / blockSlots);
-    while (this.#blocks.length > blocksKept) this.#slots.give(must(this.#blocks.pop(), 'last block'));
+    while (this.#blocks.length > blocksKept) this.#slots.release(must(this.#blocks.pop(), 'last block'));
   }
 
   /** Advances the base to `index`, which may be beyond the last entry. */
@@ -353,7 +353,7 @@ export class SegmentedGroup {
 
   /** Most groups have one block, and an array literal uses a sixth of the memory of one grown by push(). */
   #addBlock(): void {
-    const block = this.#slots.take();
+    const block = this.#slots.allocate();
     if (this.#blocks.length === 0) this.#blocks = [block];
     else this.#blocks.push(block);
   }
@@ -372,7 +372,7 @@ export class SegmentedGroup {
     this.#head += count;
     this.#count -= count;
     if (this.#head < blockSlots) return;
-    for (const block of this.#blocks.splice(0, Math.floor(this.#head / blockSlots))) this.#slots.give(block);
+    for (const block of this.#blocks.splice(0, Math.floor(this.#head / blockSlots))) this.#slots.release(block);
     this.#head %= blockSlots;
   }
 }

@@ -4,7 +4,7 @@ import { dataRange, hintKey, lastHintSecond } from '../../src/engine/keys.js';
 import { nextStart } from '../../src/engine/packed_rows.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { expiresAtMsOf, mayExpire, rowHeadBytesMax } from '../../src/wire/row_codec.js';
-import { hintsPerLife, pageRowsMax } from '../limits.js';
+import { hintsPerTtl, pageRowsMax } from '../limits.js';
 import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
 import type { SessionTable } from '../shard/session_table.js';
 
@@ -30,10 +30,10 @@ export class TtlIndex {
 
   /**
    * Adds a hint for an entry. Pass the remaining TTL as `ttlMs` if the entry may be set repeatedly. It then
-   * has at most 2 * hintsPerLife hints, and each is early by less than `ttlMs / hintsPerLife`.
+   * has at most 2 * hintsPerTtl hints, and each is early by less than `ttlMs / hintsPerTtl`.
    */
   add(batch: EngineBatch, dataKey: Buffer, expiresAtMs: number, ttlMs = 0): void {
-    const spacing = 2 ** Math.floor(Math.log2(Math.max(1, ttlMs / 1000 / hintsPerLife)));
+    const spacing = 2 ** Math.floor(Math.log2(Math.max(1, ttlMs / 1000 / hintsPerTtl)));
     const exact = hintSecondOf(expiresAtMs);
     const second = exact - (exact % spacing);
     this.scanFrom(second);

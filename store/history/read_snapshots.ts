@@ -155,7 +155,7 @@ export class ReadSnapshots {
     if (part?.state !== 'sealed') return snapshotLost();
     const denied = rights === null ? null : authorizeScan(rights, part.shard, request);
     if (denied !== null) return denied;
-    if (this.#pagesInFlight >= snapshotPagesInFlightMax || !this.#options.admission.hasRoomFor(caller.load)) {
+    if (this.#pagesInFlight >= snapshotPagesInFlightMax || !this.#options.admission.hasCapacityFor(caller.load)) {
       return serverIsBusy('snapshot_reads', busyRetryAfterMs);
     }
     this.#pagesInFlight++;

@@ -128,8 +128,8 @@ export class KvCall implements Due {
   }
 
   /** Whether the client has read enough of its earlier responses to be sent this one. */
-  get hasRoom(): boolean {
-    return this.#context.admission.hasRoomFor(this.caller.load);
+  get hasCapacity(): boolean {
+    return this.#context.admission.hasCapacityFor(this.caller.load);
   }
 
   settle(kind: ResultKind, body: Buffer, tail?: readonly Buffer[]): void {

@@ -53,7 +53,7 @@ export class KvReads {
     engineKeys: readonly Buffer[],
     caller: Caller,
   ): boolean {
-    if (!this.#context.admission.hasRoomFor(caller.load)) return false;
+    if (!this.#context.admission.hasCapacityFor(caller.load)) return false;
     const values = this.rowsNow(op, machine, group, engineKeys);
     if (values === null) return false;
     const first = values[0] ?? null;

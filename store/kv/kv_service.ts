@@ -50,7 +50,7 @@ import type { StoreAccess, Requester } from '../access/store_access.js';
 import {
   busyRetryAfterMs,
   engineBacklogBytesMax,
-  findingsAtOnceMax,
+  immediateResultsMax,
   opTimeoutDefaultMs,
   opTimeoutMaxMs,
   writeBytesMax,
@@ -307,13 +307,13 @@ export class KvService {
       }
       case OpKind.scan: {
         const scan = decodeScanOp(op.body);
-        const refusal = refusalOfSpan(rights, shard, scan);
+        const refusal = findSpanError(rights, shard, scan);
         return refusal ?? this.#admit(op, caller, machine, group, (call) => reads.scan(call, scan));
       }
       case OpKind.watch: {
         if (caller.watches === undefined) return invalidArgument('op', 'NEEDS_STREAM', 'a watch needs a batch stream');
         const scan = decodeScanOp(op.body);
-        const refusal = refusalOfSpan(rights, shard, scan);
+        const refusal = findSpanError(rights, shard, scan);
         if (refusal !== null) return refusal;
         const { version } = epochOf(shard);
         return this.#admit(op, caller, machine, group, (call) => {
@@ -324,7 +324,7 @@ export class KvService {
       }
       case OpKind.copy: {
         const copy = decodeCopyOp(op.body);
-        const refusal = refusalOfSpan(rights, shard, copy);
+        const refusal = findSpanError(rights, shard, copy);
         return refusal ?? this.#admit(op, caller, machine, group, (call) => reads.copy(call, copy));
       }
       case OpKind.history: {
@@ -391,7 +391,7 @@ export class KvService {
     if (outcomes.length > 0) {
       const finish = (): void => call.settle(ResultKind.run, encodeRunResult(outcomes.map(toRunEntry)));
       // The response may be large, so it waits until its client has capacity for it.
-      if (outcomes.length * write.mutations.length <= findingsAtOnceMax) finish();
+      if (outcomes.length * write.mutations.length <= immediateResultsMax) finish();
       else this.#batcher.answer({ call, engineKeys: [], finish });
       return;
     }
@@ -424,7 +424,7 @@ export class KvService {
             ? result.status.keys
             : [];
       if (result.kind === 'written' && write.step === null) this.reservations.committed(machine.shardId, write);
-      if (items.length <= findingsAtOnceMax) this.#answerWrite(call, result);
+      if (items.length <= immediateResultsMax) this.#answerWrite(call, result);
       else this.#batcher.answer({ call, engineKeys: [], finish: () => this.#answerWrite(call, result) });
     } else if (write.step === null) {
       call.proposed = false;
@@ -501,7 +501,7 @@ export class KvService {
 }
 
 /** Authorizes and validates a range read. */
-function refusalOfSpan(
+function findSpanError(
   rights: Rights | null,
   shard: Shard,
   span: Parameters<typeof authorizeScan>[2],

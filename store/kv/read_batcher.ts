@@ -93,7 +93,7 @@ export class FetchQueue {
       const able: ShardRead[] = [];
       const unable: ShardRead[] = [];
       for (const read of next) {
-        if (!read.call.settled) (read.call.hasRoom ? able : unable).push(read);
+        if (!read.call.settled) (read.call.hasCapacity ? able : unable).push(read);
       }
       if (unable.length > 0) this.#parked.push(unable);
       if (able.length === 0) continue;
@@ -134,7 +134,7 @@ export class ReadBatcher {
   readonly #replicas: Pick<Replicas, 'engine' | 'damaged'>;
   readonly #fatal: (error: unknown) => void;
   /** Reads that wait for the end of their frame, by group. */
-  #gathered = new Map<Group, ShardRead[]>();
+  #batched = new Map<Group, ShardRead[]>();
   readonly #values = this.#queueOf(fetchesInFlightMax, getManyKeysMax);
   readonly #exists = this.#queueOf(1, getManyKeysMax);
   readonly #scans = this.#queueOf(scansInFlightMax, 1);
@@ -152,17 +152,17 @@ export class ReadBatcher {
   /** Adds a read that needs a read index. It starts at the next flush(). */
   add(read: ShardRead): void {
     const { group } = read.call;
-    const reads = this.#gathered.get(group);
-    if (reads === undefined) this.#gathered.set(group, [read]);
+    const reads = this.#batched.get(group);
+    if (reads === undefined) this.#batched.set(group, [read]);
     else reads.push(read);
   }
 
   /** Requests a read index for the added reads. Called at the end of every frame, in the same turn. */
   flush(): void {
-    if (this.#gathered.size === 0) return;
-    const gathered = this.#gathered;
-    this.#gathered = new Map();
-    for (const [group, reads] of gathered) {
+    if (this.#batched.size === 0) return;
+    const batched = this.#batched;
+    this.#batched = new Map();
+    for (const [group, reads] of batched) {
       group.readIndex((failure) => {
         for (const read of reads) {
           if (failure === null) this.run(read);
@@ -179,7 +179,7 @@ export class ReadBatcher {
     call.machine.readsTaken++;
     if (!this.#mayRead(read)) return;
     const atHand =
-      engineKeys.length > 0 && call.hasRoom ? this.#replicas.engine.getNow(engineKeys, fetchBytesMax) : null;
+      engineKeys.length > 0 && call.hasCapacity ? this.#replicas.engine.getNow(engineKeys, fetchBytesMax) : null;
     if (atHand !== null) {
       void this.#finish(read, atHand, call.machine.timeUs);
       return;
@@ -189,7 +189,7 @@ export class ReadBatcher {
 
   /** Sends a possibly large response from memory once its client has capacity for it. */
   answer(read: ShardRead): void {
-    if (read.call.hasRoom) void read.finish([], read.call.machine.timeUs);
+    if (read.call.hasCapacity) void read.finish([], read.call.machine.timeUs);
     else this.#answers.add(read);
   }
 

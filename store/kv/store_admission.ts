@@ -34,7 +34,7 @@ export class Load {
     this.bytes -= bytes;
   }
 
-  hasRoom(bytes: number, opsMax: number, bytesMax: number): boolean {
+  hasCapacity(bytes: number, opsMax: number, bytesMax: number): boolean {
     return this.ops < opsMax && this.bytes + bytes <= bytesMax;
   }
 }
@@ -71,7 +71,7 @@ export class StoreAdmission {
    * Whether a client may be sent another response. Its unread bytes must not exceed the free budget. `stream`
    * is null for a unary call, whose response is not counted.
    */
-  hasRoomFor(stream: Load | null): boolean {
+  hasCapacityFor(stream: Load | null): boolean {
     return (stream?.answerBytes ?? 0) <= answerBytesMax - this.store.answerBytes;
   }
 
@@ -83,7 +83,7 @@ export class StoreAdmission {
 
   /** Returns 0 to admit a write, or else a retry delay in milliseconds close to the current write latency. */
   refuseWriteForMs(): number {
-    if (this.writes.hasRoom) return 0;
+    if (this.writes.hasCapacity) return 0;
     this.refusals.write_delay++;
     return Math.min(busyRetryAfterMsMax, Math.max(busyRetryAfterMs, Math.ceil(this.writes.delayMs)));
   }
@@ -91,10 +91,10 @@ export class StoreAdmission {
   /** Admits an operation, or returns the limit that it hit. An idle shard always admits one operation. */
   admit(stream: Load | null, shardId: number, bodyBytes: number): BusyLimit | null {
     const bytes = bodyBytes + opOverheadBytes;
-    if (stream?.hasRoom(bytes, streamOpsMax, streamBytesMax) === false) return this.#refuse('stream_in_flight');
-    if (!this.store.hasRoom(bytes, storeOpsMax, storeBytesMax)) return this.#refuse('store_in_flight');
+    if (stream?.hasCapacity(bytes, streamOpsMax, streamBytesMax) === false) return this.#refuse('stream_in_flight');
+    if (!this.store.hasCapacity(bytes, storeOpsMax, storeBytesMax)) return this.#refuse('store_in_flight');
     let shard = this.#shards.get(shardId);
-    if (shard?.hasRoom(bytes, shardOpsMax, shardBytesMax) === false) return this.#refuse('shard_in_flight');
+    if (shard?.hasCapacity(bytes, shardOpsMax, shardBytesMax) === false) return this.#refuse('shard_in_flight');
     if (shard === undefined) this.#shards.set(shardId, (shard = new Load()));
     stream?.add(bytes);
     this.store.add(bytes);

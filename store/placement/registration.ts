@@ -13,7 +13,7 @@ import { addressTakenRetryMs } from '../limits.js';
 import type { PlacementCalls, PlacementConnector } from './placement_calls.js';
 
 /** Transient errors from a member that is slow, busy or not the leader. Every request is safe to retry. */
-const passing: ReadonlySet<NonNullable<TypedError['detail']>['$case']> = new Set([
+const transientErrors: ReadonlySet<NonNullable<TypedError['detail']>['$case']> = new Set([
   'placementUnavailable',
   'serverIsBusy',
   'deadlineExceeded',
@@ -70,7 +70,7 @@ export class Registration {
   /** Requests the ids of a new store, and retries indefinitely. @throws PlacementRefusal */
   async waitForIds(): Promise<{ clusterId: number; storeId: number; clusterVersion: ClusterVersion }> {
     const { connector } = this.#options;
-    const { clusterId, clusterVersion = initialClusterVersion } = await this.#ask((member) =>
+    const { clusterId, clusterVersion = initialClusterVersion } = await this.#callPlacement((member) =>
       connector.bootstrap(member),
     );
     // Placement checks this as well, unless it is too old to know about versions.
@@ -119,13 +119,15 @@ export class Registration {
 
   #register(change: Partial<RegisterStoreRequest>): Promise<RegisterStoreResponse> {
     const { connector, store, members } = this.#options;
-    return this.#ask((member) =>
+    return this.#callPlacement((member) =>
       connector.registerStore(member, { ...store(), ...change, supportedVersions, generation: members.generation }),
     );
   }
 
   /** Asks one member after another until one answers. @throws PlacementRefusal */
-  async #ask<T extends { readonly error: TypedError | undefined }>(call: (address: string) => Promise<T>): Promise<T> {
+  async #callPlacement<T extends { readonly error: TypedError | undefined }>(
+    call: (address: string) => Promise<T>,
+  ): Promise<T> {
     const { runtime, logger, members } = this.#options;
     let next = members.present;
     for (let warned = false; ; warned = true) {
@@ -139,11 +141,11 @@ export class Registration {
           return response;
         }
         const { detail, message } = response.error;
-        const passes = detail !== undefined && passing.has(detail.$case);
+        const isTransient = detail !== undefined && transientErrors.has(detail.$case);
         // A new store has no data to keep serving, and starts over with the cluster that it was configured
         // for.
         const maySkip = this.#reporting || !members.isNamed(address);
-        if (!passes && !(maySkip && members.isForeign(address, response.error, logger)))
+        if (!isTransient && !(maySkip && members.isForeign(address, response.error, logger)))
           throw new PlacementRefusal(response.error);
         problem = message;
         if (detail?.$case === 'placementUnavailable') leader = detail.value.leaderAddress;

@@ -27,7 +27,7 @@ export function findWriteBlocker(
   }
   if (locks.isEmpty) return null;
   const conflict =
-    lockConflict(write, ranges, timeUs, locks, ctx) ?? (hasRoom(write, timeUs, locks, ctx) ? null : locks.any());
+    lockConflict(write, ranges, timeUs, locks, ctx) ?? (hasCapacity(write, timeUs, locks, ctx) ? null : locks.any());
   return conflict === null ? null : { kind: 'locked', ...conflict };
 }
 
@@ -44,7 +44,7 @@ function lockConflict(
   for (let at = 0; at < write.mutations.length; at++) {
     // Range deletes are checked below.
     if (write.mutations[at]?.kind === 'deleteRange') continue;
-    const conflict = locks.inWayOfWriter(write.keyAt(at), own);
+    const conflict = locks.findWriteConflict(write.keyAt(at), own);
     if (conflict !== null) return conflict;
   }
   for (const { start, end } of ranges) {
@@ -65,7 +65,7 @@ function lockConflict(
 }
 
 /** Whether the lock table has capacity for what a step adds. An empty table accepts any single step. */
-function hasRoom(write: ShardWrite, timeUs: number, locks: LockTable, ctx: ApplyContext): boolean {
+function hasCapacity(write: ShardWrite, timeUs: number, locks: LockTable, ctx: ApplyContext): boolean {
   const { command, step, mutations } = write;
   const limits = ctx.stamp.clusterVersion >= interactiveTransactionVersion ? largeLockTableLimits : lockTableLimits;
   const fits = (usage: LockUsage, most: LockUsage, count: number, bytes: number): boolean =>

@@ -110,12 +110,12 @@ export class LockTable {
   }
 
   /** Returns a lock that blocks writing a key, or null. Locks of the transaction `except` are ignored. */
-  inWayOfWriter(key: Buffer, except: TransactionId | null): LockConflict | null {
+  findWriteConflict(key: Buffer, except: TransactionId | null): LockConflict | null {
     return this.find(key, (lock) => !isSameTransaction(lock.id, except));
   }
 
   /** Returns a write lock that blocks reading a key, or null. */
-  inWayOfReader(key: Buffer): LockConflict | null {
+  findReadConflict(key: Buffer): LockConflict | null {
     const lock = this.#at(key)?.locks.find(({ write }) => write !== undefined);
     return lock === undefined ? null : { key, lock };
   }

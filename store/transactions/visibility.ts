@@ -24,14 +24,14 @@ export function blockerOfKey(
   timeUs: number,
   except: TransactionId | null = null,
 ): LockConflict | null {
-  return locks.inWayOfReader(key) ?? blockerOfExpiry(locks, key, row, timeUs, except);
+  return locks.findReadConflict(key) ?? blockerOfExpiry(locks, key, row, timeUs, except);
 }
 
 /** Applies rule 1 before the rows of some keys are read. */
 export function blockerOfKeys(locks: LockTable, keys: readonly Buffer[]): LockConflict | null {
   if (locks.isEmpty) return null;
   for (const key of keys) {
-    const conflict = locks.inWayOfReader(key);
+    const conflict = locks.findReadConflict(key);
     if (conflict !== null) return conflict;
   }
   return null;
@@ -77,7 +77,7 @@ export function* pendingWrites(locks: LockTable, { start, end }: RowRange): Gene
 
 /** Whether the row of an expired entry may be deleted. While it is locked, rule 2 may still need it. */
 export function mayRemoveExpired(locks: LockTable, key: Buffer): boolean {
-  return locks.inWayOfWriter(key, null) === null;
+  return locks.findWriteConflict(key, null) === null;
 }
 
 function blockerOfExpiry(

@@ -173,7 +173,7 @@ export class Watches {
     const machine = this.#shards.get(watch.shardId)?.machine;
     if (machine === undefined) return;
     while (watch.allowed > 0 && watch.hasPendingUpdates) {
-      if (!this.#admission.hasRoomFor(watch.caller.load)) {
+      if (!this.#admission.hasCapacityFor(watch.caller.load)) {
         this.#parked.add(watch);
         break;
       }

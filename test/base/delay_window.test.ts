@@ -23,9 +23,9 @@ t.test('the window shrinks to half of the operations in flight when all exceed t
   t.equal(window.opsMax, 1_024);
   window.observe(0, 501);
   t.equal(window.opsMax, 100);
-  t.equal(window.hasRoom, false);
+  t.equal(window.hasCapacity, false);
   for (let i = 0; i < 101; i++) window.leave();
-  t.equal(window.hasRoom, true);
+  t.equal(window.hasCapacity, true);
 });
 
 t.test('one slow operation among fast ones changes nothing', async (t) => {
@@ -85,7 +85,7 @@ t.test('a server under threefold overload stays busy with a latency near the tar
   let slowestMs = 0;
   for (let nowMs = 0; nowMs < 60_000; nowMs++) {
     for (let i = 0; i < 6; i++) {
-      if (!window.hasRoom) continue;
+      if (!window.hasCapacity) continue;
       window.enter();
       queue.push(nowMs);
     }

@@ -27,7 +27,7 @@ t.test(
   'terms, lengths and ids read from bytes are small integers, so that messages keep their hidden class',
   async (t) => {
     const slots = new SlotPool();
-    const slot = slots.take();
+    const slot = slots.allocate();
     slots.set(slot, 2 ** 40, 300, 7);
     t.ok(isSmall(slots.term(slot)), 'a term of the index');
     t.ok(isSmall(slots.length(slot)), 'a length of the index');

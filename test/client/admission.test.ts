@@ -7,13 +7,13 @@ import { waitingOpBytes } from '../../src/client/limits.js';
 interface Item {
   readonly bytes: number;
   admitted: boolean;
-  apart: boolean;
+  parked: boolean;
   done: boolean;
 }
 
 const windowOf = (ops: number): DelayWindow =>
   new DelayWindow({ targetMs: 1, intervalMs: 1, opsMin: ops, opsFirst: ops, opsMax: ops, growthOps: 1 });
-const item = (bytes: number): Item => ({ bytes, admitted: false, apart: false, done: false });
+const item = (bytes: number): Item => ({ bytes, admitted: false, parked: false, done: false });
 /** The queue capacity in bytes for this many one-byte items. */
 const roomFor = (items: number): number => items * (waitingOpBytes + 1);
 
@@ -65,16 +65,16 @@ t.test('operations that are not at a store leave the window, and are bounded by 
   const [a, b, c, d] = [item(1), item(1), item(1), item(1)];
   for (const i of [a, b, c, d]) admission.enter(i);
   t.equal(admission.next(), null);
-  admission.stepAside(a);
+  admission.park(a);
   t.equal(admission.next(), b);
   t.equal(admission.next(), null, 'the window is full again');
-  admission.stepAside(b);
-  admission.stepAside(b);
+  admission.park(b);
+  admission.park(b);
   t.equal(admission.next(), c);
-  admission.stepAside(c);
+  admission.park(c);
   t.equal(admission.inFlight, 3);
   t.equal(admission.next(), null, 'three are in flight: no more, wherever they are');
-  admission.stepBack(a);
+  admission.unpark(a);
   t.equal(window.ops, 1);
   for (const i of [a, b]) {
     i.done = true;

@@ -97,7 +97,7 @@ export class SimCluster {
       times: { storeDisconnectMs: 3_000, storeDownMs: options.storeDownMs ?? 10_000 },
       sinceMs: 0,
     });
-    const ids = new IdPool((count) => ids.give(this.apply({ kind: 'allocateIds', count }), count));
+    const ids = new IdPool((count) => ids.add(this.apply({ kind: 'allocateIds', count }), count));
     this.planner = new Planner({
       view: this.view,
       ids,

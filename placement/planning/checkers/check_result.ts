@@ -17,7 +17,7 @@ export interface Blocked {
 
 /** The result of checking one shard. The kind `healthy` means that the shard needs no change. */
 export type CheckResult =
-  | { readonly kind: 'sound' }
+  | { readonly kind: 'healthy' }
   | { readonly kind: 'plan'; readonly plan: OperatorPlan }
   /** A necessary change is blocked. The cluster's health report lists it. */
   | ({ readonly kind: 'blocked' } & Blocked)
@@ -26,7 +26,7 @@ export type CheckResult =
 
 export type Checker = (context: PlanningContext, shard: ShardRecord) => CheckResult;
 
-export const healthy: CheckResult = { kind: 'sound' };
+export const healthy: CheckResult = { kind: 'healthy' };
 
 export function blocked(kind: string, reason: string, blocker: BlockingReason): CheckResult {
   return { kind: 'blocked', wants: { kind, reason }, blocker };

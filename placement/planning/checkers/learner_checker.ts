@@ -1,7 +1,7 @@
 import { type Replica, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { findTarget, holders } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
-import { isApart } from '../isolation.js';
+import { isOnSeparateHost } from '../isolation.js';
 import { addSteps, moveSteps, removeSteps, renewSteps } from '../../operators/plans.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasLabels, labelsText } from '../rules/placement_rules.js';
@@ -50,7 +50,7 @@ function isHealthy(view: ClusterView, shard: ShardRecord, learner: Replica, with
   if (store === undefined || !view.acceptsReplicas(store) || view.isQuarantined(learner.replicaId)) return false;
   if (!hasLabels(store, view.effectiveRules(shard).votersOn)) return false;
   const others = holders(view, shard, withoutStoreId).filter((other) => other.storeId !== store.storeId);
-  return isApart(store, others);
+  return isOnSeparateHost(store, others);
 }
 
 /** Adds the learners that the policy requires. */

@@ -2,7 +2,7 @@ import { must } from '../../../src/base/assert.js';
 import { type Replica, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { findTarget, holders, replicaScore, voterHolders } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
-import { isApart } from '../isolation.js';
+import { isOnSeparateHost } from '../isolation.js';
 import { addSteps, moveSteps, removeSteps, renewSteps } from '../../operators/plans.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { computeRuleFit, setback } from '../rules/fit.js';
@@ -95,7 +95,7 @@ function removeExtra({ view, loads }: PlanningContext, shard: ShardRecord, voter
       view.isQuarantined(replica.replicaId) ? 1 : 0,
       view.isConnected(replica.storeId) && view.isCaughtUp(shard.shardId, replica.replicaId) ? 0 : 1,
       store?.state === 'draining' ? 1 : 0,
-      store !== undefined && !isApart(store, holders(view, shard, replica.storeId)) ? 1 : 0,
+      store !== undefined && !isOnSeparateHost(store, holders(view, shard, replica.storeId)) ? 1 : 0,
       store !== undefined && !hasLabels(store, rules.votersOn) ? 1 : 0,
       setback(fit, left) === null ? 1 : 0,
       -left.crowd,

@@ -2,7 +2,7 @@ import { replicaOn } from '../../../src/base/shard_rules.js';
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { replicaScore, shardUse, useOf, voterHolders, holders } from '../choose_target.js';
 import type { BlockingReason, RejectionKind } from '../blocking_reason.js';
-import { isApart } from '../isolation.js';
+import { isOnSeparateHost } from '../isolation.js';
 import { clusterMovesReached, limitReached, reached } from '../move_limits.js';
 import { computePlanEffect, type OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
@@ -171,7 +171,7 @@ export function locationRejection(
   if (replicaOn(shard, target.store.storeId) !== undefined) return 'holdsReplica';
   const rules = view.effectiveRules(shard);
   if (!hasLabels(target.store, rules.votersOn)) return 'labels';
-  if (!isApart(target.store, holders(view, shard, source.store.storeId))) return 'sharesHost';
+  if (!isOnSeparateHost(target.store, holders(view, shard, source.store.storeId))) return 'sharesHost';
   const others = voterHolders(view, shard, source.store.storeId);
   switch (setback(computeRuleFit(rules, [...others, source.store]), computeRuleFit(rules, [...others, target.store]))) {
     case null:

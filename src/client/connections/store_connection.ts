@@ -53,7 +53,7 @@ export class StoreConnection {
   #state: State = 'idle';
   #stream: RpcStream<Buffer> | null = null;
   /** Operations that are queued but not yet written, in order. */
-  #gathered: Operation[] = [];
+  #batched: Operation[] = [];
   #flushPlanned = false;
   /** False from the time a write() signals backpressure until the stream drains. */
   #writable = true;
@@ -71,7 +71,7 @@ export class StoreConnection {
   }
 
   send(operation: Operation): void {
-    this.#gathered.push(operation);
+    this.#batched.push(operation);
     this.#planFlush();
   }
 
@@ -104,7 +104,7 @@ export class StoreConnection {
         this.#failAll('the connection was closed');
         return;
       case 'open':
-        while (this.#writable && (this.#gathered.length > 0 || this.#watches.hasWords)) this.#writeFrame();
+        while (this.#writable && (this.#batched.length > 0 || this.#watches.hasWords)) this.#writeFrame();
     }
   }
 
@@ -115,9 +115,9 @@ export class StoreConnection {
     const batch: WireOp[] = this.#watches.takeWords();
     let bytes = 0;
     let taken = 0;
-    const gathered = this.#gathered;
-    while (taken < gathered.length && batch.length < batchOpsMax && bytes < batchBytesTarget) {
-      const operation = gathered[taken++];
+    const batched = this.#batched;
+    while (taken < batched.length && batch.length < batchOpsMax && bytes < batchBytesTarget) {
+      const operation = batched[taken++];
       if (operation === undefined || operation.storeId !== this.storeId) continue;
       if (!this.#router.prepare(operation, this.#outstanding.nextId, nowMs)) continue;
       this.#outstanding.put(operation);
@@ -125,7 +125,7 @@ export class StoreConnection {
       bytes += contentBytesOf(operation);
     }
     // prepare() may have queued more operations during the loop.
-    this.#gathered = taken === this.#gathered.length ? [] : this.#gathered.slice(taken);
+    this.#batched = taken === this.#batched.length ? [] : this.#batched.slice(taken);
     if (batch.length === 0) return;
     const frame = encodeBatchRequest(this.#clusterId, this.storeId, batch);
     this.stats.frames++;
@@ -203,9 +203,9 @@ export class StoreConnection {
   #failAll(reason: string): void {
     this.#watches.endAll();
     const written = this.#outstanding.clear();
-    const gathered = this.#gathered.splice(0);
+    const batched = this.#batched.splice(0);
     for (const operation of written) this.#router.failed(operation, 'connectionLost', reason);
-    for (const operation of gathered) {
+    for (const operation of batched) {
       if (operation.storeId === this.storeId && !operation.written) {
         this.#router.failed(operation, 'unreachable', reason);
       }

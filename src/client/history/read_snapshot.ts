@@ -206,17 +206,17 @@ export class ReadSnapshot {
     this.#endedBy = reason;
     this.#renewal?.cancel();
     this.#registry.delete(this);
-    await within(this.#core.runtime, stragglerWaitMs, this.#tellAll({ $case: 'release', value: true }));
+    await within(this.#core.runtime, stragglerWaitMs, this.#notifyAll({ $case: 'release', value: true }));
   }
 
   #renew(): void {
     if (this.#core.runtime.nowMs() - this.#usedAtMs < snapshotUnusedMsMax) {
-      void this.#tellAll({ $case: 'renew', value: true });
+      void this.#notifyAll({ $case: 'renew', value: true });
     } else void this.close(lost(`it was not read for ${snapshotUnusedMsMax / 60_000} minutes`));
   }
 
   /** A failure shows at the next read, if that needs the store. */
-  async #tellAll(request: StoreRequest): Promise<void> {
+  async #notifyAll(request: StoreRequest): Promise<void> {
     await Promise.allSettled(this.#sources.map((source) => this.#call(source, request, storeLimits)));
   }
 

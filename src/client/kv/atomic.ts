@@ -97,7 +97,7 @@ export class Atomic<V = unknown> {
   set(key: Key, value: V, expiry?: CounterExpiry): this {
     const encoded = this.#scope.keys.encode(key);
     const stored = this.#scope.values.encode(value);
-    return this.#add({ type: 'set', key: encoded, ...stored, ...this.#lifeOf(encoded, expiry) });
+    return this.#add({ type: 'set', key: encoded, ...stored, ...this.#resolveTtl(encoded, expiry) });
   }
 
   delete(key: Key): this {
@@ -144,11 +144,11 @@ export class Atomic<V = unknown> {
       throw invalidArgument('operand', 'OUT_OF_RANGE', 'the operand must be a whole number; use a bigint beyond 2^53');
     }
     const encoded = this.#scope.keys.encode(key);
-    const life = this.#lifeOf(encoded, expiry);
+    const life = this.#resolveTtl(encoded, expiry);
     return this.#add({ type: 'fold', key: encoded, by, operand: BigInt(operand), ...life });
   }
 
-  #lifeOf(
+  #resolveTtl(
     key: Buffer,
     expiry: CounterExpiry = noOptions,
   ): { readonly expireInMs?: number; readonly keepExpiry?: boolean } {

@@ -2,8 +2,8 @@ import type { DelayWindow } from '../../base/delay_window.js';
 import { waitingOpBytes } from '../limits.js';
 import type { Operation } from '../router/operation.js';
 
-/** The fields that admission uses. `apart` marks an operation that is admitted but is not at any store. */
-type Admitted = Pick<Operation, 'bytes' | 'admitted' | 'apart' | 'done'>;
+/** The fields that admission uses. `parked` marks an operation that is admitted but is not at any store. */
+type Admitted = Pick<Operation, 'bytes' | 'admitted' | 'parked' | 'done'>;
 
 /**
  * Limits the operations that a client has in flight, by count (an adaptive window that follows latency) and
@@ -20,7 +20,7 @@ export class ClientAdmission<T extends Admitted> {
   readonly #waitingBytesMax: number;
   readonly #waitingOpsMax: number;
   #bytes = 0;
-  #apart = 0;
+  #parked = 0;
   #queue: T[] = [];
   #head = 0;
   #waiting = 0;
@@ -34,7 +34,7 @@ export class ClientAdmission<T extends Admitted> {
   }
 
   get inFlight(): number {
-    return this.#window.ops + this.#apart;
+    return this.#window.ops + this.#parked;
   }
 
   get inFlightBytes(): number {
@@ -51,7 +51,7 @@ export class ClientAdmission<T extends Admitted> {
   }
 
   enter(item: T): 'admitted' | 'waiting' | 'refused' {
-    if (this.#waiting === 0 && this.#hasRoom(item)) {
+    if (this.#waiting === 0 && this.#hasCapacity(item)) {
       this.add(item);
       return 'admitted';
     }
@@ -64,7 +64,7 @@ export class ClientAdmission<T extends Admitted> {
     return 'waiting';
   }
 
-  #waitsNoMore(item: T): void {
+  #removeFromWaiting(item: T): void {
     this.#waiting--;
     this.#waitingBytes -= item.bytes + waitingOpBytes;
   }
@@ -79,18 +79,18 @@ export class ClientAdmission<T extends Admitted> {
   /**
    * Removes the item from the window while it is not at any store, for example while it waits for a route.
    */
-  stepAside(item: T): void {
-    if (!item.admitted || item.apart) return;
-    item.apart = true;
-    this.#apart++;
+  park(item: T): void {
+    if (!item.admitted || item.parked) return;
+    item.parked = true;
+    this.#parked++;
     this.#window.leave();
   }
 
   /** Returns the item to the window when it is sent again, even if the window is full. */
-  stepBack(item: T): void {
-    if (!item.apart) return;
-    item.apart = false;
-    this.#apart--;
+  unpark(item: T): void {
+    if (!item.parked) return;
+    item.parked = false;
+    this.#parked--;
     this.#window.enter();
   }
 
@@ -98,13 +98,13 @@ export class ClientAdmission<T extends Admitted> {
   leave(item: T): void {
     if (item.admitted) {
       item.admitted = false;
-      if (item.apart) this.#apart--;
+      if (item.parked) this.#parked--;
       else this.#window.leave();
-      item.apart = false;
+      item.parked = false;
       this.#bytes -= item.bytes;
     } else {
       // The item stays in the queue, marked as done, until next() skips it.
-      this.#waitsNoMore(item);
+      this.#removeFromWaiting(item);
     }
   }
 
@@ -113,21 +113,23 @@ export class ClientAdmission<T extends Admitted> {
     for (;;) {
       const item = this.#queue[this.#head];
       if (item === undefined) return null;
-      if (!item.done && !this.#hasRoom(item)) return null;
+      if (!item.done && !this.#hasCapacity(item)) return null;
       this.#head++;
       if (this.#head >= 1_024 && this.#head * 2 >= this.#queue.length) {
         this.#queue = this.#queue.slice(this.#head);
         this.#head = 0;
       }
       if (item.done) continue;
-      this.#waitsNoMore(item);
+      this.#removeFromWaiting(item);
       this.add(item);
       return item;
     }
   }
 
-  #hasRoom(item: T): boolean {
+  #hasCapacity(item: T): boolean {
     if (this.inFlight === 0) return true;
-    return this.#window.hasRoom && this.inFlight < this.#window.opsLimit && this.#bytes + item.bytes <= this.#bytesMax;
+    return (
+      this.#window.hasCapacity && this.inFlight < this.#window.opsLimit && this.#bytes + item.bytes <= this.#bytesMax
+    );
   }
 }

@@ -48,7 +48,7 @@ export class LoadControl {
   }
 
   /** Returns an error if the operation would be queued for too long behind `waiting` others, or else null. */
-  waitsTooLong(operation: Operation, waiting: number, nowMs: number): SkerryError | null {
+  checkQueueDelay(operation: Operation, waiting: number, nowMs: number): SkerryError | null {
     if (waiting < waitingOpsFree) return null;
     // After the window has shrunk, the excess operations must finish before others are admitted.
     const beyond = Math.max(0, this.window.ops - this.window.opsMax);

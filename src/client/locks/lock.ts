@@ -102,7 +102,7 @@ export async function takeLock(scope: Scope, name: Key, options: LockOptions = n
       ? null
       : scope.runtime.after(validateTimeoutMs(waitTimeoutMs), () => candidate.stop(tooLate(name)));
   if (signal?.aborted === true) candidate.stop(abortedBy(signal.reason));
-  else if (signal !== undefined) signals.follow(candidate, signal);
+  else if (signal !== undefined) signals.register(candidate, signal);
   const run = async (): Promise<Lock | null> => {
     try {
       return await candidate.run(wait);

@@ -50,7 +50,7 @@ export class AdmissionControl {
   /** Admits or queues an operation. Returns an error if neither is possible. */
   enter(operation: Operation): SkerryError | null {
     const nowMs = this.#runtime.nowMs();
-    const refusal = this.#load.waitsTooLong(operation, this.admission.waiting, nowMs);
+    const refusal = this.#load.checkQueueDelay(operation, this.admission.waiting, nowMs);
     if (refusal !== null) return refusal;
     const entry = this.admission.enter(operation);
     if (entry === 'refused')
@@ -130,7 +130,7 @@ export class AdmissionControl {
   #begin(operation: Operation): void {
     const waits =
       operation instanceof WriteOperation && operation.takesTurns && !this.#keyQueues.enter(operation.queueEntry);
-    if (waits) this.admission.stepAside(operation);
+    if (waits) this.admission.park(operation);
     else this.#router.start(operation);
   }
 }

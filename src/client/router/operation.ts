@@ -27,16 +27,16 @@ import type { WheelEntry } from '../../base/timing_wheel.js';
  *
  *     waiting ─▶ routing ⇄ sent ─▶ done
  *                   ▲         │
- *                   └ resting ┘
+ *                   └ backoff ┘
  *
  *     waiting   for an in-flight slot, the session id, or an earlier write to its key
  *     routing   waiting for a route lookup
- *     resting   backing off before the next attempt
+ *     backoff   backing off before the next attempt
  *
  * An atomic write whose keys span shards is `coordinated` instead of `sent`, and uses two-phase commit
  * (src/client/transactions).
  */
-type OperationState = 'waiting' | 'routing' | 'resting' | 'sent' | 'coordinated' | 'done';
+type OperationState = 'waiting' | 'routing' | 'backoff' | 'sent' | 'coordinated' | 'done';
 
 /** The failure of the last attempt. It becomes the cause of the final error. */
 export interface LastFailure {
@@ -85,7 +85,7 @@ export abstract class Operation implements WireOp, WheelEntry {
   state: OperationState = 'waiting';
   /** True while it counts as in flight. */
   admitted = false;
-  apart = false;
+  parked = false;
   /** True if a store may hold it for long. It then takes no in-flight slot and is no latency sample. */
   isBackground = false;
   /** If not 0, only this store can serve it, and it fails if the store is unreachable. */

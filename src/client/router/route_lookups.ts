@@ -9,7 +9,7 @@ export class RouteLookups {
   readonly #ask: (startKey: Buffer, endKey: Buffer) => void;
   #next = new Set<Operation>();
   #now = new Set<Operation>();
-  #underWay = false;
+  #inFlight = false;
   /** The number of lookups started so far. */
   count = 0;
 
@@ -32,15 +32,15 @@ export class RouteLookups {
    * startNext().
    */
   done(): Operation[] {
-    assert(this.#underWay, 'a look-up is under way');
-    this.#underWay = false;
+    assert(this.#inFlight, 'a look-up is under way');
+    this.#inFlight = false;
     return [...this.#now];
   }
 
   /** Starts the next lookup if operations are waiting and no lookup is running. */
   startNext(): void {
-    if (this.#underWay || this.#next.size === 0) return;
-    this.#underWay = true;
+    if (this.#inFlight || this.#next.size === 0) return;
+    this.#inFlight = true;
     this.#now = this.#next;
     this.#next = new Set();
     this.count++;

@@ -171,7 +171,7 @@ export class Router {
       this.#waitForStore(operation, refusal);
       return;
     }
-    this.#admissionControl.admission.stepBack(operation);
+    this.#admissionControl.admission.unpark(operation);
     operation.shard = shard;
     operation.storeId = storeId;
     operation.state = 'sent';
@@ -356,13 +356,13 @@ export class Router {
     operation.pauses++;
     operation.attemptsSincePause = 0;
     operation.wantsLookUp = wantsLookUp;
-    operation.state = 'resting';
+    operation.state = 'backoff';
     this.#wheel.remove(operation);
     this.#wheel.add(operation, Math.min(this.#runtime.nowMs() + pauseMs, operation.deadlineMs));
     // An operation that a busy store asked to retry later stays in the window, because it is still load on
     // that store. One that is waiting for a leader or a route leaves the window.
     if (atLeastMs > 0) return;
-    this.#admissionControl.admission.stepAside(operation);
+    this.#admissionControl.admission.park(operation);
     this.#admissionControl.letIn();
   }
 
@@ -388,7 +388,7 @@ export class Router {
     operation.state = 'routing';
     operation.wantsLookUp = false;
     this.#policyFor(operation).unrouted(operation);
-    this.#admissionControl.admission.stepAside(operation);
+    this.#admissionControl.admission.park(operation);
     this.#routeLookups.want(operation);
     this.#admissionControl.letIn();
   }
@@ -439,7 +439,7 @@ export class Router {
         return;
       }
       this.#wheel.add(operation, operation.deadlineMs);
-      if (operation.state !== 'resting') return;
+      if (operation.state !== 'backoff') return;
       if (operation.wantsLookUp) this.#lookUp(operation);
       else this.#dispatch(operation);
     });

@@ -64,7 +64,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     write.state = 'coordinated';
     write.isCoordinated = true;
     // The transaction's steps count towards the window instead.
-    this.#admissionControl.admission.stepAside(write);
+    this.#admissionControl.admission.park(write);
     write.coordinate(groups);
     return true;
   }
@@ -147,7 +147,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     takeRun(write)?.end(true);
     this.#writes.forget(write);
     if (isAbandoned) {
-      this.#admissionControl.admission.stepAside(write);
+      this.#admissionControl.admission.park(write);
       this.#writes.session.giveUp(write.sessionEntry);
     } else {
       this.#writes.session.remove(write.sessionEntry);

@@ -58,7 +58,7 @@ export class LocalQueue {
       const waiter: Waiter = { claim: new Claim(footprint, begin), deadlineMs, reject, detach: null };
       if (this.#queue.add(waiter.claim)) return begin();
       this.#waiters.add(waiter);
-      if (signal !== undefined) this.#signals.follow(waiter, signal);
+      if (signal !== undefined) this.#signals.register(waiter, signal);
       this.#timer ??= this.#runtime.every(localQueueCheckMs, () => this.#checkTimes());
     });
   }

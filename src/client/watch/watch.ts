@@ -79,7 +79,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   follow(signal: AbortSignal, signals: Signals<Watch>): void {
     this.#listen = () => {
       if (signal.aborted) this.abort(signal.reason);
-      else signals.follow(this, signal);
+      else signals.register(this, signal);
     };
   }
 
@@ -107,7 +107,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
     return new Promise((resolve) => this.#putters.push(resolve));
   }
 
-  tell(changes: readonly KeyChange[], feed: WatchFeed): void {
+  deliver(changes: readonly KeyChange[], feed: WatchFeed): void {
     if (changes.length === 0) feed.taken();
     else if (!this.#isOver) {
       this.#feeds.push(feed);

@@ -19,7 +19,7 @@ export class WatchFeed {
   #taken = 0;
   /** True once the store will send no more results. */
   isOver = false;
-  #follower: { readonly tell: (result: WatchResult) => void; readonly end: (since: number | null) => void } | null =
+  #follower: { readonly deliver: (result: WatchResult) => void; readonly end: (since: number | null) => void } | null =
     null;
 
   constructor(connection: WatchConnection) {
@@ -60,22 +60,22 @@ export class WatchFeed {
   }
 
   /**
-   * Passes results to `tell`. If the store dropped changes, resolves with the revision from which the feed is
-   * complete again. Resolves with null when the feed ends.
+   * Passes results to `deliver`. If the store dropped changes, resolves with the revision from which the feed
+   * is complete again. Resolves with null when the feed ends.
    */
-  follow(tell: (result: WatchResult) => void): Promise<number | null> {
+  follow(deliver: (result: WatchResult) => void): Promise<number | null> {
     return new Promise((end) => {
-      this.#follower = { tell, end };
+      this.#follower = { deliver, end };
       this.#deliver();
     });
   }
 
   #deliver(): void {
     while (this.#follower !== null) {
-      const { tell, end } = this.#follower;
+      const { deliver, end } = this.#follower;
       const result = this.shift();
       if (result === null && !this.isOver) return;
-      if (result !== null) tell(result);
+      if (result !== null) deliver(result);
       if (result !== null && result.sinceRevision === 0) continue;
       this.#follower = null;
       end(result?.sinceRevision ?? null);

@@ -32,7 +32,7 @@ export interface PartHost {
   /** Resolves once the consumer has taken the changes. */
   put(changes: readonly KeyChange[]): Promise<void>;
   /** Like put(), but notifies the feed when the consumer has taken the changes. */
-  tell(changes: readonly KeyChange[], feed: WatchFeed): void;
+  deliver(changes: readonly KeyChange[], feed: WatchFeed): void;
   /** Runs `read` within the limit on concurrent scans. */
   inTurn<Result>(read: () => Promise<Result>): Promise<Result>;
   /** Reports that a part has delivered its initial state. */
@@ -194,7 +194,7 @@ export class WatchPart {
       }
       since = await feed.follow(({ changes }) => {
         try {
-          this.#host.tell(this.#findChanges(changes), feed);
+          this.#host.deliver(this.#findChanges(changes), feed);
         } catch (error) {
           this.#host.fail(error);
         }

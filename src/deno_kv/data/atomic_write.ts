@@ -45,7 +45,7 @@ export async function atomicWrite(
   // An empty write still needs a versionstamp of its own.
   if (changes.length + others.length + checks.length === 0) others.push({ type: 'delete', key: nowhere });
   const write = { checks, changes, others };
-  const needsRead = changes.some((change) => looksAtEntry(change) && addendOf(change) === null);
+  const needsRead = changes.some((change) => readsEntry(change) && addendOf(change) === null);
   const result =
     (needsRead ? null : await writeBlindly(source, write, options)) ?? (await readAndWrite(source, write, options));
   if (result.ok) meet(source, [[result]]);
@@ -84,7 +84,7 @@ async function readAndWrite(
   { checks, changes, others }: PlannedWrite,
   options?: OperationOptions,
 ): Promise<DenoWriteResult> {
-  const keys = changes.filter(looksAtEntry).map(({ key }) => key);
+  const keys = changes.filter(readsEntry).map(({ key }) => key);
   const body = async (tx: RawTransaction): Promise<number[]> => {
     const read = [...checks.map(({ key }) => key), ...keys];
     const found = await tx.getEntries(read);
@@ -117,7 +117,7 @@ function changesOf(mutations: readonly DenoMutation[]): Change[] {
 }
 
 /** Returns whether the result depends on the current value. */
-function looksAtEntry({ mutations: [first] }: Change): boolean {
+function readsEntry({ mutations: [first] }: Change): boolean {
   return first?.type !== 'set' && first?.type !== 'delete';
 }
 

@@ -10,7 +10,7 @@ import { watchKeys } from '../data/watch_keys.js';
 import { denoKeyspace } from '../limits.js';
 import { AtomicOperation } from './atomic_operation.js';
 import { decodeKey, encodeKey, type KvKey } from './key_codec.js';
-import { consistencyOf, KvList } from './list.js';
+import { toReadOptions, KvList } from './list.js';
 import { createQueueListener } from './queue_listener.js';
 import type {
   KvCommitResult,
@@ -65,7 +65,7 @@ export class Kv implements Disposable {
   ): Promise<{ [K in keyof T]: KvEntryMaybe<T[K]> }> {
     const ranges = keys.map((key) => rangeOfKey(this.#keyOf(key)));
     checkRanges(ranges);
-    const found = ranges.length === 0 ? [] : await readSnapshot(this.#source, ranges, consistencyOf(options));
+    const found = ranges.length === 0 ? [] : await readSnapshot(this.#source, ranges, toReadOptions(options));
     return keys.map((key, at) => entryOr(key, found[at]?.[0])) as { [K in keyof T]: KvEntryMaybe<T[K]> };
   }
 

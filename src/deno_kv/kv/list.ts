@@ -9,7 +9,7 @@ import type { KvEntry, KvListIterator, KvListOptions, KvListSelector, KvReadOpti
  * Maps Deno's consistency levels to read options.
  * @throws DenoKvError
  */
-export function consistencyOf({ consistency = 'strong' }: KvReadOptions): ReadOptions {
+export function toReadOptions({ consistency = 'strong' }: KvReadOptions): ReadOptions {
   switch (consistency) {
     case 'strong':
       return {};
@@ -26,7 +26,7 @@ interface Bounds {
 }
 
 /** @throws DenoKvError */
-function boundsOf({ prefix, start, end }: { readonly [name in 'prefix' | 'start' | 'end']?: KvKey }): Bounds {
+function resolveBounds({ prefix, start, end }: { readonly [name in 'prefix' | 'start' | 'end']?: KvKey }): Bounds {
   if (prefix === undefined) {
     if (start === undefined || end === undefined)
       throw new DenoKvError('a list selector needs a prefix, or a start and an end');
@@ -34,16 +34,16 @@ function boundsOf({ prefix, start, end }: { readonly [name in 'prefix' | 'start'
     if (bounds.start.compare(bounds.end) > 0) throw new DenoKvError('the start of a list is greater than its end');
     return bounds;
   }
-  const area = encodeKey(prefix);
-  const inArea = (key: Buffer): Buffer => {
-    if (key.length > area.length && key.subarray(0, area.length).equals(area)) return key;
+  const encodedPrefix = encodeKey(prefix);
+  const checkWithinPrefix = (key: Buffer): Buffer => {
+    if (key.length > encodedPrefix.length && key.subarray(0, encodedPrefix.length).equals(encodedPrefix)) return key;
     throw new DenoKvError('the start or end of a list must be within its prefix');
   };
   if (start !== undefined && end !== undefined)
     throw new DenoKvError('a list selector with a prefix cannot have both a start and an end');
   return {
-    start: start === undefined ? Buffer.concat([area, Buffer.of(0)]) : inArea(encodeKey(start)),
-    end: end === undefined ? Buffer.concat([area, Buffer.of(0xff)]) : inArea(encodeKey(end)),
+    start: start === undefined ? Buffer.concat([encodedPrefix, Buffer.of(0)]) : checkWithinPrefix(encodeKey(start)),
+    end: end === undefined ? Buffer.concat([encodedPrefix, Buffer.of(0xff)]) : checkWithinPrefix(encodeKey(end)),
   };
 }
 
@@ -71,7 +71,7 @@ export class KvList<T> implements KvListIterator<T> {
       throw new DenoKvError(`batchSize must be an integer from 1 to ${listBatchMax}`);
     this.#last = options.cursor ? Buffer.from(options.cursor, 'base64url') : null;
     this.#left = limit;
-    this.#rows = rowsOf(source, boundsOf(selector), this.#last, { ...options, limit, batchSize });
+    this.#rows = readRows(source, resolveBounds(selector), this.#last, { ...options, limit, batchSize });
     this.#entryOf = entryOf;
   }
 
@@ -97,7 +97,7 @@ export class KvList<T> implements KvListIterator<T> {
 }
 
 /** Returns true on completion. If the caller continues after an error, the return value is undefined. */
-async function* rowsOf(
+async function* readRows(
   source: Source,
   { start, end }: Bounds,
   after: Buffer | null,
@@ -105,7 +105,7 @@ async function* rowsOf(
 ): AsyncGenerator<KeyEntry, boolean, undefined> {
   const { batchSize } = options;
   const reverse = options.reverse === true;
-  const read = consistencyOf(options);
+  const read = toReadOptions(options);
   const resumeAfter = (last: Buffer): void => {
     if (reverse) end = last;
     else start = Buffer.concat([last, Buffer.of(0)]);

@@ -139,7 +139,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
     if (this.writeBacklogBytes + bytes > (this.#options.writeBacklogBytesMax ?? writeBacklogBytesMax)) {
       this.latch(new EngineError('stalled', `${this.writeBacklogBytes} bytes of writes are queued`, { fatal: true }));
     }
-    if (this.refusal() !== null) return this.queued(() => Promise.resolve());
+    if (this.unavailableError() !== null) return this.queued(() => Promise.resolve());
     const payload = Buffer.concat(batch.packed);
     batch.release();
     this.writeBacklogBytes += bytes;
@@ -219,7 +219,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
   }
 
   protected queued<T>(work: () => T | Promise<T>): Promise<T> {
-    const refusal = this.refusal();
+    const refusal = this.unavailableError();
     if (refusal !== null) return Promise.reject(refusal);
     const done = this.#last.then(async () => {
       if (this.failure !== null) throw this.failure;

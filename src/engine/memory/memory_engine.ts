@@ -89,7 +89,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   write(batch: EngineBatch): Promise<void> {
     assert(batch instanceof OpBatch, 'the batch belongs to this engine');
     batch.seal();
-    const error = this.refusal() ?? this.#brokenDisk();
+    const error = this.unavailableError() ?? this.#brokenDisk();
     if (error !== null) return this.#reject(error);
     const written = copyBatch(batch);
     applyTo(this.contents, written);
@@ -100,7 +100,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   }
 
   sync(): Promise<void> {
-    const error = this.refusal() ?? this.#brokenDisk();
+    const error = this.unavailableError() ?? this.#brokenDisk();
     if (error !== null) return this.#reject(error);
     const state = this.contents.copy();
     const newest = this.#unsynced.at(-1);
@@ -153,7 +153,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   }
 
   protected queued<T>(work: () => T | Promise<T>): Promise<T> {
-    const refusal = this.refusal();
+    const refusal = this.unavailableError();
     if (refusal !== null) return this.#reject(refusal);
     try {
       const result = work();

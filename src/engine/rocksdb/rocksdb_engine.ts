@@ -230,7 +230,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     answer: (reply: StorageReply) => T,
     cost: Pick<Pending, 'writeBytes' | 'isRead'> = { writeBytes: 0, isRead: true },
   ): Promise<T> {
-    const refusal = this.refusal() ?? (cost.isRead ? this.#overload() : null);
+    const refusal = this.unavailableError() ?? (cost.isRead ? this.#overload() : null);
     if (refusal !== null) return Promise.reject(refusal);
     return new Promise<T>((resolve, reject) => {
       this.#register(ask, buffers, { ...cost, answer: (reply) => resolve(answer(reply)), fail: reject });

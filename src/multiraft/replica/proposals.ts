@@ -143,14 +143,14 @@ export class Proposals {
 
   /** Queues a command for this turn's entry, or asynchronously rejects it as `busy`. */
   add(command: Command, done: ProposalDone): void {
-    if (this.#hasRoomFor(command.bytes.length, 1)) this.#queue(command, done);
+    if (this.#hasCapacityFor(command.bytes.length, 1)) this.#queue(command, done);
     else this.refuseLater(done, 'busy');
   }
 
   /** Queues all of the commands for one entry, or rejects all of them. */
   addTogether(commands: readonly Command[], done: ProposalDone): void {
     const size = commands.reduce((sum, { bytes }) => sum + bytes.length, 0);
-    if (!this.#hasRoomFor(size, commands.length)) {
+    if (!this.#hasCapacityFor(size, commands.length)) {
       this.refuseLater(done, 'busy');
       return;
     }
@@ -163,7 +163,7 @@ export class Proposals {
     for (const [at, command] of commands.entries()) this.#queue({ ...command, isJoined: at > 0 }, collect);
   }
 
-  #hasRoomFor(bytes: number, count: number): boolean {
+  #hasCapacityFor(bytes: number, count: number): boolean {
     const { budget, log } = this.#host;
     return this.#accepted.fits(bytes, count) && budget.fits(bytes, count) && !log.nearlyFull;
   }
@@ -341,8 +341,8 @@ export class Proposals {
   }
 
   #release(count: number, bytes: number): void {
-    this.#accepted.give(count, bytes);
-    this.#host.budget.give(count, bytes);
+    this.#accepted.release(count, bytes);
+    this.#host.budget.release(count, bytes);
   }
 }
 

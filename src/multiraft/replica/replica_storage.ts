@@ -70,7 +70,7 @@ export class ReplicaStorage implements RaftStorage {
   /** Describes a snapshot of the current state, or returns null if none can be sent now. */
   snapshot(): SnapshotMeta | null {
     const { appliedIndex: index, appliedTerm: term, confState } = this.#peer;
-    return index === 0 || !this.#parts.sender.hasRoom ? null : { index, term, confState };
+    return index === 0 || !this.#parts.sender.hasCapacity ? null : { index, term, confState };
   }
 
   #load(lo: number, hi: number, maxBytes: number): void {

@@ -30,13 +30,13 @@ export class SnapshotSender {
   }
 
   /** False if the queue is full and the core should not start another snapshot. */
-  get hasRoom(): boolean {
+  get hasCapacity(): boolean {
     return this.#queue.length < this.#host.options.limits.snapshotSendQueue;
   }
 
   request(peer: Replica, message: Message): void {
     const key = `${String(peer.groupId)}:${String(message.to)}`;
-    if (!this.hasRoom || this.#active.has(key)) {
+    if (!this.hasCapacity || this.#active.has(key)) {
       peer.snapshotReported(message.to, false);
       return;
     }

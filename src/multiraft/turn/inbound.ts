@@ -56,9 +56,9 @@ export class Inbound implements TransportHandlers {
     if (!isRunning(this.#host)) return;
     try {
       this.#host.leaseClock.stampNow();
-      const hasRoom = this.#hasRoom();
+      const hasCapacity = this.#hasCapacity();
       for (const { groupId, message } of messages) {
-        if (message.entries.length > 0 && !(hasRoom && this.#fitsOnDisk(groupId, message)))
+        if (message.entries.length > 0 && !(hasCapacity && this.#fitsOnDisk(groupId, message)))
           this.#host.counters.messagesDropped++;
         else if (travelling.has(message.type)) this.#take(fromHost, groupId, message);
       }
@@ -136,7 +136,7 @@ export class Inbound implements TransportHandlers {
   /**
    * Returns false while the log is full, or the disk is far behind. Leaders resend dropped entries.
    */
-  #hasRoom(): boolean {
+  #hasCapacity(): boolean {
     if (this.#host.log.nearlyFull) return false;
     return this.#parts.writer.unsyncedBytes < this.#host.options.limits.unsyncedBytes;
   }

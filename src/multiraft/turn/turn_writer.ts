@@ -71,7 +71,7 @@ export class TurnWriter implements LogWatcher {
     const job = { peer, records, ready, bytes: recordBytes(records) };
     this.unsyncedBytes += job.bytes;
     if (this.#held.length === 0) {
-      if (this.#give(job)) return;
+      if (this.#submit(job)) return;
       this.#beginHolding();
     }
     this.#held.push(job);
@@ -127,7 +127,7 @@ export class TurnWriter implements LogWatcher {
   }
 
   /** Adds a job's records to the log. Returns false if the log is full. */
-  #give(job: AppendJob): boolean {
+  #submit(job: AppendJob): boolean {
     // A stopped group must not write after its drop record.
     if (!job.peer.stopped && job.records.length > 0 && !this.#host.log.take(job.records)) return false;
     this.#jobs.push(job);
@@ -139,7 +139,7 @@ export class TurnWriter implements LogWatcher {
   #retryHeld(): void {
     let given = 0;
     for (const job of this.#held) {
-      if (!this.#give(job)) break;
+      if (!this.#submit(job)) break;
       given++;
     }
     this.#held.splice(0, given);

@@ -43,7 +43,7 @@ export class Collector {
   /** The bytes of relocated entries, and of relocated group records. */
   #movedBytes = 0;
   #idleBytes = 0;
-  #saidFull = false;
+  #loggedFull = false;
 
   constructor(log: CollectedLog) {
     this.#log = log;
@@ -69,8 +69,8 @@ export class Collector {
     if (!first.needed) return true;
     const { sealedBytes: sealed, liveBytes: needed, addedBytes } = this.#log.table;
     const above = sealed > this.#log.logBytesMax;
-    if (above && !this.#saidFull) this.#log.logger.warn({ sealed, needed }, 'raft log exceeds its size limit');
-    this.#saidFull = above;
+    if (above && !this.#loggedFull) this.#log.logger.warn({ sealed, needed }, 'raft log exceeds its size limit');
+    this.#loggedFull = above;
     const cost = first.liveBytes + first.anchors * idleRecordBytes;
     // A mostly dead segment that a few groups pin is cheap to free, but not worth it in a small log.
     const pinned = sealed * 2 > this.#log.logBytesMax && cost * 4 <= first.sizeBytes;

@@ -44,7 +44,7 @@ export class LogBuffer {
   }
 
   /** The contiguous bytes available after the cursor. */
-  get roomBytes(): number {
+  get freeBytes(): number {
     return this.buffer.length - this.pos;
   }
 
@@ -55,7 +55,7 @@ export class LogBuffer {
       last.end = this.address;
       assert(last.end <= address, 'addresses only grow');
     }
-    if (this.roomBytes < bytes) this.#takeArena(bytes);
+    if (this.freeBytes < bytes) this.#allocateArena(bytes);
     else if (last?.end === address) return;
     this.#shift = address - this.pos;
     this.#pieces.push({ start: address, end: address, buffer: this.buffer, shift: this.#shift });
@@ -85,7 +85,7 @@ export class LogBuffer {
       if (end > writtenAddress) break;
       count++;
       // The next piece may lie in the same arena.
-      if (this.#pieces[count]?.buffer !== buffer) this.#giveArena(buffer);
+      if (this.#pieces[count]?.buffer !== buffer) this.#releaseArena(buffer);
     }
     this.#pieces.splice(0, count);
     this.#hit = null;
@@ -95,7 +95,7 @@ export class LogBuffer {
     return piece === this.#pieces.at(-1) ? this.address : piece.end;
   }
 
-  #takeArena(bytes: number): void {
+  #allocateArena(bytes: number): void {
     // Bypass Node's pool of small buffers. An oversized frame gets its own arena.
     this.buffer =
       (bytes <= this.#arenaBytes ? this.#spares.pop() : undefined) ??
@@ -104,7 +104,7 @@ export class LogBuffer {
     this.bytes += this.buffer.length;
   }
 
-  #giveArena(buffer: Buffer): void {
+  #releaseArena(buffer: Buffer): void {
     this.bytes -= buffer.length;
     if (buffer.length === this.#arenaBytes && this.#spares.length < spareArenasMax) this.#spares.push(buffer);
   }

@@ -49,7 +49,7 @@ export class Segment {
   }
 
   /** The bytes available for frames, excluding the space reserved for the seal. */
-  get roomBytes(): number {
+  get freeBytes(): number {
     return this.sizeBytes - emptyFrameBytes - this.tail;
   }
 

@@ -29,7 +29,7 @@ export class SlotPool {
   #blocks = 0;
 
   /** Allocates a block and returns the number of its first slot. The slots are not cleared. */
-  take(): number {
+  allocate(): number {
     const free = this.#free.pop();
     if (free !== undefined) return free;
     if (this.#blocks === this.#slabs.length * slabBlocks) {
@@ -40,7 +40,7 @@ export class SlotPool {
     return slot;
   }
 
-  give(block: number): void {
+  release(block: number): void {
     this.#free.push(block);
   }
 

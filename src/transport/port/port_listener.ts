@@ -150,7 +150,7 @@ export class PortListener {
       }
       const preamble = firstBytes.subarray(0, preambleBytes);
       const identity = identityOfSocket(socket);
-      const reason = refusal() ?? (isHost ? this.#refusalOfHost(identity) : null);
+      const reason = refusal() ?? (isHost ? this.#checkHost(identity) : null);
       if (reason === null) {
         if (who === 'frames') this.#acceptors?.acceptFrames(socket, preamble, identity);
         else this.#acceptors?.acceptOther(socket);
@@ -164,7 +164,7 @@ export class PortListener {
   }
 
   /** Returns why a peer may not connect as a host, or null if it may. Without TLS, any peer is accepted. */
-  #refusalOfHost(identity: Identity): string | null {
+  #checkHost(identity: Identity): string | null {
     if (this.#tls === null) return null;
     const { role } = this.#tls.settings;
     if (identity.kind === 'server' && identity.role === role) return null;

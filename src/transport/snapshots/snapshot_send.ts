@@ -35,7 +35,7 @@ export class OutgoingSnapshot {
   #done = false;
   /** The state of the current stream: the number of the next chunk, and the bytes in flight. */
   #next = 0;
-  #onTheirWayBytes = 0;
+  #inFlightBytes = 0;
 
   constructor(snapshotId: number, source: SnapshotSource, limiter: RateLimiter) {
     this.snapshotId = snapshotId;
@@ -56,7 +56,7 @@ export class OutgoingSnapshot {
       this.wasAccepted = true;
       this.#take(ack);
       this.#next = this.acked;
-      this.#onTheirWayBytes = 0;
+      this.#inFlightBytes = 0;
       await this.#sendChunks(channel);
     } catch (error) {
       // Prefer the receiver's reason if it sent one before the stream failed.
@@ -70,7 +70,7 @@ export class OutgoingSnapshot {
     for (let data = await this.#nextChunk(); data !== null; data = await this.#nextChunk()) {
       await this.#reserve(channel, data.length);
       await channel.pause(this.#limiter.take(data.length));
-      this.#onTheirWayBytes += data.length;
+      this.#inFlightBytes += data.length;
       const sequence = this.#next++;
       await channel.write({ kind: 'chunk', sequence, crc32: crc32(data), data });
     }
@@ -93,8 +93,7 @@ export class OutgoingSnapshot {
   /** Waits until the window has space for a chunk of this length, or until no chunk is in flight. */
   async #reserve(channel: SnapshotChannel, length: number): Promise<void> {
     while (channel.hasFrame()) await this.#readAck(channel);
-    while (this.#next > this.acked && this.#onTheirWayBytes + length > snapshotWindowBytes)
-      await this.#readAck(channel);
+    while (this.#next > this.acked && this.#inFlightBytes + length > snapshotWindowBytes) await this.#readAck(channel);
   }
 
   async #readAck(channel: SnapshotChannel): Promise<void> {
@@ -106,7 +105,7 @@ export class OutgoingSnapshot {
       throw new SnapshotError('broken', `the receiver acknowledged ${ack.chunks} chunks of ${this.#next}`);
     }
     for (; this.acked < ack.chunks; this.acked++) {
-      this.#onTheirWayBytes -= must(this.#unacked.shift(), 'a chunk is kept until it is acknowledged').length;
+      this.#inFlightBytes -= must(this.#unacked.shift(), 'a chunk is kept until it is acknowledged').length;
     }
     this.#done = ack.done;
   }

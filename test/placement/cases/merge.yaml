@@ -9,22 +9,22 @@ cases:
     stores: [up, up, up]
     initialShards: 2
     shards: [{ replicas: '1 2 3', bytes: 1 MiB, times: 2 }]
-    finds: 'sound'
+    finds: 'healthy'
   - name: a shard that is not small stays
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 17 MiB }, { replicas: '1 2 3', bytes: 1 MiB }]
-    finds: 'sound'
+    finds: 'healthy'
   - name: a shard with many small keys stays
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB, keys: 200000 }, { replicas: '1 2 3', bytes: 1 MiB }]
-    finds: 'sound'
+    finds: 'healthy'
   - name: a shard whose size is unknown is not merged
     stores: [up, up, up]
     initialShards: 1
     shards: ['1 2 3', { replicas: '1 2 3', bytes: 1 MiB }]
-    finds: 'sound'
+    finds: 'healthy'
   - name: an empty shard is merged
     stores: [up, up, up]
     initialShards: 1
@@ -64,7 +64,7 @@ cases:
     stores: [up, up, up]
     initialShards: 1
     shards: [{ replicas: '1 2 3', bytes: 1 MiB, reads: 11000 }, { replicas: '1 2 3', bytes: 1 MiB }]
-    finds: 'sound'
+    finds: 'healthy'
   - name: shards of different keyspaces are not neighbours
     stores: [up, up, up]
     initialShards: 0

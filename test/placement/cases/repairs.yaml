@@ -4,7 +4,7 @@ cases:
     stores: [up, up, up, up]
     shards:
       - '1 2 3'
-    finds: 'sound'
+    finds: 'healthy'
   - name: a shard without a leader cannot be repaired
     stores: [up, up, up]
     shards:
@@ -59,7 +59,7 @@ cases:
     stores: [up, up, up, up]
     shards:
       - { replicas: '1 2 3 4l', target: { voters: 3, learners: [4] } }
-    finds: 'sound'
+    finds: 'healthy'
   - name: a requested learner is removed from a draining store
     stores: [up, up, up, draining]
     shards:
@@ -79,7 +79,7 @@ cases:
     stores: [up, silent, up, up]
     shards:
       - '1 2 3'
-    finds: 'sound'
+    finds: 'healthy'
   - name: a voter on a store that is down is reported if no store can replace it
     stores: [up, down, up]
     shards:
@@ -183,12 +183,12 @@ cases:
     stores: [up, up, up, up]
     shards:
       - { replicas: '1 2 3 4', target: { voters: 4 } }
-    finds: 'sound'
+    finds: 'healthy'
   - name: a manually removed voter is not added again
     stores: [up, up, up, up]
     shards:
       - { replicas: '1 2', target: { voters: 2 } }
-    finds: 'sound'
+    finds: 'healthy'
   - name: two voters on one host are moved apart
     stores: [host=a, host=a, host=b, host=c]
     shards:
@@ -208,7 +208,7 @@ cases:
     stores: [zone=x, zone=x, zone=y, zone=y]
     shards:
       - '1 2 3'
-    finds: 'sound'
+    finds: 'healthy'
   - name: a replacement goes to an unused zone regardless of load
     stores: [zone=x, down zone=y, zone=z, zone=x, zone=y]
     shards:
@@ -233,4 +233,4 @@ cases:
     stores: [zone=x, zone=x, zone=z, zone=y used=900]
     shards:
       - '1 2 3'
-    finds: 'sound'
+    finds: 'healthy'

@@ -39,7 +39,7 @@ cases:
     stores: [zone=a, zone=b, zone=c]
     rules: { voters: 3, leader: { zone: a } }
     shards: ['1 2 3']
-    finds: 'sound'
+    finds: 'healthy'
   - name: a leader whose zone has only a lagging voter waits for it
     stores: [zone=a, zone=b, zone=c]
     rules: { voters: 3, leader: { zone: b } }
@@ -64,7 +64,7 @@ cases:
     stores: [zone=a, zone=b, zone=a, zone=c]
     rules: { voters: 3, on: { zone: [a, b] }, learners: [{ count: 1, on: { zone: c } }] }
     shards: ['1 2 3 4l']
-    finds: 'sound'
+    finds: 'healthy'
   - name: a learner in the wrong zone is removed, and another is added afterwards
     stores: [zone=a, zone=b, zone=a, zone=b, zone=c]
     rules: { voters: 3, on: { zone: [a, b] }, learners: [{ count: 1, on: { zone: c } }] }

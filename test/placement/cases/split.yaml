@@ -15,7 +15,7 @@ cases:
   - name: a shard exactly at the size threshold is not split
     stores: [up, up, up]
     shards: [{ replicas: '1 2 3', bytes: 256 MiB, keys: 4000000, reads: 20000 }]
-    finds: 'sound'
+    finds: 'healthy'
   - name: a shard with a replica that lags is split later
     stores: [up, up, up]
     shards: [{ replicas: '1 2 3!', bytes: 300 MiB }]
@@ -33,7 +33,7 @@ cases:
     stores: [up, up, up]
     perStore: 4
     shards: [{ replicas: '1 2 3', bytes: 21 MiB, writes: 1600 }]
-    finds: 'sound'
+    finds: 'healthy'
   - name: such a keyspace also splits at a lower load
     stores: [up, up, up]
     perStore: 4
@@ -44,4 +44,4 @@ cases:
     replicaCount: 1
     perStore: 2
     shards: [{ replicas: '1', bytes: 200 MiB }, { replicas: '1' }]
-    finds: 'sound'
+    finds: 'healthy'

@@ -239,8 +239,8 @@ t.test('a new replica gets a fresh id, and the command goes to the leader with t
 
 t.test('skips pooled ids that are older than the shard, so that a later replica has a higher id', async (t) => {
   const fixed = viewOf({ replicas: { 1: 'v', 2: 'v', 3: 'v' } });
-  const ids = new IdPool((count) => ids.give(400, count));
-  ids.give(50, 52);
+  const ids = new IdPool((count) => ids.add(400, count));
+  ids.add(50, 52);
   const { controller } = drive(fixed, ids);
   const plan = { shardId: 1, kind: 'test', source: 'admin', steps: [{ ...add, replicaId: 0 }], reason: '' } as const;
   t.same(controller.admit(plan), { ok: false, reason: 'NO_IDS' }, 'up to 101, and the shard has 103');
@@ -349,7 +349,7 @@ t.test('no operator starts without ids, and ids are requested only once', async 
   t.same(controller.admit(plan), { ok: false, reason: 'NO_IDS' });
   t.same(controller.admit(plan), { ok: false, reason: 'NO_IDS' });
   t.equal(asked, 1);
-  ids.give(1_000, 100);
+  ids.add(1_000, 100);
   t.equal(controller.admit(plan).ok, true);
 });
 

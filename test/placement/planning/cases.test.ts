@@ -25,7 +25,7 @@ const schedulers: Readonly<Record<string, Scheduler>> = {
 };
 
 function described(result: CheckResult): string {
-  if (result.kind === 'sound') return 'sound';
+  if (result.kind === 'healthy') return 'healthy';
   if (result.kind === 'plan') return `${result.plan.kind}: ${result.plan.steps.map(describeStep).join('; ')}`;
   return `${result.kind}: ${result.wants.reason}; ${describeBlockingReason(result.blocker, nowMs)}`;
 }

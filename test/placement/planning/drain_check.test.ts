@@ -1,5 +1,5 @@
 import t from 'tap';
-import { refusalOfDrain } from '../../../placement/planning/drain_check.js';
+import { findDrainError } from '../../../placement/planning/drain_check.js';
 import { plainRules } from '../../../placement/planning/rules/placement_rules.js';
 import type { StoreSpec, ViewSpec } from '../support/fixed_view.js';
 import { fixedView } from '../support/fixed_view.js';
@@ -9,7 +9,7 @@ const ssd: StoreSpec = { labels: { disk: 'ssd' } };
 
 function refusal(spec: ViewSpec, storeId: number): string | undefined {
   const { view, loads } = fixedView(spec);
-  return refusalOfDrain(view, loads(), storeId)?.message;
+  return findDrainError(view, loads(), storeId)?.message;
 }
 
 t.test('a drain needs as many other hosts as there are replicas, and explains why stores are ineligible', (t) => {

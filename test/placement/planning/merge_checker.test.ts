@@ -39,7 +39,7 @@ t.test('merges in progress count, so that a keyspace never drops below its initi
   const fixed = smallShards(6, 4);
   start(fixed, planned(fixed, 1), 1);
   start(fixed, planned(fixed, 3), 2);
-  t.equal(finding(fixed, 5).kind, 'sound', 'the fifth and the sixth shard are the third and fourth from now on');
+  t.equal(finding(fixed, 5).kind, 'healthy', 'the fifth and the sixth shard are the third and fourth from now on');
 });
 
 t.test('both shards of a merge get a cooldown, which is shorter after a failure', async (t) => {

@@ -32,7 +32,7 @@ export function drive(fixed: FixedView, ids = poolFrom(1_000)): Driven {
 }
 
 function poolFrom(firstId: number): IdPool {
-  const ids = new IdPool((count) => ids.give(firstId, count));
+  const ids = new IdPool((count) => ids.add(firstId, count));
   ids.top();
   return ids;
 }

@@ -152,7 +152,7 @@ export const simMutants: readonly SimMutant[] = [
     name: 'read-past-a-lock',
     area: 'transactions',
     file: 'store/transactions/visibility.js',
-    find: 'const conflict = locks.inWayOfReader(key);',
+    find: 'const conflict = locks.findReadConflict(key);',
     replace: 'const conflict = null;',
     about: 'a read gives what a committed transaction has replaced (INV-49)',
   },

@@ -42,7 +42,7 @@ export class PlannerDriver {
       world.placement.sessions.get(storeId)?.frame({ ...StoreSessionResponse.create(), commands: [command] });
     let nextId = 10_000;
     const ids = new IdPool((count) => {
-      ids.give(nextId, count);
+      ids.add(nextId, count);
       nextId += count;
     });
     this.#planner = new Planner({

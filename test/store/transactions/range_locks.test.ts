@@ -94,9 +94,9 @@ t.test('a split cuts a range lock, so that a later merge does not extend it agai
   left.lock(key('a'), { id, primaryKey: Buffer.from('a'), revision: 1, write: undefined, timeMs: 0, range });
   const { right, leftRows } = left.splitAt(key('m'));
   t.equal(leftRows.length, 1);
-  t.ok(right.inWayOfWriter(key('x'), null));
+  t.ok(right.findWriteConflict(key('x'), null));
   right.remove(key('m'), id, 'ranges');
   left.take(right);
-  t.ok(left.inWayOfWriter(key('b'), null));
-  t.equal(left.inWayOfWriter(key('x'), null), null);
+  t.ok(left.findWriteConflict(key('b'), null));
+  t.equal(left.findWriteConflict(key('x'), null), null);
 });

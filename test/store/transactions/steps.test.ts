@@ -183,7 +183,7 @@ t.test('locks survive restarts, splits and merges', async (t) => {
   t.equal(driver.machine.locks.size, 1);
   const locks = driver.host.children[0]?.locks ?? new LockTable();
   t.equal(locks.size, 1);
-  t.match(locks.inWayOfReader(driver.machine.shardKeys.engineKey(Buffer.from('x'))), { lock: { id } });
+  t.match(locks.findReadConflict(driver.machine.shardKeys.engineKey(Buffer.from('x'))), { lock: { id } });
   driver.machine.locks.take(locks);
   t.equal(driver.machine.locks.size, 2, 'as a merge does');
 });
