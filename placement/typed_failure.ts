@@ -12,7 +12,7 @@ export class TypedFailure extends Error {
 }
 
 /** @throws TypedFailure InvalidArgument that names the field */
-export function refuseArgument(field: string, reason: string, message?: string): never {
+export function rejectArgument(field: string, reason: string, message?: string): never {
   throw new TypedFailure(invalidArgument(field, reason, message));
 }
 

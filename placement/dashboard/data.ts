@@ -7,7 +7,7 @@ import { type Dial, RpcError } from '../../src/rpc/channel.js';
 import { rowsShownMax, shardsReadMax, valueBytesShownMax } from '../limits.js';
 import type { LeaderContext } from '../services/unary.js';
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
-import { refuseArgument, TypedFailure } from '../typed_failure.js';
+import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import { chooseKeyspace, keyTextOf } from './key_map.js';
 import type { About } from './pages.js';
 
@@ -72,7 +72,7 @@ function bytesOf(about: About, name: string): Buffer {
   const hex = about[name] ?? '';
   const bytes = Buffer.from(hex, 'hex');
   if (bytes.length * 2 === hex.length) return bytes;
-  return refuseArgument(name, 'MALFORMED', `${name} is not a hexadecimal string`);
+  return rejectArgument(name, 'MALFORMED', `${name} is not a hexadecimal string`);
 }
 
 function partOf({ partitioning }: KeyspaceRecord, prefix: Buffer, from: Buffer): Part {

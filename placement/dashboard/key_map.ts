@@ -5,7 +5,7 @@ import { hottestShownMax, keyBytesShownMax, keyRowsShownMax, rowsShownMax } from
 import type { LeaderWork } from '../leader/leader_work.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
-import { refuseArgument, TypedFailure } from '../typed_failure.js';
+import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { type KeyMeasure, measures, project } from '../view/key_columns.js';
 
@@ -22,7 +22,7 @@ export function buildKeyMap(
 ): KeyMap {
   const { state } = work.view;
   const measure = measures.find((known) => known === by);
-  if (measure === undefined) return refuseArgument('by', 'UNKNOWN', `unknown metric: ${by}`);
+  if (measure === undefined) return rejectArgument('by', 'UNKNOWN', `unknown metric: ${by}`);
   const { shown, ...choice } = chooseKeyspace(state, wanted);
   return {
     ...choice,

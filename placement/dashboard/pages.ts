@@ -20,7 +20,7 @@ import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { examineCluster } from '../services/cluster_status.js';
 import type { LeaderContext } from '../services/unary.js';
 import type { StoreRecord } from '../state/state_records.js';
-import { refuseArgument } from '../typed_failure.js';
+import { rejectArgument } from '../typed_failure.js';
 import { buildKeyMap, buildShardRow } from './key_map.js';
 
 /** The query parameters of a page, as the browser sent them. */
@@ -41,7 +41,7 @@ const pages: { readonly [P in ViewPage]: (seen: Seen, about: About) => Answers[P
 
 /** @throws TypedFailure */
 export function answerPage(seen: Seen, page: string, about: About): Answers[ViewPage] {
-  if (!Object.hasOwn(pages, page)) refuseArgument('page', 'UNKNOWN', `unknown page: ${page}`);
+  if (!Object.hasOwn(pages, page)) rejectArgument('page', 'UNKNOWN', `unknown page: ${page}`);
   return pages[page as ViewPage](seen, about);
 }
 

@@ -22,7 +22,7 @@ import type { ShardPlan } from '../state/commands.js';
 import { defaultKeyspaceName, type KeyspaceRecord, type StoreRecord } from '../state/state_records.js';
 import type { LeaderContext } from '../services/unary.js';
 import { storeLoads } from '../view/store_loads.js';
-import { refuseArgument, refuseState, TypedFailure } from '../typed_failure.js';
+import { rejectArgument, refuseState, TypedFailure } from '../typed_failure.js';
 import { plural } from '../../src/base/plural.js';
 
 /** A validated request to create a keyspace, with defaults filled in. */
@@ -42,20 +42,20 @@ const namePattern = /^[A-Za-z0-9_][A-Za-z0-9_.-]*$/;
 export function checkKeyspaceRequest(request: CreateKeyspaceRequest, policy: PlacementRules | null): KeyspaceSpec {
   const { name, replicaCount } = request;
   const nameBytes = Buffer.byteLength(name, 'utf8');
-  if (nameBytes === 0) refuseArgument('name', 'NAME_EMPTY', 'a keyspace needs a name');
+  if (nameBytes === 0) rejectArgument('name', 'NAME_EMPTY', 'a keyspace needs a name');
   if (nameBytes > keyspaceNameBytesMax)
-    refuseArgument('name', 'NAME_TOO_LONG', `a keyspace name must not exceed ${keyspaceNameBytesMax} bytes`);
+    rejectArgument('name', 'NAME_TOO_LONG', `a keyspace name must not exceed ${keyspaceNameBytesMax} bytes`);
   if (!namePattern.test(name)) {
     const message =
       'a keyspace name may contain only letters, digits, "_", "-" and ".", and must not begin with "-" or "."';
-    refuseArgument('name', 'NAME_INVALID', message);
+    rejectArgument('name', 'NAME_INVALID', message);
   }
   if (replicaCount > replicaCountMax) {
-    refuseArgument('replica_count', 'REPLICA_COUNT_OUT_OF_RANGE', `replica_count must not exceed ${replicaCountMax}`);
+    rejectArgument('replica_count', 'REPLICA_COUNT_OUT_OF_RANGE', `replica_count must not exceed ${replicaCountMax}`);
   }
   if (policy !== null && replicaCount !== 0 && replicaCount !== policy.voters) {
     const message = `the policy already specifies ${plural(policy.voters, 'voter')}: omit replica_count`;
-    refuseArgument('replica_count', 'REPLICA_COUNT_NOT_VOTERS', message);
+    rejectArgument('replica_count', 'REPLICA_COUNT_NOT_VOTERS', message);
   }
   const { partitioning, startKeys } = checkPartitioning(request);
   const rules = policy ?? plainRules(replicaCount === 0 ? replicaCountDefault : replicaCount);
@@ -68,34 +68,34 @@ function checkPartitioning(request: CreateKeyspaceRequest): Pick<KeyspaceSpec, '
   if (request.partitioning === Partitioning.RANGE || isOrdered) {
     if (shards !== 0 && shards !== splitKeys.length + 1) {
       const message = 'the split keys determine the number of shards of an ordered keyspace: omit shards';
-      refuseArgument('shards', 'SHARDS_NOT_ALLOWED', message);
+      rejectArgument('shards', 'SHARDS_NOT_ALLOWED', message);
     }
     return { partitioning: Partitioning.RANGE, startKeys: rangeStartKeys(splitKeys) };
   }
   if (request.partitioning !== Partitioning.HASH && request.partitioning !== Partitioning.UNSPECIFIED) {
-    refuseArgument('partitioning', 'PARTITIONING_UNKNOWN', 'partitioning must be hash or range');
+    rejectArgument('partitioning', 'PARTITIONING_UNKNOWN', 'partitioning must be hash or range');
   }
   if (splitKeys.length > 0)
-    refuseArgument('split_keys', 'SPLIT_KEYS_NOT_ALLOWED', 'a hash keyspace takes a number of shards, not split keys');
+    rejectArgument('split_keys', 'SPLIT_KEYS_NOT_ALLOWED', 'a hash keyspace takes a number of shards, not split keys');
   if (shards > hashShardsMax)
-    refuseArgument('shards', 'SHARDS_OUT_OF_RANGE', `a keyspace can be created with at most ${hashShardsMax} shards`);
+    rejectArgument('shards', 'SHARDS_OUT_OF_RANGE', `a keyspace can be created with at most ${hashShardsMax} shards`);
   return { partitioning: Partitioning.HASH, startKeys: hashSplitKeys(shards === 0 ? hashShardsDefault : shards) };
 }
 
 function rangeStartKeys(splitKeys: readonly Uint8Array[]): Buffer[] {
   if (splitKeys.length > splitKeysMax) {
     const message = `a keyspace can be created with at most ${splitKeysMax} split keys`;
-    refuseArgument('split_keys', 'TOO_MANY_SPLIT_KEYS', message);
+    rejectArgument('split_keys', 'TOO_MANY_SPLIT_KEYS', message);
   }
   let bytes = 0;
   for (const key of splitKeys) {
-    if (key.length === 0) refuseArgument('split_keys', 'KEY_EMPTY', 'a split key must not be empty');
+    if (key.length === 0) rejectArgument('split_keys', 'KEY_EMPTY', 'a split key must not be empty');
     if (key.length > keyBytesMax)
-      refuseArgument('split_keys', 'KEY_TOO_LARGE', `a split key must not exceed ${keyBytesMax} bytes`);
+      rejectArgument('split_keys', 'KEY_TOO_LARGE', `a split key must not exceed ${keyBytesMax} bytes`);
     bytes += key.length;
   }
   if (bytes > splitKeysBytesMax)
-    refuseArgument(
+    rejectArgument(
       'split_keys',
       'SPLIT_KEYS_TOO_LARGE',
       `the split keys must not exceed ${splitKeysBytesMax} bytes in total`,
@@ -104,7 +104,7 @@ function rangeStartKeys(splitKeys: readonly Uint8Array[]): Buffer[] {
   sorted.forEach((key, i) => {
     const next = sorted[i + 1];
     if (next !== undefined && next.equals(key))
-      refuseArgument('split_keys', 'SPLIT_KEY_TWICE', 'a split key was given twice');
+      rejectArgument('split_keys', 'SPLIT_KEY_TWICE', 'a split key was given twice');
   });
   return [Buffer.alloc(0), ...sorted];
 }

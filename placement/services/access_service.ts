@@ -1,7 +1,7 @@
 import { AccessService, type AccessServer } from '../../src/gen/skerry/v1/access.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { accessWaitMs } from '../limits.js';
-import { refuseArgument } from '../typed_failure.js';
+import { rejectArgument } from '../typed_failure.js';
 import { atLeader, type LeaderContext } from './unary.js';
 
 /** Manages users, roles and tokens. The state rejects changes that would cause a lockout (INV-56). */
@@ -15,7 +15,7 @@ export function accessService(member: PlacementMember): AccessServer {
     }),
     // Changes are safe to retry, because a retry finds the result of the first attempt.
     change: atLeader(member, methods.change, async ({ change }, ctx) => {
-      if (change === undefined) return refuseArgument('change', 'MISSING');
+      if (change === undefined) return rejectArgument('change', 'MISSING');
       const { author } = ctx.caller;
       const wallMs = member.options.runtime.wallMs();
       const tokenId = await member.proposer.propose({ kind: 'changeAccess', change, author, wallMs });

@@ -15,7 +15,7 @@ import { mergeBlocker, type Step } from '../operators/step.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import type { ShardRecord, WantedReplicas } from '../state/state_records.js';
 import { storeLoads } from '../view/store_loads.js';
-import { refuseState, refuseArgument, TypedFailure } from '../typed_failure.js';
+import { refuseState, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { operatorToWire } from './convert.js';
 import type { LeaderContext } from './unary.js';
 
@@ -299,13 +299,13 @@ export function splitShard(splitKey: Buffer): ChangeFor {
 function checkSplitKey(shard: ShardRecord, splitKey: Buffer): void {
   // Stores do not accept a longer key as a range bound.
   if (splitKey.length > keyBytesMax)
-    refuseArgument('split_key', 'KEY_TOO_LARGE', `a split key must not exceed ${keyBytesMax} bytes`);
+    rejectArgument('split_key', 'KEY_TOO_LARGE', `a split key must not exceed ${keyBytesMax} bytes`);
   const inside = inRange(splitKey, shard.startKey, shard.endKey) && !splitKey.equals(shard.startKey);
   if (!inside) throw new TypedFailure(keyNotInShard(shard, splitKey));
   const onSlot = splitKey.length === 2 && splitKey.readUInt16BE(0) % slotTokens === 0;
   if (shard.partitioning === Partitioning.HASH && !onSlot) {
     const message =
       'shards of a hash keyspace begin at a slot: the split key must be the slot number times four, as two bytes';
-    refuseArgument('split_key', 'NOT_A_SLOT', message);
+    rejectArgument('split_key', 'NOT_A_SLOT', message);
   }
 }

@@ -29,7 +29,7 @@ import {
 import { clusterStatus } from './cluster_status.js';
 import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from './convert.js';
 import { atLeader, type LeaderContext, local } from './unary.js';
-import { checkPolicy, policyOf, setPolicy } from './policy_service.js';
+import { checkPolicy, getPolicy, setPolicy } from './policy_service.js';
 import { decisionsToWire, drainStatus, verifyShard } from './admin_answers.js';
 import { explainShard, explainStore } from '../planning/explain.js';
 import { repairTime } from './time_service.js';
@@ -114,7 +114,7 @@ export function adminService(member: PlacementMember): AdminServer {
       decisionsToWire(ctx, explainStore(ctx.work.planner.explainContext(), member.state.stores.find(storeId))),
     ),
     setKeyspacePolicy: atLeader(member, methods.setKeyspacePolicy, (request, ctx) => setPolicy(ctx, request)),
-    getKeyspacePolicy: atLeader(member, methods.getKeyspacePolicy, ({ keyspace }) => policyOf(member, keyspace)),
+    getKeyspacePolicy: atLeader(member, methods.getKeyspacePolicy, ({ keyspace }) => getPolicy(member, keyspace)),
     getClusterStatus: getClusterStatus(member),
     repairTime: atLeader(member, methods.repairTime, ({ acceptClocks }, ctx) => repairTime(ctx, acceptClocks)),
   };

@@ -11,7 +11,7 @@ import { answerIntroduction } from '../group/member_directories.js';
 import { addressBytesMax } from '../limits.js';
 import { describeLag } from '../members/member_changes.js';
 import type { PlacementMember } from '../group/placement_member.js';
-import { refuseArgument, refuseState, TypedFailure } from '../typed_failure.js';
+import { rejectArgument, refuseState, TypedFailure } from '../typed_failure.js';
 import { atLeader, clusterFault, type LeaderContext, local, notInTime, serve } from './unary.js';
 
 /** Requests about the placement group's members. The leader's Membership carries out the changes. */
@@ -107,7 +107,7 @@ function statuses(member: PlacementMember): MemberStatus[] {
 }
 
 function checkAddress(address: string): void {
-  if (!parseHostPort(address)?.port) refuseArgument('address', 'NOT_AN_ADDRESS', `"${address}" is not host:port`);
-  if (isWildcard(address)) refuseArgument('address', 'ADDRESS_WILDCARD', wildcardProblem(address));
-  if (Buffer.byteLength(address, 'utf8') > addressBytesMax) refuseArgument('address', 'ADDRESS_TOO_LONG');
+  if (!parseHostPort(address)?.port) rejectArgument('address', 'NOT_AN_ADDRESS', `"${address}" is not host:port`);
+  if (isWildcard(address)) rejectArgument('address', 'ADDRESS_WILDCARD', wildcardProblem(address));
+  if (Buffer.byteLength(address, 'utf8') > addressBytesMax) rejectArgument('address', 'ADDRESS_TOO_LONG');
 }

@@ -13,7 +13,7 @@ import {
 } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import type { MetadataEntry, MetadataTable } from '../state/metadata_table.js';
-import { refuseArgument } from '../typed_failure.js';
+import { rejectArgument } from '../typed_failure.js';
 import { atLeader, catchUp, local, type UnaryContext } from './unary.js';
 
 /** Small values for configuration and service discovery. The leader serves writes, and any member reads. */
@@ -77,13 +77,13 @@ function entryToWire({ key, value, version }: MetadataEntry, keysOnly: boolean):
 }
 
 function checkKey(key: string): void {
-  if (key === '') refuseArgument('key', 'KEY_EMPTY');
+  if (key === '') rejectArgument('key', 'KEY_EMPTY');
   if (Buffer.byteLength(key, 'utf8') <= metadataKeyBytesMax) return;
-  refuseArgument('key', 'KEY_TOO_LARGE', `a key must not exceed ${metadataKeyBytesMax} bytes`);
+  rejectArgument('key', 'KEY_TOO_LARGE', `a key must not exceed ${metadataKeyBytesMax} bytes`);
 }
 
 function checkValue(value: Uint8Array): void {
   if (value.length <= metadataValueBytesMax) return;
   const message = `a value must not exceed ${metadataValueBytesMax} bytes: store larger values in a keyspace`;
-  refuseArgument('value', 'VALUE_TOO_LARGE', message);
+  rejectArgument('value', 'VALUE_TOO_LARGE', message);
 }

@@ -46,7 +46,7 @@ import { defaultKeyspaceName, type KeyspaceRecord } from '../state/state_records
 import { storeRemoved } from '../state/store_table.js';
 import type { WatchSink } from '../leader/route_feed.js';
 import { redirect, closingFrame, type StoreSession } from '../leader/store_sessions.js';
-import { refuseState, refuseArgument, TypedFailure } from '../typed_failure.js';
+import { refuseState, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { keyspaceToWire, buildRoute, storeToWire } from './convert.js';
 import { identifyCaller, isForwarded, authorizeRequest } from './call_guard.js';
 import { atLeader, catchUp, clusterFault, local, type UnaryContext } from './unary.js';
@@ -107,7 +107,7 @@ export function placementService(member: PlacementMember): PlacementServer {
       const { clusterId, count } = request;
       // A version 1 client does not set the flag. A plain id could equal the session id of another client.
       const session = request.session || (isVersion1Alias(clusterId) && count === 1);
-      if (count < 1 || count > (session ? 1 : idsPerCallMax)) refuseArgument('count', 'COUNT_OUT_OF_RANGE');
+      if (count < 1 || count > (session ? 1 : idsPerCallMax)) rejectArgument('count', 'COUNT_OUT_OF_RANGE');
       const firstId = await member.proposer.propose({ kind: 'allocateIds', count });
       return { firstId: session ? sessionIdFor(firstId, caller.userNumber) : firstId, count };
     }),
@@ -203,17 +203,17 @@ function listStores(member: PlacementMember, routes: readonly ShardRoute[]): Sto
 
 function checkRegistration(request: RegisterStoreRequest): void {
   const bytes = (text: string): number => Buffer.byteLength(text, 'utf8');
-  if (request.address === '') refuseArgument('address', 'ADDRESS_EMPTY');
-  if (isWildcard(request.address)) refuseArgument('address', 'ADDRESS_WILDCARD', wildcardProblem(request.address));
-  if (bytes(request.address) > addressBytesMax) refuseArgument('address', 'ADDRESS_TOO_LONG');
-  if (request.directoryId === '') refuseArgument('directory_id', 'DIRECTORY_ID_EMPTY');
-  if (bytes(request.directoryId) > labelBytesMax) refuseArgument('directory_id', 'DIRECTORY_ID_TOO_LONG');
-  if (request.labels.length > labelsPerStoreMax) refuseArgument('labels', 'TOO_MANY_LABELS');
+  if (request.address === '') rejectArgument('address', 'ADDRESS_EMPTY');
+  if (isWildcard(request.address)) rejectArgument('address', 'ADDRESS_WILDCARD', wildcardProblem(request.address));
+  if (bytes(request.address) > addressBytesMax) rejectArgument('address', 'ADDRESS_TOO_LONG');
+  if (request.directoryId === '') rejectArgument('directory_id', 'DIRECTORY_ID_EMPTY');
+  if (bytes(request.directoryId) > labelBytesMax) rejectArgument('directory_id', 'DIRECTORY_ID_TOO_LONG');
+  if (request.labels.length > labelsPerStoreMax) rejectArgument('labels', 'TOO_MANY_LABELS');
   for (const { key, value } of request.labels) {
-    if (key === '' || value === '') refuseArgument('labels', 'LABEL_EMPTY');
-    if (bytes(key) > labelBytesMax || bytes(value) > labelBytesMax) refuseArgument('labels', 'LABEL_TOO_LONG');
+    if (key === '' || value === '') rejectArgument('labels', 'LABEL_EMPTY');
+    if (bytes(key) > labelBytesMax || bytes(value) > labelBytesMax) rejectArgument('labels', 'LABEL_TOO_LONG');
   }
-  if (new Set(request.labels.map((l) => l.key)).size !== request.labels.length) refuseArgument('labels', 'LABEL_TWICE');
+  if (new Set(request.labels.map((l) => l.key)).size !== request.labels.length) rejectArgument('labels', 'LABEL_TWICE');
 }
 
 /** A store may register any address, unless another connected store already advertises it. */

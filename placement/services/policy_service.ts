@@ -3,7 +3,7 @@ import { labelBytesMax, labelsPerStoreMax, replicaCountMax } from '../limits.js'
 import type { PlacementMember } from '../group/placement_member.js';
 import { type PlacementRules, plainRules, spreadDefault } from '../planning/rules/placement_rules.js';
 import { planPolicy } from '../planning/rules/policy_plan.js';
-import { refuseArgument } from '../typed_failure.js';
+import { rejectArgument } from '../typed_failure.js';
 import type { LeaderContext } from './unary.js';
 
 /** Lists the changes that a policy causes, and sets the policy unless this is a dry run. */
@@ -18,26 +18,26 @@ export async function setPolicy(
   return { changes };
 }
 
-export function policyOf(member: PlacementMember, name: string): { policy: PlacementPolicy } {
+export function getPolicy(member: PlacementMember, name: string): { policy: PlacementPolicy } {
   const { rules, replicaCount } = member.state.keyspaces.findNamed(name);
   return { policy: rules ?? plainRules(replicaCount) };
 }
 
 /** @throws TypedFailure InvalidArgument that names the field */
 export function checkPolicy(policy: PlacementPolicy | undefined): PlacementRules {
-  if (policy === undefined) return refuseArgument('policy', 'POLICY_MISSING', 'a policy is required');
+  if (policy === undefined) return rejectArgument('policy', 'POLICY_MISSING', 'a policy is required');
   const { voters, votersOn, spread, spreadOver, leaderOn, learners } = policy;
   if (voters < 1 || voters > replicaCountMax) {
-    refuseArgument('policy.voters', 'VOTERS_OUT_OF_RANGE', `a shard must have 1 to ${replicaCountMax} voters`);
+    rejectArgument('policy.voters', 'VOTERS_OUT_OF_RANGE', `a shard must have 1 to ${replicaCountMax} voters`);
   }
   if (spreadOver > voters) {
     const message = 'spread_over must not exceed the number of voters';
-    refuseArgument('policy.spread_over', 'SPREAD_OUT_OF_RANGE', message);
+    rejectArgument('policy.spread_over', 'SPREAD_OUT_OF_RANGE', message);
   }
   const learnerCount = learners.reduce((sum, l) => sum + l.count, 0);
   if (learners.some((l) => l.count < 1) || learnerCount > replicaCountMax) {
     const message = `a shard can have at most ${replicaCountMax} learners, and each learner rule needs a count of at least 1`;
-    refuseArgument('policy.learners', 'LEARNERS_OUT_OF_RANGE', message);
+    rejectArgument('policy.learners', 'LEARNERS_OUT_OF_RANGE', message);
   }
   for (const rules of [votersOn, leaderOn, ...learners.map((l) => l.on)]) checkLabels(rules);
   return { voters, votersOn, spread: spread === '' ? spreadDefault : spread, spreadOver, leaderOn, learners };
@@ -47,7 +47,7 @@ function checkLabels(rules: readonly LabelRule[]): void {
   const fits = (text: string): boolean => text !== '' && Buffer.byteLength(text, 'utf8') <= labelBytesMax;
   for (const { key, values } of rules) {
     if (!fits(key) || values.length === 0 || !values.every(fits)) {
-      refuseArgument(
+      rejectArgument(
         'policy',
         'LABEL_INVALID',
         `a label rule needs a key and at least one value, each of 1 to ${labelBytesMax} bytes`,
@@ -55,5 +55,5 @@ function checkLabels(rules: readonly LabelRule[]): void {
     }
   }
   if (rules.length > labelsPerStoreMax)
-    refuseArgument('policy', 'TOO_MANY_LABELS', `a rule can have at most ${labelsPerStoreMax} labels`);
+    rejectArgument('policy', 'TOO_MANY_LABELS', `a rule can have at most ${labelsPerStoreMax} labels`);
 }

@@ -9,7 +9,7 @@ import { RecoverService } from '../../src/gen/skerry/v1/recover.js';
 import { recoveriesPerCommandMax } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { planRecovery, type RecoveryPlan, type ShardRecovery } from '../recovery/recovery_plan.js';
-import { refuseState, refuseArgument, TypedFailure } from '../typed_failure.js';
+import { refuseState, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { atLeader, type LeaderContext, notInTime } from './unary.js';
 
 /** The confirmation that an administrator must type to apply a plan. */
@@ -37,7 +37,7 @@ export function recoverService(member: PlacementMember): RecoverServer {
     }),
     apply: atLeader(member, methods.apply, async (request, ctx) => {
       if (request.confirmation !== recoverConfirmation) {
-        refuseArgument('confirmation', 'NOT_CONFIRMED', `type: ${recoverConfirmation}`);
+        rejectArgument('confirmation', 'NOT_CONFIRMED', `type: ${recoverConfirmation}`);
       }
       const { plan, planId } = await makePlan(ctx, request.deadStoreIds);
       if (planId !== request.planId) {
@@ -89,7 +89,7 @@ async function makePlan(ctx: LeaderContext, given: readonly number[]): Promise<{
  * newest data.
  */
 function livingStores({ member, work }: LeaderContext, deadStoreIds: readonly number[]): number[] {
-  if (deadStoreIds.length === 0) refuseArgument('dead_store_ids', 'NO_STORES', 'specify at least one dead store');
+  if (deadStoreIds.length === 0) rejectArgument('dead_store_ids', 'NO_STORES', 'specify at least one dead store');
   for (const storeId of deadStoreIds) {
     if (
       member.state.stores.find(storeId).state !== 'tombstone' &&

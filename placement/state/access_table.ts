@@ -3,7 +3,7 @@ import { userNamePattern } from '../../src/base/identity.js';
 import { alreadyExists, failedPrecondition, keyspaceNotFound } from '../../src/base/wire_errors.js';
 import { AccessRules, Permission, type AccessChange, type Role, type Token } from '../../src/gen/skerry/v1/access.js';
 import { accessBytesMax } from '../limits.js';
-import { refuseArgument, TypedFailure } from '../typed_failure.js';
+import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import type { AccessAuthor } from './state_records.js';
 
 type Change = NonNullable<AccessChange['change']>;
@@ -40,7 +40,7 @@ export class AccessTable {
    * @throws TypedFailure
    */
   apply({ change }: AccessChange, author: AccessAuthor, nowMs: number, isKeyspace: (id: number) => boolean): number {
-    if (change === undefined) return refuseArgument('change', 'MISSING');
+    if (change === undefined) return rejectArgument('change', 'MISSING');
     const { rules, value } = this.#changed(change, nowMs, isKeyspace);
     if (rules === this.#present) return value;
     checkRules(rules, author, nowMs);
@@ -109,7 +109,7 @@ export class AccessTable {
   /** Idempotent: a retry returns the token that the first request created. */
   #addToken({ user, hash, expiresAtMs }: Token, nowMs: number): Changed {
     const rules = this.#present;
-    if (hash.length !== hashBytes) refuseArgument('hash', 'NOT_SHA256');
+    if (hash.length !== hashBytes) rejectArgument('hash', 'NOT_SHA256');
     if (!rules.users.some(({ name }) => name === user)) throw notThere('USER', user);
     const known = rules.tokens.find((token) => Buffer.compare(token.hash, hash) === 0);
     if (known !== undefined && known.user !== user) throw new TypedFailure(alreadyExists('this token'));
@@ -137,7 +137,7 @@ function notThere(what: 'ROLE' | 'TOKEN' | 'USER', name: string): TypedFailure {
 
 function checkName(name: string): void {
   if (userNamePattern.test(name)) return;
-  refuseArgument('name', 'NAME', 'a name must consist of at most 128 letters, digits and the characters . _ @ -');
+  rejectArgument('name', 'NAME', 'a name must consist of at most 128 letters, digits and the characters . _ @ -');
 }
 
 function checkRole({ name, grants }: Role, isKeyspace: (id: number) => boolean): void {
@@ -146,7 +146,7 @@ function checkRole({ name, grants }: Role, isKeyspace: (id: number) => boolean):
   for (const { permission, keyspaceId, prefix } of grants) {
     const place = hasPlace.has(permission);
     if (permission === Permission.UNSPECIFIED || (!place && (keyspaceId !== 0 || prefix.length > 0))) {
-      refuseArgument(
+      rejectArgument(
         'grants',
         'GRANT',
         'a grant needs a permission, and only read, write and admin can be limited to a keyspace or a prefix',

@@ -120,7 +120,8 @@ export class ClusterView {
 
   /** Records a heartbeat. Returns the shards whose replica on that store entered or left quarantine. */
   storeHeartbeat(storeId: number, report: StoreReport): number[] {
-    if (this.#observations.has(storeId) && !this.isConnected(storeId)) this.#flapping.cameBack(storeId, this.#now);
+    if (this.#observations.has(storeId) && !this.isConnected(storeId))
+      this.#flapping.recordReconnect(storeId, this.#now);
     this.#observations.set(storeId, { report, atMs: this.#now, sessionEnded: false });
     this.#slow.heard(storeId, report.fsyncP99Us, this.#now);
     this.#disks.reported(storeId, report, this.#use.on(storeId).bytes, this.#now);

@@ -6,17 +6,17 @@ import { flapsMax, flapsWithinMs } from '../limits.js';
  */
 export class FlappingStores {
   /** The times of each store's last few reconnections. */
-  readonly #returns = new Map<number, number[]>();
+  readonly #reconnects = new Map<number, number[]>();
 
-  cameBack(storeId: number, nowMs: number): void {
-    const times = this.#returns.get(storeId) ?? [];
+  recordReconnect(storeId: number, nowMs: number): void {
+    const times = this.#reconnects.get(storeId) ?? [];
     times.push(nowMs);
     if (times.length > flapsMax) times.shift();
-    this.#returns.set(storeId, times);
+    this.#reconnects.set(storeId, times);
   }
 
   has(storeId: number, nowMs: number): boolean {
-    const times = this.#returns.get(storeId);
+    const times = this.#reconnects.get(storeId);
     return times?.length === flapsMax && nowMs - (times[0] ?? 0) <= flapsWithinMs;
   }
 }

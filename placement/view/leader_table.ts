@@ -54,9 +54,9 @@ export class LeaderTable {
     this.#byShard.delete(shardId);
   }
 
-  /** Removes the entries of all shards for which `isThere` returns false. */
-  keepOnly(isThere: (shardId: number) => boolean): void {
-    for (const shardId of this.#byShard.keys()) if (!isThere(shardId)) this.forget(shardId);
+  /** Removes the entries of all shards for which `exists` returns false. */
+  keepOnly(exists: (shardId: number) => boolean): void {
+    for (const shardId of this.#byShard.keys()) if (!exists(shardId)) this.forget(shardId);
   }
 
   #link(shardId: number, storeId: number): void {

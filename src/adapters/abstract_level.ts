@@ -132,7 +132,7 @@ class SkerryIterator<D, K, V> extends AbstractIterator<D, K, V> {
     const next = await this.#rows.next();
     if (next.done === true) return undefined;
     const { value } = next;
-    return isEntry(value) ? [bytesOf(value.key), value.value] : [bytesOf(value), undefined];
+    return isEntry(value) ? [unwrapKey(value.key), value.value] : [unwrapKey(value), undefined];
   }
 
   #read(range: Range): AsyncIterator<Entry<Uint8Array> | Key> {
@@ -148,7 +148,7 @@ class SkerryIterator<D, K, V> extends AbstractIterator<D, K, V> {
     const range = this.#range;
     const isInside = range !== null && target.compare(range.start) >= 0 && isBelow(target, range.end);
     if (!isInside) this.#left = null;
-    else this.#left = this.#options.reverse ? { ...range, end: behind(target) } : { ...range, start: target };
+    else this.#left = this.#options.reverse ? { ...range, end: successor(target) } : { ...range, start: target };
   }
 
   /** @internal */
@@ -162,21 +162,21 @@ function isEntry(row: Entry<Uint8Array> | Key): row is Entry<Uint8Array> {
 }
 
 /** Unwraps the one-part tuple that a subspace returns as the key. */
-function bytesOf(key: Key): unknown {
+function unwrapKey(key: Key): unknown {
   return Array.isArray(key) ? key[0] : key;
 }
 
 /** Converts the bounds to a half-open range. Returns null if it is empty. */
 function toRange({ gt, gte, lt, lte }: Bounds): Range | null {
   const prefix = Buffer.alloc(0);
-  const start = gte ?? (gt === undefined ? prefix : behind(gt));
-  const end = lte === undefined ? lt : behind(lte);
+  const start = gte ?? (gt === undefined ? prefix : successor(gt));
+  const end = lte === undefined ? lt : successor(lte);
   if (end === undefined) return { prefix, start };
   return start.compare(end) < 0 ? { prefix, start, end } : null;
 }
 
 /** Returns the smallest key that is greater than `key`. */
-function behind(key: Bytes): Bytes {
+function successor(key: Bytes): Bytes {
   return Buffer.concat([key, Buffer.of(0)]);
 }
 

@@ -21,7 +21,7 @@ export function identityUri(identity: Exclude<Identity, { kind: 'anonymous' }>):
  * Parses the identity from a certificate's subject alternative names in Node.js format, such as
  * `DNS:a.example, URI:skerry://store`. A certificate with several identities is anonymous.
  */
-export function identityOfNames(subjectAltName: string | undefined): Identity {
+export function parseIdentity(subjectAltName: string | undefined): Identity {
   // Node.js quotes a name that contains a comma, which could be mistaken for several. Valid names have none.
   if (subjectAltName === undefined || subjectAltName.includes('"')) return anonymous;
   const uris = subjectAltName.split(', ').filter((name) => name.startsWith('URI:skerry://'));

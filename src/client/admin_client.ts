@@ -357,7 +357,7 @@ export class AdminClient {
   }
 
   /**
-   * Sets back every shard whose time is ahead of the cluster time, and returns what is left. With
+   * Moves back the clock of each shard that is ahead of the cluster time, and reports those that remain. With
    * `acceptClocks`, each store first accepts its wall clock as it is now, which expires entries immediately
    * if it jumped forward. The call is idempotent.
    */

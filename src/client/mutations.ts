@@ -42,7 +42,7 @@ export type ClientMutation =
     };
 
 /** Whether the mutation's effect depends on the current entry. */
-export function looks(mutation: ClientMutation): boolean {
+export function readsValue(mutation: ClientMutation): boolean {
   return mutation.type !== 'set' && mutation.type !== 'delete';
 }
 

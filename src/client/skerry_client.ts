@@ -33,7 +33,7 @@ import type { OwnStore } from '../rpc/own_store.js';
 import { noKeys, type OperationInit, WriteOperation } from './router/operation.js';
 import { copyOperation, existsOperation, getOperation } from './router/repeatable_operations.js';
 import { deleteRange } from './delete_range.js';
-import { bytesOfMutation, looks, wireMutation, type ClientMutation } from './mutations.js';
+import { bytesOfMutation, readsValue, wireMutation, type ClientMutation } from './mutations.js';
 import { countRows } from './router/range_count.js';
 import { scanRows } from './router/range_scan.js';
 import { parseSubject, Watch } from './watch/watch.js';
@@ -461,7 +461,7 @@ export class SkerryClient {
   }
 
   #batchItem(mutation: ClientMutation, atomic: boolean): BatchItem<Mutation> {
-    if (!atomic && looks(mutation)) {
+    if (!atomic && readsValue(mutation)) {
       throw invalidArgument('mutations', 'NEEDS_ATOMIC', `${mutation.type} in a batch needs { atomic: true }`);
     }
     const content = wireMutation(mutation);

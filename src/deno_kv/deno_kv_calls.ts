@@ -8,13 +8,13 @@ import { checkRanges, checkWatchedKeys, checkWrite } from './data/request_limits
 import { type ReadRange, readSnapshot, type Source } from './data/snapshot_read.js';
 import { DenoKvError, versionstampOf } from './data/values.js';
 import { watchKeys } from './data/watch_keys.js';
-import { HttpRefusal } from './http_refusal.js';
+import { HttpError } from './http_refusal.js';
 import { metadataMs } from './limits.js';
 import { decodeRanges, wireEntry, decodeWrite } from './messages.js';
 
 /**
  * Returns the caller's current permissions, or null if it is unrestricted.
- * @throws HttpRefusal
+ * @throws HttpError
  */
 export type DatabasePermissions = () => KeyspaceRights | null;
 
@@ -31,7 +31,7 @@ export function databaseIdOf({ client }: Source): string {
 /** Handles the metadata exchange, which gives a client the protocol version and the endpoints. */
 export function describe(database: Source, token: string, body: Buffer): string {
   const version = [3, 2].find((one) => supportedVersions(body).includes(one));
-  if (version === undefined) throw new HttpRefusal(400, 'this server supports only versions 2 and 3 of KV Connect');
+  if (version === undefined) throw new HttpError(400, 'this server supports only versions 2 and 3 of KV Connect');
   return JSON.stringify({
     version,
     databaseId: databaseIdOf(database),
@@ -54,7 +54,7 @@ function supportedVersions(body: Buffer): readonly unknown[] {
   } catch {
     // Reported below.
   }
-  throw new HttpRefusal(400, 'the metadata exchange requires a JSON body with a `supportedVersions` list');
+  throw new HttpError(400, 'the metadata exchange requires a JSON body with a `supportedVersions` list');
 }
 
 export async function snapshotRead(
@@ -63,14 +63,14 @@ export async function snapshotRead(
   body: Buffer,
   isEventual: boolean,
 ): Promise<Uint8Array> {
-  const ranges = decodeRanges(decoded(wire.SnapshotRead, body));
+  const ranges = decodeRanges(decodeBody(wire.SnapshotRead, body));
   checkRanges(ranges);
   const { read = null } = rights() ?? {};
   // The npm package `@deno/kv` gets a key by reading the first entry at or after it. That entry may be one
   // that the caller cannot read, so the results are filtered.
   const mayRead = ({ start, end, limit }: ReadRange): boolean =>
     read === null || read.hasRange(start, end) || (limit === 1 && read.has(start));
-  if (!ranges.every(mayRead)) throw denied('read');
+  if (!ranges.every(mayRead)) throw permissionError('read');
   const found = await readSnapshot(database, ranges, isEventual ? { consistency: 'stale' } : {});
   return wire.SnapshotReadOutput.encode({
     ranges: found.map((entries) => ({
@@ -83,7 +83,7 @@ export async function snapshotRead(
 }
 
 export async function write(database: Source, rights: DatabasePermissions, body: Buffer): Promise<Uint8Array> {
-  const request = decodeWrite(decoded(wire.AtomicWrite, body));
+  const request = decodeWrite(decodeBody(wire.AtomicWrite, body));
   checkWrite(request, database.runtime.wallMs());
   authorizeWrite(request, rights());
   const result = await atomicWrite(database, request);
@@ -96,10 +96,10 @@ export async function write(database: Source, rights: DatabasePermissions, body:
 
 function authorizeWrite({ checks, mutations, messages }: DenoWrite, rights: KeyspaceRights | null): void {
   if (rights === null) return;
-  if (!checks.every(({ key }) => rights.read.has(key) || rights.write.has(key))) throw denied('read');
+  if (!checks.every(({ key }) => rights.read.has(key) || rights.write.has(key))) throw permissionError('read');
   const undelivered = messages.flatMap(({ keysIfUndelivered }) => keysIfUndelivered.map((key) => Buffer.from(key)));
   const written = [...mutations.map(({ key }) => key), ...undelivered, ...messages.map(() => messagesPrefix)];
-  if (!written.every((key) => rights.write.has(key))) throw denied('write');
+  if (!written.every((key) => rights.write.has(key))) throw permissionError('write');
 }
 
 /** Yields the states of the watched keys as length-prefixed messages. */
@@ -109,38 +109,38 @@ export async function* watch(
   body: Buffer,
   signal: AbortSignal,
 ): AsyncGenerator<Uint8Array, void, undefined> {
-  const keys = decoded(wire.Watch, body).keys.map(({ key }) => Buffer.from(key));
+  const keys = decodeBody(wire.Watch, body).keys.map(({ key }) => Buffer.from(key));
   checkWatchedKeys(keys);
   for await (const entries of watchKeys(database, keys, signal)) {
     const { read = null } = rights() ?? {};
-    if (read !== null && !keys.every((key) => read.has(key))) throw denied('read');
+    if (read !== null && !keys.every((key) => read.has(key))) throw permissionError('read');
     // Always send all entries, because Deno treats one that is omitted as unchanged as if it were deleted.
     const outputs = entries.map((entry) => ({
       changed: true,
       entryIfChanged: entry === null ? undefined : wireEntry(entry),
     }));
-    yield framed(wire.WatchOutput.encode({ status: wire.ReadStatus.SUCCESS, keys: outputs }).finish());
+    yield addLengthPrefix(wire.WatchOutput.encode({ status: wire.ReadStatus.SUCCESS, keys: outputs }).finish());
   }
 }
 
 /** Adds the length prefix. An empty message is a keepalive. */
-export function framed(message: Uint8Array): Buffer {
+export function addLengthPrefix(message: Uint8Array): Buffer {
   const length = Buffer.alloc(4);
   length.writeUInt32LE(message.length);
   return Buffer.concat([length, message]);
 }
 
 /** The error for an authenticated caller that lacks a grant. */
-function denied(grant: 'read' | 'write'): HttpRefusal {
-  return new HttpRefusal(403, `this user needs the ${grant} grant for these keys`);
+function permissionError(grant: 'read' | 'write'): HttpError {
+  return new HttpError(403, `this user needs the ${grant} grant for these keys`);
 }
 
-export function rightsIn({ error, rights }: Admission, keyspaceId: number): KeyspaceRights | null {
-  if (error !== undefined) throw new HttpRefusal(401, error.message);
+export function resolvePermissions({ error, rights }: Admission, keyspaceId: number): KeyspaceRights | null {
+  if (error !== undefined) throw new HttpError(401, error.message);
   return rights === null ? null : rights.in(keyspaceId);
 }
 
-function decoded<T>(type: { readonly decode: (bytes: Uint8Array) => T }, body: Buffer): T {
+function decodeBody<T>(type: { readonly decode: (bytes: Uint8Array) => T }, body: Buffer): T {
   try {
     return type.decode(body);
   } catch (error) {

@@ -9,7 +9,7 @@ import type { SocketServer } from '../transport/port/socket_server.js';
 import { identityOfSocket, refusalOn, type ServerTls } from '../transport/port/tls_acceptor.js';
 import type { Source } from './data/snapshot_read.js';
 import * as calls from './deno_kv_calls.js';
-import { HttpRefusal, later, refusalFor } from './http_refusal.js';
+import { HttpError, later, toHttpError } from './http_refusal.js';
 import { arrivingBytesMax, closeGraceMs, openWaitMs, requestBytesMax, requestMsMax, watchPingMs } from './limits.js';
 
 export interface DenoKvServerOptions {
@@ -77,7 +77,7 @@ export class DenoKvServer {
   #accept(exchange: HttpExchange): void {
     const answered = this.#answer(exchange)
       .catch((error: unknown) => {
-        const { status, message } = refusalFor(error);
+        const { status, message } = toHttpError(error);
         // Once a stream has started, it can only be aborted. The client then retries.
         if (exchange.hasAnswer()) exchange.cut();
         else exchange.answer(status, 'text/plain; charset=utf-8').end(`${message}\n`);
@@ -91,11 +91,11 @@ export class DenoKvServer {
     const { socket, url } = exchange;
     const token = this.#parseToken(exchange);
     const database = await within(this.#options.runtime, openWaitMs, this.#database);
-    if (database === null) throw new HttpRefusal(later, 'this store is not connected to its cluster yet');
-    if (this.#over.signal.aborted) throw new HttpRefusal(later, 'this store is shutting down');
+    if (database === null) throw new HttpError(later, 'this store is not connected to its cluster yet');
+    if (this.#over.signal.aborted) throw new HttpError(later, 'this store is shutting down');
     const caller = { identity: identityOfSocket(socket), tokenHash: hashOfToken(token) };
     const rights: calls.DatabasePermissions = () =>
-      calls.rightsIn(this.#options.admit(caller), database.client.keyspaceId);
+      calls.resolvePermissions(this.#options.admit(caller), database.client.keyspaceId);
     rights();
     this.#databaseIds.add(calls.databaseIdOf(database));
     const body = await this.#read(exchange);
@@ -118,20 +118,20 @@ export class DenoKvServer {
       case '/watch':
         return this.#stream(exchange, (signal) => calls.watch(database, rights, body, signal));
       default:
-        throw new HttpRefusal(404, 'unknown endpoint; KV Connect has snapshot_read, atomic_write and watch');
+        throw new HttpError(404, 'unknown endpoint; KV Connect has snapshot_read, atomic_write and watch');
     }
   }
 
-  /** @throws HttpRefusal */
+  /** @throws HttpError */
   #parseToken({ socket, method, headers }: HttpExchange): string {
     const refusal = refusalOn(socket, this.#options.tls);
-    if (refusal !== null) throw new HttpRefusal(403, refusal);
+    if (refusal !== null) throw new HttpError(403, refusal);
     // Browsers send an Origin header. A web page must not reach a store that trusts all local clients.
-    if (headers.origin !== undefined) throw new HttpRefusal(403, 'KV Connect does not accept requests from web pages');
-    if (method !== 'POST') throw new HttpRefusal(405, 'KV Connect accepts only POST requests');
+    if (headers.origin !== undefined) throw new HttpError(403, 'KV Connect does not accept requests from web pages');
+    if (method !== 'POST') throw new HttpError(405, 'KV Connect accepts only POST requests');
     const token = parseBearerToken(headers.authorization ?? '');
     if (token === null || token === '')
-      throw new HttpRefusal(401, 'KV Connect requires the header `authorization: Bearer …`');
+      throw new HttpError(401, 'KV Connect requires the header `authorization: Bearer …`');
     return token;
   }
 
@@ -144,9 +144,9 @@ export class DenoKvServer {
       for await (const chunk of body.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
         bytes += chunk.length;
         this.#arrivingBytes += chunk.length;
-        if (bytes > requestBytesMax) throw new HttpRefusal(413, `a request can have at most ${requestBytesMax} bytes`);
+        if (bytes > requestBytesMax) throw new HttpError(413, `a request can have at most ${requestBytesMax} bytes`);
         if (this.#arrivingBytes > arrivingBytesMax)
-          throw new HttpRefusal(later, 'this store is receiving too much data; retry later');
+          throw new HttpError(later, 'this store is receiving too much data; retry later');
         chunks.push(chunk);
       }
       return Buffer.concat(chunks);
@@ -165,7 +165,7 @@ export class DenoKvServer {
     this.#over.signal.addEventListener('abort', () => exchange.cut(), { signal });
     let answer: Writable | null = null;
     const ping = this.#options.runtime.every(watchPingMs, () => {
-      if (answer?.writableNeedDrain === false) answer.write(calls.framed(Buffer.alloc(0)));
+      if (answer?.writableNeedDrain === false) answer.write(calls.addLengthPrefix(Buffer.alloc(0)));
     });
     try {
       for await (const frame of frames(signal)) {
@@ -199,8 +199,8 @@ function drained(answer: Writable): Promise<void> {
 
 function checkHeaders({ headers }: HttpExchange, databaseIds: ReadonlySet<string>): void {
   const version = headers['x-denokv-version'];
-  if (version !== '2' && version !== '3') throw new HttpRefusal(400, 'x-denokv-version must be 2 or 3');
+  if (version !== '2' && version !== '3') throw new HttpError(400, 'x-denokv-version must be 2 or 3');
   if (!databaseIds.has(String(headers['x-denokv-database-id']))) {
-    throw new HttpRefusal(400, 'the database id does not match; open the database again');
+    throw new HttpError(400, 'the database id does not match; open the database again');
   }
 }

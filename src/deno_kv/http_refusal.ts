@@ -9,7 +9,7 @@ import { DenoKvError } from './data/values.js';
  *   409    the outcome of the write is unknown
  *   other  nothing was applied, and a retry will not succeed
  */
-export class HttpRefusal extends Error {
+export class HttpError extends Error {
   readonly status: number;
 
   constructor(status: number, message: string) {
@@ -37,14 +37,14 @@ const passing: ReadonlySet<SkerryErrorCode> = new Set([
 ]);
 const unknownOutcome = 409;
 
-export function refusalFor(error: unknown): HttpRefusal {
-  if (error instanceof HttpRefusal) return error;
-  if (error instanceof DenoKvError) return new HttpRefusal(400, error.message);
-  if (!(error instanceof SkerryError)) return new HttpRefusal(unknownOutcome, `internal error: ${String(error)}`);
+export function toHttpError(error: unknown): HttpError {
+  if (error instanceof HttpError) return error;
+  if (error instanceof DenoKvError) return new HttpError(400, error.message);
+  if (!(error instanceof SkerryError)) return new HttpError(unknownOutcome, `internal error: ${String(error)}`);
   const { code, details, message } = error;
   if (code === 'UNDETERMINED' || code === 'INTERNAL' || details['maybeApplied'] === true) {
     const remedy = 'read the entries before you retry';
-    return new HttpRefusal(unknownOutcome, `the outcome of this write is unknown: ${remedy} (${message})`);
+    return new HttpError(unknownOutcome, `the outcome of this write is unknown: ${remedy} (${message})`);
   }
-  return passing.has(code) ? new HttpRefusal(later, `${message}; nothing was written`) : new HttpRefusal(400, message);
+  return passing.has(code) ? new HttpError(later, `${message}; nothing was written`) : new HttpError(400, message);
 }

@@ -13,7 +13,7 @@ import type {
 } from './engine.js';
 import { getManyBytesMax, getManyKeysMax, heldBytesMax, heldOperationsMax, heldOperationsMin } from './limits.js';
 import { deleteRangeOp, OpBatch, putOp } from './op_batch.js';
-import { refuseLarge } from './scan_options.js';
+import { checkTotalSize } from './scan_options.js';
 import { ValueCache } from './value_cache.js';
 
 /** The engine's record of a held batch. The batch belongs to the caller of hold(). */
@@ -143,7 +143,7 @@ export class CachedEngine implements Engine {
     const found = missing.length === 0 ? [] : await this.#inner.getMany(missing, bytesMax);
     let next = 0;
     const all = values.map((known) => (known === undefined ? (found[next++] ?? null) : known));
-    refuseLarge(all, bytesMax);
+    checkTotalSize(all, bytesMax);
     kept.forEach((key, i) => {
       if (!this.#isLoading(key)) this.#cache.fill(key, found[i] ?? null, stamp);
     });

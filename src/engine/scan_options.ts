@@ -12,7 +12,7 @@ export function assertScan(options: RangeScan): void {
 }
 
 /** Throws `tooLarge` if the values of a getMany exceed its limit, in bytes. A null counts as `nullBytes`. */
-export function refuseLarge(values: readonly (Buffer | null | undefined)[], bytesMax: number, nullBytes = 0): void {
+export function checkTotalSize(values: readonly (Buffer | null | undefined)[], bytesMax: number, nullBytes = 0): void {
   let bytes = 0;
   for (const value of values) bytes += value === null ? nullBytes : (value?.length ?? 0);
   if (bytes > bytesMax) {

@@ -197,7 +197,7 @@ export class Connection extends RedisSession {
     if (command === undefined) throw unknownCommand(name, args);
     checkArity(name, command, args);
     const keys = keysOf(command, args);
-    this.judge(name, command, keys);
+    this.authorize(name, command, keys);
     if (this.transaction !== null) {
       this.#keep(this.transaction, { name, command, args }, answer);
       return;
@@ -211,7 +211,7 @@ export class Connection extends RedisSession {
         throw new RedisError(`ERR a client can block on at most ${awaitedKeysMax} keys`);
       const take: Waiting['take'] = (...found) => {
         // The client's grants may have been revoked while it was blocked.
-        this.judge(name, command, keys);
+        this.authorize(name, command, keys);
         return waiting.take(...found);
       };
       const judged = { ...waiting, take };

@@ -134,7 +134,7 @@ export abstract class RedisSession implements RedisCaller {
   }
 
   /** @throws RedisError NOPERM */
-  judge(
+  authorize(
     name: string,
     { access, readsAllKeys }: Pick<RedisCommand, 'access' | 'readsAllKeys'>,
     keys: readonly Buffer[],

@@ -1,6 +1,6 @@
 import { isIP } from 'node:net';
 import { checkServerIdentity, connect, type PeerCertificate, type TLSSocket } from 'node:tls';
-import { identityOfNames, type ServerRole } from '../base/identity.js';
+import { parseIdentity, type ServerRole } from '../base/identity.js';
 import type { TlsFiles } from './tls_files.js';
 
 /**
@@ -44,7 +44,7 @@ export class TlsDialler {
 
   #checkPeer(host: string, certificate: PeerCertificate): Error | undefined {
     if (this.#files.revoked.has(certificate.raw)) return new Error('its key was revoked');
-    const identity = identityOfNames(certificate.subjectaltname);
+    const identity = parseIdentity(certificate.subjectaltname);
     // Otherwise a user whose name matches a host name could impersonate that server.
     if (identity.kind === 'user') return new Error('it presented a user certificate instead of a server certificate');
     const role = identity.kind === 'server' ? identity.role : null;

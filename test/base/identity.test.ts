@@ -1,5 +1,5 @@
 import t from 'tap';
-import { anonymous, identityOfNames, identityUri, type Identity } from '../../src/base/identity.js';
+import { anonymous, parseIdentity, identityUri, type Identity } from '../../src/base/identity.js';
 
 t.test('reads an identity from the alternative names of a certificate', async (t) => {
   const named: Exclude<Identity, { kind: 'anonymous' }>[] = [
@@ -9,7 +9,7 @@ t.test('reads an identity from the alternative names of a certificate', async (t
   ];
   for (const identity of named) {
     const names = `DNS:a.example, URI:${identityUri(identity)}, IP Address:127.0.0.1`;
-    t.same(identityOfNames(names), identity, names);
+    t.same(parseIdentity(names), identity, names);
   }
 });
 
@@ -27,5 +27,5 @@ t.test('a certificate with no identity or several is anonymous', async (t) => {
     // One name, which Node quotes because of its comma.
     'DNS:"a, URI:skerry://store, b"',
   ];
-  for (const names of others) t.equal(identityOfNames(names), anonymous, String(names));
+  for (const names of others) t.equal(parseIdentity(names), anonymous, String(names));
 });

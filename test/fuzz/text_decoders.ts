@@ -1,7 +1,7 @@
 import { parse } from 'yaml';
 import { parseBearerToken } from '../../src/access/token.js';
 import { ConfigError, configKeys, type ConfigObject, fileValues, resolveConfig } from '../../src/base/config_schema.js';
-import { identityOfNames } from '../../src/base/identity.js';
+import { parseIdentity } from '../../src/base/identity.js';
 import { grantsOf } from '../../src/cli/grant_text.js';
 import { type Codec, codecs } from '../../src/client/kv/codecs.js';
 import { KeyCodec } from '../../src/client/kv/key_codec.js';
@@ -71,11 +71,7 @@ const pem = `-----BEGIN CERTIFICATE-----\n${Buffer.alloc(300, 'MIIB').toString('
 export const textDecoders: readonly Decoder[] = [
   keys,
   storedValues,
-  textDecoder(
-    'identity',
-    ['DNS:a, URI:skerry://user/ada', 'URI:skerry://store, IP Address:127.0.0.1'],
-    identityOfNames,
-  ),
+  textDecoder('identity', ['DNS:a, URI:skerry://user/ada', 'URI:skerry://store, IP Address:127.0.0.1'], parseIdentity),
   textDecoder('token', ['Bearer skerry_abcdef'], parseBearerToken),
   textDecoder('address', ['127.0.0.1:4000', '[::1]:4000'], (text) => [parseHostPort(text), isWildcard(text)]),
   textDecoder('revision', ['00000000000000000fff'], revisionOfText),

@@ -13,18 +13,18 @@ export class ServiceTime {
   #lastFastestMs = 0;
 
   observe(tookMs: number, nowMs: number): void {
-    this.#turn(nowMs);
+    this.#rotateWindow(nowMs);
     this.#samples++;
     if (tookMs < this.#fastestMs) this.#fastestMs = tookMs;
   }
 
   /** Returns the minimum latency in milliseconds, or 0 if it is unknown. */
   fastestMs(nowMs: number): number {
-    this.#turn(nowMs);
+    this.#rotateWindow(nowMs);
     return Math.min(this.#lastFastestMs, this.#fastestMs);
   }
 
-  #turn(nowMs: number): void {
+  #rotateWindow(nowMs: number): void {
     const elapsedMs = nowMs - this.#sinceMs;
     if (elapsedMs < serviceWindowMs) return;
     const known = elapsedMs < 2 * serviceWindowMs && this.#samples >= serviceSamplesMin;

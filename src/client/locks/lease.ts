@@ -16,7 +16,7 @@ import { closedError } from '../router/operation_errors.js';
 import { nameOf } from '../watch/watch_part.js';
 
 /** A reading of both clocks. The monotonic clock stops during a suspend, and the wall clock can be set. */
-interface Moment {
+interface ClockReading {
   readonly nowMs: number;
   readonly wallMs: number;
 }
@@ -25,7 +25,7 @@ interface LeasedEntry {
   readonly key: Buffer;
   readonly revision: number;
   /** The send time of the last write that is known to have set the entry's expiry. */
-  readonly sent: Moment;
+  readonly sent: ClockReading;
 }
 
 /** The leases that a client keeps alive. They are released when it closes. */
@@ -89,12 +89,12 @@ export class Lease implements AsyncDisposable {
   /** Keys that have an entry or a write in flight. */
   #size = 0;
   #addedSinceRenewal = 0;
-  readonly #over = new AbortController();
-  #isOver = false;
+  readonly #controller = new AbortController();
+  #hasEnded = false;
   /** Why the last renewal failed. It becomes the cause of the signal's reason. */
   #failure: SkerryError | undefined;
   /** A lower bound for the last renewal time of every entry. */
-  #oldest: Moment = never;
+  #oldest: ClockReading = never;
   readonly #renewals: TimerHandle;
   #end: TimerHandle | null = null;
 
@@ -111,7 +111,7 @@ export class Lease implements AsyncDisposable {
     this.#renewals = host.runtime.every(ttl * leaseRenewalShare, () => this.#renewAll());
     host.leases.add(this);
     const checkDeadline = (): boolean => this.#checkDeadline();
-    const { signal } = this.#over;
+    const { signal } = this.#controller;
     Object.defineProperties(signal, {
       aborted: { get: checkDeadline },
       throwIfAborted: {
@@ -125,7 +125,7 @@ export class Lease implements AsyncDisposable {
   /** Aborted when the lease is lost, before any of its entries can have expired, or when it is released. */
   get signal(): AbortSignal {
     this.#checkDeadline();
-    return this.#over.signal;
+    return this.#controller.signal;
   }
 
   /**
@@ -152,11 +152,11 @@ export class Lease implements AsyncDisposable {
       );
     }
     for (const name of names) this.#countWrite(name, 1);
-    const sent = this.#moment();
+    const sent = this.#readClocks();
     let end = (): void => undefined;
     void this.#host.raw.track(new Promise<void>((resolve) => (end = resolve)));
     return (revision) => {
-      if (revision !== null) for (const key of keys) this.#keep({ key, revision, sent });
+      if (revision !== null) for (const key of keys) this.#retain({ key, revision, sent });
       for (const name of names) this.#countWrite(name, -1);
       // A lease that fills up quickly is renewed early, to drop the entries that other clients have deleted.
       if (this.#addedSinceRenewal >= Math.max(leaseEarlyRenewalEntriesMin, leaseEntriesMax - this.#size)) {
@@ -210,14 +210,14 @@ export class Lease implements AsyncDisposable {
     return this.#host.raw.track(this.#write(entry, { type: 'delete', key: entry.key }, releaseTimeoutMs));
   }
 
-  #keep(entry: LeasedEntry): void {
-    if (this.#isOver) return void this.#delete(entry);
+  #retain(entry: LeasedEntry): void {
+    if (this.#hasEnded) return void this.#delete(entry);
     const name = nameOf(entry.key);
     this.#entries.set(name, entry);
     if (!this.#endsWithEntry) this.#host.leases.byKey.set(name, this);
     if (entry.sent.nowMs < this.#oldest.nowMs || entry.sent.wallMs < this.#oldest.wallMs) {
       this.#oldest = earliest([this.#oldest, entry.sent]);
-      this.#armEnd();
+      this.#armDeadline();
     }
     // The response was slow, so a renewal is already due.
     if (this.#since(entry.sent) >= this.ttl * leaseRenewalShare) void this.#renew(entry);
@@ -232,15 +232,15 @@ export class Lease implements AsyncDisposable {
   async #renew(entry: LeasedEntry): Promise<void> {
     if (this.#renewing.has(entry)) return;
     this.#renewing.add(entry);
-    const sent = this.#moment();
+    const sent = this.#readClocks();
     const { key } = entry;
     const leftMs = this.ttl * leaseHeldShare - this.#since(entry.sent);
-    const isThere = await this.#write(entry, { type: 'touch', key, expireInMs: this.ttl }, leftMs);
+    const exists = await this.#write(entry, { type: 'touch', key, expireInMs: this.ttl }, leftMs);
     this.#renewing.delete(entry);
     // Meanwhile this process may have set the entry again.
-    if (this.#entries.get(nameOf(key)) !== entry || isThere === null) return;
+    if (this.#entries.get(nameOf(key)) !== entry || exists === null) return;
     this.#failure = undefined;
-    if (isThere) this.#keep({ ...entry, sent });
+    if (exists) this.#retain({ ...entry, sent });
     else if (this.#endsWithEntry) this.#finish('was revoked: its entry was deleted or replaced');
     else this.forget(nameOf(key));
   }
@@ -260,29 +260,29 @@ export class Lease implements AsyncDisposable {
 
   /** Returns whether the lease has ended. It ends the lease first if an entry is close to expiring. */
   #checkDeadline(): boolean {
-    if (this.#isOver || this.#leftMs() > 0) return this.#isOver;
+    if (this.#hasEnded || this.#leftMs() > 0) return this.#hasEnded;
     this.#oldest = earliest([...this.#entries.values()].map(({ sent }) => sent));
     if (this.#leftMs() <= 0) this.#finish('could not be renewed in time');
-    return this.#isOver;
+    return this.#hasEnded;
   }
 
   #finish(how: string): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
     this.#host.leases.delete(this);
     this.#renewals.cancel();
     this.#end?.cancel();
     for (const name of this.#entries.keys()) this.forget(name);
-    this.#over.abort(new SkerryError('ABORTED', `${this.#title} ${how}`, { cause: this.#failure }));
+    this.#controller.abort(new SkerryError('ABORTED', `${this.#title} ${how}`, { cause: this.#failure }));
   }
 
-  #armEnd(): void {
+  #armDeadline(): void {
     this.#end?.cancel();
     this.#end = null;
     const leftMs = this.#leftMs();
-    if (this.#isOver || leftMs === Infinity) return;
+    if (this.#hasEnded || leftMs === Infinity) return;
     this.#end = this.#host.runtime.after(leftMs, () => {
-      if (!this.#checkDeadline()) this.#armEnd();
+      if (!this.#checkDeadline()) this.#armDeadline();
     });
   }
 
@@ -291,21 +291,21 @@ export class Lease implements AsyncDisposable {
     return this.ttl * leaseHeldShare - this.#since(this.#oldest);
   }
 
-  #since({ nowMs, wallMs }: Moment): number {
-    const now = this.#moment();
+  #since({ nowMs, wallMs }: ClockReading): number {
+    const now = this.#readClocks();
     return Math.max(now.nowMs - nowMs, now.wallMs - wallMs);
   }
 
-  #moment(): Moment {
+  #readClocks(): ClockReading {
     const { runtime } = this.#host;
     return { nowMs: runtime.nowMs(), wallMs: runtime.wallMs() };
   }
 }
 
-const never: Moment = { nowMs: Infinity, wallMs: Infinity };
+const never: ClockReading = { nowMs: Infinity, wallMs: Infinity };
 
 /** Returns the minimum of each clock separately. */
-function earliest(moments: readonly Moment[]): Moment {
+function earliest(moments: readonly ClockReading[]): ClockReading {
   return moments.reduce((a, b) => ({ nowMs: Math.min(a.nowMs, b.nowMs), wallMs: Math.min(a.wallMs, b.wallMs) }), never);
 }
 

@@ -125,7 +125,7 @@ export abstract class Operation implements WireOp, WheelEntry {
   }
 
   /** True for a transaction step. It fails on a lock conflict instead of waiting, because it holds locks. */
-  givesWay = false;
+  failsOnLockConflict = false;
   /** True for a write that uses two-phase commit even if its keys are in one shard. */
   needsCoordinator = false;
 

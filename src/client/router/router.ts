@@ -338,7 +338,7 @@ export class Router {
         return;
       case 'backOff':
       case 'rotate':
-        if (operation.givesWay && reply?.detail?.$case === 'keyLocked') {
+        if (operation.failsOnLockConflict && reply?.detail?.$case === 'keyLocked') {
           this.#fail(operation, finalError(operation, code, reply, message));
           return;
         }

@@ -73,12 +73,13 @@ export function isLargeCommit({ mutations, checks }: CommitRequest): boolean {
 
 /**
  * Returns a sink whose operations skip the client's admission and per-key queues. A transaction uses it while
- * it blocks other writes, because those may fill the queues. With `givesWay`, an operation fails on a lock.
+ * it blocks other writes, because those may fill the queues. With `failsOnLockConflict`, an operation fails
+ * on a lock.
  */
 export function bypassQueues(core: OperationSink, givesWay = false): OperationSink {
   const { keyspace, runtime } = core;
   const submit: OperationSink['submit'] = (operation, signal) => {
-    operation.givesWay ||= givesWay;
+    operation.failsOnLockConflict ||= givesWay;
     core.submitStep(operation, signal);
   };
   return {

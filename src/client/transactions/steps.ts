@@ -46,7 +46,7 @@ export function encodeStep(step: ProtocolStep): Buffer {
 export class LockingStep extends WriteOperation {
   /** The parent write already heads the per-key queues. */
   override readonly takesTurns = false;
-  override givesWay = true;
+  override failsOnLockConflict = true;
 }
 
 /** A step has a size of 0, because its parent write accounts for the bytes. */

@@ -26,7 +26,7 @@ import { LocalEngine } from '../uncached_engine.js';
 import { deleteRangeOp, OpBatch, putOp, visitAll } from '../op_batch.js';
 import { firstKey, pastEveryKey, redoKey, rowBounds, type RowRange } from '../keys.js';
 import type { RocksdbEngineOptions } from '../rocksdb/rocksdb_engine.js';
-import { assertScan, PageRows, refuseLarge } from '../scan_options.js';
+import { assertScan, PageRows, checkTotalSize } from '../scan_options.js';
 
 /** Types for the parts of `rocksdb` 5.2.1 that this engine uses. It is an untyped abstract-leveldown. */
 type Done<T = void> = (error?: Error | null, result?: T) => void;
@@ -158,7 +158,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
     const own = keys.map((key) => Buffer.from(key));
     return this.read(async () => {
       const values = await called<(Buffer | undefined)[]>((done) => this.#db.getMany(own, { asBuffer: true }, done));
-      refuseLarge(values, bytesMax);
+      checkTotalSize(values, bytesMax);
       return values.map((value) => value ?? null);
     });
   }
@@ -173,7 +173,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
       }
       return size;
     };
-    return this.read(() => iterated(this.#db, false, measure));
+    return this.read(() => withIterator(this.#db, false, measure));
   }
 
   diskBytes(): Promise<number> {
@@ -207,7 +207,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
     assertScan(options);
     const own = { ...options, start: Buffer.from(options.start), end: Buffer.from(options.end) };
     const read = (iterator: DevIterator): Promise<RangePage> => readPage(iterator, own);
-    return this.read(() => (view === null ? iterated(this.#db, options.reverse, read) : read(view)));
+    return this.read(() => (view === null ? withIterator(this.#db, options.reverse, read) : read(view)));
   }
 
   protected override read<T>(work: () => T | Promise<T>): Promise<T> {
@@ -264,7 +264,7 @@ function nextRow(iterator: DevIterator): Promise<Row | null> {
 }
 
 /** Runs `work` with a new unbounded iterator and closes it afterwards. */
-async function iterated<T>(
+async function withIterator<T>(
   db: DevDatabase,
   reverse: boolean,
   work: (iterator: DevIterator) => Promise<T>,
@@ -311,7 +311,7 @@ async function toDevOperations(db: DevDatabase, payload: Buffer): Promise<DevOpe
       // The range also covers earlier operations of the same batch.
       const own = operations.map((earlier) => earlier.key).filter((earlier) => inRange(earlier, key, value));
       const all = { start: key, end: value, limit: Infinity, maxBytes: Infinity, reverse: false, valueBytesMax: 0 };
-      const { rows } = await iterated(db, false, (iterator) => readPage(iterator, all), false);
+      const { rows } = await withIterator(db, false, (iterator) => readPage(iterator, all), false);
       for (const gone of [...rows.map((row) => row.key), ...own]) operations.push({ type: 'del', key: gone });
     }
   }

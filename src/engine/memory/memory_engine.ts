@@ -13,7 +13,7 @@ import { engineKeyBytesMax, getManyBytesMax, getManyKeysMax, memorySlabBytes, un
 import { firstKey, pastEveryKey } from '../keys.js';
 import { LocalEngine } from '../uncached_engine.js';
 import { deleteOp, deleteRangeOp, OpBatch, putOp, visitOps } from '../op_batch.js';
-import { assertScan, measure, PageRows, refuseLarge } from '../scan_options.js';
+import { assertScan, measure, PageRows, checkTotalSize } from '../scan_options.js';
 
 export interface MemoryEngineOptions {
   /**
@@ -117,7 +117,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
     return this.read(() => {
       this.#checkDamage((damaged) => keys.some((key) => key.equals(damaged)));
       const values = keys.map((key) => this.contents.get(key));
-      refuseLarge(values, bytesMax);
+      checkTotalSize(values, bytesMax);
       return values;
     });
   }

@@ -7,7 +7,7 @@ import { EngineError, type RangePage, type RangeScan } from '../engine.js';
 import { rowBounds } from '../keys.js';
 import { getManyKeysMax, openLoadersMax, openViewsMax } from '../limits.js';
 import { rowLoader, type RowUnpacker } from '../packed_rows.js';
-import { refuseLarge } from '../scan_options.js';
+import { checkTotalSize } from '../scan_options.js';
 import { SizeMap } from '../size_map.js';
 import { SpaceReclaimer } from '../space_reclaimer.js';
 import { BatchApplier } from './batch_applier.js';
@@ -299,7 +299,7 @@ class Storage {
   #multiGet(keys: readonly Buffer[], bytesMax: number): (Buffer | undefined)[] {
     const values = this.#binding.db_get_many_sync(this.#db, keys, { highWaterMarkBytes: bytesMax });
     // RocksDB returns null for a value only after the preceding values have reached the limit.
-    refuseLarge(values, bytesMax, bytesMax);
+    checkTotalSize(values, bytesMax, bytesMax);
     return values as (Buffer | undefined)[];
   }
 

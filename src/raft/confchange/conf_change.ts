@@ -48,7 +48,8 @@ export function encodeConfChange(cc: ConfChange): Buffer {
   if (cc.changes.length === 0 && cc.context.length === 0 && cc.transition === ConfChangeTransition.Auto) {
     return emptyBuffer;
   }
-  if (cc.changes.length > confChangesMax) throw new RangeError(`more than ${String(confChangesMax)} changes`);
+  if (cc.changes.length > confChangesMax)
+    throw new RangeError(`a membership change has more than ${String(confChangesMax)} changes`);
   const contextAt = headBytes + cc.changes.length * changeBytes;
   const out = Buffer.allocUnsafe(contextAt + cc.context.length);
   out.writeUInt8(format, 0);

@@ -55,7 +55,7 @@ export interface RedisCaller {
    * Checks that the client may run the command on these keys.
    * @throws RedisError NOPERM
    */
-  judge(name: string, command: Pick<RedisCommand, 'access' | 'readsAllKeys'>, keys: readonly Buffer[]): void;
+  authorize(name: string, command: Pick<RedisCommand, 'access' | 'readsAllKeys'>, keys: readonly Buffer[]): void;
 }
 
 /** Describes how a blocking command waits for a collection to have elements. */

@@ -60,7 +60,7 @@ export function scanOptions(args: Request, special?: 'TYPE' | 'NOVALUES'): ScanO
  * HSCAN, SSCAN and ZSCAN. The cursor is the hash of the next element (data/dictionary.ts), so any store can
  * continue the scan. Elements with the same hash are returned in the same reply.
  */
-export function scanning(type: CollectionType, replyOf: (element: Element) => readonly Reply[]): RedisCommand {
+export function scanCommand(type: CollectionType, replyOf: (element: Element) => readonly Reply[]): RedisCommand {
   return onKey('read', -3, async (keys, [key = none, cursor = none, ...options]) => {
     const from = cursorOf(cursor);
     const found: Reply[] = [];
@@ -92,7 +92,7 @@ function cursorOf(text: Buffer): number | null {
  * HRANDFIELD, SRANDMEMBER and ZRANDMEMBER: `key [count [option]]`. If the option is given, `valueOf` returns
  * the value or score that follows each name. Sets have no such option.
  */
-export function drawing(
+export function randomElementsCommand(
   type: CollectionType,
   option: string | null,
   valueOf: (element: Element) => Reply,

@@ -33,7 +33,7 @@ function expire(name: string, unitMs: number, isLength: boolean): RedisCommand {
   return onKey('write', -3, async (keys, args) => {
     const [key = none, time = none, ...flags] = args;
     const expiresAtMs = computeAbsoluteExpiry(parseIntegerArgument(time), unitMs, isLength ? keys.nowMs : 0, name);
-    const condition = conditionOf(flags);
+    const condition = parseCondition(flags);
     const row = await keys.row(key);
     if (row === null || !condition(row.expiresAtMs || Infinity, expiresAtMs)) return 0;
     await keys.expire(key, expiresAtMs);
@@ -50,7 +50,7 @@ const conditions: Readonly<Record<string, Condition>> = {
   LT: (present, next) => next < present,
 };
 
-function conditionOf(flags: Request): Condition {
+function parseCondition(flags: Request): Condition {
   const words = flags.map(wordOf);
   const found = words.map((word) => {
     const condition = conditions[word];

@@ -3,7 +3,7 @@ import type { Keys } from '../data/keys.js';
 import { ok, Pairs, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, none, onKey } from './command.js';
-import { drawing, removing, scanning, sizeOf } from './elements.js';
+import { randomElementsCommand, removing, scanCommand, sizeOf } from './elements.js';
 import { parseFloatArgument, parseInt64Argument, sumOfDecimals, sumOfInt64 } from './numbers.js';
 
 const zero = Buffer.from('0');
@@ -96,6 +96,6 @@ export const hashCommands: Commands = {
   HLEN: sizeOf('hash'),
   HINCRBY: onKey('both', 4, incrementBy),
   HINCRBYFLOAT: onKey('both', 4, incrementByFloat),
-  HRANDFIELD: drawing('hash', 'WITHVALUES', ({ value }) => value),
-  HSCAN: scanning('hash', ({ name, value }) => [name, value]),
+  HRANDFIELD: randomElementsCommand('hash', 'WITHVALUES', ({ value }) => value),
+  HSCAN: scanCommand('hash', ({ name, value }) => [name, value]),
 };

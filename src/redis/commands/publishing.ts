@@ -40,7 +40,7 @@ function publishing(where: Where): SessionCommand {
   return {
     arity: 3,
     run: (session, args) => {
-      session.judge('publish', { access: 'write' }, args.slice(0, 1));
+      session.authorize('publish', { access: 'write' }, args.slice(0, 1));
       checkNames(args.slice(0, 1));
       return publish(session.front.channels, session.front.peers, where, args);
     },
@@ -58,7 +58,7 @@ function subscribing(word: string, audience: Audience): SessionCommand {
     isAlone: true,
     run: (session, names) => {
       if (audience === 'pattern') session.judgeAll('read');
-      else session.judge(word, { access: 'read' }, names);
+      else session.authorize(word, { access: 'read' }, names);
       checkNames(names);
       const present = session.subscriptions[audience];
       const max = subscriptionsMax[audience];
@@ -123,7 +123,7 @@ async function lookAround(session: RedisSession, [verb, ...args]: Request): Prom
     }
     case 'NUMSUB':
     case 'SHARDNUMSUB':
-      session.judge('pubsub', { access: 'read' }, args);
+      session.authorize('pubsub', { access: 'read' }, args);
       return countSubscribers(session, word === 'NUMSUB' ? 'channel' : 'shard', args);
     case 'NUMPAT':
       return (await namesOf(session, 'pattern')).length;

@@ -5,7 +5,7 @@ import type { Keys } from '../data/keys.js';
 import { Members, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { allAreKeys, type RedisCommand, type Commands, countedKeys, firstTwoAreKeys, none, onKey } from './command.js';
-import { drawing, limitOf, removing, scanning, sizeOf } from './elements.js';
+import { randomElementsCommand, limitOf, removing, scanCommand, sizeOf } from './elements.js';
 import { countOf } from './numbers.js';
 
 const open = (keys: Keys, key: Buffer): Promise<Dictionary> => Dictionary.open(keys, key, 'set');
@@ -103,9 +103,9 @@ export const setCommands: Commands = {
   SMISMEMBER: onKey('read', -3, contain),
   SCARD: sizeOf('set'),
   SPOP: onKey('both', -2, pop),
-  SRANDMEMBER: drawing('set', null, () => null),
+  SRANDMEMBER: randomElementsCommand('set', null, () => null),
   SMOVE: { arity: 4, keys: firstTwoAreKeys, access: 'both', run: move },
-  SSCAN: scanning('set', ({ name }) => [name]),
+  SSCAN: scanCommand('set', ({ name }) => [name]),
   SINTER: show(intersection),
   SUNION: show(union),
   SDIFF: show(difference),

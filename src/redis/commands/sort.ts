@@ -19,7 +19,7 @@ interface SortOptions {
   readonly target: Buffer | null;
 }
 
-function sortOptionsOf(options: Request, mayStore: boolean): SortOptions {
+function parseSortOptions(options: Request, mayStore: boolean): SortOptions {
   let [isSorted, isAlphabetic, isDescending] = [true, false, false];
   let [from, count, copies, target] = [0, -1, 0, null as Buffer | null];
   let at = 0;
@@ -47,7 +47,7 @@ function withKeys(option: string): RedisError {
 }
 
 /** Returns the elements in the collection's own order. */
-async function elementsOf(keys: Keys, key: Buffer): Promise<Buffer[]> {
+async function readElements(keys: Keys, key: Buffer): Promise<Buffer[]> {
   switch (await keys.type(key)) {
     case null:
       return [];
@@ -77,7 +77,7 @@ function weightOf(element: Buffer): number {
 
 async function sort(keys: Keys, key: Buffer, options: SortOptions): Promise<Reply> {
   const { isSorted, isAlphabetic, isDescending, count, copies, target } = options;
-  const elements = await elementsOf(keys, key);
+  const elements = await readElements(keys, key);
   const inOrder = isSorted ? sorted(elements, isAlphabetic) : elements;
   if (isDescending) inOrder.reverse();
   const from = Math.max(options.from, 0);
@@ -95,7 +95,7 @@ async function sort(keys: Keys, key: Buffer, options: SortOptions): Promise<Repl
 }
 
 function keysOf(args: Request): readonly Buffer[] {
-  const { target } = sortOptionsOf(args.slice(1), true);
+  const { target } = parseSortOptions(args.slice(1), true);
   return target === null ? args.slice(0, 1) : [argument(args, 0), target];
 }
 
@@ -104,7 +104,7 @@ function command(mayStore: boolean): RedisCommand {
     arity: -2,
     keys: mayStore ? keysOf : firstIsKey,
     access: mayStore ? 'both' : 'read',
-    run: (keys, args) => sort(keys, argument(args, 0), sortOptionsOf(args.slice(1), mayStore)),
+    run: (keys, args) => sort(keys, argument(args, 0), parseSortOptions(args.slice(1), mayStore)),
   };
 }
 

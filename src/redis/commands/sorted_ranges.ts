@@ -18,16 +18,16 @@ interface Choice {
 }
 
 /** @throws RedisError */
-function choiceOf(order: Order, reverse: boolean, min: Buffer, max: Buffer, slice = wholeSlice): Choice {
+function parseChoice(order: Order, reverse: boolean, min: Buffer, max: Buffer, slice = wholeSlice): Choice {
   switch (order) {
     case 'rank':
       return { reverse, part: null, slice: partOf(min, max) };
     case 'score': {
-      const part = { start: scorePlace(min, false), end: scorePlace(max, true) };
+      const part = { start: parseScoreBound(min, false), end: parseScoreBound(max, true) };
       return { reverse, part: () => part, slice };
     }
     case 'name': {
-      const [start, end] = [namePlace(min, false), namePlace(max, true)];
+      const [start, end] = [parseNameBound(min, false), parseNameBound(max, true)];
       return { reverse, part: (set) => set.named(start, end), slice };
     }
   }
@@ -39,14 +39,14 @@ const openMark = 0x28;
 const closedMark = 0x5b;
 
 /** Parses a score bound such as `1.5`, `(1.5` or `-inf`. With `isMax` it is the upper bound. */
-function scorePlace(text: Buffer, isMax: boolean): Buffer {
+function parseScoreBound(text: Buffer, isMax: boolean): Buffer {
   const isOpen = text[0] === openMark;
   const score = parseFloatArgument(isOpen ? text.subarray(1) : text, 'ERR min or max is not a float', true);
   return isOpen === isMax ? placeOf(score) : afterScore(score);
 }
 
 /** Parses a lexicographic bound: `-`, `+`, `[name` or `(name`. Returns null for `+`. */
-function namePlace(text: Buffer, isMax: boolean): Buffer | null {
+function parseNameBound(text: Buffer, isMax: boolean): Buffer | null {
   const name = text.subarray(1);
   if (text.equals(Buffer.from('-'))) return none;
   if (text.equals(Buffer.from('+'))) return null;
@@ -65,7 +65,7 @@ async function choose(set: SortedSet, { reverse, part, slice }: Choice): Promise
  * Parses `min max` and the options of ZRANGE. If the command name fixes the order or direction, as
  * ZREVRANGEBYSCORE does, the corresponding options are rejected.
  */
-function rangeOf(
+function parseRange(
   args: Request,
   named: { readonly order?: Order | undefined; readonly reverse?: boolean | undefined },
   hasTarget: boolean,
@@ -94,12 +94,12 @@ function rangeOf(
   const [min, max] = reverse === true && !isByRank ? [second, first] : [first, second];
   const [from, count] = limit ?? [0, -1];
   const slice = (): { from: number; count: number } => ({ from, count: count < 0 ? Infinity : count });
-  return { ...choiceOf(order ?? 'rank', reverse ?? false, min, max, slice), hasScores };
+  return { ...parseChoice(order ?? 'rank', reverse ?? false, min, max, slice), hasScores };
 }
 
 function range(order?: Order, reverse?: boolean): RedisCommand {
   return onKey('read', -4, async (keys, [key = none, ...rest]) => {
-    const choice = rangeOf(rest, { order, reverse }, false);
+    const choice = parseRange(rest, { order, reverse }, false);
     return scoredReply(await choose(await SortedSet.open(keys, key), choice), choice.hasScores);
   });
 }
@@ -114,13 +114,13 @@ export async function storeScored(keys: Keys, key: Buffer, elements: readonly Sc
 }
 
 async function storeRange(keys: Keys, [to = none, from = none, ...rest]: Request): Promise<Reply> {
-  const choice = rangeOf(rest, {}, true);
+  const choice = parseRange(rest, {}, true);
   return storeScored(keys, to, await choose(await SortedSet.open(keys, from), choice));
 }
 
 function count(order: 'score' | 'name'): RedisCommand {
   return onKey('read', 4, async (keys, [key = none, min = none, max = none]) => {
-    const { part } = choiceOf(order, false, min, max);
+    const { part } = parseChoice(order, false, min, max);
     const set = await SortedSet.open(keys, key);
     return set.count((await part?.(set)) ?? everything);
   });
@@ -128,7 +128,7 @@ function count(order: 'score' | 'name'): RedisCommand {
 
 function remove(order: Order): RedisCommand {
   return onKey('both', 4, async (keys, [key = none, min = none, max = none]) => {
-    const choice = choiceOf(order, false, min, max);
+    const choice = parseChoice(order, false, min, max);
     const set = await SortedSet.open(keys, key);
     const found = await choose(set, choice);
     await removeScored(keys, set, found);

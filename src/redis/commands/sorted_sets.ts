@@ -3,7 +3,7 @@ import { everything, scoreOf, type Scored, SortedSet } from '../data/sorted_set.
 import { Couples, Double, doubleText, noArray, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, none, onKey, wordOf } from './command.js';
-import { drawing, scanning, sizeOf } from './elements.js';
+import { randomElementsCommand, scanCommand, sizeOf } from './elements.js';
 import { countOf, parseFloatArgument } from './numbers.js';
 import { blockingPop, type Popping, popSeveral } from './taking.js';
 
@@ -20,7 +20,7 @@ interface AddOptions {
 
 const addWords = ['NX', 'XX', 'GT', 'LT', 'CH', 'INCR'];
 
-function addOptionsOf(args: Request): AddOptions {
+function parseAddOptions(args: Request): AddOptions {
   const words = new Set<string>();
   let at = 0;
   for (; at < args.length; at++) {
@@ -114,7 +114,7 @@ async function keepOthers(keys: Keys, set: SortedSet, removed: readonly Scored[]
   others.save();
 }
 
-async function scoresOf(keys: Keys, [key = none, ...names]: Request): Promise<(Double | null)[]> {
+async function readScores(keys: Keys, [key = none, ...names]: Request): Promise<(Double | null)[]> {
   const scores = await (await SortedSet.open(keys, key)).scores(names);
   return scores.map((score) => (score === null ? null : new Double(score)));
 }
@@ -171,14 +171,14 @@ const popping: Popping = {
 const incr: ReadonlySet<string> = new Set(['INCR']);
 
 export const sortedSetCommands: Commands = {
-  ZADD: onKey('both', -4, (keys, [key = none, ...rest]) => addElements(keys, key, addOptionsOf(rest))),
+  ZADD: onKey('both', -4, (keys, [key = none, ...rest]) => addElements(keys, key, parseAddOptions(rest))),
   ZINCRBY: onKey('both', 4, (keys, [key = none, by = none, name = none]) =>
     addElements(keys, key, { words: incr, elements: [{ name, score: parseFloatArgument(by) }] }),
   ),
   ZREM: onKey('both', -3, removeNamed),
   ZCARD: sizeOf('zset'),
-  ZSCORE: onKey('read', 3, async (keys, args) => (await scoresOf(keys, args))[0] ?? null),
-  ZMSCORE: onKey('read', -3, scoresOf),
+  ZSCORE: onKey('read', 3, async (keys, args) => (await readScores(keys, args))[0] ?? null),
+  ZMSCORE: onKey('read', -3, readScores),
   ZRANK: rank(false),
   ZREVRANK: rank(true),
   ZPOPMIN: pop(false),
@@ -187,6 +187,6 @@ export const sortedSetCommands: Commands = {
   BZPOPMIN: blockingPop(popping, 'MIN'),
   BZPOPMAX: blockingPop(popping, 'MAX'),
   BZMPOP: popSeveral(popping, true),
-  ZRANDMEMBER: drawing('zset', 'WITHSCORES', ({ value }) => new Double(scoreOf(value))),
-  ZSCAN: scanning('zset', ({ name, value }) => [name, doubleText(scoreOf(value))]),
+  ZRANDMEMBER: randomElementsCommand('zset', 'WITHSCORES', ({ value }) => new Double(scoreOf(value))),
+  ZSCAN: scanCommand('zset', ({ name, value }) => [name, doubleText(scoreOf(value))]),
 };

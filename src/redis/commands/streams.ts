@@ -12,7 +12,7 @@ const partMax = lastId.serial;
 const invalidId = (): RedisError => new RedisError('ERR Invalid stream ID specified as stream command argument');
 
 /** Parses an entry id. `serial` is the default for an omitted sequence number. */
-function idOf(text: string, serial: bigint): StreamId {
+function parseId(text: string, serial: bigint): StreamId {
   const match = /^(\d{1,20})(?:-(\d{1,20}))?$/.exec(text);
   const id =
     match === null ? null : { ms: BigInt(match[1] ?? 0), serial: match[2] === undefined ? serial : BigInt(match[2]) };
@@ -31,7 +31,7 @@ function nextId(text: string, last: StreamId | null, nowMs: number): StreamId {
   const after = last === null ? { ms: 0n, serial: 1n } : idAfter(last);
   if (text === '*') return isLess(after, { ms: BigInt(nowMs), serial: 0n }) ? { ms: BigInt(nowMs), serial: 0n } : after;
   const hasSerial = !text.endsWith('-*');
-  const given = idOf(hasSerial ? text : text.slice(0, -2), 0n);
+  const given = parseId(hasSerial ? text : text.slice(0, -2), 0n);
   const id = hasSerial || after.ms !== given.ms ? given : after;
   if (hasSerial && id.ms === 0n && id.serial === 0n) {
     throw new RedisError('ERR The ID specified in XADD must be greater than 0-0');
@@ -66,7 +66,7 @@ function trimmingAt(args: Request, begin: number): { readonly trimming: Trimming
   }
   const isLength = word === 'MAXLEN';
   const length = isLength ? integerWithin(threshold, 0, 'ERR The MAXLEN argument must be >= 0.') : null;
-  return { trimming: { length, from: isLength ? null : idOf(threshold.toString('latin1'), 0n), limit }, end: at };
+  return { trimming: { length, from: isLength ? null : parseId(threshold.toString('latin1'), 0n), limit }, end: at };
 }
 
 async function trim(stream: Stream, { length, from, limit }: Trimming): Promise<number> {
@@ -105,10 +105,10 @@ async function add(keys: Keys, args: Request): Promise<Reply> {
 }
 
 /** Parses a range bound: `-`, `+` or an id. A leading `(` makes the id exclusive. */
-function boundOf(text: string, isStart: boolean): StreamId {
+function parseBound(text: string, isStart: boolean): StreamId {
   if (text === '-') return firstId;
   if (text === '+') return lastId;
-  const id = idOf(text.replace(/^\(/, ''), isStart ? 0n : partMax);
+  const id = parseId(text.replace(/^\(/, ''), isStart ? 0n : partMax);
   if (!text.startsWith('(')) return id;
   return isStart ? idAfter(id) : idBefore(id);
 }
@@ -116,18 +116,18 @@ function boundOf(text: string, isStart: boolean): StreamId {
 function range(reverse: boolean): RedisCommand {
   return onKey('read', -4, async (keys, [key = none, first = none, second = none, option, count]) => {
     const [from, to] = (reverse ? [second, first] : [first, second]).map((text) => text.toString('latin1'));
-    const bounds = [boundOf(from ?? '', true), boundOf(to ?? '', false)] as const;
+    const bounds = [parseBound(from ?? '', true), parseBound(to ?? '', false)] as const;
     if (option !== undefined && (wordOf(option) !== 'COUNT' || count === undefined)) {
       throw syntaxError();
     }
     const wanted = count === undefined ? Infinity : parseIntegerArgument(count);
     if (wanted <= 0) return noArray;
     const stream = await Stream.open(keys, key);
-    return entriesOf(stream, bounds[0], bounds[1], wanted, reverse);
+    return readEntries(stream, bounds[0], bounds[1], wanted, reverse);
   });
 }
 
-async function entriesOf(
+async function readEntries(
   stream: Stream,
   from: StreamId,
   to: StreamId,
@@ -160,7 +160,7 @@ interface Reading {
 }
 
 /** `[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]` */
-function readingOf(args: Request): Reading {
+function parseReadOptions(args: Request): Reading {
   let count = Infinity;
   let blockMs: number | null = null;
   let at = 0;
@@ -181,9 +181,9 @@ function readingOf(args: Request): Reading {
 
 /** Replaces each `$` with the stream's current last id. */
 async function withLastIds(keys: Keys, args: Request): Promise<Request> {
-  const { names, ids } = readingOf(args);
+  const { names, ids } = parseReadOptions(args);
   const found = ids.map(async (id, at) => {
-    if (id.toString('latin1') !== '$') return Buffer.from(textOf(idOf(id.toString('latin1'), 0n)));
+    if (id.toString('latin1') !== '$') return Buffer.from(textOf(parseId(id.toString('latin1'), 0n)));
     const last = await (await Stream.open(keys, argument(names, at))).greatestId();
     return Buffer.from(textOf(last ?? firstId));
   });
@@ -191,14 +191,14 @@ async function withLastIds(keys: Keys, args: Request): Promise<Request> {
 }
 
 async function read(keys: Keys, args: Request): Promise<Reply> {
-  const { count, names, ids } = readingOf(args);
+  const { count, names, ids } = parseReadOptions(args);
   const found: [Reply, Reply][] = [];
   for (const [at, name] of names.entries()) {
     const text = argument(ids, at).toString('latin1');
     const stream = await Stream.open(keys, name);
     if (text === '$') continue;
-    const id = idOf(text, 0n);
-    const entries = isLess(id, lastId) ? await entriesOf(stream, idAfter(id), lastId, count) : [];
+    const id = parseId(text, 0n);
+    const entries = isLess(id, lastId) ? await readEntries(stream, idAfter(id), lastId, count) : [];
     if (entries.length > 0) found.push([name, entries]);
   }
   return found.length === 0 ? noArray : new Entries(found);
@@ -211,7 +211,7 @@ export const streamCommands: Commands = {
   XRANGE: range(false),
   XREVRANGE: range(true),
   XDEL: onKey('both', -3, (keys, [key = none, ...ids]) => {
-    const wanted = ids.map((id) => idOf(id.toString('latin1'), 0n));
+    const wanted = ids.map((id) => parseId(id.toString('latin1'), 0n));
     return change(keys, key, (stream) => stream.remove(wanted));
   }),
   XTRIM: onKey('both', -4, (keys, args) => {
@@ -221,18 +221,18 @@ export const streamCommands: Commands = {
   }),
   XREAD: {
     arity: -4,
-    keys: (args) => readingOf(args).names,
+    keys: (args) => parseReadOptions(args).names,
     access: 'read',
     run: read,
     waiting: {
       type: 'stream',
-      sources: (args) => readingOf(args).names,
+      sources: (args) => parseReadOptions(args).names,
       take: async (keys, _source, args) => {
         const found = await read(keys, args);
         return found === noArray ? null : found;
       },
       nothing: noArray,
-      timeoutMs: (args) => readingOf(args).blockMs,
+      timeoutMs: (args) => parseReadOptions(args).blockMs,
       isShared: true,
       begin: withLastIds,
     },

@@ -24,7 +24,7 @@ interface SetOptions {
   readonly expiresAtMs: number;
 }
 
-function setOptionsOf(args: Request, nowMs: number): SetOptions {
+function parseSetOptions(args: Request, nowMs: number): SetOptions {
   let condition: SetOptions['condition'] = null;
   let returnsOld = false;
   let keepsExpiry = false;
@@ -43,7 +43,7 @@ function setOptionsOf(args: Request, nowMs: number): SetOptions {
 
 /** The fast path for a plain SET, with or without an expiry. */
 function putOf(args: Request, nowMs: number): RedisRow | null {
-  const { condition, returnsOld, keepsExpiry, expiresAtMs } = setOptionsOf(args, nowMs);
+  const { condition, returnsOld, keepsExpiry, expiresAtMs } = parseSetOptions(args, nowMs);
   const hasPassed = expiresAtMs !== 0 && expiresAtMs <= nowMs;
   if (condition !== null || returnsOld || keepsExpiry || hasPassed) return null;
   return { value: argument(args, 1), tag: stringTag, expiresAtMs };
@@ -51,7 +51,7 @@ function putOf(args: Request, nowMs: number): RedisRow | null {
 
 async function set(keys: Keys, args: Request): Promise<Reply> {
   const [key = none, value = none] = args;
-  const { condition, returnsOld, keepsExpiry, expiresAtMs } = setOptionsOf(args, keys.nowMs);
+  const { condition, returnsOld, keepsExpiry, expiresAtMs } = parseSetOptions(args, keys.nowMs);
   const isBlind = condition === null && !returnsOld && !keepsExpiry;
   const old = isBlind ? null : await keys.row(key);
   const oldValue = returnsOld && old !== null ? ((await keys.string(key))?.value ?? null) : null;

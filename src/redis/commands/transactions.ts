@@ -42,7 +42,7 @@ export const transactionCommands: SessionCommands = {
 };
 
 async function watch(session: RedisSession, keys: Request): Promise<Reply> {
-  session.judge('watch', { access: 'read' }, keys);
+  session.authorize('watch', { access: 'read' }, keys);
   const { database } = session;
   const watchName = (key: Buffer): string => `${database} ${key.toString('latin1')}`;
   const all = new Set([...session.watched.keys(), ...keys.map(watchName)]);
@@ -93,7 +93,7 @@ async function runAll(keys: Keys, { commands }: OpenTransaction, session: RedisS
     }
     const reply = await keys.draft.runAtomically(() => {
       // The permissions may have changed since the command was queued.
-      session.judge(name, command, keysOf(command, args));
+      session.authorize(name, command, keysOf(command, args));
       return command.run(keys, args, session);
     });
     replies.push(reply);

@@ -137,7 +137,7 @@ export class Scripts {
       if (plain !== undefined) return plain(request, keys.nowMs);
       const command = allowed(word, this.#callable[word], isReadOnly);
       checkArguments(word, command, request);
-      caller.judge(word, command, keysOf(command, request));
+      caller.authorize(word, command, keysOf(command, request));
       // The reply is handed to the script, which has its own memory limit.
       if (command.access === 'read') draft.kept = new Kept();
       return command.run(keys, request, caller);

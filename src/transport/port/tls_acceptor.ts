@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import { createServer, type Server, TLSSocket, type TlsOptions } from 'node:tls';
 import type { Metadata, ServerUnaryCall } from '@grpc/grpc-js';
 import { authorizationKey, parseBearerToken, hashOfToken } from '../../access/token.js';
-import { anonymous, identityOfNames, type Identity, type ServerRole } from '../../base/identity.js';
+import { anonymous, parseIdentity, type Identity, type ServerRole } from '../../base/identity.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import { certificatesIn } from '../../tls/revoked_keys.js';
 import type { TlsFiles, TlsMaterial } from '../../tls/tls_files.js';
@@ -37,12 +37,12 @@ function tlsOptions({ files, clients }: ServerTls): TlsOptions {
 /** Returns the peer's identity, which is anonymous unless a trusted CA issued its certificate. */
 export function identityOfSocket(socket: Socket): Identity {
   if (!(socket instanceof TLSSocket) || !socket.authorized) return anonymous;
-  return identityOfNames(socket.getPeerX509Certificate()?.subjectAltName);
+  return parseIdentity(socket.getPeerX509Certificate()?.subjectAltName);
 }
 
 /** Returns the identity of the caller of a unary or streaming gRPC call. */
 export function identityOfCall(call: Pick<ServerUnaryCall<unknown, unknown>, 'getAuthContext'>): Identity {
-  return identityOfNames(call.getAuthContext().sslPeerCertificate?.subjectaltname);
+  return parseIdentity(call.getAuthContext().sslPeerCertificate?.subjectaltname);
 }
 
 /** Returns the SHA-256 hash of a gRPC call's bearer token, or null if the call has none. */
