@@ -15,7 +15,7 @@ const electionFaults: readonly Mutant[] = [
   mutant(
     'vote-in-a-term-whose-leader-is-known',
     'INV-1: a term that has a leader needs no other',
-    'election',
+    'paper',
     'election',
     '(core.vote === none && core.leaderId === none)',
     '(core.vote === none)',
@@ -131,7 +131,7 @@ const campaignFaults: readonly Mutant[] = [
   mutant(
     'pre-vote-takes-the-vote',
     'INV-8, thesis §9.6: a pre-vote is no vote',
-    'election',
+    'leader_change',
     'election',
     'if (granted && !preVote) {',
     'if (granted) {',

@@ -71,7 +71,7 @@ export const flowControl: readonly Mutant[] = [
   mutant(
     'window-is-filled-with-one-append',
     'the rest would wait for a heartbeat',
-    'replication',
+    'proposals',
     'replication',
     'while (maybeSendAppend(core, peer, false));',
     'maybeSendAppend(core, peer, false);',

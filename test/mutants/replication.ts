@@ -179,7 +179,7 @@ const logFaults: readonly Mutant[] = [
   mutant(
     'leader-steps-back-one-entry-at-a-time',
     'Raft §5.3: one rejection per term, not per entry',
-    'replication',
+    'paper',
     'roles/leader',
     'm.logTerm > 0 ? core.log.findConflictByTerm(m.rejectHint, m.logTerm).index : m.rejectHint',
     'm.index - 1',

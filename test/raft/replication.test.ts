@@ -1,4 +1,5 @@
 import t from 'tap';
+import { must } from '../../src/base/assert.js';
 import { MsgType } from '../../src/raft/message.js';
 import type { Message } from '../../src/raft/message.js';
 import { Group, message, normal, Peer, testConfig, voters, without } from './support/group.js';
@@ -184,6 +185,50 @@ void t.test('the in-flight window limits both messages and bytes', (t) => {
   t.equal(onTheWay({}), 10);
   t.equal(onTheWay({ maxInflightMsgs: 3 }), 3);
   t.equal(onTheWay({ maxSizePerMsg: 100, maxInflightBytes: 400 }), 4);
+  t.end();
+});
+
+void t.test('a heartbeat response triggers only an empty append while the window is full', (t) => {
+  const group = new Group(2, { maxInflightMsgs: 1 });
+  const leader = group.elect(1);
+  for (const value of ['sent', 'waiting']) {
+    leader.node.propose(Buffer.from(value));
+    leader.work();
+  }
+  leader.outgoing.length = 0;
+  leader.node.step(message(MsgType.MsgHeartbeatResp, 2, 1, { term: 1 }));
+  t.match(lastAnswer(leader), { type: MsgType.MsgApp, entries: { length: 0 } });
+  t.end();
+});
+
+void t.test('a rejected append makes the leader probe the follower', (t) => {
+  const group = new Group(2);
+  const leader = group.elect(1);
+  leader.node.propose(Buffer.from('lost'));
+  leader.work();
+  leader.outgoing.length = 0;
+  leader.node.propose(Buffer.from('rejected'));
+  group.work(leader);
+  for (const m of group.network.splice(0)) group.peer(2).node.step(m);
+  const rejection = must(lastAnswer(group.peer(2)), 'a response');
+  t.ok(rejection.reject);
+  leader.node.step(rejection);
+  t.equal(leader.node.status().progress.get(2)?.state, 'probe');
+  t.end();
+});
+
+void t.test('a follower that is receiving a snapshot is sent no appends', (t) => {
+  const group = new Group(3);
+  const leader = group.elect(1);
+  for (let i = 0; i < 5; i++) group.propose(1, 'v', [1, 2]);
+  leader.storage.snapshotMeta = { index: 6, term: 1, confState: voters(1, 2, 3) };
+  leader.storage.compact(6);
+  leader.tick(2);
+  group.settle((m) => m.type !== MsgType.MsgSnap);
+  t.match(leader.node.status().progress.get(3), { state: 'snapshot', paused: true });
+  leader.node.propose(Buffer.from('after'));
+  leader.work();
+  t.notOk(leader.outgoing.some((m) => m.to === 3));
   t.end();
 });
 
