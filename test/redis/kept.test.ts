@@ -55,7 +55,7 @@ for (const [type, line] of [
     const run = async (size: number): Promise<unknown> => {
       const keys = new Keys(new Draft(transactionWith(type, size), draftOptions), nodeRuntime());
       const words = args.map((arg) => Buffer.from(arg));
-      return must(commands[name], name).run(keys, words, { judge: () => undefined });
+      return must(commands[name], name).run(keys, words, { authorize: () => undefined });
     };
     await t.resolves(run(elementsFitting));
     await t.rejects(run(elementsFitting + 2), { name: 'RedisError', message: /read in parts with SCAN/ });
@@ -74,7 +74,7 @@ for (const [type, line, word] of [
       const keys = new Keys(new Draft(transactionWith(type, 2), draftOptions), nodeRuntime());
       const whole = `${line.replace('-', String(-times))}${` ${word}`.repeat(word === '' ? 0 : times)}`;
       const [name = '', ...words] = whole.split(' ').map((one) => Buffer.from(one));
-      return must(commands[String(name)], line).run(keys, words, { judge: () => undefined });
+      return must(commands[String(name)], line).run(keys, words, { authorize: () => undefined });
     };
     await t.resolves(run(2));
     await t.rejects(run(elementsFitting + 2), {
@@ -98,7 +98,7 @@ t.test('rejects a union of very many sets at the memory limit', async (t) => {
   } as unknown as RawTransaction;
   const keys = new Keys(new Draft(transaction, draftOptions), nodeRuntime());
   const names = Array.from({ length: 10_000 }, () => Buffer.from('k'));
-  const united = Promise.resolve(must(commands['SUNION'], 'SUNION').run(keys, names, { judge: () => undefined }));
+  const united = Promise.resolve(must(commands['SUNION'], 'SUNION').run(keys, names, { authorize: () => undefined }));
   await t.rejects(united, { name: 'RedisError', message: /read in parts with SCAN/ });
 });
 
@@ -133,6 +133,6 @@ t.test('elements that a command only counts do not count toward its memory limit
   const keys = (type: CollectionType): Keys =>
     new Keys(new Draft(transactionWith(type, elementsFitting + 2), draftOptions), nodeRuntime());
   const words = ['1', 'k'].map((arg) => Buffer.from(arg));
-  const counted = must(commands['SINTERCARD'], 'SINTERCARD').run(keys('set'), words, { judge: () => undefined });
+  const counted = must(commands['SINTERCARD'], 'SINTERCARD').run(keys('set'), words, { authorize: () => undefined });
   t.equal(await counted, elementsFitting + 2);
 });

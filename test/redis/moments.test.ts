@@ -48,7 +48,7 @@ t.test('reads of an element and of the metadata of its key are validated togethe
       draft.begin();
       for (const name of names) {
         const { run } = must(commands[name], name);
-        await run(keys, [key, Buffer.from('field')], { judge: () => undefined });
+        await run(keys, [key, Buffer.from('field')], { authorize: () => undefined });
       }
       draft.end();
     });

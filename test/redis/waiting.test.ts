@@ -111,7 +111,7 @@ t.test('puts an element back if its client disconnects while it is being taken',
   });
   const run = (line: string): Promise<Reply> => {
     const { command, args } = commandOf(line);
-    const work = (keys: Keys): Reply | Promise<Reply> => command.run(keys, args, { judge: () => undefined });
+    const work = (keys: Keys): Reply | Promise<Reply> => command.run(keys, args, { authorize: () => undefined });
     return new Promise((settle) => {
       queues.submit({ keys: [], slots: slotsOf(args.slice(0, 1)), run: work, settle });
     });
@@ -135,7 +135,7 @@ t.test('puts an element back if its client disconnects while it is being taken',
 t.test('on shutdown, an attempt in progress gets its element and all other clients must reconnect', async (t) => {
   const { queues, waiters } = await queuesFor(t);
   const { command, args } = commandOf('RPUSH jobs one');
-  const push = (keys: Keys): Reply | Promise<Reply> => command.run(keys, args, { judge: () => undefined });
+  const push = (keys: Keys): Reply | Promise<Reply> => command.run(keys, args, { authorize: () => undefined });
   await new Promise((settle) => queues.submit({ keys: [], slots: slotsOf(args.slice(0, 1)), run: push, settle }));
   const wait = (): Promise<Reply> => {
     const { command, args } = commandOf('BLPOP jobs 0');

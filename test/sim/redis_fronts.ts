@@ -295,7 +295,7 @@ async function call(keys: Keys, name: string, ...args: string[]): Promise<Reply>
   return run(
     keys,
     args.map((arg) => Buffer.from(arg)),
-    { judge: () => undefined },
+    { authorize: () => undefined },
   );
 }
 

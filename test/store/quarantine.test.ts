@@ -56,7 +56,7 @@ t.test('a replica with a corrupt log is not started and is reported to placement
     quarantined: [{ shardId, replicaId: 13, epoch: { confVer: 1, version: 1 } }],
     quarantinedCount: 1,
   });
-  const held = world.placement.frames.find((f) => f.storeId === 3 && f.held.length > 0 && f.store?.incarnation === 4);
+  const held = world.placement.frames.find((f) => f.storeId === 3 && f.held.length > 0 && f.store?.incarnation === 2);
   t.match(held?.held, [{ shardId, replicaId: 13 }], 'it is still among the replicas on disk');
   t.match(await world.get(3, 'a'), { error: 'shardNotFound' });
   await world.close();

@@ -4,7 +4,7 @@ import { connect } from '../../../src/client/index.js';
 import { SimWorld } from '../support/sim_world.js';
 import { collect, once, times } from './support.js';
 
-/* The tests run in virtual time, so their timeouts count network and disk delays and not the machine's speed. */
+/* The tests run in virtual time, so their timeouts do not depend on the machine's speed. */
 
 const world = await SimWorld.start({ splitKeys: ['g', 'm', 't'] });
 const newClient = () => connect<number>(world.options());

@@ -94,7 +94,7 @@ cases:
     stores: [zone=a, zone=a, zone=b, zone=c]
     rules: { voters: 3, over: 2 }
     shards: ['1 2 3']
-    finds: sound
+    finds: healthy
   - name: five voters over three zones move so that no zone has a majority
     stores: [zone=a, zone=a, zone=a, zone=b, zone=b, zone=c, zone=c]
     rules: { voters: 5 }
@@ -104,17 +104,17 @@ cases:
     stores: [zone=a, zone=a, zone=a, zone=b, zone=b, zone=c, zone=c]
     rules: { voters: 5 }
     shards: ['1 2 4 5 6']
-    finds: sound
+    finds: healthy
   - name: five voters over two zones stay, since one always has a majority
     stores: [zone=a, zone=a, zone=a, zone=b, zone=b, zone=b]
     rules: { voters: 5 }
     shards: ['1 2 3 4 5']
-    finds: sound
+    finds: healthy
   - name: five voters stay where only one host of each other zone is free to take them
     stores: [zone=a, zone=a, zone=a, zone=b, zone=c]
     rules: { voters: 5 }
     shards: ['1 2 3 4 5']
-    finds: sound
+    finds: healthy
   - name: a missing fifth voter goes to a zone in which it does not form a majority
     stores: [zone=a, zone=a, zone=a, zone=b, zone=b, zone=c]
     rules: { voters: 5 }
