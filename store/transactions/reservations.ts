@@ -103,7 +103,11 @@ export class Reservations {
 
   #claimFor(call: KvCall, footprint: Footprint, start: (() => void) | null): void {
     const { shardId } = call.op;
-    const claim = new Claim(footprint, () => inMicrotask(() => void (call.settled || start?.())));
+    const claim = new Claim(footprint, () =>
+      inMicrotask(() => {
+        if (!call.settled) start?.();
+      }),
+    );
     call.whenSettled(() => this.#release(shardId, claim));
     this.#queueOf(shardId).add(claim);
   }

@@ -226,6 +226,7 @@ t.test('after merges a watch has no more parts than there are shards', async (t)
       await world.admin((admin) => admin.splitShard({ shardId, splitKey: Buffer.from(splitKey), wait: true }));
     }
     await world.clock.until(() => world.watches === 4, 'a part for each shard', 10_000);
+    await world.clock.until(() => world.shardIds().length === 4, 'placement knows all four shards', 10_000);
     while (world.shardIds().length > 1) {
       const [targetShardId = 0, shardId = 0] = world.shardIds();
       await world.admin((admin) => admin.mergeShards({ shardId, targetShardId, wait: true }));
