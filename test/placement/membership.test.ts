@@ -82,11 +82,17 @@ t.test('a removed leader transfers leadership first, its process exits, and its 
   );
 });
 
+/** A member accepts notices only if it knows the cluster id, which an early power cut can lose. */
+function untilClusterIdIsDurable(group: PlacementGroup): Promise<void> {
+  return group.clock.advance(30_000);
+}
+
 /** Removes a member while it is down, then all members that it knew. Only a newer member remains. */
 async function missRemoval(): Promise<{ group: PlacementGroup; away: PlacementMachine; left: PlacementMachine }> {
   const group = await PlacementGroup.start(3);
   const { clock } = group;
   const [away, ...known] = [...group.others, group.leader];
+  await untilClusterIdIsDurable(group);
   away.powerCut();
   const admin = await group.admin(group.leader);
   await clock.resolve(admin.removeMember(away.memberId, true));
@@ -190,6 +196,7 @@ t.test(
     const { clock } = group;
     const away = must(group.others[0], 'a follower');
     const replaced = group.running.filter((machine) => machine !== away);
+    await untilClusterIdIsDurable(group);
     away.powerCut();
     const joined = [await growByOne(group), await growByOne(group)];
     for (const machine of replaced) {
