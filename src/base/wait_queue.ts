@@ -57,9 +57,9 @@ export class WaitQueue {
     return false;
   }
 
-  /** Whether a claim reads this key, not counting ranges. */
-  hasReader(key: string): boolean {
-    return this.#readers.has(key);
+  /** The number of claims that read this key, not counting ranges. */
+  readers(key: string): number {
+    return this.#readers.get(key)?.length ?? 0;
   }
 
   /** Adds a claim. Returns true if it is granted at once, in which case `onGranted` is not called. */

@@ -141,8 +141,8 @@ function mayStep(rights: Rights, shard: Shard, { content }: KeyedStep): boolean 
     case 'lockRanges':
       return mayUse(content.value.id) && content.value.ranges.every(mayScan);
     case 'reserve': {
-      const { id, reads, ranges, writes } = content.value;
-      const mayTouch = (key: Uint8Array): boolean => read.has(userKey(key)) || write.has(userKey(key));
+      const { id, reads, ranges, writes, returnRow } = content.value;
+      const mayTouch = (key: Uint8Array): boolean => read.has(userKey(key)) || (!returnRow && write.has(userKey(key)));
       return (
         hasBegun(id) && reads.every(mayTouch) && ranges.every(mayScan) && writes.every((key) => write.has(userKey(key)))
       );

@@ -148,7 +148,11 @@ export class KvService {
     this.lockConflict = options.lockConflict;
     this.load = new LoadMeter(this.counters, runtime.nowMs());
     this.deadlines = new DeadlineWheel(runtime);
-    this.reservations = new Reservations(runtime, this.deadlines);
+    this.reservations = new Reservations(runtime, this.deadlines, ({ machine, group }, encodedKey) => {
+      const key = machine.shardKeys.ofEncoded(encodedKey);
+      if (machine.isMerging || !machine.shardKeys.contains(key)) return null;
+      return this.#reads.rowsNow(linearizableGet, machine, group, [key])?.[0] ?? null;
+    });
     this.#batcher = new ReadBatcher(replicas, options.fatal);
     this.watches = new Watches(replicas, access, this.admission);
     this.#reads = new KvReads(runtime, replicas, this, this.#batcher);

@@ -6,7 +6,7 @@ import { Claim, WaitQueue } from '../../src/base/wait_queue.js';
 import { keyLocked, serverIsBusy } from '../../src/base/wire_errors.js';
 import { encodedKeyOf } from '../../src/engine/keys.js';
 import type { EncodedRange, ReserveStep } from '../../src/gen/skerry/v1/kv.js';
-import { encodeWritten, OpKind, ResultKind } from '../../src/wire/kv_codec.js';
+import { encodeWriteResult, encodeWritten, OpKind, ResultKind } from '../../src/wire/kv_codec.js';
 import { type DeadlineWheel, type Due, type KvCall, notInWheel } from '../kv/kv_call.js';
 import { leaderError } from '../kv/wrong_replica.js';
 import { busyRetryAfterMs, opOverheadBytes, reservationHoldMsMax, reservedBytesMax } from '../limits.js';
@@ -23,7 +23,12 @@ interface Reservation extends Due {
   grantedMs: number | null;
   /** The request that waits for the grant. */
   call: KvCall | null;
+  /** The encoded key whose row is sent with the grant, if the client has asked for that. */
+  readonly rowKey: Uint8Array | undefined;
 }
+
+/** Returns the row of an encoded key if the shard can serve a linearizable read of it from memory. */
+type ReadNow = (call: KvCall, encodedKey: Uint8Array) => Buffer | null;
 
 /**
  * The fair wait queues of the shards that this store leads. A transaction that has lost a conflict reserves
@@ -39,12 +44,14 @@ interface Reservation extends Due {
 export class Reservations {
   readonly #runtime: Pick<Runtime, 'nowMs'>;
   readonly #deadlines: DeadlineWheel;
+  readonly #readNow: ReadNow;
   /** Only shards with claims have a queue. */
   readonly #queues = new Map<number, WaitQueue>();
   readonly #reservations = new Map<string, Reservation>();
   #bytes = 0;
 
-  constructor(runtime: Pick<Runtime, 'nowMs'>, deadlines: DeadlineWheel) {
+  constructor(runtime: Pick<Runtime, 'nowMs'>, deadlines: DeadlineWheel, readNow: ReadNow) {
+    this.#readNow = readNow;
     this.#runtime = runtime;
     this.#deadlines = deadlines;
   }
@@ -112,7 +119,7 @@ export class Reservations {
     this.#queueOf(shardId).add(claim);
   }
 
-  #reserve(call: KvCall, name: string, { reads, writes, ranges }: ReserveStep): void {
+  #reserve(call: KvCall, name: string, { reads, writes, ranges, returnRow }: ReserveStep): void {
     const { shardId, body } = call.op;
     const bytes = body.length + (1 + reads.length + writes.length + ranges.length) * opOverheadBytes;
     if (this.#bytes + bytes > reservedBytesMax) {
@@ -126,7 +133,18 @@ export class Reservations {
     };
     const claim = new Claim(footprint, () => inMicrotask(() => this.#grant(reservation)));
     const expire = (): void => this.#end(reservation);
-    const reservation: Reservation = { ...notInWheel, expire, shardId, name, claim, bytes, grantedMs: null, call };
+    const rowKey = returnRow && reads.length === 1 ? reads[0] : undefined;
+    const reservation: Reservation = {
+      ...notInWheel,
+      expire,
+      shardId,
+      name,
+      claim,
+      bytes,
+      grantedMs: null,
+      call,
+      rowKey,
+    };
     this.#reservations.set(name, reservation);
     this.#bytes += bytes;
     call.whenSettled(() => {
@@ -146,7 +164,11 @@ export class Reservations {
     reservation.call = null;
     reservation.grantedMs = this.#runtime.nowMs();
     this.#deadlines.add(reservation, reservationMs);
-    call.settle(ResultKind.write, encodeWritten(0));
+    const current = reservation.rowKey !== undefined && call.hasRoom ? this.#readNow(call, reservation.rowKey) : null;
+    call.settle(
+      ResultKind.write,
+      encodeWriteResult({ applied: true, current, revision: 0, failedChecks: [], findings: [] }),
+    );
   }
 
   #renew(reservation: Reservation): void {

@@ -72,9 +72,9 @@ export class LocalQueue {
     this.#queue.release(turn);
   }
 
-  /** Whether a transaction that reads this key has a turn or is waiting for one. */
-  hasReader(name: string): boolean {
-    return this.#queue.hasReader(name);
+  /** The number of transactions that read this key and have a turn or are waiting for one. */
+  readers(name: string): number {
+    return this.#queue.readers(name);
   }
 
   close(): void {

@@ -5,12 +5,15 @@ import { ReserveStep, type TransactionId } from '../../gen/skerry/v1/kv.js';
 import { SkerryError } from '../errors.js';
 import { reservationRenewalMs } from '../limits.js';
 import { sendStep, type TransactionPort } from './steps.js';
+import { decodeRow, type DecodedRow } from '../../wire/row_codec.js';
 
 interface ReservationOptions {
   readonly deadlineMs: number;
   readonly signal?: AbortSignal | undefined;
   /** If false, the reservation ends after reservationMs at the latest. */
   readonly isRenewed: boolean;
+  /** If true and the footprint is one key, the leader may send its row with the grant. */
+  readonly returnRow?: boolean;
 }
 
 /** The part of a footprint that is in one shard. */
@@ -35,10 +38,14 @@ export class Reservation {
   readonly #id: TransactionId;
   /** The routing keys of the shards that were asked. */
   readonly #asked: Buffer[] = [];
+  /** True if the footprint is a single key. */
+  readonly isForOneKey: boolean;
+  #row: { readonly encodedKey: Buffer; readonly row: DecodedRow } | undefined;
   #granted = 0;
   #timer: TimerHandle | null = null;
 
-  private constructor(port: TransactionPort) {
+  private constructor(port: TransactionPort, { reads, ranges, writes }: Footprint) {
+    this.isForOneKey = ranges.length === 0 && new Set([...reads, ...writes]).size === 1;
     this.#port = port;
     this.#id = port.newTransactionId();
   }
@@ -53,7 +60,7 @@ export class Reservation {
     options: ReservationOptions,
   ): Promise<Reservation | null> {
     if (port.sessionId === 0) return null;
-    const reservation = new Reservation(port);
+    const reservation = new Reservation(port, footprint);
     try {
       for (const part of splitByShard(port, footprint)) await reservation.#reserve(part, options);
       return reservation;
@@ -70,6 +77,19 @@ export class Reservation {
     return this.#id.number;
   }
 
+  /** Returns the row that came with the grant, if there is one. It is valid for one attempt. */
+  takeRow(): { readonly encodedKey: Buffer; readonly row: DecodedRow } | undefined {
+    const row = this.#row;
+    this.#row = undefined;
+    return row;
+  }
+
+  /** Ends a reservation that its leaders no longer have. */
+  forget(): void {
+    this.#asked.length = 0;
+    this.release();
+  }
+
   release(): void {
     this.#timer?.cancel();
     for (const routingKey of this.#asked.splice(0)) this.#notify(routingKey, 'release');
@@ -80,6 +100,7 @@ export class Reservation {
     const { reads, ranges, writes } = coarsenFootprint(footprint, reservedKeysMax);
     const value = ReserveStep.create({
       id: this.#id,
+      returnRow: options.returnRow === true && this.isForOneKey,
       reads: Array.from(reads, toBytes),
       writes: Array.from(writes, toBytes),
       ranges: ranges.map(({ start, end, prefix }) => ({
@@ -89,7 +110,8 @@ export class Reservation {
       })),
     });
     this.#asked.push(routingKey);
-    await sendStep(this.#port, routingKey, { $case: 'reserve', value }, deadlineMs, signal);
+    const { current } = await sendStep(this.#port, routingKey, { $case: 'reserve', value }, deadlineMs, signal);
+    if (current !== null) this.#row = { encodedKey: routingKey, row: decodeRow(Buffer.from(current)) };
     this.#granted++;
     if (!isRenewed) return;
     const { runtime } = this.#port;

@@ -59,7 +59,7 @@ export class TransactionRunner {
   readonly #local: LocalQueue;
   /** Keys for which another client has competed, with the time until which they are reserved in advance. */
   readonly #contended = new Map<string, number>();
-  /** The row that the last single-key transaction committed. It saves its successor a read. */
+  /** Rows that a transaction has just committed. They save its successor a read. */
   readonly #handedOver = new Map<string, { readonly key: Buffer; readonly row: DecodedRow | null }>();
 
   constructor(core: ClientCore) {
@@ -107,7 +107,12 @@ export class TransactionRunner {
     if (isRenewed) this.#local.extend(progress.turn, deadlineMs);
     // Written keys count as read, because the write locks of others would keep the commit out.
     const exclusive = { ...footprint, reads: new Set([...footprint.reads, ...footprint.writes]) };
-    progress.reservation = await Reservation.acquire(this.core, exclusive, { deadlineMs, signal, isRenewed });
+    progress.reservation = await Reservation.acquire(this.core, exclusive, {
+      deadlineMs,
+      signal,
+      isRenewed,
+      returnRow: footprint.reads.size === 1,
+    });
   }
 
   /** Returns null after a conflict. */
@@ -151,7 +156,21 @@ export class TransactionRunner {
     const unmet = failedChecks.map((at) => requirements[at]).find((one) => one !== undefined);
     if (unmet !== undefined) throw unmet.error();
     if (!applied) return null;
-    if (reservation === undefined && checks.length === 1) this.#handOver(transaction, mutations, revision);
+    // The leader has already ended the reservation of a write to one key.
+    if (
+      checks.length === 1 &&
+      mutations.length === 1 &&
+      isSameKey(checks[0], mutations[0]) &&
+      reads.ranges.length === 0 &&
+      progress.reservation?.isForOneKey === true
+    ) {
+      progress.reservation.forget();
+    }
+    if (reservation === undefined && this.#handOver(transaction, mutations, revision) && checks.length > 1) {
+      // The requests that resolve this commit's locks are sent in the next turn. The successor needs no read,
+      // so its commit would otherwise overtake them and meet the locks.
+      await new Promise<void>((resolve) => this.core.runtime.nextTurn(resolve));
+    }
     return { value, revision: mutations.length === 0 ? 0 : revision, findings };
   }
 
@@ -163,8 +182,10 @@ export class TransactionRunner {
       this.#handedOver.delete(name);
       if (known !== undefined && reservation === null) reads.assume(known.key, known.row);
     }
-    if (footprint.reads.size === 1) return;
     const { partitioning } = this.core.keyspace;
+    const granted = reservation?.takeRow();
+    if (granted !== undefined) reads.assume(decodeKey(partitioning, granted.encodedKey), granted.row);
+    if (footprint.reads.size === 1) return;
     await reads.prefetch(Array.from(footprint.reads, (name) => decodeKey(partitioning, Buffer.from(name, 'latin1'))));
   }
 
@@ -206,17 +227,23 @@ export class TransactionRunner {
     if (turn === null) return;
     this.#local.leave(turn);
     if (this.#handedOver.size === 0) return;
-    for (const name of turn.footprint.reads) if (!this.#local.hasReader(name)) this.#handedOver.delete(name);
+    for (const name of turn.footprint.reads) if (this.#local.readers(name) === 0) this.#handedOver.delete(name);
   }
 
-  #handOver({ reads }: RawTransaction, mutations: readonly BufferedMutation[], revision: number): void {
-    const [mutation, other] = mutations;
-    if (mutation?.kind !== 'set' || other !== undefined || this.#handedOver.size >= limits.contendedKeysMax) return;
-    const { key, value, tag = 0, expireInMs, expiresAtMs = 0, keepExpiry } = mutation;
-    const name = reads.nameOf(key);
-    // Only the store knows the resulting expiry.
-    if (expireInMs || expiresAtMs > 0 || keepExpiry || !reads.keys.has(name) || !this.#local.hasReader(name)) return;
-    this.#handedOver.set(name, { key, row: { value: Buffer.from(value), tag, revision, expiresAtMs } });
+  /** Keeps the written rows that a waiting transaction will read. Returns whether there are any. */
+  #handOver({ reads }: RawTransaction, mutations: readonly BufferedMutation[], revision: number): boolean {
+    const before = this.#handedOver.size;
+    if (mutations.length > limits.prefetchedKeysMax || before >= limits.contendedKeysMax) return false;
+    for (const mutation of mutations) {
+      if (mutation.kind !== 'set') continue;
+      const { key, value, tag = 0, expireInMs, expiresAtMs = 0, keepExpiry } = mutation;
+      const name = reads.nameOf(key);
+      // Only the store knows the resulting expiry.
+      if (expireInMs || expiresAtMs > 0 || keepExpiry || !reads.keys.has(name) || this.#local.readers(name) < 2)
+        continue;
+      this.#handedOver.set(name, { key, row: { value: Buffer.from(value), tag, revision, expiresAtMs } });
+    }
+    return this.#handedOver.size > before;
   }
 
   #isContended({ reads }: Footprint): boolean {
@@ -253,6 +280,10 @@ function withRequestTimeout(context: BatchContext, timeoutMs: number | undefined
       return Math.min(context.deadlineMs, core.runtime.nowMs() + timeoutMs);
     },
   };
+}
+
+function isSameKey(one?: { readonly key: Buffer }, other?: { readonly key: Buffer }): boolean {
+  return one !== undefined && other?.key.equals(one.key) === true;
 }
 
 /** Whether an error of the client makes validation pointless, because it would fail in the same way. */

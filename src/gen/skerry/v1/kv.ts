@@ -461,6 +461,8 @@ export interface ReserveStep {
   /** If one of these is set, the step refers to the existing reservation with this id, and is answered at once. */
   renew: boolean;
   release: boolean;
+  /** If true and there is exactly one key in `reads`, the result's `current` may contain its row (see ValueResult). */
+  returnRow: boolean;
 }
 
 /** KeyLocks holds the locks and commit records of one key. It is stored in a row separate from the entry. */
@@ -3891,7 +3893,7 @@ export const ReleaseStep: MessageFns<ReleaseStep> = {
 };
 
 function createBaseReserveStep(): ReserveStep {
-  return { id: undefined, reads: [], ranges: [], writes: [], renew: false, release: false };
+  return { id: undefined, reads: [], ranges: [], writes: [], renew: false, release: false, returnRow: false };
 }
 
 export const ReserveStep: MessageFns<ReserveStep> = {
@@ -3913,6 +3915,9 @@ export const ReserveStep: MessageFns<ReserveStep> = {
     }
     if (message.release !== false) {
       writer.uint32(48).bool(message.release);
+    }
+    if (message.returnRow !== false) {
+      writer.uint32(56).bool(message.returnRow);
     }
     return writer;
   },
@@ -3978,6 +3983,14 @@ export const ReserveStep: MessageFns<ReserveStep> = {
             message.release = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.returnRow = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4001,6 +4014,7 @@ export const ReserveStep: MessageFns<ReserveStep> = {
     message.writes = object.writes?.map((e) => e) || [];
     message.renew = object.renew ?? false;
     message.release = object.release ?? false;
+    message.returnRow = object.returnRow ?? false;
     return message;
   },
 };
