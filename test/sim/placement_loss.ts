@@ -117,6 +117,11 @@ export class PlacementLoss {
         around.note(`placement is recovered: ${JSON.stringify(plan)}`);
         this.#checkCounters(state);
         this.#isRecovering = false;
+        // A store that has never registered may know only lost members, so the operator reconfigures it.
+        for (const machine of stores.filter(({ storeId, state }) => storeId === 0 && state === 'booting')) {
+          machine.kill();
+          machine.boot();
+        }
         this.#cluster.placementRecoveries++;
         if (this.#prng.chance(0.7)) for (let i = 0; i < 2; i++) this.#changes.add();
         if (this.#prng.chance(0.7)) this.#bringBack(lost);
