@@ -20,7 +20,7 @@ const specs = {
   value: { kind: 'integer', about: 'bytes per value', default: 256, min: 81, max: 65_536 },
   rounds: { kind: 'integer', about: 'rounds', default: 5, min: 1, max: 1_000 },
   seconds: { kind: 'number', about: 'measured seconds per case and round', default: 1, min: 0.1, max: 3_600 },
-  warmup: { kind: 'number', about: 'seconds of warm-up per case', default: 3, min: 0, max: 3_600 },
+  warmup: { kind: 'number', about: 'seconds of warm-up per case', default: 6, min: 0, max: 3_600 },
 } as const;
 
 /** A system with one of its clients. */

@@ -16,9 +16,10 @@ import { fillPage, result, type Result } from './support/page.js';
  * none` only fills in the template.
  */
 const workloads: Readonly<Record<string, string>> = {
-  puts: 'compare --operations put --callers 1,256 --rounds 3',
-  morePuts: 'compare --operations put --callers 64,1024 --rounds 3',
-  gets: 'compare --operations get --callers 256 --rounds 3 --warmup 2',
+  puts: 'compare --operations put --callers 256 --rounds 5 --warmup 6',
+  putLoads: 'compare --operations put --callers 1,64,1024 --rounds 3 --warmup 6',
+  gets: 'compare --operations get --callers 256 --rounds 5 --warmup 4 --uncached no',
+  uncachedGets: 'compare --operations get --callers 256 --rounds 3 --warmup 4',
   active: 'groups --active 16,4096 --idle= --warmup 10 --seconds 5 --runs 2',
   idle: 'groups --active= --idle 16,10000 --warmup 15 --seconds 10 --runs 1',
   snapshot: 'snapshot --mib 256 --rounds 2',

@@ -26,8 +26,8 @@ const placeholder = /\{\{([^}]+)\}\}/g;
  *     {{median; RUN; GROUP; FIGURE}}                 median
  *     {{ratio; RUN; GROUP; OTHER GROUP; FIGURE}}     median and range of the per-run ratios
  *
- * A section for which there are no results at all keeps its text from `published`, the current page, so that
- * sections can be measured separately. Any other missing result is shown as "not run".
+ * A section for which there are no results at all keeps its text from `published`, the current page, or is
+ * left out, so that sections can be measured separately. Any other missing result is shown as "not run".
  * @throws UsageError if the results of one section come from more than one commit or machine
  */
 export function fillPage(template: string, results: ReadonlyMap<string, Result>, published = ''): string {
@@ -35,8 +35,8 @@ export function fillPage(template: string, results: ReadonlyMap<string, Result>,
     const placeholders = Array.from(section.matchAll(placeholder), ([, text = '']) => splitFields(text));
     const used = [...results].filter(([run]) => placeholders.some((fields) => runName(fields) === run));
     const heading = section.slice(0, section.indexOf('\n') + 1);
-    const kept = splitSections(published).find((text) => heading !== '' && text.startsWith(heading));
-    if (placeholders.length > 0 && used.length === 0 && kept !== undefined) return kept;
+    const kept = splitSections(published).find((text) => text.startsWith(heading));
+    if (placeholders.length > 0 && used.length === 0 && heading.startsWith('## ')) return kept ?? '';
     return section.replace(placeholder, (_, text: string) => fillPlaceholder(splitFields(text), new Map(used)));
   };
   return splitSections(template).map(fillSection).join('');

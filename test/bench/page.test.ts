@@ -64,7 +64,11 @@ t.test('each section has its own conditions, and keeps its published text if it 
   ]);
   const published = 'old introduction\n## put\nold puts\n## watch\nold watches\n## get\nold gets\n';
   t.same(
-    fillPage(`introduction\n${section('put')}${section('watch')}${section('get')}`, results, published).split('\n'),
+    fillPage(
+      `introduction\n${section('put')}${section('watch')}${section('get')}${section('new')}`,
+      results,
+      published,
+    ).split('\n'),
     [
       'introduction',
       '## put',
