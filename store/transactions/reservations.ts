@@ -164,7 +164,8 @@ export class Reservations {
     reservation.call = null;
     reservation.grantedMs = this.#runtime.nowMs();
     this.#deadlines.add(reservation, reservationMs);
-    const current = reservation.rowKey !== undefined && call.hasRoom ? this.#readNow(call, reservation.rowKey) : null;
+    const current =
+      reservation.rowKey !== undefined && call.hasCapacity ? this.#readNow(call, reservation.rowKey) : null;
     call.settle(
       ResultKind.write,
       encodeWriteResult({ applied: true, current, revision: 0, failedChecks: [], findings: [] }),

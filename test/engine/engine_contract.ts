@@ -110,7 +110,7 @@ function testOrder(test: Define): void {
     const batch = engine.newBatch();
     batch.put(bytes('a'), none);
     await engine.write(batch);
-    t.throws(() => batch.put(bytes('b'), none), /not touched/);
+    t.throws(() => batch.put(bytes('b'), none), /not modified after write/);
     t.throws(() => engine.write(batch), /written once/);
   });
 
@@ -121,7 +121,7 @@ function testOrder(test: Define): void {
     t.throws(() => batch.delete(Buffer.from([0, 1])), /an engine key/);
     t.throws(() => batch.put(bytes('k'), Buffer.alloc(engineValueBytesMax + 1)), /an engine value/);
     t.throws(() => batch.deleteRange(none, Buffer.alloc(8193, 1)), /range bounds/);
-    t.throws(() => engine.getMany(new Array<Buffer>(getManyKeysMax + 1).fill(bytes('k'))), /bounded/);
+    t.throws(() => engine.getMany(new Array<Buffer>(getManyKeysMax + 1).fill(bytes('k'))), /at most getManyKeysMax/);
     batch.put(Buffer.alloc(8192, 0xff), bytes('last'));
     await engine.write(batch);
     t.equal((await scan(engine, { reverse: true })).rows.length, 1);
