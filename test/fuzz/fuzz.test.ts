@@ -39,7 +39,7 @@ t.test('finds an injected bug that throws an unexpected error', async (t) => {
 });
 
 t.test('finds an injected bug that allocates memory from an unchecked length', async (t) => {
-  const find = 'this.neededBytes = neededBytes;';
+  const find = 'this.#neededBytes = neededBytes;';
   const fault = { file: 'src/transport/frames/frame_format.js', find, replace: `${find} Buffer.alloc(neededBytes);` };
   t.match(fuzzWith(fault, 'frames'), { status: 1, said: /FOUND frames: TooLarge: allocates \d+ bytes/ });
 });
