@@ -6,8 +6,7 @@
  *   0  data directory format 1; it cannot run beside later servers
  *   1  revisions, expiry, transactions and access control
  *   2  expiry time is separate from revisions; log entries carry their cluster version
- *   3  range locks and large transactions; the stores keep a catalog for placement recovery
- *      closed revisions, read snapshots and the change log
+ *   3  range locks, large transactions, session expiry, history, and the catalog for placement recovery
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
