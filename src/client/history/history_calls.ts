@@ -107,7 +107,9 @@ export function highest(values: Iterable<number>): number {
 
 /** Whether a request may succeed when it is sent again. */
 export function isTransient(error: unknown): boolean {
-  return error instanceof SkerryError && (error.retryable || error.code === 'STORE_UNAVAILABLE');
+  // A request for one particular store fails with these codes where other requests would find a new route.
+  const routeCodes = ['STORE_UNAVAILABLE', 'STALE_ROUTE', 'SHARD_NOT_FOUND'];
+  return error instanceof SkerryError && (error.retryable || routeCodes.includes(error.code));
 }
 
 export function hasReason(error: unknown, reason: string): boolean {
