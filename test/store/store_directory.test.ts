@@ -43,7 +43,10 @@ t.test('an unknown format version or a corrupt identity is rejected with advice'
   const identity = JSON.parse(readFileSync(join(path, 'identity'), 'utf8')) as object;
   for (const formatVersion of [1, 9]) {
     writeFileSync(join(path, 'identity'), JSON.stringify({ ...identity, formatVersion }));
-    const message = new RegExp(`format version ${formatVersion}; this program reads version 2: use the version`);
+    const message =
+      formatVersion === 1
+        ? /written by the release 45cd09f.*skerry store salvage/
+        : /format version 9; this program reads version 2: use the version/;
     t.throws(() => StoreDirectory.open(path), { message });
   }
   for (const content of ['{', '{}', JSON.stringify({ ...identity, storeId: 'x' })]) {
