@@ -41,9 +41,9 @@ interface AttemptState {
  */
 export class ReadOnlyTransaction<V = unknown> {
   /** @internal */
-  protected readonly scope: Scope;
+  readonly scope: Scope;
   /** @internal */
-  protected readonly state: AttemptState;
+  readonly state: AttemptState;
 
   /** @internal */
   constructor(scope: Scope, state: AttemptState) {

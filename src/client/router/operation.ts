@@ -214,7 +214,7 @@ export class WriteOperation extends Operation {
     return this.#mutations;
   }
 
-  protected get conditions(): WriteConditions {
+  get conditions(): WriteConditions {
     return this.#conditions;
   }
 
@@ -291,7 +291,7 @@ export class DeleteRangeOperation extends WriteOperation {
   }
 
   /** The store needs the whole requested range to authorize the deletion. */
-  protected override get conditions(): WriteConditions {
+  override get conditions(): WriteConditions {
     return this.#rangeEnd === null ? super.conditions : { rangeEnd: this.#rangeEnd };
   }
 

@@ -46,7 +46,23 @@ export interface Requirement extends Check {
  * One attempt of a transaction of the byte-level client. Reads go to the stores and see the transaction's own
  * writes, which are buffered until the commit. An entry that the transaction has written has revision 0.
  */
-export class RawTransaction {
+export type RawTransaction = Pick<
+  TransactionAttempt,
+  | 'prefetch'
+  | 'getEntry'
+  | 'getEntries'
+  | 'scan'
+  | 'count'
+  | 'add'
+  | 'require'
+  | 'savepoint'
+  | 'rollBackTo'
+  | 'releaseSavepoints'
+  | 'declareConsistent'
+>;
+
+/** Implements RawTransaction, and gives the runner access to the read set and the buffered writes. */
+export class TransactionAttempt {
   /** @internal */
   readonly reads: ReadSet;
   /** @internal */

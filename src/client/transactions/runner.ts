@@ -12,7 +12,7 @@ import * as limits from '../limits.js';
 import type { BatchContext } from '../router/batch.js';
 import { bypassQueues, commitAtomically, type CommitRequest, isLargeCommit } from './commit.js';
 import { contentionError, LocalQueue } from './local_queue.js';
-import { RawTransaction } from './raw_transaction.js';
+import { type RawTransaction, TransactionAttempt } from './raw_transaction.js';
 import { Reservation } from './reservation.js';
 import type { BufferedMutation } from './write_buffer.js';
 
@@ -78,7 +78,7 @@ export class TransactionRunner {
         const hadTurn = progress.turn !== null;
         const { core } = request.context;
         const context = { ...request.context, core: progress.reservation === null ? core : bypassQueues(core) };
-        const transaction = new RawTransaction(withRequestTimeout(context, request.requestTimeoutMs));
+        const transaction = new TransactionAttempt(withRequestTimeout(context, request.requestTimeoutMs));
         const committed = await this.#attempt(transaction, progress, { ...request, context });
         if (committed !== null) return committed;
         if (runtime.nowMs() >= context.deadlineMs) throw contentionError();
@@ -117,7 +117,7 @@ export class TransactionRunner {
 
   /** Returns null after a conflict. */
   async #attempt<T>(
-    transaction: RawTransaction,
+    transaction: TransactionAttempt,
     progress: Progress,
     request: TransactionRequest<T>,
   ): Promise<Committed<T> | null> {
@@ -175,7 +175,7 @@ export class TransactionRunner {
   }
 
   /** Fetches the keys of the last attempt together, which shortens the time for which others must wait. */
-  async #prefetch({ reads }: RawTransaction, { footprint, reservation }: Progress): Promise<void> {
+  async #prefetch({ reads }: TransactionAttempt, { footprint, reservation }: Progress): Promise<void> {
     if (footprint === null || footprint.reads.size > limits.prefetchedKeysMax) return;
     for (const name of footprint.reads) {
       const known = this.#handedOver.get(name);
@@ -190,7 +190,7 @@ export class TransactionRunner {
   }
 
   /** A commit is not even sent if others are known to compete for its keys, because it would likely fail. */
-  #mayCommitFirstAttempt(transaction: RawTransaction, progress: Progress): boolean {
+  #mayCommitFirstAttempt(transaction: TransactionAttempt, progress: Progress): boolean {
     const footprint = transaction.footprint(false);
     const isBlind = footprint.reads.size + footprint.ranges.length === 0;
     if (isBlind || footprintSize(footprint) > reservedKeysMax) return true;
@@ -198,7 +198,7 @@ export class TransactionRunner {
     return progress.turn !== null;
   }
 
-  #learnFromConflict(transaction: RawTransaction, progress: Progress, hadTurn: boolean): void {
+  #learnFromConflict(transaction: TransactionAttempt, progress: Progress, hadTurn: boolean): void {
     // If the end of a scan keeps moving, the rest of its range is reserved too.
     const used = transaction.footprint(progress.remoteConflicts >= limits.conflictsWithoutBackoffMax);
     if (hadTurn) {
@@ -231,7 +231,7 @@ export class TransactionRunner {
   }
 
   /** Keeps the written rows that a waiting transaction will read. Returns whether there are any. */
-  #handOver({ reads }: RawTransaction, mutations: readonly BufferedMutation[], revision: number): boolean {
+  #handOver({ reads }: TransactionAttempt, mutations: readonly BufferedMutation[], revision: number): boolean {
     const before = this.#handedOver.size;
     if (mutations.length > limits.prefetchedKeysMax || before >= limits.contendedKeysMax) return false;
     for (const mutation of mutations) {
