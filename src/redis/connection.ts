@@ -68,7 +68,7 @@ export class Connection extends RedisSession {
   #held: Request[] = [];
   /** The protocol error that follows the held requests. No further input is parsed. */
   #malformed: RedisError | null = null;
-  #runsAlone = false;
+  #runsExclusively = false;
   #isPaused = false;
   #willFlush = false;
   #isEnded = false;
@@ -169,7 +169,7 @@ export class Connection extends RedisSession {
 
   #mayGoOn(): boolean {
     const hasMany = this.#answers.length >= pipelineMax || this.#unansweredBytes >= unansweredBytesMax;
-    return !this.#runsAlone && !this.#isOver && !hasMany && this.#wire.writableLength <= unreadBytesMax;
+    return !this.#runsExclusively && !this.#isOver && !hasMany && this.#wire.writableLength <= unreadBytesMax;
   }
 
   #handle(request: Request): void {
@@ -220,7 +220,7 @@ export class Connection extends RedisSession {
       );
       return;
     }
-    const isSingle = command.look !== undefined || command.put !== undefined;
+    const isSingle = command.readRow !== undefined || command.put !== undefined;
     this.front.queues.submit({
       keys: command.access === 'write' || command.isBlind === true ? [] : keys,
       slots,
@@ -273,7 +273,7 @@ export class Connection extends RedisSession {
       this.#keep(this.transaction, { name, command: part, args }, answer);
       return;
     }
-    if (command.isAlone === true) {
+    if (command.isExclusive === true) {
       this.#alone(answer, run);
       return;
     }
@@ -286,7 +286,7 @@ export class Connection extends RedisSession {
 
   /** Runs an exclusive request once all earlier ones have their replies. Later requests wait for it. */
   #alone(answer: Answer, run: () => Reply | Promise<Reply>): void {
-    this.#runsAlone = true;
+    this.#runsExclusively = true;
     answer.begin = () => void this.#runAlone(answer, run);
     this.#flush();
   }
@@ -319,7 +319,7 @@ export class Connection extends RedisSession {
       this.#wire.end();
       return;
     }
-    this.#runsAlone = false;
+    this.#runsExclusively = false;
     this.#settle(answer, reply);
     this.goOn();
   }

@@ -176,7 +176,14 @@ export abstract class RedisSession implements RedisCaller {
   /** Runs a task on the slots of these keys, without batching it with other commands. */
   onKeys(keys: readonly Buffer[], run: (found: Keys) => Reply | Promise<Reply>): Promise<Reply> {
     return new Promise((settle) => {
-      this.front.queues.submit({ keys: [], slots: slotsOf(keys), database: this.database, isAlone: true, run, settle });
+      this.front.queues.submit({
+        keys: [],
+        slots: slotsOf(keys),
+        database: this.database,
+        isExclusive: true,
+        run,
+        settle,
+      });
     });
   }
 }
@@ -191,7 +198,7 @@ export interface SessionCommand {
   /**
    * True if it is exclusive: it waits for all earlier requests of the connection, and later ones wait for it.
    */
-  readonly isAlone?: boolean;
+  readonly isExclusive?: boolean;
   /** The grant that the caller needs for the whole keyspace. */
   readonly access?: 'read' | 'write';
   readonly run: (session: RedisSession, args: Request) => Reply | Promise<Reply>;

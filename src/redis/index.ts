@@ -2,9 +2,9 @@
  * The Redis frontend, which serves the Redis protocol on a port of every store. Writes are as durable as all
  * other writes in the cluster, and reads are linearizable.
  *
- *     socket ─▶ Connection ─▶ SlotQueues ─▶ command ─▶ Keys ─▶ Draft ─▶ SkerryClient ─▶ shard leaders
- *               protocol/     one queue      commands/   types   one transaction
- *               order of      for each slot
+ *     socket ─▶ Connection ─▶ SlotQueues ─▶ command ─▶ Keys ─▶ RowTransaction ─▶ SkerryClient
+ *               protocol/     one queue     commands/  types   one attempt of    sends to the
+ *               order of      for each slot                    a transaction     shard leaders
  *               the replies
  *
  * The frontend is an ordinary client of the cluster. It maps Redis types to rows and has no storage of its

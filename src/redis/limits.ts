@@ -45,7 +45,7 @@ export const unreadRepliesMax: number = 256 * 1024 * 1024;
 /** The size of a client's unsent output. Above it requests are held and a subscriber is disconnected. */
 export const unreadBytesMax = 32 * 1024 * 1024;
 /** The data that one command retains from its reads, for its reply or to write it elsewhere. */
-export const keptBytesMax: number = 256 * 1024 * 1024;
+export const commandMemoryBytesMax: number = 256 * 1024 * 1024;
 /** The commands for one slot that are batched into one write. */
 export const sharedCommandsMax = 128;
 /** The total time of a command, including a script's run time and the retries after conflicts. */

@@ -2,7 +2,7 @@ import type { Runtime } from '../base/runtime.js';
 import { must } from '../base/assert.js';
 import { type SkerryClient, SkerryError, type SkerryErrorCode } from '../client/index.js';
 import type { RedisCommand } from './commands/command.js';
-import { Draft, type RedisRow } from './data/draft.js';
+import { RowTransaction, type RedisRow } from './data/row_transaction.js';
 import { Keys } from './data/keys.js';
 import { keyRow, keyRowIn } from './data/rows.js';
 import { commandMsMax, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
@@ -10,7 +10,7 @@ import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
 
 interface SingleRow {
-  readonly command: Pick<RedisCommand, 'look' | 'put'>;
+  readonly command: Pick<RedisCommand, 'readRow' | 'put'>;
   readonly args: Request;
 }
 
@@ -30,7 +30,7 @@ export interface Task {
   /** The database in which the task starts. Default: 0. */
   readonly database?: number;
   /** True if the task must not be batched with others. */
-  readonly isAlone?: boolean;
+  readonly isExclusive?: boolean;
   /** True if the task is known not to write. */
   readonly isReadOnly?: boolean;
   readonly run: (keys: Keys) => Reply | Promise<Reply>;
@@ -81,17 +81,17 @@ export class SlotQueues {
   }
 
   /** Tries the fast path for a single-row command on an idle slot. Errors fall back to the normal path. */
-  #runNow({ command: { look, put }, args }: SingleRow, slot: number, { database = 0, settle }: Task): boolean {
+  #runNow({ command: { readRow, put }, args }: SingleRow, slot: number, { database = 0, settle }: Task): boolean {
     const [key] = args;
     if (key === undefined || key.length > redisKeyBytesMax || this.#busy.has(slot) || this.#waiting.has(slot))
       return false;
     const { client, runtime } = this.#options;
     const rowKey = keyRowIn(slot, key, database);
-    const found = look && client.getEntryNow(rowKey);
+    const found = readRow && client.getEntryNow(rowKey);
     let reply: Reply | undefined;
     let row: RedisRow | null | undefined;
     try {
-      if (found !== undefined) reply = look?.(found, args, runtime.wallMs());
+      if (found !== undefined) reply = readRow?.(found, args, runtime.wallMs());
       row = put?.(args, runtime.wallMs());
     } catch {
       return false;
@@ -140,13 +140,13 @@ export class SlotQueues {
     const queue = this.#waiting.get(slot);
     const first = queue?.[0];
     if (queue === undefined || first === undefined || this.#busy.has(slot)) return;
-    if (runsAlone(first)) {
+    if (runsExclusively(first)) {
       // The task needs all its slots. It cannot deadlock, because a task joins all its queues atomically.
       const isNext = (one: number): boolean => !this.#busy.has(one) && this.#waiting.get(one)?.[0] === first;
       if (first.slots.every(isNext)) this.#runOn(first.slots, [first]);
       return;
     }
-    const shared = queue.findIndex((task, at) => runsAlone(task) || at === sharedCommandsMax);
+    const shared = queue.findIndex((task, at) => runsExclusively(task) || at === sharedCommandsMax);
     this.#runOn([slot], queue.slice(0, shared === -1 ? queue.length : shared));
   }
 
@@ -185,20 +185,20 @@ export class SlotQueues {
 
   async #transact(tasks: readonly Task[], writesAhead: boolean): Promise<Reply[]> {
     const { client, runtime, discard } = this.#options;
-    const draftOptions = { discard, writeAheadClient: writesAhead ? client : undefined };
+    const transactionOptions = { discard, writeAheadClient: writesAhead ? client : undefined };
     const rows = tasks.flatMap(knownRows);
     const { value } = await client.transaction(
       async (transaction) => {
-        const draft = new Draft(transaction, draftOptions);
-        if (rows.length > 0) await draft.load(rows);
+        const tx = new RowTransaction(transaction, transactionOptions);
+        if (rows.length > 0) await tx.load(rows);
         const replies: Reply[] = [];
         for (const task of tasks) {
-          draft.begin();
-          const keys = new Keys(draft, runtime, task.database);
-          replies.push(await draft.runAtomically(() => task.run(keys)));
+          tx.begin();
+          const keys = new Keys(tx, runtime, task.database);
+          replies.push(await tx.runAtomically(() => task.run(keys)));
         }
-        draft.end();
-        return { draft, replies };
+        tx.end();
+        return { tx, replies };
       },
       {
         // A batch that only reads does not queue for its keys unless it has had a conflict.
@@ -207,7 +207,7 @@ export class SlotQueues {
         requestTimeoutMs: requestMsMax,
       },
     );
-    value.draft.runEffects();
+    value.tx.runEffects();
     return value.replies;
   }
 }
@@ -217,8 +217,8 @@ function knownRows({ keys, database = 0 }: Task): Buffer[] {
   return keys.filter(({ length }) => length <= redisKeyBytesMax).map((key) => keyRow(key, database));
 }
 
-function runsAlone({ slots, isAlone = false }: Task): boolean {
-  return isAlone || slots.length > 1;
+function runsExclusively({ slots, isExclusive = false }: Task): boolean {
+  return isExclusive || slots.length > 1;
 }
 
 /** Converts any error to an error reply. */

@@ -1,7 +1,7 @@
 import type { Runtime, TimerHandle } from '../base/runtime.js';
 import type { SkerryClient } from '../client/index.js';
 import type { Waiting } from './commands/command.js';
-import type { Draft } from './data/draft.js';
+import type { RowTransaction } from './data/row_transaction.js';
 import { type CollectionType, decodeHead, headTag } from './data/head.js';
 import type { Keys } from './data/keys.js';
 import { keyRow, nameOf, slotsOf } from './data/rows.js';
@@ -30,7 +30,7 @@ interface Waiter {
   again: boolean;
   isOver: boolean;
   /** The batch in which it has taken an element. That batch may still fail to commit. */
-  takenIn: Draft | null;
+  takenIn: RowTransaction | null;
 }
 
 /** The clients that block on one key, in arrival order. */
@@ -162,7 +162,7 @@ export class BlockedClients {
       if (!isShared && !this.#isNext(waiter, source, keys)) continue;
       const reply = await take(keys, source, waiter.args);
       if (reply === null) continue;
-      waiter.takenIn = keys.draft;
+      waiter.takenIn = keys.tx;
       return reply;
     }
     return nothing;
@@ -172,7 +172,7 @@ export class BlockedClients {
   #isNext(waiter: Waiter, source: Buffer, keys: Keys): boolean {
     for (const one of this.#places.get(nameOf(keyRow(source, waiter.database)))?.waiters ?? []) {
       if (one === waiter) break;
-      if (one.waiting.type === waiter.waiting.type && one.takenIn !== keys.draft) return false;
+      if (one.waiting.type === waiter.waiting.type && one.takenIn !== keys.tx) return false;
     }
     return true;
   }

@@ -199,12 +199,12 @@ t.test('a long transaction yields to the event loop', async (t) => {
   const run = (): number => (nowMs += transactionTurnMs / 2 + 1);
   const part = { name: 'SLOW', args: [], command: { arity: 1, keys: noKeys, access: 'read', run } } as const;
   const nothing = (): undefined => undefined;
-  const draft = {
+  const tx = {
     runAtomically: (command: () => unknown) => command(),
     releaseSavepoints: nothing,
     afterwards: nothing,
   };
-  const keys = { prepare: () => Promise.resolve(), draft };
+  const keys = { prepare: () => Promise.resolve(), tx };
   const session = {
     transaction: { commands: Array.from({ length: 10 }, () => part), bytes: 0, isBroken: false },
     watched: new Map(),

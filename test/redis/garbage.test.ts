@@ -2,7 +2,7 @@ import t, { type Test } from 'tap';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { Dictionary, noValue } from '../../src/redis/data/dictionary.js';
-import { Draft } from '../../src/redis/data/draft.js';
+import { RowTransaction } from '../../src/redis/data/row_transaction.js';
 import { Keys } from '../../src/redis/data/keys.js';
 import { allDatabaseRows, areaOf, keyOfRow } from '../../src/redis/data/rows.js';
 import { rowsInPlaceMax, scannedRowsMax, sweepIntervalMs, writeAheadMsMax } from '../../src/redis/limits.js';
@@ -75,9 +75,9 @@ t.test(
     const names = Array.from({ length: rowsInPlaceMax + 1 }, (_, at) => Buffer.from(String(at)));
     const runtime = cluster.connection.runtime ?? nodeRuntime();
     const failing = client.transaction(async (transaction) => {
-      const draft = new Draft(transaction, { discard: () => undefined, writeAheadClient: client });
-      await draft.runAtomically(async () => {
-        const set = await Dictionary.open(new Keys(draft, runtime), Buffer.from('s'), 'set');
+      const tx = new RowTransaction(transaction, { discard: () => undefined, writeAheadClient: client });
+      await tx.runAtomically(async () => {
+        const set = await Dictionary.open(new Keys(tx, runtime), Buffer.from('s'), 'set');
         await set.put(names.map((name) => ({ name, value: noValue })));
         set.save();
         return null;

@@ -159,7 +159,7 @@ const subcommands: Readonly<Record<string, SessionCommand['run']>> = {
 export const clusterCommands: SessionCommands = {
   CLUSTER: {
     arity: -2,
-    isAlone: true,
+    isExclusive: true,
     run: (session, [name, ...args]) => {
       const word = wordOf(name);
       const run = subcommands[word];

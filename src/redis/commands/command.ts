@@ -1,5 +1,5 @@
 import type { CollectionType } from '../data/head.js';
-import type { RedisRow } from '../data/draft.js';
+import type { RedisRow } from '../data/row_transaction.js';
 import type { Keys } from '../data/keys.js';
 import { type noArray, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
@@ -24,7 +24,7 @@ export interface RedisCommand {
    */
   readonly run: (keys: Keys, args: Request, caller: RedisCaller) => Reply | Promise<Reply>;
   /** The fast path for a command that only reads the row of its single key. */
-  readonly look?: Look;
+  readonly readRow?: RowReader;
   /**
    * The fast path for a blind write that replies OK. Returns the row that replaces the key's row, or null if
    * this call needs `run`.
@@ -36,12 +36,12 @@ export interface RedisCommand {
 }
 
 /** The row's buffers are only valid until the next event, and so is a reply that refers to them. */
-type Look = (row: RedisRow | null, args: Request, nowMs: number) => Reply;
+type RowReader = (row: RedisRow | null, args: Request, nowMs: number) => Reply;
 
 /** Defines a command that only reads the row of the key in its first argument. */
-export function looking(arity: number, look: Look): RedisCommand {
-  const run: RedisCommand['run'] = async (keys, args) => look(await keys.row(argument(args, 0)), args, keys.nowMs);
-  return { arity, keys: firstIsKey, access: 'read', look, run };
+export function rowReadCommand(arity: number, readRow: RowReader): RedisCommand {
+  const run: RedisCommand['run'] = async (keys, args) => readRow(await keys.row(argument(args, 0)), args, keys.nowMs);
+  return { arity, keys: firstIsKey, access: 'read', readRow, run };
 }
 
 /** Defines a command whose only key is its first argument. */

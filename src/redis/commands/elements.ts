@@ -5,14 +5,14 @@ import { Pattern } from '../glob.js';
 import { randomRepeatsMax, scannedRowsMax } from '../limits.js';
 import { Couples, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type RedisCommand, looking, none, onKey, wordOf } from './command.js';
+import { argument, type RedisCommand, rowReadCommand, none, onKey, wordOf } from './command.js';
 import { int64Max, parseInt64Argument, parseIntegerArgument, integerWithin } from './numbers.js';
 
 /** Code shared by the commands on collections. */
 
 /** LLEN, HLEN, SCARD, ZCARD and XLEN. */
 export function sizeOf(type: CollectionType): RedisCommand {
-  return looking(2, (row) => contentOf(row, type)?.size ?? 0);
+  return rowReadCommand(2, (row) => contentOf(row, type)?.size ?? 0);
 }
 
 /** HDEL and SREM. */

@@ -7,7 +7,7 @@ import {
   type RedisCommand,
   type Commands,
   firstTwoAreKeys,
-  looking,
+  rowReadCommand,
   none,
   onKey,
   wordOf,
@@ -68,7 +68,7 @@ function parseCondition(flags: Request): Condition {
 
 /** Replies with a key's TTL or expiry time: -1 if it does not expire, and -2 if it does not exist. */
 function timeToLive(unitMs: number, isLength: boolean): RedisCommand {
-  return looking(2, (row, _args, nowMs) => {
+  return rowReadCommand(2, (row, _args, nowMs) => {
     if (row === null) return -2;
     if (row.expiresAtMs === 0) return -1;
     const ms = isLength ? Math.max(row.expiresAtMs - nowMs, 0) : row.expiresAtMs;
@@ -88,9 +88,9 @@ async function copyKey(keys: Keys, from: Buffer, to: Buffer, targetKeys = keys):
   }
   const source = await keys.collection(from, type);
   const target = targetKeys.newCollection(to, type);
-  for await (const element of keys.draft.scan({ prefix: source.elements })) {
-    keys.draft.kept.add(element.value);
-    keys.draft.set(
+  for await (const element of keys.tx.scan({ prefix: source.elements })) {
+    keys.tx.memory.add(element.value);
+    keys.tx.set(
       Buffer.concat([target.elements, element.key.subarray(source.elements.length)]),
       element,
       target.elements,
@@ -150,7 +150,7 @@ export const genericCommands: Commands = {
   UNLINK: { arity: -2, keys: allAreKeys, access: 'write', run: deleteKeys },
   EXISTS: { arity: -2, keys: allAreKeys, access: 'read', run: countKeys },
   TOUCH: { arity: -2, keys: allAreKeys, access: 'read', run: countKeys },
-  TYPE: looking(2, (row) => new Status(row === null ? 'none' : typeOf(row))),
+  TYPE: rowReadCommand(2, (row) => new Status(row === null ? 'none' : typeOf(row))),
   OBJECT: object,
   MEMORY: memory,
   RENAME: rename(false),

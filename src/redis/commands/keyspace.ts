@@ -1,5 +1,5 @@
-import type { RedisRow, RedisRowRange } from '../data/draft.js';
-import { Kept } from '../data/kept.js';
+import type { RedisRow, RedisRowRange } from '../data/row_transaction.js';
+import { MemoryBudget } from '../data/memory_budget.js';
 import { typeOf } from '../data/keys.js';
 import { allDatabaseRows, areaOf, databaseOfRow, databaseRows, keyOfRow, slotOfRow, slots } from '../data/rows.js';
 import { Pattern } from '../glob.js';
@@ -74,9 +74,9 @@ async function scan(view: DatabaseView, args: Request): Promise<Reply> {
 async function listKeys(view: DatabaseView, args: Request): Promise<Reply> {
   const wanted = { pattern: new Pattern(argument(args, 0)), type: null };
   const found: Buffer[] = [];
-  const kept = new Kept();
+  const memory = new MemoryBudget();
   for await (const { key } of keysFrom(view, databaseRows(view.database).start, wanted, Infinity)) {
-    if (key !== null) found.push(kept.add(key));
+    if (key !== null) found.push(memory.add(key));
   }
   return found;
 }
@@ -104,7 +104,7 @@ function flushing(rowsOf: (session: RedisSession) => typeof allDatabaseRows): Se
     await session.front.client.deleteRange(rowsOf(session));
     return ok;
   };
-  return { isAlone: true, access: 'write', arity: -1, run };
+  return { isExclusive: true, access: 'write', arity: -1, run };
 }
 
 interface KeyspaceRead {
@@ -125,7 +125,7 @@ function defineReads<T>(define: (read: KeyspaceRead) => T): Readonly<Record<stri
 export const keyspaceCommands: SessionCommands = {
   ...defineReads<SessionCommand>(({ arity, run }) => ({
     arity,
-    isAlone: true,
+    isExclusive: true,
     access: 'read',
     run: ({ front, database }, args) => run({ front, database, rows: front.client }, args),
   })),
@@ -144,7 +144,7 @@ export function keyspaceCommandsWithin(getFront: () => Front): Commands {
       ...keyless,
       arity,
       readsAllKeys: true,
-      run: ({ database, draft }, args) => run({ front: getFront(), database, rows: draft }, args),
+      run: ({ database, tx }, args) => run({ front: getFront(), database, rows: tx }, args),
     })),
     INFO: { ...keyless, arity: -1, run: (_keys, args) => serverInfo(getFront(), args) },
     SELECT: {

@@ -1,4 +1,4 @@
-import type { RedisRow } from '../data/draft.js';
+import type { RedisRow } from '../data/row_transaction.js';
 import { decodeHead, type Head } from '../data/head.js';
 import { type Keys, type KeyType, typeOf } from '../data/keys.js';
 import { scannedRowsMax } from '../limits.js';
@@ -86,10 +86,10 @@ function samplesOf([option, count, ...more]: Request): number {
   return Math.min(wanted || scannedRowsMax, scannedRowsMax);
 }
 
-async function elementBytes({ draft }: Keys, { elements, size }: Head, samples: number): Promise<number> {
+async function elementBytes({ tx }: Keys, { elements, size }: Head, samples: number): Promise<number> {
   let bytes = 0;
   let seen = 0;
-  for await (const { key, value } of draft.scan({ prefix: elements, pageSize: samples })) {
+  for await (const { key, value } of tx.scan({ prefix: elements, pageSize: samples })) {
     bytes += key.length + value.length;
     if (++seen === samples) break;
   }

@@ -28,9 +28,9 @@ async function publish(channels: Channels, peers: Peers, where: Where, [channel 
  */
 export function publishingWithin(channels: Channels, peers: Peers): Commands {
   const publishing = (where: Where): RedisCommand =>
-    onKey('write', 3, ({ draft }, args) => {
+    onKey('write', 3, ({ tx }, args) => {
       checkNames(args.slice(0, 1));
-      draft.afterwards(() => void publish(channels, peers, where, args));
+      tx.afterCommit(() => void publish(channels, peers, where, args));
       return channels.count(where, argument(args, 0).toString('latin1'));
     });
   return { PUBLISH: publishing('channel'), SPUBLISH: publishing('shard') };
@@ -55,7 +55,7 @@ function countOf({ subscriptions }: RedisSession, audience: Audience): number {
 function subscribing(word: string, audience: Audience): SessionCommand {
   return {
     arity: -2,
-    isAlone: true,
+    isExclusive: true,
     run: (session, names) => {
       if (audience === 'pattern') session.judgeAll('read');
       else session.authorize(word, { access: 'read' }, names);
@@ -80,7 +80,7 @@ function subscribing(word: string, audience: Audience): SessionCommand {
 function unsubscribing(word: string, audience: Audience): SessionCommand {
   return {
     arity: -1,
-    isAlone: true,
+    isExclusive: true,
     run: (session, args) => {
       const names = args.length > 0 ? args : [...session.subscriptions[audience].values()];
       if (names.length === 0) return new Push([word, null, countOf(session, audience)]);
@@ -110,7 +110,7 @@ async function countSubscribers(session: RedisSession, audience: Audience, names
   });
 }
 
-async function lookAround(session: RedisSession, [verb, ...args]: Request): Promise<Reply> {
+async function pubsubCommand(session: RedisSession, [verb, ...args]: Request): Promise<Reply> {
   const word = wordOf(verb);
   const [pattern] = args;
   switch (word) {
@@ -161,6 +161,6 @@ export const publishingCommands: SessionCommands = {
   UNSUBSCRIBE: unsubscribing('unsubscribe', 'channel'),
   PUNSUBSCRIBE: unsubscribing('punsubscribe', 'pattern'),
   SUNSUBSCRIBE: unsubscribing('sunsubscribe', 'shard'),
-  PUBSUB: { arity: -2, isAlone: true, run: lookAround },
+  PUBSUB: { arity: -2, isExclusive: true, run: pubsubCommand },
   [peerCommand]: { arity: -3, run: answerPeer },
 };

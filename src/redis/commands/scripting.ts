@@ -63,6 +63,6 @@ async function listOf(session: RedisSession, args: readonly string[]): Promise<R
 }
 
 export const scriptingCommands: SessionCommands = {
-  SCRIPT: { arity: -2, isAlone: true, run: script },
-  FUNCTION: { arity: -2, isAlone: true, run: functionCommand },
+  SCRIPT: { arity: -2, isExclusive: true, run: script },
+  FUNCTION: { arity: -2, isExclusive: true, run: functionCommand },
 };

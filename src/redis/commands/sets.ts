@@ -1,6 +1,6 @@
 import { type Combine, common, difference, intersection, openAll, union } from '../data/combining.js';
 import { Dictionary, noValue } from '../data/dictionary.js';
-import { countUpTo } from '../data/draft.js';
+import { countUpTo } from '../data/row_transaction.js';
 import type { Keys } from '../data/keys.js';
 import { Members, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';

@@ -82,8 +82,8 @@ async function sort(keys: Keys, key: Buffer, options: SortOptions): Promise<Repl
   if (isDescending) inOrder.reverse();
   const from = Math.max(options.from, 0);
   const chosen = inOrder.slice(from, count < 0 ? undefined : from + count);
-  const { kept } = keys.draft;
-  const copiesOf = (element: Buffer): Buffer[] => Array.from({ length: copies }, () => kept.add(element));
+  const { memory } = keys.tx;
+  const copiesOf = (element: Buffer): Buffer[] => Array.from({ length: copies }, () => memory.add(element));
   const found = copies === 1 ? chosen : chosen.flatMap(copiesOf);
   if (target === null) return found;
   await keys.delete(target);

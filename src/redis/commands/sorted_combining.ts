@@ -1,5 +1,5 @@
 import { type Combine, common, difference, intersection, openAll, union } from '../data/combining.js';
-import { countUpTo } from '../data/draft.js';
+import { countUpTo } from '../data/row_transaction.js';
 import type { Keys } from '../data/keys.js';
 import { compareScored, scoreOf, type Scored } from '../data/sorted_set.js';
 import { RedisError, syntaxError, type Reply } from '../protocol/reply.js';

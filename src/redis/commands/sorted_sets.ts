@@ -94,7 +94,7 @@ async function removeNamed(keys: Keys, [key = none, ...names]: Request): Promise
 export async function removeScored(keys: Keys, set: SortedSet, elements: readonly Scored[]): Promise<void> {
   if (elements.length === 0) return;
   if (elements.length === set.size) await keys.delete(set.head.key);
-  else if (keys.draft.prefersCopy(2 * elements.length, 2 * (set.size - elements.length)))
+  else if (keys.tx.prefersCopy(2 * elements.length, 2 * (set.size - elements.length)))
     await keepOthers(keys, set, elements);
   else {
     for (const element of elements) set.deleteScored(element);

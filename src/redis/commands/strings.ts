@@ -1,10 +1,19 @@
-import type { RedisRow } from '../data/draft.js';
+import type { RedisRow } from '../data/row_transaction.js';
 import { stringTag } from '../data/head.js';
 import { type Keys, stringOf, typeOf } from '../data/keys.js';
 import { argumentBytesMax } from '../limits.js';
 import { ok, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { allAreKeys, argument, type RedisCommand, type Commands, looking, none, onKey, wordOf } from './command.js';
+import {
+  allAreKeys,
+  argument,
+  type RedisCommand,
+  type Commands,
+  rowReadCommand,
+  none,
+  onKey,
+  wordOf,
+} from './command.js';
 import {
   expiryOption,
   parseInt64Argument,
@@ -103,7 +112,7 @@ async function incrementByFloat(keys: Keys, [key = none, by = none]: Request): P
 }
 
 /** Unlike in LRANGE, an end before the first byte is clamped to the first byte. */
-const getRange = looking(4, (row, [, start = none, end = none]) => {
+const getRange = rowReadCommand(4, (row, [, start = none, end = none]) => {
   const [first, last] = [parseIntegerArgument(start), parseIntegerArgument(end)];
   const value = stringOf(row)?.value ?? none;
   if (first < 0 && last < 0 && first > last) return none;
@@ -156,7 +165,7 @@ function setSeveral(onlyNew: boolean): RedisCommand {
 }
 
 export const stringCommands: Commands = {
-  GET: looking(2, (row) => stringOf(row)?.value ?? null),
+  GET: rowReadCommand(2, (row) => stringOf(row)?.value ?? null),
   SET: { ...onKey('both', -3, set), isBlind: true, put: putOf },
   SETEX: setFor('EX', 'setex'),
   PSETEX: setFor('PX', 'psetex'),
@@ -185,17 +194,17 @@ export const stringCommands: Commands = {
     async (keys, [key = none, value = none]) =>
       (await change(keys, key, (old) => Buffer.concat([old?.value ?? none, value]))).length,
   ),
-  STRLEN: looking(2, (row) => stringOf(row)?.value.length ?? 0),
+  STRLEN: rowReadCommand(2, (row) => stringOf(row)?.value.length ?? 0),
   MGET: {
     arity: -2,
     keys: allAreKeys,
     access: 'read',
     run: async (keys, args) => {
       await keys.prepare(args);
-      const { kept } = keys.draft;
+      const { memory } = keys.tx;
       const value = async (key: Buffer): Promise<Reply> => {
         const row = await keys.row(key);
-        return row !== null && typeOf(row) === 'string' ? kept.add(row.value) : null;
+        return row !== null && typeOf(row) === 'string' ? memory.add(row.value) : null;
       };
       return Promise.all(args.map(value));
     },

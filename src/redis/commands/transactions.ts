@@ -29,8 +29,8 @@ export const transactionCommands: SessionCommands = {
       return ok;
     },
   },
-  EXEC: { arity: 1, isAlone: true, inTransaction: 'now', run: execute },
-  WATCH: { arity: -2, isAlone: true, run: watch },
+  EXEC: { arity: 1, isExclusive: true, inTransaction: 'now', run: execute },
+  WATCH: { arity: -2, isExclusive: true, run: watch },
   UNWATCH: {
     arity: 1,
     inTransaction: 'queued',
@@ -77,7 +77,7 @@ async function execute(session: RedisSession): Promise<Reply> {
       if ((await found.inDatabase(database).revision(key)) !== revision) return noArray;
     }
     const replies = await runAll(found, transaction, session);
-    found.draft.afterwards(() => (session.database = found.database));
+    found.tx.afterCommit(() => (session.database = found.database));
     return replies;
   });
 }
@@ -91,13 +91,13 @@ async function runAll(keys: Keys, { commands }: OpenTransaction, session: RedisS
       await new Promise<void>((resolve) => runtime.nextTurn(resolve));
       sinceMs = runtime.nowMs();
     }
-    const reply = await keys.draft.runAtomically(() => {
+    const reply = await keys.tx.runAtomically(() => {
       // The permissions may have changed since the command was queued.
       session.authorize(name, command, keysOf(command, args));
       return command.run(keys, args, session);
     });
     replies.push(reply);
-    keys.draft.releaseSavepoints();
+    keys.tx.releaseSavepoints();
   }
   return replies;
 }

@@ -38,13 +38,11 @@ export class Dictionary extends Collection {
     if (this.size === 0) return names.map(() => null);
     const [only, second] = names;
     if (only !== undefined && second === undefined) {
-      return [(await this.keys.draft.element(this.#rowOf(only)))?.value ?? null];
+      return [(await this.keys.tx.element(this.#rowOf(only)))?.value ?? null];
     }
     const found: (Buffer | null)[] = [];
     for (let at = 0; at < names.length; at += scannedRowsMax) {
-      const rows = await this.keys.draft.elements(
-        names.slice(at, at + scannedRowsMax).map((name) => this.#rowOf(name)),
-      );
+      const rows = await this.keys.tx.elements(names.slice(at, at + scannedRowsMax).map((name) => this.#rowOf(name)));
       found.push(...rows.map((row) => row?.value ?? null));
     }
     return found;
@@ -88,7 +86,7 @@ export class Dictionary extends Collection {
     const { elements } = this.head;
     const nameAt = elements.length + 1 + hashBytes;
     const range = { prefix: Buffer.concat([elements, Buffer.of(area)]), start: this.#rowKey(from), keysOnly, pageSize };
-    for await (const { key, value } of this.keys.draft.scan(range)) {
+    for await (const { key, value } of this.keys.tx.scan(range)) {
       yield { hash: key.readUInt32BE(elements.length + 1), name: key.subarray(nameAt), value };
     }
   }

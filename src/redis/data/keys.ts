@@ -1,7 +1,7 @@
 import type { Runtime } from '../../base/runtime.js';
 import { redisKeyBytesMax } from '../limits.js';
 import { RedisError, wrongType } from '../protocol/reply.js';
-import type { Draft, RedisRow } from './draft.js';
+import type { RowTransaction, RedisRow } from './row_transaction.js';
 import {
   type CollectionType,
   decodeHead,
@@ -16,27 +16,27 @@ import { elementsOf, generationBytes, keyRow } from './rows.js';
 export type KeyType = 'string' | CollectionType;
 
 /**
- * Typed access to Redis keys. All reads and writes go through the Draft of the command's batch, so nothing is
+ * Typed access to Redis keys. All reads and writes go through the RowTransaction of the command's batch, so nothing is
  * written before its commit.
  */
 export class Keys {
-  readonly draft: Draft;
+  readonly tx: RowTransaction;
   /** Milliseconds since the Unix epoch, the same for a whole command. */
   readonly nowMs: number;
   /** The selected database. SELECT changes it within a transaction or script. */
   database: number;
   readonly #runtime: Runtime;
 
-  constructor(draft: Draft, runtime: Runtime, database = 0) {
+  constructor(tx: RowTransaction, runtime: Runtime, database = 0) {
     this.database = database;
-    this.draft = draft;
+    this.tx = tx;
     this.#runtime = runtime;
     this.nowMs = runtime.wallMs();
   }
 
   /** Returns the keys of another database, in the same transaction. */
   inDatabase(database: number): Keys {
-    return new Keys(this.draft, this.#runtime, database);
+    return new Keys(this.tx, this.#runtime, database);
   }
 
   /** Returns a random number in [0, 1). */
@@ -46,7 +46,7 @@ export class Keys {
 
   /** Prefetches keys in one read. */
   async prepare(keys: readonly Buffer[]): Promise<void> {
-    await this.draft.load(keys.map((key) => this.#rowKey(key)));
+    await this.tx.load(keys.map((key) => this.#rowKey(key)));
   }
 
   async type(key: Buffer): Promise<KeyType | null> {
@@ -56,12 +56,12 @@ export class Keys {
 
   /** Returns the row of a key of any type. */
   async row(key: Buffer): Promise<RedisRow | null> {
-    return this.draft.read(this.#rowKey(key));
+    return this.tx.read(this.#rowKey(key));
   }
 
   /** Returns the revision of a key that the transaction has not written, or 0 if the key does not exist. */
   async revision(key: Buffer): Promise<number> {
-    return (await this.draft.read(this.#rowKey(key)))?.revision ?? 0;
+    return (await this.tx.read(this.#rowKey(key)))?.revision ?? 0;
   }
 
   /** @throws RedisError WRONGTYPE */
@@ -71,7 +71,7 @@ export class Keys {
 
   /** Overwrites a key of any type. With an `expiresAtMs` of 0 the key does not expire. */
   setString(key: Buffer, value: Buffer, expiresAtMs = 0): void {
-    this.draft.set(this.#rowKey(key), { value, tag: stringTag, expiresAtMs });
+    this.tx.set(this.#rowKey(key), { value, tag: stringTag, expiresAtMs });
   }
 
   /**
@@ -95,16 +95,16 @@ export class Keys {
   /** Call it after every change to a collection. An empty collection is deleted. */
   save(head: Head): void {
     const { key, size, expiresAtMs } = head;
-    if (size > 0) this.draft.set(this.#rowKey(key), { value: encodeHead(head), tag: headTag, expiresAtMs });
-    else this.draft.delete(this.#rowKey(key));
+    if (size > 0) this.tx.set(this.#rowKey(key), { value: encodeHead(head), tag: headTag, expiresAtMs });
+    else this.tx.delete(this.#rowKey(key));
   }
 
   /** Returns false if the key did not exist. The elements of a collection are removed in the background. */
   async delete(key: Buffer): Promise<boolean> {
     const row = await this.row(key);
     if (row === null) return false;
-    if (row.tag === headTag) this.draft.discard(this.#openHead(key, row).elements);
-    this.draft.delete(this.#rowKey(key));
+    if (row.tag === headTag) this.tx.discard(this.#openHead(key, row).elements);
+    this.tx.delete(this.#rowKey(key));
     return true;
   }
 
@@ -112,7 +112,7 @@ export class Keys {
   async expire(key: Buffer, expiresAtMs: number): Promise<void> {
     const row = await this.row(key);
     if (expiresAtMs !== 0 && expiresAtMs <= this.nowMs) await this.delete(key);
-    else if (row !== null) this.draft.set(this.#rowKey(key), { ...row, expiresAtMs });
+    else if (row !== null) this.tx.set(this.#rowKey(key), { ...row, expiresAtMs });
   }
 
   #rowKey(key: Buffer): Buffer {
@@ -143,7 +143,7 @@ export abstract class Collection {
    * @throws RedisError above the limit
    */
   keep(part: Buffer, more = 0): Buffer {
-    return this.keys.draft.kept.add(part, more);
+    return this.keys.tx.memory.add(part, more);
   }
 
   /** Call it after every change. */
@@ -163,12 +163,12 @@ export abstract class Collection {
   /** Continues with an empty generation. The old elements are removed later by a range delete. */
   protected startNewGeneration(): void {
     const { key, type, elements, expiresAtMs } = this.head;
-    this.keys.draft.discard(elements);
+    this.keys.tx.discard(elements);
     this.head = { ...this.keys.newCollection(key, type), expiresAtMs };
   }
 
   #write(key: Buffer, row: RedisRow | null): void {
-    this.keys.draft.set(key, row, this.head.isNew === true ? this.head.elements : undefined);
+    this.keys.tx.set(key, row, this.head.isNew === true ? this.head.elements : undefined);
   }
 }
 

@@ -20,7 +20,7 @@ export class RedisList extends Collection {
   }
 
   async at(index: number): Promise<Buffer | null> {
-    const [row = null] = await this.keys.draft.elements([this.#rowKey(index)]);
+    const [row = null] = await this.keys.tx.elements([this.#rowKey(index)]);
     return row?.value ?? null;
   }
 
@@ -67,7 +67,7 @@ export class RedisList extends Collection {
     const range = { prefix: this.head.elements, start: this.#rowKey(begin), end: this.#rowKey(begin + count) };
     const pageSize = Math.min(count, scannedRowsMax);
     let index = reverse ? from - 1 : from;
-    for await (const { value } of this.keys.draft.scan({ ...range, reverse, pageSize })) {
+    for await (const { value } of this.keys.tx.scan({ ...range, reverse, pageSize })) {
       yield { index, value };
       index += reverse ? -1 : 1;
     }
@@ -77,7 +77,7 @@ export class RedisList extends Collection {
   async cut(left: number, right: number): Promise<void> {
     const removed = left + right;
     const kept = this.size - removed;
-    if (this.keys.draft.prefersCopy(removed, kept)) return this.#replace(left, kept, (values) => values);
+    if (this.keys.tx.prefersCopy(removed, kept)) return this.#replace(left, kept, (values) => values);
     for (let at = 0; at < left; at++) this.#clear(at);
     for (let at = 0; at < right; at++) this.#clear(this.size - 1 - at);
     this.head.first += left;
@@ -88,7 +88,7 @@ export class RedisList extends Collection {
   async insert(index: number, value: Buffer): Promise<void> {
     const isLeft = index < this.size / 2;
     const [from, count] = isLeft ? [0, index] : [index, this.size - index];
-    if (this.keys.draft.prefersCopy(count + 1, this.size + 1)) {
+    if (this.keys.tx.prefersCopy(count + 1, this.size + 1)) {
       return this.#replace(0, this.size, (values) => values.toSpliced(index, 0, value));
     }
     const moved = await this.slice(from, count);
@@ -110,7 +110,7 @@ export class RedisList extends Collection {
       if (to - removed - 1 > stays.to - stays.from) stays = { from: removed + 1, to, removedBefore: at + 1 };
     }
     const isRemoved = new Set(indexes);
-    if (this.keys.draft.prefersCopy(this.size - (stays.to - stays.from), this.size - indexes.length)) {
+    if (this.keys.tx.prefersCopy(this.size - (stays.to - stays.from), this.size - indexes.length)) {
       return this.#replace(0, this.size, (values) => values.filter((_value, at) => !isRemoved.has(at)));
     }
     const before = await this.slice(0, stays.from);

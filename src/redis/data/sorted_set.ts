@@ -1,6 +1,6 @@
 import { scannedRowsMax } from '../limits.js';
 import { Dictionary, noValue } from './dictionary.js';
-import { countUpTo } from './draft.js';
+import { countUpTo } from './row_transaction.js';
 import type { Keys } from './keys.js';
 
 export interface Scored {
@@ -76,7 +76,7 @@ export class SortedSet extends Dictionary {
       pageSize: Math.min(pageSize, scannedRowsMax),
     };
     const nameAt = prefix.length + scoreBytes;
-    for await (const { key } of this.keys.draft.scan(range)) {
+    for await (const { key } of this.keys.tx.scan(range)) {
       yield { name: key.subarray(nameAt), score: scoreOf(key.subarray(prefix.length, nameAt)) };
     }
   }

@@ -1,5 +1,5 @@
 import { scannedRowsMax } from '../limits.js';
-import { countUpTo } from './draft.js';
+import { countUpTo } from './row_transaction.js';
 import { Collection, type Keys } from './keys.js';
 
 /** An entry id such as `1526919030474-55`: milliseconds and a sequence number. */
@@ -50,7 +50,7 @@ export class Stream extends Collection {
     const range = { prefix, start: this.#rowKey(from), end, reverse, pageSize: Math.min(count, scannedRowsMax) };
     let left = this.size === 0 ? 0 : count;
     if (left <= 0) return;
-    for await (const { key, value } of this.keys.draft.scan(range)) {
+    for await (const { key, value } of this.keys.tx.scan(range)) {
       yield { id: idAt(key, prefix.length), fields: decodeFields(value) };
       if (--left === 0) return;
     }
@@ -60,7 +60,7 @@ export class Stream extends Collection {
   async remove(ids: readonly StreamId[]): Promise<number> {
     if (this.size === 0) return 0;
     const rows = [...new Map(ids.map((id) => [`${id.ms}-${id.serial}`, this.#rowKey(id)])).values()];
-    const found = await this.keys.draft.elements(rows);
+    const found = await this.keys.tx.elements(rows);
     const present = rows.filter((_key, at) => found[at] !== null);
     for (const key of present) this.deleteRow(key);
     this.head.size -= present.length;
@@ -70,15 +70,15 @@ export class Stream extends Collection {
   /** Counts the entries before an id, up to `limit`. */
   countBefore(id: StreamId, limit: number): Promise<number> {
     const range = { prefix: this.head.elements, end: this.#rowKey(id), keysOnly: true };
-    return countUpTo(Math.min(limit, this.size), this.keys.draft.scan(range));
+    return countUpTo(Math.min(limit, this.size), this.keys.tx.scan(range));
   }
 
   /** Removes the `count` oldest entries. The stream must have that many. */
   async removeOldest(count: number): Promise<void> {
     const remaining = this.size - count;
-    if (this.keys.draft.prefersCopy(count, remaining)) return this.#keepNewest(remaining);
+    if (this.keys.tx.prefersCopy(count, remaining)) return this.#keepNewest(remaining);
     const range = { prefix: this.head.elements, keysOnly: true, pageSize: Math.min(count, scannedRowsMax) };
-    for await (const { key } of this.keys.draft.scan(range)) {
+    for await (const { key } of this.keys.tx.scan(range)) {
       this.deleteRow(key);
       if (--this.head.size === remaining) return;
     }

@@ -3,7 +3,7 @@ import type { Logger } from '../../base/logger.js';
 import type { SkerryClient } from '../../client/index.js';
 import { type RedisCaller, checkArity, type RedisCommand, type Commands, keysOf, none } from '../commands/command.js';
 import { parseIntegerArgument } from '../commands/numbers.js';
-import { Kept } from '../data/kept.js';
+import { MemoryBudget } from '../data/memory_budget.js';
 import type { Keys } from '../data/keys.js';
 import { scriptRow, scriptRows } from '../data/rows.js';
 import { scriptsKnownBytesMax, scriptsKnownMax } from '../limits.js';
@@ -130,8 +130,8 @@ export class Scripts {
     const [name = '', ...rest] = args;
     const word = name.toUpperCase();
     const request = rest.map((arg) => Buffer.from(arg, 'latin1'));
-    const { draft } = keys;
-    const { kept } = draft;
+    const { tx } = keys;
+    const { memory } = tx;
     const run = (): Reply | Promise<Reply> => {
       const plain = (plainCommands as Readonly<Record<string, PlainCommand>>)[word];
       if (plain !== undefined) return plain(request, keys.nowMs);
@@ -139,13 +139,13 @@ export class Scripts {
       checkArguments(word, command, request);
       caller.authorize(word, command, keysOf(command, request));
       // The reply is handed to the script, which has its own memory limit.
-      if (command.access === 'read') draft.kept = new Kept();
+      if (command.access === 'read') tx.memory = new MemoryBudget();
       return command.run(keys, request, caller);
     };
     try {
-      return await draft.runAtomically(run);
+      return await tx.runAtomically(run);
     } finally {
-      draft.kept = kept;
+      tx.memory = memory;
     }
   }
 

@@ -1,7 +1,7 @@
 import type { ClientMutation, RawTransaction, SkerryClient } from '../../client/index.js';
-import { argumentOverheadBytes, keptBytesMax, rowsInPlaceMax } from '../limits.js';
+import { argumentOverheadBytes, commandMemoryBytesMax, rowsInPlaceMax } from '../limits.js';
 import { RedisError, type Reply } from '../protocol/reply.js';
-import { Kept } from './kept.js';
+import { MemoryBudget } from './memory_budget.js';
 import { nameOf } from './rows.js';
 import { WriteAhead } from './write_ahead.js';
 
@@ -24,7 +24,7 @@ export interface RedisRowRange {
   readonly pageSize?: number | undefined;
 }
 
-export interface DraftOptions {
+export interface RowTransactionOptions {
   /** Receives the element prefixes of deleted collections. */
   readonly discard: (elements: Buffer) => void;
   /**
@@ -42,11 +42,11 @@ const unvalidated = { validate: false } as const;
  * Every change to a collection also writes the row of its key. It is therefore enough to validate the key
  * rows, however many elements were read.
  */
-export class Draft {
+export class RowTransaction {
   /** Tracks the memory of the elements that the current command retains. */
-  kept = new Kept();
+  memory = new MemoryBudget();
   readonly #transaction: RawTransaction;
-  readonly #discard: DraftOptions['discard'];
+  readonly #discard: RowTransactionOptions['discard'];
   readonly #writeAhead: WriteAhead | null;
   /** Callbacks that run after the commit. */
   readonly #effects: (() => void)[] = [];
@@ -60,7 +60,7 @@ export class Draft {
   /** True if a command has read several rows, which must form a consistent snapshot. */
   #needsValidation = false;
 
-  constructor(transaction: RawTransaction, { discard, writeAheadClient }: DraftOptions) {
+  constructor(transaction: RawTransaction, { discard, writeAheadClient }: RowTransactionOptions) {
     this.#transaction = transaction;
     this.#discard = discard;
     this.#writeAhead = writeAheadClient === undefined ? null : new WriteAhead(writeAheadClient, transaction);
@@ -69,7 +69,7 @@ export class Draft {
   /** Starts the next command. A MULTI transaction or a script counts as one command. */
   begin(): void {
     this.#commands++;
-    this.kept = new Kept();
+    this.memory = new MemoryBudget();
     this.releaseSavepoints();
   }
 
@@ -155,8 +155,10 @@ export class Draft {
    */
   set(key: Buffer, row: RedisRow | null, newCollection?: Buffer): void {
     this.#undoBytes += argumentOverheadBytes + key.length + (row?.value.length ?? 0);
-    if (this.#undoBytes > keptBytesMax) {
-      throw new RedisError(`ERR the operation needs more than ${keptBytesMax} bytes of memory; split it into parts`);
+    if (this.#undoBytes > commandMemoryBytesMax) {
+      throw new RedisError(
+        `ERR the operation needs more than ${commandMemoryBytesMax} bytes of memory; split it into parts`,
+      );
     }
     const mutation = mutationOf(key, row);
     if (this.#writeAhead === null || newCollection === undefined) this.#transaction.add(mutation);
@@ -174,11 +176,11 @@ export class Draft {
 
   /** Schedules the elements with this prefix for garbage collection after the commit. */
   discard(elements: Buffer): void {
-    this.afterwards(() => this.#discard(elements));
+    this.afterCommit(() => this.#discard(elements));
   }
 
   /** Runs `effect` after a successful commit, and never otherwise. */
-  afterwards(effect: () => void): void {
+  afterCommit(effect: () => void): void {
     this.#effects.push(effect);
   }
 }

@@ -4,17 +4,17 @@ import { nodeRuntime } from '../../src/base/node_runtime.js';
 import type { KeyEntry, RawTransaction } from '../../src/client/index.js';
 import { commands } from '../../src/redis/commands/index.js';
 import { keyspaceCommands } from '../../src/redis/commands/keyspace.js';
-import { Draft } from '../../src/redis/data/draft.js';
+import { RowTransaction } from '../../src/redis/data/row_transaction.js';
 import { type CollectionType, encodeHead, headTag, stringTag } from '../../src/redis/data/head.js';
 import { Keys } from '../../src/redis/data/keys.js';
 import { areaOf, generationBytes } from '../../src/redis/data/rows.js';
 import type { RedisSession } from '../../src/redis/front.js';
-import { keptBytesMax } from '../../src/redis/limits.js';
+import { commandMemoryBytesMax } from '../../src/redis/limits.js';
 import { redisFor } from './support.js';
 
-const draftOptions = { discard: () => undefined };
+const transactionOptions = { discard: () => undefined };
 const elementBytes = 8 * 1024 * 1024;
-const elementsFitting = Math.floor(keptBytesMax / elementBytes) - 1;
+const elementsFitting = Math.floor(commandMemoryBytesMax / elementBytes) - 1;
 
 /** A fake transaction with a collection of large names and values that all share one buffer. */
 function transactionWith(type: CollectionType, size: number): RawTransaction {
@@ -53,7 +53,7 @@ for (const [type, line] of [
   t.test(`${line} does not take all memory`, async (t) => {
     const [name = '', ...args] = line.split(' ');
     const run = async (size: number): Promise<unknown> => {
-      const keys = new Keys(new Draft(transactionWith(type, size), draftOptions), nodeRuntime());
+      const keys = new Keys(new RowTransaction(transactionWith(type, size), transactionOptions), nodeRuntime());
       const words = args.map((arg) => Buffer.from(arg));
       return must(commands[name], name).run(keys, words, { authorize: () => undefined });
     };
@@ -71,7 +71,7 @@ for (const [type, line, word] of [
 ] as const) {
   t.test(`what is in the reply of ${line} several times takes memory each time`, async (t) => {
     const run = async (times: number): Promise<unknown> => {
-      const keys = new Keys(new Draft(transactionWith(type, 2), draftOptions), nodeRuntime());
+      const keys = new Keys(new RowTransaction(transactionWith(type, 2), transactionOptions), nodeRuntime());
       const whole = `${line.replace('-', String(-times))}${` ${word}`.repeat(word === '' ? 0 : times)}`;
       const [name = '', ...words] = whole.split(' ').map((one) => Buffer.from(one));
       return must(commands[String(name)], line).run(keys, words, { authorize: () => undefined });
@@ -96,7 +96,7 @@ t.test('rejects a union of very many sets at the memory limit', async (t) => {
       for (let at = 0; at < size; at++) yield { key: Buffer.alloc(100 + at), value: Buffer.alloc(0) };
     },
   } as unknown as RawTransaction;
-  const keys = new Keys(new Draft(transaction, draftOptions), nodeRuntime());
+  const keys = new Keys(new RowTransaction(transaction, transactionOptions), nodeRuntime());
   const names = Array.from({ length: 10_000 }, () => Buffer.from('k'));
   const united = Promise.resolve(must(commands['SUNION'], 'SUNION').run(keys, names, { authorize: () => undefined }));
   await t.rejects(united, { name: 'RedisError', message: /read in parts with SCAN/ });
@@ -131,7 +131,7 @@ t.test('limits the memory of KEYS', async (t) => {
 
 t.test('elements that a command only counts do not count toward its memory limit', async (t) => {
   const keys = (type: CollectionType): Keys =>
-    new Keys(new Draft(transactionWith(type, elementsFitting + 2), draftOptions), nodeRuntime());
+    new Keys(new RowTransaction(transactionWith(type, elementsFitting + 2), transactionOptions), nodeRuntime());
   const words = ['1', 'k'].map((arg) => Buffer.from(arg));
   const counted = must(commands['SINTERCARD'], 'SINTERCARD').run(keys('set'), words, { authorize: () => undefined });
   t.equal(await counted, elementsFitting + 2);

@@ -1,8 +1,8 @@
-import { argumentOverheadBytes, keptBytesMax } from '../limits.js';
+import { argumentOverheadBytes, commandMemoryBytesMax } from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
 
 /** Limits the memory that a command retains from its reads. */
-export class Kept {
+export class MemoryBudget {
   #bytes = 0;
 
   /**
@@ -11,9 +11,9 @@ export class Kept {
    */
   add(part: Buffer, more = 0): Buffer {
     this.#bytes += part.length + argumentOverheadBytes + more;
-    if (this.#bytes <= keptBytesMax) return part;
+    if (this.#bytes <= commandMemoryBytesMax) return part;
     throw new RedisError(
-      `ERR the command needs more than ${keptBytesMax} bytes of memory; read in parts with SCAN, HSCAN, SSCAN, ZSCAN, ` +
+      `ERR the command needs more than ${commandMemoryBytesMax} bytes of memory; read in parts with SCAN, HSCAN, SSCAN, ZSCAN, ` +
         'or smaller ranges of LRANGE, ZRANGE or XRANGE',
     );
   }

@@ -3,7 +3,7 @@ import { must } from '../../src/base/assert.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { commands } from '../../src/redis/commands/index.js';
-import { Draft } from '../../src/redis/data/draft.js';
+import { RowTransaction } from '../../src/redis/data/row_transaction.js';
 import { Keys } from '../../src/redis/data/keys.js';
 import { redisFor } from './support.js';
 
@@ -41,16 +41,16 @@ t.test('reads of an element and of the metadata of its key are validated togethe
   const areOneMoment = async (...names: readonly string[]): Promise<boolean> => {
     let attempts = 0;
     await client.transaction(async (transaction) => {
-      const draft = new Draft(transaction, { discard: () => undefined });
-      const keys = new Keys(draft, nodeRuntime());
+      const tx = new RowTransaction(transaction, { discard: () => undefined });
+      const keys = new Keys(tx, nodeRuntime());
       await keys.prepare([key]);
       if (++attempts === 1) await redis.hincrby('h', 'field', 1);
-      draft.begin();
+      tx.begin();
       for (const name of names) {
         const { run } = must(commands[name], name);
         await run(keys, [key, Buffer.from('field')], { authorize: () => undefined });
       }
-      draft.end();
+      tx.end();
     });
     return attempts === 1;
   };
