@@ -215,6 +215,7 @@ export class StoreServer {
         storeId: store.replicas.storeId,
         advertiseAddress: config.redisAdvertiseAddress ?? redisAddress,
         redirects: config.redisCluster,
+        clusterVersion: () => store.clusterVersion.active,
         clockVerified: store.clock.firstVerified,
       });
     }

@@ -37,6 +37,8 @@ export interface RedisServerOptions {
   readonly advertiseAddress: string;
   /** Whether to reply MOVED for slots that other stores lead, as Redis Cluster does. */
   readonly redirects: boolean;
+  /** Returns the active cluster version as the store knows it. It decides which row formats may be written. */
+  readonly clusterVersion: () => number;
   readonly admit: (caller: Credentials) => Admission;
   /** Expiry times are computed with its wall clock, which must be the cluster time. */
   readonly runtime: Runtime;
@@ -134,7 +136,8 @@ export class RedisServer {
     const address = withPort(advertiseAddress, this.port);
     const nodes = new Nodes({ storeId, address }, client, runtime, logger);
     const garbage = new Garbage(client, runtime, logger);
-    const queues = new SlotQueues({ client, runtime, discard: (elements) => garbage.add(elements) });
+    const { clusterVersion } = this.#options;
+    const queues = new SlotQueues({ client, runtime, clusterVersion, discard: (elements) => garbage.add(elements) });
     nodes.start();
     garbage.start(() => nodes.isFirst());
     logger.info({ address, keyspace: cluster.keyspace }, 'serving Redis clients');

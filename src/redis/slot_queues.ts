@@ -2,7 +2,7 @@ import type { Runtime } from '../base/runtime.js';
 import { must } from '../base/assert.js';
 import { type SkerryClient, SkerryError, type SkerryErrorCode } from '../client/index.js';
 import type { RedisCommand } from './commands/command.js';
-import { RowTransaction, type RedisRow } from './data/row_transaction.js';
+import { checkWritable, RowTransaction, type RedisRow } from './data/row_transaction.js';
 import { Keys } from './data/keys.js';
 import { keyRow, keyRowIn } from './data/rows.js';
 import { commandMsMax, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
@@ -43,6 +43,8 @@ export interface Task {
 export interface SlotQueuesOptions {
   readonly client: SkerryClient;
   readonly runtime: Runtime;
+  /** Returns the active cluster version. */
+  readonly clusterVersion: () => number;
   /** Receives the element prefixes of deleted collections. */
   readonly discard: (elements: Buffer) => void;
 }
@@ -93,6 +95,7 @@ export class SlotQueues {
     try {
       if (found !== undefined) reply = readRow?.(found, args, runtime.wallMs());
       row = put?.(args, runtime.wallMs());
+      if (row) checkWritable(database, this.#options.clusterVersion());
     } catch {
       return false;
     }
@@ -185,7 +188,8 @@ export class SlotQueues {
 
   async #transact(tasks: readonly Task[], writesAhead: boolean): Promise<Reply[]> {
     const { client, runtime, discard } = this.#options;
-    const transactionOptions = { discard, writeAheadClient: writesAhead ? client : undefined };
+    const clusterVersion = this.#options.clusterVersion();
+    const transactionOptions = { discard, clusterVersion, writeAheadClient: writesAhead ? client : undefined };
     const rows = tasks.flatMap(knownRows);
     const { value } = await client.transaction(
       async (transaction) => {

@@ -108,3 +108,18 @@ t.test('CLIENT LIST shows the address and the database of a connection', async (
   const line = new RegExp(`addr=127.0.0.1:${client.stream.localPort} .*name=worker .* db=7 `);
   t.match(await redis.client('LIST'), line);
 });
+
+t.test('databases 1 to 15 reject writes until cluster version 3 is active', async (t) => {
+  let version = 2;
+  const redis = (await redisFor(t, { clusterVersion: () => version })).connect();
+  const tooEarly = { message: /^ERR database 1 needs cluster version 3, but the cluster has version 2: / };
+  await redis.set('moved', 'value');
+  await t.rejects(redis.move('moved', 1), tooEarly);
+  t.equal(await redis.get('moved'), 'value');
+  await redis.select(1);
+  await t.rejects(redis.set('string', 'value'), tooEarly);
+  await t.rejects(redis.rpush('list', 'value'), tooEarly);
+  t.equal(await redis.dbsize(), 0);
+  version = 3;
+  t.equal(await redis.set('string', 'value'), 'OK');
+});

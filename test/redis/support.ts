@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import type { Test } from 'tap';
 import { everybody } from '../../src/access/authenticator.js';
+import { supportedVersions } from '../../src/base/cluster_version.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { SkerryClient } from '../../src/client/index.js';
@@ -18,6 +19,8 @@ export interface RedisCluster {
   readonly connect: (port?: number) => Redis;
 }
 
+const clusterVersion = (): number => supportedVersions.max;
+
 /** Starts a Redis listener on a real port for a store of an in-process cluster. */
 export function serveRedis(
   { connection, stores }: TestCluster,
@@ -33,6 +36,7 @@ export function serveRedis(
     storeId,
     advertiseAddress: '127.0.0.1:0',
     redirects: false,
+    clusterVersion,
     runtime: connection.runtime ?? nodeRuntime(),
     logger: silentLogger,
     ...options,
@@ -51,7 +55,7 @@ export async function queuesFor(
     client.close();
     await cluster.stop();
   });
-  const queues = new SlotQueues({ client: seen(client), runtime, discard: () => undefined });
+  const queues = new SlotQueues({ client: seen(client), runtime, clusterVersion, discard: () => undefined });
   return { queues, waiters: new BlockedClients(client, queues, runtime) };
 }
 

@@ -1,4 +1,5 @@
 import { assert, must } from '../../src/base/assert.js';
+import { initialClusterVersion } from '../../src/base/cluster_version.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { Prng } from '../../src/base/prng.js';
 import { KeyspaceOpener } from '../../src/client/open_keyspace.js';
@@ -256,7 +257,13 @@ class Front {
     });
     const skerry = await keyspace.opened;
     const garbage = new Garbage(skerry, runtime, silentLogger);
-    const queues = new SlotQueues({ client: skerry, runtime, discard: (elements) => garbage.add(elements) });
+    const clusterVersion = (): number => (store?.clusterVersion ?? initialClusterVersion).active;
+    const queues = new SlotQueues({
+      client: skerry,
+      runtime,
+      clusterVersion,
+      discard: (elements) => garbage.add(elements),
+    });
     return new Front(queues, garbage, keyspace);
   }
 

@@ -1,8 +1,9 @@
+import { initialClusterVersion, redisLayoutVersion } from '../../base/cluster_version.js';
 import type { ClientMutation, RawTransaction, SkerryClient } from '../../client/index.js';
 import { argumentOverheadBytes, commandMemoryBytesMax, rowsInPlaceMax } from '../limits.js';
 import { RedisError, type Reply } from '../protocol/reply.js';
 import { MemoryBudget } from './memory_budget.js';
-import { nameOf } from './rows.js';
+import { databaseOfRow, nameOf } from './rows.js';
 import { WriteAhead } from './write_ahead.js';
 
 /** A row as commands see it. */
@@ -27,6 +28,8 @@ export interface RedisRowRange {
 export interface RowTransactionOptions {
   /** Receives the element prefixes of deleted collections. */
   readonly discard: (elements: Buffer) => void;
+  /** The active cluster version. Default: the version of a cluster that has never been raised. */
+  readonly clusterVersion?: number | undefined;
   /**
    * Set for a command whose transaction was too large. The elements of new collections are then written
    * through this client, ahead of the commit.
@@ -45,6 +48,8 @@ const unvalidated = { validate: false } as const;
 export class RowTransaction {
   /** Tracks the memory of the elements that the current command retains. */
   memory = new MemoryBudget();
+  /** The active cluster version. It never falls, but another store may already know a later one. */
+  readonly clusterVersion: number;
   readonly #transaction: RawTransaction;
   readonly #discard: RowTransactionOptions['discard'];
   readonly #writeAhead: WriteAhead | null;
@@ -60,7 +65,8 @@ export class RowTransaction {
   /** True if a command has read several rows, which must form a consistent snapshot. */
   #needsValidation = false;
 
-  constructor(transaction: RawTransaction, { discard, writeAheadClient }: RowTransactionOptions) {
+  constructor(transaction: RawTransaction, { discard, clusterVersion, writeAheadClient }: RowTransactionOptions) {
+    this.clusterVersion = clusterVersion ?? initialClusterVersion.active;
     this.#transaction = transaction;
     this.#discard = discard;
     this.#writeAhead = writeAheadClient === undefined ? null : new WriteAhead(writeAheadClient, transaction);
@@ -154,6 +160,7 @@ export class RowTransaction {
    * @throws RedisError if the command's writes exceed the memory limit
    */
   set(key: Buffer, row: RedisRow | null, newCollection?: Buffer): void {
+    if (this.clusterVersion < redisLayoutVersion) checkWritable(databaseOfRow(key), this.clusterVersion);
     this.#undoBytes += argumentOverheadBytes + key.length + (row?.value.length ?? 0);
     if (this.#undoBytes > commandMemoryBytesMax) {
       throw new RedisError(
@@ -183,6 +190,19 @@ export class RowTransaction {
   afterCommit(effect: () => void): void {
     this.#effects.push(effect);
   }
+}
+
+/**
+ * Stores of earlier releases neither flush nor garbage-collect the rows of databases 1 to 15. SELECT itself
+ * succeeds, because some clients ignore its error and would continue in database 0.
+ * @throws RedisError if the cluster version does not allow writes to the database
+ */
+export function checkWritable(database: number, clusterVersion: number): void {
+  if (database === 0 || clusterVersion >= redisLayoutVersion) return;
+  throw new RedisError(
+    `ERR database ${database} needs cluster version ${redisLayoutVersion}, but the cluster has version ` +
+      `${clusterVersion}: use database 0, or upgrade all servers (docs/upgrading.md)`,
+  );
 }
 
 function mutationOf(key: Buffer, row: RedisRow | null): ClientMutation & { readonly key: Buffer } {
