@@ -1,4 +1,4 @@
-import { createTask, type ScheduledTask, validate } from 'node-cron';
+import { createTask, schedule, type ScheduledTask, type TaskOptions, validate } from 'node-cron';
 
 const fieldNames = ['minute', 'hour', 'day of month', 'month', 'day of week'] as const;
 
@@ -14,15 +14,37 @@ export function cronProblem(expression: string): string | null {
     if (!validate(alone.join(' ')))
       return `"${expression}" is not a cron expression: its ${name} is "${fields[at] ?? ''}"`;
   }
-  return validate(expression) ? null : `"${expression}" is not a valid cron expression`;
+  return listAlternatives(expression).length > 0 ? null : `"${expression}" is not a valid cron expression`;
 }
 
-/** A node-cron task that is never started. It is only used to test whether a time matches. */
+/**
+ * In a crontab, an expression that restricts both the day of the month and the day of the week matches a day
+ * if either field does. node-cron requires both, so it gets one expression for each. As in Vixie cron, a
+ * field that begins with `*` is not a restriction in this sense. Impossible dates are left out.
+ */
+function listAlternatives(expression: string): string[] {
+  const [minute, hour, day = '', month, weekday = ''] = expression.trim().split(/\s+/);
+  const withDays = (ofMonth: string, ofWeek: string): string => `${minute} ${hour} ${ofMonth} ${month} ${ofWeek}`;
+  const isEither = !/^[*?]/.test(day) && !/^[*?]/.test(weekday);
+  return (isEither ? [withDays(day, '*'), withDays('*', weekday)] : [withDays(day, weekday)]).filter(validate);
+}
+
+/** Tests whether the start of a minute matches an expression. */
 export type CronMatcher = Pick<ScheduledTask, 'match'>;
 
 /** The expression must have passed cronProblem(). */
 export function cronMatcher(expression: string): CronMatcher {
-  return createTask(expression, () => undefined);
+  // These tasks are never started.
+  const tasks = listAlternatives(expression).map((alternative) => createTask(alternative, () => undefined));
+  return { match: (date) => tasks.some((task) => task.match(date)) };
+}
+
+/** Calls `run` at every match until the task is destroyed. The expression must have passed cronProblem(). */
+export function scheduleCron(expression: string, run: () => Promise<void>, options: TaskOptions): ScheduledTask {
+  const [minute, hour] = expression.trim().split(/\s+/);
+  const matcher = cronMatcher(expression);
+  // One daily task, instead of one for each alternative, runs only once on a day that matches both.
+  return schedule(`${minute} ${hour} * * *`, ({ date }) => (matcher.match(date) ? run() : undefined), options);
 }
 
 const minuteMs = 60_000;

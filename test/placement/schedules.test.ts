@@ -1,5 +1,6 @@
+import { mock } from 'node:test';
 import t from 'tap';
-import { cronProblem, nextRunWallMs } from '../../placement/clock/cron.js';
+import { cronProblem, nextRunWallMs, scheduleCron } from '../../placement/clock/cron.js';
 import { Schedules } from '../../placement/clock/schedules.js';
 
 const at = (
@@ -30,6 +31,12 @@ t.test('the next run is the first match after now', (t) => {
     ['0 0 * * 1', at(2024, 5, 13)],
     ['15 6 1 1 *', at(2025, 1, 1, 6, 15)],
     ['0 12 29 2 *', at(2028, 2, 29, 12)],
+    // With both a day of the month and a weekday, either one is enough.
+    ['0 3 1 * 0', at(2024, 5, 12, 3)],
+    ['0 3 8 * sun', at(2024, 5, 8, 3)],
+    ['0 3 30 2 1', at(2025, 2, 3, 3)],
+    ['0 3 */2 * 1', at(2024, 5, 13, 3)],
+    ['0 3 ? * 1', at(2024, 5, 13, 3)],
   ];
   for (const [expression, expected] of cases) t.equal(nextRunWallMs(expression, now), expected, expression);
   t.equal(
@@ -54,4 +61,18 @@ t.test('schedules are listed with their next run and whether they are open', (t)
   t.same(list(at(2024, 5, 6, 1, 0))[0], ['balance-window', false, at(2024, 5, 6, 2, 0)], 'clocks may be set back');
   t.same(new Schedules([], ' ').list(0), []);
   t.end();
+});
+
+t.test('a running schedule fires once on each day that matches the day or the weekday', async (t) => {
+  const days: number[] = [];
+  mock.timers.enable({ apis: ['setTimeout', 'Date'], now: at(2024, 5, 1) });
+  // 5 and 12 May 2024 are Sundays.
+  const task = scheduleCron('0 3 2,5 * 0', async () => void days.push(new Date().getDate()), { noOverlap: true });
+  for (let hour = 0; hour < 13 * 24; hour++) {
+    mock.timers.tick(3_600_000);
+    await new Promise(setImmediate);
+  }
+  await task.destroy();
+  mock.timers.reset();
+  t.same(days, [2, 5, 12]);
 });

@@ -1,7 +1,7 @@
 import { resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
-import { schedule, type ScheduledTask } from 'node-cron';
-import { cronProblem } from '../../../placement/clock/cron.js';
+import type { ScheduledTask } from 'node-cron';
+import { cronProblem, scheduleCron } from '../../../placement/clock/cron.js';
 import { Archiver } from '../../backup/archiver.js';
 import type { BackupCluster } from '../../backup/backup_cluster.js';
 import { createBackup } from '../../backup/create_backup.js';
@@ -89,7 +89,7 @@ async function createAndReport(command: Command, flags: CreateFlags, signal?: Ab
 
 function scheduleBackups(expression: string, backUp: () => Promise<unknown>): ScheduledTask {
   message(`making backups at "${expression}" until this process is stopped`);
-  return schedule(
+  return scheduleCron(
     expression,
     async () => {
       // `skerry cluster health` shows the failure, and the next run tries again.
