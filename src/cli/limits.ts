@@ -18,6 +18,8 @@ export const losingShardsShownMax = 32;
  * The grace period of a command that lost its lock, as a fraction of the TTL. It is half of the time left.
  */
 export const lockKillShare = 0.125;
+/** The longest validity of a certificate, in days. X.509 has no dates after the year 9999. */
+export const certificateDaysMax = 2_500_000;
 /** How often a job's processes are polled while it ends. Only a direct child's exit causes a notification. */
 export const jobPollMs = 100;
 /** How often the processes of a running job are recorded, on a terminal. */

@@ -9,6 +9,7 @@ declare module 'node-forge' {
   interface Attribute {
     readonly name: string;
     readonly value: string;
+    readonly valueTagClass: number;
   }
   interface Certificate {
     publicKey: PublicKey;
@@ -18,9 +19,13 @@ declare module 'node-forge' {
     setSubject(attributes: readonly Attribute[]): void;
     setIssuer(attributes: readonly Attribute[]): void;
     setExtensions(extensions: readonly object[]): void;
+    getExtension(name: 'subjectKeyIdentifier'): { readonly subjectKeyIdentifier: string } | null;
+    generateSubjectKeyIdentifier(): { toHex(): string };
     sign(key: PrivateKey, digest: object): void;
   }
   const forge: {
+    readonly asn1: { readonly Type: { readonly UTF8: number } };
+    readonly util: { decodeUtf8(bytes: string): string; hexToBytes(hex: string): string };
     readonly md: { readonly sha256: { create(): object } };
     readonly pki: {
       createCertificate(): Certificate;

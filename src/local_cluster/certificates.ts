@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { identityUri, type Identity } from '../base/identity.js';
 import { hasCode } from '../base/thrown.js';
+import { normalizeHost } from './host_names.js';
 
 /**
  * Development certificates, signed by a CA whose private key is stored in the same directory:
@@ -43,18 +44,21 @@ export const loopbackNames: readonly string[] = Object.freeze(['localhost', '127
 const dayMs = 86_400_000;
 const caValidityDays = 3_650;
 const keyBits = 2_048;
+/** RFC 5280, appendix A. A longer name is cut, because only the URI identifies its owner. */
+const commonNameLengthMax = 64;
 
 /** Writes certificates signed by the directory's CA. An existing CA and existing keys are reused. */
 export async function writeCertificates({ directory, hosts, users, days }: Certificates): Promise<string[]> {
+  const hostNames = hosts.map(toAltName);
   await mkdir(directory, { recursive: true });
   const ca = await loadOrCreateCa(directory);
   const roles = hosts.length === 0 ? [] : (['store', 'placement'] as const);
   const subjects: Subject[] = [
-    ...roles.map((role): Subject => ({ name: role, identity: { kind: 'server', role }, hosts })),
-    ...users.map((name): Subject => ({ name: `user-${name}`, identity: { kind: 'user', name }, hosts: [] })),
+    ...roles.map((role): Subject => ({ name: role, identity: { kind: 'server', role } })),
+    ...users.map((name): Subject => ({ name: `user-${name}`, identity: { kind: 'user', name } })),
   ];
-  for (const { name, identity, hosts: names } of subjects) {
-    const altNames = [{ type: 6, value: identityUri(identity) }, ...names.map(altNameOf)];
+  for (const { name, identity } of subjects) {
+    const altNames = [{ type: 6, value: identityUri(identity) }, ...(identity.kind === 'server' ? hostNames : [])];
     const extensions = [
       { name: 'basicConstraints', cA: false, critical: true },
       { name: 'keyUsage', digitalSignature: true, keyEncipherment: true, critical: true },
@@ -72,10 +76,11 @@ export async function writeCertificates({ directory, hosts, users, days }: Certi
 interface Subject {
   readonly name: string;
   readonly identity: Exclude<Identity, { kind: 'anonymous' }>;
-  readonly hosts: readonly string[];
 }
 
-function altNameOf(host: string): object {
+function toAltName(text: string): object {
+  const host = normalizeHost(text);
+  if (host === null) throw new Error(`"${text}" is neither a host name nor an IP address`);
   return isIP(host) === 0 ? { type: 2, value: host } : { type: 7, ip: host };
 }
 
@@ -87,7 +92,6 @@ async function loadOrCreateCa(directory: string): Promise<Pair> {
   const extensions = [
     { name: 'basicConstraints', cA: true, critical: true },
     { name: 'keyUsage', keyCertSign: true, cRLSign: true, critical: true },
-    { name: 'subjectKeyIdentifier' },
   ];
   const name = `Skerry development authority ${randomBytes(4).toString('hex')}`;
   const cert = await certify({ name, days: caValidityDays, extensions, key, ca: null });
@@ -127,7 +131,7 @@ interface Request {
 async function certify({ name, days, extensions, key, ca: authority }: Request): Promise<string> {
   // Imported lazily, because loading it takes as long as a typical command.
   const { default: forge } = await import('node-forge');
-  const { pki } = forge;
+  const { asn1, pki, util } = forge;
   const certificate = pki.createCertificate();
   certificate.publicKey = pki.publicKeyFromPem(createPublicKey(key).export({ type: 'spki', format: 'pem' }).toString());
   // A leading 1 keeps the number positive and its encoding minimal, as DER requires.
@@ -136,10 +140,24 @@ async function certify({ name, days, extensions, key, ca: authority }: Request):
   // Backdated by a day to allow for clock skew.
   certificate.validity.notBefore = new Date(Math.min(Date.now(), endMs) - dayMs);
   certificate.validity.notAfter = new Date(endMs);
-  const subject = [{ name: 'commonName', value: name }];
+  // The default string type, PrintableString, has neither _ nor @.
+  const subject = [{ name: 'commonName', value: name.slice(0, commonNameLengthMax), valueTagClass: asn1.Type.UTF8 }];
   certificate.setSubject(subject);
-  certificate.setIssuer(authority === null ? subject : pki.certificateFromPem(authority.cert).subject.attributes);
-  certificate.setExtensions(extensions);
+  const issuer = authority === null ? certificate : pki.certificateFromPem(authority.cert);
+  // The parser returns the bytes of a UTF8String, which the encoder would encode a second time.
+  certificate.setIssuer(
+    issuer.subject.attributes.map((one) =>
+      one.valueTagClass === asn1.Type.UTF8 ? { ...one, value: util.decodeUtf8(one.value) } : one,
+    ),
+  );
+  // Verifiers compare this identifier with the one in the CA's certificate, however that was derived.
+  const statedId = issuer.getExtension('subjectKeyIdentifier')?.subjectKeyIdentifier;
+  const keyIdentifier = util.hexToBytes(statedId ?? issuer.generateSubjectKeyIdentifier().toHex());
+  certificate.setExtensions([
+    ...extensions,
+    { name: 'subjectKeyIdentifier' },
+    { name: 'authorityKeyIdentifier', keyIdentifier },
+  ]);
   certificate.sign(pki.privateKeyFromPem(authority?.key ?? key), forge.md.sha256.create());
   return pki.certificateToPem(certificate).replaceAll('\r', '');
 }

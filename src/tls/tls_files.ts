@@ -45,9 +45,11 @@ export interface CertificateValidity {
 const overdueShare = 0.1;
 
 /**
- * The fastest curve is first. OpenSSL might otherwise choose P-384, which blocks each event loop 2 ms longer.
+ * From OpenSSL 3.5, Node.js prefers the post-quantum key exchange X25519MLKEM768, and a list of curves would
+ * turn that off. With earlier versions the default can select P-384, which doubles the cost of a handshake.
  */
-const curves = 'X25519:P-256:P-384';
+const hasPostQuantumDefault = process.versions.openssl.localeCompare('3.5', 'en', { numeric: true }) >= 0;
+const curves = hasPostQuantumDefault ? {} : { ecdhCurve: 'X25519:P-256:P-384' };
 
 /** AES-128 is preferred. It is 1.5 times as fast as the AES-256 default of Node.js, and both are secure. */
 const fastestCipher = 'TLS_AES_128_GCM_SHA256';
@@ -139,7 +141,7 @@ function read(sources: TlsSources): SecureContextOptions {
   if (passphrase !== undefined && typeof passphrase !== 'string')
     throw new TlsFilesError('passphrase must be a string');
   const minVersion = `TLSv${sources.minVersion ?? '1.3'}` as const;
-  return { ca, cert, key, passphrase, minVersion, ecdhCurve: curves, ciphers };
+  return { ca, cert, key, passphrase, minVersion, ciphers, ...curves };
 }
 
 function loadMaterial(options: SecureContextOptions): TlsMaterial {

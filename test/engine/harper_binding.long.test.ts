@@ -8,3 +8,6 @@ const opensRocksdb = /^(rocksdb_(?!dev_)|batch_applier|space_reclaimer).*\.test\
 for (const name of readdirSync(join(packageRoot, 'test/engine'))) {
   if (opensRocksdb.test(name)) runFile(`engine/${name}`, withHarper);
 }
+
+// Only this newer Node.js has the post-quantum key exchange.
+runFile('tls/tls_files.test.ts', withHarper);

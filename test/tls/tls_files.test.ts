@@ -97,3 +97,17 @@ t.test('both sides negotiate the fastest cipher', async (t) => {
     socket.destroy();
   }
 });
+
+t.test('the key exchange is post-quantum if Node.js supports that, and X25519 otherwise', async (t) => {
+  const { files } = await changing('exchange');
+  const { options, context } = files.current();
+  const server = createServer({ ...options }, (socket) => socket.on('error', () => undefined)).listen(0, '127.0.0.1');
+  t.teardown(() => server.close());
+  await once(server, 'listening');
+  const { port } = server.address() as AddressInfo;
+  const socket = connect({ secureContext: context, port, host: '127.0.0.1', servername: 'localhost' });
+  await once(socket, 'secureConnect');
+  const isOld = /^(1|3\.[0-4])\./.test(process.versions.openssl);
+  t.has(socket.getEphemeralKeyInfo(), { name: isOld ? 'X25519' : 'X25519MLKEM768' });
+  socket.destroy();
+});

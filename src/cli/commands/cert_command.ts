@@ -2,8 +2,10 @@ import { existsSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { userNamePattern } from '../../base/identity.js';
 import { filesOf, loopbackNames, writeCertificates } from '../../local_cluster/certificates.js';
+import { normalizeHost } from '../../local_cluster/host_names.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { wholeNumber } from '../command_context.js';
+import { certificateDaysMax } from '../limits.js';
 import { print } from '../output.js';
 
 interface CertFlags {
@@ -20,7 +22,7 @@ export function certCommand(): Command {
     .option(
       '--hosts <names>',
       'create the server certificates for these host names and addresses (default on the first run: this machine)',
-      listOf,
+      parseHosts,
     )
     .addOption(
       new Option('--users <names>', 'create certificates for these users (default on the first run: admin)').argParser(
@@ -36,6 +38,9 @@ export function certCommand(): Command {
     )
     .option('--days <count>', 'validity period in days', wholeNumber(1), 365)
     .action(async ({ dir, hosts, users, days }: CertFlags) => {
+      if (days > certificateDaysMax) {
+        throw new CommandError(exitCodes.usage, `--days must be at most ${certificateDaysMax}`);
+      }
       const first = hosts === undefined && users === undefined;
       if (first && existsSync(filesOf(dir, 'ca').cert)) {
         const remedy = 'pass --hosts or --users to renew them';
@@ -49,6 +54,13 @@ export function certCommand(): Command {
       });
       await print({ files }, `${files.join('\n')}\n`);
     });
+}
+
+function parseHosts(text: string): string[] {
+  const hosts = listOf(text);
+  const invalid = hosts.find((host) => normalizeHost(host) === null);
+  if (invalid === undefined) return hosts;
+  throw new InvalidArgumentError(`"${invalid}" is neither a host name nor an IP address: omit any scheme and port.`);
 }
 
 function listOf(text: string): string[] {
