@@ -17,7 +17,7 @@ export async function storesKnowLaterGeneration(dial: Dial, state: ClusterState)
       .filter((store) => store.state !== 'tombstone' && store.address !== '')
       .slice(-generationCheckStoresMax)
       .map(({ address }) =>
-        callOnce(dial(address), PlacementRecoveryService.describe, { withCatalog: false }, generationCheckMs),
+        callOnce(dial(address), PlacementRecoveryService.describeStore, { withCatalog: false }, generationCheckMs),
       ),
   );
   return replies.some(

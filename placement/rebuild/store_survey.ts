@@ -136,7 +136,7 @@ function queryStore(
   address: string,
 ): Promise<{ store: SurveyedStore; update: CatalogUpdate | undefined } | string> {
   return withChannel(dial, address, async (channel) => {
-    const described = await call(channel, PlacementRecoveryService.describe, { withCatalog: true });
+    const described = await call(channel, PlacementRecoveryService.describeStore, { withCatalog: true });
     const { memberList, connected, catalog, clusterVersion = initialClusterVersion } = described;
     const description = must(described.store, 'the description of a store');
     const replicas: Shard[] = [];

@@ -54,7 +54,7 @@ const services: Readonly<Record<string, Readonly<Partial<Record<Need, string>>>>
     keyspace: 'GetKeyspace LookupRoute ListRoutes WatchRoutes',
   },
   // Stores serve these, and also require that the server is a placement member.
-  PlacementRecovery: { server: 'Describe ListReplicas Fence' },
+  PlacementRecovery: { server: 'DescribeStore ListReplicas Fence' },
   RaftTransport: { server: 'Exchange Snapshot' },
   Recover: { recover: 'Plan Apply Status' },
 };

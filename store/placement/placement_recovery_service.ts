@@ -37,7 +37,7 @@ interface RecoveryServiceOptions extends Pick<StoreParts, 'logger' | 'fatal'> {
 export function placementRecoveryService(options: RecoveryServiceOptions): GrpcService {
   const methods = PlacementRecoveryService;
   const implementation: PlacementRecoveryServer = {
-    describe: serve(options, methods.describe, (request) => describe(options, request)),
+    describeStore: serve(options, methods.describeStore, (request) => describe(options, request)),
     listReplicas: serve(options, methods.listReplicas, (request) => Promise.resolve(listReplicas(options, request))),
     fence: serve(options, methods.fence, (request) => fence(options, request)),
   };

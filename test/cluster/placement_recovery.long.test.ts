@@ -208,7 +208,7 @@ t.test('the stores serve a recovery only to a placement certificate', async (t) 
     t.teardown(() => channel.close());
     const limits = { timeoutMs: 60_000 };
     const replies = await Promise.all([
-      channel.unary(PlacementRecoveryService.describe, { withCatalog: true }, limits),
+      channel.unary(PlacementRecoveryService.describeStore, { withCatalog: true }, limits),
       channel.unary(PlacementRecoveryService.listReplicas, { clusterId: 0, afterShardId: 0 }, limits),
       channel.unary(PlacementRecoveryService.fence, { clusterId: 0, memberList: undefined }, limits),
     ]);

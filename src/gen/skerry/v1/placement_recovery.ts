@@ -523,11 +523,11 @@ export const FenceResponse: MessageFns<FenceResponse> = {
 export type PlacementRecoveryService = typeof PlacementRecoveryService;
 export const PlacementRecoveryService = {
   /**
-   * Describe returns the store's identity and what it knows of the placement service. It takes no cluster
-   * id, because the caller may have lost it.
+   * DescribeStore returns the store's identity and what it knows of the placement service. It takes no
+   * cluster id, because the caller may have lost it.
    */
-  describe: {
-    path: '/skerry.v1.PlacementRecovery/Describe' as const,
+  describeStore: {
+    path: '/skerry.v1.PlacementRecovery/DescribeStore' as const,
     requestStream: false as const,
     responseStream: false as const,
     requestSerialize: (value: DescribeStoreRequest): Buffer => Buffer.from(DescribeStoreRequest.encode(value).finish()),
@@ -565,10 +565,10 @@ export const PlacementRecoveryService = {
 
 export interface PlacementRecoveryServer extends UntypedServiceImplementation {
   /**
-   * Describe returns the store's identity and what it knows of the placement service. It takes no cluster
-   * id, because the caller may have lost it.
+   * DescribeStore returns the store's identity and what it knows of the placement service. It takes no
+   * cluster id, because the caller may have lost it.
    */
-  describe: handleUnaryCall<DescribeStoreRequest, DescribeStoreResponse>;
+  describeStore: handleUnaryCall<DescribeStoreRequest, DescribeStoreResponse>;
   /** ListReplicas returns one page of the store's replicas. */
   listReplicas: handleUnaryCall<ListReplicasRequest, ListReplicasResponse>;
   /**
