@@ -47,7 +47,7 @@ export const historyVersion = 3;
 /** The first version in which a write can keep the expiry of an existing entry. */
 export const keepExpiryVersion = 3;
 
-/** The first version with Redis databases other than 0, and with the rank index of sorted sets. */
+/** The first version with Redis databases other than 0, the rank index of sorted sets and consumer groups. */
 export const redisLayoutVersion = 3;
 
 /** The version of a cluster that has never been raised. */

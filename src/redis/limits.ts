@@ -65,6 +65,15 @@ export const writeAheadMsMax = 10 * 60_000;
  * The entries that an approximate trim of a stream (`~`) removes without LIMIT. Redis has the same default.
  */
 export const approximateTrimMax = 10_000;
+/** The pending entries of a consumer group that share a row (data/id_blocks.ts). */
+export const idBlockItemsMax = 64;
+export const idBlockItemsMin = 16;
+/** The rows of pending entries that are read at a time. */
+export const idBlocksPerPageMax = 64;
+/** A read that finds nothing updates the consumer's idle time only if it is at least this old. */
+export const consumerSeenPrecisionMs = 50;
+/** The rows of groups and consumers that one batch caches. */
+export const cachedElementsMax = 1_000;
 /** The minimum pool from which a random element is picked. Redis samples fewer. */
 export const randomPoolMin = 128;
 /** The random elements that one command can return if repeats are allowed. */

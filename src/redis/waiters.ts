@@ -2,9 +2,10 @@ import type { Runtime, TimerHandle } from '../base/runtime.js';
 import type { SkerryClient } from '../client/index.js';
 import type { Waiting } from './commands/command.js';
 import type { RowTransaction } from './data/row_transaction.js';
-import { type CollectionType, decodeHead, headTag } from './data/head.js';
+import { type CollectionType, decodeHead, type HeadContent, headTag } from './data/head.js';
 import type { Keys } from './data/keys.js';
 import { keyRow, nameOf, slotsOf } from './data/rows.js';
+import { decodeStreamState } from './data/stream_state.js';
 import { waitersMax, waitingMsMax } from './limits.js';
 import { RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
@@ -154,13 +155,14 @@ export class BlockedClients {
   }
 
   async #take(keys: Keys, waiter: Waiter, isFirst: boolean): Promise<Reply> {
-    const { type, sources, take, nothing, isShared = false, begin } = waiter.waiting;
+    const { type, sources, take, nothing, isShared = false, needsKey = false, begin } = waiter.waiting;
     if (isFirst && begin !== undefined) waiter.args = await begin(keys, waiter.args);
     for (const source of sources(waiter.args)) {
       // If the key now has another type, the client stays blocked, as in Redis.
-      if (!isFirst && (await keys.type(source)) !== type) continue;
+      if (!isFirst && !needsKey && (await keys.type(source)) !== type) continue;
       if (!isShared && !this.#isNext(waiter, source, keys)) continue;
-      const reply = await take(keys, source, waiter.args);
+      const reply = await take(keys, source, waiter.args, !isFirst);
+      if (reply === null && isShared) break;
       if (reply === null) continue;
       waiter.takenIn = keys.tx;
       return reply;
@@ -193,6 +195,15 @@ export class BlockedClients {
     return rows.flatMap((row) => this.#places.get(nameOf(row)) ?? []);
   }
 
+  /** Retries the clients that the new state of a key may unblock. `head` is null unless it is a collection. */
+  #wake({ waiters }: Place, head: HeadContent | null): void {
+    let elements = head?.size ?? 0;
+    for (const waiter of [...waiters]) {
+      const { type, isShared = false, needsKey = false } = waiter.waiting;
+      if (type === head?.type ? isShared || elements-- > 0 : needsKey) this.#retry(waiter);
+    }
+  }
+
   /**
    * Watches a key. The watch starts with the current value, so no change since the last attempt is missed.
    */
@@ -200,14 +211,16 @@ export class BlockedClients {
     const { row } = place;
     const watch = new AbortController();
     place.watch = watch;
+    let streamMark: string | null | undefined;
     try {
       for await (const changes of this.#client.watch(row, { signal: watch.signal })) {
         const last = changes.at(-1);
-        if (last?.type !== 'set' || last.tag !== headTag) continue;
-        const { type, size } = decodeHead(last.value);
-        for (const [at, waiter] of waitersFor(place, type).entries()) {
-          if (at < size || waiter.waiting.isShared === true) this.#retry(waiter);
-        }
+        // An empty list ends the initial state. If nothing preceded it, the key does not exist.
+        if (last === undefined && streamMark !== undefined) continue;
+        const head = last?.type === 'set' && last.tag === headTag ? decodeHead(last.value) : null;
+        const mark = markOfStream(head);
+        if (mark === null || mark !== streamMark) this.#wake(place, head);
+        streamMark = mark;
       }
     } catch (error) {
       if (watch.signal.aborted) return;
@@ -217,6 +230,12 @@ export class BlockedClients {
       for (const waiter of waiters) this.#end(waiter, errorOf(error));
     }
   }
+}
+
+/** Returns a value that stays the same across the changes of a stream that cannot unblock a reader. */
+function markOfStream(head: HeadContent | null): string | null {
+  if (head?.streamState === undefined) return null;
+  return `${nameOf(head.generation)} ${decodeStreamState(head.streamState).wakeups}`;
 }
 
 function waitersFor({ waiters }: Place, type: CollectionType): Waiter[] {

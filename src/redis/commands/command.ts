@@ -67,10 +67,10 @@ export interface Waiting {
    */
   readonly sources: (args: Request) => readonly Buffer[];
   /**
-   * Takes elements from `source`. Returns null if it is empty.
+   * Takes elements from `source`. Returns null if it is empty. `isRetry` is set once the client is blocked.
    * @throws RedisError
    */
-  readonly take: (keys: Keys, source: Buffer, args: Request) => Promise<Reply>;
+  readonly take: (keys: Keys, source: Buffer, args: Request, isRetry?: boolean) => Promise<Reply>;
   /** Undoes take() if the client disconnected before the reply. Omit it if nothing would be lost. */
   readonly giveBack?: ((keys: Keys, reply: Reply, args: Request) => Promise<void>) | undefined;
   /** The reply on timeout. */
@@ -80,8 +80,10 @@ export interface Waiting {
    * @throws RedisError
    */
   readonly timeoutMs: (args: Request) => number | null;
-  /** True if the command removes nothing, so that one element unblocks all waiting clients. */
+  /** True if one element can unblock all waiting clients. One call of take() then reads all sources. */
   readonly isShared?: boolean;
+  /** True if take() must also run when a key is deleted or replaced, so that the command fails. */
+  readonly needsKey?: boolean;
   /** Resolves arguments that refer to the current state, such as XREAD's `$`, when the wait begins. */
   readonly begin?: (keys: Keys, args: Request) => Promise<Request>;
 }

@@ -96,7 +96,7 @@ async function copyKey(keys: Keys, from: Buffer, to: Buffer, targetKeys = keys):
       target.elements,
     );
   }
-  targetKeys.save({ ...target, size: source.size, first: source.first, expiresAtMs: source.expiresAtMs });
+  targetKeys.save({ ...source, key: to, generation: target.generation, elements: target.elements });
 }
 
 function rename(onlyNew: boolean): RedisCommand {

@@ -87,11 +87,12 @@ function samplesOf([option, count, ...more]: Request): number {
 }
 
 async function elementBytes({ tx }: Keys, { elements, size }: Head, samples: number): Promise<number> {
+  if (size === 0) return 0;
   let bytes = 0;
   let seen = 0;
   for await (const { key, value } of tx.scan({ prefix: elements, pageSize: samples })) {
     bytes += key.length + value.length;
-    if (++seen === samples) break;
+    if (++seen === Math.min(samples, size)) break;
   }
   return Math.round((bytes / seen) * size);
 }

@@ -1,240 +1,201 @@
 import type { Keys } from '../data/keys.js';
-import { firstId, idAfter, idBefore, isLess, lastId, Stream, type StreamEntry, type StreamId } from '../data/stream.js';
+import { Stream } from '../data/stream.js';
+import {
+  formatStreamId,
+  idAfter,
+  isLess,
+  isSameId,
+  type StreamId,
+  streamIdMax,
+  streamIdMin,
+} from '../data/stream_id.js';
 import { approximateTrimMax } from '../limits.js';
-import { Entries, noArray, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
+import { noArray, ok, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, none, onKey, wordOf } from './command.js';
 import { sizeOf } from './elements.js';
-import { parseIntegerArgument, integerWithin } from './numbers.js';
+import { parseInt64Argument, parseIntegerArgument } from './numbers.js';
+import { entryReply, parseIdBound, parseStreamId } from './stream_arguments.js';
+import { streamClaimCommands } from './stream_claims.js';
+import { streamGroupCommands } from './stream_groups.js';
+import { streamInfoCommands } from './stream_info.js';
+import { streamReadCommands } from './stream_reads.js';
 
-const partMax = lastId.serial;
+/** The id argument of XADD: `*`, `1526919030474-*` or a complete id. The stream chooses the missing parts. */
+type WantedId = Partial<StreamId>;
 
-const invalidId = (): RedisError => new RedisError('ERR Invalid stream ID specified as stream command argument');
-
-/** Parses an entry id. `serial` is the default for an omitted sequence number. */
-function parseId(text: string, serial: bigint): StreamId {
-  const match = /^(\d{1,20})(?:-(\d{1,20}))?$/.exec(text);
-  const id =
-    match === null ? null : { ms: BigInt(match[1] ?? 0), serial: match[2] === undefined ? serial : BigInt(match[2]) };
-  if (id === null || id.ms > partMax || id.serial > partMax) throw invalidId();
-  return id;
+function parseWantedId(text: Buffer): WantedId {
+  if (text.toString('latin1') === '*') return {};
+  const isOpen = /^[^-]*-\*$/.test(text.toString('latin1'));
+  return isOpen ? { ms: parseStreamId(text.subarray(0, -2)).ms } : parseStreamId(text);
 }
 
-const textOf = ({ ms, serial }: StreamId): string => `${ms}-${serial}`;
-const replyOf = ({ id, fields }: StreamEntry): Reply => [textOf(id), fields];
-
-/** Returns the id of a new entry. `text` is `*`, `1526919030474-*` or a complete id. */
-function nextId(text: string, last: StreamId | null, nowMs: number): StreamId {
-  if (last !== null && !isLess(last, lastId)) {
+function nextId({ ms, serial }: WantedId, last: StreamId, nowMs: number): StreamId {
+  if (isSameId(last, streamIdMax)) {
     throw new RedisError('ERR The stream has exhausted the last possible ID, unable to add more items');
   }
-  const after = last === null ? { ms: 0n, serial: 1n } : idAfter(last);
-  if (text === '*') return isLess(after, { ms: BigInt(nowMs), serial: 0n }) ? { ms: BigInt(nowMs), serial: 0n } : after;
-  const hasSerial = !text.endsWith('-*');
-  const given = parseId(hasSerial ? text : text.slice(0, -2), 0n);
-  const id = hasSerial || after.ms !== given.ms ? given : after;
-  if (hasSerial && id.ms === 0n && id.serial === 0n) {
-    throw new RedisError('ERR The ID specified in XADD must be greater than 0-0');
-  }
-  if (!isLess(id, after)) return id;
+  const after = idAfter(last);
+  if (ms === undefined) return last.ms < nowMs ? { ms: BigInt(nowMs), serial: 0n } : after;
+  const id = { ms, serial: serial ?? (ms === after.ms ? after.serial : 0n) };
+  if (isLess(last, id)) return id;
   throw new RedisError('ERR The ID specified in XADD is equal or smaller than the target stream top item');
 }
 
-/** The part of a stream that trimming keeps. */
-interface Trimming {
-  readonly length: number | null;
-  readonly from: StreamId | null;
+interface WriteOptions {
+  /** The length or the smallest id that trimming keeps, or null without trimming. */
+  threshold: number | StreamId | null;
   /** The most entries to remove. */
-  readonly limit: number;
+  limit: number;
+  mayCreate: boolean;
+  /** The position after the options. */
+  end: number;
 }
 
 /**
- * Parses `MAXLEN | MINID [= | ~] threshold [LIMIT count]` and returns the position after it. An approximate
- * threshold is treated as exact, up to the limit.
+ * Parses `[NOMKSTREAM] [MAXLEN | MINID [= | ~] threshold [LIMIT count]]`. An approximate threshold is treated
+ * as exact, up to the limit.
  */
-function trimmingAt(args: Request, begin: number): { readonly trimming: Trimming; readonly end: number } {
-  const word = wordOf(argument(args, begin));
-  let at = begin + 1;
-  const operator = argument(args, at).toString('latin1');
-  if (operator === '=' || operator === '~') at++;
-  const threshold = argument(args, at++);
-  let limit = operator === '~' ? approximateTrimMax : Infinity;
-  if (wordOf(args[at]) === 'LIMIT') {
-    limit = integerWithin(argument(args, at + 1), 0, 'ERR The LIMIT argument must be >= 0.') || Infinity;
-    if (operator !== '~') throw new RedisError('ERR syntax error, LIMIT cannot be used without the special ~ option');
-    at += 2;
+function parseWriteOptions(args: Request, command: 'XADD' | 'XTRIM'): WriteOptions {
+  const options: WriteOptions = { threshold: null, limit: Infinity, mayCreate: true, end: 1 };
+  let isApproximate = false;
+  let limit: number | null = null;
+  for (; options.end < args.length; options.end++) {
+    const word = wordOf(args[options.end]);
+    const following = args.length - options.end - 1;
+    if ((word === 'MAXLEN' || word === 'MINID') && following > 0) {
+      if (options.threshold !== null) {
+        throw new RedisError('ERR syntax error, MAXLEN and MINID options at the same time are not compatible');
+      }
+      const operator = following > 1 ? wordOf(args[options.end + 1]) : '';
+      isApproximate = operator === '~';
+      options.end += isApproximate || operator === '=' ? 2 : 1;
+      const text = argument(args, options.end);
+      options.threshold = word === 'MAXLEN' ? parseNonNegative(text, word) : parseStreamId(text);
+    } else if (word === 'LIMIT' && following > 0) limit = parseNonNegative(argument(args, ++options.end), word);
+    else if (command === 'XTRIM') throw syntaxError();
+    else if (word === 'NOMKSTREAM') options.mayCreate = false;
+    else {
+      // Redis reports an invalid id before an invalid combination of options.
+      parseWantedId(argument(args, options.end));
+      break;
+    }
   }
-  const isLength = word === 'MAXLEN';
-  const length = isLength ? integerWithin(threshold, 0, 'ERR The MAXLEN argument must be >= 0.') : null;
-  return { trimming: { length, from: isLength ? null : parseId(threshold.toString('latin1'), 0n), limit }, end: at };
+  if (options.threshold === null && (limit ?? 0) > 0) {
+    throw new RedisError('ERR syntax error, LIMIT cannot be used without specifying a trimming strategy');
+  }
+  if (options.threshold === null && command === 'XTRIM') {
+    throw new RedisError('ERR syntax error, XTRIM must be called with a trimming strategy');
+  }
+  if (isApproximate) options.limit = (limit ?? approximateTrimMax) || Infinity;
+  else if (limit !== null) throw new RedisError('ERR syntax error, LIMIT cannot be used without the special ~ option');
+  return options;
 }
 
-async function trim(stream: Stream, { length, from, limit }: Trimming): Promise<number> {
-  const count = from === null ? Math.min(stream.size - (length ?? 0), limit) : await stream.countBefore(from, limit);
+function parseNonNegative(text: Buffer, option: string): number {
+  const value = parseIntegerArgument(text);
+  if (value < 0) throw new RedisError(`ERR The ${option} argument must be >= 0.`);
+  return value;
+}
+
+async function trim(stream: Stream, { threshold, limit }: WriteOptions): Promise<number> {
+  if (threshold === null) return 0;
+  const isLength = typeof threshold === 'number';
+  const count = isLength ? Math.min(stream.size - threshold, limit) : await stream.countBefore(threshold, limit);
   if (count <= 0) return 0;
   await stream.removeOldest(count);
   return count;
 }
 
-const isTrimming = (word: string): boolean => word === 'MAXLEN' || word === 'MINID';
-
 async function add(keys: Keys, args: Request): Promise<Reply> {
-  let at = 1;
-  let mayCreate = true;
-  let trimming: Trimming | null = null;
-  for (;;) {
-    const word = wordOf(argument(args, at));
-    if (word === 'NOMKSTREAM') {
-      mayCreate = false;
-      at++;
-    } else if (isTrimming(word)) ({ trimming, end: at } = trimmingAt(args, at));
-    else break;
-  }
-  const fields = args.slice(at + 1);
+  const options = parseWriteOptions(args, 'XADD');
+  const fields = args.slice(options.end + 1);
   if (fields.length === 0 || fields.length % 2 !== 0) {
     throw new RedisError("ERR wrong number of arguments for 'xadd' command");
   }
-  const key = argument(args, 0);
-  const stream = await Stream.open(keys, key);
-  if (!mayCreate && stream.size === 0) return null;
-  const id = nextId(argument(args, at).toString('latin1'), await stream.greatestId(), keys.nowMs);
+  const wanted = parseWantedId(argument(args, options.end));
+  if (wanted.ms === 0n && wanted.serial === 0n) {
+    throw new RedisError('ERR The ID specified in XADD must be greater than 0-0');
+  }
+  const stream = await Stream.open(keys, argument(args, 0));
+  if (!options.mayCreate && !stream.exists) return null;
+  const id = nextId(wanted, stream.state.lastId, keys.nowMs);
   stream.add({ id, fields });
-  if (trimming !== null) await trim(stream, trimming);
+  await trim(stream, options);
   stream.save();
-  return textOf(id);
-}
-
-/** Parses a range bound: `-`, `+` or an id. A leading `(` makes the id exclusive. */
-function parseBound(text: string, isStart: boolean): StreamId {
-  if (text === '-') return firstId;
-  if (text === '+') return lastId;
-  const id = parseId(text.replace(/^\(/, ''), isStart ? 0n : partMax);
-  if (!text.startsWith('(')) return id;
-  return isStart ? idAfter(id) : idBefore(id);
+  return formatStreamId(id);
 }
 
 function range(reverse: boolean): RedisCommand {
-  return onKey('read', -4, async (keys, [key = none, first = none, second = none, option, count]) => {
-    const [from, to] = (reverse ? [second, first] : [first, second]).map((text) => text.toString('latin1'));
-    const bounds = [parseBound(from ?? '', true), parseBound(to ?? '', false)] as const;
-    if (option !== undefined && (wordOf(option) !== 'COUNT' || count === undefined)) {
-      throw syntaxError();
+  return onKey('read', -4, async (keys, [key = none, first = none, second = none, ...options]) => {
+    const from = parseIdBound(reverse ? second : first, 'start');
+    const to = parseIdBound(reverse ? first : second, 'end');
+    let count = Infinity;
+    for (let at = 0; at < options.length; at += 2) {
+      if (wordOf(options[at]) !== 'COUNT') throw syntaxError();
+      count = parseIntegerArgument(argument(options, at + 1));
     }
-    const wanted = count === undefined ? Infinity : parseIntegerArgument(count);
-    if (wanted <= 0) return noArray;
     const stream = await Stream.open(keys, key);
-    return readEntries(stream, bounds[0], bounds[1], wanted, reverse);
+    if (stream.exists && count <= 0) return noArray;
+    return (await stream.read(from, to, count, reverse)).map(entryReply);
   });
-}
-
-async function readEntries(
-  stream: Stream,
-  from: StreamId,
-  to: StreamId,
-  count: number,
-  reverse = false,
-): Promise<Reply[]> {
-  const found: Reply[] = [];
-  if (isLess(to, from)) return found;
-  for await (const entry of stream.scan(from, to, count, reverse)) {
-    for (const field of entry.fields) stream.keep(field);
-    found.push(replyOf(entry));
-  }
-  return found;
 }
 
 /** Modifies an existing stream and saves it if anything changed. */
 async function change(keys: Keys, key: Buffer, how: (stream: Stream) => Promise<number>): Promise<number> {
   const stream = await Stream.open(keys, key);
-  const changed = await how(stream);
+  const changed = stream.exists ? await how(stream) : 0;
   if (changed > 0) stream.save();
   return changed;
 }
 
-interface Reading {
-  readonly count: number;
-  /** How long to block: 0 means forever, and null means not at all. */
-  readonly blockMs: number | null;
-  readonly names: Request;
-  readonly ids: Request;
-}
-
-/** `[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]` */
-function parseReadOptions(args: Request): Reading {
-  let count = Infinity;
-  let blockMs: number | null = null;
-  let at = 0;
-  for (; wordOf(argument(args, at)) !== 'STREAMS'; at += 2) {
-    const word = wordOf(argument(args, at));
-    const value = argument(args, at + 1);
-    if (word === 'COUNT') count = Math.max(parseIntegerArgument(value), 0) || Infinity;
-    else if (word === 'BLOCK') blockMs = integerWithin(value, 0, 'ERR timeout is not an integer or out of range');
-    else throw syntaxError();
+/** `key last-id [ENTRIESADDED count] [MAXDELETEDID id]` */
+async function setLastId(keys: Keys, [key = none, text = none, ...options]: Request): Promise<Reply> {
+  const id = parseStreamId(text);
+  const tooSmall = (other: string): RedisError =>
+    new RedisError(`ERR The ID specified in XSETID is smaller than ${other}`);
+  let entriesAdded: bigint | null = null;
+  let maxDeletedId = streamIdMin;
+  for (let at = 0; at < options.length; at += 2) {
+    const [word, value] = [wordOf(options[at]), argument(options, at + 1)];
+    if (word === 'ENTRIESADDED') {
+      entriesAdded = parseInt64Argument(value);
+      if (entriesAdded < 0n) throw new RedisError('ERR entries_added must be positive');
+    } else if (word === 'MAXDELETEDID') {
+      maxDeletedId = parseStreamId(value);
+      if (isLess(id, maxDeletedId)) throw tooSmall('the provided max_deleted_entry_id');
+    } else throw syntaxError();
   }
-  const rest = args.slice(at + 1);
-  const middle = rest.length / 2;
-  if (middle > 0 && Number.isInteger(middle)) {
-    return { count, blockMs, names: rest.slice(0, middle), ids: rest.slice(middle) };
+  const stream = await Stream.open(keys, key);
+  const { state } = stream;
+  if (!stream.exists) throw new RedisError('ERR no such key');
+  stream.requireStoredState('XSETID');
+  if (isLess(id, state.maxDeletedId)) throw tooSmall('current max_deleted_entry_id');
+  if (isLess(id, (await stream.lastEntry())?.id ?? streamIdMin)) throw tooSmall('the target stream top item');
+  if (entriesAdded !== null && entriesAdded < stream.size) {
+    throw new RedisError('ERR The entries_added specified in XSETID is smaller than the target stream length');
   }
-  throw new RedisError("ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.");
+  state.lastId = id;
+  state.entriesAdded = entriesAdded ?? state.entriesAdded;
+  if (!isSameId(maxDeletedId, streamIdMin)) state.maxDeletedId = maxDeletedId;
+  stream.save();
+  return ok;
 }
 
-/** Replaces each `$` with the stream's current last id. */
-async function withLastIds(keys: Keys, args: Request): Promise<Request> {
-  const { names, ids } = parseReadOptions(args);
-  const found = ids.map(async (id, at) => {
-    if (id.toString('latin1') !== '$') return Buffer.from(textOf(parseId(id.toString('latin1'), 0n)));
-    const last = await (await Stream.open(keys, argument(names, at))).greatestId();
-    return Buffer.from(textOf(last ?? firstId));
-  });
-  return [...args.slice(0, -ids.length), ...(await Promise.all(found))];
-}
-
-async function read(keys: Keys, args: Request): Promise<Reply> {
-  const { count, names, ids } = parseReadOptions(args);
-  const found: [Reply, Reply][] = [];
-  for (const [at, name] of names.entries()) {
-    const text = argument(ids, at).toString('latin1');
-    const stream = await Stream.open(keys, name);
-    if (text === '$') continue;
-    const id = parseId(text, 0n);
-    const entries = isLess(id, lastId) ? await readEntries(stream, idAfter(id), lastId, count) : [];
-    if (entries.length > 0) found.push([name, entries]);
-  }
-  return found.length === 0 ? noArray : new Entries(found);
-}
-
-/** The stream commands for using a stream as an event log. Consumer groups are not supported. */
 export const streamCommands: Commands = {
   XADD: onKey('both', -5, add),
   XLEN: sizeOf('stream'),
   XRANGE: range(false),
   XREVRANGE: range(true),
-  XDEL: onKey('both', -3, (keys, [key = none, ...ids]) => {
-    const wanted = ids.map((id) => parseId(id.toString('latin1'), 0n));
-    return change(keys, key, (stream) => stream.remove(wanted));
-  }),
+  XDEL: onKey('both', -3, (keys, [key = none, ...ids]) =>
+    change(keys, key, (stream) => stream.remove(ids.map((id) => parseStreamId(id)))),
+  ),
   XTRIM: onKey('both', -4, (keys, args) => {
-    if (!isTrimming(wordOf(argument(args, 1)))) throw syntaxError();
-    const { trimming } = trimmingAt(args, 1);
-    return change(keys, argument(args, 0), (stream) => trim(stream, trimming));
+    const options = parseWriteOptions(args, 'XTRIM');
+    return change(keys, argument(args, 0), (stream) => trim(stream, options));
   }),
-  XREAD: {
-    arity: -4,
-    keys: (args) => parseReadOptions(args).names,
-    access: 'read',
-    run: read,
-    waiting: {
-      type: 'stream',
-      sources: (args) => parseReadOptions(args).names,
-      take: async (keys, _source, args) => {
-        const found = await read(keys, args);
-        return found === noArray ? null : found;
-      },
-      nothing: noArray,
-      timeoutMs: (args) => parseReadOptions(args).blockMs,
-      isShared: true,
-      begin: withLastIds,
-    },
-  },
+  XSETID: onKey('both', -3, setLastId),
+  ...streamReadCommands,
+  ...streamGroupCommands,
+  ...streamClaimCommands,
+  ...streamInfoCommands,
 };

@@ -92,10 +92,11 @@ export class Keys {
     return { key, type, generation, elements, size: 0, first: 0, expiresAtMs: 0, isNew: true };
   }
 
-  /** Call it after every change to a collection. An empty collection is deleted. */
+  /** Call it after every change to a collection. An empty collection is deleted, unless it is a stream. */
   save(head: Head): void {
     const { key, size, expiresAtMs } = head;
-    if (size > 0) this.tx.set(this.#rowKey(key), { value: encodeHead(head), tag: headTag, expiresAtMs });
+    if (size > 0 || head.streamState !== undefined)
+      this.tx.set(this.#rowKey(key), { value: encodeHead(head), tag: headTag, expiresAtMs });
     else this.tx.delete(this.#rowKey(key));
   }
 

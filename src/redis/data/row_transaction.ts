@@ -1,6 +1,6 @@
 import { initialClusterVersion, redisLayoutVersion } from '../../base/cluster_version.js';
 import type { ClientMutation, RawTransaction, SkerryClient } from '../../client/index.js';
-import { argumentOverheadBytes, commandMemoryBytesMax, rowsInPlaceMax } from '../limits.js';
+import { argumentOverheadBytes, cachedElementsMax, commandMemoryBytesMax, rowsInPlaceMax } from '../limits.js';
 import { RedisError, type Reply } from '../protocol/reply.js';
 import { MemoryBudget } from './memory_budget.js';
 import { databaseOfRow, nameOf } from './rows.js';
@@ -53,6 +53,8 @@ export class RowTransaction {
   readonly #transaction: RawTransaction;
   readonly #discard: RowTransactionOptions['discard'];
   readonly #writeAhead: WriteAhead | null;
+  /** The results of cachedElement() for rows that have not been written since. */
+  readonly #cached = new Map<string, RedisRow | null>();
   /** Callbacks that run after the commit. */
   readonly #effects: (() => void)[] = [];
   /** The memory of all rows written since the last savepoints were released, including overwritten ones. */
@@ -90,6 +92,7 @@ export class RowTransaction {
     } catch (error) {
       if (!(error instanceof RedisError)) throw error;
       this.#writeAhead?.clear();
+      this.#cached.clear();
       this.#transaction.rollBackTo(savepoint);
       this.#effects.length = effects;
       return error;
@@ -147,6 +150,17 @@ export class RowTransaction {
     return found;
   }
 
+  /** Like elements(), for a row that many commands of a batch are likely to read. It is fetched only once. */
+  async cachedElement(key: Buffer): Promise<RedisRow | null> {
+    const name = nameOf(key);
+    const known = this.#cached.get(name);
+    if (known !== undefined) return known;
+    const [row = null] = await this.elements([key]);
+    if (this.#cached.size === cachedElementsMax) this.#cached.clear();
+    this.#cached.set(name, row);
+    return row;
+  }
+
   /** Scans rows in order, including the transaction's own writes. They are not added to the read set. */
   scan(range: RedisRowRange): AsyncGenerator<RedisRow & { readonly key: Buffer }, void, undefined> {
     this.#needsValidation = true;
@@ -167,6 +181,7 @@ export class RowTransaction {
         `ERR the operation needs more than ${commandMemoryBytesMax} bytes of memory; split it into parts`,
       );
     }
+    if (this.#cached.size > 0) this.#cached.delete(nameOf(key));
     const mutation = mutationOf(key, row);
     if (this.#writeAhead === null || newCollection === undefined) this.#transaction.add(mutation);
     else this.#writeAhead.add(newCollection, mutation);
