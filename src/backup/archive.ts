@@ -4,7 +4,15 @@ import { revisionText } from '../wire/row_codec.js';
 import type { BackupTarget } from './backup_target.js';
 import { readCheckedJson, writeCheckedJson } from './checked_json.js';
 import { smallFilesInFlightMax } from './limits.js';
-import { changeSetSchema, type ChangeSet, type Cut, cutSchema, type Manifest } from './manifest.js';
+import {
+  backupNames,
+  changeSetSchema,
+  type ChangeSet,
+  type Cut,
+  cutSchema,
+  type Manifest,
+  readManifest,
+} from './manifest.js';
 
 /**
  * The archive of the change log, part of format 4. A segment holds all changes of one keyspace with revisions
@@ -83,6 +91,22 @@ export function chainSegments(segments: readonly SegmentBounds[], revision: numb
     reached = segment.cut.revision;
   }
   return chain;
+}
+
+/** Returns the newest backup of each of these keyspaces that has an archive, which is useless without it. */
+export async function findBaseBackups(target: BackupTarget, keyspaces: readonly ArchiveId[]): Promise<string[]> {
+  const withoutBase = new Set<string>();
+  for (const id of keyspaces) if ((await listSegments(target, id)).length > 0) withoutBase.add(folderName(id));
+  const bases: string[] = [];
+  for (const name of (await backupNames(target)).toReversed()) {
+    if (withoutBase.size === 0) break;
+    const { clusterId, keyspaces: saved } = await readManifest(target, name);
+    for (const { consistent } of saved) {
+      if (consistent === undefined) continue;
+      if (withoutBase.delete(folderName({ clusterId, keyspaceId: consistent.keyspaceId }))) bases.push(name);
+    }
+  }
+  return bases;
 }
 
 /** Removes the segments that none of the remaining backups can be rolled forward with. */

@@ -3,7 +3,7 @@ import { SkerryError, type AdminClient } from '../client/index.js';
 import { PlacementPolicy } from '../gen/skerry/v1/admin.js';
 import { Partitioning, type Keyspace } from '../gen/skerry/v1/meta.js';
 import { RateLimiter } from '../transport/snapshots/rate_limiter.js';
-import { pruneArchive } from './archive.js';
+import { findBaseBackups, pruneArchive } from './archive.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 import { type KeepChunk, writeChunk } from './chunk.js';
@@ -144,12 +144,7 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
     const isAlone = (await backupNames(target, true)).every((one) => one === name || drafts.includes(one));
     // Prune old backups before removing the draft. While the draft exists, no other backup can start and come
     // to depend on a chunk that is about to be deleted.
-    const removed = isAlone ? await keepNewest(target, options.keep ?? Infinity) : [];
-    if (removed.length > 0)
-      await pruneArchive(
-        target,
-        (await readManifests(target)).map((one) => one.manifest),
-      );
+    const removed = isAlone && options.keep !== undefined ? await pruneBackups(admin, target, options.keep) : [];
     await draft.stop();
     for (const old of [...drafts, name]) await removeManifest(target, old, true);
     return { name, manifest: whole, writtenBytes, leftOut, removed };
@@ -218,6 +213,16 @@ export async function selectKeyspaces(admin: AdminClient, names: readonly string
   const unknown = names.find((name) => !all.some((one) => one.name === name));
   if (unknown !== undefined) throw new BackupError('NOT_FOUND', `there is no keyspace ${unknown}`);
   return names.length === 0 ? all : all.filter(({ name }) => names.includes(name));
+}
+
+/** Keeps the newest `count` backups, and those that the archives of existing keyspaces start from. */
+async function pruneBackups(admin: AdminClient, target: BackupTarget, count: number): Promise<string[]> {
+  const existing = (await admin.listKeyspaces()).map(({ keyspaceId }) => ({ clusterId: admin.clusterId, keyspaceId }));
+  const removed = await keepNewest(target, count, await findBaseBackups(target, existing));
+  if (removed.length === 0) return removed;
+  const remaining = (await readManifests(target)).map(({ manifest }) => manifest);
+  await pruneArchive(target, remaining);
+  return removed;
 }
 
 /** Returns the definition of a keyspace, without its entries. */

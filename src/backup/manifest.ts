@@ -180,16 +180,20 @@ export function* allChunks(manifest: Manifest): Generator<Chunk, void, undefined
 }
 
 /**
- * Removes all but the newest `count` backups, and the chunks that no remaining backup needs. No other backup
- * may be running at this location, which the caller ensures with its draft. Returns the names of the removed
- * backups.
+ * Removes all but the newest `count` backups and the `pinned` ones, and the chunks that no remaining backup
+ * needs. No other backup may be running at this location, which the caller ensures with its draft. Returns
+ * the names of the removed backups.
  */
-export async function keepNewest(target: BackupTarget, count: number): Promise<string[]> {
+export async function keepNewest(
+  target: BackupTarget,
+  count: number,
+  pinned: readonly string[] = [],
+): Promise<string[]> {
   const names = await backupNames(target);
-  const old = names.slice(0, Math.max(0, names.length - count));
+  const old = names.slice(0, Math.max(0, names.length - count)).filter((name) => !pinned.includes(name));
   if (old.length === 0) return [];
   const needed = new Set<string>();
-  for (const name of names.slice(old.length)) {
+  for (const name of names.filter((one) => !old.includes(one))) {
     for (const { sha256 } of allChunks(await readManifest(target, name))) needed.add(chunkName(sha256));
   }
   // Remove the manifests before the chunks, so that every listed backup is complete.

@@ -131,6 +131,23 @@ t.test('an idle keyspace adds no files, verify finds damage, and pruning follows
   t.same(await restore('latest'), await listEntries(raw));
 });
 
+t.test('pruning keeps the last backup of an archived keyspace until the keyspace is dropped', async (t) => {
+  const { saved, raw, target, restore, startWriter } = await setUp(t);
+  await raw.set('a', 'in the backup');
+  const writer = await startWriter();
+  await raw.set('b', 'in the archive');
+  await writer.catchUp(raw.history);
+  await saved.admin.createKeyspace('other', { replicas: 1, wait: true });
+  const backUpOther = async (): Promise<number> =>
+    (await createBackup(saved, target, { ...fullBackup, keyspaces: ['other'], keep: 1 })).removed.length;
+  t.same([await backUpOther(), await backUpOther()], [0, 1]);
+  t.same(await restore('latest'), await listEntries(raw));
+  await saved.admin.dropKeyspace('default');
+  await backUpOther();
+  t.equal((await readManifests(target)).length, 1);
+  t.same(await target.list('archive'), []);
+});
+
 t.test('the archiver survives failures and restarts without a gap, and archives last writes', async (t) => {
   const { cluster, raw, target, restore, startArchiver, countPeriods } = await setUp(t);
   let failures = 0;
