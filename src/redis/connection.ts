@@ -196,10 +196,17 @@ export class Connection extends RedisSession {
     const command = this.front.commands[name];
     if (command === undefined) throw unknownCommand(name, args);
     checkArity(name, command, args);
+    if (this.transaction !== null) {
+      const part = { name, command: deferArgumentError(command, args), args };
+      this.authorize(name, command, keysOf(part.command, args));
+      this.#keep(this.transaction, part, answer);
+      return;
+    }
     const keys = keysOf(command, args);
     this.authorize(name, command, keys);
-    if (this.transaction !== null) {
-      this.#keep(this.transaction, { name, command, args }, answer);
+    if (command.isScript === true && keys.length === 0) {
+      // Its keys are unknown, so no slot's queue can keep it in order with the rest of the pipeline.
+      this.#alone(answer, () => this.onKeys(keys, async (found) => command.run(found, args, this)));
       return;
     }
     const slots = slotsOf(keys);
@@ -374,6 +381,20 @@ export class Connection extends RedisSession {
     begin?.();
     if (next === undefined && this.#isOver) this.#wire.end();
     else if (sent > 0) this.goOn();
+  }
+}
+
+/**
+ * Some commands must parse their arguments to find their keys. If that fails inside MULTI, the error belongs
+ * in the reply to EXEC, and the other commands still run.
+ */
+function deferArgumentError(command: RedisCommand, args: Request): RedisCommand {
+  try {
+    keysOf(command, args);
+    return command;
+  } catch (error) {
+    if (!(error instanceof RedisError)) throw error;
+    return { ...command, keys: noKeys, run: () => Promise.reject(error) };
   }
 }
 

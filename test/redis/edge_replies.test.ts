@@ -35,3 +35,25 @@ t.test('XREAD rejects a bad id even if the stream does not exist', async (t) => 
   t.match(await call('XREAD STREAMS none bad'), /^-ERR Invalid stream ID/);
   t.match(await call('XREAD BLOCK 0 STREAMS none bad'), /^-ERR Invalid stream ID/);
 });
+
+t.test('invalid arguments that hide the keys of a command do not abort its transaction', async (t) => {
+  for (const line of ['MULTI', 'SET k 1', 'SINTERCARD 0 k', 'INCR k']) await call(line);
+  t.equal(await call('EXEC'), '*3 +OK -ERR numkeys should be greater than 0 :2');
+});
+
+t.test('a script without declared keys keeps its place in a pipeline', async (t) => {
+  const replies = await Promise.all([
+    call('RPUSH order a'),
+    client.call('EVAL', "return redis.call('RPUSH', 'order', 'b')", '0'),
+    call('RPUSH order c'),
+  ]);
+  t.same(replies, [':1', ':2', ':3']);
+});
+
+t.test('the last value of a repeated expiry option counts', async (t) => {
+  t.equal(await call('SET k v EXAT 1 EXAT 4000000000'), '+OK');
+  t.equal(await call('EXPIRETIME k'), ':4000000000');
+  t.equal(await call('GETEX k EXAT 1 EXAT 5000000000'), '$1 v');
+  t.equal(await call('EXPIRETIME k'), ':5000000000');
+  t.equal(await call('SET k v EX 1 PX 1'), '-ERR syntax error');
+});

@@ -15,6 +15,8 @@ export interface RedisCommand {
   readonly access: 'read' | 'write' | 'both';
   /** True if the caller needs the read grant for the whole keyspace. */
   readonly readsAllKeys?: boolean;
+  /** True if the command may use other keys than those that it names. */
+  readonly isScript?: boolean;
   /** True if most calls do not need the current values, so the keys are not prefetched. */
   readonly isBlind?: boolean;
   /**

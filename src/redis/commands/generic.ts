@@ -32,8 +32,8 @@ async function countKeys(keys: Keys, args: Request): Promise<Reply> {
 function expire(name: string, unitMs: number, isLength: boolean): RedisCommand {
   return onKey('write', -3, async (keys, args) => {
     const [key = none, time = none, ...flags] = args;
-    const expiresAtMs = computeAbsoluteExpiry(parseIntegerArgument(time), unitMs, isLength ? keys.nowMs : 0, name);
     const condition = parseCondition(flags);
+    const expiresAtMs = computeAbsoluteExpiry(parseIntegerArgument(time), unitMs, isLength ? keys.nowMs : 0, name);
     const row = await keys.row(key);
     if (row === null || !condition(row.expiresAtMs || Infinity, expiresAtMs)) return 0;
     await keys.expire(key, expiresAtMs);

@@ -46,7 +46,7 @@ export function parseIntegerArgument(text: Buffer): number {
  */
 export function integerWithin(text: Buffer, from: number, problem: string): number {
   const digits = text.toString('latin1');
-  const value = int64Text.test(digits) ? Number(digits) : NaN;
+  const value = int64Text.test(digits) && isInt64(BigInt(digits)) ? Number(digits) : NaN;
   if (value >= from) return Math.min(value, Number.MAX_SAFE_INTEGER);
   throw new RedisError(problem);
 }
@@ -55,6 +55,9 @@ export function integerWithin(text: Buffer, from: number, problem: string): numb
 export function parseDatabase(text: Buffer): number {
   const index = parseIntegerArgument(text);
   if (index >= 0 && index < databases) return index;
+  if (index !== (index | 0)) {
+    throw new RedisError('ERR value is out of range, value must between -2147483648 and 2147483647');
+  }
   throw new RedisError('ERR DB index is out of range');
 }
 

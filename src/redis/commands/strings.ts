@@ -33,21 +33,23 @@ interface SetOptions {
   readonly expiresAtMs: number;
 }
 
+/** An option may be repeated, in which case its last value counts. */
 function parseSetOptions(args: Request, nowMs: number): SetOptions {
   let condition: SetOptions['condition'] = null;
   let returnsOld = false;
-  let keepsExpiry = false;
-  let expiresAtMs = 0;
+  let expiry: string | null = null;
+  let time: Buffer | null = null;
   for (let at = 2; at < args.length; at++) {
     const word = wordOf(argument(args, at));
-    const isFree = !keepsExpiry && expiresAtMs === 0;
-    if ((word === 'NX' || word === 'XX') && (condition === null || condition === word)) condition = word;
+    if ((word === 'NX' || word === 'XX') && (condition ?? word) === word) condition = word;
     else if (word === 'GET') returnsOld = true;
-    else if (word === 'KEEPTTL' && isFree) keepsExpiry = true;
-    else if (isFree && at + 1 < args.length) expiresAtMs = expiryOption(word, argument(args, ++at), nowMs, 'set');
-    else throw syntaxError();
+    else if ((expiry ?? word) === word) {
+      expiry = word;
+      if (word !== 'KEEPTTL') time = argument(args, ++at);
+    } else throw syntaxError();
   }
-  return { condition, returnsOld, keepsExpiry, expiresAtMs };
+  const expiresAtMs = expiry === null || time === null ? 0 : expiryOption(expiry, time, nowMs, 'set');
+  return { condition, returnsOld, keepsExpiry: expiry === 'KEEPTTL', expiresAtMs };
 }
 
 /** The fast path for a plain SET, with or without an expiry. */
@@ -133,15 +135,16 @@ async function setRange(keys: Keys, [key = none, offset = none, value = none]: R
 }
 
 async function getAndExpire(keys: Keys, args: Request): Promise<Reply> {
-  const [key = none, option, time] = args;
-  const old = await keys.string(key);
-  if (option !== undefined) {
-    const word = wordOf(option);
-    const isPersist = word === 'PERSIST' && time === undefined;
-    if (!isPersist && (time === undefined || args.length > 3)) throw syntaxError();
-    const expiresAtMs = isPersist ? 0 : expiryOption(word, time ?? none, keys.nowMs, 'getex');
-    if (old !== null) await keys.expire(key, expiresAtMs);
+  const [key = none, option] = args;
+  const word = wordOf(option);
+  let time: Buffer | null = null;
+  for (let at = 1; at < args.length; at++) {
+    if (wordOf(args[at]) !== word) throw syntaxError();
+    if (word !== 'PERSIST') time = argument(args, ++at);
   }
+  const expiresAtMs = time === null ? 0 : expiryOption(word, time, keys.nowMs, 'getex');
+  const old = await keys.string(key);
+  if (old !== null && option !== undefined) await keys.expire(key, expiresAtMs);
   return old?.value ?? null;
 }
 

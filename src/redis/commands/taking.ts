@@ -40,7 +40,7 @@ export function taking(how: Taking): RedisCommand {
 
 /** Parses a timeout in fractional seconds and returns milliseconds. 0 means forever. */
 function timeoutOf(text: Buffer): number {
-  const seconds = parseFloatArgument(text, 'ERR timeout is not a float or out of range');
+  const seconds = parseFloatArgument(text, 'ERR timeout is not a float or out of range', true);
   if (seconds < 0) throw new RedisError('ERR timeout is negative');
   if (seconds * 1000 > Number.MAX_SAFE_INTEGER) throw new RedisError('ERR timeout is out of range');
   return Math.ceil(seconds * 1000);

@@ -91,6 +91,7 @@ export class Scripts {
     return {
       arity: -3,
       keys: keysOfScript,
+      isScript: true,
       access,
       run: async (keys, args, caller) => {
         const [text = none, , ...rest] = args;
