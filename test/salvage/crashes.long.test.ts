@@ -1,7 +1,7 @@
 import t from 'tap';
 import { Prng } from '../../src/base/prng.js';
 import { sleep } from '../../src/base/runtime.js';
-import { type AdminClient, SkerryError } from '../../src/client/index.js';
+import { type AdminClient, type ClientMutation, type SkerryClient, SkerryError } from '../../src/client/index.js';
 import { shardsOf } from '../cluster/support.js';
 import { salvageAndRead } from './support/backups.js';
 import { CrashableCluster } from './support/crashed_cluster.js';
@@ -33,6 +33,14 @@ async function reshape(admin: AdminClient, prng: Prng): Promise<void> {
   else await admin.moveReplica({ shardId, fromStoreId, toStoreId, wait: true });
 }
 
+/** Writes in a transaction that has read a range, so that the crash also leaves range locks behind. */
+function writeAfterScan(client: SkerryClient, mutations: readonly ClientMutation[]): Promise<unknown> {
+  return client.transaction(async (tx) => {
+    await tx.count({ start: 'g', end: 'k0' });
+    for (const mutation of mutations) tx.add(mutation);
+  });
+}
+
 function ignoreTyped(error: unknown): void {
   if (!(error instanceof SkerryError)) throw error;
 }
@@ -47,6 +55,9 @@ for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
     const clients = [];
     for (const writer of writers) clients.push({ writer, client: await cluster.client('bank') });
     const admin = await cluster.clock.resolve(cluster.admin());
+    // The rows of the change log must not end up in the backup.
+    const { history } = await cluster.client('bank');
+    if (seed % 3 !== 0) await cluster.clock.resolve(history.setRetention(3_600_000));
     const { runtime } = cluster.connection();
     const state = { isRunning: true };
     // Each writer sets one key per letter to the same number, atomically.
@@ -57,7 +68,8 @@ for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
           const mutations = letters.map(
             (letter) => ({ type: 'set', key: `${letter}${writer}`, value: String(number) }) as const,
           );
-          await client.write({ mutations }).then(() => (acknowledged[writer] = number), ignoreTyped);
+          const written = writer === 0 ? writeAfterScan(client, mutations) : client.write({ mutations });
+          await written.then(() => (acknowledged[writer] = number), ignoreTyped);
           await sleep(runtime, prng.int(0, 30));
         }
       })();
@@ -84,6 +96,7 @@ for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
         `${directories.length - 1} stores suffice`,
       );
       t.equal(transactions.undetermined, 0);
+      t.equal(Object.keys(entries['bank'] ?? {}).length, letters.length * writers.length);
       for (const writer of writers) {
         const [number = 0, ...others] = new Set(
           letters.map((letter) => Number(entries['bank']?.[`${letter}${writer}`] ?? 0)),
