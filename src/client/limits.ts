@@ -99,6 +99,8 @@ export const transactionKeysMax = 131_072;
 export const transactionBytesMax = 80 * 1024 * 1024;
 /** The values that one transaction may read by key. They stay in memory until it ends. */
 export const transactionReadBytesMax = 256 * 1024 * 1024;
+/** The writes between two range reads that a transaction inserts into its sorted writes one by one. */
+export const sortedInsertionsMax = 1_024;
 /** The lists and counts of one transaction. Their entries are not limited. */
 export const transactionRangesMax = 4_096;
 /** The ranges that are validated or released concurrently. */

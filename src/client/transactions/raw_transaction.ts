@@ -114,17 +114,19 @@ export class TransactionAttempt {
   /** Scans like SkerryClient.scan(). Only the part of the range that the caller consumes is validated. */
   async *scan(options: TransactionScanOptions = {}): AsyncGenerator<DecodedRow & { key: Buffer }, void, undefined> {
     this.#checkOpen();
-    const { reverse = false, keysOnly = false } = options;
+    const { reverse = false, keysOnly = false, validate = true } = options;
     let left = options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit');
     const pageSize = check.validatePositiveInteger(options.pageSize ?? scanPageRowsDefault, 'pageSize', scanRowsMax);
     const span = this.#spanOf(options);
     if (span === null) return;
-    const buffered = this.#bufferedIn(span).sort((a, b) => (a.name < b.name === reverse ? -1 : 1));
+    const buffered = reverse ? this.#bufferedIn(span) : this.#bufferedIn(span).reverse();
     const pages = { reverse, keysOnly, pageSize: Math.min(pageSize, left + buffered.length) };
     const range = new ScannedRange(this.#context.core.keyspace.partitioning, span, reverse);
-    if (options.validate ?? true) this.reads.addRange(range);
-    for await (const [key, stored, own] of this.#merge(range, buffered, pages)) {
+    if (validate) this.reads.addRange(range);
+    for await (const [key, stored, own] of this.#merge(range, buffered, pages, validate)) {
       const row = own === undefined ? stored : this.#visibleRow(own, stored, keysOnly);
+      // The pages grow while the scan skips deleted rows, or each of them could cost a round trip.
+      if (row === null && stored !== null) pages.pageSize = Math.min(pages.pageSize + 1, scanRowsMax);
       if (row === null) continue;
       yield { ...row, key };
       if (--left === 0) return;
@@ -137,6 +139,7 @@ export class TransactionAttempt {
     range: ScannedRange,
     buffered: BufferedKey[],
     options: Parameters<typeof readPages>[2],
+    validate: boolean,
   ): AsyncGenerator<[key: Buffer, stored: DecodedRow | null, own: BufferedKey | undefined], void, undefined> {
     for await (const page of readPages(this.#context, range.requested, options)) {
       // A page that is filtered by a prefix is read in several steps.
@@ -144,7 +147,7 @@ export class TransactionAttempt {
       for (const view of page.rows) {
         // A view would keep the whole page in memory.
         const found = { key: Buffer.from(view.key), row: Buffer.from(view.row) };
-        range.add(found);
+        if (validate) range.add(found);
         const name = buffered.length === 0 ? '' : this.reads.nameOf(found.key);
         let own = buffered.at(-1);
         for (; own !== undefined && own.name !== name && own.name < name !== options.reverse; own = buffered.at(-1)) {
@@ -265,12 +268,8 @@ export class TransactionAttempt {
   }
 
   #bufferedIn({ startKey, endKey, prefix }: PrefixedSpan): BufferedKey[] {
-    const [start, end] = [startKey.toString('latin1'), endKey.toString('latin1')];
-    const found: BufferedKey[] = [];
-    for (const own of this.#writes.keys.values()) {
-      if (own.name >= start && (end === '' || own.name < end) && hasPrefix(own.key, prefix)) found.push(own);
-    }
-    return found;
+    const found = this.#writes.inRange(startKey.toString('latin1'), endKey.toString('latin1'));
+    return prefix.length === 0 ? found : found.filter(({ key }) => hasPrefix(key, prefix));
   }
 
   #checkOpen(): void {

@@ -1,7 +1,8 @@
+import { firstIndex } from '../../base/first_index.js';
 import { counterBytes, counterTag, type FoldMutation, foldCounter, type Mutation } from '../../wire/kv_codec.js';
 import type { DecodedRow } from '../../wire/row_codec.js';
 import { invalidArgument, SkerryError } from '../errors.js';
-import { transactionBytesMax, transactionKeysMax } from '../limits.js';
+import { sortedInsertionsMax, transactionBytesMax, transactionKeysMax } from '../limits.js';
 import { bytesOfMutation } from '../mutations.js';
 
 export type BufferedMutation = Exclude<Mutation, { kind: 'swap' | 'deleteRange' }>;
@@ -24,6 +25,9 @@ interface PendingRow extends DecodedRow {
 export class WriteBuffer {
   readonly keys = new Map<string, BufferedKey>();
   #bytes = 0;
+  /** The keys in order, from the first range read on. It is out of date for the names in `#unsorted`. */
+  #sorted: BufferedKey[] | null = null;
+  readonly #unsorted = new Set<string>();
   /** The earlier state of each changed key. It is kept only once there is a savepoint. */
   #undo: { readonly name: string; readonly before: BufferedKey | undefined }[] | null = null;
 
@@ -34,6 +38,27 @@ export class WriteBuffer {
     checkTransactionSize(this.keys.size + (before ? 0 : 1), this.#bytes - bytesOf(before) + bytesOf(after));
     this.#undo?.push({ name, before });
     this.#replace(name, after);
+  }
+
+  /** Returns the keys from `start` up to but excluding `end`, in order. An empty end is unbounded. */
+  inRange(start: string, end: string): BufferedKey[] {
+    const sorted = this.#sort();
+    return sorted.slice(lowerBound(sorted, start), end === '' ? sorted.length : lowerBound(sorted, end));
+  }
+
+  #sort(): readonly BufferedKey[] {
+    // Each insertion moves a part of the array, so many of them are slower than sorting again.
+    if (this.#sorted === null || this.#unsorted.size > sortedInsertionsMax) {
+      this.#sorted = [...this.keys.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
+    } else {
+      for (const name of this.#unsorted) {
+        const at = lowerBound(this.#sorted, name);
+        const own = this.keys.get(name);
+        this.#sorted.splice(at, this.#sorted[at]?.name === name ? 1 : 0, ...(own === undefined ? [] : [own]));
+      }
+    }
+    this.#unsorted.clear();
+    return this.#sorted;
   }
 
   savepoint(): number {
@@ -50,6 +75,7 @@ export class WriteBuffer {
 
   #replace(name: string, by: BufferedKey | undefined): void {
     this.#bytes += bytesOf(by) - bytesOf(this.keys.get(name));
+    if (this.#sorted !== null) this.#unsorted.add(name);
     if (by === undefined) this.keys.delete(name);
     else this.keys.set(name, by);
   }
@@ -61,6 +87,10 @@ export function checkTransactionSize(keys: number, bytes: number): void {
   const limit = keys > transactionKeysMax ? `${transactionKeysMax} keys` : `${transactionBytesMax} bytes`;
   const message = `a transaction can change at most ${limit}: split it into several transactions`;
   throw invalidArgument('mutations', 'BATCH_TOO_LARGE', message);
+}
+
+function lowerBound(sorted: readonly BufferedKey[], name: string): number {
+  return firstIndex(sorted.length, (at) => (sorted[at]?.name ?? name) >= name);
 }
 
 function bytesOf(buffered: BufferedKey | undefined): number {
