@@ -17,6 +17,8 @@ const workloads: Readonly<Record<string, string>> = {
   transaction: 'conditional writes of two keys',
   atomic: 'atomic writes within one shard and across two',
   redis: 'Redis commands compared with a Redis server that syncs every write',
+  'redis-growth': 'the time of Redis commands on collections of growing size',
+  'redis-hot-key': 'one Redis list through three stores and through one',
   groups: 'the cost of active and idle shards',
   failover: 'the time from kill -9 of a store until all shards accept writes',
   rebalance: 'adding one store and draining another',
@@ -44,7 +46,7 @@ const workloads: Readonly<Record<string, string>> = {
 const [name = '', ...args] = process.argv.slice(2);
 if (!Object.hasOwn(workloads, name)) {
   console.error(`usage: npm run bench -- WORKLOAD [options]\n`);
-  for (const [key, about] of Object.entries(workloads)) console.error(`  ${key.padEnd(12)} ${about}`);
+  for (const [key, about] of Object.entries(workloads)) console.error(`  ${key.padEnd(14)} ${about}`);
   process.exit(2);
 }
 
@@ -65,7 +67,7 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
 
 try {
   // Each workload is in the file of the same name.
-  const { run } = (await import(`./${name.replace('-', '_')}.js`)) as { readonly run: Workload };
+  const { run } = (await import(`./${name.replaceAll('-', '_')}.js`)) as { readonly run: Workload };
   await run(args);
 } catch (error) {
   if (!(error instanceof UsageError)) throw error;
