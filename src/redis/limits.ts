@@ -61,6 +61,19 @@ export const redisKeyBytesMax: number = keyBytesMax - 4;
 export const rowsInPlaceMax: number = commandOpsMax - 96;
 /** How long the elements of a new collection that are written ahead of its key are protected. */
 export const writeAheadMsMax = 10 * 60_000;
+/** The new collections of one transaction that are written ahead concurrently. */
+export const writeAheadCollectionsMax = 16;
+/** The empty ranges that a transaction remembers. A script rarely pops from more collections in turn. */
+export const emptyRangesMax = 16;
+/**
+ * The shape of a sorted set's rank index. A rank reads one node per level and part of a bucket, and a write
+ * rewrites one node per level. A build step blocks its slot for about as long as a read of its elements.
+ */
+export const rankIndexShape = { bucketElementsMax: 128, nodeChildrenMax: 64, buildStepElements: 4_096 };
+/** The sorted sets whose rank index a store builds concurrently. */
+export const indexBuildsMax = 4;
+/** The first page of a search in a list. Each further page is larger, up to scannedRowsMax. */
+export const searchPageRowsMin = 32;
 /**
  * The entries that an approximate trim of a stream (`~`) removes without LIMIT. Redis has the same default.
  */

@@ -18,6 +18,7 @@ import { areaOf, slots } from './data/rows.js';
 import { Cursors } from './cursors.js';
 import type { Front } from './front.js';
 import { Garbage } from './garbage.js';
+import { IndexBuilds } from './index_builds.js';
 import { closeGraceMs, shardsFirst } from './limits.js';
 import { Nodes } from './nodes.js';
 import { Peers } from './peers.js';
@@ -137,7 +138,14 @@ export class RedisServer {
     const nodes = new Nodes({ storeId, address }, client, runtime, logger);
     const garbage = new Garbage(client, runtime, logger);
     const { clusterVersion } = this.#options;
-    const queues = new SlotQueues({ client, runtime, clusterVersion, discard: (elements) => garbage.add(elements) });
+    const queues: SlotQueues = new SlotQueues({
+      client,
+      runtime,
+      clusterVersion,
+      discard: (elements) => garbage.add(elements),
+      buildIndex: (key, database) => indexBuilds.add(key, database),
+    });
+    const indexBuilds = new IndexBuilds(queues, logger);
     nodes.start();
     garbage.start(() => nodes.isFirst());
     logger.info({ address, keyspace: cluster.keyspace }, 'serving Redis clients');
@@ -147,6 +155,7 @@ export class RedisServer {
     const peers = new Peers(nodes, dialler, runtime, logger);
     this.#endings.push(
       () => garbage.stop(),
+      () => indexBuilds.stop(),
       () => nodes.stop(),
       () => peers.close(),
     );

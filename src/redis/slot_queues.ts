@@ -2,7 +2,7 @@ import type { Runtime } from '../base/runtime.js';
 import { must } from '../base/assert.js';
 import { type SkerryClient, SkerryError, type SkerryErrorCode } from '../client/index.js';
 import type { RedisCommand } from './commands/command.js';
-import { checkWritable, RowTransaction, type RedisRow } from './data/row_transaction.js';
+import { checkWritable, RowTransaction, type RedisRow, type RowTransactionOptions } from './data/row_transaction.js';
 import { Keys } from './data/keys.js';
 import { keyRow, keyRowIn } from './data/rows.js';
 import { commandMsMax, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
@@ -40,13 +40,11 @@ export interface Task {
   readonly settle: (reply: Reply) => void;
 }
 
-export interface SlotQueuesOptions {
+export interface SlotQueuesOptions extends Pick<RowTransactionOptions, 'discard' | 'buildIndex'> {
   readonly client: SkerryClient;
   readonly runtime: Runtime;
   /** Returns the active cluster version. */
   readonly clusterVersion: () => number;
-  /** Receives the element prefixes of deleted collections. */
-  readonly discard: (elements: Buffer) => void;
 }
 
 /**
@@ -187,9 +185,14 @@ export class SlotQueues {
   }
 
   async #transact(tasks: readonly Task[], writesAhead: boolean): Promise<Reply[]> {
-    const { client, runtime, discard } = this.#options;
+    const { client, runtime, discard, buildIndex } = this.#options;
     const clusterVersion = this.#options.clusterVersion();
-    const transactionOptions = { discard, clusterVersion, writeAheadClient: writesAhead ? client : undefined };
+    const transactionOptions = {
+      discard,
+      buildIndex,
+      clusterVersion,
+      writeAheadClient: writesAhead ? client : undefined,
+    };
     const rows = tasks.flatMap(knownRows);
     const { value } = await client.transaction(
       async (transaction) => {
@@ -201,6 +204,7 @@ export class SlotQueues {
           const keys = new Keys(tx, runtime, task.database);
           replies.push(await tx.runAtomically(() => task.run(keys)));
         }
+        await tx.flush();
         tx.end();
         return { tx, replies };
       },

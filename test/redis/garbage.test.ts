@@ -82,6 +82,7 @@ t.test(
         set.save();
         return null;
       });
+      await tx.flush();
       await redis.set('s', 'came first');
       throw new Error('no commit');
     });

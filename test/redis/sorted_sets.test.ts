@@ -163,3 +163,11 @@ t.test('adds and removes thousands of elements at once, and keeps the expiry', a
   t.same(await redis.zrange('z', 0, -1), ['0', '1']);
   t.ok((await redis.ttl('z')) > 0);
 });
+
+t.test('a member of the largest size has a rank, and a longer name is a valid bound', async (t) => {
+  const longest = 'm'.repeat(4_072);
+  await redis.zadd('z', 0, 'a', 0, longest, 0, 'z');
+  t.equal(await redis.zrevrank('z', longest), 1);
+  t.equal(await redis.zlexcount('z', `[${longest}m`, '+'), 1);
+  t.same(await redis.zrangebylex('z', '-', `[${longest}`), ['a', longest]);
+});

@@ -119,7 +119,7 @@ async function readScores(keys: Keys, [key = none, ...names]: Request): Promise<
   return scores.map((score) => (score === null ? null : new Double(score)));
 }
 
-/** ZRANK and ZREVRANK. They scan all elements that precede the given one. */
+/** ZRANK and ZREVRANK. */
 function rank(reverse: boolean): RedisCommand {
   return onKey('read', -3, async (keys, [key = none, name = none, option, more]) => {
     const hasScore = wordOf(option) === 'WITHSCORE';

@@ -94,7 +94,8 @@ export class Dictionary extends Collection {
   async all(keysOnly = false): Promise<Element[]> {
     const found: Element[] = [];
     for await (const { name, value } of this.scan(0, Math.min(this.size, scannedRowsMax), keysOnly)) {
-      found.push({ name: this.keep(name), value: this.keep(value) });
+      // After a full page, the scan would need another round trip to find its end.
+      if (found.push({ name: this.keep(name), value: this.keep(value) }) === this.size) break;
     }
     return found;
   }

@@ -1,7 +1,12 @@
-import { scannedRowsMax } from '../limits.js';
+import { scannedRowsMax, searchPageRowsMin } from '../limits.js';
 import { Collection, type Keys } from './keys.js';
 
 export type Side = 'left' | 'right';
+
+interface Indexed {
+  readonly index: number;
+  readonly value: Buffer;
+}
 
 const positionBytes = 6;
 /** This bias makes negative positions sort correctly as unsigned bytes. */
@@ -52,16 +57,23 @@ export class RedisList extends Collection {
       const value = await this.at(from);
       return value === null ? values : [value];
     }
-    for await (const { value } of this.scan(from, count)) values.push(this.keep(value));
+    for await (const { value } of this.#scanPart(from, count, false)) values.push(this.keep(value));
     return values;
   }
 
-  /** Scans forward from an index, or with `reverse` backward from the element before it. */
-  async *scan(
-    from: number,
-    count: number,
-    reverse = false,
-  ): AsyncGenerator<{ readonly index: number; readonly value: Buffer }, void, undefined> {
+  /**
+   * Scans forward from an index, or with `reverse` backward from the element before it. The pages grow, so a
+   * search that ends early reads little.
+   */
+  async *scan(from: number, count: number, reverse = false): AsyncGenerator<Indexed, void, undefined> {
+    for (let passed = 0; passed < count;) {
+      const rows = Math.min(Math.max(3 * passed, searchPageRowsMin), count - passed);
+      yield* this.#scanPart(reverse ? from - passed : from + passed, rows, reverse);
+      passed += rows;
+    }
+  }
+
+  async *#scanPart(from: number, count: number, reverse: boolean): AsyncGenerator<Indexed, void, undefined> {
     if (count === 0) return;
     const begin = reverse ? from - count : from;
     const range = { prefix: this.head.elements, start: this.#rowKey(begin), end: this.#rowKey(begin + count) };
@@ -70,6 +82,8 @@ export class RedisList extends Collection {
     for await (const { value } of this.keys.tx.scan({ ...range, reverse, pageSize })) {
       yield { index, value };
       index += reverse ? -1 : 1;
+      // After a full page, the scan would need another round trip to find its end.
+      if (index < begin || index === begin + count) return;
     }
   }
 

@@ -1,7 +1,10 @@
 import { initialClusterVersion, redisLayoutVersion } from '../../base/cluster_version.js';
+import { endOfPrefix } from '../../base/encoded_key.js';
+import { keyBytesMax } from '../../base/limits.js';
 import type { ClientMutation, RawTransaction, SkerryClient } from '../../client/index.js';
 import { argumentOverheadBytes, cachedElementsMax, commandMemoryBytesMax, rowsInPlaceMax } from '../limits.js';
 import { RedisError, type Reply } from '../protocol/reply.js';
+import { EmptyRanges, type NamedRange } from './empty_ranges.js';
 import { MemoryBudget } from './memory_budget.js';
 import { databaseOfRow, nameOf } from './rows.js';
 import { WriteAhead } from './write_ahead.js';
@@ -14,7 +17,10 @@ export interface RedisRow {
   readonly expiresAtMs: number;
 }
 
-/** The rows with a prefix, optionally limited to the range from `start` up to but excluding `end`. */
+/**
+ * The rows with a prefix, optionally limited to the range from `start` up to but excluding `end`. A scan of a
+ * collection's elements must have a prefix.
+ */
 export interface RedisRowRange {
   readonly prefix?: Buffer | undefined;
   readonly start?: Buffer | undefined;
@@ -28,6 +34,8 @@ export interface RedisRowRange {
 export interface RowTransactionOptions {
   /** Receives the element prefixes of deleted collections. */
   readonly discard: (elements: Buffer) => void;
+  /** Receives the sorted sets whose rank index a command found missing or incomplete. */
+  readonly buildIndex?: ((key: Buffer, database: number) => void) | undefined;
   /** The active cluster version. Default: the version of a cluster that has never been raised. */
   readonly clusterVersion?: number | undefined;
   /**
@@ -36,6 +44,13 @@ export interface RowTransactionOptions {
    */
   readonly writeAheadClient?: SkerryClient | undefined;
 }
+
+/** Writes to a collection that are collected over several commands. */
+export interface DeferredWrites {
+  write(): Promise<void>;
+}
+
+type ScannedRows = AsyncGenerator<RedisRow & { readonly key: Buffer }, void, undefined>;
 
 const unvalidated = { validate: false } as const;
 
@@ -52,9 +67,16 @@ export class RowTransaction {
   readonly clusterVersion: number;
   readonly #transaction: RawTransaction;
   readonly #discard: RowTransactionOptions['discard'];
+  readonly #buildIndex: RowTransactionOptions['buildIndex'];
   readonly #writeAhead: WriteAhead | null;
   /** The results of cachedElement() for rows that have not been written since. */
   readonly #cached = new Map<string, RedisRow | null>();
+  /** By element prefix. `writing` is set while the writes are in progress. */
+  readonly #deferred = new Map<string, { readonly writes: DeferredWrites; writing: Promise<void> | null }>();
+  /** Created by the first delete. */
+  #emptyRanges: EmptyRanges | null = null;
+  /** The undo log of the state that the client's transaction does not hold. */
+  readonly #undo: (() => void)[] = [];
   /** Callbacks that run after the commit. */
   readonly #effects: (() => void)[] = [];
   /** The memory of all rows written since the last savepoints were released, including overwritten ones. */
@@ -67,7 +89,9 @@ export class RowTransaction {
   /** True if a command has read several rows, which must form a consistent snapshot. */
   #needsValidation = false;
 
-  constructor(transaction: RawTransaction, { discard, clusterVersion, writeAheadClient }: RowTransactionOptions) {
+  constructor(transaction: RawTransaction, options: RowTransactionOptions) {
+    const { discard, buildIndex, clusterVersion, writeAheadClient } = options;
+    this.#buildIndex = buildIndex;
     this.clusterVersion = clusterVersion ?? initialClusterVersion.active;
     this.#transaction = transaction;
     this.#discard = discard;
@@ -85,14 +109,14 @@ export class RowTransaction {
   async runAtomically(command: () => Reply | Promise<Reply>): Promise<Reply> {
     const savepoint = this.#transaction.savepoint();
     const effects = this.#effects.length;
+    const undoSteps = this.#undo.length;
     try {
-      const reply = await command();
-      if (this.#writeAhead !== null) await this.#writeAhead.flush();
-      return reply;
+      return await command();
     } catch (error) {
       if (!(error instanceof RedisError)) throw error;
-      this.#writeAhead?.clear();
       this.#cached.clear();
+      for (const undo of this.#undo.splice(undoSteps).reverse()) undo();
+      this.#emptyRanges?.clear();
       this.#transaction.rollBackTo(savepoint);
       this.#effects.length = effects;
       return error;
@@ -102,10 +126,55 @@ export class RowTransaction {
   /** Frees the undo log. The changes made so far can no longer be rolled back. */
   releaseSavepoints(): void {
     this.#transaction.releaseSavepoints();
+    this.#undo.length = 0;
     this.#undoBytes = 0;
   }
 
-  /** Call it after the last command. It saves the validation of a lone read that cannot be inconsistent. */
+  /** Runs `undo` if the current command is rolled back. */
+  onRollback(undo: () => void): void {
+    this.#undo.push(undo);
+  }
+
+  /** Returns the deferred writes of the collection with this element prefix, and creates them if needed. */
+  defer(elements: Buffer, create: () => DeferredWrites): DeferredWrites {
+    const name = nameOf(elements);
+    const existing = this.#deferred.get(name);
+    if (existing !== undefined) return existing.writes;
+    const writes = create();
+    this.#deferred.set(name, { writes, writing: null });
+    this.onRollback(() => this.#deferred.delete(name));
+    return writes;
+  }
+
+  /** Carries out the deferred writes of a collection. Call it before reading the rows that they change. */
+  async writeDeferred(elements: Buffer): Promise<void> {
+    const name = nameOf(elements);
+    const deferred = this.#deferred.get(name);
+    if (deferred === undefined) return;
+    deferred.writing ??= deferred.writes
+      .write()
+      .then(() => this.#removeDeferred(name))
+      .finally(() => (deferred.writing = null));
+    await deferred.writing;
+  }
+
+  #removeDeferred(name: string): void {
+    const deferred = this.#deferred.get(name);
+    if (deferred === undefined) return;
+    this.#deferred.delete(name);
+    this.onRollback(() => this.#deferred.set(name, deferred));
+  }
+
+  /** Call it after the last command, to carry out the deferred writes and those ahead of the commit. */
+  async flush(): Promise<void> {
+    if (this.#deferred.size > 0) {
+      this.releaseSavepoints();
+      await Promise.all(Array.from(this.#deferred.keys(), (name) => this.writeDeferred(Buffer.from(name, 'latin1'))));
+    }
+    if (this.#writeAhead !== null) await this.#writeAhead.flush();
+  }
+
+  /** Call it after flush(). It saves the validation of a lone read that cannot be inconsistent. */
   end(): void {
     if (this.#commands === 1 && !this.#needsValidation) this.#transaction.declareConsistent();
   }
@@ -130,10 +199,13 @@ export class RowTransaction {
   }
 
   /** Reads element rows. They are not added to the read set. */
-  elements(keys: readonly Buffer[]): Promise<(RedisRow | null)[]> {
+  async elements(keys: readonly Buffer[]): Promise<(RedisRow | null)[]> {
     this.#needsValidation = true;
-    this.#writeAhead?.moveToTransaction();
-    return this.#transaction.getEntries(keys, unvalidated);
+    const writeAhead = this.#writeAhead;
+    if (writeAhead === null) return this.#transaction.getEntries(keys, unvalidated);
+    const others = keys.filter((key) => !writeAhead.has(key));
+    const found = (await this.#transaction.getEntries(others, unvalidated)).reverse();
+    return keys.map((key) => (writeAhead.has(key) ? writeAhead.get(key) : (found.pop() ?? null)));
   }
 
   /**
@@ -143,7 +215,7 @@ export class RowTransaction {
    * transaction in which another command reads the key.
    */
   async element(key: Buffer): Promise<RedisRow | null> {
-    this.#writeAhead?.moveToTransaction();
+    if (this.#writeAhead?.has(key) === true) return this.#writeAhead.get(key);
     const found = await this.#transaction.getEntry(key, unvalidated);
     this.#needsValidation ||= this.#hasReadElement || this.#keyReads > 1 || found === null;
     this.#hasReadElement = true;
@@ -162,10 +234,42 @@ export class RowTransaction {
   }
 
   /** Scans rows in order, including the transaction's own writes. They are not added to the read set. */
-  scan(range: RedisRowRange): AsyncGenerator<RedisRow & { readonly key: Buffer }, void, undefined> {
+  scan(range: RedisRowRange): ScannedRows {
     this.#needsValidation = true;
-    this.#writeAhead?.moveToTransaction();
-    return this.#transaction.scan({ ...range, ...unvalidated });
+    const { prefix } = range;
+    const isPlain = this.#deferred.size === 0 && this.#writeAhead === null && this.#emptyRanges === null;
+    if (isPlain || prefix === undefined) return this.#scanStored(range);
+    return this.#scanCollection(prefix, range);
+  }
+
+  #scanStored(range: RedisRowRange): ScannedRows {
+    return this.#transaction.scan({ ...range, start: shorten(range.start), end: shorten(range.end), ...unvalidated });
+  }
+
+  async *#scanCollection(prefix: Buffer, range: RedisRowRange): ScannedRows {
+    // A scan of the bare element prefix, as in COPY, includes the rows that deferred writes change.
+    await this.writeDeferred(prefix);
+    const { reverse = false } = range;
+    const whole = boundsOf(prefix, range);
+    if (this.#writeAhead?.has(prefix) === true) {
+      yield* this.#writeAhead.scan(prefix, whole, reverse);
+      return;
+    }
+    const empty = this.#emptyRanges;
+    const { start, end } = empty?.narrow(whole, reverse) ?? whole;
+    if (start >= end) return;
+    const version = empty?.version ?? 0;
+    const bounds = { start: Buffer.from(start, 'latin1'), end: Buffer.from(end, 'latin1') };
+    let isFirst = true;
+    for await (const row of this.#scanStored({ ...range, ...bounds })) {
+      if (isFirst) {
+        const name = nameOf(row.key);
+        empty?.add(reverse ? { ...whole, start: `${name}\0` } : { ...whole, end: name }, version);
+      }
+      isFirst = false;
+      yield row;
+    }
+    if (isFirst) empty?.add(whole, version);
   }
 
   /**
@@ -176,15 +280,23 @@ export class RowTransaction {
   set(key: Buffer, row: RedisRow | null, newCollection?: Buffer): void {
     if (this.clusterVersion < redisLayoutVersion) checkWritable(databaseOfRow(key), this.clusterVersion);
     this.#undoBytes += argumentOverheadBytes + key.length + (row?.value.length ?? 0);
-    if (this.#undoBytes > commandMemoryBytesMax) {
+    if (Math.max(this.#undoBytes, this.#writeAhead?.bytes ?? 0) > commandMemoryBytesMax) {
       throw new RedisError(
         `ERR the operation needs more than ${commandMemoryBytesMax} bytes of memory; split it into parts`,
       );
     }
     if (this.#cached.size > 0) this.#cached.delete(nameOf(key));
-    const mutation = mutationOf(key, row);
-    if (this.#writeAhead === null || newCollection === undefined) this.#transaction.add(mutation);
-    else this.#writeAhead.add(newCollection, mutation);
+    if (row === null) this.#emptyRanges ??= new EmptyRanges();
+    else this.#emptyRanges?.fill(key);
+    const writeAhead = this.#writeAhead;
+    if (newCollection !== undefined) writeAhead?.addCollection(newCollection);
+    if (writeAhead?.has(key) === true) {
+      const previous = writeAhead.set(
+        key,
+        row && { key, value: row.value, tag: row.tag, expiresAtMs: row.expiresAtMs },
+      );
+      this.onRollback(() => writeAhead.set(key, previous));
+    } else this.#transaction.add(mutationOf(key, row));
   }
 
   delete(key: Buffer): void {
@@ -198,7 +310,13 @@ export class RowTransaction {
 
   /** Schedules the elements with this prefix for garbage collection after the commit. */
   discard(elements: Buffer): void {
+    this.#removeDeferred(nameOf(elements));
     this.afterCommit(() => this.#discard(elements));
+  }
+
+  /** Schedules the build of a sorted set's rank index after the commit, if the cluster version allows it. */
+  requestIndex(key: Buffer, database: number): void {
+    if (this.clusterVersion >= redisLayoutVersion) this.afterCommit(() => this.#buildIndex?.(key, database));
   }
 
   /** Runs `effect` after a successful commit, and never otherwise. */
@@ -218,6 +336,19 @@ export function checkWritable(database: number, clusterVersion: number): void {
     `ERR database ${database} needs cluster version ${redisLayoutVersion}, but the cluster has version ` +
       `${clusterVersion}: use database 0, or upgrade all servers (docs/upgrading.md)`,
   );
+}
+
+/** Returns an equivalent bound that the client accepts. No row is longer than keyBytesMax. */
+function shorten(bound: Buffer | undefined): Buffer | undefined {
+  return bound === undefined || bound.length <= keyBytesMax ? bound : endOfPrefix(bound.subarray(0, keyBytesMax));
+}
+
+function boundsOf(prefix: Buffer, { start, end }: RedisRowRange): NamedRange {
+  const prefixEnd = endOfPrefix(prefix);
+  return {
+    start: nameOf(start !== undefined && start.compare(prefix) > 0 ? start : prefix),
+    end: nameOf(end !== undefined && end.compare(prefixEnd) < 0 ? end : prefixEnd),
+  };
 }
 
 function mutationOf(key: Buffer, row: RedisRow | null): ClientMutation & { readonly key: Buffer } {

@@ -77,6 +77,13 @@ export function collectionOfRow(row: Buffer): { readonly key: Buffer; readonly g
   return { key: row.subarray(keyAt, keyEnd), generation: row.subarray(keyEnd, keyEnd + generationBytes) };
 }
 
+/** Returns the element prefix with which a row key or prefix starts, or null if it has none. */
+export function elementsOfRow(row: Buffer): Buffer | null {
+  if (row[areaAt] !== elementArea || row.length < areaBytes + 2) return null;
+  const length = areaBytes + 2 + row.readUInt16BE(areaBytes) + generationBytes;
+  return row.length < length ? null : row.subarray(0, length);
+}
+
 /** Converts a row key or prefix to a string for use as a Map key. */
 export function nameOf(row: Buffer): string {
   return row.toString('latin1');

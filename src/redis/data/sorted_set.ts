@@ -1,7 +1,12 @@
-import { scannedRowsMax } from '../limits.js';
+import { assert } from '../../base/assert.js';
+import { rankIndexShape, scannedRowsMax } from '../limits.js';
 import { Dictionary, noValue } from './dictionary.js';
-import { countUpTo } from './row_transaction.js';
+import type { Head } from './head.js';
 import type { Keys } from './keys.js';
+import { type Bucket, lastPosition, RankIndex, type RankIndexShape, scoreArea } from './rank_index.js';
+import type { RankNode } from './rank_node.js';
+import { RankUpdates } from './rank_updates.js';
+import { nameOf } from './rows.js';
 
 export interface Scored {
   readonly name: Buffer;
@@ -17,7 +22,7 @@ export interface Part {
   readonly end: Buffer | null;
 }
 
-const area = Buffer.of(1);
+const area = Buffer.of(scoreArea);
 const scoreBytes = 8;
 const signBit = 2n ** 63n;
 const allBits = 2n ** 64n - 1n;
@@ -31,12 +36,21 @@ const nothing: Part = { start: Buffer.alloc(0), end: Buffer.alloc(0) };
  *
  *   1 ‖ score u64 ‖ name ─▶ nothing
  *
- * A range by score or by name is therefore a range of rows. Ranks are not stored: computing a rank or seeking
- * to one scans all preceding elements.
+ * A range by score or by name is therefore a range of rows. A large set also has a rank index
+ * (rank_index.ts), with which it counts the elements of a range or skips them without reading them.
  */
 export class SortedSet extends Dictionary {
   /** The prefix of the score index. */
   readonly #prefix = Buffer.concat([this.head.elements, area]);
+  readonly #shape: RankIndexShape;
+  readonly #index: RankIndex;
+
+  /** All users of a set must pass the same `shape`. Tests pass small ones. */
+  constructor(keys: Keys, head: Head, shape: RankIndexShape = rankIndexShape) {
+    super(keys, head);
+    this.#shape = shape;
+    this.#index = new RankIndex(keys.tx, head.elements, shape);
+  }
 
   /** @throws RedisError WRONGTYPE */
   static override async open(keys: Keys, key: Buffer): Promise<SortedSet> {
@@ -50,14 +64,15 @@ export class SortedSet extends Dictionary {
 
   /** `old` is the element's current score, or null if it is new. */
   setScore(name: Buffer, score: number, old: number | null): void {
-    if (old !== null) this.deleteRow(this.#scoreRow(name, old));
+    const updates = this.#rankUpdates();
     this.set(name, placeOf(score), old === null);
-    this.setRow(this.#scoreRow(name, score), noValue);
+    if (old !== null) this.#changeScoreRow(updates, { name, score: old }, -1);
+    this.#changeScoreRow(updates, { name, score }, 1);
   }
 
-  deleteScored({ name, score }: Scored): void {
-    this.deleteRow(this.#scoreRow(name, score));
-    this.delete(name);
+  deleteScored(element: Scored): void {
+    this.#changeScoreRow(this.#rankUpdates(), element, -1);
+    this.delete(element.name);
   }
 
   /** Scans a range in ascending order, or in descending order with `reverse`. */
@@ -82,10 +97,28 @@ export class SortedSet extends Dictionary {
   }
 
   count(part: Part): Promise<number> {
-    return countUpTo(Infinity, this.inOrder(part));
+    return this.#count(part);
   }
 
-  /** Returns `count` elements starting at a rank. It scans from the nearer end. */
+  async #count(part: Part, knownRoot?: RankNode): Promise<number> {
+    const [start, end] = [nameOf(part.start), part.end && nameOf(part.end)];
+    if (this.size === 0 || (end !== null && start >= end)) return 0;
+    if (start === '' && end === null) return this.size;
+    const root = knownRoot ?? (await this.#root());
+    if (root === null) return this.#index.countByScan(start, end);
+    const [first, last] = await Promise.all([
+      start === '' ? { start, end: start, before: 0, count: 0 } : this.#findBucket(root, start),
+      end === null ? null : this.#findBucket(root, end),
+    ]);
+    if (first.end === null || (end !== null && end < first.end)) return this.#index.countByScan(start, end);
+    const [inFirst, inLast] = await Promise.all([
+      this.#index.countByScan(start, first.end),
+      last === null ? 0 : this.#index.countByScan(last.start, end),
+    ]);
+    return inFirst + (last?.before ?? this.size) - (first.before + first.count) + inLast;
+  }
+
+  /** Returns `count` elements starting at a rank. It counts from the nearer end. */
   async slice(from: number, count: number, reverse = false): Promise<Scored[]> {
     const taken = Math.min(count, this.size - from);
     if (taken <= 0) return [];
@@ -117,6 +150,32 @@ export class SortedSet extends Dictionary {
 
   /** Returns up to `count` elements of a range after skipping the first `skipped`. */
   async take(part: Part, skipped: number, count: number, reverse: boolean): Promise<Scored[]> {
+    if (skipped >= this.size) return [];
+    const root = skipped > this.#shape.bucketElementsMax ? await this.#root() : null;
+    if (root === null) return this.#takeByScan(part, skipped, count, reverse);
+    const before = await this.#count({ start: everything.start, end: reverse ? part.end : part.start }, root);
+    const rank = reverse ? before - 1 - skipped : before + skipped;
+    if (rank < 0 || rank >= this.size) return [];
+    const bucket = await this.#findBucket(root, rank);
+    const offset = rank - bucket.before;
+    if (!reverse)
+      return this.#takeByScan({ ...part, start: Buffer.from(bucket.start, 'latin1') }, offset, count, false);
+    const end = bucket.end === null ? null : Buffer.from(bucket.end, 'latin1');
+    return this.#takeByScan({ ...part, end }, bucket.count - 1 - offset, count, true);
+  }
+
+  /** Runs one step of the build of the rank index. Returns false if the index was already complete. */
+  async extendIndex(): Promise<boolean> {
+    const { bucketElementsMax } = this.#shape;
+    const root = await this.#root();
+    const unindexed = root === null ? this.size : (await this.#index.find(root, lastPosition)).count;
+    if (unindexed <= bucketElementsMax) return false;
+    this.#rankUpdates().add({ position: lastPosition, delta: 0 });
+    this.save();
+    return true;
+  }
+
+  async #takeByScan(part: Part, skipped: number, count: number, reverse: boolean): Promise<Scored[]> {
     const found: Scored[] = [];
     let at = 0;
     for await (const { name, score } of this.inOrder(part, reverse, skipped + count)) {
@@ -126,8 +185,36 @@ export class SortedSet extends Dictionary {
     return found;
   }
 
-  #scoreRow(name: Buffer, score: number): Buffer {
-    return Buffer.concat([this.#prefix, placeOf(score), name]);
+  /** Returns the current root of the rank index, or null if the set has no index. */
+  async #root(): Promise<RankNode | null> {
+    if (this.size <= this.#shape.bucketElementsMax) return null;
+    await this.keys.tx.writeDeferred(this.head.elements);
+    const root = await this.#index.root();
+    if (root === null) this.keys.tx.requestIndex(this.head.key, this.keys.database);
+    return root;
+  }
+
+  async #findBucket(root: RankNode, wanted: string | number): Promise<Bucket> {
+    const bucket = await this.#index.find(root, wanted);
+    if (bucket.count > this.#shape.bucketElementsMax) this.keys.tx.requestIndex(this.head.key, this.keys.database);
+    return bucket;
+  }
+
+  /** Adds or removes a score row. */
+  #changeScoreRow(updates: RankUpdates, { name, score }: Scored, delta: 1 | -1): void {
+    const row = Buffer.concat([this.#prefix, placeOf(score), name]);
+    updates.add({ position: row.toString('latin1', this.#prefix.length), delta });
+    if (delta === 1) this.setRow(row, noValue);
+    else this.deleteRow(row);
+  }
+
+  /** Call it before the size changes. */
+  #rankUpdates(): RankUpdates {
+    const { tx } = this.keys;
+    const { elements } = this.head;
+    const updates = tx.defer(elements, () => new RankUpdates(tx, elements, this.size, this.#shape));
+    assert(updates instanceof RankUpdates, 'a sorted set defers only the updates of its rank index');
+    return updates;
   }
 }
 

@@ -1,65 +1,107 @@
+import { BTree } from '../../base/btree.js';
+import { forEachBounded } from '../../client/bounded.js';
 import { type ClientMutation, type RawTransaction, type SkerryClient, SkerryError } from '../../client/index.js';
-import { rowsInPlaceMax, writeAheadMsMax } from '../limits.js';
-import { nameOf } from './rows.js';
+import { argumentOverheadBytes, rowsInPlaceMax, writeAheadCollectionsMax, writeAheadMsMax } from '../limits.js';
+import type { NamedRange } from './empty_ranges.js';
+import { elementsOfRow, nameOf } from './rows.js';
+
+export interface StagedRow {
+  readonly key: Buffer;
+  readonly value: Buffer;
+  readonly tag: number;
+  readonly expiresAtMs: number;
+}
+
+/** A marker costs the commit a check and a delete, so it saves nothing for this many rows. */
+const markerRows = 2;
 
 /**
  * Writes the elements of new collections outside of a transaction that cannot hold them, either because of
  * their number or because the cluster version does not allow large transactions yet.
  *
- * The elements are invisible until the commit adds the key that refers to them. Meanwhile a marker row, whose
- * key is the bare element prefix, protects them from garbage collection (garbage.ts). If the marker is gone
- * by then, the commit fails.
+ * The stores have no rows of a new collection, so its rows are staged and read in memory until all commands
+ * have run. They are then written, but remain invisible until the commit adds the key that refers to them.
+ * Meanwhile a marker row, whose key is the bare element prefix, protects them from garbage collection
+ * (garbage.ts). If the marker is gone by then, the commit fails.
  */
 export class WriteAhead {
+  /** The memory of the staged rows. */
+  bytes = 0;
   readonly #client: SkerryClient;
   readonly #transaction: RawTransaction;
-  /** The last mutation of each row that the current command has written, by element prefix. */
-  readonly #staged = new Map<Buffer, Map<string, ClientMutation>>();
-  /** Collections with rows in the transaction. Those would hide newer rows that are written ahead. */
-  readonly #inTransaction = new Set<Buffer>();
+  /** The rows of the new collections, by element prefix. */
+  readonly #staged = new Map<string, BTree<string, StagedRow>>();
 
   constructor(client: SkerryClient, transaction: RawTransaction) {
     this.#client = client;
     this.#transaction = transaction;
   }
 
-  add(elements: Buffer, mutation: ClientMutation & { readonly key: Buffer }): void {
-    if (this.#inTransaction.has(elements)) {
-      this.#transaction.add(mutation);
-      return;
+  /** Stages the rows with this prefix from now on. */
+  addCollection(elements: Buffer): void {
+    const name = nameOf(elements);
+    if (!this.#staged.has(name)) this.#staged.set(name, new BTree());
+  }
+
+  /** Returns whether a row key or prefix belongs to a new collection. */
+  has(key: Buffer): boolean {
+    return this.#rowsAround(key) !== undefined;
+  }
+
+  get(key: Buffer): StagedRow | null {
+    return this.#rowsAround(key)?.get(nameOf(key)) ?? null;
+  }
+
+  /** A null row is a delete. Returns the previous row. */
+  set(key: Buffer, row: StagedRow | null): StagedRow | null {
+    const rows = this.#rowsAround(key);
+    const name = nameOf(key);
+    const previous = rows?.get(name) ?? null;
+    if (row === null) rows?.delete(name);
+    else rows?.set(name, row);
+    this.bytes += sizeOfRow(row) - sizeOfRow(previous);
+    return previous;
+  }
+
+  /** Scans a range within the collection that `prefix` belongs to. */
+  *scan(prefix: Buffer, { start, end }: NamedRange, reverse: boolean): Generator<StagedRow, void, undefined> {
+    // Like the client's scan, it does not see the writes that follow its start. A clone takes constant time.
+    const rows = this.#rowsAround(prefix)?.clone();
+    let pair = reverse ? rows?.nextLowerPair(end) : rows?.getPairOrNextHigher(start);
+    while (pair !== undefined && pair[0] >= start && pair[0] < end) {
+      yield pair[1];
+      pair = reverse ? rows?.nextLowerPair(pair[0]) : rows?.nextHigherPair(pair[0]);
     }
-    const rows = this.#staged.get(elements) ?? new Map<string, ClientMutation>();
-    this.#staged.set(elements, rows.set(nameOf(mutation.key), mutation));
   }
 
-  /** Makes the staged rows visible to a read of the command that wrote them. */
-  moveToTransaction(): void {
-    for (const [elements, rows] of this.#staged) {
-      this.#inTransaction.add(elements);
-      for (const mutation of rows.values()) this.#transaction.add(mutation);
-    }
-    this.clear();
-  }
-
-  clear(): void {
-    this.#staged.clear();
-  }
-
-  /** Writes the staged rows. */
+  /** Writes the staged rows. Call it once, after the last command. */
   async flush(): Promise<void> {
-    for (const [marker, rows] of this.#staged) {
-      const mark: ClientMutation = { type: 'set', key: marker, value: Buffer.alloc(0), expireInMs: writeAheadMsMax };
-      const marked = await this.#client.write({ mutations: [mark] });
-      if (!marked.ok) throw markerLostError();
-      const mutations = [...rows.values()];
-      for (let at = 0; at < mutations.length; at += rowsInPlaceMax) {
-        await this.#client.batchWrite(mutations.slice(at, at + rowsInPlaceMax));
-      }
-      this.#transaction.require(marker, marked.revision, markerLostError);
-      this.#transaction.add({ type: 'delete', key: marker });
-    }
-    this.clear();
+    await forEachBounded([...this.#staged], writeAheadCollectionsMax, async ([name, rows]) => {
+      const mutations = rows.valuesArray().map((row): ClientMutation => ({ ...row, type: 'set' }));
+      if (mutations.length > markerRows) await this.#write(Buffer.from(name, 'latin1'), mutations);
+      else for (const mutation of mutations) this.#transaction.add(mutation);
+    });
   }
+
+  async #write(marker: Buffer, mutations: readonly ClientMutation[]): Promise<void> {
+    const mark: ClientMutation = { type: 'set', key: marker, value: Buffer.alloc(0), expireInMs: writeAheadMsMax };
+    const marked = await this.#client.write({ mutations: [mark] });
+    if (!marked.ok) throw markerLostError();
+    for (let at = 0; at < mutations.length; at += rowsInPlaceMax) {
+      await this.#client.batchWrite(mutations.slice(at, at + rowsInPlaceMax));
+    }
+    this.#transaction.require(marker, marked.revision, markerLostError);
+    this.#transaction.add({ type: 'delete', key: marker });
+  }
+
+  #rowsAround(key: Buffer): BTree<string, StagedRow> | undefined {
+    const elements = elementsOfRow(key);
+    return elements === null ? undefined : this.#staged.get(nameOf(elements));
+  }
+}
+
+function sizeOfRow(row: StagedRow | null): number {
+  return row === null ? 0 : argumentOverheadBytes + row.key.length + row.value.length;
 }
 
 function markerLostError(): SkerryError {
