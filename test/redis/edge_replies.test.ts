@@ -57,3 +57,10 @@ t.test('the last value of a repeated expiry option counts', async (t) => {
   t.equal(await call('EXPIRETIME k'), ':5000000000');
   t.equal(await call('SET k v EX 1 PX 1'), '-ERR syntax error');
 });
+
+t.test('the Lua libraries round ties to even, take numbers in strings, and keep the bytes of JSON', async (t) => {
+  const run = (expression: string): Promise<string> => client.call('EVAL', `return ${expression}`, '0');
+  t.equal(await run("{bit.tobit(2.5), bit.tobit(3.5), bit.band('257', 255)}"), '*3 :2 :4 :1');
+  t.equal(await run('cjson.encode(999999999999745)'), '$19 9.9999999999974e+14');
+  t.equal(await run(String.raw`cjson.decode('"\255\\u00e9\\\\u00e9"')`), '$9 \xff\xc3\xa9\\u00e9');
+});

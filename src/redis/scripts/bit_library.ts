@@ -1,9 +1,16 @@
 import { LuaError, type LuaFunction, type LuaValue } from './lua_value.js';
 
-/** Converts a number of any size to a signed 32-bit integer. */
+const scratch = new DataView(new ArrayBuffer(8));
+/** Adding this to a double rounds it to an integer, with ties to even, and leaves that in the lowest bits. */
+const integerShift = 2 ** 52 + 2 ** 51;
+
+/** Converts a number of any size, or a string that contains one, to a signed 32-bit integer. */
 function bitsOf(value: LuaValue): number {
-  if (typeof value !== 'number') throw new LuaError('bad argument #1 (number expected)');
-  return Number(BigInt.asIntN(32, BigInt(Number.isFinite(value) ? Math.round(value) : 0)));
+  const number = typeof value === 'string' && value.trim() !== '' ? Number(value) : value;
+  const isNumber = typeof value === 'number' || !Number.isNaN(number);
+  if (typeof number !== 'number' || !isNumber) throw new LuaError('bad argument #1 (number expected)');
+  scratch.setFloat64(0, number + integerShift);
+  return scratch.getInt32(4);
 }
 
 const several =

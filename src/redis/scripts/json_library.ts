@@ -61,16 +61,25 @@ function encode(value: LuaValue, nesting: number): string {
 
 /** Converts the result of JSON.parse() to a Lua value. */
 function valueOf(parsed: unknown): LuaValue {
-  if (typeof parsed === 'string') return Buffer.from(parsed).toString('latin1');
-  if (typeof parsed !== 'object' || parsed === null) return parsed as null | boolean | number;
+  if (typeof parsed !== 'object' || parsed === null) return parsed as null | boolean | number | string;
   if (Array.isArray(parsed)) return listOf(parsed.map(valueOf));
   const fields = Object.entries(parsed).map(([key, value]) => [valueOf(key), valueOf(value)] as const);
   return { list: [], fields };
 }
 
+/** Rewrites each `\u` escape as the escapes of its UTF-8 bytes, which is how a Lua string holds it. */
+function escapeBytewise(text: string): string {
+  return text.replace(/(?:\\u[\da-fA-F]{4})+|\\\\/g, (escapes) => {
+    if (escapes === '\\\\') return escapes;
+    const bytes = Buffer.from(JSON.parse(`"${escapes}"`) as string);
+    return bytes.toString('hex').replace(/../g, '\\u00$&');
+  });
+}
+
+/** As in cjson, strings keep their bytes even if these are not valid UTF-8. */
 function decode(text: string): LuaValue {
   try {
-    return valueOf(JSON.parse(Buffer.from(text, 'latin1').toString()));
+    return valueOf(JSON.parse(escapeBytewise(text)));
   } catch (error) {
     throw new LuaError(`Expected value but found invalid token: ${error instanceof Error ? error.message : ''}`);
   }

@@ -46,8 +46,10 @@ export type LuaFunction = (args: readonly LuaValue[]) => readonly LuaValue[];
 const digits = 14;
 
 /** Formats a number like C's %.14g. */
-export function numberText(value: number): string {
-  if (Number.isInteger(value) && Math.abs(value) < 10 ** digits) return String(value);
+export function numberText(given: number): string {
+  if (Number.isInteger(given) && Math.abs(given) < 10 ** digits) return String(given);
+  // C rounds an exact tie to an even digit, and JavaScript away from zero.
+  const value = Number(given.toExponential(100).replace(/(?<=\.\d{12}[02468])50+(?=e)/, ''));
   const [mantissa = '', exponentText] = value.toExponential(digits - 1).split('e');
   const exponent = Number(exponentText);
   const short = (text: string): string => (text.includes('.') ? text.replace(/\.?0+$/, '') : text);
