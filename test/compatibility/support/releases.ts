@@ -12,7 +12,7 @@ import { packageRoot } from '../../../src/base/package_root.js';
  *
  * A build is kept in .build/releases, so all test files share it. It lies inside the checkout and therefore
  * uses the current node_modules. Types are not checked, so a package that has since been removed matters only
- * if a test runs the code that imports it.
+ * if a test runs the code that imports it. Such a package stays as a development dependency (aws4fetch).
  */
 
 const run = promisify(execFile);
