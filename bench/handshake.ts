@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { nodeRuntime } from '../src/base/node_runtime.js';
-import { filesOf, loopbackNames, writeCertificates } from '../src/local_cluster/certificates.js';
+import { certificatePaths, loopbackNames, writeCertificates } from '../src/local_cluster/certificates.js';
 import { TlsDialler } from '../src/tls/tls_dialler.js';
 import { TlsFiles } from '../src/tls/tls_files.js';
 import { dial } from '../src/transport/port/host_port.js';
@@ -24,7 +24,7 @@ const specs = {
 export const run = workload('handshake', specs, async ({ connections, outstanding, runs }, report) => {
   const directory = await mkdtemp(join(tmpdir(), 'certificates-'));
   await writeCertificates({ directory, hosts: loopbackNames, users: ['ada'], days: 1 });
-  const sources = { ca: filesOf(directory, 'ca').cert, ...filesOf(directory, 'user-ada') };
+  const sources = { ca: certificatePaths(directory, 'ca').cert, ...certificatePaths(directory, 'user-ada') };
   const dialler = new TlsDialler(new TlsFiles(sources, nodeRuntime(), () => undefined), 'store');
   const child = fork(new URL('./support/parts/handshake_port.js', import.meta.url), [directory]);
   const [address] = (await once(child, 'message')) as [string];

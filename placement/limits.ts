@@ -159,7 +159,7 @@ export const scrubRequestsMax = 256;
 /** Maximum inconsistent shards recorded in the log. More than this indicates a different problem. */
 export const inconsistenciesMax = 1_024;
 /** Maximum scrub results in one command. Each lists the shard's replicas, so this is about 100 KiB. */
-export const findingsPerCommandMax: number = 128;
+export const scrubResultsPerCommandMax: number = 128;
 /** How long a consistency check tries to find a leader that accepts its command, in milliseconds. */
 export const scrubStartMs = 10_000;
 /** How long a consistency check waits for the last replica beyond the expected read time, in milliseconds. */
@@ -204,7 +204,7 @@ export const generationCheckStoresMax = 8;
 export const generationCheckMs = 2_000;
 /** Maximum stores of other clusters that are listed, and for how many milliseconds after their last call. */
 export const foreignStoresMax = 64;
-export const foreignStoreKeptMs = 60_000;
+export const foreignStoreRetentionMs = 60_000;
 
 /** Maximum placement members: five, plus one during a replacement. */
 export const membersMax = 6;
@@ -225,7 +225,7 @@ export const memberNoticeMs = 2_000;
  * reused.
  */
 export const formerMemberNoticeMs = 20_000;
-export const formerMemberKeptMs = 7 * 24 * 3_600_000;
+export const formerMemberRetentionMs = 7 * 24 * 3_600_000;
 /** The timeout of each introduction of a new directory, and the pause between rounds, in milliseconds. */
 export const introductionMs = 2_000;
 export const introductionPauseMs = 200;
@@ -277,7 +277,7 @@ export const engineWriteBufferBytes = 32 * 1024 * 1024;
 assert(catalogCounterStep * 1_000 < recoverySkips.ids, 'a recovery skips the ids that were not announced');
 assert(filledShareMax < relievedShareMin, 'balancing does not fill a store until it must be relieved');
 assert(shardsPerCreateMax <= shardsCreatingMax, 'all shards of one command can be created concurrently');
-assert(findingsPerCommandMax <= inconsistenciesMax, 'the recorded operators fit in a few commands');
+assert(scrubResultsPerCommandMax <= inconsistenciesMax, 'the recorded operators fit in a few commands');
 assert(drainSampleMs < drainMeasureMs && drainMeasureMs < drainWindowMs, 'a rate is computed from several samples');
 assert(recordsPerCommandMax <= journalBacklogMax, 'the pending changes fit in a few commands');
 assert(shardsPerCommandMax <= hashShardsMax, 'a keyspace is made of several commands');
@@ -314,11 +314,11 @@ export const valueBytesShownMax = 512;
 /** Maximum shards read for one page of entries, so that empty shards cannot make it slow. */
 export const shardsReadMax = 8;
 /** The minimum time for which a dashboard response is cached, in milliseconds. */
-export const answerReuseMs = 1_000;
+export const responseCacheMs = 1_000;
 /** The fraction of its time that the leader may spend on recomputing one dashboard response. */
-export const answerTimeShare = 0.05;
+export const responseTimeShare = 0.05;
 /** Maximum cached dashboard responses. */
-export const answersKeptMax = 64;
+export const cachedResponsesMax = 64;
 /** Maximum connections to the dashboard. Each browser opens a few. */
 export const browserConnectionsMax = 256;
 /** The timeout of a dashboard request, in milliseconds. */

@@ -18,13 +18,13 @@ const memberEntry = z.union([z.string(), z.object({ id: z.int(), address: z.stri
 const members = z
   .union([z.array(memberEntry), z.record(z.string(), z.string())])
   .transform((given): MemberAddress[] => (Array.isArray(given) ? given.map(parseMember) : parseMap(given)))
-  .superRefine(refusing(memberProblems));
+  .superRefine(refineWith(memberProblems));
 
 const windowEntry = z.union([z.string(), z.object({ start: z.string(), minutes: z.number() })]);
 const windows = z
   .array(windowEntry)
   .transform((given): BalanceWindow[] => given.map(parseWindow))
-  .superRefine(refusing((list) => list.map(windowProblem)));
+  .superRefine(refineWith((list) => list.map(windowProblem)));
 
 const milliseconds = z.int().min(1);
 
@@ -83,7 +83,7 @@ export const placementConfigSchema = z.object({
       schedule: z
         .string()
         .default('0 3 * * *')
-        .superRefine(refusing((text) => [text.trim() === '' ? null : cronProblem(text)]))
+        .superRefine(refineWith((text) => [text.trim() === '' ? null : cronProblem(text)]))
         .describe('cron schedule for comparing the replicas of all shards; an empty value disables scheduled scrubs'),
       bytesPerSecond: z
         .int()
@@ -115,9 +115,11 @@ export const placementConfigSchema = z.object({
 export type PlacementConfig = z.output<typeof placementConfigSchema>;
 
 /** Builds a zod refinement that adds an issue for each non-null problem of a value. */
-function refusing<T>(problemsOf: (value: T) => readonly (string | null)[]): (value: T, ctx: z.RefinementCtx) => void {
+function refineWith<T>(
+  findProblems: (value: T) => readonly (string | null)[],
+): (value: T, ctx: z.RefinementCtx) => void {
   return (value, ctx) => {
-    for (const message of problemsOf(value)) if (message !== null) ctx.addIssue({ code: 'custom', message });
+    for (const message of findProblems(value)) if (message !== null) ctx.addIssue({ code: 'custom', message });
   };
 }
 

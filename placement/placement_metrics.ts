@@ -20,16 +20,16 @@ export function placementRegistry(member: PlacementMember): Registry {
   gauge('watchers', 'Open WatchRoutes streams.', () => member.feed.size);
   gauge('waiting_requests', 'Requests that wait for a condition.', () => member.waiters.size);
   gauge('proposals_in_flight', 'Proposals that wait for their commit.', () => member.proposer.pending);
-  const ofLeader = (name: string, help: string, value: (work: LeaderWork) => number): void =>
+  const leaderGauge = (name: string, help: string, value: (work: LeaderWork) => number): void =>
     gauge(name, `${help}; 0 unless this member leads.`, () => (member.leading === null ? 0 : value(member.leading)));
-  ofLeader('store_sessions', 'Open store sessions', ({ sessions }) => sessions.size);
-  ofLeader('operators_running', 'Operators in flight', ({ planner }) => planner.table.size);
-  ofLeader('shards_blocked', 'Shards whose repair is blocked', ({ planner }) => planner.blocked.size);
-  ofLeader('quarantined_replicas', 'Corrupt replicas that are waiting to be replaced', ({ view }) =>
+  leaderGauge('store_sessions', 'Open store sessions', ({ sessions }) => sessions.size);
+  leaderGauge('operators_running', 'Operators in flight', ({ planner }) => planner.table.size);
+  leaderGauge('shards_blocked', 'Shards whose repair is blocked', ({ planner }) => planner.blocked.size);
+  leaderGauge('quarantined_replicas', 'Corrupt replicas that are waiting to be replaced', ({ view }) =>
     [...view.state.stores.all()].reduce((sum, { storeId }) => sum + (view.report(storeId)?.quarantinedCount ?? 0), 0),
   );
-  ofLeader('scrub_running', 'Shards whose replicas are being compared', ({ scrubber }) => scrubber.checksRunning);
-  ofLeader(
+  leaderGauge('scrub_running', 'Shards whose replicas are being compared', ({ scrubber }) => scrubber.checksRunning);
+  leaderGauge(
     'inconsistent_shards',
     'Shards whose replicas differed when they were last compared',
     ({ scrubber }) => scrubber.inconsistent.size,

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { callNeeds } from '../src/access/call_needs.js';
+import { callRequirements } from '../src/access/call_requirements.js';
 import { ConfigError } from '../src/base/config_schema.js';
 import type { Logger } from '../src/base/logger.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
@@ -14,10 +14,10 @@ import { type MemberAddress, MembersService } from '../src/gen/skerry/v1/members
 import { MetadataService } from '../src/gen/skerry/v1/metadata.js';
 import { RecoverService } from '../src/gen/skerry/v1/recover.js';
 import { PlacementService } from '../src/gen/skerry/v1/placement.js';
-import { raftTimingOf } from '../src/multiraft/options.js';
+import { resolveRaftTiming } from '../src/multiraft/options.js';
 import { NodeDisk } from '../src/raftlog/node_disk.js';
 import { openRaftLog } from '../src/raftlog/raft_log.js';
-import { requireName, tlsOfServer, type TlsOfServer } from '../src/config/tls_settings.js';
+import { requireName, loadServerTls, type ServerTlsSetup } from '../src/config/tls_settings.js';
 import type { Dial } from '../src/rpc/channel.js';
 import { dialGrpc } from '../src/rpc/grpc_channel.js';
 import { type GrpcServer, startGrpcServer } from '../src/transport/port/grpc_server.js';
@@ -37,7 +37,7 @@ import {
 import { findCluster } from './group/join_cluster.js';
 import type { LeaderWorkSettings } from './leader/leader_work.js';
 import { engineCacheBytes, engineWriteBufferBytes, introductionMs, introductionPauseMs } from './limits.js';
-import { storesKnowLaterGeneration } from './members/generation_check.js';
+import { storesReportNewerGeneration } from './members/generation_check.js';
 import { MemberConnections } from './members/member_connections.js';
 import type { SocketServer } from '../src/transport/port/socket_server.js';
 import { startMetricsServer } from '../src/transport/port/metrics.js';
@@ -64,7 +64,7 @@ export interface PlacementServerOptions {
   readonly removed: () => void;
 }
 
-const callsOfServers = [...callNeeds].filter(([, need]) => need === 'server').map(([path]) => path);
+const serverOnlyMethods = [...callRequirements].filter(([, need]) => need === 'server').map(([path]) => path);
 
 /** Runs a PlacementMember with its data directory, engine, Raft log, transport, gRPC server and metrics. */
 export class PlacementServer {
@@ -75,7 +75,7 @@ export class PlacementServer {
   #metrics: SocketServer | null = null;
   #dashboard: SocketServer | null = null;
   readonly #runtime = nodeRuntime();
-  readonly #tls: TlsOfServer | null;
+  readonly #tls: ServerTlsSetup | null;
   readonly #dial: Dial;
   readonly #connections: MemberConnections;
   #identity: MemberIdentity | null = null;
@@ -86,7 +86,7 @@ export class PlacementServer {
     const problems = placementConfigProblems(options.config);
     if (problems.length > 0) throw new ConfigError(problems);
     this.#options = options;
-    this.#tls = tlsOfServer(options.config, 'placement', this.#runtime, options.logger);
+    this.#tls = loadServerTls(options.config, 'placement', this.#runtime, options.logger);
     requireName(this.#tls, ownAddress(options.config));
     this.#dial = dialGrpc(this.#runtime, this.#tls?.dialling('placement'));
     this.#connections = new MemberConnections(options.config.members, this.#dial);
@@ -130,7 +130,7 @@ export class PlacementServer {
   async start(): Promise<void> {
     const { config, logger, fatal } = this.#options;
     const runtime = this.#runtime;
-    const { directory, members } = await this.#findPlace(config);
+    const { directory, members } = await this.#resolveMembership(config);
     let { identity } = directory;
     const binding = await selectBinding(config.engine, {
       enginePath: directory.enginePath,
@@ -146,7 +146,7 @@ export class PlacementServer {
     const log = await openRaftLog({ disk, directory: directory.logPath, runtime, logger, onFatal: fatal });
     // The incarnation only has to increase with each start, so the wall clock is sufficient.
     const self = { hostId: memberId, clusterId: transportId, incarnation: runtime.wallMs() };
-    const about = { ...self, raftTiming: raftTimingOf(config.raft), runtime, logger };
+    const about = { ...self, raftTiming: resolveRaftTiming(config.raft), runtime, logger };
     const transport = new TcpTransport(about, this.#tls?.dialling('placement'));
     const member = await PlacementMember.open({
       runtime,
@@ -173,7 +173,7 @@ export class PlacementServer {
       ...(config.auditLog === '' ? {} : { audit: auditTo(config.auditLog, logger) }),
     });
     this.#member = member;
-    if (await storesKnowLaterGeneration(member.options.dialStore, member.state)) {
+    if (await storesReportNewerGeneration(member.options.dialStore, member.state)) {
       await directories.markSuperseded();
       throw supersededError(config.dataDir);
     }
@@ -190,7 +190,7 @@ export class PlacementServer {
         { definition: RecoverService, implementation: recoverService(member) },
         { definition: MetadataService, implementation: metadataService(member) },
       ],
-      callsOfServers,
+      serverOnlyMethods,
       acceptFrames: transport.acceptor(),
       runtime,
       logger,
@@ -209,8 +209,8 @@ export class PlacementServer {
   async #introduceToGroup(member: PlacementMember): Promise<void> {
     const { logger, fatal } = this.#options;
     const { memberId, members, transportId, directories } = member.options;
-    const others = othersOf(members, memberId);
-    const ask: Introduction['ask'] = (id, request) =>
+    const others = otherMemberIds(members, memberId);
+    const send: Introduction['sendIntroduction'] = (id, request) =>
       this.#connections.unary(id, MembersService.meet, request, introductionMs);
     const { lastIndex } = member.groupStatus();
     const unknownMembers = new Set<number>();
@@ -223,16 +223,24 @@ export class PlacementServer {
         `a member has a different member list: configure the same list on all members; ${ifItRuns}`,
       );
     };
-    const introduction = { memberId, transportId, directories, lastIndex, others, ask, onUnknownMember };
+    const introduction = {
+      memberId,
+      transportId,
+      directories,
+      lastIndex,
+      others,
+      sendIntroduction: send,
+      onUnknownMember,
+    };
     if (!(await introduce(introduction))) {
       logger.info(
         { others },
         'waiting for other members: a new data directory must be registered with them before this member starts',
       );
-      this.#takePartLater(member, introduction).catch((error: unknown) => fatal(toError(error)));
+      this.#retryIntroduction(member, introduction).catch((error: unknown) => fatal(toError(error)));
       return;
     }
-    await this.#takePart(member);
+    await this.#startParticipating(member);
   }
 
   /** Returns null if the dashboard is disabled or its files are missing. The member then runs without it. */
@@ -252,7 +260,7 @@ export class PlacementServer {
   }
 
   /** Starts to participate in Raft. From now on, this member votes. */
-  async #takePart(member: PlacementMember): Promise<void> {
+  async #startParticipating(member: PlacementMember): Promise<void> {
     const { memberId } = member.options;
     member.start();
     const { voters } = member.groupStatus().confState;
@@ -262,35 +270,35 @@ export class PlacementServer {
   /**
    * Retries the introduction until enough members respond. Meanwhile, this member only accepts connections.
    */
-  async #takePartLater(member: PlacementMember, introduction: Introduction): Promise<void> {
+  async #retryIntroduction(member: PlacementMember, introduction: Introduction): Promise<void> {
     const { memberId } = introduction;
     // Members may be added and removed meanwhile.
-    const others = (): number[] => othersOf(member.members(), memberId);
+    const others = (): number[] => otherMemberIds(member.members(), memberId);
     do {
       await sleep(this.#runtime, introductionPauseMs);
       if (this.#member !== member) return;
     } while (!(await introduce({ ...introduction, others: others() })));
-    if (this.#member === member) await this.#takePart(member);
+    if (this.#member === member) await this.#startParticipating(member);
   }
 
   /**
    * Determines the directory, this member's id and the known members. An identity on disk takes precedence.
    */
-  async #findPlace(
+  async #resolveMembership(
     config: PlacementConfig,
   ): Promise<{ directory: MemberDirectory; members: readonly MemberAddress[] }> {
     const found = await loadIdentity(config.dataDir);
     if (found?.superseded === true) throw supersededError(config.dataDir);
-    const place =
+    const membership =
       recoveredMember(config, found) ??
       (config.join.length === 0 ? firstMember(config) : await this.#joiningMember(config, found));
-    const { memberId, origin, members } = place;
+    const { memberId, origin, members } = membership;
     const directory = await prepareDataDirectory(config.dataDir, memberId, origin);
     this.#identity = directory.identity;
     return { directory, members };
   }
 
-  async #joiningMember(config: PlacementConfig, found: MemberIdentity | null): Promise<ServerPlace> {
+  async #joiningMember(config: PlacementConfig, found: MemberIdentity | null): Promise<ServerMembership> {
     const cluster = await findCluster(this.#dial, config.join, config.address, this.#runtime);
     if (cluster === null) {
       // A member that already participates is known to the others, and finds them in its own records.
@@ -355,25 +363,25 @@ function buildLeaderSettings(config: PlacementConfig, runtime: Runtime): LeaderW
   };
 }
 
-interface ServerPlace {
+interface ServerMembership {
   readonly memberId: number;
   /** The fields for the identity file of a new directory. */
   readonly origin: Pick<MemberIdentity, 'transportId' | 'joinedClusterId'>;
   readonly members: readonly MemberAddress[];
 }
 
-function firstMember({ memberId, members }: PlacementConfig): ServerPlace {
+function firstMember({ memberId, members }: PlacementConfig): ServerMembership {
   return { memberId, origin: { transportId: transportClusterId(members) }, members };
 }
 
 /** A recovered member keeps its configuration, but the other members in it belong to the old group. */
-function recoveredMember(config: PlacementConfig, found: MemberIdentity | null): ServerPlace | null {
+function recoveredMember(config: PlacementConfig, found: MemberIdentity | null): ServerMembership | null {
   if (found?.recoveredGeneration === undefined) return null;
   const memberId = config.join.length === 0 ? config.memberId : found.memberId;
   return { memberId, origin: {}, members: [{ memberId, address: ownAddress(config) }] };
 }
 
-function othersOf(members: readonly MemberAddress[], memberId: number): number[] {
+function otherMemberIds(members: readonly MemberAddress[], memberId: number): number[] {
   return members.map((m) => m.memberId).filter((id) => id !== memberId);
 }
 

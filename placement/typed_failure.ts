@@ -20,6 +20,6 @@ export function rejectArgument(field: string, reason: string, message?: string):
  * Rejects a request that is not valid in the current state.
  * @throws TypedFailure FailedPrecondition
  */
-export function refuseState(reason: string, message: string, storeIds?: readonly number[]): never {
+export function rejectPrecondition(reason: string, message: string, storeIds?: readonly number[]): never {
   throw new TypedFailure(failedPrecondition(reason, message, storeIds));
 }

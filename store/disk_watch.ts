@@ -47,7 +47,7 @@ export class DiskWatch {
   }
 
   /** Also false for a while after a snapshot did not fit, because an immediate retry would fail again. */
-  get takesReplicas(): boolean {
+  get acceptsReplicas(): boolean {
     return this.#level === 'enough' && this.#parts.runtime.nowMs() >= this.#pausedUntilMs;
   }
 
@@ -57,7 +57,7 @@ export class DiskWatch {
    * may start.
    */
   hasSpaceFor(stagedBytes: number): boolean {
-    if (stagedBytes === 0 || this.#level !== 'enough') return this.takesReplicas;
+    if (stagedBytes === 0 || this.#level !== 'enough') return this.acceptsReplicas;
     const fits = this.freeBytes - 2 * stagedBytes >= this.#parts.diskReserveBytes;
     if (!fits) this.#pausedUntilMs = this.#parts.runtime.nowMs() + snapshotPauseMs;
     return fits;

@@ -111,7 +111,7 @@ export const streamReplyBytesMax = 16 * 1024 * 1024;
  * of the total and the next half of the rest. Above this, reads wait. Each response is in memory about three
  * times while it is sent.
  */
-export const answerBytesMax: number = 64 * 1024 * 1024;
+export const responseBytesMax: number = 64 * 1024 * 1024;
 /** A write response with more results or keys than this waits until its client has capacity for it. */
 export const immediateResultsMax = 64;
 /** Bytes of values per fetch. A larger fetch is split in halves, down to a single value. */
@@ -223,7 +223,7 @@ export const droppedKeyspacesMax = 64;
 /** Replicas destroyed per engine batch. A batch occupies the storage thread for a few milliseconds. */
 export const tombstonesPerBatchMax = 128;
 /** Concurrent queries to placement about stale replicas. The others wait for the next check. */
-export const staleQuestionsMax = 32;
+export const staleQueriesMax = 32;
 /** How long a replica must be silent before it is reported as down, milliseconds: two elections. */
 export const replicaDownMs = 4_000;
 /** Entries that a replica may be behind before it is reported as pending. */
@@ -270,7 +270,7 @@ export const sizeRefreshShardsMax = 32;
 export const expiryPageRowsMax = 256;
 export const expiryPauseMs = 20;
 /** An entry's hints are spaced by about its TTL divided by this number. More hints use more disk space. */
-export const hintsPerTtl = 16;
+export const indexEntriesPerTtl = 16;
 /** Checksums that a store computes at once. Each one holds a view of the engine open. */
 export const checksumsInFlightMax = 4;
 /** Rows and bytes of one page of a checksum: less than a millisecond of the event loop. */

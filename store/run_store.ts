@@ -2,7 +2,7 @@ import { setFlagsFromString } from 'node:v8';
 import { exitCodes } from '../src/base/exit_codes.js';
 import { runServer } from '../src/config/run_server.js';
 import { StoreDirectoryError, StoreDirectoryInUseError } from './store_directory.js';
-import { PlacementRefusal } from './placement/registration.js';
+import { PlacementRejection } from './placement/registration.js';
 import { storeConfigSchema } from './store_config.js';
 import { StoreServer } from './store_server.js';
 
@@ -28,7 +28,7 @@ export function main(argv: readonly string[]): Promise<void> {
       ready: (server) => server.ready(),
       chooseExitCode: (error) => {
         if (error instanceof StoreDirectoryInUseError) return exitCodes.conflict;
-        return error instanceof StoreDirectoryError || error instanceof PlacementRefusal ? exitCodes.usage : null;
+        return error instanceof StoreDirectoryError || error instanceof PlacementRejection ? exitCodes.usage : null;
       },
     },
     argv,

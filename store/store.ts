@@ -7,7 +7,7 @@ import type { Shard } from '../src/gen/skerry/v1/meta.js';
 import type { StoreReport } from '../src/gen/skerry/v1/placement.js';
 import { chooseTransferTarget } from '../src/multiraft/host.js';
 import { MultiRaft } from '../src/multiraft/multiraft.js';
-import { raftTimingOf } from '../src/multiraft/options.js';
+import { resolveRaftTiming } from '../src/multiraft/options.js';
 import { StoreAccess } from './access/store_access.js';
 import { ClusterClock, withClusterTime } from './clock/cluster_clock.js';
 import { clockCheckMs, shardClockScanMs } from './clock/limits.js';
@@ -42,7 +42,7 @@ import { Replicas } from './replicas/replicas.js';
 import { ShardReports } from './placement/shard_reports.js';
 import { StoredCatalog } from './placement/stored_catalog.js';
 import type { ShardStateMachine } from './shard/shard_state_machine.js';
-import { UnwantedReplicas } from './replicas/unwanted_replicas.js';
+import { StaleReplicas } from './replicas/stale_replicas.js';
 import type { StoreParts } from './store_parts.js';
 
 /** A running store, independent of the process that hosts it. */
@@ -62,7 +62,7 @@ export class Store {
   readonly #reports: ShardReports;
   readonly addresses: KnownAddresses;
   readonly catalog: StoredCatalog;
-  readonly #unwanted: UnwantedReplicas;
+  readonly #staleReplicas: StaleReplicas;
   readonly #merges: MergeDriver;
   readonly expiry: ExpirySweeper;
   readonly logRetention: LogRetention;
@@ -91,8 +91,8 @@ export class Store {
     const fatal = (error: unknown): void => this.#fail(error);
     this.checksums = new Checksums({
       ...parts,
-      report: (report) => this.session.checksumTaken(report),
-      damaged: (shardId, replicaId) => this.replicas.damaged(shardId, replicaId),
+      report: (report) => this.session.checksumComputed(report),
+      onCorruption: (shardId, replicaId) => this.replicas.reportCorruption(shardId, replicaId),
     });
     const clock = (this.clock = new ClusterClock(runtime, parts.uptimeMs, () => this.addresses.otherStoreIds()));
     const clusterRuntime = (this.clusterRuntime = withClusterTime(runtime, clock));
@@ -100,7 +100,7 @@ export class Store {
     this.#repairs = new RepairPreparation({
       ...parts,
       retryHeld: () => this.multi.retryHeld(),
-      damaged: (shardId, replicaId) => this.replicas.damaged(shardId, replicaId),
+      onCorruption: (shardId, replicaId) => this.replicas.reportCorruption(shardId, replicaId),
       fatal,
     });
     const historyChanged = (shardId: number): void => {
@@ -120,7 +120,7 @@ export class Store {
       },
       historyChanged,
       locksChanged: (shardId) => this.lockSweeper.track(shardId),
-      checksumWanted: (request) => this.checksums.take(request),
+      onChecksumRequest: (request) => this.checksums.take(request),
       fatal,
     });
     const forward = this.multi.forward.bind(this.multi);
@@ -134,11 +134,11 @@ export class Store {
     this.#reports = new ShardReports(replicas, runtime);
     this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
     this.catalog = new StoredCatalog(parts.engine);
-    this.diskWatch = new DiskWatch(parts, (room) => {
-      this.kv.diskFull = room !== 'enough';
-      this.multi.setDiskSpaceLevel(room);
+    this.diskWatch = new DiskWatch(parts, (capacity) => {
+      this.kv.diskFull = capacity !== 'enough';
+      this.multi.setDiskSpaceLevel(capacity);
     });
-    this.#unwanted = new UnwantedReplicas({ ...parts, replicas, fatal });
+    this.#staleReplicas = new StaleReplicas({ ...parts, replicas, fatal });
     this.#merges = new MergeDriver({ replicas, multi, runtime, logger });
     this.expiry = new ExpirySweeper({ replicas, runtime: clusterRuntime, logger });
     this.logRetention = new LogRetention(parts, replicas);
@@ -151,7 +151,7 @@ export class Store {
         recovery,
         timeRepair: this.timeRepair,
         merges: this.#merges,
-        unwanted: this.#unwanted,
+        staleReplicas: this.#staleReplicas,
         surveyed: (parts) => this.session.replicasSurveyed(parts),
       }),
       storeReport: () => this.#report(),
@@ -179,8 +179,8 @@ export class Store {
     this.#timers = [
       runtime.every(clockCheckMs, () => this.clock.tick()),
       runtime.every(shardClockScanMs, () => this.#scanRevisions()),
-      runtime.every(staleReplicaMs / 4, () => this.#unwanted.check()),
-      runtime.every(staleReplicaMs / 2, () => this.#unwanted.checkDroppedKeyspaces()),
+      runtime.every(staleReplicaMs / 4, () => this.#staleReplicas.check()),
+      runtime.every(staleReplicaMs / 2, () => this.#staleReplicas.checkDroppedKeyspaces()),
       runtime.every(mergeCheckMs, () => this.#merges.advance()),
       runtime.every(sessionSweepMs, () => sessionSweeper.sweep()),
       runtime.every(sizeRefreshMs, () => this.#refreshSizes()),
@@ -234,7 +234,7 @@ export class Store {
         acceptSnapshot: (groupId, head, stagedBytes) =>
           this.diskWatch.hasSpaceFor(stagedBytes) && this.replicas.acceptSnapshot(groupId, head),
         onUnknownSender: (groupId, message) => this.replicas.onUnknownSender(groupId, message),
-        gone: (groupId, replicaId) => this.#unwanted.ask(groupId, replicaId),
+        onRemoved: (groupId, replicaId) => this.#staleReplicas.queryPlacement(groupId, replicaId),
         dataLost: (groupId, replicaId) =>
           this.replicas.quarantine(groupId, replicaId, 'its data in the Raft log or the engine is corrupt'),
         forwarded: (_fromHost, payload) => this.kv.forwarded(payload),
@@ -252,7 +252,7 @@ export class Store {
       replicaCount: this.multi.groupCount,
       leaderCount: this.multi.leaderCount,
       incarnation,
-      diskFull: !this.diskWatch.takesReplicas,
+      diskFull: !this.diskWatch.acceptsReplicas,
       fsyncP99Us: Math.round(raftLog.stats().syncMsP99 * 1_000),
       quarantined: this.#reports.quarantined(),
       quarantinedCount: this.replicas.quarantinedCount,
@@ -262,7 +262,7 @@ export class Store {
       address: registration.address,
       accessVersion: this.access.version,
       certificateExpiresAtMs: this.#parts.certificateExpiresAtMs?.() ?? 0,
-      raftTiming: raftTimingOf(raft ?? {}),
+      raftTiming: resolveRaftTiming(raft ?? {}),
       wallMs: Math.floor(runtime.wallMs()),
       clock: this.timeRepair.report(),
       supportedVersions,
@@ -280,7 +280,7 @@ export class Store {
   /** Refreshes the sizes of the next few shards that this store leads. A full round takes many calls. */
   #refreshSizes(): void {
     this.#sizeCursor ??= this.replicas.machines();
-    const questions = Math.max(1, Math.floor(sizeRefreshShardsMax / Math.max(1, this.multi.leaderCount)));
+    const queries = Math.max(1, Math.floor(sizeRefreshShardsMax / Math.max(1, this.multi.leaderCount)));
     for (let asked = 0; asked < sizeRefreshShardsMax;) {
       const next = this.#sizeCursor.next();
       if (next.done === true) {
@@ -290,9 +290,9 @@ export class Store {
       const { shardId, replicaId } = next.value;
       if (this.replicas.group(shardId)?.isLeader() !== true) continue;
       asked++;
-      this.#measure(next.value.shard, questions).catch((error: unknown) => {
+      this.#measure(next.value.shard, queries).catch((error: unknown) => {
         this.#parts.logger.debug({ shardId, err: error }, 'cannot read the size of a shard');
-        if (isCorruptionError(error)) this.replicas.damaged(shardId, replicaId);
+        if (isCorruptionError(error)) this.replicas.reportCorruption(shardId, replicaId);
       });
     }
   }
@@ -301,9 +301,9 @@ export class Store {
    * Reports the size of a shard. After startup, the engine needs many calls to count a whole shard. A partial
    * count would look like a small shard, which placement would merge, so it is reported only if it is large.
    */
-  async #measure({ shardId, keyspaceId, startKey, endKey }: Shard, questions: number): Promise<void> {
+  async #measure({ shardId, keyspaceId, startKey, endKey }: Shard, queries: number): Promise<void> {
     const { start, end } = dataRange(keyspaceId, startKey, endKey);
-    for (let asked = 0; asked < questions; asked++) {
+    for (let asked = 0; asked < queries; asked++) {
       const size = await this.#parts.engine.approximateSize(start, end);
       if (!size.complete && size.bytes < partialSizeMin) continue;
       this.#reports.setSize(shardId, size);

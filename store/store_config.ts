@@ -6,9 +6,9 @@ import { engineSelectionSchema } from '../src/engine/open_engine.js';
 
 const hostPort = z.string().refine((text) => parseHostPort(text) !== null, 'must be host:port, the port at most 65535');
 
-const whole = z.number().int();
-const bytes = whole.positive();
-const amount = whole.nonnegative();
+const integer = z.number().int();
+const bytes = integer.positive();
+const amount = integer.nonnegative();
 
 /** Configuration of skerry-store. Spelling in files, environment and flags: src/base/config_schema.ts. */
 export const storeConfigSchema = z.object({
@@ -51,15 +51,15 @@ export const storeConfigSchema = z.object({
   diskReserveBytes: amount
     .default(256 * 1024 * 1024)
     .describe('free disk space below which writes are rejected, in bytes; RocksDB needs free space to reopen'),
-  reportIntervalMs: whole.min(50).default(1_000).describe('interval between reports to placement, in milliseconds'),
+  reportIntervalMs: integer.min(50).default(1_000).describe('interval between reports to placement, in milliseconds'),
   raft: z
     .object({
-      tickMs: whole
+      tickMs: integer
         .min(5)
         .default(100)
         .describe('length of a Raft tick, in milliseconds; must be the same on all stores'),
-      heartbeatTicks: whole.min(1).default(2).describe('heartbeat interval, in ticks'),
-      electionTicks: whole
+      heartbeatTicks: integer.min(1).default(2).describe('heartbeat interval, in ticks'),
+      electionTicks: integer
         .min(3)
         .default(10)
         .describe('minimum election timeout, in ticks; must be the same on all stores'),
@@ -72,7 +72,7 @@ export const storeConfigSchema = z.object({
       hibernateAfterTicks: amount
         .default(30)
         .describe('idle ticks after which a shard hibernates and stops using CPU; 0 disables hibernation'),
-      diskStallMs: whole
+      diskStallMs: integer
         .min(50)
         .optional()
         .describe(
@@ -107,7 +107,7 @@ export const storeConfigSchema = z.object({
         .boolean()
         .default(false)
         .describe('compress the lower RocksDB levels (all levels with the harper binding)'),
-      backgroundJobs: whole
+      backgroundJobs: integer
         .min(1)
         .max(64)
         .default(2)

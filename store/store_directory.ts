@@ -17,8 +17,8 @@ import {
   supportedVersions,
   versionConflict,
 } from '../src/base/cluster_version.js';
-import { needsMigration } from '../src/base/needs_migration.js';
-import { hasCode, messageOf } from '../src/base/thrown.js';
+import { describeMigrationNeeded } from '../src/base/needs_migration.js';
+import { hasCode, errorMessage } from '../src/base/thrown.js';
 import { type BindingName, bindingNames } from '../src/engine/rocksdb/load_binding.js';
 
 /**
@@ -41,7 +41,7 @@ const harperFormatVersion = 3;
  */
 const raisedFormatVersion = 4;
 
-function formatVersionOf({ engineBinding, clusterVersion }: Partial<StoreIdentity>): number {
+function requiredFormatVersion({ engineBinding, clusterVersion }: Partial<StoreIdentity>): number {
   if (clusterVersion !== undefined && clusterVersion.required > 1) return raisedFormatVersion;
   return engineBinding === 'harper' ? harperFormatVersion : directoryFormatVersion;
 }
@@ -123,11 +123,11 @@ export class StoreDirectory {
 
   /** Records the binding with which the engine will be created. */
   recordBinding(engineBinding: BindingName): void {
-    this.update({ engineBinding, formatVersion: formatVersionOf({ ...this.identity, engineBinding }) });
+    this.update({ engineBinding, formatVersion: requiredFormatVersion({ ...this.identity, engineBinding }) });
   }
 
   recordClusterVersion(clusterVersion: ClusterVersion): void {
-    this.update({ clusterVersion, formatVersion: formatVersionOf({ ...this.identity, clusterVersion }) });
+    this.update({ clusterVersion, formatVersion: requiredFormatVersion({ ...this.identity, clusterVersion }) });
   }
 
   /** Releases the lock. */
@@ -160,7 +160,7 @@ function readIdentity(path: string): StoreIdentity | null {
     text = readFileSync(join(path, 'identity'), 'utf8');
   } catch (error) {
     if (hasCode(error, 'ENOENT')) return null;
-    throw new StoreDirectoryError(`cannot read ${join(path, 'identity')}: ${messageOf(error)}`);
+    throw new StoreDirectoryError(`cannot read ${join(path, 'identity')}: ${errorMessage(error)}`);
   }
   const identity = parseIdentity(text);
   if (identity === null) {
@@ -168,10 +168,10 @@ function readIdentity(path: string): StoreIdentity | null {
       `${join(path, 'identity')} is corrupt: restore it, or start with an empty data directory`,
     );
   }
-  if (identity.formatVersion === 1) throw new StoreDirectoryError(needsMigration(path));
+  if (identity.formatVersion === 1) throw new StoreDirectoryError(describeMigrationNeeded(path));
   const conflict = versionConflict('this store', supportedVersions, identity.clusterVersion ?? initialClusterVersion);
   if (conflict !== null) throw new StoreDirectoryError(`cannot open data directory ${path}: ${conflict}`);
-  const expectedVersion = formatVersionOf(identity);
+  const expectedVersion = requiredFormatVersion(identity);
   if (identity.formatVersion !== expectedVersion) {
     throw new StoreDirectoryError(
       `data directory ${path} has format version ${identity.formatVersion}; this program reads version ${expectedVersion}: ` +

@@ -162,7 +162,7 @@ function serviceMetrics({ counter, gauge, histogram }: Meter, store: Store): voi
   counter(
     'admission_refusals_total',
     'Operations rejected by admission control, by limit. Included in skerry_busy_rejections_total.',
-    () => Object.entries(store.kv.admission.refusals).map(([limit, count]) => [{ limit }, count]),
+    () => Object.entries(store.kv.admission.rejections).map(([limit, count]) => [{ limit }, count]),
     ['limit'],
   );
   counter(

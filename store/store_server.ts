@@ -1,18 +1,18 @@
 import { uptime } from 'node:os';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
-import type { Admission, Credentials } from '../src/access/authenticator.js';
+import type { AuthResult, Credentials } from '../src/access/authenticator.js';
 import { initialClusterVersion } from '../src/base/cluster_version.js';
 import { ConfigError } from '../src/base/config_schema.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
 import type { Engine } from '../src/engine/engine.js';
-import { raftTimingOf } from '../src/multiraft/options.js';
+import { resolveRaftTiming } from '../src/multiraft/options.js';
 import { NodeDisk } from '../src/raftlog/node_disk.js';
 import { openRaftLog, type RaftLog } from '../src/raftlog/raft_log.js';
 import { openEngine, selectBinding } from '../src/engine/open_engine.js';
 import { forgetLostRows, readLostRows } from '../src/engine/rocksdb/rebuild.js';
 import { packageVersion } from '../src/base/package_root.js';
 import type { OwnProcess } from '../src/config/run_server.js';
-import { requireName, tlsOfServer, type TlsOfServer } from '../src/config/tls_settings.js';
+import { requireName, loadServerTls, type ServerTlsSetup } from '../src/config/tls_settings.js';
 import { dialGrpc } from '../src/rpc/grpc_channel.js';
 import { type GrpcServer, startGrpcServer } from '../src/transport/port/grpc_server.js';
 import { PortListener } from '../src/transport/port/port_listener.js';
@@ -49,7 +49,7 @@ export class StoreServer {
   address = '';
   readonly #options: StoreServerOptions;
   readonly #runtime = nodeRuntime();
-  readonly #tls: TlsOfServer | null;
+  readonly #tls: ServerTlsSetup | null;
   readonly #connector: RpcPlacementConnector;
   readonly #members: PlacementCalls;
   readonly #registration: Registration;
@@ -70,7 +70,7 @@ export class StoreServer {
     const problems = storeConfigProblems(options.config);
     if (problems.length > 0) throw new ConfigError(problems);
     this.#options = options;
-    this.#tls = tlsOfServer(options.config, 'store', this.#runtime, options.logger);
+    this.#tls = loadServerTls(options.config, 'store', this.#runtime, options.logger);
     requireName(this.#tls, options.config.advertiseAddress ?? options.config.address);
     this.#connector = new RpcPlacementConnector(dialGrpc(this.#runtime, this.#tls?.dialling('placement')));
     this.#members = new PlacementCalls(options.config.placement, this.#runtime);
@@ -83,7 +83,7 @@ export class StoreServer {
       members,
       connector,
       store: () => this.#asRegistered(),
-      refused: ({ message }) => options.fatal(new StoreDirectoryError(`placement rejected this store: ${message}`)),
+      onRejected: ({ message }) => options.fatal(new StoreDirectoryError(`placement rejected this store: ${message}`)),
     });
   }
 
@@ -101,7 +101,7 @@ export class StoreServer {
   /**
    * Resolves when the store is serving. The first start waits indefinitely for placement. Later starts do not
    * need placement.
-   * @throws StoreDirectoryError, BindError, PlacementRefusal, EngineError
+   * @throws StoreDirectoryError, BindError, PlacementRejection, EngineError
    */
   async start(): Promise<void> {
     try {
@@ -144,7 +144,7 @@ export class StoreServer {
     const { segmentBytes, cacheBytes, diskStallMs, ...raft } = config.raft;
     const logOptions = { disk, directory: directory.raftLogPath, runtime, logger, segmentBytes, onFatal: fatal };
     this.#raftLog = await openRaftLog({ ...logOptions, cacheBytesMax: cacheBytes });
-    const ids = { hostId: storeId, clusterId, incarnation, raftTiming: raftTimingOf(config.raft) };
+    const ids = { hostId: storeId, clusterId, incarnation, raftTiming: resolveRaftTiming(config.raft) };
     const self = { ...ids, runtime, logger, snapshotBytesPerSecond: config.snapshotBytesPerSecond };
     const transport = new TcpTransport(self, this.#tls?.dialling('store'));
     const store = (this.#store = await Store.open({
@@ -205,7 +205,7 @@ export class StoreServer {
     const { clusterId } = store.kv;
     const cluster = { placement: this.#members.addresses, clusterId, tls: clientTls, ownStore: store.kv };
     const tls = this.#tls?.accepting ?? null;
-    const admit = (caller: Credentials): Admission => store.access.admit(caller);
+    const admit = (caller: Credentials): AuthResult => store.access.admit(caller);
     const common = { tls, admit, runtime: store.clusterRuntime, logger };
     if (redisAddress !== undefined) {
       this.#redis = await RedisServer.start({
@@ -231,7 +231,7 @@ export class StoreServer {
     const { clusterId = 0, storeId = 0, directoryId = '' } = this.#directory?.identity ?? {};
     const ids = { clusterId, storeId, directoryId };
     const { kind: engine } = config.engine;
-    const raftTiming = raftTimingOf(config.raft);
+    const raftTiming = resolveRaftTiming(config.raft);
     return { ...ids, address: this.address, labels, version: packageVersion, engine, raftTiming };
   }
 

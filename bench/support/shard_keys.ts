@@ -1,6 +1,6 @@
 import { hashSplitKeys } from '../../src/base/encoded_key.js';
 import { firstIndex } from '../../src/base/first_index.js';
-import { tokenOf } from '../../src/base/slot.js';
+import { computeHashToken } from '../../src/base/slot.js';
 
 /** Returns one key for each of the `shards` equal shards of a new hash keyspace, in shard order. */
 export function keyPerShard(shards: number): string[] {
@@ -8,7 +8,7 @@ export function keyPerShard(shards: number): string[] {
   const keys: (string | undefined)[] = new Array<string | undefined>(shards).fill(undefined);
   for (let i = 0, missing = shards; missing > 0; i++) {
     const key = `shard-key-${i}`;
-    const token = tokenOf(Buffer.from(key));
+    const token = computeHashToken(Buffer.from(key));
     const shard = firstIndex(shards, (at) => (starts[at] ?? 0) > token) - 1;
     if (keys[shard] !== undefined) continue;
     keys[shard] = key;

@@ -9,7 +9,7 @@ import type { LookRequest } from '../../src/gen/skerry/v1/dashboard.js';
 import { parseHostPort } from '../../src/transport/port/host_port.js';
 import { startHttpServer } from '../../src/transport/port/http_server.js';
 import type { SocketServer } from '../../src/transport/port/socket_server.js';
-import { refusalOn, type ServerTls } from '../../src/transport/port/tls_acceptor.js';
+import { checkPeerCertificate, type ServerTls } from '../../src/transport/port/tls_acceptor.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { browserConnectionsMax, dashboardTimeoutMs } from '../limits.js';
 import type { Assets } from './assets.js';
@@ -44,46 +44,49 @@ export function startDashboardServer(options: DashboardServerOptions): Promise<S
   const { address, tls, member, assets, handlers } = options;
   const names = new Set([address, options.memberAddress].map((known) => parseHostPort(known)?.host));
   /** Returns the HTTP status and reason with which to reject the request, or null to serve it. */
-  const refusalFor = (request: IncomingMessage, isQuestion: boolean): readonly [status: number, why: string] | null => {
-    const certificate = refusalOn(request.socket, tls && termsFor(member, tls));
+  const checkRequest = (
+    request: IncomingMessage,
+    isQuestion: boolean,
+  ): readonly [status: number, why: string] | null => {
+    const certificate = checkPeerCertificate(request.socket, tls && termsFor(member, tls));
     if (certificate !== null) return [403, certificate];
-    const host = hostOf(request);
-    if (tls === null && !isOwnName(host, names))
+    const host = parseHostHeader(request);
+    if (tls === null && !isOwnHostName(host, names))
       return [421, `${host} is not a name of this server: open the dashboard by its IP address`];
     if (request.method !== 'GET' && request.method !== 'HEAD')
       return [405, 'the dashboard is read-only: use the skerry command'];
-    return isQuestion && isOfOtherSite(request) ? [403, 'cross-site requests are not allowed'] : null;
+    return isQuestion && isCrossSite(request) ? [403, 'cross-site requests are not allowed'] : null;
   };
   const answer = (request: IncomingMessage, response: ServerResponse): void => {
     for (const [name, value] of Object.entries(headers)) response.setHeader(name, value);
-    const refuse = (status: number, why: string): void =>
-      void response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify({ error: why }));
+    const reject = (status: number, reason: string): void =>
+      void response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify({ error: reason }));
     // A path is prefixed with a dummy host, because a path such as `//` is not a valid URL by itself. The
     // request target may also be an absolute URL or `*`.
     const { url = '/' } = request;
     const asked = url.startsWith('/') ? `http://dashboard${url}` : url;
     if (!URL.canParse(asked)) {
-      refuse(400, 'the request URL is invalid');
+      reject(400, 'the request URL is invalid');
       return;
     }
     const { pathname, searchParams } = new URL(asked);
     const isQuestion = pathname.startsWith('/api/');
-    const refusal = refusalFor(request, isQuestion);
-    if (refusal !== null) {
-      refuse(...refusal);
+    const rejection = checkRequest(request, isQuestion);
+    if (rejection !== null) {
+      reject(...rejection);
       return;
     }
     if (isQuestion) {
       const { clusterId } = member.state;
       const question = { clusterId, page: pathname.slice('/api/'.length), about: Object.fromEntries(searchParams) };
-      ask(member, handlers, request, question).then(
+      callService(member, handlers, request, question).then(
         ({ status, json }) => response.writeHead(status, { 'content-type': 'application/json' }).end(json),
-        (error: unknown) => refuse(500, String(error)),
+        (error: unknown) => reject(500, String(error)),
       );
       return;
     }
     const asset = assets.get(pathname);
-    if (asset === undefined) refuse(404, 'there is no such page');
+    if (asset === undefined) reject(404, 'there is no such page');
     else response.writeHead(200, { 'content-type': asset.type }).end(asset.content);
   };
   const { logger } = member.options;
@@ -118,25 +121,25 @@ const headers: Readonly<Record<string, string>> = {
 };
 
 /** Returns the Host header without the port and IPv6 brackets. */
-function hostOf({ headers: { host = '' } }: IncomingMessage): string {
+function parseHostHeader({ headers: { host = '' } }: IncomingMessage): string {
   return host
     .replace(/:\d+$/, '')
     .replace(/^\[|\]$/g, '')
     .toLowerCase();
 }
 
-function isOwnName(host: string, names: ReadonlySet<string | undefined>): boolean {
+function isOwnHostName(host: string, names: ReadonlySet<string | undefined>): boolean {
   return isIP(host) !== 0 || host === 'localhost' || names.has(host);
 }
 
 /** Browsers identify cross-site requests with Sec-Fetch-Site. Other clients do not send the header. */
-function isOfOtherSite({ headers }: IncomingMessage): boolean {
+function isCrossSite({ headers }: IncomingMessage): boolean {
   const site = headers['sec-fetch-site'];
   return site !== undefined && site !== 'same-origin' && site !== 'none';
 }
 
 /** Calls the Dashboard service with the credentials of the HTTP client. */
-function ask(
+function callService(
   member: PlacementMember,
   { look }: DashboardHandlers,
   { headers: { authorization = '' }, socket }: IncomingMessage,
@@ -154,10 +157,10 @@ function ask(
     getAuthContext: () => (isKnown ? { sslPeerCertificate: socket.getPeerCertificate() } : {}),
   };
   return new Promise((resolve) => {
-    look(call, (failure, answer) => {
-      const error = answer?.error;
+    look(call, (failure, response) => {
+      const error = response?.error;
       if (error !== undefined) resolve({ status: toHttpStatus(error), json: JSON.stringify({ error: error.message }) });
-      else if (answer?.json !== undefined) resolve({ status: 200, json: answer.json });
+      else if (response?.json !== undefined) resolve({ status: 200, json: response.json });
       else resolve({ status: 500, json: JSON.stringify({ error: failure?.details ?? 'no response' }) });
     });
   });

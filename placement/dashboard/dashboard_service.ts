@@ -2,12 +2,12 @@ import { DashboardService, type LookRequest, type LookResponse } from '../../src
 import type { Dial } from '../../src/rpc/channel.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import type { LeaderWork } from '../leader/leader_work.js';
-import { answerReuseMs, answersKeptMax, answerTimeShare } from '../limits.js';
+import { responseCacheMs, cachedResponsesMax, responseTimeShare } from '../limits.js';
 import { atLeader, type UnaryHandler } from '../services/unary.js';
 import { readDataPage } from './data.js';
-import { answerPage } from './pages.js';
+import { buildPage } from './pages.js';
 
-interface Answered {
+interface CachedResponse {
   readonly json: string;
   readonly untilMs: number;
 }
@@ -21,26 +21,26 @@ export type DashboardHandlers = Readonly<Record<'look', UnaryHandler<LookRequest
  * dashboard to a small share of the leader's time, regardless of the number of browsers.
  */
 export function dashboardService(member: PlacementMember, dial: Dial): DashboardHandlers {
-  const answered = new Map<string, Answered>();
-  let answeredBy: LeaderWork | null = null;
+  const cache = new Map<string, CachedResponse>();
+  let cached: LeaderWork | null = null;
   return {
     look: atLeader(member, DashboardService.look, async ({ page, about }, context) => {
       // User data depends on the caller's permissions, so it is never cached.
       if (page === 'data') return { json: JSON.stringify(await readDataPage(context, about, dial)) };
       const { work } = context;
-      if (answeredBy !== work) answered.clear();
-      answeredBy = work;
+      if (cached !== work) cache.clear();
+      cached = work;
       const { runtime } = member.options;
       const beganMs = runtime.nowMs();
       const name = JSON.stringify([page, about]);
-      const known = answered.get(name);
+      const known = cache.get(name);
       if (known !== undefined && beganMs < known.untilMs) return { json: known.json };
-      const json = JSON.stringify(answerPage({ member, work }, page, about));
-      answered.delete(name);
+      const json = JSON.stringify(buildPage({ member, work }, page, about));
+      cache.delete(name);
       const nowMs = runtime.nowMs();
-      answered.set(name, { json, untilMs: nowMs + Math.max(answerReuseMs, (nowMs - beganMs) / answerTimeShare) });
-      const [oldest = ''] = answered.keys();
-      if (answered.size > answersKeptMax) answered.delete(oldest);
+      cache.set(name, { json, untilMs: nowMs + Math.max(responseCacheMs, (nowMs - beganMs) / responseTimeShare) });
+      const [oldest = ''] = cache.keys();
+      if (cache.size > cachedResponsesMax) cache.delete(oldest);
       return { json };
     }),
   };

@@ -8,11 +8,11 @@ import { rowsShownMax, shardsReadMax, valueBytesShownMax } from '../limits.js';
 import type { LeaderContext } from '../services/unary.js';
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
-import { chooseKeyspace, keyTextOf } from './key_map.js';
-import type { About } from './pages.js';
+import { chooseKeyspace, toKeyText } from './key_map.js';
+import type { PageQuery } from './pages.js';
 
 /** A range of a keyspace. The bounds are encoded keys, and the prefix applies to user keys. */
-interface Part {
+interface ScanRange {
   readonly prefix: Buffer;
   readonly start: Buffer;
   readonly end: Buffer;
@@ -27,13 +27,13 @@ interface Part {
  * and the store sees a request from a server. The caller is therefore authorized here as well.
  * @throws TypedFailure
  */
-export async function readDataPage(context: LeaderContext, about: About, dial: Dial): Promise<Data> {
+export async function readDataPage(context: LeaderContext, query: PageQuery, dial: Dial): Promise<Data> {
   const { state } = context.member;
-  const { shown, ...choice } = chooseKeyspace(state, about['keyspace'] ?? '');
+  const { shown, ...choice } = chooseKeyspace(state, query['keyspace'] ?? '');
   if (shown === undefined) return { ...choice, entries: [], next: '' };
-  const part = partOf(shown, bytesOf(about, 'prefix'), bytesOf(about, 'from'));
+  const part = toScanRange(shown, parseHexParameter(query, 'prefix'), parseHexParameter(query, 'from'));
   authorizeRead(context, shown.keyspaceId, part.prefix);
-  const withValues = about['values'] === 'yes';
+  const withValues = query['values'] === 'yes';
   const entries: EntryRow[] = [];
   let { start } = part;
   // Shard boundaries may change during the loop, so each shard is looked up just before it is read.
@@ -49,11 +49,11 @@ export async function readDataPage(context: LeaderContext, about: About, dial: D
       reverse: false,
       keysOnly: !withValues,
     });
-    const storeIds = storesOf(context, shard);
+    const storeIds = candidateStores(context, shard);
     for (const { key, value, tag: codec, revision, expiresAtMs } of rows) {
       entries.push({
-        key: keyTextOf(Buffer.from(key)),
-        value: withValues ? keyTextOf(Buffer.from(value), valueBytesShownMax) : null,
+        key: toKeyText(Buffer.from(key)),
+        value: withValues ? toKeyText(Buffer.from(value), valueBytesShownMax) : null,
         codec,
         revision,
         expiresAtMs,
@@ -68,14 +68,14 @@ export async function readDataPage(context: LeaderContext, about: About, dial: D
   return { ...choice, entries, next: start.toString('hex') };
 }
 
-function bytesOf(about: About, name: string): Buffer {
-  const hex = about[name] ?? '';
+function parseHexParameter(query: PageQuery, name: string): Buffer {
+  const hex = query[name] ?? '';
   const bytes = Buffer.from(hex, 'hex');
   if (bytes.length * 2 === hex.length) return bytes;
   return rejectArgument(name, 'MALFORMED', `${name} is not a hexadecimal string`);
 }
 
-function partOf({ partitioning }: KeyspaceRecord, prefix: Buffer, from: Buffer): Part {
+function toScanRange({ partitioning }: KeyspaceRecord, prefix: Buffer, from: Buffer): ScanRange {
   const encoded = prefix.length === 0 ? prefix : encodeKey(partitioning, prefix);
   const end = endOfPrefix(partitioning === Partitioning.HASH ? encoded.subarray(0, tokenBytes) : encoded);
   return { prefix, start: from.compare(encoded) > 0 ? from : encoded, end };
@@ -83,11 +83,11 @@ function partOf({ partitioning }: KeyspaceRecord, prefix: Buffer, from: Buffer):
 
 function authorizeRead({ caller: { admission } }: LeaderContext, keyspaceId: number, prefix: Buffer): void {
   if (admission.error !== undefined) throw new TypedFailure(admission.error);
-  const { rights } = admission;
-  if (rights === null) return;
-  const { read } = rights.in(keyspaceId);
+  const { permissions } = admission;
+  if (permissions === null) return;
+  const { read } = permissions.forKeyspace(keyspaceId);
   const mayRead = read.isAll || (prefix.length > 0 && read.has(prefix));
-  if (!mayRead) throw new TypedFailure(permissionDenied(rights.user, 'read', keyspaceId));
+  if (!mayRead) throw new TypedFailure(permissionDenied(permissions.user, 'read', keyspaceId));
 }
 
 async function scan(
@@ -97,7 +97,7 @@ async function scan(
   request: Omit<ScanRequest, 'header'>,
 ): Promise<ScanResponse> {
   const { member, work } = context;
-  const storeId = work.view.liveLeaderOf(shardId)?.leaderStoreId ?? 0;
+  const storeId = work.view.findLiveLeader(shardId)?.leaderStoreId ?? 0;
   const store = member.state.stores.get(storeId);
   if (store === undefined) throw unreachable();
   const timeoutMs = Math.ceil(context.remainingMs());
@@ -105,13 +105,13 @@ async function scan(
   const header = { ...RequestHeader.create(), clusterId, shardId, storeId, timeoutMs, allowForward: true };
   const channel = dial(store.address);
   try {
-    const answer = await channel.unary(
+    const response = await channel.unary(
       KvService.scan,
       { ...request, header },
       { timeoutMs, headers: context.headers() },
     );
-    if (answer.error !== undefined) throw new TypedFailure(answer.error);
-    return answer;
+    if (response.error !== undefined) throw new TypedFailure(response.error);
+    return response;
   } catch (error) {
     if (!(error instanceof RpcError)) throw error;
     throw error.failure === 'deadline' ? new TypedFailure(deadlineExceeded()) : unreachable();
@@ -120,8 +120,8 @@ async function scan(
   }
 }
 
-function storesOf({ work }: LeaderContext, { shardId, replicas }: ShardRecord): number[] {
-  const leaderId = work.view.leaderOf(shardId)?.leaderStoreId;
+function candidateStores({ work }: LeaderContext, { shardId, replicas }: ShardRecord): number[] {
+  const leaderId = work.view.findLeader(shardId)?.leaderStoreId;
   return replicas.map(({ storeId }) => storeId).sort((a, b) => Number(b === leaderId) - Number(a === leaderId));
 }
 

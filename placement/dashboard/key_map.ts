@@ -35,7 +35,7 @@ export function buildKeyMap(
 export function chooseKeyspace(state: ClusterState, wanted: string): KeyspaceChoice & { shown?: KeyspaceRecord } {
   const keyspaces = [...state.keyspaces.all()]
     .filter(({ phase }) => phase !== 'planning')
-    .map((record) => ({ record, name: record.name, shards: state.shards.countOf(record.keyspaceId) }))
+    .map((record) => ({ record, name: record.name, shards: state.shards.countShards(record.keyspaceId) }))
     .sort((a, b) => b.shards - a.shards || a.name.localeCompare(b.name));
   const shown = keyspaces.find(({ name }) => wanted === '' || name === wanted)?.record;
   if (shown === undefined && wanted !== '') throw new TypedFailure(keyspaceNotFound(wanted, 0));
@@ -54,7 +54,7 @@ function buildHeatMap(
   measure: KeyMeasure,
 ): Pick<KeyMap, 'columnsAtS' | 'rows' | 'hottest'> {
   const { state } = view;
-  const shardsPerRow = Math.ceil(state.shards.countOf(keyspaceId) / keyRowsShownMax);
+  const shardsPerRow = Math.ceil(state.shards.countShards(keyspaceId) / keyRowsShownMax);
   const starts: Buffer[] = [];
   const rows: Pick<KeyListRow, 'shards' | 'hottestShardId'>[] = [];
   const hottest: { readonly shard: ShardRecord; readonly value: number }[] = [];
@@ -68,7 +68,7 @@ function buildHeatMap(
       starts.push(shard.startKey);
     }
     row.shards++;
-    const value = valueOf(view, shard.shardId, measure);
+    const value = measureShard(view, shard.shardId, measure);
     if (value > most) {
       most = value;
       row.hottestShardId = shard.shardId;
@@ -83,7 +83,7 @@ function buildHeatMap(
     columnsAtS: columns.map(({ atWallMs }) => Math.round(atWallMs / 1_000)),
     rows: rows.map((known, at) => ({
       ...known,
-      start: keyTextOf(starts[at] ?? noKey),
+      start: toKeyText(starts[at] ?? noKey),
       values: columns.map(({ values }) => Number((values[at] ?? 0).toPrecision(3))),
     })),
     hottest: hottest.map(({ shard }) => buildShardRow(view, shard)),
@@ -92,7 +92,7 @@ function buildHeatMap(
 
 const noKey = Buffer.alloc(0);
 
-function valueOf(view: ClusterView, shardId: number, measure: KeyMeasure): number {
+function measureShard(view: ClusterView, shardId: number, measure: KeyMeasure): number {
   const status = view.status(shardId);
   if (status === undefined) return 0;
   return { reads: status.readsPerS, writes: status.writesPerS, bytes: status.approximateBytes }[measure];
@@ -106,7 +106,7 @@ function keepLargest<T extends { readonly value: number }>(list: T[], item: T): 
   if (list.length > hottestShownMax) list.pop();
 }
 
-export function keyTextOf(key: Buffer, bytesMax = keyBytesShownMax): KeyText {
+export function toKeyText(key: Buffer, bytesMax = keyBytesShownMax): KeyText {
   return { hex: key.subarray(0, bytesMax).toString('hex'), isCut: key.length > bytesMax };
 }
 
@@ -114,12 +114,12 @@ export function buildShardRow(view: ClusterView, { shardId, startKey, endKey }: 
   const status = view.status(shardId);
   return {
     shardId,
-    start: keyTextOf(startKey),
-    end: keyTextOf(endKey),
+    start: toKeyText(startKey),
+    end: toKeyText(endKey),
     readsPerS: Math.round(status?.readsPerS ?? 0),
     writesPerS: Math.round(status?.writesPerS ?? 0),
     bytes: status?.approximateBytes ?? 0,
     keys: status?.approximateKeys ?? 0,
-    leaderStoreId: view.leaderOf(shardId)?.leaderStoreId ?? 0,
+    leaderStoreId: view.findLeader(shardId)?.leaderStoreId ?? 0,
   };
 }

@@ -1,4 +1,4 @@
-import { delayAt } from '../../src/base/delay_buckets.js';
+import { delayAtQuantile } from '../../src/base/delay_buckets.js';
 import type {
   Answers,
   Drain,
@@ -13,7 +13,7 @@ import type {
 } from '../../src/dashboard/answers.js';
 import { Partitioning, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { rowsShownMax } from '../limits.js';
-import { isFinished, shardsOf, type Operator } from '../operators/operator.js';
+import { isFinished, lockedShards, type Operator } from '../operators/operator.js';
 import { describeStep } from '../operators/step.js';
 import { type Decision, explainShard, explainStore } from '../planning/explain.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
@@ -24,37 +24,37 @@ import { rejectArgument } from '../typed_failure.js';
 import { buildKeyMap, buildShardRow } from './key_map.js';
 
 /** The query parameters of a page, as the browser sent them. */
-export type About = Readonly<Record<string, string>>;
-type Seen = Pick<LeaderContext, 'member' | 'work'>;
+export type PageQuery = Readonly<Record<string, string>>;
+type PageContext = Pick<LeaderContext, 'member' | 'work'>;
 /** The pages whose content is the same for every authorized caller. */
 type ViewPage = Exclude<Page, 'data'>;
 
 /** The handlers of the pages. They only read the leader's state and view. */
-const pages: { readonly [P in ViewPage]: (seen: Seen, about: About) => Answers[P] } = {
+const pages: { readonly [P in ViewPage]: (context: PageContext, query: PageQuery) => Answers[P] } = {
   overview: buildOverview,
   stores: buildStoreList,
-  store: storeDetailOf,
-  keys: ({ work }, about) => buildKeyMap(work, about),
+  store: buildStoreDetail,
+  keys: ({ work }, query) => buildKeyMap(work, query),
   shard: buildShardDetail,
   moves: buildMovesPage,
 };
 
 /** @throws TypedFailure */
-export function answerPage(seen: Seen, page: string, about: About): Answers[ViewPage] {
+export function buildPage(context: PageContext, page: string, query: PageQuery): Answers[ViewPage] {
   if (!Object.hasOwn(pages, page)) rejectArgument('page', 'UNKNOWN', `unknown page: ${page}`);
-  return pages[page as ViewPage](seen, about);
+  return pages[page as ViewPage](context, query);
 }
 
-function buildOverview({ member, work }: Seen): Overview {
+function buildOverview({ member, work }: PageContext): Overview {
   const { view, history, planner } = work;
-  const { findings } = examineCluster(member, work);
+  const { issues } = examineCluster(member, work);
   const stores = presentStores(member.state.stores.all());
   const reports = stores.map(({ storeId }) => view.report(storeId));
   return {
     clusterId: member.state.clusterId,
-    health: !view.isSettled() ? 'not known yet' : findings.length === 0 ? 'sound' : 'unsound',
-    problems: findings.slice(0, problemsShownMax),
-    problemsLeftOut: Math.max(0, findings.length - problemsShownMax),
+    health: !view.isWarmedUp() ? 'not known yet' : issues.length === 0 ? 'sound' : 'unsound',
+    problems: issues.slice(0, problemsShownMax),
+    problemsLeftOut: Math.max(0, issues.length - problemsShownMax),
     drains: listDrains({ member, work }).slice(0, drainsShownMax),
     insecure: member.options.insecure ?? false,
     storesUp: stores.filter(({ storeId }) => view.isConnected(storeId)).length,
@@ -80,16 +80,16 @@ function presentStores(stores: Iterable<StoreRecord>): StoreRecord[] {
   return [...stores].filter(({ state }) => state !== 'tombstone');
 }
 
-function buildStoreList({ member, work }: Seen, { find = '' }: About): StoreList {
+function buildStoreList({ member, work }: PageContext, { find = '' }: PageQuery): StoreList {
   const rows = presentStores(member.state.stores.all()).map((store) => buildStoreRow(work, store));
-  const isWanted = ({ storeId, address, labels, state }: StoreRow): boolean =>
+  const matches = ({ storeId, address, labels, state }: StoreRow): boolean =>
     [`store ${storeId}`, address, labels, state].some((text) => text.includes(find));
-  const wanted = rows.filter(isWanted);
+  const wanted = rows.filter(matches);
   wanted.sort((a, b) => b.remarks.length - a.remarks.length || a.storeId - b.storeId);
   return { stores: wanted.slice(0, rowsShownMax), matching: wanted.length };
 }
 
-function buildStoreRow({ view }: Seen['work'], store: StoreRecord): StoreRow {
+function buildStoreRow({ view }: PageContext['work'], store: StoreRecord): StoreRow {
   const { storeId, address, labels } = store;
   const report = view.report(storeId);
   const isConnected = view.isConnected(storeId);
@@ -98,18 +98,18 @@ function buildStoreRow({ view }: Seen['work'], store: StoreRecord): StoreRow {
     storeId,
     address,
     labels: labels.map(({ key, value }) => `${key}=${value}`).join(' '),
-    state: nameOf(StoreState, view.storeState(store)),
+    state: enumName(StoreState, view.storeState(store)),
     usedBytes: report?.usedBytes ?? 0,
     capacityBytes: report?.capacityBytes ?? 0,
     leaders: view.leaders.countOn(storeId),
     replicas: view.state.shards.idsOn(storeId).size,
     readsPerS: Math.round(load?.readsPerS ?? 0),
     writesPerS: Math.round(load?.writesPerS ?? 0),
-    writeP99Ms: delayAt(load?.writeBuckets ?? [], 0.99),
+    writeP99Ms: delayAtQuantile(load?.writeBuckets ?? [], 0.99),
     syncP99Ms: (report?.fsyncP99Us ?? 0) / 1_000,
     lagP99Ms: (load?.eventLoopLagP99Us ?? 0) / 1_000,
     remarks: [
-      ...(isConnected || !view.isSettled()
+      ...(isConnected || !view.isWarmedUp()
         ? []
         : [`no heartbeat for ${Math.round(view.heartbeatAgeMs(storeId) / 1_000)} s`]),
       ...(report?.diskFull === true ? ['its disk is full'] : []),
@@ -122,8 +122,8 @@ function buildStoreRow({ view }: Seen['work'], store: StoreRecord): StoreRow {
   };
 }
 
-function storeDetailOf({ member, work }: Seen, about: About): StoreDetail {
-  const store = member.state.stores.find(Number(about['store']));
+function buildStoreDetail({ member, work }: PageContext, query: PageQuery): StoreDetail {
+  const store = member.state.stores.find(Number(query['store']));
   return {
     storeId: store.storeId,
     wishes: listPendingChanges(work, explainStore(work.planner.explainContext(), store)),
@@ -131,7 +131,7 @@ function storeDetailOf({ member, work }: Seen, about: About): StoreDetail {
 }
 
 /** Omits decisions that have neither a goal nor a blocking reason. */
-function listPendingChanges({ view }: Seen['work'], decisions: readonly Decision[]): Wish[] {
+function listPendingChanges({ view }: PageContext['work'], decisions: readonly Decision[]): Wish[] {
   const notable = decisions.filter(({ wants, blocker }) => wants !== '' || blocker !== null);
   return notable.slice(0, rowsShownMax).map(({ by, wants, blocker }) => ({
     by,
@@ -140,20 +140,20 @@ function listPendingChanges({ view }: Seen['work'], decisions: readonly Decision
   }));
 }
 
-function buildShardDetail({ member, work }: Seen, about: About): ShardDetail {
-  const shard = member.state.shards.find(Number(about['shard']));
+function buildShardDetail({ member, work }: PageContext, query: PageQuery): ShardDetail {
+  const shard = member.state.shards.find(Number(query['shard']));
   const { shardId } = shard;
   const { view, planner } = work;
-  const leader = view.leaderOf(shardId);
+  const leader = view.findLeader(shardId);
   const { table } = planner;
-  const history = [...table.history(), ...table.running()].filter(({ plan }) => shardsOf(plan).includes(shardId));
+  const history = [...table.history(), ...table.running()].filter(({ plan }) => lockedShards(plan).includes(shardId));
   return {
     shard: buildShardRow(view, shard),
     keyspace: member.state.keyspaces.get(shard.keyspaceId)?.name ?? '',
     isHash: shard.partitioning === Partitioning.HASH,
     replicas: shard.replicas.map(({ replicaId, storeId, role }) => ({
       storeId,
-      role: leader?.leaderReplicaId === replicaId ? 'leader' : nameOf(ReplicaRole, role),
+      role: leader?.leaderReplicaId === replicaId ? 'leader' : enumName(ReplicaRole, role),
       state: !view.isConnected(storeId) ? 'silent' : view.isCaughtUp(shardId, replicaId) ? 'up to date' : 'behind',
     })),
     wishes: listPendingChanges(work, explainShard(planner.explainContext(), shard)),
@@ -183,7 +183,7 @@ function buildOperatorRow(operator: Operator, nowMs: number): OperatorRow {
   };
 }
 
-function listDrains({ member, work: { drains } }: Seen): Drain[] {
+function listDrains({ member, work: { drains } }: PageContext): Drain[] {
   return presentStores(member.state.stores.all()).flatMap((store): Drain[] => {
     const progress = drains.progress(store.storeId);
     if (progress === null) return [];
@@ -191,7 +191,7 @@ function listDrains({ member, work: { drains } }: Seen): Drain[] {
   });
 }
 
-function buildMovesPage({ member, work }: Seen): Answers['moves'] {
+function buildMovesPage({ member, work }: PageContext): Answers['moves'] {
   const { view, planner } = work;
   const running = [...planner.table.running()];
   const rows = (operators: readonly Operator[]): OperatorRow[] =>
@@ -205,7 +205,7 @@ function buildMovesPage({ member, work }: Seen): Answers['moves'] {
 }
 
 /** Returns the display name of a protobuf enum value. */
-function nameOf(values: Readonly<Record<string, number>>, value: number): string {
+function enumName(values: Readonly<Record<string, number>>, value: number): string {
   const found = Object.entries(values).find(([, known]) => known === value);
   return (found?.[0] ?? 'unknown').toLowerCase().replaceAll('_', ' ');
 }

@@ -2,7 +2,7 @@ import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { type ClusterVersion, supportedVersions, versionConflict } from '../../src/base/cluster_version.js';
 import { probeUnreportedVersion } from '../../src/rpc/version_probe.js';
 import { MemberDirectoryError } from './member_directory.js';
-import { answerTo, callOnce } from '../members/member_connections.js';
+import { responseOrNull, callOnce } from '../members/member_connections.js';
 import type { Dial } from '../../src/rpc/channel.js';
 import { type Runtime, sleep } from '../../src/base/runtime.js';
 import { joinAttemptMs, joinAttemptsMax, joinPauseMs } from '../limits.js';
@@ -30,13 +30,13 @@ export async function findCluster(
   runtime: Runtime,
 ): Promise<ClusterToJoin | null> {
   for (let attempt = 1; ; attempt++) {
-    const known = await askAll(dial, addresses, ownAddress);
+    const known = await queryAll(dial, addresses, ownAddress);
     if ((known !== null && known.memberId !== 0) || attempt === joinAttemptsMax) return known;
     await sleep(runtime, joinPauseMs);
   }
 }
 
-async function askAll(dial: Dial, addresses: readonly string[], ownAddress: string): Promise<ClusterToJoin | null> {
+async function queryAll(dial: Dial, addresses: readonly string[], ownAddress: string): Promise<ClusterToJoin | null> {
   let known: ClusterToJoin | null = null;
   for (const address of addresses) {
     const info = await callOnce(dial(address), PlacementService.getClusterInfo, {}, joinAttemptMs);
@@ -58,5 +58,5 @@ async function askAll(dial: Dial, addresses: readonly string[], ownAddress: stri
 /** Returns null if the member does not respond. */
 function probe(dial: Dial, address: string): Promise<ClusterVersion | null> {
   const channel = dial(address);
-  return answerTo(probeUnreportedVersion(channel, joinAttemptMs)).finally(() => channel.close());
+  return responseOrNull(probeUnreportedVersion(channel, joinAttemptMs)).finally(() => channel.close());
 }

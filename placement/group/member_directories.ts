@@ -1,7 +1,7 @@
 import { supportedVersions } from '../../src/base/cluster_version.js';
 import { failedPrecondition, type TypedError } from '../../src/base/wire_errors.js';
 import type { MembersMeetRequest, MembersMeetResponse } from '../../src/gen/skerry/v1/members.js';
-import { answerTo } from '../members/member_connections.js';
+import { responseOrNull } from '../members/member_connections.js';
 import { type FirstDirectory, MemberDirectoryError, type MemberIdentity } from './member_directory.js';
 
 /**
@@ -56,7 +56,7 @@ export class MemberDirectories {
    * Returns the first directory seen for a member id, and records `directoryId` if there is none yet.
    * Resolves after the record is durable.
    */
-  async meet(memberId: number, directoryId: string): Promise<FirstDirectory> {
+  async recordDirectory(memberId: number, directoryId: string): Promise<FirstDirectory> {
     const { firstDirectories, takesPart } = this.#identity;
     let first = firstDirectories.find((other) => other.memberId === memberId);
     if (first === undefined) {
@@ -68,13 +68,13 @@ export class MemberDirectories {
   }
 
   /**
-   * Permanently binds this directory to the member, and resolves after that is durable. `hasBegun` means that
+   * Permanently binds this directory to the member, and resolves after that is durable. `hasStarted` means that
    * the group has already run without this member, possibly with directories that this member has not seen.
    */
-  async takePart(hasBegun: boolean): Promise<void> {
+  async startParticipating(hasStarted: boolean): Promise<void> {
     const firstDirectories = this.#identity.firstDirectories.map((other) => ({
       ...other,
-      late: other.late || hasBegun,
+      late: other.late || hasStarted,
     }));
     this.#update({ takesPart: true, firstDirectories });
     await this.#saved;
@@ -107,7 +107,7 @@ export interface Introduction extends Introduced {
   /** The ids of all other members. */
   readonly others: readonly number[];
   /** Sends the introduction to another member. Rejects with RpcError if it does not respond. */
-  readonly ask: (memberId: number, request: MembersMeetRequest) => Promise<MembersMeetResponse>;
+  readonly sendIntroduction: (memberId: number, request: MembersMeetRequest) => Promise<MembersMeetResponse>;
   /** Called when a member turns out to belong to a different group. */
   readonly onUnknownMember: (memberId: number) => void;
 }
@@ -122,40 +122,40 @@ export async function introduce(introduction: Introduction): Promise<boolean> {
   const { others, directories } = introduction;
   const found = (await Promise.all(others.map((id) => introduceTo(introduction, id)))).filter((a) => a !== null);
   if (directories.takesPart) return true;
-  const answers = found.filter((answer) => answer !== 'unknownMember');
-  if (answers.length < found.length) return false;
-  const hasBegun = answers.some(({ late }) => late);
-  const isMajority = hasBegun
-    ? answers.filter(({ takesPart }) => takesPart).length > others.length / 2
-    : answers.length + 1 > (others.length + 1) / 2;
-  if (!isMajority && answers.length < others.length) return false;
-  await directories.takePart(hasBegun);
+  const responses = found.filter((response) => response !== 'unknownMember');
+  if (responses.length < found.length) return false;
+  const hasStarted = responses.some(({ late }) => late);
+  const isMajority = hasStarted
+    ? responses.filter(({ takesPart }) => takesPart).length > others.length / 2
+    : responses.length + 1 > (others.length + 1) / 2;
+  if (!isMajority && responses.length < others.length) return false;
+  await directories.startParticipating(hasStarted);
   return true;
 }
 
 /** Returns null if the member does not respond, or has an unexpected id or directory. */
 async function introduceTo(
-  { memberId, transportId, directories, lastIndex, ask, onUnknownMember }: Introduction,
+  { memberId, transportId, directories, lastIndex, sendIntroduction, onUnknownMember }: Introduction,
   otherId: number,
 ): Promise<MembersMeetResponse | 'unknownMember' | null> {
   const request = { transportId, memberId, directoryId: directories.directoryId, lastIndex, supportedVersions };
-  const answer = await answerTo(ask(otherId, request));
-  if (answer === null) return null;
-  if (answer.error?.detail?.$case === 'failedPrecondition') throw new MemberDirectoryError(answer.error.message);
-  if (answer.error === undefined && answer.memberId === 0) {
+  const response = await responseOrNull(sendIntroduction(otherId, request));
+  if (response === null) return null;
+  if (response.error?.detail?.$case === 'failedPrecondition') throw new MemberDirectoryError(response.error.message);
+  if (response.error === undefined && response.memberId === 0) {
     onUnknownMember(otherId);
     return 'unknownMember';
   }
-  if (answer.error !== undefined || answer.memberId !== otherId) return null;
-  const first = await directories.meet(otherId, answer.directoryId);
-  return first.directoryId === answer.directoryId ? answer : null;
+  if (response.error !== undefined || response.memberId !== otherId) return null;
+  const first = await directories.recordDirectory(otherId, response.directoryId);
+  return first.directoryId === response.directoryId ? response : null;
 }
 
 /**
  * Handles an introduction. `acknowledged` is the last committed entry that the caller is known to have
  * acknowledged. A response with `memberId` 0 means that this member belongs to a different group.
  */
-export async function answerIntroduction(
+export async function handleIntroduction(
   { memberId, transportId, directories }: Introduced,
   request: MembersMeetRequest,
   acknowledged: number,
@@ -163,7 +163,7 @@ export async function answerIntroduction(
   const { directoryId, takesPart } = directories;
   const onUnknownMember = { error: undefined, memberId: 0, directoryId: '', takesPart: false, late: false };
   if (request.transportId !== transportId) return onUnknownMember;
-  const first = await directories.meet(request.memberId, request.directoryId);
+  const first = await directories.recordDirectory(request.memberId, request.directoryId);
   const isOther = first.directoryId !== request.directoryId;
   if (isOther || acknowledged > request.lastIndex)
     return { ...onUnknownMember, error: directoryMismatchError(request.memberId, isOther) };

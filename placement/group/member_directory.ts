@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { mkdir, open, readFile, readdir, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { needsMigration } from '../../src/base/needs_migration.js';
+import { describeMigrationNeeded } from '../../src/base/needs_migration.js';
 import { hasCode } from '../../src/base/thrown.js';
 import { type BindingName, bindingNames } from '../../src/engine/rocksdb/load_binding.js';
 
@@ -148,7 +148,7 @@ export async function loadIdentity(directory: string): Promise<MemberIdentity | 
   const parsed = identitySchema.safeParse(parseJson(text));
   if (parsed.success) return parsed.data;
   if (version0IdentitySchema.safeParse(parseJson(text)).success)
-    throw new MemberDirectoryError(needsMigration(directory));
+    throw new MemberDirectoryError(describeMigrationNeeded(directory));
   throw new MemberDirectoryError(`${path} is not a placement member identity file that this version can read`);
 }
 

@@ -21,7 +21,7 @@ import { LeaderWork, type LeaderWorkSettings } from '../leader/leader_work.js';
 import { VersionUpgrade } from '../leader/version_upgrade.js';
 import { leadRetryMs } from '../limits.js';
 import type { MemberChange } from '../members/member_changes.js';
-import { storesKnowLaterGeneration } from '../members/generation_check.js';
+import { storesReportNewerGeneration } from '../members/generation_check.js';
 import { MemberNotices } from '../members/member_notices.js';
 import type { MemberConnections } from '../members/member_connections.js';
 import { Membership } from '../members/placement_membership.js';
@@ -142,7 +142,7 @@ export class PlacementMember {
       ownId: memberId,
       clusterId: () => this.clusterId,
       members: () => this.#others(),
-      isDoubtful: () => this.leaderId() === 0 || !this.#isInGroup(),
+      mayBeRemoved: () => this.leaderId() === 0 || !this.#isInGroup(),
       learned: (list) => this.learnMembers(list),
       otherGroup: ({ generation = 0, nextMemberId }) => {
         // A member without a state does not know its generation, but only a later one has passed its id.
@@ -180,7 +180,7 @@ export class PlacementMember {
       callbacks: {
         unknownGroup: () => null,
         // Members never send this notice. RemovalWatch detects removals instead.
-        gone: () => undefined,
+        onRemoved: () => undefined,
         forwarded: () => Promise.reject(new Error('placement members forward over gRPC')),
         fatal: options.fatal,
       },
@@ -235,10 +235,10 @@ export class PlacementMember {
     const hasMoved = this.#peers.get(memberId) === recorded;
     if (hasMoved) this.#moved.add(memberId);
     else this.#moved.delete(memberId);
-    this.#reach(memberId, hasMoved ? configured : recorded);
+    this.#setPeerAddress(memberId, hasMoved ? configured : recorded);
   }
 
-  #reach(memberId: number, address: string): void {
+  #setPeerAddress(memberId: number, address: string): void {
     this.#peers.set(memberId, address);
     this.options.transport.setPeer(memberId, address);
     this.options.connections.setMember(memberId, address);
@@ -280,7 +280,7 @@ export class PlacementMember {
   suspectGeneration(generation: number): void {
     if (this.#isCheckingGeneration || generation <= this.state.generation) return;
     this.#isCheckingGeneration = true;
-    storesKnowLaterGeneration(this.options.dialStore, this.state).then(
+    storesReportNewerGeneration(this.options.dialStore, this.state).then(
       (isConfirmed) => {
         this.#isCheckingGeneration = false;
         if (isConfirmed) this.#supersede();
@@ -317,7 +317,7 @@ export class PlacementMember {
   /** The authenticator for the access rules in this member's state. */
   get access(): Authenticator {
     const { rules } = this.state.access;
-    if (this.#authenticator.rules !== rules) this.#authenticator.take(rules);
+    if (this.#authenticator.rules !== rules) this.#authenticator.setRules(rules);
     return this.#authenticator;
   }
 
@@ -404,7 +404,7 @@ export class PlacementMember {
     for (const [id, address] of wanted) {
       if (this.#moved.has(id) && transport.isConnected(id)) continue;
       this.#moved.delete(id);
-      if (this.#peers.get(id) !== address) this.#reach(id, address);
+      if (this.#peers.get(id) !== address) this.#setPeerAddress(id, address);
     }
     for (const id of [...this.#peers.keys()]) {
       if (wanted.has(id)) continue;
@@ -422,13 +422,13 @@ export class PlacementMember {
    * confirmed the read index in time.
    */
   async catchUp(timeoutMs: number): Promise<boolean> {
-    const answers: boolean[] = [];
+    const responses: boolean[] = [];
     this.#group.readIndex((failure) => {
-      answers.push(failure === null);
-      this.waiters.poke();
+      responses.push(failure === null);
+      this.waiters.notify();
     });
-    await this.waiters.wait(() => answers.length > 0, timeoutMs);
-    return answers[0] === true;
+    await this.waiters.wait(() => responses.length > 0, timeoutMs);
+    return responses[0] === true;
   }
 
   async close(): Promise<void> {
@@ -448,35 +448,35 @@ export class PlacementMember {
       // A snapshot replaced the whole state, so watchers must subscribe again.
       this.#followMembers();
       this.feed.endAll();
-      this.waiters.poke();
+      this.waiters.notify();
       return;
     }
     for (const storeId of changes.stores) this.feed.storeChanged(storeId);
     for (const shardId of changes.shards) this.feed.routeChanged(shardId);
-    for (const keyspaceId of changes.keyspaces) this.#showNewShards(keyspaceId);
+    for (const keyspaceId of changes.keyspaces) this.#publishNewShards(keyspaceId);
     if (changes.members.size > 0) this.#followMembers();
     if (changes.access) this.feed.accessChanged();
     this.#work?.stateChanged(changes);
     // A new cluster reaches the latest version before its first keyspace exists, without waiting for the
     // timer.
     if (changes.clusterVersion || changes.members.size > 0) this.options.runtime.nextTurn(() => this.#upgrade?.check());
-    this.waiters.poke();
+    this.waiters.notify();
   }
 
   /** The shards of a keyspace are hidden from watchers while it is being planned. */
-  #showNewShards(keyspaceId: number): void {
+  #publishNewShards(keyspaceId: number): void {
     if (this.state.keyspaces.get(keyspaceId)?.phase !== 'creating') return;
     for (const shard of this.state.shards.in(keyspaceId)) this.feed.routeChanged(shard.shardId);
   }
 
   #routeChanged(shardId: number): void {
     this.feed.routeChanged(shardId);
-    this.waiters.poke();
+    this.waiters.notify();
   }
 
   #roleChanged(): void {
     if (this.#closed) return;
-    this.waiters.poke();
+    this.waiters.notify();
     if (this.#group.isLeader()) {
       this.#mirror.follow(0);
       if (this.#work === null) this.#prepareToLead(this.#group.term());
@@ -491,15 +491,15 @@ export class PlacementMember {
    * them.
    */
   #prepareToLead(term: number): void {
-    const stillLeads = (): boolean => !this.#closed && this.#group.isLeader() && this.#group.term() === term;
+    const isStillLeader = (): boolean => !this.#closed && this.#group.isLeader() && this.#group.term() === term;
     this.#retry?.cancel();
     this.#group.readIndex((failure) => {
-      if (!stillLeads() || this.#work !== null) return;
+      if (!isStillLeader() || this.#work !== null) return;
       if (failure === null) {
         this.#lead();
         return;
       }
-      this.#retry = this.options.runtime.after(leadRetryMs, () => stillLeads() && this.#prepareToLead(term));
+      this.#retry = this.options.runtime.after(leadRetryMs, () => isStillLeader() && this.#prepareToLead(term));
     });
   }
 
@@ -515,7 +515,7 @@ export class PlacementMember {
       leaders: this.leaders,
       proposer: this.proposer,
       routeChanged: (shardId) => this.#routeChanged(shardId),
-      poke: () => this.waiters.poke(),
+      notifyWaiters: () => this.waiters.notify(),
       memberList: () => this.memberList(),
     });
     const { members, memberId, transport } = this.options;
@@ -527,7 +527,7 @@ export class PlacementMember {
       state: () => this.state,
       configured: () => this.#withOwnAddress(members),
       ownId: memberId,
-      notifyWaiters: () => this.waiters.poke(),
+      notifyWaiters: () => this.waiters.notify(),
     });
     this.#upgrade = new VersionUpgrade({
       ...this.options,
@@ -535,14 +535,14 @@ export class PlacementMember {
       proposer: this.proposer,
       memberIds: () => this.members().map((member) => member.memberId),
     });
-    this.waiters.poke();
+    this.waiters.notify();
     // Collect these now, before a request can start to create a keyspace under this leader.
     const unfinished = [...this.state.keyspaces.all()].filter((k) => k.phase === 'planning').map((k) => k.keyspaceId);
-    this.#tidyUpUntilDone(this.#work, unfinished);
+    this.#initializeWithRetry(this.#work, unfinished);
   }
 
-  #tidyUpUntilDone(work: LeaderWork, unfinished: readonly number[]): void {
-    this.#tidyUp(work, unfinished).catch((error: unknown) => {
+  #initializeWithRetry(work: LeaderWork, unfinished: readonly number[]): void {
+    this.#initializeLeader(work, unfinished).catch((error: unknown) => {
       if (!(error instanceof TypedFailure)) {
         this.options.fatal(toError(error));
         return;
@@ -551,7 +551,7 @@ export class PlacementMember {
       // does it.
       this.options.logger.warn({ err: error }, 'could not initialize as the new leader; retrying');
       this.#retry = this.options.runtime.after(leadRetryMs, () => {
-        if (this.#work === work) this.#tidyUpUntilDone(work, unfinished);
+        if (this.#work === work) this.#initializeWithRetry(work, unfinished);
       });
     });
   }
@@ -559,7 +559,7 @@ export class PlacementMember {
   /**
    * Initializes a new leader: assigns the cluster id if there is none, and abandons half-planned keyspaces.
    */
-  async #tidyUp(work: LeaderWork, unfinished: readonly number[]): Promise<void> {
+  async #initializeLeader(work: LeaderWork, unfinished: readonly number[]): Promise<void> {
     if (this.state.clusterId === 0) {
       const clusterId = 1 + Math.floor(this.options.runtime.random() * (2 ** clusterIdBits - 1));
       await this.proposer.propose({ kind: 'bootstrap', clusterId });
@@ -583,6 +583,6 @@ export class PlacementMember {
     this.options.logger.info({ term: this.#group.term() }, 'no longer leading the placement group');
     work.close(this.leaderAddress());
     this.feed.endMirrors();
-    this.waiters.poke();
+    this.waiters.notify();
   }
 }

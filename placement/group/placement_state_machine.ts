@@ -117,7 +117,7 @@ export class PlacementStateMachine implements StateMachine {
   }
 
   /** A member's host id equals its replica id. */
-  hostOf(replicaId: number): number {
+  findHost(replicaId: number): number {
     return replicaId;
   }
 

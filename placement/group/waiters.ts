@@ -1,8 +1,8 @@
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 
 interface WaitingRequest {
-  readonly holds: () => boolean;
-  readonly settle: (held: boolean) => void;
+  readonly condition: () => boolean;
+  readonly resolve: (held: boolean) => void;
   readonly timer: TimerHandle;
 }
 
@@ -12,7 +12,7 @@ interface WaitingRequest {
 export class Waiters {
   readonly #waiting = new Set<WaitingRequest>();
   readonly #runtime: Runtime;
-  #pokePending = false;
+  #isCheckScheduled = false;
 
   constructor(runtime: Runtime) {
     this.#runtime = runtime;
@@ -22,35 +22,35 @@ export class Waiters {
     return this.#waiting.size;
   }
 
-  /** Resolves to true as soon as `holds()` is true, and to false on timeout or close(). */
-  wait(holds: () => boolean, timeoutMs: number): Promise<boolean> {
-    if (holds()) return Promise.resolve(true);
+  /** Resolves to true as soon as `condition()` is true, and to false on timeout or close(). */
+  wait(condition: () => boolean, timeoutMs: number): Promise<boolean> {
+    if (condition()) return Promise.resolve(true);
     if (timeoutMs <= 0) return Promise.resolve(false);
     return new Promise((resolve) => {
       const waiter: WaitingRequest = {
-        holds,
-        settle: (held) => {
+        condition,
+        resolve: (held) => {
           this.#waiting.delete(waiter);
           waiter.timer.cancel();
           resolve(held);
         },
-        timer: this.#runtime.after(timeoutMs, () => waiter.settle(holds())),
+        timer: this.#runtime.after(timeoutMs, () => waiter.resolve(condition())),
       };
       this.#waiting.add(waiter);
     });
   }
 
   /** Schedules a check of all conditions. Calls in the same turn are coalesced. */
-  poke(): void {
-    if (this.#pokePending || this.#waiting.size === 0) return;
-    this.#pokePending = true;
+  notify(): void {
+    if (this.#isCheckScheduled || this.#waiting.size === 0) return;
+    this.#isCheckScheduled = true;
     this.#runtime.nextTurn(() => {
-      this.#pokePending = false;
-      for (const waiter of [...this.#waiting]) if (waiter.holds()) waiter.settle(true);
+      this.#isCheckScheduled = false;
+      for (const waiter of [...this.#waiting]) if (waiter.condition()) waiter.resolve(true);
     });
   }
 
   close(): void {
-    for (const waiter of [...this.#waiting]) waiter.settle(false);
+    for (const waiter of [...this.#waiting]) waiter.resolve(false);
   }
 }

@@ -22,7 +22,7 @@ import type { ShardPlan } from '../state/commands.js';
 import { defaultKeyspaceName, type KeyspaceRecord, type StoreRecord } from '../state/state_records.js';
 import type { LeaderContext } from '../services/unary.js';
 import { storeLoads } from '../view/store_loads.js';
-import { rejectArgument, refuseState, TypedFailure } from '../typed_failure.js';
+import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { plural } from '../../src/base/plural.js';
 
 /** A validated request to create a keyspace, with defaults filled in. */
@@ -113,7 +113,7 @@ function rangeStartKeys(splitKeys: readonly Uint8Array[]): Buffer[] {
 export async function createKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Promise<number> {
   const { member } = ctx;
   if (member.state.keyspaces.size >= keyspacesMax) {
-    refuseState('TOO_MANY_KEYSPACES', `a cluster can have at most ${keyspacesMax} keyspaces: drop one first`);
+    rejectPrecondition('TOO_MANY_KEYSPACES', `a cluster can have at most ${keyspacesMax} keyspaces: drop one first`);
   }
   const plans = await planKeyspace(ctx, spec);
   const { name, partitioning, rules, startKeys } = spec;
@@ -195,8 +195,8 @@ function planShards(work: LeaderWork, { name, startKeys, rules }: KeyspaceSpec):
   );
   const stores = loads.map((load) => load.store);
   const placed = placeInitially({ seed: name, shards: startKeys.length, rules, loads });
-  const refusal = placed === null ? tooFewStores(stores, rules) : checkPlacementRules(stores, rules);
-  if (placed === null || refusal !== null) throw new TypedFailure(must(refusal, 'a refusal'));
+  const rejection = placed === null ? tooFewStores(stores, rules) : checkPlacementRules(stores, rules);
+  if (placed === null || rejection !== null) throw new TypedFailure(must(rejection, 'a refusal'));
   return startKeys.map((startKey, i) => ({
     startKey,
     endKey: startKeys[i + 1] ?? Buffer.alloc(0),

@@ -5,7 +5,7 @@ import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
 
 interface Creation {
   /** Shards for which no create command has been sent yet. */
-  readonly unnamed: Set<number>;
+  readonly unannounced: Set<number>;
   /** Shards for which create commands were sent, but no leader has reported yet. */
   readonly waiting: Set<number>;
   /** When create commands were last sent, or a leader last reported. */
@@ -47,26 +47,26 @@ export class KeyspaceProgress {
     }
     if (this.#creations.has(keyspace.keyspaceId)) return;
     const { view } = this.#options;
-    const unnamed = new Set<number>();
+    const unannounced = new Set<number>();
     for (const shard of view.state.shards.in(keyspace.keyspaceId)) {
-      if (view.leaderOf(shard.shardId) === undefined) unnamed.add(shard.shardId);
+      if (view.findLeader(shard.shardId) === undefined) unannounced.add(shard.shardId);
     }
-    const creation = { unnamed, waiting: new Set<number>(), progressAtMs: view.nowMs, movedAtMs: view.nowMs };
+    const creation = { unannounced, waiting: new Set<number>(), progressAtMs: view.nowMs, movedAtMs: view.nowMs };
     this.#creations.set(keyspace.keyspaceId, creation);
-    this.#nameMore(creation);
+    this.#announceMore(creation);
     this.#completeIfDone(keyspace.keyspaceId);
   }
 
-  keyspaceGone(keyspaceId: number): void {
+  keyspaceRemoved(keyspaceId: number): void {
     this.#creations.delete(keyspaceId);
   }
 
   leaderReported(shardId: number): void {
     for (const [keyspaceId, creation] of this.#creations) {
-      if (!creation.waiting.delete(shardId) && !creation.unnamed.delete(shardId)) continue;
+      if (!creation.waiting.delete(shardId) && !creation.unannounced.delete(shardId)) continue;
       creation.progressAtMs = this.#options.view.nowMs;
       creation.movedAtMs = this.#options.view.nowMs;
-      this.#nameMore(creation);
+      this.#announceMore(creation);
       this.#completeIfDone(keyspaceId);
     }
   }
@@ -74,8 +74,8 @@ export class KeyspaceProgress {
   /** A store that reconnects may have missed commands. Resends them for the shards that it does not hold. */
   storeReturned(storeId: number, held: ReadonlySet<number>): void {
     const { state } = this.#options.view;
-    for (const [keyspaceId, { unnamed }] of this.#creations) {
-      const missing = (id: number): boolean => !held.has(id) && !unnamed.has(id);
+    for (const [keyspaceId, { unannounced }] of this.#creations) {
+      const missing = (id: number): boolean => !held.has(id) && !unannounced.has(id);
       const shards = [...state.shards.in(keyspaceId)].filter((shard) => missing(shard.shardId));
       this.#announce(shards, storeId);
     }
@@ -93,31 +93,31 @@ export class KeyspaceProgress {
     for (const [keyspaceId, creation] of this.#creations) {
       if (view.nowMs - creation.progressAtMs < createResendMs) continue;
       creation.progressAtMs = view.nowMs;
-      this.#announce(this.#recordsOf(creation.waiting), null);
+      this.#announce(this.#findRecords(creation.waiting), null);
       this.#completeIfDone(keyspaceId);
     }
   }
 
   #completeIfDone(keyspaceId: number): void {
     const creation = this.#creations.get(keyspaceId);
-    if (creation?.waiting.size === 0 && creation.unnamed.size === 0) this.#options.complete(keyspaceId);
+    if (creation?.waiting.size === 0 && creation.unannounced.size === 0) this.#options.complete(keyspaceId);
   }
 
   /** Starts the next shards once there is capacity for a full command or for all remaining shards. */
-  #nameMore({ unnamed, waiting }: Creation): void {
+  #announceMore({ unannounced, waiting }: Creation): void {
     const freeSlots = shardsCreatingMax - waiting.size;
-    if (unnamed.size === 0 || freeSlots < Math.min(shardsPerCreateMax, unnamed.size)) return;
+    if (unannounced.size === 0 || freeSlots < Math.min(shardsPerCreateMax, unannounced.size)) return;
     const named: number[] = [];
-    for (const shardId of unnamed) {
+    for (const shardId of unannounced) {
       if (named.length === freeSlots) break;
-      unnamed.delete(shardId);
+      unannounced.delete(shardId);
       waiting.add(shardId);
       named.push(shardId);
     }
-    this.#announce(this.#recordsOf(named), null);
+    this.#announce(this.#findRecords(named), null);
   }
 
-  #recordsOf(shardIds: Iterable<number>): ShardRecord[] {
+  #findRecords(shardIds: Iterable<number>): ShardRecord[] {
     return [...shardIds].flatMap((id) => this.#options.view.state.shards.get(id) ?? []);
   }
 

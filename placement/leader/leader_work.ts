@@ -9,7 +9,7 @@ import { ForeignStores } from '../view/foreign_stores.js';
 import { LoadHistory } from '../view/load_history.js';
 import {
   descriptorBacklogMax,
-  findingsPerCommandMax,
+  scrubResultsPerCommandMax,
   loadSampleMs,
   inconsistenciesMax,
   shardsPerCommandMax,
@@ -34,7 +34,7 @@ import { RecoveryDriver } from '../recovery/recovery_driver.js';
 import { ReplicaSurveys } from '../recovery/replica_surveys.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { StateChanges } from '../state/state_changes.js';
-import type { PlacementCommand, ScrubFinding } from '../state/commands.js';
+import type { PlacementCommand, ScrubResult } from '../state/commands.js';
 import type { OperatorRecord } from '../state/operator_records.js';
 import { epochIsNewer } from '../state/state_records.js';
 import { Scrubber } from '../scrub/scrubber.js';
@@ -71,7 +71,7 @@ export interface LeaderWorkOptions {
   /** The list of placement members, to send to stores. */
   readonly memberList: () => MemberList;
   /** Called when the condition of a waiting request may have changed. */
-  readonly poke: () => void;
+  readonly notifyWaiters: () => void;
 }
 
 /**
@@ -97,7 +97,7 @@ export class LeaderWork {
   readonly #descriptors: LogQueue<Shard>;
   readonly #ids: IdPool;
   readonly #journal: OperatorJournal;
-  readonly #findings: LogQueue<ScrubFinding>;
+  readonly #scrubResults: LogQueue<ScrubResult>;
   readonly #timers: TimerHandle[] = [];
   #closed = false;
 
@@ -117,15 +117,15 @@ export class LeaderWork {
     };
     this.#descriptors = new LogQueue({
       ...toLog,
-      commandOf: (shards) => ({ kind: 'updateShards', shards }),
+      toCommand: (shards) => ({ kind: 'updateShards', shards }),
       itemsPerCommandMax: shardsPerCommandMax,
       // A dropped descriptor is reported again when its store opens its next session.
       backlogMax: descriptorBacklogMax,
     });
-    this.#findings = new LogQueue({
+    this.#scrubResults = new LogQueue({
       ...toLog,
-      commandOf: (findings) => ({ kind: 'recordFindings', findings }),
-      itemsPerCommandMax: findingsPerCommandMax,
+      toCommand: (scrubResults) => ({ kind: 'recordFindings', findings: scrubResults }),
+      itemsPerCommandMax: scrubResultsPerCommandMax,
       backlogMax: inconsistenciesMax,
     });
     this.#journal = new OperatorJournal(toLog, () => this.clocks());
@@ -137,13 +137,13 @@ export class LeaderWork {
       logger,
       send,
       balanceBlocker: () => settings.balanceBlocker() ?? (this.#keyspaces.isMoving ? { kind: 'creating' } : null),
-      progressed: (operator) => this.#journal.note(operator),
+      progressed: (operator) => this.#journal.append(operator),
       finished: (operator) => this.#operatorFinished(operator),
     });
     // These ids are above all other command ids, so that results can be told apart. They are random so that
     // they differ from those of earlier leaders.
     const newId = (): number => 2 ** 51 + Math.floor(runtime.random() * 2 ** 51);
-    this.surveys = new ReplicaSurveys({ send, newId, answered: options.poke });
+    this.surveys = new ReplicaSurveys({ send, newId, onResponse: options.notifyWaiters });
     this.recovery = new RecoveryDriver({ state, nowMs: () => this.view.nowMs, send, newId });
     this.scrubber = new Scrubber({
       view: this.view,
@@ -151,8 +151,8 @@ export class LeaderWork {
       bytesPerSecond: settings.scrub.bytesPerSecond,
       send,
       newCheckId: newId,
-      ended: options.poke,
-      found: (shardId, verdict) => this.#findings.add(shardId, { shardId, verdict }),
+      onFinished: options.notifyWaiters,
+      found: (shardId, verdict) => this.#scrubResults.add(shardId, { shardId, verdict }),
     });
     this.#keyspaces = new KeyspaceProgress({
       view: this.view,
@@ -190,7 +190,7 @@ export class LeaderWork {
     if (frame.store !== undefined) {
       this.#heartbeat(storeId, frame.store);
       // A request may be waiting for stores to connect.
-      this.#options.poke();
+      this.#options.notifyWaiters();
     }
     const dropped = new Set<number>();
     for (const report of frame.shards) {
@@ -224,7 +224,7 @@ export class LeaderWork {
   }
 
   #heartbeat(storeId: number, report: StoreReport): void {
-    this.history.heard(report.load);
+    this.history.record(report.load);
     for (const shardId of this.view.storeHeartbeat(storeId, report)) this.planner.shardChanged(shardId);
     // A quarantined replica receives no Raft messages, so it cannot learn of its removal from its group.
     this.#inspectHeld(storeId, report.quarantined);
@@ -240,16 +240,16 @@ export class LeaderWork {
     const state = this.view.state;
     this.view.setTime(this.#options.runtime.nowMs());
     for (const storeId of changes.stores) {
-      this.view.noticeStore(storeId);
+      this.view.trackStore(storeId);
       this.sessions.storeChanged(storeId);
       this.planner.storeChanged(storeId);
     }
     for (const shardId of changes.shards) {
       if (state.shards.get(shardId) === undefined) {
-        this.planner.shardGone(shardId);
+        this.planner.shardRemoved(shardId);
         // A merge operator may be waiting for the shard to disappear.
         this.planner.controller.shardChanged(shardId);
-        this.scrubber.shardGone(shardId);
+        this.scrubber.shardRemoved(shardId);
         this.view.forgetShard(shardId);
       } else {
         this.planner.shardChanged(shardId);
@@ -264,9 +264,9 @@ export class LeaderWork {
         this.#keyspaces.keyspaceChanged(keyspace);
         continue;
       }
-      this.#keyspaces.keyspaceGone(keyspaceId);
-      const gone = [...changes.shards].filter((shardId) => state.shards.get(shardId) === undefined);
-      for (const { storeId } of state.stores.all()) this.#announceDrop(storeId, keyspaceId, gone);
+      this.#keyspaces.keyspaceRemoved(keyspaceId);
+      const removed = [...changes.shards].filter((shardId) => state.shards.get(shardId) === undefined);
+      for (const { storeId } of state.stores.all()) this.#announceDrop(storeId, keyspaceId, removed);
     }
   }
 
@@ -287,7 +287,7 @@ export class LeaderWork {
   close(leaderAddress: string): void {
     this.#closed = true;
     for (const timer of this.#timers) timer.cancel();
-    for (const queue of [this.#descriptors, this.#journal, this.#findings]) queue.close();
+    for (const queue of [this.#descriptors, this.#journal, this.#scrubResults]) queue.close();
     this.sessions.endAll(leaderAddress);
   }
 
@@ -299,8 +299,8 @@ export class LeaderWork {
     this.scrubber.tick();
     this.drains.tick();
     this.recovery.tick();
-    for (const queue of [this.#descriptors, this.#journal, this.#findings]) queue.flush();
-    this.#buryDrainedStores();
+    for (const queue of [this.#descriptors, this.#journal, this.#scrubResults]) queue.flush();
+    this.#tombstoneDrainedStores();
     if (this.#options.settings.openAccess === true && this.view.state.access.rules.required) this.#openAccess();
   }
 
@@ -318,9 +318,9 @@ export class LeaderWork {
   }
 
   #leaderChanged(shardId: number): void {
-    if (this.view.leaderOf(shardId) !== undefined) this.#keyspaces.leaderReported(shardId);
+    if (this.view.findLeader(shardId) !== undefined) this.#keyspaces.leaderReported(shardId);
     this.#options.routeChanged(shardId);
-    this.#options.poke();
+    this.#options.notifyWaiters();
   }
 
   /**
@@ -343,7 +343,7 @@ export class LeaderWork {
   }
 
   /** Turns a store into a tombstone once it has been drained and is down. */
-  #buryDrainedStores(): void {
+  #tombstoneDrainedStores(): void {
     const { state } = this.view;
     for (const { storeId, state: stored } of state.stores.all()) {
       if (stored !== 'draining' || state.shards.idsOn(storeId).size > 0 || !this.view.isDown(storeId)) continue;
@@ -377,15 +377,15 @@ export class LeaderWork {
     const { kind, shardId } = operator.plan;
     const { operatorId, state, reason } = operator;
     this.#options.logger.info({ operatorId, shardId, kind, state, reason }, 'operator finished');
-    this.#journal.note(operator);
-    this.#options.poke();
+    this.#journal.append(operator);
+    this.#options.notifyWaiters();
   }
 
   #refillIds(count: number): void {
     this.#options.proposer.propose({ kind: 'allocateIds', count }).then(
       (first) => {
         this.#ids.add(first, count);
-        this.#options.poke();
+        this.#options.notifyWaiters();
       },
       (error: unknown) => {
         this.#ids.failRefill();

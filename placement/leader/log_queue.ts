@@ -2,12 +2,12 @@ import type { PlacementCommand } from '../state/commands.js';
 
 export interface LogQueueOptions<Item> {
   readonly propose: (command: PlacementCommand) => Promise<unknown>;
-  readonly commandOf: (items: readonly Item[]) => PlacementCommand;
+  readonly toCommand: (items: readonly Item[]) => PlacementCommand;
   readonly itemsPerCommandMax: number;
   /** Above this limit, the oldest droppable item is dropped. */
   readonly backlogMax: number;
   /** Whether an item may be dropped. By default, every item may. */
-  readonly mayBeLeftOut?: (item: Item) => boolean;
+  readonly mayBeDropped?: (item: Item) => boolean;
   /** Called when a command was not committed. The next flush() retries it. */
   readonly failed: (error: unknown) => void;
 }
@@ -32,12 +32,12 @@ export class LogQueue<Item> {
   }
 
   add(id: number, item: Item): void {
-    const { backlogMax, mayBeLeftOut = () => true } = this.#options;
+    const { backlogMax, mayBeDropped = () => true } = this.#options;
     this.#waiting.delete(id);
     this.#waiting.set(id, item);
     if (this.#waiting.size <= backlogMax) return;
     for (const [oldest, other] of this.#waiting) {
-      if (!mayBeLeftOut(other)) continue;
+      if (!mayBeDropped(other)) continue;
       this.#waiting.delete(oldest);
       return;
     }
@@ -63,11 +63,11 @@ export class LogQueue<Item> {
   }
 
   async #sendAll(): Promise<void> {
-    const { propose, commandOf, itemsPerCommandMax } = this.#options;
+    const { propose, toCommand, itemsPerCommandMax } = this.#options;
     while (this.#waiting.size > 0 && !this.#closed) {
       const sent: [number, Item][] = [];
       for (const entry of this.#waiting) if (sent.push(entry) === itemsPerCommandMax) break;
-      await propose(commandOf(sent.map(([, item]) => item)));
+      await propose(toCommand(sent.map(([, item]) => item)));
       for (const [id, item] of sent) if (this.#waiting.get(id) === item) this.#waiting.delete(id);
     }
   }

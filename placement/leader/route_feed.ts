@@ -91,17 +91,17 @@ export class RouteFeed {
 
   routeChanged(shardId: number): void {
     for (const watcher of this.#watchers) watcher.dirtyShards.add(shardId);
-    this.#flushSoon();
+    this.#scheduleFlush();
   }
 
   storeChanged(storeId: number): void {
     for (const watcher of this.#watchers) watcher.dirtyStores.add(storeId);
-    this.#flushSoon();
+    this.#scheduleFlush();
   }
 
   membersChanged(): void {
     for (const watcher of this.#watchers) watcher.membersDue = true;
-    this.#flushSoon();
+    this.#scheduleFlush();
   }
 
   accessChanged(): void {
@@ -118,7 +118,7 @@ export class RouteFeed {
     for (const watcher of [...this.#watchers]) if (watcher.mirror) this.#end(watcher);
   }
 
-  #flushSoon(): void {
+  #scheduleFlush(): void {
     if (this.#flushPending || this.#watchers.size === 0) return;
     this.#flushPending = true;
     this.#runtime.nextTurn(() => {

@@ -105,7 +105,7 @@ export class StoreSessions {
       },
     };
     this.#byStore.set(storeId, session);
-    this.#flushSoon();
+    this.#scheduleFlush();
     return session;
   }
 
@@ -119,27 +119,27 @@ export class StoreSessions {
       return;
     }
     session.queue.push(command);
-    this.#flushSoon();
+    this.#scheduleFlush();
   }
 
   storeChanged(storeId: number): void {
     for (const session of this.#byStore.values()) session.dirtyStores.add(storeId);
-    this.#flushSoon();
+    this.#scheduleFlush();
   }
 
   membersChanged(): void {
     for (const session of this.#byStore.values()) session.membersDue = true;
-    this.#flushSoon();
+    this.#scheduleFlush();
   }
 
   accessChanged(): void {
     for (const session of this.#byStore.values()) session.accessDue = true;
-    this.#flushSoon();
+    this.#scheduleFlush();
   }
 
   versionChanged(): void {
     for (const session of this.#byStore.values()) session.versionDue = true;
-    this.#flushSoon();
+    this.#scheduleFlush();
   }
 
   /** Passes the changes of the catalog on to the stores. */
@@ -149,7 +149,7 @@ export class StoreSessions {
     for (const { catalogDue } of this.#byStore.values()) {
       if (catalogDue !== 'all') for (const key of keys) catalogDue.add(key);
     }
-    this.#flushSoon();
+    this.#scheduleFlush();
   }
 
   /** Closes all sessions with a redirect to the new leader, if it is known. */
@@ -161,7 +161,7 @@ export class StoreSessions {
     }
   }
 
-  #flushSoon(): void {
+  #scheduleFlush(): void {
     if (this.#flushPending || this.#byStore.size === 0) return;
     this.#flushPending = true;
     this.#runtime.nextTurn(() => {
@@ -203,7 +203,7 @@ export class StoreSessions {
     if (catalog !== undefined) session.catalogDue = new Set();
     let count = 0;
     for (let weight = 0; count < session.queue.length && weight < commandsPerFrameMax; count++) {
-      weight += weightOf(session.queue[count]);
+      weight += commandWeight(session.queue[count]);
     }
     const commands = session.queue.splice(0, count);
     return { error: undefined, commands, stores, leaderAddress: '', memberList, access, clusterVersion, catalog };
@@ -233,6 +233,6 @@ function removedStore(storeId: number): StoreRecord {
 }
 
 /** The weight of a command in a frame. A command that creates many shards counts as several. */
-function weightOf(command: StoreCommand | undefined): number {
+function commandWeight(command: StoreCommand | undefined): number {
   return command?.command?.$case === 'createShards' ? 1 + command.command.value.shards.length / 16 : 1;
 }

@@ -10,7 +10,7 @@ import { toError } from '../../src/base/thrown.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import type { Proposer } from '../group/proposer.js';
 import { versionCheckMs, versionQueryTimeoutMs } from '../limits.js';
-import { answerTo, type MemberConnections } from '../members/member_connections.js';
+import { responseOrNull, type MemberConnections } from '../members/member_connections.js';
 import type { PlacementCommand } from '../state/commands.js';
 import { TypedFailure } from '../typed_failure.js';
 import type { ClusterView } from '../view/cluster_view.js';
@@ -119,7 +119,9 @@ export class VersionUpgrade {
   async #queryMember(id: number): Promise<VersionRange | null> {
     const { connections, memberId } = this.#options;
     if (id === memberId) return supportedVersions;
-    const info = await answerTo(connections.unary(id, PlacementService.getClusterInfo, {}, versionQueryTimeoutMs));
+    const info = await responseOrNull(
+      connections.unary(id, PlacementService.getClusterInfo, {}, versionQueryTimeoutMs),
+    );
     if (info === null || info.error !== undefined || info.memberId !== id) return null;
     return info.supportedVersions ?? version1Only;
   }

@@ -10,7 +10,7 @@ import { callOnce } from './member_connections.js';
  * because a majority of old members would otherwise elect a leader and serve clients until the new leader's
  * next notice. Stores that do not respond are ignored, since placement may start before them.
  */
-export async function storesKnowLaterGeneration(dial: Dial, state: ClusterState): Promise<boolean> {
+export async function storesReportNewerGeneration(dial: Dial, state: ClusterState): Promise<boolean> {
   if (state.clusterVersion.required < placementRecoveryVersion) return false;
   const replies = await Promise.all(
     [...state.stores.all()]

@@ -9,7 +9,7 @@ export type MemberChange =
   /** The member's removal from the configuration is durable, so its record can be deleted. */
   | { readonly kind: 'forget'; readonly memberId: number }
   /** Nothing can be done right now. */
-  | { readonly kind: 'wait'; readonly memberId: number; readonly why: string };
+  | { readonly kind: 'wait'; readonly memberId: number; readonly reason: string };
 
 /**
  * Returns the next membership change, or null if the configuration matches the records. Each change affects a
@@ -27,7 +27,7 @@ export function nextMemberChange(
   const { voters, learners, votersOutgoing, learnersNext } = status.confState;
   const present = (id: number): boolean => voters.includes(id) || learners.includes(id);
   if (votersOutgoing.length > 0 || learnersNext.length > 0) {
-    return { kind: 'wait', memberId: 0, why: 'another change of the group is in progress' };
+    return { kind: 'wait', memberId: 0, reason: 'another change of the group is in progress' };
   }
   const missing = records.find((m) => !m.leaving && !present(m.memberId));
   if (missing !== undefined) return { kind: 'addLearner', memberId: missing.memberId };
@@ -42,15 +42,19 @@ export function nextMemberChange(
     return {
       kind: 'wait',
       memberId: removed.memberId,
-      why: 'a majority of the members has not persisted the change yet',
+      reason: 'a majority of the members has not persisted the change yet',
     };
   }
   // The leader is removed last, because each leadership transfer causes an election.
   const leaving = records.filter((m) => m.leaving).sort((a, b) => order(a, replicaId) - order(b, replicaId))[0];
   if (leaving !== undefined) return removal(leaving.memberId, records, status);
-  const behind = records.find((m) => learners.includes(m.memberId));
-  if (behind === undefined) return null;
-  return { kind: 'wait', memberId: behind.memberId, why: describeLag(status, behind.memberId) ?? 'it is catching up' };
+  const lagging = records.find((m) => learners.includes(m.memberId));
+  if (lagging === undefined) return null;
+  return {
+    kind: 'wait',
+    memberId: lagging.memberId,
+    reason: describeLag(status, lagging.memberId) ?? 'it is catching up',
+  };
 }
 
 function removal(
@@ -61,19 +65,19 @@ function removal(
   const { confState, replicaId } = status;
   if (confState.learners.includes(memberId)) return { kind: 'remove', memberId };
   const rest = confState.voters.filter((id) => id !== memberId);
-  if (rest.length === 0) return { kind: 'wait', memberId, why: 'no other member is a voter yet' };
+  if (rest.length === 0) return { kind: 'wait', memberId, reason: 'no other member is a voter yet' };
   const alive = rest.filter((id) => describeLag(status, id) === null);
   if (memberId === replicaId) {
     const leaving = (id: number): boolean => records.some((m) => m.memberId === id && m.leaving);
     const successor = alive.find((id) => !leaving(id)) ?? alive[0];
-    if (successor === undefined) return { kind: 'wait', memberId, why: 'no other voter can lead' };
+    if (successor === undefined) return { kind: 'wait', memberId, reason: 'no other voter can lead' };
     return { kind: 'handOver', memberId: successor };
   }
   // The remaining voters must form a quorum immediately. Otherwise the group could commit no further change.
   const majority = Math.floor(rest.length / 2) + 1;
   if (alive.length < majority) {
-    const why = `only ${alive.length} of the ${rest.length} remaining voters can be reached`;
-    return { kind: 'wait', memberId, why };
+    const reason = `only ${alive.length} of the ${rest.length} remaining voters can be reached`;
+    return { kind: 'wait', memberId, reason };
   }
   return { kind: 'remove', memberId };
 }

@@ -80,11 +80,11 @@ export function callOnce<Q, A>(
   request: Q,
   timeoutMs: number,
 ): Promise<A | null> {
-  return answerTo(channel.unary(method, request, { timeoutMs })).finally(() => channel.close());
+  return responseOrNull(channel.unary(method, request, { timeoutMs })).finally(() => channel.close());
 }
 
 /** Returns the response to a call, or null if the call fails with an RpcError. */
-export async function answerTo<A>(call: Promise<A>): Promise<A | null> {
+export async function responseOrNull<A>(call: Promise<A>): Promise<A | null> {
   try {
     return await call;
   } catch (error) {

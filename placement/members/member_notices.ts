@@ -2,7 +2,7 @@ import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { type MemberAddress, type MemberList, MembersService } from '../../src/gen/skerry/v1/members.js';
 import { RpcError } from '../../src/rpc/channel.js';
-import { formerMemberKeptMs, formerMemberNoticeMs, memberNoticeMs } from '../limits.js';
+import { formerMemberRetentionMs, formerMemberNoticeMs, memberNoticeMs } from '../limits.js';
 import type { FormerMember } from '../state/state_records.js';
 import { callOnce, type MemberConnections } from './member_connections.js';
 
@@ -37,7 +37,7 @@ export class MemberNotices {
   readonly #options: MemberNoticesOptions;
   readonly #timers: readonly TimerHandle[];
   /** Members with a notice in flight. */
-  readonly #asked = new Set<number>();
+  readonly #inFlight = new Set<number>();
 
   constructor(options: MemberNoticesOptions) {
     this.#options = options;
@@ -57,9 +57,9 @@ export class MemberNotices {
     const present = list();
     const hasMoved = this.#options.moved() !== undefined;
     for (const { memberId } of present.members) {
-      if (memberId === ownId || (isConnected(memberId) && !hasMoved) || this.#asked.has(memberId)) continue;
-      this.#asked.add(memberId);
-      void this.#notify(memberId, present).finally(() => this.#asked.delete(memberId));
+      if (memberId === ownId || (isConnected(memberId) && !hasMoved) || this.#inFlight.has(memberId)) continue;
+      this.#inFlight.add(memberId);
+      void this.#notify(memberId, present).finally(() => this.#inFlight.delete(memberId));
     }
   }
 
@@ -67,7 +67,7 @@ export class MemberNotices {
   #notifyFormer(): void {
     const { runtime, connections, clusterId, list, former } = this.#options;
     for (const { address, removedAtMs } of former()) {
-      if (runtime.wallMs() - removedAtMs > formerMemberKeptMs) continue;
+      if (runtime.wallMs() - removedAtMs > formerMemberRetentionMs) continue;
       void callOnce(
         connections.dial(address),
         MembersService.tell,

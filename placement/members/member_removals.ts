@@ -28,8 +28,8 @@ export class MemberRemovals {
    * @throws TypedFailure, for example STORES_NOT_TOLD
    */
   async remove(memberId: number, { voters, force }: { voters: readonly number[]; force: boolean }): Promise<void> {
-    const refusal = force ? null : this.#refusal(memberId, voters);
-    if (refusal !== null) throw new TypedFailure(refusal);
+    const rejection = force ? null : this.#checkRemoval(memberId, voters);
+    if (rejection !== null) throw new TypedFailure(rejection);
     this.#proposed.push(memberId);
     try {
       await this.#propose({ kind: 'removeMember', memberId });
@@ -38,7 +38,7 @@ export class MemberRemovals {
     }
   }
 
-  #refusal(memberId: number, voters: readonly number[]): TypedError | null {
+  #checkRemoval(memberId: number, voters: readonly number[]): TypedError | null {
     const { members } = this.#view.state;
     // Skip the check if the member is already leaving, or if the state will reject the removal anyway.
     if (members.get(memberId)?.leaving !== false || members.checkRemoval(memberId) !== null) return null;

@@ -26,7 +26,7 @@ export interface MembershipOptions {
 }
 
 const noContext = Buffer.alloc(0);
-const typeOf = {
+const confChangeTypes = {
   addLearner: ConfChangeType.AddLearnerNode,
   promote: ConfChangeType.AddNode,
   remove: ConfChangeType.RemoveNode,
@@ -61,7 +61,7 @@ export class Membership {
       return;
     }
     const { group, state, isConnected } = this.#options;
-    const settled = (): boolean => group.membershipSettled();
+    const settled = (): boolean => group.isMembershipCommitted();
     const status = group.status();
     const progress = status.progress.map((p) => ({ ...p, recentActive: p.recentActive && isConnected(p.replicaId) }));
     const change = nextMemberChange(state().members.all(), { ...status, progress }, settled);
@@ -92,7 +92,7 @@ export class Membership {
     const { memberId } = change;
     switch (change.kind) {
       case 'wait':
-        logger.debug({ memberId, why: change.why }, 'a placement membership change is blocked');
+        logger.debug({ memberId, why: change.reason }, 'a placement membership change is blocked');
         return;
       case 'handOver':
         logger.info({ memberId }, 'transferring leadership before leaving the placement group');
@@ -105,7 +105,7 @@ export class Membership {
       case 'promote':
       case 'remove':
         logger.info({ memberId, change: change.kind }, 'changing the placement members');
-        this.#changeGroup({ type: typeOf[change.kind], replicaId: memberId });
+        this.#changeGroup({ type: confChangeTypes[change.kind], replicaId: memberId });
     }
   }
 

@@ -2,7 +2,7 @@ import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import type { MemberAddress, MemberList } from '../../src/gen/skerry/v1/members.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { removalCheckMs } from '../limits.js';
-import { answerTo, type MemberConnections } from './member_connections.js';
+import { responseOrNull, type MemberConnections } from './member_connections.js';
 
 export interface RemovalWatchOptions {
   readonly runtime: Runtime;
@@ -13,7 +13,7 @@ export interface RemovalWatchOptions {
   /** The members to poll, which are all other members. */
   readonly members: () => readonly MemberAddress[];
   /** True if this member may have been removed: it knows no leader, or is not in the configuration. */
-  readonly isDoubtful: () => boolean;
+  readonly mayBeRemoved: () => boolean;
   /** Called with the member list of another member. */
   readonly learned: (list: MemberList) => void;
   /** Called instead if that member belongs to another generation of this cluster's group. */
@@ -35,8 +35,8 @@ export interface RemovalWatchOptions {
 export class RemovalWatch {
   readonly #options: RemovalWatchOptions;
   readonly #timer: TimerHandle;
-  #asking = false;
-  #ended = false;
+  #isQuerying = false;
+  #isStopped = false;
 
   constructor(options: RemovalWatchOptions) {
     this.#options = options;
@@ -44,27 +44,29 @@ export class RemovalWatch {
   }
 
   close(): void {
-    this.#ended = true;
+    this.#isStopped = true;
     this.#timer.cancel();
   }
 
   #check(): void {
-    const { members, isDoubtful, clusterId } = this.#options;
-    if (this.#asking || clusterId() === 0 || !isDoubtful()) return;
-    this.#asking = true;
-    void Promise.all(members().map((m) => this.#saysRemoved(m.memberId))).then((answers) => {
-      this.#asking = false;
-      if (this.#ended || !answers.includes(true)) return;
+    const { members, mayBeRemoved, clusterId } = this.#options;
+    if (this.#isQuerying || clusterId() === 0 || !mayBeRemoved()) return;
+    this.#isQuerying = true;
+    void Promise.all(members().map((m) => this.#reportsRemoval(m.memberId))).then((responses) => {
+      this.#isQuerying = false;
+      if (this.#isStopped || !responses.includes(true)) return;
       this.close();
       this.#options.removed();
     });
   }
 
-  async #saysRemoved(memberId: number): Promise<boolean> {
+  async #reportsRemoval(memberId: number): Promise<boolean> {
     const { connections, clusterId, ownId } = this.#options;
-    const answer = await answerTo(connections.unary(memberId, PlacementService.getClusterInfo, {}, removalCheckMs));
-    const list = answer?.memberList;
-    if (answer?.clusterId !== clusterId() || list === undefined || this.#ended) return false;
+    const response = await responseOrNull(
+      connections.unary(memberId, PlacementService.getClusterInfo, {}, removalCheckMs),
+    );
+    const list = response?.memberList;
+    if (response?.clusterId !== clusterId() || list === undefined || this.#isStopped) return false;
     if (list.transportId !== this.#options.transportId) {
       this.#options.otherGroup(list);
       return false;

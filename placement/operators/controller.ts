@@ -12,7 +12,7 @@ import {
 } from '../limits.js';
 import type { IdPool } from './id_pool.js';
 import type { Operator, OperatorPlan, OperatorState, MergeRollback } from './operator.js';
-import { isFinished, newOperator, shardsOf, transition } from './operator.js';
+import { isFinished, newOperator, lockedShards, transition } from './operator.js';
 import type { OperatorTable } from './operator_table.js';
 import { describeStep, evaluateStep, evaluateRollback, highestId, type Step, type StepOf } from './step.js';
 
@@ -50,13 +50,13 @@ export class OperatorController {
    */
   admit(plan: OperatorPlan, hold: 'record' | null = null): OperatorAdmission {
     const { table, ids, view } = this.#options;
-    const busy = shardsOf(plan).some((shardId) => table.onShard(shardId) !== undefined);
+    const busy = lockedShards(plan).some((shardId) => table.onShard(shardId) !== undefined);
     if (busy) return { ok: false, reason: 'OPERATOR_RUNNING' };
     const nameless = plan.steps.reduce((sum, step) => sum + idsFor(step), 0);
-    const taken = ids.take(1 + nameless, highestId(view.state.shards.get(plan.shardId)));
-    if (taken === null) return { ok: false, reason: 'NO_IDS' };
-    const whole = { ...plan, steps: withIds(plan.steps, taken.slice(1)) };
-    const operator: Operator = { ...newOperator(must(taken[0], 'an operator id'), whole, view.nowMs), hold };
+    const rolledBack = ids.take(1 + nameless, highestId(view.state.shards.get(plan.shardId)));
+    if (rolledBack === null) return { ok: false, reason: 'NO_IDS' };
+    const whole = { ...plan, steps: withIds(plan.steps, rolledBack.slice(1)) };
+    const operator: Operator = { ...newOperator(must(rolledBack[0], 'an operator id'), whole, view.nowMs), hold };
     table.add(operator);
     if (hold === null) this.#options.progressed?.(operator);
     this.#drive(operator);
@@ -69,7 +69,7 @@ export class OperatorController {
    */
   resume(operator: Operator): boolean {
     const { table } = this.#options;
-    if (shardsOf(operator.plan).some((shardId) => table.onShard(shardId) !== undefined)) return false;
+    if (lockedShards(operator.plan).some((shardId) => table.onShard(shardId) !== undefined)) return false;
     operator.hold = 'stores';
     table.add(operator);
     return true;
@@ -90,7 +90,7 @@ export class OperatorController {
 
   tick(): void {
     const { table, view } = this.#options;
-    const isSettled = view.isSettled();
+    const isSettled = view.isWarmedUp();
     for (const operator of [...table.running()]) {
       if (isFinished(operator)) continue;
       if (isSettled && operator.hold === 'stores') this.release(operator);
@@ -104,7 +104,7 @@ export class OperatorController {
     const operator = this.#byCommand.get(commandId);
     if (operator === undefined || operator.commandId !== commandId || isFinished(operator)) return;
     // A merge rollback ignores errors and continues until the descriptor shows the result.
-    if (error === undefined || operator.takingBack !== null) return;
+    if (error === undefined || operator.rollback !== null) return;
     if (isFinal(error, operator.plan.steps[operator.currentStep]))
       this.#finish(operator, 'canceled', `rejected by store ${operator.sentToStoreId}: ${error.message}`);
   }
@@ -133,18 +133,18 @@ export class OperatorController {
    * Starts a merge rollback. Canceling a rollback that a timeout started changes the final state to canceled.
    */
   #rollBack(operator: Operator, rollback: MergeRollback): void {
-    if (operator.takingBack === null) {
+    if (operator.rollback === null) {
       operator.stepStartedAtMs = this.#options.view.nowMs;
       operator.sentAtMs = -Infinity;
     }
-    operator.takingBack = rollback;
+    operator.rollback = rollback;
     operator.reason = `rolling back: ${rollback.why}`;
     this.#options.progressed?.(operator);
     this.#drive(operator);
   }
 
   /** Drives a rollback until the shard serves requests again, or the merge turns out to have completed. */
-  #driveBack(operator: Operator, { to, why }: MergeRollback): void {
+  #driveRollback(operator: Operator, { to, why }: MergeRollback): void {
     const { view } = this.#options;
     const shard = view.state.shards.get(operator.plan.shardId);
     const step = operator.plan.steps[operator.currentStep];
@@ -166,8 +166,8 @@ export class OperatorController {
   #drive(operator: Operator): void {
     const { view } = this.#options;
     if (operator.hold !== null) return;
-    if (operator.takingBack !== null) {
-      this.#driveBack(operator, operator.takingBack);
+    if (operator.rollback !== null) {
+      this.#driveRollback(operator, operator.rollback);
       return;
     }
     for (;;) {
@@ -191,10 +191,10 @@ export class OperatorController {
           this.#options.progressed?.(operator);
           break;
         case 'broken':
-          this.#finish(operator, 'replaced', at.why);
+          this.#finish(operator, 'replaced', at.reason);
           return;
         case 'wait':
-          this.#checkTime(operator, step, at.why);
+          this.#checkTime(operator, step, at.reason);
           return;
         case 'send':
           if (namesOldReplica(operator, step)) {
@@ -213,11 +213,11 @@ export class OperatorController {
    */
   #hasMerged({ targetShardId }: StepOf<'mergeShards'>): boolean {
     const { state } = this.#options.view;
-    return (state.shards.get(targetShardId) ?? state.shards.holderOf(targetShardId)) !== undefined;
+    return (state.shards.get(targetShardId) ?? state.shards.findMergeTarget(targetShardId)) !== undefined;
   }
 
   #checkTime(operator: Operator, step: Step, why: string): void {
-    const timeoutMs = timeoutOf(step);
+    const timeoutMs = stepTimeoutMs(step);
     if (this.#options.view.nowMs - operator.stepStartedAtMs <= timeoutMs) return;
     const late = `${describeStep(step)} took more than ${timeoutMs} ms: ${why}`;
     if (this.#mayHaveStartedMerge(operator)) this.#rollBack(operator, { to: 'timeout', why: late });
@@ -229,7 +229,7 @@ export class OperatorController {
    */
   #send(operator: Operator, command: NonNullable<StoreCommand['command']>): void {
     const { view } = this.#options;
-    const leader = view.liveLeaderOf(operator.plan.shardId);
+    const leader = view.findLiveLeader(operator.plan.shardId);
     if (leader === undefined) return;
     const sameLeader = operator.sentToStoreId === leader.leaderStoreId;
     if (sameLeader && view.nowMs - operator.sentAtMs < stepResendMs) return;
@@ -255,7 +255,7 @@ export class OperatorController {
   }
 }
 
-function timeoutOf(step: Step): number {
+function stepTimeoutMs(step: Step): number {
   if (step.kind === 'addLearner') return stepTimeoutMsCopy;
   if (step.kind === 'mergeShards') return mergeTimeoutMs;
   return step.kind === 'transferLeader' ? stepTimeoutMsTransfer : stepTimeoutMsShort;

@@ -32,7 +32,7 @@ export interface OperatorPlan {
  *                  └──▶ replaced   the shard changed, and the plan no longer applies
  *
  * If the stores may have started a merge, the operator is not canceled or timed out immediately, because its
- * shard is unavailable. It runs until the stores have either rolled the merge back (takingBack) or completed
+ * shard is unavailable. It runs until the stores have either rolled the merge back (rollback) or completed
  * it (success).
  */
 export type OperatorState = 'created' | 'running' | 'success' | 'canceled' | 'timeout' | 'replaced';
@@ -72,7 +72,7 @@ export interface Operator {
   /** True if a store may have received the merge command of the current step. */
   mergeSent: boolean;
   /** The merge rollback in progress, or null. */
-  takingBack: MergeRollback | null;
+  rollback: MergeRollback | null;
   finishedAtMs: number;
   /** Why the operator was created or, once it has finished, why it finished. */
   reason: string;
@@ -92,7 +92,7 @@ export function newOperator(operatorId: number, plan: OperatorPlan, nowMs: numbe
     sentToStoreId: 0,
     commandId: 0,
     mergeSent: false,
-    takingBack: null,
+    rollback: null,
     finishedAtMs: 0,
     reason: plan.reason,
   };
@@ -111,7 +111,7 @@ export function isFinished(operator: Operator): boolean {
 }
 
 /** The shards that an operator locks against other operators: its own, and the target of a merge. */
-export function shardsOf({ shardId, steps }: Pick<OperatorPlan, 'shardId' | 'steps'>): number[] {
+export function lockedShards({ shardId, steps }: Pick<OperatorPlan, 'shardId' | 'steps'>): number[] {
   return [shardId, ...steps.flatMap((step) => (step.kind === 'mergeShards' ? [step.targetShardId] : []))];
 }
 

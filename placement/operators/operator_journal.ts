@@ -5,11 +5,11 @@ import { computePlanEffect, isFinished, type Operator } from './operator.js';
 import { type Clocks, toRecord } from './operator_record.js';
 
 /** Whether the next leader must resume the operator: an admin request, a merge rollback, or a data copy. */
-export function outlivesLeader({ plan, takingBack }: Operator): boolean {
-  return plan.source === 'admin' || takingBack !== null || computePlanEffect(plan).adds.length > 0;
+export function outlivesLeader({ plan, rollback }: Operator): boolean {
+  return plan.source === 'admin' || rollback !== null || computePlanEffect(plan).adds.length > 0;
 }
 
-interface Noted {
+interface JournalEntry {
   readonly record: OperatorRecord;
   readonly outlivesLeader: boolean;
 }
@@ -19,23 +19,23 @@ interface Noted {
  * end of every operator for the history. A missing record of a step is harmless, because a new leader skips
  * completed steps.
  */
-export class OperatorJournal extends LogQueue<Noted> {
+export class OperatorJournal extends LogQueue<JournalEntry> {
   readonly #clocks: () => Clocks;
 
   constructor(given: Pick<LogQueueOptions<never>, 'propose' | 'failed'>, clocks: () => Clocks) {
     super({
       ...given,
-      commandOf: (noted) => ({ kind: 'recordOperators', operators: noted.map(({ record }) => record) }),
+      toCommand: (entry) => ({ kind: 'recordOperators', operators: entry.map(({ record }) => record) }),
       itemsPerCommandMax: recordsPerCommandMax,
       backlogMax: journalBacklogMax,
       // If an operator was recorded as running, its end must be recorded, too.
-      mayBeLeftOut: (noted) => !noted.outlivesLeader,
+      mayBeDropped: (entry) => !entry.outlivesLeader,
     });
     this.#clocks = clocks;
   }
 
   /** Called when the operator is created, completes a step, or finishes. */
-  note(operator: Operator): void {
+  append(operator: Operator): void {
     const isNeeded = outlivesLeader(operator);
     if (!isNeeded && !isFinished(operator)) return;
     this.add(operator.operatorId, { record: toRecord(operator, this.#clocks()), outlivesLeader: isNeeded });

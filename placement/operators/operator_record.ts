@@ -10,7 +10,7 @@ export interface Clocks {
 
 /** Converts an operator to its log record. JSON has no byte type, so a split key is encoded in hex. */
 export function toRecord(operator: Operator, { nowMs, wallMs }: Clocks): OperatorRecord {
-  const { operatorId, plan, currentStep, takingBack, state, reason, createdAtMs, finishedAtMs } = operator;
+  const { operatorId, plan, currentStep, rollback, state, reason, createdAtMs, finishedAtMs } = operator;
   const atWall = (ms: number): number => Math.max(1, Math.round(wallMs - (nowMs - ms)));
   return {
     format: operatorRecordFormat,
@@ -27,7 +27,7 @@ export function toRecord(operator: Operator, { nowMs, wallMs }: Clocks): Operato
     reason,
     createdAtWallMs: atWall(createdAtMs),
     endedAtWallMs: isFinished(operator) ? atWall(finishedAtMs) : 0,
-    ...(takingBack === null || isFinished(operator) ? {} : { takingBack }),
+    ...(rollback === null || isFinished(operator) ? {} : { takingBack: rollback }),
   };
 }
 
@@ -46,7 +46,7 @@ export function fromRecord(record: OperatorRecord, { nowMs, wallMs }: Clocks): O
     currentStep: record.currentStep,
     // An earlier leader may have sent it.
     mergeSent: steps[record.currentStep]?.kind === 'mergeShards',
-    takingBack: record.takingBack ?? null,
+    rollback: record.takingBack ?? null,
     finishedAtMs: record.endedAtWallMs === 0 ? 0 : since(record.endedAtWallMs),
     reason: record.reason,
   };

@@ -2,7 +2,7 @@ import { assert } from '../../src/base/assert.js';
 import type { BlockingReason } from '../planning/blocking_reason.js';
 import { failedReshapeCooldownMs, moveCooldownMs, operatorHistoryMax, transferCooldownMs } from '../limits.js';
 import { shardSizesDefault } from '../planning/planning_settings.js';
-import { computePlanEffect, isFinished, type Operator, shardsOf } from './operator.js';
+import { computePlanEffect, isFinished, type Operator, lockedShards } from './operator.js';
 
 /** The running operators, at most one per shard, and the most recently finished ones. */
 export class OperatorTable {
@@ -43,14 +43,14 @@ export class OperatorTable {
   }
 
   add(operator: Operator): void {
-    assert(!shardsOf(operator.plan).some((shardId) => this.#byShard.has(shardId)), 'one operator per shard');
-    for (const shardId of shardsOf(operator.plan)) this.#byShard.set(shardId, operator);
+    assert(!lockedShards(operator.plan).some((shardId) => this.#byShard.has(shardId)), 'one operator per shard');
+    for (const shardId of lockedShards(operator.plan)) this.#byShard.set(shardId, operator);
     this.#byId.set(operator.operatorId, operator);
   }
 
   finish(operator: Operator, nowMs: number): void {
     assert(isFinished(operator), 'only finished operators leave the table');
-    for (const shardId of shardsOf(operator.plan)) this.#byShard.delete(shardId);
+    for (const shardId of lockedShards(operator.plan)) this.#byShard.delete(shardId);
     this.#byId.delete(operator.operatorId);
     this.remember(operator, nowMs);
   }
@@ -113,7 +113,7 @@ export class OperatorTable {
       nowMs +
       (state === 'success' ? this.#reshapeCooldownMs : Math.min(failedReshapeCooldownMs, this.#reshapeCooldownMs));
     for (const step of plan.steps) {
-      if (step.kind === 'mergeShards') for (const id of shardsOf(plan)) this.#reshapeCooldowns.set(id, untilMs);
+      if (step.kind === 'mergeShards') for (const id of lockedShards(plan)) this.#reshapeCooldowns.set(id, untilMs);
       if (step.kind !== 'splitShard') continue;
       this.#reshapeCooldowns.set(plan.shardId, untilMs);
       this.#reshapeCooldowns.set(step.newShardId, untilMs);

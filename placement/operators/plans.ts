@@ -25,7 +25,7 @@ export function moveSteps(
 ): Step[] {
   return [
     { kind: 'addLearner', storeId: toStoreId, replicaId },
-    ...handOver(view, shard, fromStoreId, loads),
+    ...transferLeaderSteps(view, shard, fromStoreId, loads),
     { kind: 'enterJoint', promote: [toStoreId], remove: [fromStoreId] },
     { kind: 'leaveJoint' },
   ];
@@ -39,7 +39,7 @@ export function removeSteps(
   replicaId: number,
   loads: StoreLoads,
 ): Step[] {
-  return [...handOver(view, shard, storeId, loads), { kind: 'removePeer', storeId, replicaId }];
+  return [...transferLeaderSteps(view, shard, storeId, loads), { kind: 'removePeer', storeId, replicaId }];
 }
 
 /** Adds a voter, first as a learner. */
@@ -58,8 +58,8 @@ export function renewSteps(view: ClusterView, shard: ShardRecord, replica: Repli
   return [...removeSteps(view, shard, storeId, replicaId, loads), ...added];
 }
 
-function handOver(view: ClusterView, shard: ShardRecord, fromStoreId: number, loads: StoreLoads): Step[] {
-  if (view.leaderOf(shard.shardId)?.leaderStoreId !== fromStoreId) return [];
+function transferLeaderSteps(view: ClusterView, shard: ShardRecord, fromStoreId: number, loads: StoreLoads): Step[] {
+  if (view.findLeader(shard.shardId)?.leaderStoreId !== fromStoreId) return [];
   const successor = chooseSuccessor(view, shard, fromStoreId, loads);
   return successor === null ? [] : [{ kind: 'transferLeader', storeId: successor.storeId }];
 }
@@ -79,7 +79,7 @@ export function mergeSteps(view: ClusterView, from: ShardRecord, into: ShardReco
   if (coming.length === 0) return [merge];
   const learners = coming.map((storeId): Step => ({ kind: 'addLearner', storeId, replicaId: 0 }));
   const enter: Step = { kind: 'enterJoint', promote: coming, remove: going };
-  return [...learners, enter, ...successorIn(view, from, into, going), { kind: 'leaveJoint' }, merge];
+  return [...learners, enter, ...findSuccessor(view, from, into, going), { kind: 'leaveJoint' }, merge];
 }
 
 /** Returns the stores to which `from` must add replicas, and which it must leave, to match `into`. */
@@ -90,8 +90,8 @@ export function alignment(from: ShardRecord, into: ShardRecord): { coming: numbe
 }
 
 /** If all replicas move, leadership is transferred to a new one during the joint configuration. */
-function successorIn(view: ClusterView, from: ShardRecord, into: ShardRecord, going: readonly number[]): Step[] {
+function findSuccessor(view: ClusterView, from: ShardRecord, into: ShardRecord, going: readonly number[]): Step[] {
   if (going.length < from.replicas.length) return [];
-  const storeId = view.liveLeaderOf(into.shardId)?.leaderStoreId ?? into.replicas[0]?.storeId;
+  const storeId = view.findLiveLeader(into.shardId)?.leaderStoreId ?? into.replicas[0]?.storeId;
   return storeId === undefined ? [] : [{ kind: 'transferLeader', storeId }];
 }

@@ -40,13 +40,13 @@ export type StepState =
   | { readonly state: 'done' }
   /** A command must be sent to the shard's leader. */
   | { readonly state: 'send'; readonly command: NonNullable<StoreCommand['command']> }
-  | { readonly state: 'wait'; readonly why: string }
+  | { readonly state: 'wait'; readonly reason: string }
   /** The shard has changed, and the step no longer applies. */
-  | { readonly state: 'broken'; readonly why: string };
+  | { readonly state: 'broken'; readonly reason: string };
 
 const done: StepState = { state: 'done' };
-const broken = (why: string): StepState => ({ state: 'broken', why });
-const wait = (why: string): StepState => ({ state: 'wait', why });
+const broken = (reason: string): StepState => ({ state: 'broken', reason });
+const wait = (reason: string): StepState => ({ state: 'wait', reason });
 const send = (command: NonNullable<StoreCommand['command']>): StepState => ({ state: 'send', command });
 
 type StepKind = Step['kind'];
@@ -108,9 +108,9 @@ function addLearner({ storeId, replicaId }: StepOf<'addLearner'>, shard: ShardRe
     if (view.isQuarantined(present.replicaId)) return broken('the learner lost data');
     if (view.isCaughtUp(shard.shardId, present.replicaId)) return done;
     // If the operator is abandoned, the learner checker removes the learner.
-    const hasAnswered = (view.progressOf(shard.shardId, present.replicaId)?.matchIndex ?? 0) > 0;
-    const why = hasAnswered ? 'the learner is catching up' : "the learner has not received the shard's data yet";
-    return checkStoresPresent([storeId], view) ?? wait(why);
+    const hasResponded = (view.findProgress(shard.shardId, present.replicaId)?.matchIndex ?? 0) > 0;
+    const reason = hasResponded ? 'the learner is catching up' : "the learner has not received the shard's data yet";
+    return checkStoresPresent([storeId], view) ?? wait(reason);
   }
   if (isJointShard(shard)) return broken('the shard is in a joint configuration');
   if (replicaId <= highestId(shard)) return broken('a newer replica has been added to the shard');
@@ -167,7 +167,7 @@ function removePeer({ storeId, replicaId }: StepOf<'removePeer'>, shard: ShardRe
 
 /** Transfers leadership away from a replica that is about to be removed. It may have just been elected. */
 function transferFirst(leaving: readonly number[], shard: ShardRecord, view: ClusterView): StepState | null {
-  const leader = view.leaderOf(shard.shardId);
+  const leader = view.findLeader(shard.shardId);
   if (leader === undefined || !leaving.includes(leader.leaderStoreId)) return null;
   const successor = shard.replicas.find(
     (r) =>
@@ -181,7 +181,7 @@ function transferFirst(leaving: readonly number[], shard: ShardRecord, view: Clu
 }
 
 function transferLeader({ storeId }: StepOf<'transferLeader'>, shard: ShardRecord, view: ClusterView): StepState {
-  if (view.leaderOf(shard.shardId)?.leaderStoreId === storeId) return done;
+  if (view.findLeader(shard.shardId)?.leaderStoreId === storeId) return done;
   const successor = replicaOn(shard, storeId);
   if (successor === undefined) return broken(`no replica on store ${storeId}`);
   if (successor.role !== ReplicaRole.VOTER && successor.role !== ReplicaRole.INCOMING_VOTER) {
@@ -217,11 +217,11 @@ function mergeShards(
   if (target === undefined) return broken(`shard ${targetShardId} no longer exists`);
   const blocker = mergeBlocker(shard, target);
   if (blocker !== null) return broken(blocker);
-  const there = view.liveLeaderOf(targetShardId)?.leaderStoreId;
+  const there = view.findLiveLeader(targetShardId)?.leaderStoreId;
   const successor = there === undefined ? undefined : replicaOn(shard, there);
   if (successor === undefined) return wait(`shard ${targetShardId} has no leader`);
-  const together = view.leaderOf(shard.shardId)?.leaderStoreId === there;
-  if (!together) return checkStoresPresent([successor.storeId], view) ?? transferTo(shard, successor);
+  const combined = view.findLeader(shard.shardId)?.leaderStoreId === there;
+  if (!combined) return checkStoresPresent([successor.storeId], view) ?? transferTo(shard, successor);
   return send({ $case: 'mergeShard', value: { shardId: shard.shardId, epoch: shard.epoch, targetShardId } });
 }
 

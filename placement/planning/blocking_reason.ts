@@ -94,7 +94,7 @@ export function describeBlockingReason(blocker: BlockingReason, nowMs: number): 
     case 'label':
       return `${blocker.label} requires ${blocker.wanted}, which the stores do not provide`;
     case 'tolerance':
-      return `within tolerance: ${shown(blocker.larger)} and ${shown(blocker.smaller)} differ by no more than ${shown(blocker.tolerance)}`;
+      return `within tolerance: ${formatScore(blocker.larger)} and ${formatScore(blocker.smaller)} differ by no more than ${formatScore(blocker.tolerance)}`;
     case 'noNeighbour':
       return describeNeighbours(blocker.rejected);
     case 'resting':
@@ -118,6 +118,6 @@ export function describeRejections(rejected: readonly Rejection[]): string {
   return `${named.join(', ')}${rest > 0 ? `, and ${rest} more` : ''}`;
 }
 
-function shown(value: number): string {
+function formatScore(value: number): string {
   return Number.isInteger(value) ? String(value) : value.toFixed(1);
 }

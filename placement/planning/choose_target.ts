@@ -3,7 +3,7 @@ import type { ClusterView } from '../view/cluster_view.js';
 import type { Rejection, RejectionKind } from './blocking_reason.js';
 import { distinctValues, isOnSeparateHost } from './isolation.js';
 import { replicaBaseBytes } from '../limits.js';
-import { crowdOf } from './rules/fit.js';
+import { computeZoneExcess } from './rules/fit.js';
 import { hasLabels, type PlacementRules, spreadCounted } from './rules/placement_rules.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
 import { hasSpace, type StoreLoad, type StoreLoads } from '../view/store_loads.js';
@@ -13,19 +13,19 @@ import { hasSpace, type StoreLoad, type StoreLoads } from '../view/store_loads.j
  * of replicaBaseBytes, so shards of equal size are balanced by count, and others by bytes.
  */
 export function replicaScore(load: StoreLoad): number {
-  return useOf(load) / load.weight;
+  return storeUsage(load) / load.weight;
 }
 
-export function useOf(load: StoreLoad): number {
+export function storeUsage(load: StoreLoad): number {
   return load.replicas + load.bytes / replicaBaseBytes;
 }
 
-/** What one replica of the shard adds to useOf(). */
-export function shardUse(view: ClusterView, shardId: number): number {
+/** What one replica of the shard adds to storeUsage(). */
+export function shardUsage(view: ClusterView, shardId: number): number {
   return 1 + (view.status(shardId)?.approximateBytes ?? 0) / replicaBaseBytes;
 }
 
-export function leadersOf({ leaders }: StoreLoad): number {
+export function leaderCount({ leaders }: StoreLoad): number {
   return leaders;
 }
 
@@ -114,7 +114,7 @@ export function findTarget(
     }
     const leaderLocation = wantsLeaderLocation && hasLabels(store, rules.leaderOn) ? leaderLocationRank : 0;
     const after = [...voters, store];
-    const zones = spreadCounted(rules, distinctValues(after, rules.spread)) - crowdOf(rules, after);
+    const zones = spreadCounted(rules, distinctValues(after, rules.spread)) - computeZoneExcess(rules, after);
     const space = hasSpace(load) ? 1 : 0;
     // If the policy requires a number of zones, zones take precedence over free space.
     const rank = leaderLocation + (rules.spreadOver > 0 ? 2 * zones + space : zones + space * spaceRank);
@@ -143,8 +143,8 @@ function rejectionFor(
 }
 
 /** Returns the first store with the lowest score, or null if the list is empty. */
-export function findLowestScore(loads: readonly StoreLoad[], scoreOf: (load: StoreLoad) => number): StoreLoad | null {
-  return loads.reduce<StoreLoad | null>((best, l) => (best === null || scoreOf(l) < scoreOf(best) ? l : best), null);
+export function findLowestScore(loads: readonly StoreLoad[], getScore: (load: StoreLoad) => number): StoreLoad | null {
+  return loads.reduce<StoreLoad | null>((best, l) => (best === null || getScore(l) < getScore(best) ? l : best), null);
 }
 
 /** The stores that could take over leadership: their voter is caught up, and they accept leaders. */

@@ -13,7 +13,7 @@ import type { StoreLoads } from '../view/store_loads.js';
  */
 export function findDrainError(view: ClusterView, loads: StoreLoads, storeId: number): TypedError | null {
   for (const keyspace of view.state.keyspaces.all()) {
-    if (view.state.shards.replicasOf(keyspace.keyspaceId, storeId) === 0) continue;
+    if (view.state.shards.countReplicas(keyspace.keyspaceId, storeId) === 0) continue;
     const problem = findProblem(view, loads, keyspace, storeId);
     if (problem !== null) {
       return failedPrecondition('TOO_FEW_STORES', `store ${storeId} cannot be drained: ${problem}`);
@@ -24,7 +24,7 @@ export function findDrainError(view: ClusterView, loads: StoreLoads, storeId: nu
 
 /** Each kind of replica needs enough hosts with its labels, and all replicas together need one host each. */
 function findProblem(view: ClusterView, loads: StoreLoads, keyspace: KeyspaceRecord, storeId: number): string | null {
-  const { voters, votersOn, learners } = view.rulesOfKeyspace(keyspace);
+  const { voters, votersOn, learners } = view.keyspaceRules(keyspace);
   const needs: { count: number; on: readonly LabelRule[] }[] = [{ count: voters, on: votersOn }, ...learners];
   needs.push({ count: needs.reduce((sum, need) => sum + need.count, 0), on: [] });
   const others = [...loads.values()].filter(({ store }) => store.storeId !== storeId);
@@ -37,8 +37,8 @@ function findProblem(view: ClusterView, loads: StoreLoads, keyspace: KeyspaceRec
       return kind === null ? [] : [{ storeId: load.store.storeId, kind }];
     });
     const labels = on.length === 0 ? '' : ` with ${labelsText(on)}`;
-    const why = rejected.length === 0 ? '' : ` (${describeRejections(rejected)})`;
-    return `keyspace ${keyspace.name} needs ${count} hosts${labels} for its replicas, and only ${hosts} would be left${why}`;
+    const reason = rejected.length === 0 ? '' : ` (${describeRejections(rejected)})`;
+    return `keyspace ${keyspace.name} needs ${count} hosts${labels} for its replicas, and only ${hosts} would be left${reason}`;
   }
   return null;
 }

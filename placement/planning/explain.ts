@@ -3,12 +3,12 @@ import type { Blocked, CheckResult } from './checkers/check_result.js';
 import { checkers, leaderless } from './checkers/check_shard.js';
 import {
   leaderScore,
-  leadersOf,
+  leaderCount,
   findLowestScore,
   findRejection,
   replicaScore,
   rankSuccessors,
-  useOf,
+  storeUsage,
 } from './choose_target.js';
 import type { BlockingReason, Rejection } from './blocking_reason.js';
 import { checkLimitReached } from './move_limits.js';
@@ -47,15 +47,17 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
   const running = operators.onShard(shard.shardId);
   const decisions: Decision[] = [];
   if (running !== undefined) {
-    const { takingBack, plan } = running;
+    const { rollback, plan } = running;
     const step = plan.steps[running.currentStep];
-    const at = step === undefined || takingBack !== null ? null : evaluateStep(step, shard, view);
-    const doing = (step === undefined ? 'finishing' : describeStep(step)) + (at?.state === 'wait' ? `: ${at.why}` : '');
-    const aim = takingBack === null ? `${doing}; ${plan.reason}` : `roll back: ${doing}; ${takingBack.why}`;
+    const at = step === undefined || rollback !== null ? null : evaluateStep(step, shard, view);
+    const doing =
+      (step === undefined ? 'finishing' : describeStep(step)) + (at?.state === 'wait' ? `: ${at.reason}` : '');
+    const aim = rollback === null ? `${doing}; ${plan.reason}` : `roll back: ${doing}; ${rollback.why}`;
     const blocker: BlockingReason = { kind: 'operatorRunning', operatorId: running.operatorId };
     decisions.push({ by: 'operator', wants: `${plan.kind}: ${aim}`, blocker });
   }
-  if (view.liveLeaderOf(shard.shardId) === undefined) return [...decisions, toDecision(context, 'leader', leaderless)];
+  if (view.findLiveLeader(shard.shardId) === undefined)
+    return [...decisions, toDecision(context, 'leader', leaderless)];
   for (const [name, check] of checkers) decisions.push(toDecision(context, name, check(context.planning, shard)));
   decisions.push(explainReplicas(context, shard), explainLeader(context, shard));
   return decisions;
@@ -90,7 +92,7 @@ function explainReplicas({ planning, balance }: ExplainContext, shard: ShardReco
   }
   if (best === null) return { by, wants: '', blocker: { kind: 'noCandidate', rejected } };
   const wants = `move a replica from store ${source.store.storeId} to store ${best.store.storeId}, if the scheduler selects this shard`;
-  const blocker = pairBlocker(planning, source, best, fairShare(stores, useOf));
+  const blocker = pairBlocker(planning, source, best, fairShare(stores, storeUsage));
   return { by, wants: blocker?.kind === 'tolerance' ? '' : wants, blocker };
 }
 
@@ -99,12 +101,12 @@ function explainLeader({ planning, balance }: ExplainContext, shard: ShardRecord
   const held = balance ?? transferBlocker(planning, shard);
   if (held !== null) return { by, wants: '', blocker: held };
   const { view, loads } = planning;
-  const source = loads.get(view.leaderOf(shard.shardId)?.leaderStoreId ?? 0);
+  const source = loads.get(view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
   if (source === undefined) return { by, wants: '', blocker: { kind: 'noLeader' } };
   const successor = findLowestScore(rankSuccessors(planning, shard, source.store.storeId), leaderScore);
   if (successor === null) return { by, wants: '', blocker: { kind: 'noSuccessor' } };
   const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
-  const blocker = successorBlocker(planning, shard, source, successor, fairShare(stores, leadersOf));
+  const blocker = successorBlocker(planning, shard, source, successor, fairShare(stores, leaderCount));
   const wants = `transfer leadership to store ${successor.store.storeId}, if the scheduler selects this shard`;
   return { by, wants: blocker?.kind === 'tolerance' ? '' : wants, blocker };
 }
@@ -136,14 +138,14 @@ export function explainStore(context: ExplainContext, store: StoreRecord): Decis
   const load = loads.get(store.storeId);
   if (store.state !== 'up' || load === undefined) return decisions;
   const up = [...loads.values()].filter((l) => l.store.state === 'up');
-  const use = fairShare(up, useOf);
+  const use = fairShare(up, storeUsage);
   decisions.push({
     by: 'balance-replicas',
-    wants: `replica score ${useOf(load).toFixed(1)}, target ${(use * load.weight).toFixed(1)}`,
+    wants: `replica score ${storeUsage(load).toFixed(1)}, target ${(use * load.weight).toFixed(1)}`,
     blocker: balance ?? against(load, up, replicaScore, (a, b) => pairBlocker(planning, a, b, use)),
   });
   const leading = up.filter((l) => l.acceptsLeaders);
-  const fair = fairShare(leading, leadersOf);
+  const fair = fairShare(leading, leaderCount);
   decisions.push({
     by: 'balance-leaders',
     wants: `${plural(load.leaders, 'leader')}, target ${(fair * load.weight).toFixed(1)}`,
@@ -156,13 +158,13 @@ export function explainStore(context: ExplainContext, store: StoreRecord): Decis
 function against(
   load: StoreLoad,
   stores: readonly StoreLoad[],
-  scoreOf: (load: StoreLoad) => number,
+  getScore: (load: StoreLoad) => number,
   pair: (larger: StoreLoad, smaller: StoreLoad) => BlockingReason | null,
 ): BlockingReason | null {
   const others = stores.filter((other) => other !== load);
-  const other = findLowestScore(others, (o) => -Math.abs(scoreOf(o) - scoreOf(load)));
+  const other = findLowestScore(others, (o) => -Math.abs(getScore(o) - getScore(load)));
   if (other === null) return { kind: 'noCandidate', rejected: [] };
-  return scoreOf(other) > scoreOf(load) ? pair(other, load) : pair(load, other);
+  return getScore(other) > getScore(load) ? pair(other, load) : pair(load, other);
 }
 
 /** Returns one decision per kind of blocking reason, with the number of shards and the first of them. */

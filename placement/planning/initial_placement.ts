@@ -1,7 +1,7 @@
 import HashRing from 'hashring';
 import { must } from '../../src/base/assert.js';
 import { distinctHosts, distinctValues, isOnSeparateHost } from './isolation.js';
-import { crowdOf } from './rules/fit.js';
+import { computeZoneExcess } from './rules/fit.js';
 import { hasLabels, type PlacementRules } from './rules/placement_rules.js';
 import type { StoreRecord } from '../state/state_records.js';
 import type { StoreLoad } from '../view/store_loads.js';
@@ -43,16 +43,16 @@ export function placeInitially(options: InitialPlacement): number[][] | null {
   loads.forEach((load, i) =>
     bins.set(load.store.storeId, { store: load.store, load, cap: caps[i] ?? 0, replicas: 0, leaders: 0 }),
   );
-  const ring = ringOf(loads);
+  const ring = buildRing(loads);
   const placed: Bin[][] = [];
   for (let i = 0; i < shards; i++) {
     const liked = ring.range(`${options.seed}/${i}`, loads.length);
-    const order = liked.map((name) => must(bins.get(storeIdOf(name)), 'a store of the ring'));
+    const order = liked.map((name) => must(bins.get(parseNodeName(name)), 'a store of the ring'));
     const chosen = chooseStores(order, rules);
     for (const bin of chosen) bin.replicas++;
     placed.push(chosen);
   }
-  evenReplicas(placed, [...bins.values()], rules);
+  balanceBins(placed, [...bins.values()], rules);
   const leaders = chooseFirstLeaders(placed, rules);
   return placed.map((chosen, i) => {
     const first = must(leaders[i], 'a first leader');
@@ -60,17 +60,17 @@ export function placeInitially(options: InitialPlacement): number[][] | null {
   });
 }
 
-function ringOf(loads: readonly StoreLoad[]): HashRing {
+function buildRing(loads: readonly StoreLoad[]): HashRing {
   const servers: Record<string, { weight: number }> = {};
-  for (const load of loads) servers[nameOf(load.store.storeId)] = { weight: Math.round(load.weight * 16) };
+  for (const load of loads) servers[toNodeName(load.store.storeId)] = { weight: Math.round(load.weight * 16) };
   return new HashRing(servers, 'md5', { 'max cache size': 1 });
 }
 
-function nameOf(storeId: number): string {
+function toNodeName(storeId: number): string {
   return `store-${storeId}`;
 }
 
-function storeIdOf(name: string): number {
+function parseNodeName(name: string): number {
   return Number(name.slice('store-'.length));
 }
 
@@ -107,16 +107,16 @@ function chooseStores(order: readonly Bin[], rules: PlacementRules): Bin[] {
     for (const bin of order) {
       if (chosen.length === count) return;
       if (chosen.includes(bin) || !allowed(bin)) continue;
-      if (isOnSeparateHost(bin.store, storesOf(chosen))) chosen.push(bin);
+      if (isOnSeparateHost(bin.store, toStores(chosen))) chosen.push(bin);
     }
   };
   const addsZone = (bin: Bin): boolean => {
-    const stores = storesOf(chosen);
+    const stores = toStores(chosen);
     return distinctValues([...stores, bin.store], spread) > distinctValues(stores, spread);
   };
   const crowds = (bin: Bin): boolean => {
-    const stores = storesOf(chosen);
-    return crowdOf(rules, [...stores, bin.store]) > crowdOf(rules, stores);
+    const stores = toStores(chosen);
+    return computeZoneExcess(rules, [...stores, bin.store]) > computeZoneExcess(rules, stores);
   };
   const belowCap = (bin: Bin): boolean => bin.replicas < bin.cap;
   if (leaderOn.length > 0) {
@@ -133,19 +133,19 @@ function chooseStores(order: readonly Bin[], rules: PlacementRules): Bin[] {
   return chosen;
 }
 
-function storesOf(bins: readonly Bin[]): StoreRecord[] {
+function toStores(bins: readonly Bin[]): StoreRecord[] {
   return bins.map((bin) => bin.store);
 }
 
 /**
  * Maximum passes of the two evening steps below. Each pass reduces the imbalance, and a few usually suffice.
  */
-const eveningPassesMax = 16;
+const balancingPassesMax = 16;
 
 /** Moves single replicas from stores above their share to stores below it, where hosts and zones allow. */
-function evenReplicas(placed: Bin[][], bins: readonly Bin[], rules: PlacementRules): void {
+function balanceBins(placed: Bin[][], bins: readonly Bin[], rules: PlacementRules): void {
   let moved = true;
-  for (let pass = 0; moved && pass < eveningPassesMax; pass++) {
+  for (let pass = 0; moved && pass < balancingPassesMax; pass++) {
     moved = false;
     for (const chosen of placed) {
       for (const [i, from] of chosen.entries()) {
@@ -162,10 +162,10 @@ function evenReplicas(placed: Bin[][], bins: readonly Bin[], rules: PlacementRul
 
 function lessLoaded(chosen: readonly Bin[], from: Bin, bins: readonly Bin[], rules: PlacementRules): Bin | null {
   const { spread, leaderOn } = rules;
-  const others = storesOf(chosen.filter((other) => other !== from));
+  const others = toStores(chosen.filter((other) => other !== from));
   const before = [...others, from.store];
   const zones = distinctValues(before, spread);
-  const crowd = crowdOf(rules, before);
+  const crowd = computeZoneExcess(rules, before);
   // The only replica on a store with the leader labels may move only to another store with those labels.
   const isPlace = hasLabels(from.store, leaderOn) && !others.some((store) => hasLabels(store, leaderOn));
   let best: Bin | null = null;
@@ -176,7 +176,7 @@ function lessLoaded(chosen: readonly Bin[], from: Bin, bins: readonly Bin[], rul
     if (isPlace && !hasLabels(bin.store, leaderOn)) continue;
     const after = [...others, bin.store];
     if (!isOnSeparateHost(bin.store, others) || distinctValues(after, spread) < zones) continue;
-    if (crowdOf(rules, after) <= crowd) best = bin;
+    if (computeZoneExcess(rules, after) <= crowd) best = bin;
   }
   return best;
 }
@@ -193,7 +193,7 @@ function chooseFirstLeaders(placed: readonly (readonly Bin[])[], { leaderOn }: P
     return first;
   });
   let moved = true;
-  for (let pass = 0; moved && pass < eveningPassesMax; pass++) {
+  for (let pass = 0; moved && pass < balancingPassesMax; pass++) {
     moved = false;
     for (const [i, chosen] of successors.entries()) {
       const from = must(leaders[i], 'a first leader');

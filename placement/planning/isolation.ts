@@ -8,14 +8,14 @@ import type { StoreRecord } from '../state/state_records.js';
  * - `zone`, or the label that the keyspace's policy names, is a preference: the replicas should span as many
  *   values as possible, and no value should have a majority.
  */
-export function hostOf(store: Pick<StoreRecord, 'storeId' | 'labels'>): string {
+export function hostLabel(store: Pick<StoreRecord, 'storeId' | 'labels'>): string {
   const label = store.labels.find((l) => l.key === 'host');
   // The NUL prefix keeps this generated name from colliding with a real label.
   return label === undefined ? `\u0000store ${store.storeId}` : label.value;
 }
 
 export function distinctHosts(stores: readonly StoreRecord[]): number {
-  return new Set(stores.map(hostOf)).size;
+  return new Set(stores.map(hostLabel)).size;
 }
 
 /** Counts the distinct values of a label. All stores without the label count as one value. */
@@ -35,6 +35,6 @@ export function largestShare(stores: readonly StoreRecord[], label: string): num
 
 /** Whether none of the other stores is on the same host. */
 export function isOnSeparateHost(store: StoreRecord, others: readonly StoreRecord[]): boolean {
-  const host = hostOf(store);
-  return others.every((other) => hostOf(other) !== host);
+  const host = hostLabel(store);
+  return others.every((other) => hostLabel(other) !== host);
 }

@@ -72,7 +72,7 @@ export class Planner {
 
   /** Returns what explain.ts needs to explain the current decisions. */
   explainContext(): ExplainContext {
-    const balance: BlockingReason | null = this.#options.view.isSettled()
+    const balance: BlockingReason | null = this.#options.view.isWarmedUp()
       ? this.#options.balanceBlocker()
       : { kind: 'unsettled' };
     return { planning: this.context(), balance, blocked: this.blocked };
@@ -90,7 +90,7 @@ export class Planner {
     for (const shardId of this.#options.view.state.shards.idsOn(storeId)) this.#toCheck.add(shardId);
   }
 
-  shardGone(shardId: number): void {
+  shardRemoved(shardId: number): void {
     this.#toCheck.delete(shardId);
     this.#waiting.delete(shardId);
     this.blocked.delete(shardId);
@@ -100,7 +100,7 @@ export class Planner {
   tick(): void {
     const { view } = this.#options;
     this.controller.tick();
-    if (!view.isSettled()) return;
+    if (!view.isWarmedUp()) return;
     this.#noticeDownStores();
     this.#takeWaiting();
     this.#fillFromPatrol();
@@ -115,7 +115,7 @@ export class Planner {
 
   /** Runs one round of the schedulers. */
   schedule(): void {
-    if (!this.#options.view.isSettled()) return;
+    if (!this.#options.view.isWarmedUp()) return;
     this.#run(repairSchedulers);
     if (this.#options.balanceBlocker() === null) this.#run(balanceSchedulers);
   }

@@ -39,7 +39,7 @@ export class PlanningContext {
    * ordered keyspace starts with one shard because its keys are not known in advance. Returns 0 for a hash
    * keyspace, which starts with enough shards.
    */
-  shardsWanted({ partitioning }: ShardRecord): number {
+  targetShardCount({ partitioning }: ShardRecord): number {
     if (partitioning === Partitioning.HASH) return 0;
     const open = [...this.loads.values()].filter((load) => load.acceptsReplicas).length;
     return Math.min(growingShardsMax, open * this.sizes.perStore);

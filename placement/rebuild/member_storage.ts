@@ -62,7 +62,7 @@ export async function readSurvivor({ engine, log }: MemberStorage): Promise<Surv
 }
 
 /** Writes a group whose only voter is `memberId` into empty storage. Resolves when it is durable. */
-export async function writeGroupOfOne(
+export async function writeSingleVoterGroup(
   { engine, log }: MemberStorage,
   state: ClusterState,
   memberId: number,

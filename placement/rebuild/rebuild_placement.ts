@@ -152,7 +152,7 @@ function describePlan({ survivor, survey, member }: RebuildInput, rebuilt: Rebui
     .map(({ keyspaceId, name }) => ({
       keyspaceId,
       name,
-      shards: state.shards.countOf(keyspaceId),
+      shards: state.shards.countShards(keyspaceId),
       gaps: findGaps(state.shards, keyspaceId).length,
     }))
     .sort((a, b) => a.keyspaceId - b.keyspaceId);

@@ -3,7 +3,7 @@ import { rm } from 'node:fs/promises';
 import { ConfigError } from '../../src/base/config_schema.js';
 import { silentLogger } from '../../src/base/logger.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import { tlsOfServer, requireName } from '../../src/config/tls_settings.js';
+import { loadServerTls, requireName } from '../../src/config/tls_settings.js';
 import { EngineError } from '../../src/engine/engine.js';
 import { openEngine, selectBinding } from '../../src/engine/open_engine.js';
 import { RaftLogError } from '../../src/raftlog/log_error.js';
@@ -22,7 +22,7 @@ import {
 } from '../group/member_directory.js';
 import { engineCacheBytes, engineWriteBufferBytes } from '../limits.js';
 import { ownAddress, type PlacementConfig, placementConfigProblems } from '../placement_config.js';
-import { type MemberStorage, readSurvivor, writeGroupOfOne } from './member_storage.js';
+import { type MemberStorage, readSurvivor, writeSingleVoterGroup } from './member_storage.js';
 import {
   applyPlacementRecovery,
   type PlacementRecoveryPlan,
@@ -48,7 +48,7 @@ export interface RecoverMemberOptions {
 export async function recoverMember(options: RecoverMemberOptions): Promise<PlacementRecoveryPlan> {
   const { config, runtime, seeds, planId } = options;
   const address = validatedAddress(config);
-  const tls = tlsOfServer(config, 'placement', runtime, silentLogger);
+  const tls = loadServerTls(config, 'placement', runtime, silentLogger);
   requireName(tls, address);
   const identity = await loadIdentity(config.dataDir);
   if (identity !== null && config.join.length === 0) checkOwner(config.dataDir, identity, config.memberId);
@@ -99,7 +99,7 @@ async function installGroup(
   };
   for (const path of Object.values(storagePaths(dataDir, identity))) await rm(path, { recursive: true, force: true });
   const complete = await withStorage(options, identity, async (storage, withEngine) => {
-    await writeGroupOfOne(storage, state, memberId);
+    await writeSingleVoterGroup(storage, state, memberId);
     return withEngine;
   });
   await saveIdentity(dataDir, complete);

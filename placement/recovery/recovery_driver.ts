@@ -14,7 +14,7 @@ export interface RecoveryDriverOptions {
 interface Sent {
   commandId: number;
   atMs: number;
-  refusal: string;
+  lastError: string;
 }
 
 /**
@@ -47,7 +47,7 @@ export class RecoveryDriver {
       const before = this.#sent.get(shardId);
       if (before !== undefined && nowMs() - before.atMs < recoveryResendMs) continue;
       const commandId = newId();
-      this.#sent.set(shardId, { commandId, atMs: nowMs(), refusal: before?.refusal ?? '' });
+      this.#sent.set(shardId, { commandId, atMs: nowMs(), lastError: before?.lastError ?? '' });
       const value = { shardId, replicaId, epoch: { ...epoch }, term };
       send(storeId, { commandId, command: { $case: 'forceReplica', value } });
     }
@@ -55,11 +55,11 @@ export class RecoveryDriver {
 
   commandResult(commandId: number, error: TypedError | undefined): void {
     if (error === undefined) return;
-    for (const sent of this.#sent.values()) if (sent.commandId === commandId) sent.refusal = error.message;
+    for (const sent of this.#sent.values()) if (sent.commandId === commandId) sent.lastError = error.message;
   }
 
   /** Returns the last error from the shard's store, or an empty string if there is none. */
-  refusalOf(shardId: number): string {
-    return this.#sent.get(shardId)?.refusal ?? '';
+  getLastError(shardId: number): string {
+    return this.#sent.get(shardId)?.lastError ?? '';
   }
 }

@@ -78,14 +78,14 @@ export function planRecovery(facts: PlanFacts): RecoveryPlan {
   const chosen = new Map(found.flatMap((f) => ('record' in f ? [[f.shard.shardId, f]] : [])));
   const recoveries: ShardRecovery[] = [];
   const unrecoverable: Unrecoverable[] = [];
-  for (const finding of found) {
-    if (!('record' in finding)) {
-      unrecoverable.push(finding);
+  for (const outcome of found) {
+    if (!('record' in outcome)) {
+      unrecoverable.push(outcome);
       continue;
     }
-    const { shardId, keyspaceId } = finding.shard;
-    const other = overlapping(state, finding.shard, chosen);
-    if (other === null) recoveries.push(finding);
+    const { shardId, keyspaceId } = outcome.shard;
+    const other = overlapping(state, outcome.shard, chosen);
+    if (other === null) recoveries.push(outcome);
     else unrecoverable.push({ shardId, keyspaceId, reason: `its key range overlaps that of shard ${other}` });
   }
   return { recoveries, unrecoverable: unrecoverable.sort((a, b) => a.shardId - b.shardId) };
@@ -111,7 +111,8 @@ function planShard(
 ): ShardRecovery | Unrecoverable | null {
   const { state, deadStoreIds } = facts;
   const record = state.shards.get(shardId);
-  if (facts.isLed(shardId) || (record === undefined && state.shards.holderOf(shardId) !== undefined)) return null;
+  if (facts.isLed(shardId) || (record === undefined && state.shards.findMergeTarget(shardId) !== undefined))
+    return null;
   const before = state.recoveries.get(shardId);
   const chosen = before === undefined || deadStoreIds.has(before.storeId) ? null : before;
   const usable = held.filter(({ replica: { unusable, shard, replicaId } }) => {
@@ -126,13 +127,14 @@ function planShard(
     !deadStoreIds.has(r.storeId) && !unusable.has(r.replicaId) && state.stores.get(r.storeId)?.state !== 'tombstone';
   if (hasMajority(latest, isLeft)) return null;
   const best = [...usable].sort(newestFirst)[0];
-  const refuse = (reason: string): Unrecoverable => ({ shardId, keyspaceId: latest.keyspaceId, reason });
+  const unrecoverableShard = (reason: string): Unrecoverable => ({ shardId, keyspaceId: latest.keyspaceId, reason });
   const shard = best?.replica.shard === undefined ? null : toShardRecord(best.replica.shard);
-  if (best === undefined || shard === null) return refuse('no usable replica is left');
+  if (best === undefined || shard === null) return unrecoverableShard('no usable replica is left');
   if (record !== undefined && record.epoch.version > shard.epoch.version) {
-    return refuse(`the replica on store ${best.storeId} missed a split or a merge of the shard`);
+    return unrecoverableShard(`the replica on store ${best.storeId} missed a split or a merge of the shard`);
   }
-  if ((shard.merge ?? record?.merge)?.into !== undefined) return refuse('a merge of the shard was in progress');
+  if ((shard.merge ?? record?.merge)?.into !== undefined)
+    return unrecoverableShard('a merge of the shard was in progress');
   return buildRecovery(facts, shard, best, latest, isLeft, held);
 }
 

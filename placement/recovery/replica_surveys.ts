@@ -14,7 +14,7 @@ export interface ReplicaSurveysOptions {
   readonly send: (storeId: number, command: StoreCommand) => void;
   readonly newId: () => number;
   /** Called when a response arrives. */
-  readonly answered: () => void;
+  readonly onResponse: () => void;
 }
 
 /** Collects the stores' reports on their replicas of shards that may have lost their quorum. */
@@ -44,7 +44,7 @@ export class ReplicaSurveys {
     if (survey?.missing.has(storeId) !== true) return;
     for (const replica of replicas) survey.replicas.push({ storeId, replica });
     if (last) survey.missing.delete(storeId);
-    this.#options.answered();
+    this.#options.onResponse();
   }
 
   end({ surveyId }: Survey): void {

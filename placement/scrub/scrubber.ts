@@ -25,7 +25,7 @@ export interface ScrubberOptions {
   /** Ids must stay unique for as long as a delayed report can arrive. */
   readonly newCheckId: () => number;
   /** Called when a check has finished, because a request may be waiting for it. */
-  readonly ended: () => void;
+  readonly onFinished: () => void;
   /** Called with a verdict when a shard's replicas differ, and with null when they are equal again. */
   readonly found?: (shardId: number, verdict: ScrubVerdict | null) => void;
 }
@@ -49,10 +49,10 @@ interface RunningCheck {
   checkId: number;
   members: readonly Member[];
   /** The deadline for finding a leader that accepts the command, and the deadline for the checksums. */
-  readonly askUntilMs: number;
+  readonly requestUntilMs: number;
   untilMs: number;
   /** Why no leader has accepted the command. */
-  refusal: string;
+  lastRejection: string;
 }
 
 /** A scrub of all shards. */
@@ -121,19 +121,19 @@ export class Scrubber {
     for (const running of this.#running) {
       if (running.checkId !== commandId || error === undefined) continue;
       running.sent = false;
-      running.refusal = `its leader rejected the check: ${error.message}`;
+      running.lastRejection = `its leader rejected the check: ${error.message}`;
     }
   }
 
-  shardGone(shardId: number): void {
+  shardRemoved(shardId: number): void {
     this.inconsistent.delete(shardId);
   }
 
   tick(): void {
     const { nowMs } = this.#options.view;
     for (const running of this.#running) {
-      if (!running.sent && nowMs < running.askUntilMs) this.#send(running);
-      else if (nowMs >= (running.sent ? running.untilMs : running.askUntilMs)) this.#finish(running);
+      if (!running.sent && nowMs < running.requestUntilMs) this.#send(running);
+      else if (nowMs >= (running.sent ? running.untilMs : running.requestUntilMs)) this.#finish(running);
       else this.#finishIfComplete(running);
     }
     this.#startWaiting();
@@ -141,18 +141,18 @@ export class Scrubber {
 
   #startWaiting(): void {
     while (this.#running.size < scrubShardsInFlightMax) {
-      const check = this.#requests.shift() ?? this.#nextOfRound();
+      const check = this.#requests.shift() ?? this.#nextInRound();
       if (check === null) return;
-      const askUntilMs = this.#options.view.nowMs + scrubStartMs;
-      const refusal = 'no leader of the shard can be reached';
-      const times = { askUntilMs, untilMs: askUntilMs };
-      const running: RunningCheck = { check, sent: false, checkId: 0, members: [], ...times, refusal };
+      const requestUntilMs = this.#options.view.nowMs + scrubStartMs;
+      const lastRejection = 'no leader of the shard can be reached';
+      const times = { requestUntilMs, untilMs: requestUntilMs };
+      const running: RunningCheck = { check, sent: false, checkId: 0, members: [], ...times, lastRejection };
       this.#running.add(running);
       this.#send(running);
     }
   }
 
-  #nextOfRound(): ScrubCheck | null {
+  #nextInRound(): ScrubCheck | null {
     const round = this.#round;
     const shardId = round?.shardIds[round.next];
     if (round === null || shardId === undefined) return null;
@@ -167,11 +167,11 @@ export class Scrubber {
     const replicas = view.state.shards.get(shardId)?.replicas ?? [];
     running.members = replicas.map(({ replicaId, storeId }) => ({ replicaId, storeId, report: null }));
     if (replicas.length < 2) {
-      running.refusal = 'there is no other replica to compare it with';
+      running.lastRejection = 'there is no other replica to compare it with';
       this.#finish(running);
       return;
     }
-    const leader = view.liveLeaderOf(shardId);
+    const leader = view.findLiveLeader(shardId);
     if (leader === undefined) return;
     const checkId = newCheckId();
     const readingMs = ((view.status(shardId)?.approximateBytes ?? 0) * 1_000) / bytesPerSecond;
@@ -190,21 +190,21 @@ export class Scrubber {
     const { view } = this.#options;
     if (!view.isConnected(storeId)) return 'its store cannot be reached';
     if (view.isQuarantined(replicaId)) return 'it lost data and waits to be replaced';
-    return view.progressOf(check.shardId, replicaId)?.down === true ? 'it does not respond to its leader' : null;
+    return view.findProgress(check.shardId, replicaId)?.down === true ? 'it does not respond to its leader' : null;
   }
 
   #finish(running: RunningCheck): void {
-    const { check, members, sent, refusal } = running;
+    const { check, members, sent, lastRejection } = running;
     this.#running.delete(running);
     const now = new Set(this.#options.view.state.shards.get(check.shardId)?.replicas.map((r) => r.replicaId));
-    const late = sent ? 'its checksum did not arrive in time' : refusal;
+    const late = sent ? 'its checksum did not arrive in time' : lastRejection;
     const replicas = members
       // A replica that was removed in the meantime needs no report.
       .filter((m) => m.report !== null || now.has(m.replicaId))
       .map((m): CheckedReplica => ({ ...m, reason: this.#blocker(running, m) ?? late }));
     check.verdict = compareChecksums(check.shardId, replicas);
     this.#note(check.verdict);
-    this.#options.ended();
+    this.#options.onFinished();
   }
 
   #note(verdict: ScrubVerdict): void {

@@ -41,7 +41,7 @@ export function compareChecksums(shardId: number, replicas: readonly CheckedRepl
   const groups = new Map<string, number>();
   let index = 0;
   for (const { report } of replicas) {
-    const sum = sumOf(report);
+    const sum = checksumKey(report);
     if (sum === null || report === null) continue;
     index = Math.max(index, report.index);
     groups.set(sum, (groups.get(sum) ?? 0) + 1);
@@ -49,31 +49,31 @@ export function compareChecksums(shardId: number, replicas: readonly CheckedRepl
   const checked = [...groups.values()].reduce((a, b) => a + b, 0);
   const [largest, count] = [...groups].reduce((a, b) => (b[1] > a[1] ? b : a), ['', 0]);
   const majority = count >= 2 && count * 2 > checked ? largest : null;
-  const stateOf = (sum: string): ReplicaVerdict['state'] => {
+  const getState = (sum: string): ReplicaVerdict['state'] => {
     if (groups.size === 1) return 'agrees';
     if (majority === null) return 'differs';
     return sum === majority ? 'agrees' : 'odd';
   };
   const outcome =
     groups.size > 1 ? 'inconsistent' : checked === replicas.length && checked > 1 ? 'consistent' : 'unchecked';
-  return { shardId, outcome, index, replicas: replicas.map((replica) => replicaVerdict(replica, stateOf)) };
+  return { shardId, outcome, index, replicas: replicas.map((replica) => replicaVerdict(replica, getState)) };
 }
 
 function replicaVerdict(
   { replicaId, storeId, report, reason }: CheckedReplica,
-  stateOf: (sum: string) => ReplicaVerdict['state'],
+  getState: (sum: string) => ReplicaVerdict['state'],
 ): ReplicaVerdict {
-  const sum = sumOf(report);
+  const sum = checksumKey(report);
   if (sum === null || report === null) {
     const why = report === null ? reason : report.failure;
     return { replicaId, storeId, state: 'unchecked', reason: why, checksum: 0, rows: 0, bytes: 0 };
   }
   const { checksum, rows, bytes } = report;
-  return { replicaId, storeId, state: stateOf(sum), reason: '', checksum, rows, bytes };
+  return { replicaId, storeId, state: getState(sum), reason: '', checksum, rows, bytes };
 }
 
 /** Returns a string that must be equal on all replicas, or null if no checksum was computed. */
-function sumOf(report: ReplicaChecksum | null): string | null {
+function checksumKey(report: ReplicaChecksum | null): string | null {
   if (report === null || report.failure !== '') return null;
   const { index, checksum, rows, bytes } = report;
   return [index, checksum, rows, bytes].join();

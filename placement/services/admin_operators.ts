@@ -13,9 +13,9 @@ import { toRecord } from '../operators/operator_record.js';
 import { addSteps, moveSteps, removeSteps } from '../operators/plans.js';
 import { mergeBlocker, type Step } from '../operators/step.js';
 import type { PlacementMember } from '../group/placement_member.js';
-import type { ShardRecord, WantedReplicas } from '../state/state_records.js';
+import type { ShardRecord, DesiredReplicas } from '../state/state_records.js';
 import { storeLoads } from '../view/store_loads.js';
-import { refuseState, rejectArgument, TypedFailure } from '../typed_failure.js';
+import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { operatorToWire } from './convert.js';
 import type { LeaderContext } from './unary.js';
 
@@ -30,7 +30,7 @@ import type { LeaderContext } from './unary.js';
 interface RequestedChange {
   readonly plan: OperatorPlan;
   /** The shard's new target, if it changes. */
-  readonly target?: WantedReplicas;
+  readonly target?: DesiredReplicas;
 }
 
 /** The most ids that an operator needs: its own, and those of a split's new shard and its replicas. */
@@ -52,10 +52,10 @@ export async function runOperator(
   if (partnerShardId !== shardId) await waitUntilFree(ctx, partnerShardId);
   // Read the shard after waiting, because the previous operator may have changed it.
   const shard = member.state.shards.find(shardId);
-  if (work.view.liveLeaderOf(shardId) === undefined) {
-    refuseState('NO_LEADER', `no reachable store leads shard ${shardId}`);
+  if (work.view.findLiveLeader(shardId) === undefined) {
+    rejectPrecondition('NO_LEADER', `no reachable store leads shard ${shardId}`);
   }
-  if (isJointShard(shard)) refuseState('JOINT', `shard ${shardId} is in a joint configuration`);
+  if (isJointShard(shard)) rejectPrecondition('JOINT', `shard ${shardId} is in a joint configuration`);
   const change = changeFor(shard);
   return awaitOutcome(ctx, await begin(ctx, shard, change), wait, 'success');
 }
@@ -77,13 +77,13 @@ async function awaitOutcome(
 function toOperatorError(
   operator: Operator,
   wanted: 'success' | 'canceled',
-  stillLeads: boolean,
+  isStillLeader: boolean,
 ): TypedError | undefined {
   const { operatorId, state, reason } = operator;
   if (isFinished(operator)) {
     return state === wanted ? undefined : failedPrecondition(`OPERATOR_${state.toUpperCase()}`, reason);
   }
-  if (stillLeads) return undefined;
+  if (isStillLeader) return undefined;
   const message = `the placement leader changed; the next one continues operator ${operatorId}`;
   return failedPrecondition('OPERATOR_HANDED_OVER', message);
 }
@@ -92,9 +92,9 @@ function toOperatorError(
 async function begin({ member, work }: LeaderContext, shard: ShardRecord, change: RequestedChange): Promise<Operator> {
   const { controller } = work.planner;
   const admission = controller.admit(change.plan, 'record');
-  if (!admission.ok) refuseState(admission.reason, `no operator could be started on shard ${shard.shardId}`);
+  if (!admission.ok) rejectPrecondition(admission.reason, `no operator could be started on shard ${shard.shardId}`);
   const { operator } = admission;
-  const target = change.target === undefined ? null : targetOf(member, shard, change.target);
+  const target = change.target === undefined ? null : normalizeTarget(member, shard, change.target);
   try {
     await member.proposer.propose({ kind: 'startOperator', operator: toRecord(operator, work.clocks()), target });
   } catch (error) {
@@ -144,11 +144,11 @@ async function waitUntilFree({ work, until }: LeaderContext, shardId: number): P
   const holder = table.onShard(shardId);
   if (holder === undefined) return;
   const message = `operator ${holder.operatorId} (${holder.plan.kind}) is running on shard ${shardId}`;
-  refuseState('OPERATOR_RUNNING', message);
+  rejectPrecondition('OPERATOR_RUNNING', message);
 }
 
 /** Normalizes a target. If it equals the keyspace's default, `voters` is 0, which deletes the target. */
-function targetOf(member: PlacementMember, shard: ShardRecord, target: WantedReplicas): WantedReplicas {
+function normalizeTarget(member: PlacementMember, shard: ShardRecord, target: DesiredReplicas): DesiredReplicas {
   const usual = member.state.keyspaces.get(shard.keyspaceId)?.replicaCount;
   const asUsual = target.voters === usual && target.learnerStoreIds.length === 0;
   return asUsual ? { voters: 0, learnerStoreIds: [] } : target;
@@ -161,11 +161,11 @@ function checkNewHolder(ctx: LeaderContext, shard: ShardRecord, storeId: number,
     throw new TypedFailure(alreadyExists(`a replica of shard ${shard.shardId} on store ${storeId}`));
   }
   if (!ctx.work.view.acceptsReplicas(store)) {
-    refuseState('STORE_NOT_UP', `store ${storeId} cannot accept replicas right now`);
+    rejectPrecondition('STORE_NOT_UP', `store ${storeId} cannot accept replicas right now`);
   }
   if (!isOnSeparateHost(store, holders(ctx.work.view, shard, withoutStoreId))) {
     const message = `store ${storeId} shares its host with another replica of shard ${shard.shardId}`;
-    refuseState('HOST_TAKEN', message);
+    rejectPrecondition('HOST_TAKEN', message);
   }
 }
 
@@ -173,39 +173,39 @@ function presentOn({ member }: LeaderContext, shard: ShardRecord, storeId: numbe
   member.state.stores.find(storeId);
   const replica = replicaOn(shard, storeId);
   if (replica !== undefined) return replica;
-  refuseState('NO_REPLICA', `shard ${shard.shardId} has no replica on store ${storeId}`);
+  rejectPrecondition('NO_REPLICA', `shard ${shard.shardId} has no replica on store ${storeId}`);
 }
 
-function votersOf(shard: ShardRecord): number {
+function countVoters(shard: ShardRecord): number {
   return shard.replicas.filter((r) => r.role === ReplicaRole.VOTER).length;
 }
 
-function wantedLearners({ member }: LeaderContext, shard: ShardRecord): readonly number[] {
+function targetLearners({ member }: LeaderContext, shard: ShardRecord): readonly number[] {
   return member.state.targets.get(shard.shardId)?.learnerStoreIds ?? [];
 }
 
-function planOf(shard: ShardRecord, kind: string, steps: readonly Step[]): OperatorPlan {
+function buildAdminPlan(shard: ShardRecord, kind: string, steps: readonly Step[]): OperatorPlan {
   return { shardId: shard.shardId, kind, source: 'admin', steps, reason: 'requested by an administrator' };
 }
 
 export function addReplica(ctx: LeaderContext, storeId: number, learner: boolean): ChangeFor {
   return (shard) => {
-    const learners = wantedLearners(ctx, shard);
+    const learners = targetLearners(ctx, shard);
     const present = replicaOn(shard, storeId);
     if (present?.role === ReplicaRole.LEARNER && !learner) return promoteLearner(ctx, storeId)(shard);
     checkNewHolder(ctx, shard, storeId, 0);
     if (shard.replicas.length >= replicaCountMax) {
-      refuseState('TOO_MANY_REPLICAS', `a shard can have at most ${replicaCountMax} replicas`);
+      rejectPrecondition('TOO_MANY_REPLICAS', `a shard can have at most ${replicaCountMax} replicas`);
     }
     if (learner) {
       return {
-        plan: planOf(shard, 'add-learner', [{ kind: 'addLearner', storeId, replicaId: 0 }]),
-        target: { voters: ctx.member.state.wantedVoters(shard), learnerStoreIds: [...learners, storeId] },
+        plan: buildAdminPlan(shard, 'add-learner', [{ kind: 'addLearner', storeId, replicaId: 0 }]),
+        target: { voters: ctx.member.state.targetVoters(shard), learnerStoreIds: [...learners, storeId] },
       };
     }
     return {
-      plan: planOf(shard, 'add-replica', addSteps(storeId)),
-      target: { voters: votersOf(shard) + 1, learnerStoreIds: learners },
+      plan: buildAdminPlan(shard, 'add-replica', addSteps(storeId)),
+      target: { voters: countVoters(shard) + 1, learnerStoreIds: learners },
     };
   };
 }
@@ -216,15 +216,17 @@ export function moveReplica(ctx: LeaderContext, fromStoreId: number, toStoreId: 
     checkNewHolder(ctx, shard, toStoreId, fromStoreId);
     if (replica.role === ReplicaRole.VOTER) {
       const loads = storeLoads(ctx.work.view, ctx.work.planner.table);
-      return { plan: planOf(shard, 'move-replica', moveSteps(ctx.work.view, shard, fromStoreId, toStoreId, loads)) };
+      return {
+        plan: buildAdminPlan(shard, 'move-replica', moveSteps(ctx.work.view, shard, fromStoreId, toStoreId, loads)),
+      };
     }
-    const learners = wantedLearners(ctx, shard).filter((id) => id !== fromStoreId);
+    const learners = targetLearners(ctx, shard).filter((id) => id !== fromStoreId);
     return {
-      plan: planOf(shard, 'move-replica', [
+      plan: buildAdminPlan(shard, 'move-replica', [
         { kind: 'addLearner', storeId: toStoreId, replicaId: 0 },
         { kind: 'removePeer', storeId: fromStoreId, replicaId: replica.replicaId },
       ]),
-      target: { voters: ctx.member.state.wantedVoters(shard), learnerStoreIds: [...learners, toStoreId] },
+      target: { voters: ctx.member.state.targetVoters(shard), learnerStoreIds: [...learners, toStoreId] },
     };
   };
 }
@@ -233,13 +235,18 @@ export function removeReplica(ctx: LeaderContext, storeId: number): ChangeFor {
   return (shard) => {
     const replica = presentOn(ctx, shard, storeId);
     const isVoter = replica.role === ReplicaRole.VOTER;
-    if (isVoter && votersOf(shard) === 1) refuseState('LAST_REPLICA', `shard ${shard.shardId} has no other voter`);
+    if (isVoter && countVoters(shard) === 1)
+      rejectPrecondition('LAST_REPLICA', `shard ${shard.shardId} has no other voter`);
     const loads = storeLoads(ctx.work.view, ctx.work.planner.table);
     return {
-      plan: planOf(shard, 'remove-replica', removeSteps(ctx.work.view, shard, storeId, replica.replicaId, loads)),
+      plan: buildAdminPlan(
+        shard,
+        'remove-replica',
+        removeSteps(ctx.work.view, shard, storeId, replica.replicaId, loads),
+      ),
       target: {
-        voters: isVoter ? votersOf(shard) - 1 : ctx.member.state.wantedVoters(shard),
-        learnerStoreIds: wantedLearners(ctx, shard).filter((id) => id !== storeId),
+        voters: isVoter ? countVoters(shard) - 1 : ctx.member.state.targetVoters(shard),
+        learnerStoreIds: targetLearners(ctx, shard).filter((id) => id !== storeId),
       },
     };
   };
@@ -254,10 +261,10 @@ export function promoteLearner(ctx: LeaderContext, storeId: number): ChangeFor {
     return {
       // The first step waits until the learner has caught up, because a lagging voter would slow down the
       // quorum.
-      plan: planOf(shard, 'promote-learner', addSteps(storeId, replica.replicaId)),
+      plan: buildAdminPlan(shard, 'promote-learner', addSteps(storeId, replica.replicaId)),
       target: {
-        voters: votersOf(shard) + 1,
-        learnerStoreIds: wantedLearners(ctx, shard).filter((id) => id !== storeId),
+        voters: countVoters(shard) + 1,
+        learnerStoreIds: targetLearners(ctx, shard).filter((id) => id !== storeId),
       },
     };
   };
@@ -266,17 +273,18 @@ export function promoteLearner(ctx: LeaderContext, storeId: number): ChangeFor {
 export function transferLeader(ctx: LeaderContext, storeId: number): ChangeFor {
   return (shard) => {
     const replica = presentOn(ctx, shard, storeId);
-    if (replica.role !== ReplicaRole.VOTER) refuseState('NOT_A_VOTER', `the replica on store ${storeId} is a learner`);
-    return { plan: planOf(shard, 'transfer-leader', [{ kind: 'transferLeader', storeId }]) };
+    if (replica.role !== ReplicaRole.VOTER)
+      rejectPrecondition('NOT_A_VOTER', `the replica on store ${storeId} is a learner`);
+    return { plan: buildAdminPlan(shard, 'transfer-leader', [{ kind: 'transferLeader', storeId }]) };
   };
 }
 
 export function mergeShards(ctx: LeaderContext, targetShardId: number): ChangeFor {
   return (shard) => {
     const blocker = mergeBlocker(shard, ctx.member.state.shards.find(targetShardId));
-    if (blocker !== null) refuseState('NOT_MERGEABLE', blocker);
+    if (blocker !== null) rejectPrecondition('NOT_MERGEABLE', blocker);
     const step: Step = { kind: 'mergeShards', targetShardId, version: shard.epoch.version };
-    return { plan: planOf(shard, 'merge-shards', [step]) };
+    return { plan: buildAdminPlan(shard, 'merge-shards', [step]) };
   };
 }
 
@@ -292,7 +300,7 @@ export function splitShard(splitKey: Buffer): ChangeFor {
       newReplicaIds: shard.replicas.map(() => 0),
       version: shard.epoch.version,
     };
-    return { plan: planOf(shard, 'split-shard', [step]) };
+    return { plan: buildAdminPlan(shard, 'split-shard', [step]) };
   };
 }
 

@@ -10,10 +10,10 @@ import type { Keyspace } from '../../src/gen/skerry/v1/meta.js';
 import { findDrainError } from '../planning/drain_check.js';
 import { createKeyspace, checkKeyspaceRequest, describePlan, planKeyspace } from '../leader/keyspace_creation.js';
 import { shardsPerPageDefault, shardsPerPageMax } from '../limits.js';
-import { shardsOf } from '../operators/operator.js';
+import { lockedShards } from '../operators/operator.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { storeLoads } from '../view/store_loads.js';
-import { refuseState, TypedFailure } from '../typed_failure.js';
+import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import {
   addReplica,
   cancelOperator,
@@ -30,7 +30,7 @@ import { clusterStatus } from './cluster_status.js';
 import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from './convert.js';
 import { atLeader, type LeaderContext, local } from './unary.js';
 import { checkPolicy, getPolicy, setPolicy } from './policy_service.js';
-import { decisionsToWire, drainStatus, verifyShard } from './admin_answers.js';
+import { decisionsToWire, drainStatus, verifyShard } from './admin_responses.js';
 import { explainShard, explainStore } from '../planning/explain.js';
 import { repairTime } from './time_service.js';
 
@@ -100,7 +100,7 @@ export function adminService(member: PlacementMember): AdminServer {
     listOperators: atLeader(member, methods.listOperators, ({ history, shardId }, { work }) => {
       const { table } = work.planner;
       const all = [...(history ? table.history() : []), ...table.running()];
-      const operators = shardId === 0 ? all : all.filter(({ plan }) => shardsOf(plan).includes(shardId));
+      const operators = shardId === 0 ? all : all.filter(({ plan }) => lockedShards(plan).includes(shardId));
       return { operators: operators.map((operator) => operatorToWire(operator, work.view.nowMs)) };
     }),
     cancelOperator: atLeader(member, methods.cancelOperator, ({ operatorId, wait }, ctx) =>
@@ -126,10 +126,10 @@ function getClusterStatus(member: PlacementMember): AdminServer['getClusterStatu
   const fromLeader = atLeader(member, method, (_request, { work }) => clusterStatus(member, work));
   const fromState = local(member, method, () => clusterStatus(member, null));
   return (call, callback) => {
-    fromLeader(call, (error, answer, ...rest) => {
-      const leaderless = answer?.error?.detail?.$case === 'placementUnavailable';
+    fromLeader(call, (error, response, ...rest) => {
+      const leaderless = response?.error?.detail?.$case === 'placementUnavailable';
       if (leaderless) fromState(call, callback);
-      else callback(error, answer, ...rest);
+      else callback(error, response, ...rest);
     });
   };
 }
@@ -174,20 +174,20 @@ function listShards(
 /** Rejects a drain that could never finish. */
 function checkDrain({ member, work }: LeaderContext, storeId: number): void {
   member.state.stores.find(storeId);
-  const refusal = findDrainError(work.view, storeLoads(work.view, work.planner.table), storeId);
-  if (refusal !== null) throw new TypedFailure(refusal);
+  const rejection = findDrainError(work.view, storeLoads(work.view, work.planner.table), storeId);
+  if (rejection !== null) throw new TypedFailure(rejection);
 }
 
 /** Removes a stopped store. The state machine checks that it holds no replicas. */
 async function removeStore({ member, work }: LeaderContext, storeId: number): Promise<object> {
   member.state.stores.find(storeId);
-  if (!work.view.isSettled()) {
+  if (!work.view.isWarmedUp()) {
     const message = 'not all stores have reported to this placement leader yet: try again in a few seconds';
-    refuseState('NOT_KNOWN_YET', message);
+    rejectPrecondition('NOT_KNOWN_YET', message);
   }
   if (work.sessions.has(storeId)) {
     const message = `store ${storeId} is connected: drain it (skerry store drain ${storeId}), then stop it`;
-    refuseState('STORE_CONNECTED', message);
+    rejectPrecondition('STORE_CONNECTED', message);
   }
   await member.proposer.propose({ kind: 'removeStore', storeId });
   return {};

@@ -1,12 +1,12 @@
 import type { Metadata, ServerUnaryCall } from '@grpc/grpc-js';
-import { auditedNeeds, callNeeds, authorizeCall } from '../../src/access/call_needs.js';
-import type { Admission } from '../../src/access/authenticator.js';
+import { auditedRequirements, callRequirements, authorizeCall } from '../../src/access/call_requirements.js';
+import type { AuthResult } from '../../src/access/authenticator.js';
 import { serverNumber } from '../../src/access/session_owner.js';
 import { authorizationKey } from '../../src/access/token.js';
 import { anonymous, type Identity } from '../../src/base/identity.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
 import type { Headers } from '../../src/rpc/channel.js';
-import { identityOfCall, tokenHashOf } from '../../src/transport/port/tls_acceptor.js';
+import { getCallIdentity, hashCallToken } from '../../src/transport/port/tls_acceptor.js';
 import { redactRequest } from '../audit_log.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { forwardedKey } from '../members/member_connections.js';
@@ -31,16 +31,16 @@ export function isForwarded({ metadata }: Pick<GuardedCall, 'metadata'>): boolea
 export interface KnownCaller {
   /** The user number for the caller's session ids, or 0 for an unknown user. */
   readonly userNumber: number;
-  readonly admission: Admission;
+  readonly admission: AuthResult;
   readonly author: AccessAuthor;
 }
 
 export function identifyCaller({ access, options }: PlacementMember, call: GuardedCall): KnownCaller {
-  const tokenHash = tokenHashOf(call.metadata);
+  const tokenHash = hashCallToken(call.metadata);
   const credentials = { identity: callerIdentity(call), tokenHash };
-  const admission = access.admit(credentials, options.runtime.wallMs());
+  const admission = access.authenticate(credentials, options.runtime.wallMs());
   const { identity } = credentials;
-  const token = tokenHash === null ? undefined : access.tokenOf(tokenHash);
+  const token = tokenHash === null ? undefined : access.findToken(tokenHash);
   const name = identity.kind === 'user' ? identity.name : '';
   const user = token?.user ?? name;
   const author = { user, tokenId: token?.tokenId ?? 0, isServer: identity.kind === 'server' && tokenHash === null };
@@ -55,8 +55,8 @@ export function authorizeRequest(
   request: object,
   { admission }: KnownCaller,
 ): TypedError | null {
-  const need = callNeeds.get(path);
-  return authorizeCall(need, admission, keyspaceOf(request, state), options.serversAreKnown ?? false);
+  const requirement = callRequirements.get(path);
+  return authorizeCall(requirement, admission, findKeyspaceId(request, state), options.serversAreKnown ?? false);
 }
 
 /**
@@ -69,9 +69,9 @@ export function auditCall(
   { author }: KnownCaller,
   error: TypedError | undefined,
 ): void {
-  const need = callNeeds.get(path);
-  if (options.audit === undefined || need === undefined || !auditedNeeds.has(need)) return;
-  if (isForwarded(call) && identityOfCall(call).kind === 'server') return;
+  const requirement = callRequirements.get(path);
+  if (options.audit === undefined || requirement === undefined || !auditedRequirements.has(requirement)) return;
+  if (isForwarded(call) && getCallIdentity(call).kind === 'server') return;
   options.audit({
     time: new Date(options.runtime.wallMs()).toISOString(),
     user: author.isServer ? 'a server' : author.user,
@@ -85,12 +85,12 @@ export function auditCall(
 /** The headers that pass the caller's credentials to the leader in a forwarded call. */
 export function headersFor(call: GuardedCall): Headers {
   const [authorization] = call.metadata.get(authorizationKey);
-  const caller = { [callerKey]: JSON.stringify(identityOfCall(call)) };
+  const caller = { [callerKey]: JSON.stringify(getCallIdentity(call)) };
   return authorization === undefined ? caller : { ...caller, [authorizationKey]: authorization.toString() };
 }
 
 function callerIdentity(call: GuardedCall): Identity {
-  const identity = identityOfCall(call);
+  const identity = getCallIdentity(call);
   if (identity.kind !== 'server' || !isForwarded(call)) return identity;
   const [caller] = call.metadata.get(callerKey);
   // A member's own calls are also marked as forwarded, but they name no original caller.
@@ -107,7 +107,7 @@ function parseIdentity(text: string): Identity {
 type Keyspaces = Pick<PlacementMember['state'], 'keyspaces'>;
 
 /** Returns the id of the keyspace that a request names, or 0 if it names none or an unknown one. */
-function keyspaceOf(request: object, state: Keyspaces): number {
+function findKeyspaceId(request: object, state: Keyspaces): number {
   if ('keyspaceId' in request && typeof request.keyspaceId === 'number') return request.keyspaceId;
   const name = 'keyspace' in request ? request.keyspace : 'name' in request ? request.name : undefined;
   return typeof name === 'string' ? (state.keyspaces.named(name)?.keyspaceId ?? 0) : 0;

@@ -31,7 +31,7 @@ export function clusterStatus(
 ): Omit<GetClusterStatusResponse, 'error'> {
   const { state } = member;
   const view = work?.view ?? null;
-  const { findings, withoutLeader, underReplicated } = examineCluster(member, work);
+  const { issues, withoutLeader, underReplicated } = examineCluster(member, work);
   return {
     clusterId: state.clusterId,
     members: [...member.members()],
@@ -42,10 +42,10 @@ export function clusterStatus(
     shardsWithoutLeader: withoutLeader,
     shardsUnderReplicated: underReplicated,
     operatorsRunning: work?.planner.table.size ?? 0,
-    findings: findings.map(({ text }) => text),
-    cures: findings.map(({ cure }) => cure),
+    findings: issues.map(({ text }) => text),
+    cures: issues.map(({ cure }) => cure),
     insecure: member.options.insecure ?? false,
-    storesUnheard: work !== null && !work.view.isSettled(),
+    storesUnheard: work !== null && !work.view.isWarmedUp(),
     clusterVersion: state.clusterVersion,
     versionHeld: state.isVersionHeld,
     versionBlockers: [...member.versionBlockers],
@@ -56,7 +56,7 @@ export function clusterStatus(
 export function examineCluster(
   member: PlacementMember,
   work: LeaderWork | null,
-): ShardCounts & { readonly findings: readonly HealthIssue[] } {
+): ShardCounts & { readonly issues: readonly HealthIssue[] } {
   const counts: ShardCounts = { withoutLeader: 0, underReplicated: 0 };
   const blocked: HealthIssue[] = [];
   for (const shard of member.state.shards.all()) {
@@ -68,14 +68,14 @@ export function examineCluster(
     const found = work.planner.blocked.get(shard.shardId);
     // A throttled repair is not an issue, because it will start eventually.
     if (found === undefined || found.blocker.kind === 'limit') continue;
-    const why = `${found.wants.reason}; ${describeBlockingReason(found.blocker, work.view.nowMs)}`;
-    blocked.push({ text: `shard ${shard.shardId}: ${why}`, cure: `skerry shard why ${shard.shardId}` });
+    const reason = `${found.wants.reason}; ${describeBlockingReason(found.blocker, work.view.nowMs)}`;
+    blocked.push({ text: `shard ${shard.shardId}: ${reason}`, cure: `skerry shard why ${shard.shardId}` });
   }
-  return { ...counts, findings: findHealthIssues(member, work, counts, blocked) };
+  return { ...counts, issues: findHealthIssues(member, work, counts, blocked) };
 }
 
 function leads(work: LeaderWork, shard: ShardRecord): boolean {
-  return work.view.liveLeaderOf(shard.shardId) !== undefined;
+  return work.view.findLiveLeader(shard.shardId) !== undefined;
 }
 
 function isUnderReplicated(work: LeaderWork, shard: ShardRecord): boolean {
@@ -87,7 +87,7 @@ function isUnderReplicated(work: LeaderWork, shard: ShardRecord): boolean {
     (r) =>
       !view.isConnected(r.storeId) ||
       view.isQuarantined(r.replicaId) ||
-      view.progressOf(shard.shardId, r.replicaId)?.down === true,
+      view.findProgress(shard.shardId, r.replicaId)?.down === true,
   );
   return voters.length - sick.length < wanted;
 }
@@ -100,9 +100,9 @@ function findHealthIssues(
 ): HealthIssue[] {
   const { state } = member;
   const found: HealthIssue[] = [
-    ...memberFindings(member, work),
-    ...missingStoreFindings(member, work),
-    ...storeFindings(member, work),
+    ...findMemberIssues(member, work),
+    ...findMissingStoreIssues(member, work),
+    ...findStoreIssues(member, work),
   ];
   const add = (text: string, cure: string): void => void found.push({ text, cure });
   for (const keyspace of state.keyspaces.all()) {
@@ -143,7 +143,7 @@ function expiry(server: string, expiresAtMs: number): HealthIssue {
 }
 
 /** Finds issues of placement members. Without a leader, they reflect this member's view. */
-function memberFindings(member: PlacementMember, work: LeaderWork | null): HealthIssue[] {
+function findMemberIssues(member: PlacementMember, work: LeaderWork | null): HealthIssue[] {
   const { memberId, transport } = member.options;
   const found: HealthIssue[] = [];
   const start = 'skerry-placement --config placement.yaml';
@@ -160,7 +160,7 @@ function memberFindings(member: PlacementMember, work: LeaderWork | null): Healt
 }
 
 /** Finds the signs of a placement service that has lost its data and started a new cluster. */
-function missingStoreFindings({ state, options }: PlacementMember, work: LeaderWork | null): HealthIssue[] {
+function findMissingStoreIssues({ state, options }: PlacementMember, work: LeaderWork | null): HealthIssue[] {
   const found: HealthIssue[] = [];
   const foreign = work?.foreignStores.list(options.runtime.nowMs()) ?? [];
   for (const clusterId of [...new Set(foreign.map((store) => store.clusterId))].slice(0, listedIssuesMax)) {
@@ -178,7 +178,7 @@ function missingStoreFindings({ state, options }: PlacementMember, work: LeaderW
   return found;
 }
 
-function storeFindings({ state }: PlacementMember, work: LeaderWork | null): HealthIssue[] {
+function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): HealthIssue[] {
   if (work === null) return [];
   const { view } = work;
   const found: HealthIssue[] = [];
@@ -186,8 +186,8 @@ function storeFindings({ state }: PlacementMember, work: LeaderWork | null): Hea
     if (phase === 'tombstone') continue;
     const add = (text: string, cure: string): void => void found.push({ text: `store ${storeId} ${text}`, cure });
     // A disconnected store is not an issue if it holds no replicas and is being drained or is down.
-    const isGone = state.shards.idsOn(storeId).size === 0 && (phase === 'draining' || view.isDown(storeId));
-    if (!isGone && view.isSettled() && !view.isConnected(storeId)) {
+    const isRemoved = state.shards.idsOn(storeId).size === 0 && (phase === 'draining' || view.isDown(storeId));
+    if (!isRemoved && view.isWarmedUp() && !view.isConnected(storeId)) {
       const age = view.heartbeatAgeMs(storeId);
       const since = age < 0 ? 'not reported yet' : `not reported for ${Math.round(age / 1_000)} s`;
       const down = view.isDown(storeId) ? ', and is being replaced' : '';
@@ -206,7 +206,7 @@ function storeFindings({ state }: PlacementMember, work: LeaderWork | null): Hea
     const clockErrorS = view.clockErrorS(storeId);
     const isAhead = clockErrorS > 0 ? 'ahead of' : 'behind';
     if (clockErrorS !== 0) add(`has a clock that is ${Math.abs(clockErrorS)} s ${isAhead} the others`, 'timedatectl');
-    if (report.clock !== undefined && view.isConnected(storeId)) found.push(...clockFindings(storeId, report.clock));
+    if (report.clock !== undefined && view.isConnected(storeId)) found.push(...findClockIssues(storeId, report.clock));
     if (report.certificateExpiresAtMs !== 0) found.push(expiry(`store ${storeId}`, report.certificateExpiresAtMs));
     if (report.quarantinedCount > 0) {
       const replicas = report.quarantinedCount === 1 ? '1 replica' : `${report.quarantinedCount} replicas`;
@@ -216,7 +216,7 @@ function storeFindings({ state }: PlacementMember, work: LeaderWork | null): Hea
   return found;
 }
 
-function clockFindings(storeId: number, { jumpMs, unverified, shardsAhead, leadMsMax }: ClockReport): HealthIssue[] {
+function findClockIssues(storeId: number, { jumpMs, unverified, shardsAhead, leadMsMax }: ClockReport): HealthIssue[] {
   const found: HealthIssue[] = [];
   const seconds = (ms: number): number => Math.round(Math.abs(ms) / 1_000);
   if (jumpMs !== 0) {

@@ -7,12 +7,12 @@ import {
   type MemberStatus,
 } from '../../src/gen/skerry/v1/members.js';
 import { isWildcard, parseHostPort, wildcardProblem } from '../../src/transport/port/host_port.js';
-import { answerIntroduction } from '../group/member_directories.js';
+import { handleIntroduction } from '../group/member_directories.js';
 import { addressBytesMax } from '../limits.js';
 import { describeLag } from '../members/member_changes.js';
 import type { PlacementMember } from '../group/placement_member.js';
-import { rejectArgument, refuseState, TypedFailure } from '../typed_failure.js';
-import { atLeader, clusterFault, type LeaderContext, local, notInTime, serve } from './unary.js';
+import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
+import { atLeader, clusterFault, type LeaderContext, local, timeoutError, serve } from './unary.js';
 
 /** Requests about the placement group's members. The leader's Membership carries out the changes. */
 export function membersService(member: PlacementMember): MembersServer {
@@ -51,12 +51,12 @@ export function membersService(member: PlacementMember): MembersServer {
           supported,
           member.state.clusterVersion,
         );
-        if (conflict !== null) refuseState('VERSION_UNSUPPORTED', conflict);
+        if (conflict !== null) rejectPrecondition('VERSION_UNSUPPORTED', conflict);
       }
       const { progress, commit } = member.groupStatus();
       const match = progress.find((p) => p.replicaId === request.memberId)?.match ?? 0;
       // Only committed entries count, because Raft may legitimately have truncated the others.
-      return answerIntroduction(member.options, request, Math.min(match, commit));
+      return handleIntroduction(member.options, request, Math.min(match, commit));
     }),
   };
 }
@@ -67,7 +67,7 @@ export function membersService(member: PlacementMember): MembersServer {
  */
 async function until(ctx: LeaderContext, holds: () => boolean): Promise<void> {
   await ctx.until(holds);
-  if (!holds()) throw notInTime(ctx);
+  if (!holds()) throw timeoutError(ctx);
 }
 
 /** Records the new address of another member. Members other than the leader ignore it. */
@@ -100,7 +100,7 @@ function statuses(member: PlacementMember): MemberStatus[] {
       lag: leader ? 0 : status.lastIndex - (progress?.match ?? 0),
       waitsFor:
         memberChange?.kind === 'wait' && memberChange.memberId === id
-          ? memberChange.why
+          ? memberChange.reason
           : (describeLag(status, id) ?? ''),
     };
   });

@@ -42,19 +42,19 @@ export function metadataService(member: PlacementMember): MetadataServer {
     ),
     get: local(member, methods.get, async ({ key, stale }, ctx) => {
       checkKey(key);
-      const entry = (await tableOf(ctx, stale)).get(key);
+      const entry = (await readableTable(ctx, stale)).get(key);
       return { entry: entry === undefined ? undefined : entryToWire(entry, false) };
     }),
     exists: local(member, methods.exists, async ({ key, stale }, ctx) => {
       checkKey(key);
-      return { exists: (await tableOf(ctx, stale)).get(key) !== undefined };
+      return { exists: (await readableTable(ctx, stale)).get(key) !== undefined };
     }),
-    list: local(member, methods.list, async (request, ctx) => page(await tableOf(ctx, request.stale), request)),
+    list: local(member, methods.list, async (request, ctx) => page(await readableTable(ctx, request.stale), request)),
   };
 }
 
 /** Returns the table for a linearizable read. With `stale`, it does not catch up with the leader first. */
-async function tableOf(ctx: UnaryContext, stale: boolean): Promise<MetadataTable> {
+async function readableTable(ctx: UnaryContext, stale: boolean): Promise<MetadataTable> {
   if (!stale) await catchUp(ctx);
   return ctx.member.state.metadata;
 }

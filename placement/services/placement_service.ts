@@ -46,7 +46,7 @@ import { defaultKeyspaceName, type KeyspaceRecord } from '../state/state_records
 import { storeRemoved } from '../state/store_table.js';
 import type { WatchSink } from '../leader/route_feed.js';
 import { redirect, closingFrame, type StoreSession } from '../leader/store_sessions.js';
-import { refuseState, rejectArgument, TypedFailure } from '../typed_failure.js';
+import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { keyspaceToWire, buildRoute, storeToWire } from './convert.js';
 import { identifyCaller, isForwarded, authorizeRequest } from './call_guard.js';
 import { atLeader, catchUp, clusterFault, local, type UnaryContext } from './unary.js';
@@ -99,7 +99,7 @@ export function placementService(member: PlacementMember): PlacementServer {
         version,
         engine,
         directoryId,
-        supportedVersions: versionsOfStore(request),
+        supportedVersions: storeVersions(request),
       });
       return { storeId: id, clusterId: member.state.clusterId };
     }),
@@ -133,7 +133,7 @@ export function placementService(member: PlacementMember): PlacementServer {
       const { state } = member;
       const shard =
         byId ??
-        state.shards.holderOf(shardId) ??
+        state.shards.findMergeTarget(shardId) ??
         (keyspaceId === 0 ? undefined : state.shards.at(keyspaceId, startKey));
       if (shard === undefined) {
         throw new TypedFailure(
@@ -223,10 +223,10 @@ function checkOwner({ address, directoryId }: RegisterStoreRequest, work: Leader
   const { storeId } = owner;
   if (work.advertises(storeId, address)) {
     const message = `store ${storeId} is connected and advertises ${address}: give this store an advertise_address of its own`;
-    refuseState('ADDRESS_TAKEN', message, [storeId]);
+    rejectPrecondition('ADDRESS_TAKEN', message, [storeId]);
   }
   // A new leader does not know yet which stores are connected. The store retries.
-  if (!work.view.isSettled()) throw new TypedFailure(placementUnavailable(''));
+  if (!work.view.isWarmedUp()) throw new TypedFailure(placementUnavailable(''));
 }
 
 function watchRoutes(
@@ -368,13 +368,13 @@ function checkGeneration(member: PlacementMember, request: GenerationEvidence): 
 type VersionEvidence = Pick<RegisterStoreRequest, 'supportedVersions' | 'raftTiming'>;
 
 /** Stores of versions 0 and 1 report no range. Only those of version 1 report their Raft timing. */
-function versionsOfStore(store: VersionEvidence): VersionRange {
+function storeVersions(store: VersionEvidence): VersionRange {
   return store.supportedVersions ?? (store.raftTiming === undefined ? version0Only : version1Only);
 }
 
 function versionFault({ state }: PlacementMember, storeId: number, store: VersionEvidence): TypedError | null {
   const name = storeId === 0 ? 'this store' : `store ${storeId}`;
-  const conflict = versionConflict(name, versionsOfStore(store), state.clusterVersion);
+  const conflict = versionConflict(name, storeVersions(store), state.clusterVersion);
   return conflict === null ? null : failedPrecondition('VERSION_UNSUPPORTED', conflict);
 }
 

@@ -9,8 +9,8 @@ import { RecoverService } from '../../src/gen/skerry/v1/recover.js';
 import { recoveriesPerCommandMax } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { planRecovery, type RecoveryPlan, type ShardRecovery } from '../recovery/recovery_plan.js';
-import { refuseState, rejectArgument, TypedFailure } from '../typed_failure.js';
-import { atLeader, type LeaderContext, notInTime } from './unary.js';
+import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
+import { atLeader, type LeaderContext, timeoutError } from './unary.js';
 
 /** The confirmation that an administrator must type to apply a plan. */
 const recoverConfirmation = 'I accept that acknowledged writes may be lost';
@@ -41,7 +41,7 @@ export function recoverService(member: PlacementMember): RecoverServer {
       }
       const { plan, planId } = await makePlan(ctx, request.deadStoreIds);
       if (planId !== request.planId) {
-        refuseState('PLAN_CHANGED', `the recovery plan has changed and is now ${planId}: review it again`);
+        rejectPrecondition('PLAN_CHANGED', `the recovery plan has changed and is now ${planId}: review it again`);
       }
       await applyPlan(ctx, request.deadStoreIds, plan);
       const inProgress = (): number =>
@@ -51,7 +51,7 @@ export function recoverService(member: PlacementMember): RecoverServer {
     }),
     status: atLeader(member, methods.status, (_request, { work }) => {
       const shards = [...member.state.recoveries.all()].map(({ shardId, replicaId, storeId }): ShardRecoveryStatus => {
-        return { shardId, replicaId, storeId, detail: work.recovery.refusalOf(shardId) };
+        return { shardId, replicaId, storeId, detail: work.recovery.getLastError(shardId) };
       });
       return { shards: shards.sort((a, b) => a.shardId - b.shardId) };
     }),
@@ -62,12 +62,12 @@ async function makePlan(ctx: LeaderContext, given: readonly number[]): Promise<{
   const { member, work } = ctx;
   const { view } = work;
   const deadStoreIds = [...new Set(given)].sort((a, b) => a - b);
-  const living = livingStores(ctx, deadStoreIds);
+  const living = liveStores(ctx, deadStoreIds);
   const survey = work.surveys.begin(living, deadStoreIds);
   if (survey === null) throw new TypedFailure(serverIsBusy('placement.surveys', 1_000));
   try {
     await ctx.until(() => survey.missing.size === 0);
-    if (survey.missing.size > 0) throw notInTime(ctx);
+    if (survey.missing.size > 0) throw timeoutError(ctx);
   } finally {
     work.surveys.end(survey);
   }
@@ -75,27 +75,27 @@ async function makePlan(ctx: LeaderContext, given: readonly number[]): Promise<{
     state: member.state,
     deadStoreIds: new Set(deadStoreIds),
     replicas: survey.replicas,
-    isLed: (shardId) => view.liveLeaderOf(shardId) !== undefined,
+    isLed: (shardId) => view.findLiveLeader(shardId) !== undefined,
     lastKnown: (shardId) => ({
       term: view.leaders.get(shardId)?.term ?? 0,
       index: Math.max(0, ...(view.status(shardId)?.progress.map((p) => p.matchIndex) ?? [])),
     }),
   });
-  return { plan, planId: idOf(deadStoreIds, plan) };
+  return { plan, planId: computePlanId(deadStoreIds, plan) };
 }
 
 /**
  * Checks that the dead stores are disconnected and all others are connected, because any of them may hold the
  * newest data.
  */
-function livingStores({ member, work }: LeaderContext, deadStoreIds: readonly number[]): number[] {
+function liveStores({ member, work }: LeaderContext, deadStoreIds: readonly number[]): number[] {
   if (deadStoreIds.length === 0) rejectArgument('dead_store_ids', 'NO_STORES', 'specify at least one dead store');
   for (const storeId of deadStoreIds) {
     if (
       member.state.stores.find(storeId).state !== 'tombstone' &&
       (work.view.isConnected(storeId) || work.sessions.has(storeId))
     ) {
-      refuseState('STORE_ALIVE', `store ${storeId} is not down: stop it permanently first`);
+      rejectPrecondition('STORE_ALIVE', `store ${storeId} is not down: stop it permanently first`);
     }
   }
   const living: number[] = [];
@@ -103,7 +103,7 @@ function livingStores({ member, work }: LeaderContext, deadStoreIds: readonly nu
     if (state === 'tombstone' || deadStoreIds.includes(storeId)) continue;
     if (!work.view.isConnected(storeId) || !work.sessions.has(storeId)) {
       const message = `store ${storeId} is not reachable: start it again, or add it to the list of dead stores`;
-      refuseState('STORE_SILENT', message);
+      rejectPrecondition('STORE_SILENT', message);
     }
     living.push(storeId);
   }
@@ -124,7 +124,7 @@ async function applyPlan(
   }
 }
 
-function idOf(deadStoreIds: readonly number[], { recoveries, unrecoverable }: RecoveryPlan): string {
+function computePlanId(deadStoreIds: readonly number[], { recoveries, unrecoverable }: RecoveryPlan): string {
   const chosen = recoveries.map(({ record, shard, lastTerm, lastIndex }) => [
     ...[record.shardId, record.replicaId, record.storeId, lastTerm, lastIndex],
     ...[shard.epoch.confVer, shard.epoch.version],

@@ -2,7 +2,7 @@ import { shardTimeVersion } from '../../src/base/cluster_version.js';
 import type { RepairTimeResponse } from '../../src/gen/skerry/v1/admin.js';
 import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
 import { timeRepairWaitMs } from '../limits.js';
-import { refuseState } from '../typed_failure.js';
+import { rejectPrecondition } from '../typed_failure.js';
 import type { LeaderContext } from './unary.js';
 
 /** Tells every connected store to repair the time of the shards that it leads, and waits for the reports. */
@@ -11,16 +11,16 @@ export async function repairTime(ctx: LeaderContext, acceptClock: boolean): Prom
   const { active } = member.state.clusterVersion;
   if (active < shardTimeVersion) {
     const problem = `a time repair needs cluster version ${shardTimeVersion}, but the cluster has version ${active}`;
-    refuseState('VERSION_TOO_LOW', `${problem}: see \`skerry cluster version\``);
+    rejectPrecondition('VERSION_TOO_LOW', `${problem}: see \`skerry cluster version\``);
   }
-  await ctx.until(() => work.view.isSettled());
+  await ctx.until(() => work.view.isWarmedUp());
   const repairId = 1 + Math.floor(member.options.runtime.random() * 2 ** 51);
   const storeIds = [...member.state.stores.all()].filter((s) => s.state !== 'tombstone').map((s) => s.storeId);
   const connected = storeIds.filter((storeId) => work.sessions.has(storeId));
   const command = { $case: 'repairTime', value: { repairId, acceptClock } } as const;
   for (const storeId of connected) work.sessions.send(storeId, { commandId: repairId, command });
-  const reportOf = (storeId: number): ClockReport | undefined => work.view.report(storeId)?.clock;
-  const isFinished = (storeId: number): boolean => reportOf(storeId)?.repairId === repairId;
+  const getReport = (storeId: number): ClockReport | undefined => work.view.report(storeId)?.clock;
+  const isFinished = (storeId: number): boolean => getReport(storeId)?.repairId === repairId;
   // A command is lost with the session in which it was sent.
   const sessions = new Map(connected.map((storeId) => [storeId, work.sessions.get(storeId)]));
   const isLost = (storeId: number): boolean =>
@@ -28,8 +28,8 @@ export async function repairTime(ctx: LeaderContext, acceptClock: boolean): Prom
   await ctx.until(() => connected.every((storeId) => isFinished(storeId) || isLost(storeId)), timeRepairWaitMs);
   const finished = connected.filter(isFinished);
   return {
-    shardsAhead: finished.reduce((sum, storeId) => sum + (reportOf(storeId)?.shardsAhead ?? 0), 0),
+    shardsAhead: finished.reduce((sum, storeId) => sum + (getReport(storeId)?.shardsAhead ?? 0), 0),
     unfinishedStoreIds: storeIds.filter((storeId) => !isFinished(storeId)),
-    unverifiedStoreIds: finished.filter((storeId) => reportOf(storeId)?.unverified === true),
+    unverifiedStoreIds: finished.filter((storeId) => getReport(storeId)?.unverified === true),
   };
 }

@@ -43,7 +43,7 @@ export interface LeaderContext extends UnaryContext {
 }
 
 /** The error for a wait that ended early: a deadline, or a change of leader. The work itself continues. */
-export function notInTime({ member, work }: Pick<LeaderContext, 'member' | 'work'>): TypedFailure {
+export function timeoutError({ member, work }: Pick<LeaderContext, 'member' | 'work'>): TypedFailure {
   return new TypedFailure(member.leading === work ? deadlineExceeded() : placementUnavailable(member.leaderAddress()));
 }
 
@@ -67,13 +67,13 @@ export type UnaryCall<Q> = Pick<ServerUnaryCall<Q, unknown>, 'request' | 'metada
 export type UnaryHandler<Q, A> = (call: UnaryCall<Q>, callback: sendUnaryData<A>) => void;
 
 type Method<Q, A> = MethodDefinition<Q, A>;
-type Answer<A> = Omit<A, 'error'>;
+type ResponseBody<A> = Omit<A, 'error'>;
 
 /** A call that any member serves from its own state. */
 export function local<Q extends object, A extends UnaryReply>(
   member: PlacementMember,
   method: Method<Q, A>,
-  handle: (request: Q, ctx: UnaryContext) => Promise<Answer<A>> | Answer<A>,
+  handle: (request: Q, ctx: UnaryContext) => Promise<ResponseBody<A>> | ResponseBody<A>,
 ): UnaryHandler<Q, A> {
   return serve(member, method, async (request, ctx) => {
     await checkCluster(request, ctx);
@@ -88,27 +88,27 @@ export type Repetition = 'repeatable' | 'once';
 export function atLeader<Q extends object, A extends UnaryReply>(
   member: PlacementMember,
   method: Method<Q, A>,
-  handle: (request: Q, ctx: LeaderContext) => Promise<Answer<A>> | Answer<A>,
+  handle: (request: Q, ctx: LeaderContext) => Promise<ResponseBody<A>> | ResponseBody<A>,
   repetition: Repetition = 'repeatable',
 ): UnaryHandler<Q, A> {
   return serve(member, method, async (request, ctx, forwarded) => {
-    const known = (): boolean => member.leading !== null || (!forwarded && leadsElsewhere(member));
+    const known = (): boolean => member.leading !== null || (!forwarded && notLeaderError(member));
     await member.waiters.wait(known, Math.min(leaderWaitMs, ctx.remainingMs()));
     const work = member.leading;
     if (work !== null) {
       await checkCluster(request, ctx);
       const until: LeaderContext['until'] = async (holds, timeoutMs = Infinity) => {
-        const isOver = (): boolean => holds() || member.leading !== work;
-        await member.waiters.wait(isOver, Math.min(timeoutMs, ctx.remainingMs()));
+        const isFinished = (): boolean => holds() || member.leading !== work;
+        await member.waiters.wait(isFinished, Math.min(timeoutMs, ctx.remainingMs()));
       };
       return handle(request, { ...ctx, work, until });
     }
-    if (forwarded || !leadsElsewhere(member)) throw new TypedFailure(placementUnavailable(member.leaderAddress()));
+    if (forwarded || !notLeaderError(member)) throw new TypedFailure(placementUnavailable(member.leaderAddress()));
     return forward(member, method, request, ctx, repetition);
   });
 }
 
-function leadsElsewhere(member: PlacementMember): boolean {
+function notLeaderError(member: PlacementMember): boolean {
   const leaderId = member.leaderId();
   return leaderId !== 0 && leaderId !== member.options.memberId;
 }
@@ -156,26 +156,26 @@ export function clusterFault(actual: number, clusterId: number): TypedError | nu
 export function serve<Q extends object, A extends UnaryReply>(
   member: PlacementMember,
   method: Method<Q, A>,
-  handle: (request: Q, ctx: UnaryContext, forwarded: boolean) => Promise<Answer<A>>,
+  handle: (request: Q, ctx: UnaryContext, forwarded: boolean) => Promise<ResponseBody<A>>,
 ): UnaryHandler<Q, A> {
   // In proto3, an empty buffer decodes to a message with default values in every field.
-  const refused = (error: TypedError): A => ({ ...method.responseDeserialize(Buffer.alloc(0)), error });
+  const rejected = (error: TypedError): A => ({ ...method.responseDeserialize(Buffer.alloc(0)), error });
   return (call, callback) => {
     const ctx = createContext(member, call);
-    const answer = (reply: A): void => {
+    const response = (reply: A): void => {
       auditCall(member, method.path, call, ctx.caller, reply.error);
       callback(null, reply);
     };
     const denied = authorizeRequest(member, method.path, call.request, ctx.caller);
     if (denied !== null) {
-      answer(refused(denied));
+      response(rejected(denied));
       return;
     }
     handle(call.request, ctx, isForwarded(call)).then(
-      (reply) => answer({ error: undefined, ...reply } as unknown as A),
+      (reply) => response({ error: undefined, ...reply } as unknown as A),
       (error: unknown) => {
         if (error instanceof TypedFailure) {
-          answer(refused(error.typed));
+          response(rejected(error.typed));
           return;
         }
         callback({ code: status.INTERNAL, details: 'internal error; see the log of the placement member' });

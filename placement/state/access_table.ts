@@ -14,7 +14,11 @@ interface Changed {
 }
 
 const hashBytes = 32;
-const hasPlace: ReadonlySet<Permission> = new Set<Permission>([Permission.READ, Permission.WRITE, Permission.ADMIN]);
+const keyspacePermissions: ReadonlySet<Permission> = new Set<Permission>([
+  Permission.READ,
+  Permission.WRITE,
+  Permission.ADMIN,
+]);
 
 /**
  * The access rules: roles, users and tokens. They are small, so every change creates a new copy, and every
@@ -78,13 +82,13 @@ export class AccessTable {
         const name = change.value;
         const holder = users.find((user) => user.roles.includes(name));
         if (holder === undefined) return done({ roles: without(roles, name) });
-        throw refused('ROLE_IN_USE', `user ${holder.name} has the role ${name}`);
+        throw preconditionFailure('ROLE_IN_USE', `user ${holder.name} has the role ${name}`);
       }
       case 'putUser': {
         const user = change.value;
         checkName(user.name);
         const unknown = user.roles.find((name) => name !== adminRole && !roles.some((role) => role.name === name));
-        if (unknown !== undefined) throw notThere('ROLE', unknown);
+        if (unknown !== undefined) throw notFound('ROLE', unknown);
         const before = users.find(({ name }) => name === user.name);
         const number = before?.number ?? rules.lastUserNumber + 1;
         const lastUserNumber = Math.max(rules.lastUserNumber, number);
@@ -98,7 +102,7 @@ export class AccessTable {
         return this.#addToken(change.value, nowMs);
       case 'deleteToken': {
         const left = tokens.filter(({ tokenId }) => tokenId !== change.value);
-        if (left.length === tokens.length) throw notThere('TOKEN', `${change.value}`);
+        if (left.length === tokens.length) throw notFound('TOKEN', `${change.value}`);
         return done({ tokens: left });
       }
       case 'require':
@@ -110,7 +114,7 @@ export class AccessTable {
   #addToken({ user, hash, expiresAtMs }: Token, nowMs: number): Changed {
     const rules = this.#present;
     if (hash.length !== hashBytes) rejectArgument('hash', 'NOT_SHA256');
-    if (!rules.users.some(({ name }) => name === user)) throw notThere('USER', user);
+    if (!rules.users.some(({ name }) => name === user)) throw notFound('USER', user);
     const known = rules.tokens.find((token) => Buffer.compare(token.hash, hash) === 0);
     if (known !== undefined && known.user !== user) throw new TypedFailure(alreadyExists('this token'));
     if (known !== undefined) return { rules, value: known.tokenId };
@@ -126,13 +130,13 @@ function without<T extends { readonly name: string }>(all: readonly T[], name: s
   return all.filter((one) => one.name !== name);
 }
 
-function refused(reason: string, message: string): TypedFailure {
+function preconditionFailure(reason: string, message: string): TypedFailure {
   return new TypedFailure(failedPrecondition(reason, message));
 }
 
-function notThere(what: 'ROLE' | 'TOKEN' | 'USER', name: string): TypedFailure {
+function notFound(what: 'ROLE' | 'TOKEN' | 'USER', name: string): TypedFailure {
   const noun = what.toLowerCase();
-  return refused(`${what}_NOT_FOUND`, `there is no ${noun} ${name}; skerry ${noun} list shows all`);
+  return preconditionFailure(`${what}_NOT_FOUND`, `there is no ${noun} ${name}; skerry ${noun} list shows all`);
 }
 
 function checkName(name: string): void {
@@ -142,9 +146,9 @@ function checkName(name: string): void {
 
 function checkRole({ name, grants }: Role, isKeyspace: (id: number) => boolean): void {
   if (name === adminRole)
-    throw refused('ROLE_FIXED', `the role ${adminRole} has all permissions and cannot be changed`);
+    throw preconditionFailure('ROLE_FIXED', `the role ${adminRole} has all permissions and cannot be changed`);
   for (const { permission, keyspaceId, prefix } of grants) {
-    const place = hasPlace.has(permission);
+    const place = keyspacePermissions.has(permission);
     if (permission === Permission.UNSPECIFIED || (!place && (keyspaceId !== 0 || prefix.length > 0))) {
       rejectArgument(
         'grants',
@@ -160,7 +164,10 @@ function checkRole({ name, grants }: Role, isKeyspace: (id: number) => boolean):
 function checkRules(rules: AccessRules, author: AccessAuthor, nowMs: number): void {
   const bytes = AccessRules.encode(rules).finish().length;
   if (bytes > accessBytesMax) {
-    throw refused('ACCESS_FULL', `roles, users and tokens must not exceed ${accessBytesMax} bytes in total`);
+    throw preconditionFailure(
+      'ACCESS_FULL',
+      `roles, users and tokens must not exceed ${accessBytesMax} bytes in total`,
+    );
   }
   if (!rules.required || author.isServer) return;
   const isAdmin = rules.users.some(({ name, roles }) => name === author.user && roles.includes(adminRole));
@@ -168,7 +175,7 @@ function checkRules(rules: AccessRules, author: AccessAuthor, nowMs: number): vo
   const hasProof = author.tokenId === 0 || (token !== undefined && !hasExpired(token, nowMs));
   if (isAdmin && hasProof) return;
   const who = author.user === '' ? 'you' : author.user;
-  throw refused(
+  throw preconditionFailure(
     'NEEDS_ADMIN',
     `${who} would be locked out: while authentication is required, changes must be made by a user who has the role ` +
       `${adminRole} and keeps it, with a token or certificate that remains valid`,

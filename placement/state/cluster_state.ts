@@ -10,7 +10,7 @@ import type { ScrubVerdict } from '../scrub/verdict.js';
 import { alreadyExists, serverIsBusy } from '../../src/base/wire_errors.js';
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import { AccessTable } from './access_table.js';
-import type { CommandOutcome, PlacementCommand, ScrubFinding, ShardPlan } from './commands.js';
+import type { CommandOutcome, PlacementCommand, ScrubResult, ShardPlan } from './commands.js';
 import { containsId, excludeId } from './id_ranges.js';
 import { KeyspaceTable } from './keyspace_table.js';
 import { type MemberCommand, MemberTable } from './member_table.js';
@@ -22,7 +22,7 @@ import type {
   RecoveryRecord,
   ShardRecord,
   ShardTarget,
-  WantedReplicas,
+  DesiredReplicas,
   StoredStoreState,
   StoreRecord,
 } from './state_records.js';
@@ -31,7 +31,7 @@ import { ShardRecords } from './record_table.js';
 import { ShardTable } from './shard_table.js';
 import { StateChanges } from './state_changes.js';
 import { storeRemoved, StoreTable } from './store_table.js';
-import { refuseState, TypedFailure } from '../typed_failure.js';
+import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 
 type CommandKind = PlacementCommand['kind'];
 type StateCommand<K extends CommandKind> = { [P in K]: Extract<PlacementCommand, { kind: P }> }[K];
@@ -84,7 +84,7 @@ export class ClusterState {
   }
 
   /** The number of voters that this shard should have. */
-  wantedVoters(shard: ShardRecord): number {
+  targetVoters(shard: ShardRecord): number {
     return this.targets.get(shard.shardId)?.voters ?? this.keyspaces.get(shard.keyspaceId)?.replicaCount ?? 0;
   }
 
@@ -104,7 +104,7 @@ export class ClusterState {
 
   apply(command: PlacementCommand): CommandOutcome {
     try {
-      return { ok: true, value: this.#carryOut(command) };
+      return { ok: true, value: this.#execute(command) };
     } catch (error) {
       if (!(error instanceof TypedFailure)) throw error;
       return { ok: false, error: error.typed };
@@ -132,8 +132,8 @@ export class ClusterState {
     allocateIds: ({ count }) => this.#allocate(count),
     startOperator: (command) => this.#startOperator(command),
     recordOperators: ({ operators }) => operators.filter((record) => this.#recordOperator(record)).length,
-    recordFindings: ({ findings }) => findings.filter((finding) => this.#recordFinding(finding)).length,
-    buryStores: ({ storeIds }) => this.#buryStores(storeIds),
+    recordFindings: ({ findings }) => findings.filter((result) => this.#recordScrubResult(result)).length,
+    buryStores: ({ storeIds }) => this.#tombstoneStores(storeIds),
     recoverShards: ({ shards }) => this.#recoverShards(shards),
     setMetadata: (command) => this.#setMetadata(command),
     deleteMetadata: (command) => this.#deleteMetadata(command),
@@ -143,7 +143,7 @@ export class ClusterState {
     forgetMember: (command) => this.#forgetMember(command),
   };
 
-  #carryOut<K extends CommandKind>(command: StateCommand<K>): number {
+  #execute<K extends CommandKind>(command: StateCommand<K>): number {
     return must(
       this.#commands[command.kind],
       `a known placement command, not ${command.kind}: upgrade this member`,
@@ -160,7 +160,7 @@ export class ClusterState {
     // The leader checked this before proposing, but the version may have been raised since.
     const { supportedVersions } = command;
     const conflict = supportedVersions && versionConflict('this store', supportedVersions, this.clusterVersion);
-    if (typeof conflict === 'string') refuseState('VERSION_UNSUPPORTED', conflict);
+    if (typeof conflict === 'string') rejectPrecondition('VERSION_UNSUPPORTED', conflict);
     const { skippedStoreIds = [] } = this.#meta;
     const wasSkipped = containsId(skippedStoreIds, command.storeId);
     const before = wasSkipped ? undefined : this.stores.registrant(command.storeId, command.directoryId);
@@ -212,7 +212,7 @@ export class ClusterState {
     if (store.state === 'tombstone') throw new TypedFailure(storeRemoved(storeId));
     if (state === 'tombstone' && (store.state !== 'draining' || this.shards.idsOn(storeId).size > 0)) {
       const message = `store ${storeId} must be drained before it is removed`;
-      refuseState('STORE_NOT_EMPTY', message);
+      rejectPrecondition('STORE_NOT_EMPTY', message);
     }
     this.#putStore({ ...store, state });
     return storeId;
@@ -223,7 +223,7 @@ export class ClusterState {
     const replicas = this.shards.idsOn(storeId).size;
     if (replicas > 0) {
       const message = `store ${storeId} has ${replicas} replicas: drain it first (skerry store drain ${storeId})`;
-      refuseState('STORE_NOT_EMPTY', message);
+      rejectPrecondition('STORE_NOT_EMPTY', message);
     }
     this.stores.delete(store);
     this.#changes.stores.add(storeId);
@@ -244,8 +244,8 @@ export class ClusterState {
 
   #addShards(command: StateCommand<'addShards'>): number {
     const keyspace = this.keyspaces.findInPlanning(command.keyspaceId);
-    for (const plan of command.shards) this.#putShard(this.#shardOf(keyspace, plan));
-    const count = this.shards.countOf(keyspace.keyspaceId);
+    for (const plan of command.shards) this.#putShard(this.#createShardRecord(keyspace, plan));
+    const count = this.shards.countShards(keyspace.keyspaceId);
     assert(count <= keyspace.initialShards, 'a keyspace gets as many shards as were announced');
     if (count === keyspace.initialShards) {
       this.#putKeyspace({ ...keyspace, phase: 'creating' });
@@ -254,7 +254,7 @@ export class ClusterState {
     return count;
   }
 
-  #shardOf(keyspace: KeyspaceRecord, plan: ShardPlan): ShardRecord {
+  #createShardRecord(keyspace: KeyspaceRecord, plan: ShardPlan): ShardRecord {
     const shardId = this.#allocate(1 + plan.storeIds.length);
     return {
       shardId,
@@ -306,8 +306,8 @@ export class ClusterState {
     const highest = Math.max(shard.shardId, ...shard.replicas.map((r) => r.replicaId));
     if (highest > reportedIdMax) return false;
     for (const { shardId } of shard.merge?.merged ?? []) {
-      const gone = this.shards.get(shardId);
-      if (gone !== undefined) this.#dropShard(gone);
+      const removed = this.shards.get(shardId);
+      if (removed !== undefined) this.#dropShard(removed);
     }
     const holder = this.shards.startingAt(shard.keyspaceId, shard.startKey);
     if (holder !== undefined && holder.shardId !== shard.shardId) return false;
@@ -325,7 +325,7 @@ export class ClusterState {
     return holder !== undefined && holder.epoch.version > shard.epoch.version;
   }
 
-  #buryStores(storeIds: readonly number[]): number {
+  #tombstoneStores(storeIds: readonly number[]): number {
     for (const store of storeIds.map((storeId) => this.stores.find(storeId))) {
       if (store.state !== 'tombstone') this.#putStore({ ...store, state: 'tombstone' });
     }
@@ -353,7 +353,7 @@ export class ClusterState {
     return wanted.length;
   }
 
-  #putTarget(shardId: number, { voters, learnerStoreIds }: WantedReplicas): void {
+  #putTarget(shardId: number, { voters, learnerStoreIds }: DesiredReplicas): void {
     if (voters === 0) this.targets.delete(shardId);
     else this.targets.put({ shardId, voters, learnerStoreIds });
     this.#changes.targets.add(shardId);
@@ -392,7 +392,7 @@ export class ClusterState {
     return true;
   }
 
-  #recordFinding({ shardId, verdict }: ScrubFinding): boolean {
+  #recordScrubResult({ shardId, verdict }: ScrubResult): boolean {
     if (this.shards.get(shardId) === undefined) return false;
     const isKnown = this.findings.get(shardId) !== undefined;
     // Above the limit, further inconsistencies are known only to the current leader.

@@ -5,7 +5,7 @@ import type { Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
 import type { OperatorRecord } from './operator_records.js';
-import type { AccessAuthor, RecoveryRecord, WantedReplicas, StoredStoreState } from './state_records.js';
+import type { AccessAuthor, RecoveryRecord, DesiredReplicas, StoredStoreState } from './state_records.js';
 
 /** The commands in the placement group's log. They are deterministic, and allocate ids from the state. */
 export type PlacementCommand =
@@ -75,14 +75,14 @@ export type PlacementCommand =
    * Records a requested operator together with the shard's new target. A target with 0 voters restores the
    * keyspace's default, and null leaves the target unchanged. Result: the operator id.
    */
-  | { readonly kind: 'startOperator'; readonly operator: OperatorRecord; readonly target: WantedReplicas | null }
+  | { readonly kind: 'startOperator'; readonly operator: OperatorRecord; readonly target: DesiredReplicas | null }
   /**
    * Records the progress or end of operators. An operator that failed restores its shard's previous target.
    * Result: the number of records accepted.
    */
   | { readonly kind: 'recordOperators'; readonly operators: readonly OperatorRecord[] }
   /** Records the results of consistency checks. Result: the number accepted. */
-  | { readonly kind: 'recordFindings'; readonly findings: readonly ScrubFinding[] }
+  | { readonly kind: 'recordFindings'; readonly findings: readonly ScrubResult[] }
   /**
    * Turns permanently lost stores into tombstones, even if they hold replicas. Result: the number of stores.
    */
@@ -117,7 +117,7 @@ export type PlacementCommand =
   /** Deletes the record of a leaving member once it has left the Raft configuration. Result: its id. */
   | { readonly kind: 'forgetMember'; readonly memberId: number; readonly wallMs: number };
 
-export interface ScrubFinding {
+export interface ScrubResult {
   readonly shardId: number;
   /** The verdict, or null if the shard's replicas are equal again. */
   readonly verdict: ScrubVerdict | null;

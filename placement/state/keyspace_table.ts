@@ -1,5 +1,5 @@
 import { keyspaceNotFound } from '../../src/base/wire_errors.js';
-import { refuseState, TypedFailure } from '../typed_failure.js';
+import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { RecordTable } from './record_table.js';
 import type { KeyspaceRecord } from './state_records.js';
 
@@ -37,7 +37,7 @@ export class KeyspaceTable extends RecordTable<KeyspaceRecord> {
   findInPlanning(keyspaceId: number): KeyspaceRecord {
     const keyspace = this.find(keyspaceId);
     if (keyspace.phase === 'planning') return keyspace;
-    refuseState('KEYSPACE_PLANNED', `keyspace ${keyspaceId} already has all of its shards`);
+    rejectPrecondition('KEYSPACE_PLANNED', `keyspace ${keyspaceId} already has all of its shards`);
   }
 
   put(keyspace: KeyspaceRecord): void {

@@ -1,6 +1,6 @@
 import { alreadyExists, failedPrecondition, type TypedError } from '../../src/base/wire_errors.js';
 import { membersMax } from '../limits.js';
-import { refuseState, TypedFailure } from '../typed_failure.js';
+import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import type { PlacementCommand } from './commands.js';
 import type { MetaRecord } from './state_records.js';
 
@@ -87,8 +87,8 @@ export class MemberTable {
     const before = this.#byId.get(memberId);
     // The member has already been removed, so this is a duplicate request.
     if (before === undefined && memberId < nextMemberId) return { memberId, isChanged: false };
-    const refusal = this.checkRemoval(memberId);
-    if (refusal !== null) throw new TypedFailure(refusal);
+    const rejection = this.checkRemoval(memberId);
+    if (rejection !== null) throw new TypedFailure(rejection);
     if (before === undefined || before.leaving) return { memberId, isChanged: false };
     this.#byId.set(memberId, { ...before, leaving: true });
     return { memberId, isChanged: true };
@@ -109,10 +109,13 @@ export class MemberTable {
     if (this.#byId.has(memberId)) return memberId;
     if (memberId !== 0 && memberId < nextMemberId) {
       const message = `placement member ${memberId} was removed permanently`;
-      refuseState('MEMBER_REMOVED', message);
+      rejectPrecondition('MEMBER_REMOVED', message);
     }
     if (this.#byId.size >= membersMax)
-      refuseState('TOO_MANY_MEMBERS', `a cluster can have at most ${membersMax} placement members: remove one first`);
+      rejectPrecondition(
+        'TOO_MANY_MEMBERS',
+        `a cluster can have at most ${membersMax} placement members: remove one first`,
+      );
     return memberId === 0 ? nextMemberId : memberId;
   }
 }

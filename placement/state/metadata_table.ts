@@ -2,7 +2,7 @@ import { must } from '../../src/base/assert.js';
 import { firstIndex } from '../../src/base/first_index.js';
 import { failedPrecondition } from '../../src/base/wire_errors.js';
 import { metadataBytesMax, metadataEntriesMax } from '../limits.js';
-import { refuseState, TypedFailure } from '../typed_failure.js';
+import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 
 export interface MetadataEntry {
   readonly key: string;
@@ -50,7 +50,7 @@ export class MetadataTable {
     if (before === undefined && this.#byKey.size >= metadataEntriesMax) {
       throw full(`the metadata table has reached its limit of ${metadataEntriesMax} entries`);
     }
-    const bytes = this.bytes + bytesOf(key, value) - (before === undefined ? 0 : bytesOf(key, before.value));
+    const bytes = this.bytes + entryBytes(key, value) - (before === undefined ? 0 : entryBytes(key, before.value));
     if (bytes > metadataBytesMax) throw full(`the metadata table would exceed ${metadataBytesMax} bytes`);
   }
 
@@ -58,8 +58,8 @@ export class MetadataTable {
     const { key, value } = entry;
     const before = this.#byKey.get(key);
     if (before === undefined) this.#sortedKeys.splice(this.#firstAt(key), 0, key);
-    else this.bytes -= bytesOf(key, before.value);
-    this.bytes += bytesOf(key, value);
+    else this.bytes -= entryBytes(key, before.value);
+    this.bytes += entryBytes(key, value);
     this.#byKey.set(key, entry);
   }
 
@@ -73,7 +73,7 @@ export class MetadataTable {
     if (before === undefined) return false;
     this.#byKey.delete(key);
     this.#sortedKeys.splice(this.#firstAt(key), 1);
-    this.bytes -= bytesOf(key, before.value);
+    this.bytes -= entryBytes(key, before.value);
     return true;
   }
 
@@ -82,7 +82,7 @@ export class MetadataTable {
     if (ifVersion === undefined || ifVersion === version) return;
     const found = version === 0 ? `there is no entry ${key}` : `entry ${key} has version ${version}`;
     const message = `${found}, but version ${ifVersion} was expected`;
-    refuseState('VERSION_NOT_MATCH', message);
+    rejectPrecondition('VERSION_NOT_MATCH', message);
   }
 
   /** Returns the index of the first key that is greater than or equal to `key`. */
@@ -95,6 +95,6 @@ function full(message: string): TypedFailure {
   return new TypedFailure(failedPrecondition('METADATA_FULL', message));
 }
 
-function bytesOf(key: string, value: Buffer): number {
+function entryBytes(key: string, value: Buffer): number {
   return Buffer.byteLength(key, 'utf8') + value.length;
 }

@@ -1,6 +1,6 @@
 import { assert } from '../../src/base/assert.js';
 import { operatorHistoryMax, recordedOperatorsMax } from '../limits.js';
-import type { WantedReplicas } from './state_records.js';
+import type { DesiredReplicas } from './state_records.js';
 
 /** The current format of a record. A later format may have steps that this version does not know. */
 export const operatorRecordFormat = 1;
@@ -29,7 +29,7 @@ export interface OperatorRecord {
   /** Set during a merge rollback. `to` is the operator's final state after the rollback. */
   readonly takingBack?: { readonly to: 'canceled' | 'timeout'; readonly why: string };
   /** The target to restore if the operator fails (0 voters for no target). Absent if it changes no target. */
-  readonly targetBefore?: WantedReplicas;
+  readonly targetBefore?: DesiredReplicas;
 }
 
 /**

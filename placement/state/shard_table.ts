@@ -26,7 +26,7 @@ export class ShardTable extends RecordTable<ShardRecord> {
   }
 
   /** The shard into which another one was merged, as long as that is remembered. */
-  holderOf(mergedShardId: number): ShardRecord | undefined {
+  findMergeTarget(mergedShardId: number): ShardRecord | undefined {
     return this.byId.get(this.#holders.get(mergedShardId) ?? 0);
   }
 
@@ -36,12 +36,12 @@ export class ShardTable extends RecordTable<ShardRecord> {
   }
 
   /** Number of replicas that the keyspace has on the store. */
-  replicasOf(keyspaceId: number, storeId: number): number {
+  countReplicas(keyspaceId: number, storeId: number): number {
     return this.#replicaCounts.get(keyspaceId)?.get(storeId) ?? 0;
   }
 
   /** Number of shards of the keyspace. */
-  countOf(keyspaceId: number): number {
+  countShards(keyspaceId: number): number {
     return this.#ranges.get(keyspaceId)?.size ?? 0;
   }
 

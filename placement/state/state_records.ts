@@ -41,7 +41,7 @@ export interface ShardRecord extends Shard {
 }
 
 /** The replicas that a shard should have. */
-export type WantedReplicas = Omit<ShardTarget, 'shardId'>;
+export type DesiredReplicas = Omit<ShardTarget, 'shardId'>;
 
 /** Overrides the keyspace's replica counts for one shard, after a replica was added or removed manually. */
 export interface ShardTarget {

@@ -1,6 +1,6 @@
 import { failedPrecondition, storeNotFound, type TypedError } from '../../src/base/wire_errors.js';
 import { storesMax } from '../limits.js';
-import { refuseState, TypedFailure } from '../typed_failure.js';
+import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { RecordTable } from './record_table.js';
 import type { StoreRecord } from './state_records.js';
 
@@ -29,13 +29,13 @@ export class StoreTable extends RecordTable<StoreRecord> {
     const store = storeId === 0 ? this.byId.get(this.#idByDirectory.get(directoryId) ?? 0) : this.find(storeId);
     if (store === undefined) {
       if (this.byId.size >= storesMax)
-        refuseState('TOO_MANY_STORES', `a cluster can have at most ${storesMax} stores: remove one first`);
+        rejectPrecondition('TOO_MANY_STORES', `a cluster can have at most ${storesMax} stores: remove one first`);
       return undefined;
     }
     if (store.state === 'tombstone') throw new TypedFailure(storeRemoved(store.storeId));
     if (store.directoryId === directoryId) return store;
     const message = `store ${store.storeId} is registered with another data directory`;
-    refuseState('DIRECTORY_MISMATCH', message);
+    rejectPrecondition('DIRECTORY_MISMATCH', message);
   }
 
   delete({ storeId, address, directoryId }: StoreRecord): void {

@@ -8,7 +8,7 @@ import { WallClocks } from './wall_clocks.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { KeyspaceRecord, ShardRecord, StoredStoreState, StoreRecord } from '../state/state_records.js';
 import { epochIsNewer } from '../state/state_records.js';
-import { StoreUse, type Use } from './store_use.js';
+import { StoreUsage, type Usage } from './store_use.js';
 import { DiskPressure } from './disk_pressure.js';
 import { FlappingStores } from './flapping_stores.js';
 
@@ -60,7 +60,7 @@ const missedReportsMax = 2;
  * is set by setTime().
  */
 export class ClusterView {
-  readonly #stateOf: () => ClusterState;
+  readonly #getState: () => ClusterState;
   readonly leaders: LeaderTable;
   readonly times: StoreTimes;
   readonly #sinceMs: number;
@@ -71,20 +71,20 @@ export class ClusterView {
   readonly #statuses = new Map<number, ShardStatus>();
   /** The quarantined replicas and their locations, by replica id. Replica ids are never reused. */
   readonly #quarantined = new Map<number, { readonly storeId: number; readonly shardId: number }>();
-  readonly #use = new StoreUse();
+  readonly #use = new StoreUsage();
   readonly #slow = new SlowStores();
   readonly #clocks = new WallClocks();
   readonly #disks = new DiskPressure();
   readonly #flapping = new FlappingStores();
   /** Temporary rules for a dry run, by keyspace. */
-  readonly #rulesTried = new Map<number, PlacementRules>();
+  readonly #dryRunRules = new Map<number, PlacementRules>();
   readonly #heldLoads = new Map<number, HeldLoad>();
 
   /**
    * `sinceMs` is when this view started. Missing heartbeats before that time do not count against a store.
    */
   constructor(options: { state: () => ClusterState; leaders: LeaderTable; times: StoreTimes; sinceMs: number }) {
-    this.#stateOf = options.state;
+    this.#getState = options.state;
     this.leaders = options.leaders;
     this.times = options.times;
     this.#sinceMs = options.sinceMs;
@@ -92,7 +92,7 @@ export class ClusterView {
   }
 
   get state(): ClusterState {
-    return this.#stateOf();
+    return this.#getState();
   }
 
   get nowMs(): number {
@@ -109,7 +109,7 @@ export class ClusterView {
   }
 
   /** Called when a store is registered, changed or removed. A new store's heartbeat timeout starts now. */
-  noticeStore(storeId: number): void {
+  trackStore(storeId: number): void {
     if (this.state.wasRemoved(storeId)) {
       this.#slow.forget(storeId);
       this.#disks.forget(storeId);
@@ -123,9 +123,9 @@ export class ClusterView {
     if (this.#observations.has(storeId) && !this.isConnected(storeId))
       this.#flapping.recordReconnect(storeId, this.#now);
     this.#observations.set(storeId, { report, atMs: this.#now, sessionEnded: false });
-    this.#slow.heard(storeId, report.fsyncP99Us, this.#now);
+    this.#slow.record(storeId, report.fsyncP99Us, this.#now);
     this.#disks.reported(storeId, report, this.#use.on(storeId).bytes, this.#now);
-    if (report.wallMs !== 0) this.#clocks.heard(storeId, report.wallMs, this.#now);
+    if (report.wallMs !== 0) this.#clocks.record(storeId, report.wallMs, this.#now);
     const named = new Set(report.quarantined.map((r) => r.replicaId));
     const changed: number[] = [];
     for (const [replicaId, at] of this.#quarantined) {
@@ -143,8 +143,8 @@ export class ClusterView {
 
   /** Called when a store's session closes. The store may reconnect shortly. */
   sessionEnded(storeId: number): void {
-    const seen = this.#observations.get(storeId);
-    if (seen !== undefined) seen.sessionEnded = true;
+    const observation = this.#observations.get(storeId);
+    if (observation !== undefined) observation.sessionEnded = true;
   }
 
   /** Whether the replica lost data. It then neither votes nor serves requests, and must be replaced. */
@@ -230,19 +230,19 @@ export class ClusterView {
   }
 
   /** Returns the total size and load of the shards on a store. */
-  useOf(storeId: number): Use {
+  storeUsage(storeId: number): Usage {
     return this.#use.on(storeId);
   }
 
   /** Operations per second that the shard's leader serves. */
-  workOf(shardId: number): number {
+  shardOpsPerSecond(shardId: number): number {
     const status = this.#statuses.get(shardId);
     return status === undefined ? 0 : status.readsPerS + status.writesPerS;
   }
 
   /** Whether the shard accounts for a large part of the load on its leader's store. */
   isHot(shardId: number): boolean {
-    const work = this.workOf(shardId);
+    const work = this.shardOpsPerSecond(shardId);
     if (work < hotShardWorkMin) return false;
     return work >= hotShardShare * this.#use.on(this.leaders.get(shardId)?.leaderStoreId ?? 0).work;
   }
@@ -251,34 +251,34 @@ export class ClusterView {
   effectiveRules(shard: ShardRecord): PlacementRules {
     const voters = this.state.targets.get(shard.shardId)?.voters;
     const keyspace = this.state.keyspaces.get(shard.keyspaceId);
-    if (keyspace === undefined) return plainRules(this.state.wantedVoters(shard));
-    const rules = this.rulesOfKeyspace(keyspace);
+    if (keyspace === undefined) return plainRules(this.state.targetVoters(shard));
+    const rules = this.keyspaceRules(keyspace);
     return voters === undefined ? rules : { ...rules, voters };
   }
 
   /** The rules for the keyspace's shards, without per-shard overrides. */
-  rulesOfKeyspace({ keyspaceId, rules, replicaCount }: KeyspaceRecord): PlacementRules {
-    return this.#rulesTried.get(keyspaceId) ?? rules ?? plainRules(replicaCount);
+  keyspaceRules({ keyspaceId, rules, replicaCount }: KeyspaceRecord): PlacementRules {
+    return this.#dryRunRules.get(keyspaceId) ?? rules ?? plainRules(replicaCount);
   }
 
   /** Runs `use` as if the keyspace had these rules. */
   withRules<T>(keyspaceId: number, rules: PlacementRules, use: () => T): T {
-    this.#rulesTried.set(keyspaceId, rules);
+    this.#dryRunRules.set(keyspaceId, rules);
     try {
       return use();
     } finally {
-      this.#rulesTried.delete(keyspaceId);
+      this.#dryRunRules.delete(keyspaceId);
     }
   }
 
-  leaderOf(shardId: number): ShardLeader | undefined {
+  findLeader(shardId: number): ShardLeader | undefined {
     const leadership = this.leaders.get(shardId);
     return leadership === undefined || leadership.leaderReplicaId === 0 ? undefined : leadership;
   }
 
   /** Returns the shard's leader if its store is connected. */
-  liveLeaderOf(shardId: number): ShardLeader | undefined {
-    const leadership = this.leaderOf(shardId);
+  findLiveLeader(shardId: number): ShardLeader | undefined {
+    const leadership = this.findLeader(shardId);
     return leadership !== undefined && this.isConnected(leadership.leaderStoreId) ? leadership : undefined;
   }
 
@@ -287,14 +287,14 @@ export class ClusterView {
   }
 
   /** Returns the replication progress of a replica, or undefined if its leader has not reported any. */
-  progressOf(shardId: number, replicaId: number): ReplicaProgress | undefined {
+  findProgress(shardId: number, replicaId: number): ReplicaProgress | undefined {
     return this.#statuses.get(shardId)?.progress.find((p) => p.replicaId === replicaId);
   }
 
   /** Whether the replica is up to date with its leader. */
   isCaughtUp(shardId: number, replicaId: number): boolean {
     if (this.#quarantined.has(replicaId)) return false;
-    const progress = this.progressOf(shardId, replicaId);
+    const progress = this.findProgress(shardId, replicaId);
     return progress !== undefined && !progress.pending && !progress.down;
   }
 
@@ -304,8 +304,8 @@ export class ClusterView {
 
   /** Milliseconds since the store's last report, or -1 if it has not reported. */
   heartbeatAgeMs(storeId: number): number {
-    const seen = this.#observations.get(storeId);
-    return seen === undefined ? -1 : this.#now - seen.atMs;
+    const observation = this.#observations.get(storeId);
+    return observation === undefined ? -1 : this.#now - observation.atMs;
   }
 
   #silenceMs(storeId: number): number {
@@ -323,9 +323,9 @@ export class ClusterView {
    * should not trigger.
    */
   isPresent(storeId: number): boolean {
-    const seen = this.#observations.get(storeId);
-    if (seen === undefined || seen.sessionEnded || !this.isConnected(storeId)) return false;
-    return this.#now - seen.atMs <= missedReportsMax * seen.report.reportIntervalMs;
+    const observation = this.#observations.get(storeId);
+    if (observation === undefined || observation.sessionEnded || !this.isConnected(storeId)) return false;
+    return this.#now - observation.atMs <= missedReportsMax * observation.report.reportIntervalMs;
   }
 
   /** Whether the store is a tombstone, or has not reported for so long that its replicas must be rebuilt. */
@@ -391,7 +391,7 @@ export class ClusterView {
   }
 
   /** Whether every store has had time to report. Only then does a missing report indicate a failure. */
-  isSettled(): boolean {
+  isWarmedUp(): boolean {
     if (this.#now - this.#sinceMs > this.times.storeDisconnectMs) return true;
     for (const store of this.state.stores.all()) {
       if (store.state !== 'tombstone' && !this.#observations.has(store.storeId)) return false;
@@ -410,7 +410,7 @@ export class ClusterView {
   /** Whether the shard has a reachable leader and all of its replicas are connected and caught up. */
   isHealthy(shard: ShardRecord): boolean {
     return (
-      this.liveLeaderOf(shard.shardId) !== undefined &&
+      this.findLiveLeader(shard.shardId) !== undefined &&
       shard.replicas.every((r) => this.isConnected(r.storeId) && this.isCaughtUp(shard.shardId, r.replicaId))
     );
   }

@@ -1,4 +1,4 @@
-import { foreignStoreKeptMs, foreignStoresMax } from '../limits.js';
+import { foreignStoreRetentionMs, foreignStoresMax } from '../limits.js';
 
 export interface ForeignStore {
   readonly clusterId: number;
@@ -28,7 +28,7 @@ export class ForeignStores {
 
   #expire(nowMs: number): void {
     for (const [address, { atMs }] of this.#byAddress) {
-      if (nowMs - atMs > foreignStoreKeptMs) this.#byAddress.delete(address);
+      if (nowMs - atMs > foreignStoreRetentionMs) this.#byAddress.delete(address);
     }
   }
 }

@@ -26,7 +26,7 @@ export class KeyColumns {
     const before = this.all.at(-1)?.keyspaces;
     const keyspaces = new Map<number, Bands>();
     for (const { keyspaceId } of state.keyspaces.all()) {
-      const count = Math.ceil(state.shards.countOf(keyspaceId) / shardsPerBand);
+      const count = Math.ceil(state.shards.countShards(keyspaceId) / shardsPerBand);
       // Limit the number of keyspaces. In a cluster with very many, most have no load to show.
       if (count === 0 || keyspaces.size === keyBandsMax) continue;
       keyspaces.set(keyspaceId, computeBands(view, keyspaceId, count, shardsPerBand, before?.get(keyspaceId)));

@@ -51,7 +51,7 @@ export class LeaderMirror {
     const id = clusterId();
     // There are no routes before the cluster has an id.
     if (id === 0) {
-      this.#subscribeLater();
+      this.#scheduleSubscribe();
       return;
     }
     const stream = connections.watchRoutes(
@@ -66,14 +66,14 @@ export class LeaderMirror {
             { reason, memberId: this.#followed },
             'the route stream from the leader closed; subscribing again',
           );
-          this.#subscribeLater();
+          this.#scheduleSubscribe();
         },
       },
     );
     this.#stream = stream;
   }
 
-  #subscribeLater(): void {
+  #scheduleSubscribe(): void {
     this.#retry = this.#options.runtime.after(mirrorRetryMs, () => this.#subscribe());
   }
 

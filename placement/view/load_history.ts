@@ -1,4 +1,4 @@
-import { addDelays, delayAt } from '../../src/base/delay_buckets.js';
+import { addDelays, delayAtQuantile } from '../../src/base/delay_buckets.js';
 import type { StoreLoad } from '../../src/gen/skerry/v1/placement.js';
 import { loadSamplesMax, samplesPerColumn } from '../limits.js';
 import type { ClusterView } from './cluster_view.js';
@@ -29,7 +29,7 @@ export class LoadHistory {
   }
 
   /** Adds the write latencies from a store's report. */
-  heard(load: StoreLoad | undefined): void {
+  record(load: StoreLoad | undefined): void {
     if (load !== undefined) addDelays(this.#delays, load.writeBuckets);
   }
 
@@ -45,7 +45,7 @@ export class LoadHistory {
     }
     const delays = this.#delays;
     this.#delays = [];
-    const writes = { writeP50Ms: delayAt(delays, 0.5), writeP99Ms: delayAt(delays, 0.99) };
+    const writes = { writeP50Ms: delayAtQuantile(delays, 0.5), writeP99Ms: delayAtQuantile(delays, 0.99) };
     this.samples.push({ atWallMs, readsPerS, writesPerS, ...writes });
     if (this.samples.length > loadSamplesMax) this.samples.shift();
     if (this.#taken++ % samplesPerColumn === 0) this.keys.add(view, atWallMs);

@@ -33,11 +33,11 @@ export class SlowStores {
     this.#records.delete(storeId);
   }
 
-  heard(storeId: number, syncP99Us: number, nowMs: number): void {
+  record(storeId: number, syncP99Us: number, nowMs: number): void {
     let record = this.#records.get(storeId);
     if (record === undefined) this.#records.set(storeId, (record = { slow: false, sinceMs: -1 }));
-    const saysOtherwise = record.slow ? syncP99Us < slowSyncUs / 2 : syncP99Us >= slowSyncUs;
-    if (!saysOtherwise) {
+    const contradictsState = record.slow ? syncP99Us < slowSyncUs / 2 : syncP99Us >= slowSyncUs;
+    if (!contradictsState) {
       record.sinceMs = -1;
       return;
     }

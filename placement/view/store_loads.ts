@@ -44,10 +44,10 @@ export function storeLoads(view: ClusterView, operators: OperatorTable): Map<num
       store,
       weight: capacityWeight(view.report(store.storeId)?.capacityBytes ?? 0, capacityMax),
       replicas: view.state.shards.idsOn(store.storeId).size,
-      bytes: view.useOf(store.storeId).bytes,
+      bytes: view.storeUsage(store.storeId).bytes,
       spareBytes: spareBytes(view.capacityBytes(store.storeId), view.report(store.storeId)?.usedBytes ?? 0),
       leaders: view.leaders.countOn(store.storeId),
-      work: view.useOf(store.storeId).work,
+      work: view.storeUsage(store.storeId).work,
       incoming: 0,
       outgoing: 0,
       transfers: 0,
@@ -87,17 +87,17 @@ export function addInFlight(loads: StoreLoads, view: ClusterView, plan: Pick<Ope
   count(effect.adds, 'incoming', 1);
   count(effect.removes, 'outgoing', -1);
   if (effect.leaderTo === 0) return;
-  const from = loads.get(view.leaderOf(shardId)?.leaderStoreId ?? 0);
+  const from = loads.get(view.findLeader(shardId)?.leaderStoreId ?? 0);
   const to = loads.get(effect.leaderTo);
   if (to === undefined) return;
   to.transfers++;
   if (from === to) return;
   to.leaders++;
-  to.work += view.workOf(shardId);
+  to.work += view.shardOpsPerSecond(shardId);
   if (from !== undefined) {
     from.transfers++;
     from.leaders--;
-    from.work -= view.workOf(shardId);
+    from.work -= view.shardOpsPerSecond(shardId);
   }
 }
 

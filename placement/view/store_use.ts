@@ -1,7 +1,7 @@
 import type { Replica } from '../../src/gen/skerry/v1/meta.js';
 
 /** The total size and load of the shards on a store. */
-export interface Use {
+export interface Usage {
   /** Bytes of its replicas, as their leaders estimate them. */
   readonly bytes: number;
   /**
@@ -11,7 +11,7 @@ export interface Use {
 }
 
 /** The contribution of one shard. */
-export interface ShardUse {
+export interface ShardUsage {
   readonly replicas: readonly Replica[];
   /** The leader's store, or 0 if no leader is known. */
   readonly leaderStoreId: number;
@@ -20,19 +20,19 @@ export interface ShardUse {
   readonly writesPerS: number;
 }
 
-const nothing: Use = { bytes: 0, work: 0 };
+const noUsage: Usage = { bytes: 0, work: 0 };
 
 /** Per-store totals that are updated incrementally, so that a balancing round need not visit every shard. */
-export class StoreUse {
-  readonly #counted = new Map<number, ShardUse>();
+export class StoreUsage {
+  readonly #counted = new Map<number, ShardUsage>();
   readonly #sums = new Map<number, { bytes: number; work: number }>();
 
-  on(storeId: number): Use {
-    return this.#sums.get(storeId) ?? nothing;
+  on(storeId: number): Usage {
+    return this.#sums.get(storeId) ?? noUsage;
   }
 
   /** Replaces the shard's previous contribution. */
-  count(shardId: number, use: ShardUse): void {
+  count(shardId: number, use: ShardUsage): void {
     this.forget(shardId);
     if (use.bytes === 0 && use.readsPerS === 0 && use.writesPerS === 0) return;
     this.#counted.set(shardId, use);
@@ -46,7 +46,7 @@ export class StoreUse {
     this.#add(before, -1);
   }
 
-  #add({ replicas, leaderStoreId, bytes, readsPerS, writesPerS }: ShardUse, sign: 1 | -1): void {
+  #add({ replicas, leaderStoreId, bytes, readsPerS, writesPerS }: ShardUsage, sign: 1 | -1): void {
     for (const { storeId } of replicas) {
       let sum = this.#sums.get(storeId);
       if (sum === undefined) this.#sums.set(storeId, (sum = { bytes: 0, work: 0 }));

@@ -10,18 +10,18 @@ const storesMin = 3;
  */
 export class WallClocks {
   /** The offset of each store's clock from a common reference clock, in milliseconds. */
-  readonly #ahead = new Map<number, number>();
+  readonly #offsets = new Map<number, number>();
   /** The cached median offset, or null if it must be recomputed. */
   #median: number | null = null;
 
   /** `nowMs` must come from the same monotonic clock in all calls. */
-  heard(storeId: number, wallMs: number, nowMs: number): void {
-    this.#ahead.set(storeId, wallMs - nowMs);
+  record(storeId: number, wallMs: number, nowMs: number): void {
+    this.#offsets.set(storeId, wallMs - nowMs);
     this.#median = null;
   }
 
   forget(storeId: number): void {
-    this.#ahead.delete(storeId);
+    this.#offsets.delete(storeId);
     this.#median = null;
   }
 
@@ -29,9 +29,9 @@ export class WallClocks {
    * The store's offset from the median in milliseconds (negative if behind), or 0 if it is within tolerance.
    */
   estimateError(storeId: number): number {
-    const own = this.#ahead.get(storeId);
-    if (own === undefined || this.#ahead.size < storesMin) return 0;
-    this.#median ??= [...this.#ahead.values()].sort((a, b) => a - b)[this.#ahead.size >> 1] ?? 0;
+    const own = this.#offsets.get(storeId);
+    if (own === undefined || this.#offsets.size < storesMin) return 0;
+    this.#median ??= [...this.#offsets.values()].sort((a, b) => a - b)[this.#offsets.size >> 1] ?? 0;
     const error = own - this.#median;
     return Math.abs(error) < clockToleranceMs ? 0 : error;
   }

@@ -1,7 +1,7 @@
 import type { Identity } from '../base/identity.js';
 import { type TypedError, unauthenticated } from '../base/wire_errors.js';
 import { AccessRules, type Token } from '../gen/skerry/v1/access.js';
-import { Rights } from './rights.js';
+import { Permissions } from './permissions.js';
 
 /** The built-in role that has all permissions. It always exists and cannot be changed. */
 export const adminRole = 'admin';
@@ -15,19 +15,20 @@ export interface Credentials {
 }
 
 /**
- * The result of authentication. `rights` is null if the caller is unrestricted, either because authentication
+ * The result of authentication. `permissions` is null if the caller is unrestricted, either because authentication
  * is disabled or because the caller is a server.
  */
-export type Admission =
-  { readonly rights: Rights | null; readonly error?: never } | { readonly rights?: never; readonly error: TypedError };
+export type AuthResult =
+  | { readonly permissions: Permissions | null; readonly error?: never }
+  | { readonly permissions?: never; readonly error: TypedError };
 
-export const everybody: Admission = Object.freeze({ rights: null });
+export const unrestricted: AuthResult = Object.freeze({ permissions: null });
 
-interface KnownUser {
-  readonly asOf: AccessRules;
-  /** The serialized inputs of `rights`, used to detect whether a rule change affects this user. */
-  readonly text: string;
-  readonly rights: Rights;
+interface CachedUser {
+  readonly resolvedFrom: AccessRules;
+  /** The serialized inputs of `permissions`, used to detect whether a rule change affects this user. */
+  readonly fingerprint: string;
+  readonly permissions: Permissions;
 }
 
 /**
@@ -35,63 +36,63 @@ interface KnownUser {
  * which decides from its local copy of the access rules.
  */
 export class Authenticator {
-  #present = AccessRules.create();
+  #rules = AccessRules.create();
   #tokens = new Map<string, Token>();
-  readonly #users = new Map<string, KnownUser>();
+  readonly #users = new Map<string, CachedUser>();
 
   get rules(): AccessRules {
-    return this.#present;
+    return this.#rules;
   }
 
-  take(rules: AccessRules): void {
-    this.#present = rules;
-    this.#tokens = new Map(rules.tokens.map((token) => [nameOf(token.hash), token]));
+  setRules(rules: AccessRules): void {
+    this.#rules = rules;
+    this.#tokens = new Map(rules.tokens.map((token) => [toMapKey(token.hash), token]));
     for (const name of this.#users.keys())
       if (!rules.users.some((user) => user.name === name)) this.#users.delete(name);
   }
 
-  admit({ identity, tokenHash }: Credentials, wallMs: number): Admission {
-    if (!this.#present.required) return everybody;
+  authenticate({ identity, tokenHash }: Credentials, wallMs: number): AuthResult {
+    if (!this.#rules.required) return unrestricted;
     if (tokenHash !== null) {
-      const token = this.tokenOf(tokenHash);
+      const token = this.findToken(tokenHash);
       if (token === undefined) return { error: unauthenticated('TOKEN_UNKNOWN') };
       if (hasExpired(token, wallMs)) return { error: unauthenticated('TOKEN_EXPIRED') };
-      return { rights: this.#resolveRights(token.user) };
+      return { permissions: this.#resolvePermissions(token.user) };
     }
     switch (identity.kind) {
       case 'server':
-        return everybody;
+        return unrestricted;
       case 'user':
-        return { rights: this.#resolveRights(identity.name) };
+        return { permissions: this.#resolvePermissions(identity.name) };
       case 'anonymous':
         return { error: unauthenticated('MISSING') };
     }
   }
 
-  tokenOf(hash: Buffer): Token | undefined {
-    return this.#tokens.get(nameOf(hash));
+  findToken(hash: Buffer): Token | undefined {
+    return this.#tokens.get(toMapKey(hash));
   }
 
   /** Returns the Unix time in milliseconds at which the next token expires, or Infinity if none will. */
   nextExpiryMs(wallMs: number): number {
-    const times = this.#present.tokens.filter((token) => token.expiresAtMs > 0 && !hasExpired(token, wallMs));
+    const times = this.#rules.tokens.filter((token) => token.expiresAtMs > 0 && !hasExpired(token, wallMs));
     return times.reduce((first, { expiresAtMs }) => Math.min(first, expiresAtMs), Infinity);
   }
 
   /** Returns a user's permissions. The object stays identical until those permissions change. */
-  #resolveRights(name: string): Rights {
-    const known = this.#users.get(name);
-    if (known?.asOf === this.#present) return known.rights;
-    const { users, roles } = this.#present;
+  #resolvePermissions(name: string): Permissions {
+    const cached = this.#users.get(name);
+    if (cached?.resolvedFrom === this.#rules) return cached.permissions;
+    const { users, roles } = this.#rules;
     const user = users.find((one) => one.name === name) ?? { name, roles: [], number: 0 };
     const names = user.roles;
-    const own = roles.filter((role) => names.includes(role.name));
-    const text = JSON.stringify([user.number, names.includes(adminRole), own]);
-    const isSame = known?.text === text;
-    const grants = own.flatMap((role) => role.grants);
-    const rights = isSame ? known.rights : new Rights(user, grants, names.includes(adminRole));
-    this.#users.set(name, { asOf: this.#present, text, rights });
-    return rights;
+    const userRoles = roles.filter((role) => names.includes(role.name));
+    const fingerprint = JSON.stringify([user.number, names.includes(adminRole), userRoles]);
+    const isSame = cached?.fingerprint === fingerprint;
+    const grants = userRoles.flatMap((role) => role.grants);
+    const permissions = isSame ? cached.permissions : new Permissions(user, grants, names.includes(adminRole));
+    this.#users.set(name, { resolvedFrom: this.#rules, fingerprint, permissions });
+    return permissions;
   }
 }
 
@@ -99,6 +100,6 @@ export function hasExpired({ expiresAtMs }: Token, wallMs: number): boolean {
   return expiresAtMs > 0 && wallMs >= expiresAtMs;
 }
 
-function nameOf(hash: Uint8Array): string {
+function toMapKey(hash: Uint8Array): string {
   return Buffer.from(hash).toString('latin1');
 }

@@ -24,18 +24,18 @@ export function sessionIdFor(id: number, userNumber: number): number {
 }
 
 export function mayUseSession(sessionId: number, userNumber: number): boolean {
-  return ownerOf(sessionId) === unownedTag || isSessionOf(sessionId, userNumber);
+  return ownerTag(sessionId) === unownedTag || isSessionOwner(sessionId, userNumber);
 }
 
 /**
  * Returns whether the user owns the session. It is false for unowned sessions and unknown or deleted users.
  */
-export function isSessionOf(sessionId: number, userNumber: number): boolean {
-  return userNumber !== 0 && ownerOf(sessionId) === tagForUser(userNumber);
+export function isSessionOwner(sessionId: number, userNumber: number): boolean {
+  return userNumber !== 0 && ownerTag(sessionId) === tagForUser(userNumber);
 }
 
 /** Returns the owner tag of a session. All sessions of one user have the same tag. */
-export function ownerOf(sessionId: number): number {
+export function ownerTag(sessionId: number): number {
   return sessionId % ownerTags;
 }
 

@@ -1,15 +1,15 @@
 import { createHash, randomBytes } from 'node:crypto';
 
 /** The prefix that makes a token recognizable to people and to secret scanners. */
-const mark = 'skerry_';
+const tokenPrefix = 'skerry_';
 const tokenRandomBytes = 32;
 
 /** Generates a token. Its 256 random bits cannot be guessed, so storing an unsalted hash is sufficient. */
 export function newToken(): string {
-  return mark + randomBytes(tokenRandomBytes).toString('base64url');
+  return tokenPrefix + randomBytes(tokenRandomBytes).toString('base64url');
 }
 
-export function hashOfToken(token: string): Buffer {
+export function hashToken(token: string): Buffer {
   return createHash('sha256').update(token, 'utf8').digest();
 }
 

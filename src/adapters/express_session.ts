@@ -40,14 +40,14 @@ export class SkerryStore extends session.Store {
   }
 
   override get(id: string, done: (error: unknown, data?: session.SessionData | null) => void): void {
-    this.#settle(
+    this.#invokeCallback(
       this.#kv.get(id).then((entry) => (entry.revision === null ? null : decodeSession(entry))),
       done,
     );
   }
 
   override set(id: string, data: session.SessionData, done?: Done): void {
-    this.#settle(
+    this.#invokeCallback(
       this.#write(id, data, (ttlMs) => this.#kv.set(id, this.#storable(id, data), { expireIn: ttlMs })),
       done,
     );
@@ -55,32 +55,32 @@ export class SkerryStore extends session.Store {
 
   /** Updates only the TTL and the cookie, so that it does not overwrite another request's changes. */
   override touch(id: string, data: session.SessionData, done?: () => void): void {
-    this.#settle(
+    this.#invokeCallback(
       this.#write(id, data, (ttlMs) => this.#touch(id, data, ttlMs)),
       done,
     );
   }
 
   override destroy(id: string, done?: Done): void {
-    this.#settle(
+    this.#invokeCallback(
       this.#kv.delete(id).then(() => undefined),
       done,
     );
   }
 
   override all(done: Done<Record<string, session.SessionData>>): void {
-    this.#settle(this.#all(), done);
+    this.#invokeCallback(this.#all(), done);
   }
 
   override length(done: Done<number>): void {
-    this.#settle(
+    this.#invokeCallback(
       this.#all().then((sessions) => Object.keys(sessions).length),
       done,
     );
   }
 
   override clear(done?: Done): void {
-    this.#settle(this.#kv.deleteRange({}), done);
+    this.#invokeCallback(this.#kv.deleteRange({}), done);
   }
 
   /**
@@ -98,7 +98,7 @@ export class SkerryStore extends session.Store {
   }
 
   /** Calls back outside the promise, so that an exception in the callback is not an unhandled rejection. */
-  #settle<T>(work: Promise<T>, done: Done<T> = () => undefined): void {
+  #invokeCallback<T>(work: Promise<T>, done: Done<T> = () => undefined): void {
     const { runtime } = this.#kv;
     work.then(
       (result) => runtime.nextTurn(() => done(null, result)),

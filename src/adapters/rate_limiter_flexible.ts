@@ -66,12 +66,12 @@ export class RateLimiterSkerry extends StoreLimiter {
       if (revision !== null) {
         // The counter must outlive its window, so its TTL is reset to the full duration.
         const added = await this.client.increment([key, revision], points, toExpiry(value.durationMs));
-        return { points: value.points + Number(added), leftMs: leftMsOf(expiresAt, this.client) };
+        return { points: value.points + Number(added), leftMs: remainingMs(expiresAt, this.client) };
       }
-      const begun = await this.client.create(key, { points: 0, durationMs }, expiry);
+      const started = await this.client.create(key, { points: 0, durationMs }, expiry);
       // Null means that another process started the window first.
-      if (begun === null) continue;
-      const added = await this.client.increment([key, begun], points, expiry);
+      if (started === null) continue;
+      const added = await this.client.increment([key, started], points, expiry);
       return { points: Number(added), leftMs: expiry.expireIn ?? -1 };
     }
   }
@@ -81,7 +81,7 @@ export class RateLimiterSkerry extends StoreLimiter {
     const { value, revision, expiresAt } = await this.client.get(key);
     if (revision === null) return null;
     const { value: added } = await this.client.typed(codecs.counter).get([key, revision]);
-    return { points: value.points + Number(added ?? 0), leftMs: leftMsOf(expiresAt, this.client) };
+    return { points: value.points + Number(added ?? 0), leftMs: remainingMs(expiresAt, this.client) };
   }
 
   /** @internal */
@@ -98,6 +98,6 @@ export class RateLimiterSkerry extends StoreLimiter {
   }
 }
 
-function leftMsOf(expiresAt: number | null, { runtime }: Kv<Window>): number {
+function remainingMs(expiresAt: number | null, { runtime }: Kv<Window>): number {
   return expiresAt === null ? -1 : Math.max(expiresAt - Math.floor(runtime.wallMs()), 0);
 }

@@ -46,16 +46,16 @@ export function skerryDriver(kv: Kv, options: SkerryDriverOptions = {}): Driver<
     },
     getKeys: async (base) => {
       const keys: string[] = [];
-      for await (const key of kv.list(rangeOf(base)).keys()) keys.push(String(key));
+      for await (const key of kv.list(toRange(base)).keys()) keys.push(String(key));
       return keys;
     },
-    clear: (base) => kv.deleteRange(rangeOf(base)),
+    clear: (base) => kv.deleteRange(toRange(base)),
     watch: (callback) => watchFrom(kv, callback),
   };
 }
 
 /** A base ends with a colon. For a whole mount, it is absent or empty. */
-function rangeOf(base = ''): { readonly prefix?: string } {
+function toRange(base = ''): { readonly prefix?: string } {
   return base === '' ? {} : { prefix: base };
 }
 

@@ -1,6 +1,6 @@
 import { once, setMaxListeners } from 'node:events';
 import { backoffMs } from '../base/backoff.js';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import { hasReason } from '../client/history/history_calls.js';
 import { type HistoryStatus, type SkerryClient, SkerryError } from '../client/index.js';
 import { listSegments } from './archive.js';
@@ -169,7 +169,7 @@ export class Archiver {
           return;
         }
         failures++;
-        log(`archiving keyspace ${keyspace.name} failed and will be retried: ${messageOf(error)}`);
+        log(`archiving keyspace ${keyspace.name} failed and will be retried: ${errorMessage(error)}`);
       }
     } while (
       await pause(
@@ -193,7 +193,7 @@ export class Archiver {
       if (!hasReason(error, 'CURSOR_EXPIRED') && !hasReason(error, 'HISTORY_OFF')) throw error;
       if (!isRetained(await client.history.status({ timeoutMs: requestTimeoutMs }))) throw historyIsOff(name);
       this.#options.log(
-        `the archive of keyspace ${name} has a gap, and continues from a new backup: ${messageOf(error)}`,
+        `the archive of keyspace ${name} has a gap, and continues from a new backup: ${errorMessage(error)}`,
       );
       const newestCut = (): Cut => this.#cuts.get(client.keyspaceId) ?? writer.position;
       if (newestCut().revision <= writer.position.revision) await this.backUp();
@@ -209,7 +209,7 @@ export class Archiver {
     const times = [...this.#keyspaces.values()].flatMap(({ writer }) => writer?.position.timeMs ?? []);
     if (times.length === 0) return;
     await this.#options.report(Math.min(...times)).catch((error: unknown) => {
-      this.#options.log(`could not report the archive's progress to the cluster: ${messageOf(error)}`);
+      this.#options.log(`could not report the archive's progress to the cluster: ${errorMessage(error)}`);
     });
   }
 

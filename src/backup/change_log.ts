@@ -1,6 +1,6 @@
 import { inRange } from '../base/encoded_key.js';
 import type { Runtime, TimerHandle } from '../base/runtime.js';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import { hasReason } from '../client/history/history_calls.js';
 import type { KeyspaceHistory, LoggedChange } from '../client/index.js';
 import type { ArchivedRangeDeletion, SavedChange } from './change_set.js';
@@ -57,7 +57,7 @@ export class LogHold {
         .hold({ id, ttlMs: holdTtlMs }, timeout)
         .then(
           () => undefined,
-          (error: unknown) => options.warn(`could not renew the hold on the change log: ${messageOf(error)}`),
+          (error: unknown) => options.warn(`could not renew the hold on the change log: ${errorMessage(error)}`),
         )
         .finally(() => (this.#renewing = null));
     });

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { promisify } from 'node:util';
 import { brotliCompress, brotliDecompress, constants } from 'node:zlib';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import { packedBytes, packRows, RowUnpacker } from '../engine/packed_rows.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 import { chunkName, type Chunk } from './manifest.js';
@@ -75,7 +75,7 @@ export async function readChunk(
     unpacker.push(content);
     if (found.length !== entries) throw new Error(`it has ${found.length} entries, not ${entries}`);
   } catch (error) {
-    throw new BackupError('DAMAGED', `${name} is corrupt: ${messageOf(error)}`, error);
+    throw new BackupError('DAMAGED', `${name} is corrupt: ${errorMessage(error)}`, error);
   }
   return found;
 }

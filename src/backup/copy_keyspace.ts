@@ -1,4 +1,4 @@
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import { forEachBounded } from '../client/bounded.js';
 import { type SkerryClient, SkerryError } from '../client/index.js';
 import type { BackupCluster } from './backup_cluster.js';
@@ -51,7 +51,7 @@ export async function copyKeyspace(
     throw error;
   } finally {
     await hold?.release().catch((error: unknown) => {
-      if (!isDropped(error)) warn(`the hold on the change log will expire by itself: ${messageOf(error)}`);
+      if (!isDropped(error)) warn(`the hold on the change log will expire by itself: ${errorMessage(error)}`);
     });
     client?.close();
   }
@@ -74,10 +74,10 @@ async function copyEntries(client: SkerryClient, saved: SavedShard[], options: K
   saved.sort((a, b) => startKey(a).compare(startKey(b)));
 }
 
-async function copyChanges(client: SkerryClient, after: number, upTo: number, { keep, pace }: KeyspaceCopyOptions) {
+async function copyChanges(client: SkerryClient, after: number, upTo: number, { keep, throttle }: KeyspaceCopyOptions) {
   const writer = new ChangeSetWriter(async (sha256, content) => {
     await keep(sha256, content);
-    await pace({ bytes: content.length, entries: 0 });
+    await throttle({ bytes: content.length, entries: 0 });
   });
   for await (const { changes } of client.history.changes({ after, upTo }, { timeoutMs: requestTimeoutMs })) {
     await writer.add(toRecords(changes));

@@ -16,7 +16,7 @@ export interface CopyOptions {
   /** Saves a chunk whose content was transferred. */
   readonly keep: KeepChunk;
   /** Reports what was read and applies the rate limit, waiting as long as this many bytes require. */
-  readonly pace: (read: Pick<Chunk, 'bytes' | 'entries'>) => Promise<void>;
+  readonly throttle: (read: Pick<Chunk, 'bytes' | 'entries'>) => Promise<void>;
   /** Whether the backup also saves the concurrent changes. The pages then need not come from one view. */
   readonly isLogged: boolean;
 }
@@ -62,7 +62,7 @@ async function copyShard(options: CopyOptions, start: Buffer, end: Buffer): Prom
       if (page.content !== null) writing = options.keep(chunk.sha256, page.content);
       // Avoid an unhandled rejection. A later await reports the failure.
       writing.catch(() => undefined);
-      await options.pace(chunk);
+      await options.throttle(chunk);
     }
     view = page.view;
     from = page.nextKey;

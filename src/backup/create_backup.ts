@@ -30,11 +30,11 @@ import { saveAccess, saveMetadata } from './saved_settings.js';
  * How often a running backup saves its draft, in milliseconds. The draft is a partial manifest that serves as
  * a checkpoint and as a heartbeat.
  */
-const draftIntervalMs = 10_000;
+const checkpointIntervalMs = 10_000;
 /** How many milliseconds to wait for the draft of a concurrently started backup to appear. */
 const draftSettleMs = 1_000;
 /** A backup whose draft has not been updated for this long counts as interrupted. */
-const draftSilentMs = 6 * draftIntervalMs;
+const checkpointTimeoutMs = 6 * checkpointIntervalMs;
 
 export interface CreateOptions {
   /** The keyspaces to back up. An empty list selects all. */
@@ -87,18 +87,18 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
   );
   let saved = wanted.map((one) => one.keyspace);
   const settings: Settings = {};
-  const begun = { clusterId: admin.clusterId, startedAt: now() };
-  const manifest = (): Manifest => ({ ...begun, ...settings, keyspaces: saved, endedAt: now() });
+  const started = { clusterId: admin.clusterId, startedAt: now() };
+  const manifest = (): Manifest => ({ ...started, ...settings, keyspaces: saved, endedAt: now() });
   const name = newBackupName(runtime.wallMs(), runtime.random(), (await backupNames(target)).at(-1));
-  const writeDraft = (): Promise<void> => writeManifest(target, name, manifest(), true);
-  await writeDraft();
+  const writeCheckpoint = (): Promise<void> => writeManifest(target, name, manifest(), true);
+  await writeCheckpoint();
   await sleep(runtime, options.draftSettleMs ?? draftSettleMs);
   const other = (await backupNames(target, true)).find((one) => one < name && !drafts.includes(one));
   if (other !== undefined) {
     await removeManifest(target, name, true);
     throw backupInProgress(other);
   }
-  const draft = new DraftWriter(runtime, writeDraft);
+  const checkpoint = new CheckpointWriter(runtime, writeCheckpoint);
   // The uncompressed size of the chunks that were written.
   let writtenBytes = 0;
   const limiter = new RateLimiter(runtime, options.bytesPerSecond);
@@ -112,7 +112,7 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
     const leftOut = await saveSettings(cluster, settings, keep);
     const expectedEntries = await estimateEntries(admin, saved);
     let readEntries = 0;
-    const pace: CopyOptions['pace'] = async ({ bytes, entries }) => {
+    const throttle: CopyOptions['throttle'] = async ({ bytes, entries }) => {
       readEntries += entries;
       // The stores' counts are estimates, and lag behind recent writes.
       options.progress(bytes, expectedEntries > 0 ? Math.min(0.99, readEntries / expectedEntries) : undefined);
@@ -129,7 +129,7 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
         known: new KnownChunks(earlierCopies),
         has: (sha256) => present.has(chunkName(sha256)),
         keep,
-        pace,
+        throttle,
         warn: options.warn,
       });
       if (isThere) continue;
@@ -145,12 +145,12 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
     // Prune old backups before removing the draft. While the draft exists, no other backup can start and come
     // to depend on a chunk that is about to be deleted.
     const removed = isAlone && options.keep !== undefined ? await pruneBackups(admin, target, options.keep) : [];
-    await draft.stop();
+    await checkpoint.stop();
     for (const old of [...drafts, name]) await removeManifest(target, old, true);
     return { name, manifest: whole, writtenBytes, leftOut, removed };
   } catch (error) {
     // Keep the draft, so that the next backup can resume from it.
-    await draft.stop();
+    await checkpoint.stop();
     throw error;
   }
 }
@@ -249,11 +249,11 @@ async function interruptedBackups(target: BackupTarget, runtime: Runtime): Promi
   for (const name of names) {
     const { endedAt } = await readManifest(target, name, true);
     const silentMs = runtime.wallMs() - Date.parse(endedAt);
-    if (silentMs > draftSilentMs) continue;
-    if (silentMs > -draftSilentMs) throw backupInProgress(name);
+    if (silentMs > checkpointTimeoutMs) continue;
+    if (silentMs > -checkpointTimeoutMs) throw backupInProgress(name);
     // The draft's timestamp is in the future, so a clock is or was wrong. Wait and check whether the draft is
     // still being updated.
-    await sleep(runtime, draftSilentMs);
+    await sleep(runtime, checkpointTimeoutMs);
     if ((await readManifest(target, name, true)).endedAt !== endedAt) throw backupInProgress(name);
   }
   return names;
@@ -265,12 +265,12 @@ function backupInProgress(name: string): BackupError {
 }
 
 /** Periodically saves the draft of a running backup. */
-class DraftWriter {
+class CheckpointWriter {
   readonly #timer: { cancel(): void };
   #writing = Promise.resolve();
 
   constructor(runtime: Runtime, write: () => Promise<void>) {
-    this.#timer = runtime.every(draftIntervalMs, () => {
+    this.#timer = runtime.every(checkpointIntervalMs, () => {
       this.#writing = this.#writing.then(write);
       // Avoid an unhandled rejection. stop() reports the failure.
       this.#writing.catch(() => undefined);

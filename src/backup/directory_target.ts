@@ -1,6 +1,6 @@
 import { mkdir, open, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join, relative } from 'node:path';
-import { hasCode, messageOf } from '../base/thrown.js';
+import { hasCode, errorMessage } from '../base/thrown.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 
 /** Backups hold all data and the access rules, so only the owner may read the files and directories. */
@@ -15,16 +15,16 @@ export class DirectoryTarget implements BackupTarget {
   async put(name: string, content: Buffer): Promise<void> {
     const path = join(this.#root, name);
     // Write to a temporary file and rename it, so that the final name never refers to a partial file.
-    const draft = `${path}.${process.pid}-${++this.#writes}.tmp`;
+    const temporary = `${path}.${process.pid}-${++this.#writes}.tmp`;
     try {
       await mkdir(dirname(path), { recursive: true, mode: 0o700 });
-      await writeFile(draft, content, { flush: true, mode: 0o600 });
-      await rename(draft, path);
+      await writeFile(temporary, content, { flush: true, mode: 0o600 });
+      await rename(temporary, path);
       await syncDirectory(dirname(path));
     } catch (error) {
       // The first failure is the one to report.
-      await rm(draft, { force: true }).catch(() => undefined);
-      throw new BackupError('PLACE', `${path} cannot be written: ${messageOf(error)}`, error);
+      await rm(temporary, { force: true }).catch(() => undefined);
+      throw new BackupError('PLACE', `${path} cannot be written: ${errorMessage(error)}`, error);
     }
   }
 
@@ -33,7 +33,7 @@ export class DirectoryTarget implements BackupTarget {
       return await readFile(join(this.#root, name));
     } catch (error) {
       if (hasCode(error, 'ENOENT')) return null;
-      throw new BackupError('PLACE', `${join(this.#root, name)} cannot be read: ${messageOf(error)}`, error);
+      throw new BackupError('PLACE', `${join(this.#root, name)} cannot be read: ${errorMessage(error)}`, error);
     }
   }
 
@@ -44,7 +44,7 @@ export class DirectoryTarget implements BackupTarget {
       return files.map((entry) => relative(this.#root, join(entry.parentPath, entry.name))).sort();
     } catch (error) {
       if (hasCode(error, 'ENOENT')) return [];
-      throw new BackupError('PLACE', `${join(this.#root, folder)} cannot be read: ${messageOf(error)}`, error);
+      throw new BackupError('PLACE', `${join(this.#root, folder)} cannot be read: ${errorMessage(error)}`, error);
     }
   }
 

@@ -1,6 +1,6 @@
 import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 
 /**
@@ -18,8 +18,8 @@ const keyIdBytes = 8;
 const saltBytes = 32;
 const nonceBytes = 12;
 const tagBytes = 16;
-const saltAt = magic.length + keyIdBytes;
-const headerBytes = saltAt + saltBytes;
+const saltOffset = magic.length + keyIdBytes;
+const headerBytes = saltOffset + saltBytes;
 
 /** Matches the SHA-256 at the end of a chunk's name, with the folder that repeats its first two digits. */
 const hashInName = /(?<=[/.])([0-9a-f]{2}\/)?([0-9a-f]{64})$/;
@@ -31,7 +31,7 @@ export function isEncrypted(file: Buffer): boolean {
 /** Reads a 256-bit key that is stored as hex, as base64 or as raw bytes. @throws BackupError KEY */
 export async function readKeyFile(path: string): Promise<Buffer> {
   const content = await readFile(path).catch((error: unknown) => {
-    throw new BackupError('KEY', `the key file cannot be read: ${messageOf(error)}`, error);
+    throw new BackupError('KEY', `the key file cannot be read: ${errorMessage(error)}`, error);
   });
   const text = content.toString('latin1').trim();
   if (/^[0-9a-f]{64}$/i.test(text)) return Buffer.from(text, 'hex');
@@ -86,8 +86,8 @@ export class EncryptedTarget implements BackupTarget {
   }
 
   /** Whether an encrypted file was written with this target's key. */
-  hasKeyOf(file: Buffer): boolean {
-    return file.subarray(magic.length, saltAt).equals(this.#keyId);
+  matchesKey(file: Buffer): boolean {
+    return file.subarray(magic.length, saltOffset).equals(this.#keyId);
   }
 
   #derive(purpose: string, bytes: number, salt: Buffer = Buffer.alloc(0)): Buffer {
@@ -95,7 +95,7 @@ export class EncryptedTarget implements BackupTarget {
   }
 
   #keyAndNonce(header: Buffer): [key: Buffer, nonce: Buffer] {
-    const derived = this.#derive('file', keyBytes + nonceBytes, header.subarray(saltAt));
+    const derived = this.#derive('file', keyBytes + nonceBytes, header.subarray(saltOffset));
     return [derived.subarray(0, keyBytes), derived.subarray(keyBytes)];
   }
 

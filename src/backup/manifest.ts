@@ -102,8 +102,8 @@ export interface NamedManifest {
 }
 
 export const manifestFolder = 'backups';
-const draftEnd = '.part.json';
-const wholeEnd = '.json';
+const partialSuffix = '.part.json';
+const completeSuffix = '.json';
 
 export const chunkFolder = 'chunks';
 
@@ -130,13 +130,13 @@ export function newBackupName(nowMs: number, random: number, last = ''): string 
  */
 export async function backupNames(target: BackupTarget, drafts = false): Promise<string[]> {
   const files = (await target.list(manifestFolder)).map((name) => name.slice(manifestFolder.length + 1));
-  const end = drafts ? draftEnd : wholeEnd;
-  const wanted = files.filter((name) => name.endsWith(end) && name.endsWith(draftEnd) === drafts);
+  const end = drafts ? partialSuffix : completeSuffix;
+  const wanted = files.filter((name) => name.endsWith(end) && name.endsWith(partialSuffix) === drafts);
   return wanted.map((name) => name.slice(0, -end.length));
 }
 
 function manifestName(name: string, draft: boolean): string {
-  return `${manifestFolder}/${name}${draft ? draftEnd : wholeEnd}`;
+  return `${manifestFolder}/${name}${draft ? partialSuffix : completeSuffix}`;
 }
 
 /** @throws BackupError NOT_FOUND, DAMAGED */

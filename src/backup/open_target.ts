@@ -45,7 +45,7 @@ export async function openLocation(
     const remedy = 'omit the key file, or use another location for encrypted backups';
     throw new BackupError('KEY', `the backups at ${location} are not encrypted: ${remedy}`);
   }
-  if (encrypted.hasKeyOf(sample)) return encrypted;
+  if (encrypted.matchesKey(sample)) return encrypted;
   throw new BackupError('KEY', `the backups at ${location} were encrypted with a different key than ${keyFile}`);
 }
 

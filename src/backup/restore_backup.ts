@@ -4,7 +4,7 @@ import type { ClientMutation, SkerryClient } from '../client/index.js';
 import { isLock } from '../client/locks/is_lock.js';
 import { PlacementPolicy } from '../gen/skerry/v1/admin.js';
 import { Partitioning } from '../gen/skerry/v1/meta.js';
-import { decodeRow, revisionOf } from '../wire/row_codec.js';
+import { decodeRow, readRevision } from '../wire/row_codec.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 import {
@@ -137,7 +137,7 @@ class KeyspaceRestore {
     let entries = 0;
     await forEachBounded(selectChunks(plan.keyspace, prefix), limits.chunksInFlightMax, async (chunk) => {
       const mutations = (await readChunk(target, chunk))
-        .filter(({ key, row }) => this.#isWanted(key, revisionOf(row)))
+        .filter(({ key, row }) => this.#shouldRestore(key, readRevision(row)))
         .map(({ key, row }) => this.#toMutation(key, row))
         .filter(({ type }) => type === 'set');
       await this.#write(mutations, 1);
@@ -169,7 +169,7 @@ class KeyspaceRestore {
       for (const record of records) {
         const change = decodeChange(record);
         const { key, revision } = change;
-        if (revision <= after || revision > plan.revision || !this.#isWanted(key, revision)) continue;
+        if (revision <= after || revision > plan.revision || !this.#shouldRestore(key, revision)) continue;
         newest.set(key.toString('latin1'), change);
       }
       // A buffered change keeps its whole chunk in memory.
@@ -194,7 +194,7 @@ class KeyspaceRestore {
     }
   }
 
-  #isWanted(key: Buffer, revision: number): boolean {
+  #shouldRestore(key: Buffer, revision: number): boolean {
     const { prefix = noBytes, deleted } = this.#context;
     return hasPrefix(decodeKey(this.#partitioning, key), prefix) && !deleted.covers(key, revision);
   }

@@ -24,20 +24,20 @@ export async function loadS3(settings: S3Settings): Promise<LoadedS3> {
   process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
   const [sdk, { loadConfig }] = await Promise.all([import('@aws-sdk/client-s3'), import('@smithy/core/config')]);
   const { credentials, profile } = settings;
-  const ofProfile = profile === undefined ? {} : { profile };
+  const fromProfile = profile === undefined ? {} : { profile };
   const readProfile = async (name: string): Promise<string | undefined> => {
     const selectors = {
       environmentVariableSelector: () => undefined,
       configFileSelector: (section: Record<string, string | undefined>) => section[name],
       default: '',
     };
-    const value = await loadConfig(selectors, ofProfile)();
+    const value = await loadConfig(selectors, fromProfile)();
     return value === '' ? undefined : value;
   };
   const endpoint = settings.endpoint ?? (await readProfile('endpoint_url'));
   const attempts = Number(settings.attempts ?? (await readProfile('max_attempts')));
   const client = new sdk.S3Client({
-    ...ofProfile,
+    ...fromProfile,
     ...(credentials === undefined ? {} : { credentials }),
     ...(settings.endpoint === undefined ? {} : { endpoint: settings.endpoint }),
     // S3-compatible services rarely have a DNS name for each bucket.

@@ -1,5 +1,5 @@
 import { redactSecrets } from '../base/redact.js';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
 import { type LoadedS3, loadS3, type S3Settings } from './s3_client.js';
 
@@ -112,12 +112,12 @@ export class S3Target implements BackupTarget {
     if (name === 'NoSuchBucket') return `there is no bucket ${this.#bucket}: create it, or correct the location`;
     if (name === 'CredentialsProviderError') {
       const remedy = 'set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or attach a role';
-      return `found no AWS credentials (${redactSecrets(messageOf(error))}): ${remedy}`;
+      return `found no AWS credentials (${redactSecrets(errorMessage(error))}): ${remedy}`;
     }
     // S3 can quote the rejected token. If the credentials cannot be resolved, none were sent.
     const sent = await client.config.credentials().catch(() => null);
     const secrets = [sent?.secretAccessKey ?? '', sent?.sessionToken ?? ''];
-    const text = redactSecrets(messageOf(error), secrets).replace(/\s+/g, ' ').slice(0, quotedCharactersMax);
+    const text = redactSecrets(errorMessage(error), secrets).replace(/\s+/g, ' ').slice(0, quotedCharactersMax);
     const status = httpStatus(error) ?? 0;
     if (status >= 300) return `${what} was refused with ${status}: ${name}: ${text}`;
     // A failure to connect to a host with several addresses has a code but no message.

@@ -128,7 +128,7 @@ export function fileValues(keys: readonly ConfigKey[], content: unknown, fileNam
   const values = new Map<string, unknown>();
   if (content === null || content === undefined) return values;
   const known = new Set(keys.map((key) => key.name));
-  const sections = new Set(keys.filter((key) => key.path.length > 1).map((key) => sectionOf(key.name)));
+  const sections = new Set(keys.filter((key) => key.path.length > 1).map((key) => sectionName(key.name)));
   const problems: string[] = [];
   const visit = (node: unknown, prefix: string): void => {
     if (typeof node !== 'object' || node === null || Array.isArray(node)) {
@@ -147,7 +147,7 @@ export function fileValues(keys: readonly ConfigKey[], content: unknown, fileNam
   return values;
 }
 
-function sectionOf(name: string): string {
+function sectionName(name: string): string {
   return name.slice(0, name.indexOf('.'));
 }
 
@@ -217,7 +217,7 @@ export function resolveConfig<S extends ConfigObject>(schema: S, sources: readon
       const from = [...origin].find(([key]) => name === key || name.startsWith(`${key}.`))?.[1];
       const missing = from === undefined && issue.code === 'invalid_type' && issue.input === undefined;
       if (missing) return `${name}: is required; ${spellings(keys, name)}`;
-      return `${name}: ${messageOf(issue)}${from === undefined ? '' : ` (from ${from})`}`;
+      return `${name}: ${describeIssue(issue)}${from === undefined ? '' : ` (from ${from})`}`;
     }),
   );
 }
@@ -233,7 +233,7 @@ const kinds: Readonly<Record<string, string>> = {
   object: 'a section with keys of its own',
 };
 
-function messageOf(issue: z.core.$ZodIssue): string {
+function describeIssue(issue: z.core.$ZodIssue): string {
   const kind = issue.code === 'invalid_type' ? kinds[issue.expected] : undefined;
   return kind === undefined ? issue.message : `must be ${kind}`;
 }

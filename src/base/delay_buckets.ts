@@ -10,7 +10,7 @@ export function addDelays(sum: number[], buckets: readonly number[]): void {
 }
 
 /** Returns the upper bound of the percentile's bucket in milliseconds, or null for an empty histogram. */
-export function delayAt(buckets: readonly number[], fraction: number): number | null {
+export function delayAtQuantile(buckets: readonly number[], fraction: number): number | null {
   const total = buckets.reduce((sum, count) => sum + count, 0);
   if (total === 0) return null;
   let seen = 0;

@@ -1,5 +1,5 @@
 import { keyBytesMax } from './limits.js';
-import { tokenOf } from './slot.js';
+import { computeHashToken } from './slot.js';
 
 /** How a keyspace maps user keys to encoded keys; the numbers are those of meta.proto. */
 export const partitioningHash = 1;
@@ -12,7 +12,7 @@ export const tokenBytes = 2;
 export function encodeKey(partitioning: number, userKey: Buffer): Buffer {
   if (partitioning !== partitioningHash) return userKey;
   const out = Buffer.allocUnsafe(tokenBytes + userKey.length);
-  out.writeUInt16BE(tokenOf(userKey), 0);
+  out.writeUInt16BE(computeHashToken(userKey), 0);
   userKey.copy(out, tokenBytes);
   return out;
 }

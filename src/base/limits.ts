@@ -11,9 +11,9 @@ export const commandBytesMax = 2 * (valueBytesMax + keyBytesMax);
 /** Mutations per WriteCommand, and keys per BatchGet. */
 export const commandOpsMax = 4096;
 /** Mutations per WriteCommand that load a whole entry. An expiry change, for example, copies the value. */
-export const wholeEntriesMax = 16;
+export const fullEntryReadsMax = 16;
 /** The minimum that each such mutation counts toward commandBytesMax. */
-export const wholeEntryBytes: number = commandBytesMax / wholeEntriesMax;
+export const fullEntryReadBytes: number = commandBytesMax / fullEntryReadsMax;
 /**
  * How long a cross-shard transaction may take from its first prepare step to its commit, in milliseconds by
  * the shards' clocks. It allows for an election. All stores and clients of a cluster need the same value.

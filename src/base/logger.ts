@@ -8,14 +8,14 @@ export interface Logger {
   child(fields: Record<string, unknown>): Logger;
 }
 
-const nothing = (): void => undefined;
+const noop = (): void => undefined;
 
 /** Drops everything; for tests and benchmarks. */
 export const silentLogger: Logger = {
-  debug: nothing,
-  info: nothing,
-  warn: nothing,
-  error: nothing,
-  fatal: nothing,
+  debug: noop,
+  info: noop,
+  warn: noop,
+  error: noop,
+  fatal: noop,
   child: () => silentLogger,
 };

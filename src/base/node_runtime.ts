@@ -37,21 +37,21 @@ function toTimerHandle(begin: (due: () => void) => TimerHandle, fn: () => void):
   };
 }
 
-const randomBytesEach = 6;
+const randomPoolBytes = 6;
 
 /**
  * Returns floats in [0, 1) from the system's generator. It buffers them, because a call costs microseconds.
  */
 function pooledRandom(): () => number {
-  const pool = Buffer.alloc(256 * randomBytesEach);
+  const pool = Buffer.alloc(256 * randomPoolBytes);
   let used = pool.length;
   return () => {
     if (used === pool.length) {
       randomFillSync(pool);
       used = 0;
     }
-    const value = pool.readUIntBE(used, randomBytesEach) / 2 ** (8 * randomBytesEach);
-    used += randomBytesEach;
+    const value = pool.readUIntBE(used, randomPoolBytes) / 2 ** (8 * randomPoolBytes);
+    used += randomPoolBytes;
     return value;
   };
 }

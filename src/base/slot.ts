@@ -39,7 +39,7 @@ function tagCrc(key: Uint8Array): number {
 }
 
 /** Returns the 16-bit token of a key. Its high 14 bits are the Redis Cluster slot, from 0 to 16,383. */
-export function tokenOf(key: Uint8Array): number {
+export function computeHashToken(key: Uint8Array): number {
   const crc = tagCrc(key);
   return ((crc & 0x3fff) << 2) | (crc >> 14);
 }

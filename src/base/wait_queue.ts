@@ -97,8 +97,8 @@ export class WaitQueue {
   /** Returns the latest conflicting claim that arrived before `sequence`, or null. */
   #findBlocker(footprint: Footprint, sequence: number): Claim | null {
     let latest: Claim | null = null;
-    for (const key of footprint.reads) latest = later(latest, lastBefore(this.#writers.get(key), sequence));
-    for (const key of footprint.writes) latest = later(latest, lastBefore(this.#readers.get(key), sequence));
+    for (const key of footprint.reads) latest = laterClaim(latest, lastBefore(this.#writers.get(key), sequence));
+    for (const key of footprint.writes) latest = laterClaim(latest, lastBefore(this.#readers.get(key), sequence));
     if (latest !== null) return latest;
     for (const other of footprint.ranges.length > 0 ? this.#all : this.#withRanges) {
       if (other.sequence >= sequence) break;
@@ -112,7 +112,7 @@ function conflictInRanges(one: Footprint, other: Footprint): boolean {
   return writesIntoRange(one, other) || writesIntoRange(other, one);
 }
 
-function later(one: Claim | null, other: Claim | null): Claim | null {
+function laterClaim(one: Claim | null, other: Claim | null): Claim | null {
   return one === null || (other !== null && other.sequence > one.sequence) ? other : one;
 }
 

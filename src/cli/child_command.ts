@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import { type JobIdentity, JobProcesses, jobVariable } from './job_processes.js';
 import { jobPollMs, jobScanMs } from './limits.js';
 import { message } from './output.js';
@@ -91,7 +91,9 @@ export class ChildCommand {
       // Signals sent to skerry's process group must not reach the watchdog.
       detached: true,
     });
-    watchdog.on('error', (error) => message(`the command will keep running if skerry is killed: ${messageOf(error)}`));
+    watchdog.on('error', (error) =>
+      message(`the command will keep running if skerry is killed: ${errorMessage(error)}`),
+    );
     return () => void watchdog.kill('SIGKILL');
   }
 }

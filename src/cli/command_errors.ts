@@ -1,7 +1,7 @@
 import { exitCodes } from '../base/exit_codes.js';
 import { BackupError } from '../backup/backup_target.js';
 import { redactSecrets } from '../base/redact.js';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import { SkerryError, type SkerryErrorCode } from '../client/index.js';
 
 export { exitCodes };
@@ -53,7 +53,7 @@ export function chooseExitCode(error: unknown): number {
 
 /** Formats an error as one line, including its code if it is a SkerryError. */
 export function describeError(error: unknown): string {
-  return error instanceof SkerryError ? `${error.message} [${error.code}]` : redactSecrets(messageOf(error));
+  return error instanceof SkerryError ? `${error.message} [${error.code}]` : redactSecrets(errorMessage(error));
 }
 
 /** Formats an error for `--output json`. Errors other than SkerryError use the name of their exit code. */
@@ -61,5 +61,5 @@ export function errorJson(error: unknown): object {
   const exitCode = chooseExitCode(error);
   const name = Object.entries(exitCodes).find(([, code]) => code === exitCode)?.[0] ?? 'failure';
   const code = error instanceof SkerryError ? error.code : name.replace(/[A-Z]/g, '_$&').toUpperCase();
-  return { error: { code, message: redactSecrets(messageOf(error)), exitCode } };
+  return { error: { code, message: redactSecrets(errorMessage(error)), exitCode } };
 }

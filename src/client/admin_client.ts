@@ -1,5 +1,5 @@
 import { must } from '../base/assert.js';
-import { hashOfToken, newToken } from '../access/token.js';
+import { hashToken, newToken } from '../access/token.js';
 import type { RpcMethod } from '../rpc/channel.js';
 import {
   AdminService,
@@ -309,7 +309,7 @@ export class AdminClient {
   async createToken(user: string, expiresAt?: Date): Promise<{ readonly tokenId: number; readonly token: string }> {
     const token = newToken();
     const expiresAtMs = expiresAt?.getTime() ?? 0;
-    const value = { tokenId: 0, user, hash: hashOfToken(token), expiresAtMs, createdAtMs: 0 };
+    const value = { tokenId: 0, user, hash: hashToken(token), expiresAtMs, createdAtMs: 0 };
     const { tokenId } = await this.changeAccess({ $case: 'putToken', value });
     return { tokenId, token };
   }

@@ -5,10 +5,10 @@ import {
   keyBytesMax,
   tokenBytesMax,
   valueBytesMax,
-  wholeEntryBytes,
+  fullEntryReadBytes,
 } from '../base/limits.js';
 import type { Runtime } from '../base/runtime.js';
-import { anyRevision, type Mutation, takesEntry } from '../wire/kv_codec.js';
+import { anyRevision, type Mutation, needsFullEntry } from '../wire/kv_codec.js';
 import { consistencyFollower, consistencyLinearizable, consistencyStale } from './router/consistency.js';
 import { invalidArgument, type SkerryError } from './errors.js';
 import { timeoutMsMax } from './limits.js';
@@ -137,22 +137,22 @@ export function checkIsObject(value: unknown, wanted: string): void {
   throw invalidArgument('options', 'WRONG_TYPE', `expected an object such as ${wanted}, not ${String(given)}`);
 }
 
-function bytesOf(value: unknown, field: string): Buffer {
+function toBytes(value: unknown, field: string): Buffer {
   if (typeof value === 'string') return Buffer.from(value, 'utf8');
   if (Buffer.isBuffer(value)) return value;
   if (value instanceof Uint8Array) return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
   throw invalidArgument(field, 'WRONG_TYPE', `${field} must be a string or a Uint8Array`);
 }
 
-export function keyBytesOf(key: KeyLike, field: string): Buffer {
-  const bytes = bytesOf(key, field);
+export function toKeyBytes(key: KeyLike, field: string): Buffer {
+  const bytes = toBytes(key, field);
   if (bytes.length <= keyBytesMax) return bytes;
   const message = `${field} has ${bytes.length} bytes; at most ${keyBytesMax} are allowed: use a hash of it`;
   throw invalidArgument(field, 'KEY_TOO_LARGE', message);
 }
 
-export function keyOf(key: KeyLike): Buffer {
-  const bytes = keyBytesOf(key, 'key');
+export function validateKey(key: KeyLike): Buffer {
+  const bytes = toKeyBytes(key, 'key');
   if (bytes.length === 0) throw invalidArgument('key', 'KEY_EMPTY', 'a key must have at least one byte');
   return bytes;
 }
@@ -175,7 +175,7 @@ export function checkRange(range: object): void {
 
 /** For reads, null counts as an absent bound. */
 export function parseBounds(range: UserKeyRange): KeyBounds {
-  const bound = (field: 'start' | 'end' | 'prefix'): Buffer => keyBytesOf(range[field] ?? '', field);
+  const bound = (field: 'start' | 'end' | 'prefix'): Buffer => toKeyBytes(range[field] ?? '', field);
   const end = bound('end');
   // The protocol uses an empty end for an open range, which is the opposite of what the caller has asked for.
   if (end.length === 0 && (range.end ?? null) !== null) {
@@ -188,7 +188,7 @@ export function parseBounds(range: UserKeyRange): KeyBounds {
 export function parseDeletionBounds(range: UserKeyRange): KeyBounds {
   checkRange(range);
   for (const field of ['start', 'end', 'prefix'] as const) {
-    if (range[field] !== undefined) keyBytesOf(range[field], field);
+    if (range[field] !== undefined) toKeyBytes(range[field], field);
   }
   const bounds = parseBounds(range);
   if (bounds.start.length + bounds.end.length + bounds.prefix.length === 0) throw unboundedError();
@@ -200,16 +200,16 @@ export function unboundedError(): SkerryError {
   return invalidArgument('range', 'RANGE_UNBOUNDED', message);
 }
 
-export function valueOf(value: ValueLike, field = 'value'): Buffer {
-  const bytes = bytesOf(value, field);
+export function validateValue(value: ValueLike, field = 'value'): Buffer {
+  const bytes = toBytes(value, field);
   if (bytes.length <= valueBytesMax) return bytes;
   const message = `the value has ${bytes.length} bytes; at most ${valueBytesMax} are allowed: split it across several keys`;
   throw invalidArgument(field, 'VALUE_TOO_LARGE', message);
 }
 
 /** Validates a value. Null, which means "no value", is passed through. */
-export function valueOrNullOf(value: ValueLike | null, field: string): Buffer | null {
-  return value === null ? null : valueOf(value, field);
+export function validateNullableValue(value: ValueLike | null, field: string): Buffer | null {
+  return value === null ? null : validateValue(value, field);
 }
 
 /** Checks that the items of an atomic batch fit into one command. */
@@ -217,7 +217,7 @@ export function checkCommandBytes(
   items: readonly { readonly bytes: number; readonly content: Mutation | null }[],
 ): void {
   const countOf = (mutation: Mutation | null): number =>
-    mutation !== null && takesEntry(mutation) ? wholeEntryBytes : 0;
+    mutation !== null && needsFullEntry(mutation) ? fullEntryReadBytes : 0;
   const bytes = items.reduce((sum, { bytes, content }) => sum + Math.max(bytes, countOf(content)), 0);
   if (bytes <= commandBytesMax) return;
   const message = `the atomic batch has ${bytes} bytes; at most ${commandBytesMax} are allowed`;

@@ -1,6 +1,6 @@
 import { encodeKey, inRange, type KeySpan } from '../base/encoded_key.js';
 import { type Runtime, type TimerHandle, within } from '../base/runtime.js';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import type { Keyspace } from '../gen/skerry/v1/meta.js';
 import { SkerryError } from './errors.js';
 import { readyWaitMs, timeoutMsDefault } from './limits.js';
@@ -55,7 +55,7 @@ export type OperationSink = Pick<
   | 'allowTwoPhaseCommit'
   | 'clusterVersion'
   | 'encodedKey'
-  | 'shardOf'
+  | 'findShard'
   | 'shardStarts'
 >;
 
@@ -113,12 +113,12 @@ export class ClientCore implements RouterPort, TransactionPort {
         this.#routesKnown ||= initialDone;
         this.#checkReady();
       },
-      dropped: () => this.#noteDropped(),
+      dropped: () => this.#markDropped(),
     });
     this.#router.openSession();
   }
 
-  #noteDropped(): void {
+  #markDropped(): void {
     this.isDropped = true;
     this.onDropped();
   }
@@ -159,19 +159,19 @@ export class ClientCore implements RouterPort, TransactionPort {
   }
 
   /** Returns the cached shard that contains a key, or null if there is none. */
-  shardOf(userKey: Buffer): CachedShard | null {
+  findShard(userKey: Buffer): CachedShard | null {
     return this.#router.cache.find(this.encodedKey(userKey));
   }
 
   /** Whether all these encoded keys are in one shard, according to the route cache. */
-  areTogether(keys: readonly Buffer[]): boolean {
+  areInOneShard(keys: readonly Buffer[]): boolean {
     const [first, ...others] = keys.map((key) =>
       this.#router.cache.shards.findLastIndex((one) => one.startKey.compare(key) <= 0),
     );
     return others.every((shard) => shard === first);
   }
 
-  shardStartOf(key: Buffer): Buffer {
+  findShardStart(key: Buffer): Buffer {
     return this.#router.cache.find(key)?.startKey ?? key;
   }
 
@@ -219,13 +219,13 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.#armTimer();
   }
 
-  goOn(write: WriteOperation): void {
-    this.#router.goOn(write);
+  retryWrite(write: WriteOperation): void {
+    this.#router.retryWrite(write);
     this.#armTimer();
   }
 
-  concluded(write: WriteOperation, error?: SkerryError): void {
-    this.#router.concluded(write, error);
+  finishWrite(write: WriteOperation, error?: SkerryError): void {
+    this.#router.finishWrite(write, error);
   }
 
   /** Aborts the operation when the signal fires. */
@@ -280,8 +280,8 @@ export class ClientCore implements RouterPort, TransactionPort {
         const isDropped = error instanceof SkerryError && error.code === 'KEYSPACE_NOT_FOUND';
         if (isDropped) {
           this.#router.keyspaceDropped(error.message);
-          this.#noteDropped();
-        } else this.#router.lookUpDone([], messageOf(error));
+          this.#markDropped();
+        } else this.#router.lookUpDone([], errorMessage(error));
       },
     );
   }
@@ -301,7 +301,7 @@ export class ClientCore implements RouterPort, TransactionPort {
         else {
           const isKnown = error instanceof SkerryError && error.code !== 'INVALID_ARGUMENT';
           const unknown = new SkerryError('INTERNAL', 'could not open a session', { cause: error });
-          this.#router.sessionRefused(isKnown ? error : unknown);
+          this.#router.sessionFailed(isKnown ? error : unknown);
         }
       },
     );

@@ -50,12 +50,12 @@ export async function createKeyspace(
   try {
     return await calls.create();
   } catch (error) {
-    if (!brokeOff(error)) throw error;
+    if (!wasInterrupted(error)) throw error;
     unknown = error;
   }
   while (runtime.nowMs() < deadlineMs) {
     const found = await findOrCreate(calls, shape.name);
-    if (found !== null && !isAsWished(found, shape)) {
+    if (found !== null && !matchesShape(found, shape)) {
       throw new SkerryError(
         'ALREADY_EXISTS',
         `keyspace ${JSON.stringify(shape.name)} already exists with different settings`,
@@ -87,17 +87,17 @@ async function findOrCreate(calls: KeyspaceCalls, wanted: string): Promise<Keysp
   try {
     return (await calls.list()).find(({ name }) => name === wanted) ?? (await calls.create());
   } catch (error) {
-    if (brokeOff(error) || (error instanceof SkerryError && error.code === 'ALREADY_EXISTS')) return null;
+    if (wasInterrupted(error) || (error instanceof SkerryError && error.code === 'ALREADY_EXISTS')) return null;
     throw error;
   }
 }
 
 /** Whether the outcome is unknown or no member was reachable. The next poll resolves both cases. */
-function brokeOff(error: unknown): error is SkerryError {
+function wasInterrupted(error: unknown): error is SkerryError {
   return error instanceof SkerryError && (error.code === 'UNDETERMINED' || error.code === 'PLACEMENT_UNAVAILABLE');
 }
 
-function isAsWished(found: Keyspace, { partitioning, replicaCount, shards }: KeyspaceShape): boolean {
+function matchesShape(found: Keyspace, { partitioning, replicaCount, shards }: KeyspaceShape): boolean {
   const sameReplicas = replicaCount === 0 || found.replicaCount === replicaCount;
   const sameShards = shards === 0 || found.initialShards === shards;
   return found.partitioning === partitioning && sameReplicas && sameShards;

@@ -2,7 +2,14 @@ import { assert, must } from '../base/assert.js';
 import { partitioningHash } from '../base/encoded_key.js';
 import type { Mutation } from '../wire/kv_codec.js';
 import type { KeyBounds } from './arguments.js';
-import { type BatchContext, batchWrite, divisible, itemOf, type BatchPart, resultsOf } from './router/batch.js';
+import {
+  type BatchContext,
+  batchWrite,
+  makeSplittable,
+  toBatchItem,
+  type BatchPart,
+  unwrapResults,
+} from './router/batch.js';
 import { SkerryError } from './errors.js';
 import { deletedKeysMax, scanPageRowsDefault, timeoutMsMax } from './limits.js';
 import { DeleteRangeOperation } from './router/operation.js';
@@ -40,7 +47,7 @@ function failureAfter(parts: number, error: unknown): unknown {
 /** Deletes one part and resolves with its end key. A part that turns out to span shards is split in two. */
 function start(context: BatchContext, startKey: Buffer, endKey: Buffer, whole: boolean): BatchPart<Buffer> {
   const { deadlineMs, consistency } = context;
-  return divisible<Buffer, DeleteRangeOperation>(
+  return makeSplittable<Buffer, DeleteRangeOperation>(
     context,
     (resolve, reject) => {
       const init = { key: startKey, consistency, deadlineMs, bytes: startKey.length + endKey.length, reject };
@@ -51,7 +58,7 @@ function start(context: BatchContext, startKey: Buffer, endKey: Buffer, whole: b
       assert(at.length > 0, 'a shard follows');
       return [start(context, key, at, true), start(context, at, end, true)];
     },
-    (outcomes) => must(resultsOf(outcomes).at(-1), 'the end of the rest'),
+    (outcomes) => must(unwrapResults(outcomes).at(-1), 'the end of the rest'),
   );
 }
 
@@ -71,7 +78,7 @@ async function deleteFound(context: BatchContext, bounds: KeyBounds): Promise<vo
   let keys: Buffer[] = [];
   let parts = 0;
   const flush = async (): Promise<void> => {
-    const items = keys.map((key) => itemOf<Mutation>(core, key, { kind: 'delete', key }));
+    const items = keys.map((key) => toBatchItem<Mutation>(core, key, { kind: 'delete', key }));
     keys = [];
     if (items.length === 0) return;
     await batchWrite(context, items);

@@ -77,7 +77,7 @@ export function invalidArgument(field: string, reason: string, message: string):
 }
 
 /** Flattens the detail of an error reply into a record for SkerryError.details. */
-export function detailsOf(reply: ErrorReply): Record<string, unknown> {
+export function flattenDetails(reply: ErrorReply): Record<string, unknown> {
   return reply.detail === undefined ? {} : { kind: reply.detail.$case, ...reply.detail.value };
 }
 

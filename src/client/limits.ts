@@ -25,8 +25,8 @@ export const waitingShareMin = 0.25;
 /**
  * The sampling interval of the response rate while operations are queued, and the half-life of old samples.
  */
-export const answerRateIntervalMs = 100;
-export const answerRateHalfLifeMs = 500;
+export const responseRateIntervalMs = 100;
+export const responseRateHalfLifeMs = 500;
 
 /**
  * The latency target. Above it, the client reduces the operations in flight. It is lower than the stores'
@@ -38,7 +38,7 @@ export const serviceIntervalMs = 100;
 /** The minimum in-flight window of each client (half a frame), however slow the store is. */
 export const inFlightOpsMin: number = 64;
 /** The initial in-flight window. It doubles in each interval while responses are fast (slow start). */
-export const inFlightOpsFirst: number = 256;
+export const inFlightOpsInitial: number = 256;
 /** The additive increase of the window in each interval while the latency target is met. */
 export const inFlightGrowthOps = 32;
 /** How long the minimum latency is remembered, and how many samples are needed to trust it. */
@@ -71,7 +71,7 @@ export const timeoutMsMax = 24 * 60 * 60 * 1000;
 /** An upper bound for the encoding overhead of a mutation or check, excluding its key and value. */
 export const writeFramingBytesMax = 128;
 /** The size of the hash table of per-key write queues. It is a power of two, and matches inFlightOpsMax. */
-export const keyTurnSlots = 4_096;
+export const keyQueueSlots = 4_096;
 
 /** The retry backoff, from about one round trip up to a small fraction of an election. */
 export const retryDelays: DelayBounds = { firstMs: 10, maxMs: 250 };
@@ -117,7 +117,7 @@ export const lifetimeMsPerByte = 400 / (1024 * 1024);
 /** How often a reservation is renewed. It survives two late renewals. */
 export const reservationRenewalMs = reservationMs / 4;
 /** How long a transaction without a reservation may keep the client's other transactions waiting. */
-export const localTurnMs = 1_000;
+export const localHoldMsMax = 1_000;
 /** How often the deadlines of waiting transactions are checked. */
 export const localQueueCheckMs = 50;
 /** The transactions that may wait for their turn in one client. */
@@ -130,11 +130,11 @@ export const prefetchedKeysMax = 64;
 export const contendedKeysMax = 4_096;
 export const contendedKeyMs = 1_000;
 /** How long a client tries to resolve a transaction's locks. After that, the stores resolve them. */
-export const settleTimeoutMs: number = 10_000;
+export const resolveTimeoutMs: number = 10_000;
 /** How long a graceful close waits for the locks of the last transactions to be resolved. */
-export const settleWaitMs = 1_000;
+export const resolveWaitMs = 1_000;
 /** The number of keys whose locks are resolved in one batch. */
-export const settledKeysMax: number = 1_024;
+export const resolveBatchKeysMax: number = 1_024;
 /** How long the deletion of resolved transactions' records is delayed, to batch them. */
 export const forgetDelayMs = 100;
 /** The batch size of a range deletion that has to scan for its keys. */
@@ -190,13 +190,16 @@ export const openDelays: DelayBounds = { firstMs: 100, maxMs: 2_000 };
 /** The interval in milliseconds at which a client polls for a keyspace after an interrupted create call. */
 export const keyspaceCheckMs = 500;
 
-assert((keyTurnSlots & (keyTurnSlots - 1)) === 0, 'the table of keys has a power of two of slots');
+assert((keyQueueSlots & (keyQueueSlots - 1)) === 0, 'the table of keys has a power of two of slots');
 assert(batchBytesTarget + commandBytesMax <= frameBytesMax, 'a full frame and the largest command fit a frame');
 assert(batchKeysMax >= atomicBatchKeysMax, 'an atomic batch is no larger than other batches');
 assert(inFlightBytesMax >= commandBytesMax, 'the largest command may be in flight');
 assert(inFlightOpsLimit + batchKeysMax <= outstandingSlotsMax, 'what may be in flight has slots');
 assert(inFlightOpsMax <= inFlightOpsLimit, 'the default may be chosen');
 assert(waitingBytesMax >= inFlightBytesMax, 'what may be in flight may wait');
-assert(inFlightOpsMin <= inFlightOpsFirst && inFlightOpsFirst <= inFlightOpsMax, 'what is in flight first is allowed');
+assert(
+  inFlightOpsMin <= inFlightOpsInitial && inFlightOpsInitial <= inFlightOpsMax,
+  'what is in flight first is allowed',
+);
 assert(reconnectFirstMs <= reconnectMaxMs, 'delays grow');
 assert(2 * leaseRenewalShare < leaseHeldShare, 'a lease outlives a renewal that fails');

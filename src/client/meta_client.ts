@@ -57,7 +57,7 @@ export class MetaClient {
 
   async get(key: string, options: MetaReadOptions = {}): Promise<MetaEntry | null> {
     const { entry } = await this.#call(MetadataService.get, { key, stale: options.stale ?? false }, true);
-    return entry === undefined ? null : entryOf(entry);
+    return entry === undefined ? null : toMetaEntry(entry);
   }
 
   /** Deletes an entry, and resolves with whether it existed. */
@@ -82,7 +82,7 @@ export class MetaClient {
       const { stale = false, keysOnly = false } = options;
       const request = { prefix, after, limit: metadataPageMax, keysOnly, stale };
       const { entries, more } = await this.#call(MetadataService.list, request, true);
-      yield* entries.map(entryOf);
+      yield* entries.map(toMetaEntry);
       const last = entries.at(-1);
       if (!more || last === undefined) return;
       after = last.key;
@@ -104,6 +104,6 @@ export class MetaClient {
   }
 }
 
-function entryOf({ key, value, version }: MetadataEntry): MetaEntry {
+function toMetaEntry({ key, value, version }: MetadataEntry): MetaEntry {
   return { key, value: Buffer.from(value), version };
 }

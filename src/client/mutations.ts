@@ -47,15 +47,15 @@ export function readsValue(mutation: ClientMutation): boolean {
 }
 
 /** Validates a mutation and converts it to its wire form. @throws SkerryError INVALID_ARGUMENT */
-export function wireMutation(mutation: ClientMutation): Mutation {
-  const key = check.keyOf(mutation.key);
+export function toWireMutation(mutation: ClientMutation): Mutation {
+  const key = check.validateKey(mutation.key);
   switch (mutation.type) {
     case 'set': {
       const { tag = 0, expireInMs = 0, expiresAtMs = 0 } = mutation;
       return {
         kind: 'set',
         key,
-        value: check.valueOf(mutation.value),
+        value: check.validateValue(mutation.value),
         tag: check.validateWholeNumber(tag, 'tag', 0, 0xff),
         expireInMs: check.validateExpireIn(expireInMs),
         expiresAtMs: check.validateExpiryTime(expiresAtMs),
@@ -65,15 +65,15 @@ export function wireMutation(mutation: ClientMutation): Mutation {
     case 'delete':
       return { kind: 'delete', key };
     case 'compareAndSwap': {
-      const expected = check.valueOrNullOf(mutation.expected, 'expected');
-      return { kind: 'swap', key, expected, value: check.valueOrNullOf(mutation.value, 'value') };
+      const expected = check.validateNullableValue(mutation.expected, 'expected');
+      return { kind: 'swap', key, expected, value: check.validateNullableValue(mutation.value, 'value') };
     }
     case 'fold':
       return {
         kind: 'fold',
         key,
         by: mutation.by,
-        operand: operandOf(mutation.operand),
+        operand: encodeOperand(mutation.operand),
         expireInMs: check.validateExpireIn(mutation.expireInMs ?? 0),
         // Without a TTL, every counter keeps its expiry, at any cluster version.
         keepExpiry: mutation.keepExpiry === true && (mutation.expireInMs ?? 0) > 0,
@@ -93,7 +93,7 @@ export function wireMutation(mutation: ClientMutation): Mutation {
 }
 
 /** Returns the size of the mutation's keys and values, which counts towards the byte limits. */
-export function bytesOfMutation(mutation: Mutation): number {
+export function mutationBytes(mutation: Mutation): number {
   const { key } = mutation;
   switch (mutation.kind) {
     case 'set':
@@ -110,7 +110,7 @@ export function bytesOfMutation(mutation: Mutation): number {
   }
 }
 
-function operandOf(operand: bigint): Buffer {
+function encodeOperand(operand: bigint): Buffer {
   if (typeof operand !== 'bigint' || BigInt.asIntN(64, operand) !== operand) {
     throw invalidArgument(
       'operand',

@@ -38,14 +38,14 @@ function isError(error: unknown, code: SkerryErrorCode): boolean {
 export class KeyspaceOpener {
   /** Never settles if close() is called before the keyspace is open. */
   readonly opened: Promise<SkerryClient>;
-  #isOver = false;
+  #isClosed = false;
   #client: SkerryClient | null = null;
 
   constructor(options: KeyspaceOptions & { readonly runtime: Runtime }, shape: CreateKeyspaceOptions, logger: Logger) {
     this.opened = new Promise((resolve) => {
       void this.#open(options, shape, logger).then((opened) => {
         this.#client = opened;
-        if (this.#isOver) opened?.close();
+        if (this.#isClosed) opened?.close();
         else if (opened !== null) resolve(opened);
       });
     });
@@ -55,7 +55,7 @@ export class KeyspaceOpener {
    * Waits for the locks of the last writes to be resolved, then closes. The caller must start no new writes.
    */
   async close(): Promise<void> {
-    this.#isOver = true;
+    this.#isClosed = true;
     await this.#client?.settled();
     this.#client?.close();
   }
@@ -66,7 +66,7 @@ export class KeyspaceOpener {
     logger: Logger,
   ): Promise<SkerryClient | null> {
     const { runtime, keyspace } = options;
-    for (let attempt = 0; !this.#isOver; attempt++) {
+    for (let attempt = 0; !this.#isClosed; attempt++) {
       try {
         return await openKeyspace(options, shape);
       } catch (err) {

@@ -4,7 +4,7 @@ import {
   anyRevision,
   type CopyOp,
   type CopyPage,
-  type Finding,
+  type MutationResult,
   type Mutation,
   type WriteResult,
 } from '../wire/kv_codec.js';
@@ -23,7 +23,7 @@ import type {
 } from './arguments.js';
 import * as check from './arguments.js';
 import { Signals } from './abort_signals.js';
-import { atomicWrite, type BatchContext, batchGet, type BatchItem, batchWrite, itemOf } from './router/batch.js';
+import { atomicWrite, type BatchContext, batchGet, type BatchItem, batchWrite, toBatchItem } from './router/batch.js';
 import type { ClientCore, ClientStats, KnownShard } from './client_core.js';
 import { KeyspaceBinding } from './keyspace_binding.js';
 import { invalidArgument } from './errors.js';
@@ -33,11 +33,11 @@ import type { OwnStore } from '../rpc/own_store.js';
 import { noKeys, type OperationInit, WriteOperation } from './router/operation.js';
 import { copyOperation, existsOperation, getOperation } from './router/repeatable_operations.js';
 import { deleteRange } from './delete_range.js';
-import { bytesOfMutation, readsValue, wireMutation, type ClientMutation } from './mutations.js';
+import { mutationBytes, readsValue, toWireMutation, type ClientMutation } from './mutations.js';
 import { countRows } from './router/range_count.js';
 import { scanRows } from './router/range_scan.js';
 import { parseSubject, Watch } from './watch/watch.js';
-import { type KeyChange, nameOf } from './watch/watch_part.js';
+import { type KeyChange, toMapKey } from './watch/watch_part.js';
 import { checkedOptions, type ClusterOptions } from './connections/cluster_options.js';
 import { createStoreDial, type StoreProtocol } from './connections/dialling.js';
 import { commitAtomically } from './transactions/commit.js';
@@ -144,7 +144,7 @@ const transactionOptionNames: ReadonlySet<string> = new Set([
 
 /** The result of write(). */
 export type WriteAnswer =
-  | { readonly ok: true; readonly revision: number; readonly findings: readonly Finding[] }
+  | { readonly ok: true; readonly revision: number; readonly findings: readonly MutationResult[] }
   /** A condition failed, and nothing was applied. */
   | {
       readonly ok: false;
@@ -227,7 +227,7 @@ export class SkerryClient {
     return new Promise((resolve, reject) => {
       check.checkOptionNames(options, check.setOptionNames);
       const { tag = 0, expireInMs = 0 } = options;
-      const mutation = wireMutation({ type: 'set', key, value, tag, expireInMs });
+      const mutation = toWireMutation({ type: 'set', key, value, tag, expireInMs });
       this.#write(mutation, options, ({ revision }) => resolve(revision), reject);
     });
   }
@@ -236,7 +236,12 @@ export class SkerryClient {
   delete(key: KeyLike, options: OperationOptions = noOptions): Promise<number> {
     return new Promise((resolve, reject) => {
       check.checkOptionNames(options, check.writeOptionNames);
-      this.#write({ kind: 'delete', key: check.keyOf(key) }, options, ({ revision }) => resolve(revision), reject);
+      this.#write(
+        { kind: 'delete', key: check.validateKey(key) },
+        options,
+        ({ revision }) => resolve(revision),
+        reject,
+      );
     });
   }
 
@@ -249,7 +254,7 @@ export class SkerryClient {
   ): Promise<SwapResult> {
     return new Promise((resolve, reject) => {
       check.checkOptionNames(options, check.writeOptionNames);
-      const mutation = wireMutation({ type: 'compareAndSwap', key, expected, value });
+      const mutation = toWireMutation({ type: 'compareAndSwap', key, expected, value });
       this.#write(mutation, options, ({ applied, current }) => resolve({ swapped: applied, current }), reject);
     });
   }
@@ -270,7 +275,7 @@ export class SkerryClient {
     resolve: (result: WriteResult) => void,
     reject: Reject,
   ): void {
-    const init = this.#init(mutation.key, bytesOfMutation(mutation), options, reject);
+    const init = this.#init(mutation.key, mutationBytes(mutation), options, reject);
     this.#core.submit(new WriteOperation(init, noKeys, [mutation], resolve), options.signal);
   }
 
@@ -304,7 +309,7 @@ export class SkerryClient {
 
   #submitGet(key: KeyLike, options: ReadOptions, resolve: (row: Buffer | null) => void, reject: Reject): void {
     check.checkOptionNames(options, check.readOptionNames);
-    const userKey = check.keyOf(key);
+    const userKey = check.validateKey(key);
     const init = this.#init(userKey, userKey.length, options, reject);
     this.#core.submit(getOperation(init, userKey, resolve), options.signal);
   }
@@ -314,7 +319,7 @@ export class SkerryClient {
     if (this.#binding.isStale) await this.#binding.rebind();
     return new Promise((resolve, reject) => {
       check.checkOptionNames(options, check.readOptionNames);
-      const userKey = check.keyOf(key);
+      const userKey = check.validateKey(key);
       const init = this.#init(userKey, userKey.length, options, reject);
       this.#core.submit(existsOperation(init, userKey, resolve), options.signal);
     });
@@ -351,13 +356,13 @@ export class SkerryClient {
     if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.readOptionNames);
     checkBatchSize(keys.length, 'keys');
-    const userKeys = keys.map((key) => check.keyOf(key));
+    const userKeys = keys.map((key) => check.validateKey(key));
     const context = this.#batchContext(options);
-    const distinct = new Map(userKeys.map((userKey) => [nameOf(userKey), userKey]));
-    const items = [...distinct.values()].map((userKey) => itemOf(this.#core, userKey, userKey));
+    const distinct = new Map(userKeys.map((userKey) => [toMapKey(userKey), userKey]));
+    const items = [...distinct.values()].map((userKey) => toBatchItem(this.#core, userKey, userKey));
     const found = new Map<string, DecodedRow>();
-    for (const { key, row } of await batchGet(context, items)) found.set(nameOf(key), decodeRow(Buffer.from(row)));
-    return userKeys.map((userKey) => found.get(nameOf(userKey)) ?? null);
+    for (const { key, row } of await batchGet(context, items)) found.set(toMapKey(key), decodeRow(Buffer.from(row)));
+    return userKeys.map((userKey) => found.get(toMapKey(userKey)) ?? null);
   }
 
   /**
@@ -368,20 +373,20 @@ export class SkerryClient {
     if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.writeOptionNames);
     checkBatchSize(keys.length, 'keys', true);
-    const userKeys = keys.map((key) => check.keyOf(key));
-    const items = userKeys.map((key) => itemOf(this.#core, key, null));
+    const userKeys = keys.map((key) => check.validateKey(key));
+    const items = userKeys.map((key) => toBatchItem(this.#core, key, null));
     const checks = userKeys.map((key) => ({ key, revision: anyRevision }));
     const context = this.#batchContext(options);
-    const areTogether = (): boolean => this.#core.areTogether(items.map(({ encodedKey }) => encodedKey));
+    const areInOneShard = (): boolean => this.#core.areInOneShard(items.map(({ encodedKey }) => encodedKey));
     for (;;) {
       const found: (DecodedRow | null)[][] = [];
       const read = async (): Promise<void> => void found.push(await this.getEntries(keys, options));
       await atomicWrite(context, items, { checks }, { whileLocked: read });
       const last = found.at(-1);
-      if (last !== undefined && !areTogether()) return last;
+      if (last !== undefined && !areInOneShard()) return last;
       // Keys in one shard are read atomically, unless the shard has just split.
       const entries = await this.getEntries(keys, options);
-      if (areTogether()) return entries;
+      if (areInOneShard()) return entries;
     }
   }
 
@@ -400,7 +405,7 @@ export class SkerryClient {
     checkBatchSize(mutations.length, 'mutations', atomic);
     const all = mutations.map((mutation) => this.#batchItem(mutation, atomic));
     if (atomic) check.checkCommandBytes(all);
-    const items = atomic ? all : [...new Map(all.map((item) => [nameOf(item.encodedKey), item])).values()];
+    const items = atomic ? all : [...new Map(all.map((item) => [toMapKey(item.encodedKey), item])).values()];
     if (items.length === 0) return { applied: true };
     const context = this.#batchContext(options);
     const { applied } = await (atomic ? atomicWrite(context, items, {}) : batchWrite(context, items));
@@ -421,9 +426,9 @@ export class SkerryClient {
     check.checkOptionNames(options, check.writeOptionNames);
     const { report = false } = request;
     const after = check.validateRevision(request.after ?? 0);
-    const mutations = (request.mutations ?? []).map(wireMutation);
+    const mutations = (request.mutations ?? []).map(toWireMutation);
     const checks = (request.checks ?? []).map(({ key, revision }) => ({
-      key: check.keyOf(key),
+      key: check.validateKey(key),
       revision: check.validateRevision(revision),
     }));
     if (mutations.length + checks.length === 0) {
@@ -445,7 +450,7 @@ export class SkerryClient {
   ): Promise<Committed<T>> {
     check.checkOptionNames(options, transactionOptionNames);
     const { report, allowUnlockedRanges } = options;
-    const keys = options.keys?.map((key) => check.keyOf(key)) ?? [];
+    const keys = options.keys?.map((key) => check.validateKey(key)) ?? [];
     const after = check.validateRevision(options.after ?? 0);
     if (this.#binding.isStale) await this.#binding.rebind();
     if (this.#runner?.core !== this.#core) this.#runner = new TransactionRunner(this.#core);
@@ -464,8 +469,8 @@ export class SkerryClient {
     if (!atomic && readsValue(mutation)) {
       throw invalidArgument('mutations', 'NEEDS_ATOMIC', `${mutation.type} in a batch needs { atomic: true }`);
     }
-    const content = wireMutation(mutation);
-    return itemOf(this.#core, content.key, content, bytesOfMutation(content));
+    const content = toWireMutation(mutation);
+    return toBatchItem(this.#core, content.key, content, mutationBytes(content));
   }
 
   #batchContext(options: ReadOptions): BatchContext {
@@ -490,7 +495,7 @@ export class SkerryClient {
     const rows = scanRows(this.#core, {
       ...check.parseBounds(options),
       fullScan: options.fullScan ?? true,
-      after: options.after === undefined ? undefined : check.keyBytesOf(options.after, 'after'),
+      after: options.after === undefined ? undefined : check.toKeyBytes(options.after, 'after'),
       limit: options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit'),
       reverse: options.reverse ?? false,
       keysOnly: options.keysOnly ?? false,
@@ -512,7 +517,7 @@ export class SkerryClient {
     return countRows(this.#core, {
       ...check.parseBounds(options),
       fullScan: options.fullScan ?? true,
-      below: check.keyBytesOf(options.below ?? '', 'below'),
+      below: check.toKeyBytes(options.below ?? '', 'below'),
       consistency: check.parseConsistency(options.consistency),
       time: this.#timeLimits(options),
       signal: options.signal,
@@ -526,12 +531,12 @@ export class SkerryClient {
 
   /** Returns the id of a key's shard from the route cache, or 0 if it is unknown. */
   shardOf(key: KeyLike): number {
-    return this.#core.shardOf(check.keyOf(key))?.shardId ?? 0;
+    return this.#core.findShard(check.validateKey(key))?.shardId ?? 0;
   }
 
   /** Returns the store that leads a key's shard from the route cache, or 0 if it is unknown. */
   leaderOf(key: KeyLike): number {
-    return this.#core.shardOf(check.keyOf(key))?.leaderStoreId ?? 0;
+    return this.#core.findShard(check.validateKey(key))?.leaderStoreId ?? 0;
   }
 
   /**
@@ -594,7 +599,7 @@ export class SkerryClient {
    * other clients may have to wait for those keys.
    */
   settled(): Promise<void> {
-    return this.#core.locks.settled();
+    return this.#core.locks.waitUntilResolved();
   }
 
   /** Makes settled() also wait for `work`. */

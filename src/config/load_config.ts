@@ -11,7 +11,7 @@ import {
   parseConfigString,
   resolveConfig,
 } from '../base/config_schema.js';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 
 /**
  * Loads a server's configuration (src/base/config_schema.ts says how keys are spelled) from flags, the
@@ -65,13 +65,13 @@ export function loadConfig<S extends ConfigObject>(options: LoadConfigOptions<S>
 
 /** The parser's own messages quote the file, which may contain a passphrase, so they are never passed on. */
 function readYaml(fileName: string): unknown {
-  const unreadable = (why: string): ConfigError =>
-    new ConfigError([`cannot read the configuration file ${fileName}: ${why}`]);
+  const unreadable = (reason: string): ConfigError =>
+    new ConfigError([`cannot read the configuration file ${fileName}: ${reason}`]);
   let text;
   try {
     text = readFileSync(fileName, 'utf8');
   } catch (error) {
-    throw unreadable(messageOf(error));
+    throw unreadable(errorMessage(error));
   }
   const lineCounter = new LineCounter();
   const document = parseDocument(text, { lineCounter, logLevel: 'error' });

@@ -1,6 +1,6 @@
 import { type Document, isNode, LineCounter, parseDocument } from 'yaml';
 import { z } from 'zod';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import type { LabelRule, PlacementPolicy } from '../gen/skerry/v1/admin.js';
 
 /**
@@ -57,7 +57,7 @@ function parseContent(document: Document): unknown {
   try {
     return document.toJS();
   } catch (error) {
-    throw new PolicyError(messageOf(error));
+    throw new PolicyError(errorMessage(error));
   }
 }
 
@@ -79,16 +79,16 @@ function labelRules(given: z.output<typeof labels>): LabelRule[] {
 
 /** Converts a policy to the format that parsePolicy() reads, omitting empty settings. */
 export function policyView(policy: PlacementPolicy): Record<string, unknown> {
-  const labelsOf = (name: string, rules: readonly LabelRule[]): Record<string, unknown> =>
+  const parseLabels = (name: string, rules: readonly LabelRule[]): Record<string, unknown> =>
     rules.length === 0
       ? {}
       : { [name]: Object.fromEntries(rules.map(({ key, values }) => [key, values.length === 1 ? values[0] : values])) };
-  const learners = policy.learners.map(({ count, on }) => ({ count, ...labelsOf('on', on) }));
+  const learners = policy.learners.map(({ count, on }) => ({ count, ...parseLabels('on', on) }));
   return {
     voters: policy.voters,
-    ...labelsOf('on', policy.votersOn),
+    ...parseLabels('on', policy.votersOn),
     spread: { over: policy.spread, ...(policy.spreadOver === 0 ? {} : { at_least: policy.spreadOver }) },
-    ...labelsOf('leader', policy.leaderOn),
+    ...parseLabels('leader', policy.leaderOn),
     ...(learners.length === 0 ? {} : { learners }),
   };
 }

@@ -6,7 +6,7 @@ import { ConfigError } from '../base/config_schema.js';
 import { exitCodes } from '../base/exit_codes.js';
 import type { Logger } from '../base/logger.js';
 import { redactSecrets } from '../base/redact.js';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import { EngineError } from '../engine/engine.js';
 import { AddressInUseError, BindError } from '../transport/port/host_port.js';
 import { addConfigFlags, loadConfig } from './load_config.js';
@@ -37,7 +37,7 @@ export interface OwnProcess<C> {
    */
   readonly fatal: (error: Error) => void;
   /** Shuts the server down gracefully and exits the process. */
-  readonly stop: (why: string) => void;
+  readonly stop: (reason: string) => void;
 }
 
 /** The configuration of every server includes a log level. */
@@ -78,7 +78,7 @@ export async function runServer<C extends ServerConfig, S extends Server>(
     const isOurFault = code === exitCodes.failure && (serving || error instanceof AssertionError);
     if (isOurFault && logger !== null) logger.fatal({ err: error }, 'the server failed and is exiting');
     else {
-      for (const line of linesOf(error)) process.stderr.write(`${program.name}: ${redactSecrets(line)}\n`);
+      for (const line of formatErrorLines(error)) process.stderr.write(`${program.name}: ${redactSecrets(line)}\n`);
       logger?.debug({ err: error }, 'the server could not start');
     }
     process.exit(code);
@@ -93,10 +93,10 @@ export async function runServer<C extends ServerConfig, S extends Server>(
     // pino's default destination would retry its last line forever once the log has no reader.
     logger = pino({ ...logFormat, level: config.logLevel, base: { name: program.name } }, process.stderr);
     const log = logger;
-    const stop = (why: string): void => closeAndExit(server, why, log);
+    const stop = (reason: string): void => closeAndExit(server, reason, log);
     const server = program.create({ config, logger, fatal, stop });
     if (flags['check'] === true) process.exit(exitCodes.ok);
-    stopWhenAsked(stop, flags['exitOnStdinEnd'] === true);
+    stopOnSignal(stop, flags['exitOnStdinEnd'] === true);
     await server.start();
     serving = true;
     const readyLine = `${JSON.stringify({ event: 'ready', ...program.ready(server) })}\n`;
@@ -123,9 +123,9 @@ function parseFlags(
 }
 
 /** Formats an error as one line per configuration problem, or as a single line for any other error. */
-function linesOf(error: unknown): readonly string[] {
+function formatErrorLines(error: unknown): readonly string[] {
   if (error instanceof ConfigError) return error.problems;
-  return [messageOf(error).replace(/\s*\n\s*/g, '; ')];
+  return [errorMessage(error).replace(/\s*\n\s*/g, '; ')];
 }
 
 function chooseExitCode(error: unknown): number {
@@ -136,10 +136,10 @@ function chooseExitCode(error: unknown): number {
 
 let closing = false;
 
-function closeAndExit(server: Server, why: string, logger: Logger): void {
+function closeAndExit(server: Server, reason: string, logger: Logger): void {
   if (closing) process.exit(exitCodes.failure);
   closing = true;
-  logger.info({ why }, 'closing');
+  logger.info({ why: reason }, 'closing');
   setTimeout(() => process.exit(exitCodes.failure), closeMsMax).unref();
   server.close().then(
     () => process.exit(exitCodes.ok),
@@ -150,7 +150,7 @@ function closeAndExit(server: Server, why: string, logger: Logger): void {
   );
 }
 
-function stopWhenAsked(stop: (why: string) => void, onStdinEnd: boolean): void {
+function stopOnSignal(stop: (reason: string) => void, onStdinEnd: boolean): void {
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) process.on(signal, () => stop(signal));
   if (!onStdinEnd) return;
   process.stdin.on('end', () => stop('standard input ended'));

@@ -76,19 +76,19 @@ export function isLoopback(address: string): boolean {
 }
 
 /** The TLS configuration of a server for incoming and outgoing connections. */
-export interface TlsOfServer {
+export interface ServerTlsSetup {
   readonly accepting: ServerTls;
   /** Returns a dialler for connections to servers that have the given role. */
   readonly dialling: (role: ServerRole) => TlsDialler;
 }
 
 /** Loads the TLS configuration, or returns null if the server has no certificate. @throws ConfigError */
-export function tlsOfServer(
+export function loadServerTls(
   { tls, insecure }: SecuritySettings,
   role: ServerRole,
   runtime: Runtime,
   logger: Logger,
-): TlsOfServer | null {
+): ServerTlsSetup | null {
   if (tls.cert === undefined) {
     if (insecure) logger.warn({ insecure }, 'TLS is disabled: anyone who can reach this server controls the cluster');
     return null;
@@ -112,7 +112,7 @@ export function tlsOfServer(
 }
 
 /** Checks that the certificate is valid for the address that clients and peers dial. @throws ConfigError */
-export function requireName(tls: TlsOfServer | null, address: string): void {
+export function requireName(tls: ServerTlsSetup | null, address: string): void {
   const cert = tls?.accepting.files.current().options.cert;
   const host = parseHostPort(address)?.host;
   if (typeof cert !== 'string' || host === undefined) return;

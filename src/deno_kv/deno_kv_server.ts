@@ -1,15 +1,15 @@
 import type { Writable } from 'node:stream';
-import type { Admission, Credentials } from '../access/authenticator.js';
-import { parseBearerToken, hashOfToken } from '../access/token.js';
+import type { AuthResult, Credentials } from '../access/authenticator.js';
+import { parseBearerToken, hashToken } from '../access/token.js';
 import type { Logger } from '../base/logger.js';
 import { type Runtime, within } from '../base/runtime.js';
 import { type KeyspaceOptions, KeyspaceOpener } from '../client/open_keyspace.js';
 import { type HttpExchange, startHttpExchanges } from '../transport/port/http_server.js';
 import type { SocketServer } from '../transport/port/socket_server.js';
-import { identityOfSocket, refusalOn, type ServerTls } from '../transport/port/tls_acceptor.js';
+import { getSocketIdentity, checkPeerCertificate, type ServerTls } from '../transport/port/tls_acceptor.js';
 import type { Source } from './data/snapshot_read.js';
 import * as calls from './deno_kv_calls.js';
-import { HttpError, later, toHttpError } from './http_refusal.js';
+import { HttpError, serviceUnavailable, toHttpError } from './http_error.js';
 import { arrivingBytesMax, closeGraceMs, openWaitMs, requestBytesMax, requestMsMax, watchPingMs } from './limits.js';
 
 export interface DenoKvServerOptions {
@@ -18,7 +18,7 @@ export interface DenoKvServerOptions {
   readonly tls: ServerTls | null;
   /** How to reach the cluster, and the keyspace of the database. It is created if it does not exist. */
   readonly cluster: KeyspaceOptions;
-  readonly admit: (caller: Credentials) => Admission;
+  readonly admit: (caller: Credentials) => AuthResult;
   readonly runtime: Runtime;
   readonly logger: Logger;
 }
@@ -34,7 +34,7 @@ export class DenoKvServer {
   readonly #databaseIds = new Set<string>();
   readonly #database: Promise<Source>;
   /** Aborts the watches when the server closes. */
-  readonly #over = new AbortController();
+  readonly #abortController = new AbortController();
   /** The requests in progress. */
   readonly #running = new Set<Promise<void>>();
   /** The buffered bytes of partially received requests. */
@@ -68,36 +68,36 @@ export class DenoKvServer {
    * connection broke.
    */
   async close(): Promise<void> {
-    this.#over.abort();
+    this.#abortController.abort();
     await within(this.#options.runtime, closeGraceMs, Promise.all(this.#running));
     await this.#server.close();
     await this.#keyspace.close();
   }
 
   #accept(exchange: HttpExchange): void {
-    const answered = this.#answer(exchange)
+    const handled = this.#handleRequest(exchange)
       .catch((error: unknown) => {
         const { status, message } = toHttpError(error);
         // Once a stream has started, it can only be aborted. The client then retries.
-        if (exchange.hasAnswer()) exchange.cut();
+        if (exchange.hasResponded()) exchange.cut();
         else exchange.answer(status, 'text/plain; charset=utf-8').end(`${message}\n`);
       })
       .then(() => exchange.closed);
-    this.#running.add(answered);
-    void answered.then(() => this.#running.delete(answered));
+    this.#running.add(handled);
+    void handled.then(() => this.#running.delete(handled));
   }
 
-  async #answer(exchange: HttpExchange): Promise<void> {
+  async #handleRequest(exchange: HttpExchange): Promise<void> {
     const { socket, url } = exchange;
     const token = this.#parseToken(exchange);
     const database = await within(this.#options.runtime, openWaitMs, this.#database);
-    if (database === null) throw new HttpError(later, 'this store is not connected to its cluster yet');
-    if (this.#over.signal.aborted) throw new HttpError(later, 'this store is shutting down');
-    const caller = { identity: identityOfSocket(socket), tokenHash: hashOfToken(token) };
-    const rights: calls.DatabasePermissions = () =>
+    if (database === null) throw new HttpError(serviceUnavailable, 'this store is not connected to its cluster yet');
+    if (this.#abortController.signal.aborted) throw new HttpError(serviceUnavailable, 'this store is shutting down');
+    const caller = { identity: getSocketIdentity(socket), tokenHash: hashToken(token) };
+    const permissions: calls.DatabasePermissions = () =>
       calls.resolvePermissions(this.#options.admit(caller), database.client.keyspaceId);
-    rights();
-    this.#databaseIds.add(calls.databaseIdOf(database));
+    permissions();
+    this.#databaseIds.add(calls.computeDatabaseId(database));
     const body = await this.#read(exchange);
     const [path = ''] = url.split('?');
     const [, endpoint, call] = /^(\/[a-z]+)(\/[a-z_]+)$/.exec(path) ?? [];
@@ -110,13 +110,13 @@ export class DenoKvServer {
     checkHeaders(exchange, this.#databaseIds);
     switch (call) {
       case '/snapshot_read':
-        send(exchange, await calls.snapshotRead(database, rights, body, isEventual));
+        send(exchange, await calls.snapshotRead(database, permissions, body, isEventual));
         return;
       case '/atomic_write':
-        send(exchange, await calls.write(database, rights, body));
+        send(exchange, await calls.write(database, permissions, body));
         return;
       case '/watch':
-        return this.#stream(exchange, (signal) => calls.watch(database, rights, body, signal));
+        return this.#stream(exchange, (signal) => calls.watch(database, permissions, body, signal));
       default:
         throw new HttpError(404, 'unknown endpoint; KV Connect has snapshot_read, atomic_write and watch');
     }
@@ -124,8 +124,8 @@ export class DenoKvServer {
 
   /** @throws HttpError */
   #parseToken({ socket, method, headers }: HttpExchange): string {
-    const refusal = refusalOn(socket, this.#options.tls);
-    if (refusal !== null) throw new HttpError(403, refusal);
+    const rejection = checkPeerCertificate(socket, this.#options.tls);
+    if (rejection !== null) throw new HttpError(403, rejection);
     // Browsers send an Origin header. A web page must not reach a store that trusts all local clients.
     if (headers.origin !== undefined) throw new HttpError(403, 'KV Connect does not accept requests from web pages');
     if (method !== 'POST') throw new HttpError(405, 'KV Connect accepts only POST requests');
@@ -146,7 +146,7 @@ export class DenoKvServer {
         this.#arrivingBytes += chunk.length;
         if (bytes > requestBytesMax) throw new HttpError(413, `a request can have at most ${requestBytesMax} bytes`);
         if (this.#arrivingBytes > arrivingBytesMax)
-          throw new HttpError(later, 'this store is receiving too much data; retry later');
+          throw new HttpError(serviceUnavailable, 'this store is receiving too much data; retry later');
         chunks.push(chunk);
       }
       return Buffer.concat(chunks);
@@ -158,28 +158,28 @@ export class DenoKvServer {
   }
 
   async #stream(exchange: HttpExchange, frames: (signal: AbortSignal) => AsyncIterable<Uint8Array>): Promise<void> {
-    const gone = new AbortController();
-    const { signal } = gone;
-    void exchange.closed.then(() => gone.abort());
+    const disconnected = new AbortController();
+    const { signal } = disconnected;
+    void exchange.closed.then(() => disconnected.abort());
     // Abort the stream, because it would never end if the client does not read. The client then retries.
-    this.#over.signal.addEventListener('abort', () => exchange.cut(), { signal });
-    let answer: Writable | null = null;
+    this.#abortController.signal.addEventListener('abort', () => exchange.cut(), { signal });
+    let response: Writable | null = null;
     const ping = this.#options.runtime.every(watchPingMs, () => {
-      if (answer?.writableNeedDrain === false) answer.write(calls.addLengthPrefix(Buffer.alloc(0)));
+      if (response?.writableNeedDrain === false) response.write(calls.addLengthPrefix(Buffer.alloc(0)));
     });
     try {
       for await (const frame of frames(signal)) {
-        answer ??= exchange.answer(200, 'application/octet-stream');
+        response ??= exchange.answer(200, 'application/octet-stream');
         // Backpressure: changes are coalesced in the store while the client does not read.
-        if (!answer.write(frame)) await drained(answer);
+        if (!response.write(frame)) await drained(response);
       }
     } catch (error) {
       if (!signal.aborted) throw error;
     } finally {
       ping.cancel();
-      gone.abort();
+      disconnected.abort();
     }
-    answer?.end();
+    response?.end();
   }
 }
 
@@ -187,13 +187,13 @@ function send(exchange: HttpExchange, message: Uint8Array): void {
   exchange.answer(200, 'application/x-protobuf').end(message);
 }
 
-function drained(answer: Writable): Promise<void> {
+function drained(response: Writable): Promise<void> {
   return new Promise((resolve) => {
     const end = (): void => {
-      answer.off('drain', end).off('close', end);
+      response.off('drain', end).off('close', end);
       resolve();
     };
-    answer.once('drain', end).once('close', end);
+    response.once('drain', end).once('close', end);
   });
 }
 

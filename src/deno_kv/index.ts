@@ -9,7 +9,7 @@
  * carry the tags of Skerry's codecs, so other clients can read them. data/ implements what stores lack: sums
  * of Deno's numeric types, several mutations of one entry, snapshot reads across shards, and the queue.
  *
- * Clients retry a request after any 5xx and after a broken connection. http_refusal.ts explains how that
+ * Clients retry a request after any 5xx and after a broken connection. http_error.ts explains how that
  * determines the status codes. See docs/deno_kv.md for the user guide.
  */
 export { DenoKvServer } from './deno_kv_server.js';

@@ -2,27 +2,27 @@ import { codecs, type KeyEntry } from '../client/index.js';
 import * as wire from '../gen/skerry/deno/v1/kv_connect.js';
 import type { DenoWrite } from './data/atomic_write.js';
 import type { DenoMutation, SumBounds } from './data/mutations.js';
-import { rangeOfKey, type ReadRange } from './data/snapshot_read.js';
+import { singleKeyRange, type ReadRange } from './data/snapshot_read.js';
 import {
   DenoKvError,
-  numberOf,
-  revisionOfVersionstamp,
-  storedNumber,
+  decodeU64,
+  parseVersionstamp,
+  encodeU64,
   type StoredValue,
-  versionstampOf,
+  encodeVersionstamp,
 } from './data/values.js';
 
 /** Converts between KV Connect messages and the internal types. Invalid input throws DenoKvError. */
 
 const { Encoding, MutationKind } = wire;
 const numberBytes = 8;
-const none: Buffer = Buffer.alloc(0);
+const emptyBuffer: Buffer = Buffer.alloc(0);
 
 export function decodeRanges({ ranges }: wire.SnapshotRead): ReadRange[] {
   return ranges.map(({ start, end, limit, reverse }) => {
     // This is how getMany() of the npm package `@deno/kv` requests a key. It accepts no other entry.
-    const isOfKey = ranges.length > 1 && limit === 1 && end.length === 1 && end[0] === 0xff;
-    if (isOfKey) return rangeOfKey(Buffer.from(start));
+    const isSingleKey = ranges.length > 1 && limit === 1 && end.length === 1 && end[0] === 0xff;
+    if (isSingleKey) return singleKeyRange(Buffer.from(start));
     return { start: Buffer.from(start), end: Buffer.from(end), limit, reverse };
   });
 }
@@ -31,7 +31,7 @@ export function decodeWrite({ checks, mutations, enqueues }: wire.AtomicWrite): 
   return {
     checks: checks.map(({ key, versionstamp }) => ({
       key: Buffer.from(key),
-      revision: revisionOfVersionstamp(Buffer.from(versionstamp).toString('hex')),
+      revision: parseVersionstamp(Buffer.from(versionstamp).toString('hex')),
     })),
     mutations: mutations.map(decodeMutation),
     messages: enqueues,
@@ -47,7 +47,7 @@ function decodeMutation(mutation: wire.EntryMutation): DenoMutation {
       // Deno also sends -1 for an entry that does not expire.
       return { type: 'set', key, value, expiresAtMs: Math.max(0, mutation.expireAtMs) };
     case MutationKind.SUM:
-      return { type: 'sum', key, value, bounds: boundsOf(mutation) };
+      return { type: 'sum', key, value, bounds: decodeSumBounds(mutation) };
     case MutationKind.MIN:
       return { type: 'min', key, value };
     case MutationKind.MAX:
@@ -59,7 +59,7 @@ function decodeMutation(mutation: wire.EntryMutation): DenoMutation {
   }
 }
 
-function boundsOf({ sumMin, sumMax, sumClamp: clamp }: wire.EntryMutation): SumBounds | null {
+function decodeSumBounds({ sumMin, sumMax, sumClamp: clamp }: wire.EntryMutation): SumBounds | null {
   if (sumMin.length + sumMax.length === 0 && !clamp) return null;
   const bound = (bytes: Uint8Array): StoredValue | null =>
     bytes.length === 0 ? null : { tag: codecs.v8.tag, value: Buffer.from(bytes) };
@@ -67,24 +67,24 @@ function boundsOf({ sumMin, sumMax, sumClamp: clamp }: wire.EntryMutation): SumB
 }
 
 function decodeStoredValue(value: wire.EncodedValue | undefined): StoredValue {
-  const data = Buffer.from(value?.data ?? none);
+  const data = Buffer.from(value?.data ?? emptyBuffer);
   switch (value?.encoding) {
     case Encoding.V8:
       return { tag: codecs.v8.tag, value: data };
     case Encoding.BYTES:
       return { tag: codecs.bytes.tag, value: data };
     case Encoding.LE64:
-      if (data.length === numberBytes) return storedNumber(data.readBigUInt64LE());
+      if (data.length === numberBytes) return encodeU64(data.readBigUInt64LE());
       throw new DenoKvError(`a KvU64 must have 8 bytes, not ${data.length}`);
     default:
       throw new DenoKvError('the value has an unknown encoding');
   }
 }
 
-export function wireEntry(entry: KeyEntry): wire.Entry {
+export function toWireEntry(entry: KeyEntry): wire.Entry {
   const { key, tag, revision } = entry;
-  const versionstamp = versionstampOf(revision);
-  const number = numberOf(entry);
+  const versionstamp = encodeVersionstamp(revision);
+  const number = decodeU64(entry);
   if (number !== null) {
     const value = Buffer.alloc(numberBytes);
     value.writeBigUInt64LE(number);

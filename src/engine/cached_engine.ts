@@ -168,7 +168,7 @@ export class CachedEngine implements Engine {
     for (const { start, end } of targets) this.#cache.dropRange(start, end);
     this.#loading.add(targets);
     const over = (): void => {
-      if (this.#loading.delete(targets)) this.#cache.refuseFills();
+      if (this.#loading.delete(targets)) this.#cache.invalidateFills();
     };
     return {
       write: (chunk) => loader.write(chunk),

@@ -15,9 +15,9 @@ import { engineKeyBytesMax } from './limits.js';
  * Data and locks are keyed by keyspace, not by shard, so that a split moves no rows.
  */
 const data = 0x64;
-const hint = 0x65;
+const ttlIndex = 0x65;
 /** The exclusive upper bound of the seconds in the TTL index. */
-export const lastHintSecond = 0xffff_ffff;
+export const ttlIndexEndSecond = 0xffff_ffff;
 const lock = 0x6c;
 const session = 0x73;
 const meta = 0x6d;
@@ -26,7 +26,7 @@ const store = 0x78;
 /** The smallest key that is not reserved for the engine. */
 export const firstKey = Buffer.from([1]);
 /** Sorts after every key: it is all 0xff bytes and longer than the longest key. */
-export const pastEveryKey = Buffer.alloc(engineKeyBytesMax + 1, 0xff);
+export const afterAllKeys = Buffer.alloc(engineKeyBytesMax + 1, 0xff);
 /** The dummy key used to fill write buffers (space_reclaimer.ts). */
 export const fillKey = Buffer.from('\0fill');
 /** Holds the redo record of a batch with large range deletes while it is written (batch_applier.ts). */
@@ -41,7 +41,7 @@ export interface RowRange {
 export function rowBounds(start: Buffer, end: Buffer): RowRange {
   return {
     start: Buffer.compare(start, firstKey) < 0 ? firstKey : start,
-    end: end.length === 0 ? pastEveryKey : end,
+    end: end.length === 0 ? afterAllKeys : end,
   };
 }
 
@@ -63,34 +63,34 @@ export function dataRange(keyspaceId: number, startKey: Uint8Array, endKey: Uint
  * Returns the TTL index key for a value that may expire by this second of the Unix epoch. The TTL index is
  * not part of snapshots or checksums.
  */
-export function hintKey(second: number, dataKeyBytes: Buffer): Buffer {
+export function ttlIndexKey(second: number, dataKeyBytes: Buffer): Buffer {
   const out = Buffer.allocUnsafe(4 + dataKeyBytes.length);
-  out[0] = hint;
+  out[0] = ttlIndex;
   out.writeUInt32BE(second, 1);
   out.set(dataKeyBytes.subarray(1), 5);
   return out;
 }
 
-export function hintRange(fromSecond: number, endSecond: number): RowRange {
+export function ttlIndexRange(fromSecond: number, endSecond: number): RowRange {
   const bound = Buffer.from([data]);
-  return { start: hintKey(fromSecond, bound), end: hintKey(endSecond, bound) };
+  return { start: ttlIndexKey(fromSecond, bound), end: ttlIndexKey(endSecond, bound) };
 }
 
-export function secondOfHint(hintKeyBytes: Buffer): number {
-  return hintKeyBytes.readUInt32BE(1);
+export function ttlKeyToSecond(ttlKey: Buffer): number {
+  return ttlKey.readUInt32BE(1);
 }
 
 /** Returns the data key that a TTL index key refers to. */
-export function dataKeyOfHint(hintKeyBytes: Buffer): Buffer {
-  return ofKind(data, hintKeyBytes.subarray(4));
+export function ttlKeyToDataKey(ttlKey: Buffer): Buffer {
+  return withKind(data, ttlKey.subarray(4));
 }
 
-export function keyspaceIdOf(dataKeyBytes: Buffer): number {
+export function readKeyspaceId(dataKeyBytes: Buffer): number {
   return dataKeyBytes.readUInt32BE(1);
 }
 
 /** A copy of a key with another first byte. */
-function ofKind(kind: number, key: Buffer): Buffer {
+function withKind(kind: number, key: Buffer): Buffer {
   const out = Buffer.from(key);
   out[0] = kind;
   return out;
@@ -98,12 +98,12 @@ function ofKind(kind: number, key: Buffer): Buffer {
 
 /** Converts a data key, or a range bound, to the corresponding lock key. */
 export function lockKey(dataKeyBytes: Buffer): Buffer {
-  return ofKind(lock, dataKeyBytes);
+  return withKind(lock, dataKeyBytes);
 }
 
 /** Converts a lock key to the corresponding data key. */
-export function dataKeyOfLock(lockKeyBytes: Buffer): Buffer {
-  return ofKind(data, lockKeyBytes);
+export function lockKeyToDataKey(lockKeyBytes: Buffer): Buffer {
+  return withKind(data, lockKeyBytes);
 }
 
 export function locksRange(): RowRange {
@@ -121,7 +121,7 @@ export function keyedRanges(
 }
 
 /** The encoded key inside a data key (a view). */
-export function encodedKeyOf(dataKeyBytes: Buffer): Buffer {
+export function toEncodedKey(dataKeyBytes: Buffer): Buffer {
   return dataKeyBytes.subarray(5);
 }
 
@@ -140,7 +140,7 @@ export function replicaRange(): RowRange {
   return { start: Buffer.from([meta]), end: Buffer.from([meta + 1]) };
 }
 
-export function shardIdOfReplicaKey(key: Buffer): number {
+export function readShardId(key: Buffer): number {
   return Number(key.readBigUInt64BE(1));
 }
 
@@ -156,7 +156,7 @@ export function sessionRange(shardId: number): RowRange {
   return { start: withU64(session, shardId), end: withU64(session, shardId + 1) };
 }
 
-export function sessionIdOfKey(key: Buffer): number {
+export function readSessionId(key: Buffer): number {
   return Number(key.readBigUInt64BE(9));
 }
 

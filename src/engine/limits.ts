@@ -64,7 +64,7 @@ export const scanHoldMs = 2;
 /** An iterator step that takes this long is assumed to have skipped many tombstones. */
 export const slowStepMs = 1;
 /** The maximum number of remembered iterator steps that were slow once. */
-export const suspectsMax = 256;
+export const slowStepsMax = 256;
 /** The bytes written per step of space reclamation: a few milliseconds of the storage thread. */
 export const reclaimFillBytes = 4 * 1024 * 1024;
 /** The free space needed to reclaim space, enough for a write buffer's WAL and its table file. */
@@ -86,12 +86,12 @@ export const sizeSmallBucketsMax = 16;
 /**
  * Buckets with at most this many keys are recounted even if few or none of their writes were sampled, because
  * such a small sample is unreliable. Initially, the first estimate after any write recounts them. While the
- * counts match expectations, the interval grows up to sizeRecheckQuestionsMax estimates.
+ * counts match expectations, the interval grows up to sizeRecheckEstimatesMax estimates.
  */
 export const sizeRecheckKeys = 512;
-export const sizeRecheckQuestionsMax = 32;
+export const sizeRecheckEstimatesMax = 32;
 /** The size map samples one in this many writes on average. */
-export const sizeNoteStride = 16;
+export const sizeSampleStride = 16;
 /** The maximum number of buckets in the size map, at about 200 bytes each. Above it, neighbors are merged. */
 export const sizeBucketsMax = 131_072;
 

@@ -10,7 +10,7 @@ export const deleteRangeOp = 2;
 const headBytes = 9;
 /** A flag in the kind byte that tells the cache not to keep the row. */
 const unkept = 0x80;
-const none = Buffer.alloc(0);
+const emptyBuffer = Buffer.alloc(0);
 
 /** Receives one operation. The key and value are views. For `isKept`, see EngineBatch.keep. */
 export type VisitOp = (kind: number, key: Buffer, value: Buffer, isKept: boolean) => void;
@@ -37,14 +37,14 @@ export class OpBatch implements EngineBatch {
   readonly #slabs: RowSlabs;
   #last: SlabPart | null = null;
   /** The number of parts that visitNew() has finished. */
-  #seenParts = 0;
+  #visitedParts = 0;
   #sealed = false;
 
   constructor(slabs: RowSlabs) {
     this.#slabs = slabs;
   }
 
-  put(key: Buffer, value: Buffer, head: Buffer = none): void {
+  put(key: Buffer, value: Buffer, head: Buffer = emptyBuffer): void {
     assertKey(key);
     assert(head.length + value.length <= engineValueBytesMax, 'an engine value is at most 64 MiB');
     this.#add(putOp, key, value, head);
@@ -52,7 +52,7 @@ export class OpBatch implements EngineBatch {
 
   delete(key: Buffer): void {
     assertKey(key);
-    this.#add(deleteOp, key, none);
+    this.#add(deleteOp, key, emptyBuffer);
   }
 
   deleteRange(start: Buffer, end: Buffer): void {
@@ -68,9 +68,9 @@ export class OpBatch implements EngineBatch {
 
   /** Visits the operations added since the last call, in order, like visitOps() with `keptOnly`. */
   visitNew(visit: VisitOp): void {
-    for (let part = this.parts[this.#seenParts]; part !== undefined; part = this.parts[++this.#seenParts]) {
-      visitOps(part.slab.bytes, part.seen, part.end, visit, true);
-      part.seen = part.end;
+    for (let part = this.parts[this.#visitedParts]; part !== undefined; part = this.parts[++this.#visitedParts]) {
+      visitOps(part.slab.bytes, part.visited, part.end, visit, true);
+      part.visited = part.end;
       if (part === this.#last) return;
     }
   }
@@ -85,7 +85,7 @@ export class OpBatch implements EngineBatch {
     this.#slabs.release(this.parts);
   }
 
-  #add(kind: number, key: Buffer, value: Buffer, head: Buffer = none): void {
+  #add(kind: number, key: Buffer, value: Buffer, head: Buffer = emptyBuffer): void {
     assert(!this.#sealed, 'a batch is not modified after write()');
     const bytes = key.length + head.length + value.length;
     const { slab, end } = this.#reserve(headBytes + bytes);
@@ -199,7 +199,7 @@ export function visitOps(packed: Buffer, from: number, to: number, visit: VisitO
     const key = Buffer.from(buffer, byteOffset + at, keyLength);
     at = valueAt + valueLength;
     const isLeftOut = keptOnly && kind === (putOp | unkept);
-    const value = isLeftOut ? none : Buffer.from(buffer, byteOffset + valueAt, valueLength);
+    const value = isLeftOut ? emptyBuffer : Buffer.from(buffer, byteOffset + valueAt, valueLength);
     visit(kind & ~unkept, key, value, kind < unkept);
   }
 }
@@ -209,7 +209,7 @@ export interface Slab {
   readonly bytes: Buffer;
   readonly view: DataView;
   /** The number of unreleased batch parts in this slab. */
-  users: number;
+  refCount: number;
 }
 
 /** A contiguous run of operations of one batch. */
@@ -218,7 +218,7 @@ export interface SlabPart {
   readonly start: number;
   end: number;
   /** The offset that OpBatch.visitNew() has reached. */
-  seen: number;
+  visited: number;
 }
 
 /**
@@ -251,7 +251,7 @@ export class RowSlabs {
 
   /** Allocates a part. A large part gets its own buffer, which can be transferred and is not reused. */
   begin(bytes: number): SlabPart {
-    if (bytes > this.#slabBytes / 4) return partOf(slabOf(Buffer.allocUnsafeSlow(bytes), 1), 0, bytes);
+    if (bytes > this.#slabBytes / 4) return createPart(createSlab(Buffer.allocUnsafeSlow(bytes), 1), 0, bytes);
     if (this.#used + bytes > this.#slabBytes) {
       const full = this.#slab;
       this.#slab = this.#free.pop() ?? this.#newSlab();
@@ -260,36 +260,36 @@ export class RowSlabs {
     }
     const start = this.#used;
     this.#used += bytes;
-    this.#slab.users++;
-    return partOf(this.#slab, start, this.#used);
+    this.#slab.refCount++;
+    return createPart(this.#slab, start, this.#used);
   }
 
   release(parts: readonly SlabPart[]): void {
     for (const { slab } of parts) {
-      slab.users--;
+      slab.refCount--;
       this.#recycle(slab);
     }
   }
 
   #recycle(slab: Slab): void {
-    if (slab.users > 0) return;
+    if (slab.refCount > 0) return;
     if (slab === this.#slab) this.#used = 0;
     else if (slab.bytes.length === this.#slabBytes && this.#free.length < freeSlabsMax) this.#free.push(slab);
   }
 
   #newSlab(): Slab {
     const slabBytes = this.#slabBytes;
-    return slabOf(
+    return createSlab(
       this.#isShared ? Buffer.from(new SharedArrayBuffer(slabBytes)) : Buffer.allocUnsafeSlow(slabBytes),
       0,
     );
   }
 }
 
-function partOf(slab: Slab, start: number, end: number): SlabPart {
-  return { slab, start, end, seen: start };
+function createPart(slab: Slab, start: number, end: number): SlabPart {
+  return { slab, start, end, visited: start };
 }
 
-function slabOf(bytes: Buffer, users: number): Slab {
-  return { bytes, view: new DataView(bytes.buffer), users };
+function createSlab(bytes: Buffer, refCount: number): Slab {
+  return { bytes, view: new DataView(bytes.buffer), refCount };
 }

@@ -59,25 +59,25 @@ export function packedEnd(rows: number): Buffer {
 }
 
 /** Receives the row at `at`, whose key and value follow its header. It may overwrite the row's bytes. */
-type TakeRow = (tag: number, bytes: Buffer, at: number, keyLength: number, valueLength: number) => void;
+type RowHandler = (tag: number, bytes: Buffer, at: number, keyLength: number, valueLength: number) => void;
 
 /** Parses rows from chunks that may be split at any byte. It buffers at most one incomplete row. */
 export class RowUnpacker {
-  readonly #take: TakeRow;
+  readonly #take: RowHandler;
   /** The bytes of an incomplete row so far. `neededBytes` is the size of its header or of the whole row. */
-  #begun: Buffer[] = [];
-  #begunBytes = 0;
+  #partial: Buffer[] = [];
+  #partialBytes = 0;
   #neededBytes = headBytes;
   #rows = 0;
   #ended = false;
 
-  constructor(take: TakeRow) {
+  constructor(take: RowHandler) {
     this.#take = take;
   }
 
   /** @throws EngineError `corruption` on malformed bytes */
   push(chunk: Buffer): void {
-    let at = this.#begunBytes === 0 ? 0 : this.#complete(chunk);
+    let at = this.#partialBytes === 0 ? 0 : this.#complete(chunk);
     while (chunk.length - at >= headBytes) {
       const length = rowBytes(chunk, at);
       if (chunk.length - at < length) break;
@@ -92,32 +92,32 @@ export class RowUnpacker {
    * @throws EngineError `corruption` if the closing count is missing or wrong
    */
   finish(): number {
-    if (!this.#ended || this.#begunBytes > 0) throw malformed('the packed rows are truncated');
+    if (!this.#ended || this.#partialBytes > 0) throw malformed('the packed rows are truncated');
     return this.#rows;
   }
 
   #begin(part: Buffer): void {
-    this.#begun = [part];
-    this.#begunBytes = part.length;
+    this.#partial = [part];
+    this.#partialBytes = part.length;
     this.#neededBytes = part.length < headBytes ? headBytes : rowBytes(part, 0);
   }
 
   /** Continues the incomplete row. Returns how many bytes of the chunk it used. */
   #complete(chunk: Buffer): number {
     let at = 0;
-    while (at < chunk.length && this.#begunBytes > 0) {
-      const part = chunk.subarray(at, at + this.#neededBytes - this.#begunBytes);
-      this.#begun.push(part);
-      this.#begunBytes += part.length;
+    while (at < chunk.length && this.#partialBytes > 0) {
+      const part = chunk.subarray(at, at + this.#neededBytes - this.#partialBytes);
+      this.#partial.push(part);
+      this.#partialBytes += part.length;
       at += part.length;
-      if (this.#begunBytes < this.#neededBytes) continue;
-      const bytes = Buffer.concat(this.#begun);
+      if (this.#partialBytes < this.#neededBytes) continue;
+      const bytes = Buffer.concat(this.#partial);
       const length = rowBytes(bytes, 0);
       if (length > bytes.length) {
         this.#begin(bytes);
       } else {
-        this.#begun = [];
-        this.#begunBytes = 0;
+        this.#partial = [];
+        this.#partialBytes = 0;
         this.#row(bytes, 0);
       }
     }

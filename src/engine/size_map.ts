@@ -4,9 +4,9 @@ import { Prng } from '../base/prng.js';
 import type { RangeSize } from './engine.js';
 import {
   sizeBucketsMax,
-  sizeNoteStride,
+  sizeSampleStride,
   sizeRecheckKeys,
-  sizeRecheckQuestionsMax,
+  sizeRecheckEstimatesMax,
   sizeSmallBucketsMax,
   sizeSmallKeys,
 } from './limits.js';
@@ -28,12 +28,12 @@ export type CountSlice = (start: Buffer, end: Buffer, slices: 1 | 2) => CountedS
  * - `guessed`: it has an estimated share of a larger bucket that was counted;
  * - `counted`: it was counted, and later writes are tracked.
  */
-type Knowledge = 'unseen' | 'guessed' | 'counted';
+type Accuracy = 'unseen' | 'guessed' | 'counted';
 
 interface Bucket {
   /** The bucket extends from this key to the start of the next bucket. */
   readonly start: Buffer;
-  knowledge: Knowledge;
+  accuracy: Accuracy;
   /** The totals at the last count. */
   keys: number;
   bytes: number;
@@ -42,22 +42,22 @@ interface Bucket {
   putBytes: number;
   deletedKeys: number;
   /** The factor by which the next recount is delayed, because earlier recounts matched the estimate. */
-  trust: number;
+  recountFactor: number;
   /** The engine-wide write count at the last count. If it is unchanged, the count is still exact. */
-  writesThen: number;
+  writesAtCount: number;
   /** The estimates since the last count. A small bucket is recounted after `recheckInterval` of them. */
-  questions: number;
+  estimates: number;
   recheckInterval: number;
 }
 
-const none = Buffer.alloc(0);
+const emptyBuffer = Buffer.alloc(0);
 
 /** A bucket is recounted once its writes exceed this share of its content. */
 const churnShareMax = 0.25;
 /** A recount whose relative error is at most this doubles the time until the next one. */
-const surpriseMin = 0.1;
+const deviationMin = 0.1;
 /** The maximum factor by which recounts are delayed. */
-const trustMax = 16;
+const recountFactorMax = 16;
 /** The minimum number of puts needed to estimate the fraction that create new keys. */
 const samplePutsMin = 256;
 
@@ -72,7 +72,7 @@ const samplePutsMin = 256;
  *   they may have grown.
  * - It then recounts some small buckets. This is cheap, and a few sampled writes can make them look many
  *   times too large, which would needlessly split a shard that has many of them.
- * - Between counts, a bucket tracks its writes by sampling about one in sizeNoteStride. The intervals are
+ * - Between counts, a bucket tracks its writes by sampling about one in sizeSampleStride. The intervals are
  *   random so that a regular pattern cannot bias the sample. Recounts calibrate the fraction of puts that
  *   create new keys.
  * - Sampling is unreliable for small buckets: deleting 90 rows may produce one sample or none. They are
@@ -81,11 +81,11 @@ const samplePutsMin = 256;
  * A counted range without writes costs nothing, and one whose keys are only overwritten costs little.
  */
 export class SizeMap {
-  #buckets: Bucket[] = [emptyBucket(none, 'unseen')];
+  #buckets: Bucket[] = [emptyBucket(emptyBuffer, 'unseen')];
   readonly #countSlice: CountSlice;
   #newShare = 1;
   readonly #prng = new Prng(1);
-  #untilNote = 1;
+  #untilSample = 1;
   #writes = 0;
 
   constructor(countSlice: CountSlice) {
@@ -98,16 +98,16 @@ export class SizeMap {
 
   notePut(key: Buffer, value: Buffer): void {
     this.#writes++;
-    if (!this.#isNoted()) return;
-    const bucket = this.#bucketOf(key);
-    bucket.putKeys += sizeNoteStride;
-    bucket.putBytes += sizeNoteStride * (key.length + value.length);
+    if (!this.#shouldSample()) return;
+    const bucket = this.#findBucket(key);
+    bucket.putKeys += sizeSampleStride;
+    bucket.putBytes += sizeSampleStride * (key.length + value.length);
   }
 
   noteDelete(key: Buffer): void {
     this.#writes++;
-    if (!this.#isNoted()) return;
-    this.#bucketOf(key).deletedKeys += sizeNoteStride;
+    if (!this.#shouldSample()) return;
+    this.#findBucket(key).deletedKeys += sizeSampleStride;
   }
 
   /** Records that [start, end) was deleted. An empty `end` means unbounded. */
@@ -119,7 +119,7 @@ export class SizeMap {
     if (first >= last) return;
     this.#writes++;
     const { start: from } = must(this.#buckets[first], 'a bucket');
-    this.#buckets.splice(first, last - first, { ...emptyBucket(from, 'counted'), writesThen: this.#writes });
+    this.#buckets.splice(first, last - first, { ...emptyBucket(from, 'counted'), writesAtCount: this.#writes });
   }
 
   estimate(start: Buffer, end: Buffer): RangeSize {
@@ -133,16 +133,16 @@ export class SizeMap {
     let complete = true;
     for (let i = first; i < last; i++) {
       const bucket = must(this.#buckets[i], 'a bucket');
-      bytes += this.#bytesOf(bucket);
-      keys += this.#keysOf(bucket);
-      if (bucket.knowledge === 'unseen') complete = false;
+      bytes += this.#estimateBytes(bucket);
+      keys += this.#estimateKeys(bucket);
+      if (bucket.accuracy === 'unseen') complete = false;
     }
     return { bytes: Math.round(bytes), keys: Math.round(keys), complete };
   }
 
-  #isNoted(): boolean {
-    if (--this.#untilNote > 0) return false;
-    this.#untilNote = this.#prng.int(1, 2 * sizeNoteStride - 1);
+  #shouldSample(): boolean {
+    if (--this.#untilSample > 0) return false;
+    this.#untilSample = this.#prng.int(1, 2 * sizeSampleStride - 1);
     return true;
   }
 
@@ -157,7 +157,7 @@ export class SizeMap {
     for (let i = first; i < last; i++) {
       const bucket = must(this.#buckets[i], 'a bucket');
       const score = this.#estimateUncertainty(bucket);
-      const isEligible = keysMax === Infinity || (bucket.knowledge === 'counted' && bucket.keys <= keysMax);
+      const isEligible = keysMax === Infinity || (bucket.accuracy === 'counted' && bucket.keys <= keysMax);
       if (isEligible && score > worstScore) {
         worst = i;
         worstScore = score;
@@ -170,8 +170,8 @@ export class SizeMap {
     }
     // Include the following uncounted buckets, as far as the slice reaches.
     let to = worst + 1;
-    if (this.#buckets[worst]?.knowledge !== 'counted') {
-      while (to < last && this.#buckets[to]?.knowledge !== 'counted') to++;
+    if (this.#buckets[worst]?.accuracy !== 'counted') {
+      while (to < last && this.#buckets[to]?.accuracy !== 'counted') to++;
     }
     this.#recount(worst, to);
     return true;
@@ -183,47 +183,47 @@ export class SizeMap {
     let due = -1;
     for (let i = first; i < last; i++) {
       const bucket = must(this.#buckets[i], 'a bucket');
-      if (bucket.knowledge !== 'counted' || bucket.keys > sizeRecheckKeys || bucket.writesThen === this.#writes)
+      if (bucket.accuracy !== 'counted' || bucket.keys > sizeRecheckKeys || bucket.writesAtCount === this.#writes)
         continue;
-      if (++bucket.questions >= bucket.recheckInterval && due < 0) due = i;
+      if (++bucket.estimates >= bucket.recheckInterval && due < 0) due = i;
     }
     if (due >= 0) this.#recount(due, due + 1);
   }
 
   /** Returns the priority of recounting a bucket, or 0 if its estimate is good enough. */
   #estimateUncertainty(bucket: Bucket): number {
-    if (bucket.knowledge === 'unseen') return Number.MAX_VALUE;
-    if (bucket.knowledge === 'guessed') return Number.MAX_SAFE_INTEGER + this.#bytesOf(bucket);
+    if (bucket.accuracy === 'unseen') return Number.MAX_VALUE;
+    if (bucket.accuracy === 'guessed') return Number.MAX_SAFE_INTEGER + this.#estimateBytes(bucket);
     const rowBytes = bucket.keys === 0 ? 0 : bucket.bytes / bucket.keys;
     const churn = bucket.putBytes + bucket.deletedKeys * rowBytes;
-    return churn > bucket.bytes * churnShareMax * bucket.trust ? churn : 0;
+    return churn > bucket.bytes * churnShareMax * bucket.recountFactor ? churn : 0;
   }
 
   /** Counts a slice of buckets [first, last) and replaces the covered part with one counted bucket. */
   #recount(first: number, last: number): void {
-    const { start, knowledge } = must(this.#buckets[first], 'a bucket');
-    const slice = this.#countSlice(start, this.#endOf(last - 1), knowledge === 'counted' ? 2 : 1);
+    const { start, accuracy } = must(this.#buckets[first], 'a bucket');
+    const slice = this.#countSlice(start, this.#bucketEnd(last - 1), accuracy === 'counted' ? 2 : 1);
     const covered = this.#buckets.slice(first, slice.next === null ? last : this.#indexOf(slice.next) + 1);
-    if (knowledge === 'counted') this.#learn(must(covered[0], 'a bucket'), slice);
-    const trust = knowledge === 'counted' && slice.next === null ? this.#trustIn(covered, slice) : 1;
+    if (accuracy === 'counted') this.#learn(must(covered[0], 'a bucket'), slice);
+    const recountFactor = accuracy === 'counted' && slice.next === null ? this.#nextRecountFactor(covered, slice) : 1;
     const recheckInterval =
-      trust === 1 ? 1 : Math.min(sizeRecheckQuestionsMax, 2 * must(covered[0], 'a bucket').recheckInterval);
-    const exact = { keys: slice.keys, bytes: slice.bytes, writesThen: this.#writes };
-    const counted = { ...emptyBucket(start, 'counted'), ...exact, trust, patience: recheckInterval };
+      recountFactor === 1 ? 1 : Math.min(sizeRecheckEstimatesMax, 2 * must(covered[0], 'a bucket').recheckInterval);
+    const exact = { keys: slice.keys, bytes: slice.bytes, writesAtCount: this.#writes };
+    const counted = { ...emptyBucket(start, 'counted'), ...exact, recountFactor, patience: recheckInterval };
     this.#buckets.splice(first, covered.length, counted);
     if (slice.next === null) return;
     // Estimate the rest of the last bucket as the expected total minus what was counted.
-    const rest = emptyBucket(slice.next, covered.at(-1)?.knowledge === 'unseen' ? 'unseen' : 'guessed');
-    rest.keys = Math.max(0, covered.reduce((sum, bucket) => sum + this.#keysOf(bucket), 0) - slice.keys);
-    rest.bytes = Math.max(0, covered.reduce((sum, bucket) => sum + this.#bytesOf(bucket), 0) - slice.bytes);
+    const rest = emptyBucket(slice.next, covered.at(-1)?.accuracy === 'unseen' ? 'unseen' : 'guessed');
+    rest.keys = Math.max(0, covered.reduce((sum, bucket) => sum + this.#estimateKeys(bucket), 0) - slice.keys);
+    rest.bytes = Math.max(0, covered.reduce((sum, bucket) => sum + this.#estimateBytes(bucket), 0) - slice.bytes);
     this.#buckets.splice(first + 1, 0, rest);
   }
 
   /** Returns the delay factor for the next recount, based on the accuracy of the last estimate. */
-  #trustIn([bucket, ...others]: readonly Bucket[], { bytes }: CountedSlice): number {
+  #nextRecountFactor([bucket, ...others]: readonly Bucket[], { bytes }: CountedSlice): number {
     if (bucket === undefined || others.length > 0) return 1;
-    const isSurprise = Math.abs(this.#bytesOf(bucket) - bytes) > surpriseMin * bytes;
-    return isSurprise ? 1 : Math.min(trustMax, bucket.trust * 2);
+    const isSurprise = Math.abs(this.#estimateBytes(bucket) - bytes) > deviationMin * bytes;
+    return isSurprise ? 1 : Math.min(recountFactorMax, bucket.recountFactor * 2);
   }
 
   #learn(bucket: Bucket, slice: CountedSlice): void {
@@ -233,17 +233,17 @@ export class SizeMap {
     if (slice.next === null || share > this.#newShare) this.#newShare += (share - this.#newShare) / 8;
   }
 
-  #keysOf(bucket: Bucket): number {
-    return Math.max(0, bucket.keys + this.#shareOf(bucket) * bucket.putKeys - bucket.deletedKeys);
+  #estimateKeys(bucket: Bucket): number {
+    return Math.max(0, bucket.keys + this.#newKeyShare(bucket) * bucket.putKeys - bucket.deletedKeys);
   }
 
-  #bytesOf(bucket: Bucket): number {
+  #estimateBytes(bucket: Bucket): number {
     const keys = bucket.keys + bucket.putKeys;
     const rowBytes = keys === 0 ? 0 : (bucket.bytes + bucket.putBytes) / keys;
-    return Math.max(0, bucket.bytes + this.#shareOf(bucket) * bucket.putBytes - bucket.deletedKeys * rowBytes);
+    return Math.max(0, bucket.bytes + this.#newKeyShare(bucket) * bucket.putBytes - bucket.deletedKeys * rowBytes);
   }
 
-  #shareOf(bucket: Bucket): number {
+  #newKeyShare(bucket: Bucket): number {
     return bucket.keys === 0 ? 1 : this.#newShare;
   }
 
@@ -258,13 +258,13 @@ export class SizeMap {
     const at = this.#indexOf(key);
     const bucket = must(this.#buckets[at], 'a bucket');
     if (bucket.start.equals(key)) return at;
-    const knowledge = bucket.knowledge === 'unseen' ? 'unseen' : 'guessed';
-    const right = emptyBucket(Buffer.from(key), knowledge);
+    const accuracy = bucket.accuracy === 'unseen' ? 'unseen' : 'guessed';
+    const right = emptyBucket(Buffer.from(key), accuracy);
     for (const field of ['keys', 'bytes', 'putKeys', 'putBytes', 'deletedKeys'] as const) {
       right[field] = bucket[field] / 2;
       bucket[field] /= 2;
     }
-    bucket.knowledge = knowledge;
+    bucket.accuracy = accuracy;
     this.#buckets.splice(at + 1, 0, right);
     return at + 1;
   }
@@ -278,18 +278,18 @@ export class SizeMap {
       joined.push(left);
       if (right === undefined) continue;
       for (const field of ['keys', 'bytes', 'putKeys', 'putBytes', 'deletedKeys'] as const) left[field] += right[field];
-      if (right.knowledge === 'unseen') left.knowledge = 'unseen';
-      else if (right.knowledge === 'guessed' && left.knowledge === 'counted') left.knowledge = 'guessed';
+      if (right.accuracy === 'unseen') left.accuracy = 'unseen';
+      else if (right.accuracy === 'guessed' && left.accuracy === 'counted') left.accuracy = 'guessed';
     }
     assert(joined.length < this.#buckets.length, 'fewer buckets than before');
     this.#buckets = joined;
   }
 
-  #endOf(at: number): Buffer {
-    return this.#buckets[at + 1]?.start ?? none;
+  #bucketEnd(at: number): Buffer {
+    return this.#buckets[at + 1]?.start ?? emptyBuffer;
   }
 
-  #bucketOf(key: Buffer): Bucket {
+  #findBucket(key: Buffer): Bucket {
     return must(this.#buckets[this.#indexOf(key)], 'a bucket');
   }
 
@@ -301,7 +301,17 @@ export class SizeMap {
   }
 }
 
-function emptyBucket(start: Buffer, knowledge: Knowledge): Bucket {
+function emptyBucket(start: Buffer, accuracy: Accuracy): Bucket {
   const notes = { putKeys: 0, putBytes: 0, deletedKeys: 0 };
-  return { start, knowledge, keys: 0, bytes: 0, ...notes, trust: 1, writesThen: -1, questions: 0, recheckInterval: 1 };
+  return {
+    start,
+    accuracy,
+    keys: 0,
+    bytes: 0,
+    ...notes,
+    recountFactor: 1,
+    writesAtCount: -1,
+    estimates: 0,
+    recheckInterval: 1,
+  };
 }

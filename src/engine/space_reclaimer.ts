@@ -45,7 +45,7 @@ export class SpaceReclaimer {
 
   /** Runs one fill step of a few milliseconds, if needed. Returns true if more steps are needed. */
   step(scarce: boolean): boolean {
-    if (this.#buffered === null && !this.#isWanted(scarce)) return false;
+    if (this.#buffered === null && !this.#shouldReclaim(scarce)) return false;
     if (this.#freeBytes() < reclaimHeadroomBytes) {
       this.#buffered = null;
       return false;
@@ -62,10 +62,10 @@ export class SpaceReclaimer {
     return this.#buffered !== null;
   }
 
-  #isWanted(scarce: boolean): boolean {
+  #shouldReclaim(scarce: boolean): boolean {
     if (this.#cooldownCalls > 0) this.#cooldownCalls--;
     // A flush or compaction is under way. It may be enough, and another full buffer would stall writes.
-    if (busySigns.some((name) => this.#property(name) > 0)) return false;
+    if (busyProperties.some((name) => this.#property(name) > 0)) return false;
     const { largeRanges } = this.#applier;
     if (!scarce) {
       if (largeRanges === this.#seenRanges || this.#cooldownCalls > 0) return false;
@@ -88,4 +88,9 @@ export class SpaceReclaimer {
 }
 
 const fillRows = 16;
-const busySigns = ['mem-table-flush-pending', 'num-running-flushes', 'compaction-pending', 'num-running-compactions'];
+const busyProperties = [
+  'mem-table-flush-pending',
+  'num-running-flushes',
+  'compaction-pending',
+  'num-running-compactions',
+];

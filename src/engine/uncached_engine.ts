@@ -152,12 +152,12 @@ export abstract class LocalEngine<View> extends UncachedEngine {
       closed === null
         ? this.page(view, { ...options, reverse: false })
         : Promise.reject(new EngineError('closed', 'the view is closed'));
-    const nothing = (): void => undefined;
+    const noop = (): void => undefined;
     return {
       scan,
       pack: async (options) => unpackPage(packPage(await scan(options), options), options.chunkBytes),
       // Close after the pending reads. After a failure or the engine's close(), there is nothing to close.
-      close: () => (closed ??= this.queued(() => this.endView(view)).then(nothing, nothing)),
+      close: () => (closed ??= this.queued(() => this.endView(view)).then(noop, noop)),
     };
   }
 }

@@ -33,10 +33,10 @@ import {
  * with fill(), which ignores it if the key may have been written since the read started (see `stamp`).
  */
 const ways = 8;
-const headBytes = 16;
+const headerBytes = 16;
 const keyLengthMask = 0xffff;
 /** The CLOCK reference bit, stored with the key length. It is set when the entry is read. */
-const mark = 0x8000_0000;
+const referenceBit = 0x8000_0000;
 /** The length that stands for "no such key". */
 const absent = 0xffff_ffff;
 
@@ -106,17 +106,17 @@ export class ValueCache {
     const { words } = slab;
     const word = at >>> 2;
     if (words[word + 1] !== this.#epoch) {
-      if (!this.#outlived(words[word + 1] ?? 0, key)) {
+      if (!this.#isStillValid(words[word + 1] ?? 0, key)) {
         this.#remove(slot);
         return undefined;
       }
       words[word + 1] = this.#epoch;
     }
     const keyLength = words[word + 2] ?? 0;
-    words[word + 2] = keyLength | mark;
+    words[word + 2] = keyLength | referenceBit;
     const length = words[word + 3] ?? 0;
     if (length === absent) return null;
-    const from = at + headBytes + (keyLength & keyLengthMask);
+    const from = at + headerBytes + (keyLength & keyLengthMask);
     return slab.bytes.subarray(from, from + length);
   }
 
@@ -154,7 +154,7 @@ export class ValueCache {
   }
 
   /** Prevents the results of all reads in progress from being cached, after writes to unknown keys. */
-  refuseFills(): void {
+  invalidateFills(): void {
     this.#lastRangeSequence = ++this.stamp;
   }
 
@@ -163,13 +163,13 @@ export class ValueCache {
   }
 
   /** Returns true if no range invalidated since `epoch` contains the key. */
-  #outlived(epoch: number, key: Buffer): boolean {
+  #isStillValid(epoch: number, key: Buffer): boolean {
     if (epoch < this.#oldestEpoch) return false;
     return !this.#ranges.some((range) => range.epoch > epoch && inRange(key, range.start, range.end));
   }
 
   #insert(hash: number, key: Buffer, value: Buffer | null): void {
-    const bytes = sizeOf(key.length, value === null ? 0 : value.length);
+    const bytes = entrySize(key.length, value === null ? 0 : value.length);
     if (bytes > this.entryBytesMax) {
       const old = this.#find(hash, key);
       if (old >= 0) this.#remove(old);
@@ -185,8 +185,8 @@ export class ValueCache {
     slab.words[word + 1] = this.#epoch;
     slab.words[word + 2] = key.length;
     slab.words[word + 3] = value === null ? absent : value.length;
-    slab.bytes.set(key, at + headBytes);
-    if (value !== null) slab.bytes.set(value, at + headBytes + key.length);
+    slab.bytes.set(key, at + headerBytes);
+    if (value !== null) slab.bytes.set(value, at + headerBytes + key.length);
     this.#hashes[slot] = hash;
     this.#offsets[slot] = this.#findSlot(this.#head, at);
   }
@@ -204,7 +204,7 @@ export class ValueCache {
     const length = (slab.words[(at >>> 2) + 2] ?? 0) & keyLengthMask;
     if (length !== key.length) return false;
     const { bytes } = slab;
-    const from = at + headBytes;
+    const from = at + headerBytes;
     for (let i = 0; i < length; i++) if (bytes[from + i] !== key[i]) return false;
     return true;
   }
@@ -219,7 +219,7 @@ export class ValueCache {
         return slot;
       }
       const { slab, at } = this.#entryAt(slot);
-      if (((slab.words[(at >>> 2) + 2] ?? 0) & mark) === 0) victim = slot;
+      if (((slab.words[(at >>> 2) + 2] ?? 0) & referenceBit) === 0) victim = slot;
     }
     return victim;
   }
@@ -258,9 +258,9 @@ export class ValueCache {
       const word = at >>> 2;
       const keyLength = words[word + 2] ?? 0;
       const valueLength = words[word + 3] ?? 0;
-      const bytes = sizeOf(keyLength & keyLengthMask, valueLength === absent ? 0 : valueLength);
-      const slot = this.#slotOf(words[word] ?? 0, this.#findSlot(this.#head, at));
-      if (slot >= 0 && (keyLength & mark) !== 0 && kept + bytes <= this.#slabBytes / 2) {
+      const bytes = entrySize(keyLength & keyLengthMask, valueLength === absent ? 0 : valueLength);
+      const slot = this.#findSlotByOffset(words[word] ?? 0, this.#findSlot(this.#head, at));
+      if (slot >= 0 && (keyLength & referenceBit) !== 0 && kept + bytes <= this.#slabBytes / 2) {
         words[word + 2] = keyLength & keyLengthMask;
         content.copyWithin(kept, at, at + bytes);
         this.#offsets[slot] = this.#findSlot(this.#head, kept);
@@ -275,9 +275,9 @@ export class ValueCache {
   }
 
   /** Returns the slot that points to this place, or -1 if the entry was overwritten or removed. */
-  #slotOf(hash: number, place: number): number {
+  #findSlotByOffset(hash: number, offset: number): number {
     const first = (hash & this.#bucketMask) * ways;
-    for (let slot = first; slot < first + ways; slot++) if (this.#offsets[slot] === place) return slot;
+    for (let slot = first; slot < first + ways; slot++) if (this.#offsets[slot] === offset) return slot;
     return -1;
   }
 }
@@ -289,8 +289,8 @@ function newSlab(bytes: number): Slab {
 }
 
 /** Returns an entry's size, rounded up to a multiple of 8. */
-function sizeOf(keyLength: number, valueLength: number): number {
-  return Math.ceil((headBytes + keyLength + valueLength) / 8) * 8;
+function entrySize(keyLength: number, valueLength: number): number {
+  return Math.ceil((headerBytes + keyLength + valueLength) / 8) * 8;
 }
 
 function powerOfTwoUpTo(most: number): number {

@@ -30,11 +30,11 @@ interface Pair {
 }
 
 /** Returns the paths of a certificate and its key. */
-export function filesOf(directory: string, name: string): Pair {
+export function certificatePaths(directory: string, name: string): Pair {
   return { cert: join(directory, `${name}.pem`), key: join(directory, `${name}-key.pem`) };
 }
 
-export function revokedIn(directory: string): string {
+export function revokedPath(directory: string): string {
   return join(directory, 'revoked.pem');
 }
 
@@ -65,12 +65,15 @@ export async function writeCertificates({ directory, hosts, users, days }: Certi
       { name: 'extKeyUsage', clientAuth: true, serverAuth: identity.kind === 'server' },
       { name: 'subjectAltName', altNames },
     ];
-    const key = await keyIn(directory, name);
-    await writeFile(filesOf(directory, name).cert, await certify({ name, days, extensions, key, ca }));
+    const key = await loadOrCreateKey(directory, name);
+    await writeFile(
+      certificatePaths(directory, name).cert,
+      await issueCertificate({ name, days, extensions, key, ca }),
+    );
   }
   // Creates the file if it is missing, and otherwise leaves it unchanged.
-  await appendFile(revokedIn(directory), '');
-  return ['ca', ...subjects.map(({ name }) => name)].map((name) => filesOf(directory, name).cert);
+  await appendFile(revokedPath(directory), '');
+  return ['ca', ...subjects.map(({ name }) => name)].map((name) => certificatePaths(directory, name).cert);
 }
 
 interface Subject {
@@ -85,23 +88,23 @@ function toAltName(text: string): object {
 }
 
 async function loadOrCreateCa(directory: string): Promise<Pair> {
-  const key = await keyIn(directory, 'ca');
-  const file = filesOf(directory, 'ca').cert;
-  const known = await readIfThere(file);
+  const key = await loadOrCreateKey(directory, 'ca');
+  const file = certificatePaths(directory, 'ca').cert;
+  const known = await readIfExists(file);
   if (known !== null) return { cert: known, key };
   const extensions = [
     { name: 'basicConstraints', cA: true, critical: true },
     { name: 'keyUsage', keyCertSign: true, cRLSign: true, critical: true },
   ];
   const name = `Skerry development authority ${randomBytes(4).toString('hex')}`;
-  const cert = await certify({ name, days: caValidityDays, extensions, key, ca: null });
+  const cert = await issueCertificate({ name, days: caValidityDays, extensions, key, ca: null });
   await writeFile(file, cert);
   return { cert, key };
 }
 
-async function keyIn(directory: string, name: string): Promise<string> {
-  const file = filesOf(directory, name).key;
-  const known = await readIfThere(file);
+async function loadOrCreateKey(directory: string, name: string): Promise<string> {
+  const file = certificatePaths(directory, name).key;
+  const known = await readIfExists(file);
   if (known !== null) return known;
   const { privateKey } = await promisify(generateKeyPair)('rsa', { modulusLength: keyBits });
   const key = privateKey.export({ type: 'pkcs1', format: 'pem' }).toString();
@@ -109,7 +112,7 @@ async function keyIn(directory: string, name: string): Promise<string> {
   return key;
 }
 
-async function readIfThere(file: string): Promise<string | null> {
+async function readIfExists(file: string): Promise<string | null> {
   try {
     return await readFile(file, 'utf8');
   } catch (error) {
@@ -128,7 +131,7 @@ interface Request {
 }
 
 /** @returns the certificate as PEM */
-async function certify({ name, days, extensions, key, ca: authority }: Request): Promise<string> {
+async function issueCertificate({ name, days, extensions, key, ca: authority }: Request): Promise<string> {
   // Imported lazily, because loading it takes as long as a typical command.
   const { default: forge } = await import('node-forge');
   const { asn1, pki, util } = forge;

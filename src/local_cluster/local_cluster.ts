@@ -5,7 +5,7 @@ import { z } from 'zod';
 import { realNowMs, realTimers } from '../base/real_time.js';
 import { hasCode } from '../base/thrown.js';
 import { AdminClient, type ConnectOptions } from '../client/index.js';
-import { filesOf, loopbackNames, revokedIn, writeCertificates } from './certificates.js';
+import { certificatePaths, loopbackNames, revokedPath, writeCertificates } from './certificates.js';
 import { freePorts } from './free_ports.js';
 import { keyspaceReadyMsMax, portAttemptsMax } from './limits.js';
 import { ServerProcess } from './server_process.js';
@@ -120,7 +120,7 @@ export class LocalCluster {
   }
 
   get #adminFiles(): { ca: string; cert: string; key: string } {
-    return { ca: filesOf(this.certificates, 'ca').cert, ...filesOf(this.certificates, 'user-admin') };
+    return { ca: certificatePaths(this.certificates, 'ca').cert, ...certificatePaths(this.certificates, 'user-admin') };
   }
 
   /** The Redis URL of each running store. */
@@ -139,12 +139,17 @@ export class LocalCluster {
 
   #tlsFlags(role: 'store' | 'placement'): string[] {
     if (this.#options.tls !== true) return [];
-    const { cert, key } = filesOf(this.certificates, role);
-    const others = ['--tls-ca', filesOf(this.certificates, 'ca').cert, '--tls-revoked', revokedIn(this.certificates)];
+    const { cert, key } = certificatePaths(this.certificates, role);
+    const others = [
+      '--tls-ca',
+      certificatePaths(this.certificates, 'ca').cert,
+      '--tls-revoked',
+      revokedPath(this.certificates),
+    ];
     return ['--tls-cert', cert, '--tls-key', key, ...others];
   }
 
-  #say(message: string): void {
+  #reportProgress(message: string): void {
     this.#options.onProgress?.(message);
   }
 
@@ -182,12 +187,15 @@ export class LocalCluster {
       const taken = String(failed.reason).includes('in use');
       if (!mayMove || !taken || attempt === portAttemptsMax) throw failed.reason;
     }
-    for (const server of this.placements) this.#say(`${server.name} serves on ${server.address} (pid ${server.pid})`);
+    for (const server of this.placements)
+      this.#reportProgress(`${server.name} serves on ${server.address} (pid ${server.pid})`);
     const { placementPort: wanted } = this.#options;
     if (wanted !== undefined && !this.#placementPorts.includes(wanted)) {
-      this.#say(`Port ${wanted} is taken: use ${this.placement} where the documentation says 127.0.0.1:${wanted}`);
+      this.#reportProgress(
+        `Port ${wanted} is taken: use ${this.placement} where the documentation says 127.0.0.1:${wanted}`,
+      );
     }
-    if (this.dashboard !== '') this.#say(`See it live in a browser: ${this.dashboard}`);
+    if (this.dashboard !== '') this.#reportProgress(`See it live in a browser: ${this.dashboard}`);
   }
 
   #placementServer(memberId: number, address: string, members: string): ServerProcess {
@@ -227,7 +235,9 @@ export class LocalCluster {
     });
     this.stores.push(server);
     await server.start();
-    this.#say(`${name} serves on ${server.address} (pid ${server.pid}, store id ${server.ready.storeId ?? 'unknown'})`);
+    this.#reportProgress(
+      `${name} serves on ${server.address} (pid ${server.pid}, store id ${server.ready.storeId ?? 'unknown'})`,
+    );
     return server;
   }
 

@@ -102,10 +102,10 @@ export class ServerProcess {
   #untilReady(child: ChildProcess, log: WriteStream): Promise<ReadyLine> {
     const last: string[] = [];
     return new Promise((resolve, reject) => {
-      const fail = (why: string): void => {
+      const fail = (reason: string): void => {
         timer.cancel();
         child.kill('SIGKILL');
-        reject(new Error(`${this.name} ${why}; its last output was:\n${last.join('\n')}\n(log: ${this.logFile})`));
+        reject(new Error(`${this.name} ${reason}; its last output was:\n${last.join('\n')}\n(log: ${this.logFile})`));
       };
       const timer = realTimers.timeout(readyMsMax, () => fail(`was not ready within ${readyMsMax} ms`));
       const follow = (input: NodeJS.ReadableStream | null, onLine: (line: string) => void): void => {

@@ -37,7 +37,7 @@ export interface Group {
    * Proposes commands atomically, as adjacent commands of one entry. The `result` of an applied outcome is
    * the array of their results.
    */
-  proposeTogether(commands: readonly Command[], done: (outcome: ProposalOutcome) => void): void;
+  proposeAtomically(commands: readonly Command[], done: (outcome: ProposalOutcome) => void): void;
   proposeConfChange(change: ConfChange, done: (outcome: ProposalOutcome) => void): void;
   /**
    * Waits until a linearizable read is safe. Once `done(null)` is called, engine reads see every write that
@@ -59,14 +59,14 @@ export interface Group {
    * the group depend on the votes of removed members. Before returning false, it proposes such an entry
    * unless one is in flight.
    */
-  membershipSettled(): boolean;
+  isMembershipCommitted(): boolean;
   /** Returns true if the group has no quorum without a voter whose disk is full. */
   needsFullDisk(): boolean;
   campaign(): void;
   /** Reports that state machine data is corrupt. Stops the replica, as for log corruption (see dataLost). */
-  damaged(): void;
+  reportCorruption(): void;
   /** Invalidates the current lease. Call it when the data that the group serves changes. */
-  voidLease(): void;
+  invalidateLease(): void;
   /** Commits an entry that another group's log proves to be committed. Ignored if this replica lacks it. */
   learnCommit(index: number, term: number): void;
   status(): GroupStatus;
@@ -95,12 +95,12 @@ export interface GroupStatus extends Omit<RaftStatus, 'progress'> {
 /** Returns the most up-to-date of the recently active voters, or null if there is no eligible one. */
 export function chooseTransferTarget(
   status: GroupStatus,
-  isUnfit: (replicaId: number) => boolean = () => false,
+  isUnhealthy: (replicaId: number) => boolean = () => false,
 ): number | null {
   let best: { readonly replicaId: number; readonly match: number } | null = null;
   for (const member of status.progress) {
     const { replicaId, match, learner, recentActive } = member;
-    if (learner || !recentActive || replicaId === status.replicaId || isUnfit(replicaId)) continue;
+    if (learner || !recentActive || replicaId === status.replicaId || isUnhealthy(replicaId)) continue;
     if (best === null || match > best.match) best = member;
   }
   return best?.replicaId ?? null;
@@ -129,7 +129,7 @@ export interface StateMachine {
   /**
    * Declares the engine keys that apply() will read for these commands (for example, for compare-and-swap),
    * or returns null if there are none. With `isWhole`, returns only the keys for which it needs more than the
-   * first valueHeadBytes of the value.
+   * first valueHeaderBytes of the value.
    */
   keysToRead(commands: readonly Command[], isWhole?: boolean): readonly Buffer[] | null;
   /**
@@ -158,7 +158,7 @@ export interface StateMachine {
    */
   stamp?(): EntryStamp;
   /** Returns the host id of a replica, or 0 if it is unknown. */
-  hostOf(replicaId: number): number;
+  findHost(replicaId: number): number;
   /** Called when the group hibernates, to release caches. A host may have ten thousand idle groups. */
   trim?(): void;
   /** The snapshot format version that installSnapshot() reads. The host rejects other versions. */
@@ -238,14 +238,14 @@ export interface HostCallbacks {
   acceptSnapshot?(groupId: number, head: SnapshotHeadInfo, stagedBytes: number): boolean;
   /**
    * Called for a vote request from a replica that is not in the local configuration, or whose group has no
-   * replica here. The returned epoch is sent to the candidate's host in a GoneNotice, which tells it that it
+   * replica here. The returned epoch is sent to the candidate's host in a RemovalNotice, which tells it that it
    * was removed. Return null to send nothing.
    */
   onUnknownSender?(groupId: number, message: Message): { readonly confVer: number; readonly version: number } | null;
   /** Whether applying an entry can increase the data on disk. By default, every entry can. */
   addsData?(entry: LogEntry): boolean;
   /** Called when another host reports that a local replica is no longer a member. */
-  gone(groupId: number, replicaId: number, confVer: number, version: number): void;
+  onRemoved(groupId: number, replicaId: number, confVer: number, version: number): void;
   /**
    * Called when a replica lost data and was stopped. It must be replaced, never restarted. Its log remains
    * until it is dropped.

@@ -61,7 +61,7 @@ export interface HostContext extends MultiRaftConfig {
   tick: number;
   /** The age in milliseconds of the oldest unsynced write as of this tick, or 0 if there is none. */
   syncAgeMs: number;
-  /** True while the disk is stalled and no local replica should lead (unfit_disk.ts). */
+  /** True while the disk is stalled and no local replica should lead (disk_health_monitor.ts). */
   diskStalled: boolean;
   diskSpaceLevel: DiskSpaceLevel;
   /** The bytes of writes that were accepted from other hosts since the disk became critically full. */

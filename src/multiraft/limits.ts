@@ -69,7 +69,7 @@ export const applyingBytesMax = 4 * 1024 * 1024;
  */
 export const learnedHostsMax = 32;
 /** If one entry reads too many bytes, only this prefix of each value is kept, unless it is needed whole. */
-export const valueHeadBytes = 64;
+export const valueHeaderBytes = 64;
 /**
  * Keys per engine read in an apply pass. More keys take several reads. The engine's limit is 4 times this.
  */
@@ -81,11 +81,11 @@ export const groupLogLoadsMax = 4;
 /** The maximum size of a chunk in a staged file. A file with a larger chunk is rejected. */
 export const stagedChunkBytesMax = 32 * 1024 * 1024;
 /** Bytes of a staged file that are received but not yet written. Above it, the sender waits. */
-export const stagedBehindBytesMax = 2 * 1024 * 1024;
+export const stagedUnwrittenBytesMax = 2 * 1024 * 1024;
 /** Bytes per read when installing a staged file: four chunks of the usual size with their headers. */
 export const stagedReadBytes = 1024 * 1024 + 4 * 1024;
 /** Leadership transfers attempted per tick for a stalled or full disk. Each one scans a group's members. */
-export const handoversPerTickMax = 256;
+export const transfersPerTickMax = 256;
 /** The number of groups that compaction checks before it yields to the event loop. */
 export const compactionSliceGroupsMax = 256;
 

@@ -8,7 +8,7 @@ import { Budget, isRunning, type HostContext, type MultiRaftConfig } from './hos
 import { EarlyCampaigns } from './liveness/early_campaigns.js';
 import { HostLiveness } from './liveness/host_liveness.js';
 import { HostLeaseClock } from './liveness/lease_clock.js';
-import { UnfitDisk } from './liveness/unfit_disk.js';
+import { DiskHealthMonitor } from './liveness/disk_health_monitor.js';
 import { completeOptions } from './options.js';
 import { Peer } from './replica/peer.js';
 import { coreSettings, type PeerParts } from './replica/peer_parts.js';
@@ -55,18 +55,18 @@ export class MultiRaft {
         for (const peer of this.#peers.values()) peer.hostLost(hostId);
         this.#campaigns.hostLost(hostId);
       },
-      (hostId) => this.#campaigns.hostBack(hostId),
+      (hostId) => this.#campaigns.hostRecovered(hostId),
     );
     const outbox = new Outbox(host, liveness);
     const turn = new Turn(host, writer, outbox, apply);
     const awake = new Set<Replica>();
     const settings = coreSettings(host, () => config.runtime.random());
     this.#parts = { host, settings, turn, writer, outbox, apply, sender, receiver, awake, liveness, nextReadContext };
-    const unfitDisk = new UnfitDisk(host, writer, this.#peers, liveness);
+    const diskMonitor = new DiskHealthMonitor(host, writer, this.#peers, liveness);
     const campaigns = (this.#campaigns = new EarlyCampaigns(host, liveness, this.#peers));
     const forwarding = (this.#forwarding = new Forwarding(host));
     this.#compactor = new Compactor(host, liveness, this.#peers);
-    this.#ticking = [writer, apply, liveness, unfitDisk, campaigns, forwarding, this.#compactor, outbox];
+    this.#ticking = [writer, apply, liveness, diskMonitor, campaigns, forwarding, this.#compactor, outbox];
     this.#inbound = new Inbound({ ...this.#parts, campaigns, forwarding, peers: this.#peers, peerFor: this.#peerFor });
   }
 

@@ -70,7 +70,7 @@ export type MultiRaftOptionsInput = Partial<Omit<MultiRaftOptions, 'compaction' 
 };
 
 /** The timing that a host with these options reports to others. */
-export function raftTimingOf(input: Partial<RaftTiming>): RaftTiming {
+export function resolveRaftTiming(input: Partial<RaftTiming>): RaftTiming {
   const { tickMs, electionTicks, leases } = { ...defaultOptions, ...input };
   return { tickMs, electionTicks, leases };
 }

@@ -1,5 +1,5 @@
 import { assert, must } from '../base/assert.js';
-import { added } from '../base/short_list.js';
+import { appendCompact } from '../base/short_list.js';
 import type { RaftSettings, ReplicaStart } from './config.js';
 import { isVoter, normalConfState } from './confchange/conf_state.js';
 import { CoreLog } from './log/core_log.js';
@@ -66,7 +66,7 @@ export class Core {
   votes: Map<number, boolean> | null = null;
   electionPriority: number;
   /** When this replica last heard from a leader of any term, in lease time. Leader leases depend on it. */
-  leaderHeardAt: number;
+  leaderContactAt: number;
 
   readStates: ReadState[] = [];
   /** Messages that can be sent immediately. */
@@ -85,10 +85,10 @@ export class Core {
     // The state machine may be ahead of the last hard state on disk. Applied entries are always committed.
     this.log.startAt(Math.max(hardState?.commit ?? 0, start.applied), start.applied);
     // This replica may have promised a leader not to vote before it restarted, and must keep that promise.
-    this.leaderHeardAt = this.term > 0 ? 0 : -config.electionTick;
+    this.leaderContactAt = this.term > 0 ? 0 : -config.electionTick;
     // Heartbeat responses do not wait for the term to be durable, so term 0 does not prove that this replica
     // never heard from a leader.
-    if (config.leaseClock !== undefined) this.leaderHeardAt = start.promisedAtMs ?? config.leaseClock.stampMs;
+    if (config.leaseClock !== undefined) this.leaderContactAt = start.promisedAtMs ?? config.leaseClock.stampMs;
     this.electionPriority = start.electionPriority ?? 0;
     this.drawElectionTimeout();
   }
@@ -125,12 +125,12 @@ export class Core {
   send(m: Message): void {
     assert(m.to !== this.id, 'raft: only responses that wait for a sync are self-addressed');
     assert(m.to !== none, 'raft: a message has a receiver');
-    this.outbox = added(this.outbox, m);
+    this.outbox = appendCompact(this.outbox, m);
   }
 
   /** Sends `m` after all pending writes are durable (INV-20, INV-8). It may be addressed to this replica. */
   sendWhenDurable(m: Message): void {
-    this.deferred = added(this.deferred, m);
+    this.deferred = appendCompact(this.deferred, m);
   }
 
   /** Acknowledges all entries up to index, once they are durable (INV-20). */
@@ -145,7 +145,7 @@ export class Core {
     }
     const m = this.message(MsgType.MsgAppResp, to, session);
     m.index = index;
-    this.deferred = added(this.deferred, m);
+    this.deferred = appendCompact(this.deferred, m);
   }
 }
 

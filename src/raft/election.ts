@@ -19,7 +19,7 @@ export function maybeCampaign(core: Core, transfer: boolean): void {
   if (hasUnappliedConfChange(core)) return;
   if (core.config.preVote && !transfer) {
     becomePreCandidate(core);
-    askForVotes(core, MsgType.MsgPreVote, 0);
+    requestVotes(core, MsgType.MsgPreVote, 0);
   } else campaign(core, transfer);
 }
 
@@ -39,10 +39,10 @@ function hasUnappliedConfChange(core: Core): boolean {
 /** Increments the term and requests votes. */
 function campaign(core: Core, transfer: boolean): void {
   becomeCandidate(core);
-  askForVotes(core, MsgType.MsgVote, transfer ? campaignTransfer : 0);
+  requestVotes(core, MsgType.MsgVote, transfer ? campaignTransfer : 0);
 }
 
-function askForVotes(core: Core, type: typeof MsgType.MsgVote | typeof MsgType.MsgPreVote, context: number): void {
+function requestVotes(core: Core, type: typeof MsgType.MsgVote | typeof MsgType.MsgPreVote, context: number): void {
   const term = type === MsgType.MsgPreVote ? core.term + 1 : core.term;
   const lastIndex = core.log.lastIndex();
   const lastTerm = core.log.lastTerm();
@@ -58,7 +58,7 @@ function askForVotes(core: Core, type: typeof MsgType.MsgVote | typeof MsgType.M
     m.term = term;
     m.index = lastIndex;
     m.logTerm = lastTerm;
-    if (type === MsgType.MsgVote && mustOutliveCrash(core)) core.sendWhenDurable(m);
+    if (type === MsgType.MsgVote && mustSyncBeforeVoteRequests(core)) core.sendWhenDurable(m);
     else core.send(m);
   }
 }
@@ -69,7 +69,7 @@ function askForVotes(core: Core, type: typeof MsgType.MsgVote | typeof MsgType.M
  * granted for the longer one. Without async storage writes, the host persists both before it sends any
  * message.
  */
-function mustOutliveCrash(core: Core): boolean {
+function mustSyncBeforeVoteRequests(core: Core): boolean {
   return core.config.asyncStorageWrites && core.config.earlyVoteRequests !== true;
 }
 
@@ -78,7 +78,7 @@ function responseType(type: MsgType): MsgType {
 }
 
 /** Counts a response in the current election (INV-1). Only the first response of each voter counts. */
-export const handleVoteAnswer: Handler = (core, m) => {
+export const handleVoteResponse: Handler = (core, m) => {
   const votes = must(core.votes, 'votes');
   if (!votes.has(m.from)) votes.set(m.from, !m.reject);
   const outcome = jointVotes(core.conf.voters, core.conf.votersOutgoing, votes);
@@ -91,10 +91,10 @@ export const handleVoteAnswer: Handler = (core, m) => {
   return stepOk;
 };
 
-export const handlePreVoteAnswer: Handler = (core, m) => {
+export const handlePreVoteResponse: Handler = (core, m) => {
   // A granted pre-vote carries the next term. Grants from an earlier election are ignored.
   if (!m.reject && m.term !== core.term + 1) return stepOk;
-  return handleVoteAnswer(core, m);
+  return handleVoteResponse(core, m);
 };
 
 /** Handles MsgVote and MsgPreVote of the current term, and MsgPreVote of a higher term (INV-1, INV-8). */
@@ -103,11 +103,11 @@ export const handleVoteRequest: Handler = (core, m) => {
   const free =
     core.vote === m.from || (core.vote === none && core.leaderId === none) || (preVote && m.term > core.term);
   const granted = free && core.log.isUpToDate(m.index, m.logTerm);
-  const answer = core.message(responseType(m.type), m.from);
+  const response = core.message(responseType(m.type), m.from);
   // A granted pre-vote carries the candidate's term, which the voter has not entered yet.
-  if (granted) answer.term = m.term;
-  else answer.reject = true;
-  core.sendWhenDurable(answer);
+  if (granted) response.term = m.term;
+  else response.reject = true;
+  core.sendWhenDurable(response);
   if (granted && !preVote) {
     core.electionElapsed = 0;
     core.vote = m.from;
@@ -134,5 +134,5 @@ export function holdsPromise(core: Core): boolean {
 export function promiseLeft(core: Core): number {
   const { readOnlyOption, leaseClock, electionTick } = core.config;
   if (readOnlyOption !== 'leaseBased') return 0;
-  return Math.max(0, core.leaderHeardAt + (leaseClock?.promiseMs ?? electionTick) - core.leaseStamp());
+  return Math.max(0, core.leaderContactAt + (leaseClock?.promiseMs ?? electionTick) - core.leaseStamp());
 }

@@ -22,7 +22,7 @@
  *   through its own MsgAppResp, which waits in `deferred` like all other acknowledgements and votes.
  * - Deferred messages appear in `messagesAfterSync`. They are sent in order, after every write that was
  *   pending at their creation is durable.
- * - Entries count as durable once a StoredMark of the current term confirms them (INV-16; see storedTo()).
+ * - Entries count as durable once a StoredPosition of the current term confirms them (INV-16; see storedTo()).
  * - With async storage writes, only durable entries are delivered as committed.
  * - With async storage writes, a candidate requests votes only after its term is durable (INV-8).
  *
@@ -63,7 +63,7 @@
  *
  * - There are no witness replicas or leader-side quorum hints, and followers cannot pull appends.
  * - Without a LeaseClock, ticks are the only clock, so after an event loop stall the host must call
- *   voidLease() before it submits reads. With a LeaseClock (src/multiraft/liveness/lease_clock.ts), this is
+ *   invalidateLease() before it submits reads. With a LeaseClock (src/multiraft/liveness/lease_clock.ts), this is
  *   not needed.
  * - With lease-based reads, a restarted replica waits an election timeout before it votes.
  * - If a snapshot is lost, its follower stays in the `snapshot` state until the host calls reportSnapshot()

@@ -2,7 +2,7 @@ import { decodeConfChange, type ConfChange } from './confchange/conf_change.js';
 import { isJoint, isMember } from './confchange/conf_state.js';
 import type { Core, Leadership } from './core.js';
 import { emptyBuffer, EntryType, none, type LogEntry } from './message.js';
-import type { ProposalRefusal } from './ready.js';
+import type { ProposalRejection } from './ready.js';
 import { broadcastAppend } from './replication.js';
 
 /* Validates proposals and appends them to the leader's log. */
@@ -11,17 +11,17 @@ import { broadcastAppend } from './replication.js';
 type ProposedEntry = Pick<LogEntry, 'type' | 'data'>;
 
 /** The reason why a membership change would be rejected. */
-export type ConfChangeRefusal = 'pending' | 'joint' | 'notJoint';
+export type ConfChangeRejection = 'pending' | 'joint' | 'notJoint';
 
 /** Appends the entries to the leader's log. Returns null on success, or the reason for rejecting them. */
 export function proposeAsLeader(
   core: Core,
   leadership: Leadership,
   proposed: readonly ProposedEntry[],
-): ProposalRefusal | null {
+): ProposalRejection | null {
   const bytes = proposed.reduce((sum, { data }) => sum + data.length, 0);
-  const refusal = proposalRefusal(core, leadership, bytes);
-  if (refusal !== null) return refusal;
+  const rejection = checkProposal(core, leadership, bytes);
+  if (rejection !== null) return rejection;
   for (const { type, data } of screenConfChanges(core, leadership, proposed)) {
     appendAsLeader(core, leadership, type, data);
   }
@@ -30,21 +30,21 @@ export function proposeAsLeader(
 }
 
 /** The fast path of proposeAsLeader() for a single normal entry. */
-export function proposeDataAsLeader(core: Core, leadership: Leadership, data: Buffer): ProposalRefusal | null {
-  const refusal = proposalRefusal(core, leadership, data.length);
-  if (refusal !== null) return refusal;
+export function proposeDataAsLeader(core: Core, leadership: Leadership, data: Buffer): ProposalRejection | null {
+  const rejection = checkProposal(core, leadership, data.length);
+  if (rejection !== null) return rejection;
   appendAsLeader(core, leadership, EntryType.EntryNormal, data);
   announceAppended(core, leadership);
   return null;
 }
 
 /** The byte limit does not apply to empty entries, or when nothing else is uncommitted (INV-63). */
-function proposalRefusal(core: Core, leadership: Leadership, bytes: number): ProposalRefusal | null {
+function checkProposal(core: Core, leadership: Leadership, bytes: number): ProposalRejection | null {
   if (!isMember(core.conf, core.id)) return 'notMember';
   if (leadership.transferee !== none) return 'transferring';
   const { uncommittedBytes } = leadership;
-  const hasRoom = bytes === 0 || uncommittedBytes === 0;
-  return hasRoom || uncommittedBytes + bytes <= core.config.maxUncommittedEntriesSize ? null : 'busy';
+  const hasCapacity = bytes === 0 || uncommittedBytes === 0;
+  return hasCapacity || uncommittedBytes + bytes <= core.config.maxUncommittedEntriesSize ? null : 'busy';
 }
 
 /** Appends one entry. The caller must then call acknowledgeToSelf(). */
@@ -75,10 +75,10 @@ function screenConfChanges(
   return proposed.map((entry, i) => {
     if (entry.type === EntryType.EntryNormal) return entry;
     const change = decodeConfChange(entry.data);
-    const isTaken =
+    const isAccepted =
       change !== null &&
-      (core.config.disableConfChangeValidation || confChangeRefusal(core, leadership, change) === null);
-    if (!isTaken) return { type: EntryType.EntryNormal, data: emptyBuffer };
+      (core.config.disableConfChangeValidation || checkConfChange(core, leadership, change) === null);
+    if (!isAccepted) return { type: EntryType.EntryNormal, data: emptyBuffer };
     leadership.pendingConfIndex = first + i;
     return entry;
   });
@@ -88,7 +88,7 @@ function screenConfChanges(
  * Only one change may be pending at a time (thesis §4.1; INV-9). In a joint configuration, the only valid
  * change is to leave it.
  */
-export function confChangeRefusal(core: Core, leadership: Leadership, change: ConfChange): ConfChangeRefusal | null {
+export function checkConfChange(core: Core, leadership: Leadership, change: ConfChange): ConfChangeRejection | null {
   const leaves = change.changes.length === 0;
   if (leadership.pendingConfIndex > core.log.applied) return 'pending';
   if (isJoint(core.conf) && !leaves) return 'joint';

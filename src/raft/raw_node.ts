@@ -7,11 +7,11 @@ import { isJoint } from './confchange/conf_state.js';
 import { applyConfChange, onApplied } from './confchange/apply_conf_change.js';
 import { EntryType, MsgType, newMessage, none } from './message.js';
 import type { ConfState, LogEntry, HardState, Message, SnapshotMeta } from './message.js';
-import { confChangeRefusal, proposeAsLeader, proposeDataAsLeader, type ConfChangeRefusal } from './propose.js';
-import { answersAlone, readIndex, readsDue, roundAnswered, startReadRound } from './reads/reads.js';
-import type { ProposalRefusal, ProposeResult, ReadState, Ready, Role, StepResult, StoredMark } from './ready.js';
+import { checkConfChange, proposeAsLeader, proposeDataAsLeader, type ConfChangeRejection } from './propose.js';
+import { canServeFromLease, readIndex, readsDue, recordRoundAck, startReadRound } from './reads/reads.js';
+import type { ProposalRejection, ProposeResult, ReadState, Ready, Role, StepResult, StoredPosition } from './ready.js';
 import { forgetLeader, recordLeaderContact } from './roles/follower.js';
-import { memberUnreachable, snapshotEnded } from './roles/leader.js';
+import { memberUnreachable, snapshotFinished } from './roles/leader.js';
 import { buildStatus, type RaftStatus } from './status.js';
 import type { RaftStorage } from './storage.js';
 import { receive, step } from './step_message.js';
@@ -90,7 +90,7 @@ export class RawNode {
    * and its leader has been silent for twice the election timeout. The core never makes such a replica forget
    * its leader.
    */
-  isDeaf(): boolean {
+  isOrphaned(): boolean {
     const core = this.#core;
     if (core.leaderId === none || core.electionElapsed < 2 * core.config.electionTick) return false;
     return core.leadership === null && !core.isPromotable();
@@ -100,7 +100,7 @@ export class RawNode {
    * Returns true if the host may stop ticking this replica: all entries are applied locally and, on a leader,
    * stored by every member for which `isDisconnected` is false (INV-64).
    */
-  isSettled(isDisconnected: (replicaId: number) => boolean): boolean {
+  isQuiescent(isDisconnected: (replicaId: number) => boolean): boolean {
     const { log, conf, role, leadership } = this.#core;
     const last = log.lastIndex();
     if (log.commit !== last || log.applied !== last || log.stableIndex !== last || isJoint(conf)) return false;
@@ -145,7 +145,7 @@ export class RawNode {
     return this.#proposed(proposeDataAsLeader(core, core.leadership, data));
   }
 
-  /** Proposes a membership change. If confChangeRefusal() rejects it, the leader appends an empty entry. */
+  /** Proposes a membership change. If checkConfChange() rejects it, the leader appends an empty entry. */
   proposeConfChange(change: ConfChange, form: 'v1' | 'v2' = 'v2'): ProposeResult {
     const type = form === 'v1' ? EntryType.EntryConfChange : EntryType.EntryConfChangeV2;
     const data = encodeConfChange(change);
@@ -155,14 +155,14 @@ export class RawNode {
   }
 
   /** Returns why this leader would reject the change, or null if it would not or is not the leader. */
-  confChangeRefusal(change: ConfChange): ConfChangeRefusal | null {
+  checkConfChange(change: ConfChange): ConfChangeRejection | null {
     const { leadership } = this.#core;
-    return leadership === null ? null : confChangeRefusal(this.#core, leadership, change);
+    return leadership === null ? null : checkConfChange(this.#core, leadership, change);
   }
 
-  #proposed(refusal: ProposalRefusal | null): ProposeResult {
+  #proposed(rejection: ProposalRejection | null): ProposeResult {
     const { log, term } = this.#core;
-    return refusal === null ? { ok: true, index: log.lastIndex(), term } : { ok: false, reason: refusal };
+    return rejection === null ? { ok: true, index: log.lastIndex(), term } : { ok: false, reason: rejection };
   }
 
   /** Forwards a proposal to the leader, if a leader is known and forwarding is enabled. */
@@ -196,14 +196,14 @@ export class RawNode {
    * The fast path for a heartbeat response from a caught-up member while no reads are waiting. If it returns
    * false, the caller must step() the response.
    */
-  answeredAgain(from: number, term: number, round: number): boolean {
+  tryHeartbeatResponseFastPath(from: number, term: number, round: number): boolean {
     const { leadership, log } = this.#core;
     if (leadership === null || this.#core.term !== term || leadership.reads.hasWaiting) return false;
     const peer = leadership.peers.find(from);
     if (peer?.state !== 'replicate' || peer.match < log.lastIndex()) return false;
     peer.recentActive = true;
     peer.flowPaused = false;
-    roundAnswered(this.#core, leadership, from, round);
+    recordRoundAck(this.#core, leadership, from, round);
     return true;
   }
 
@@ -219,9 +219,9 @@ export class RawNode {
    * Returns true if this replica is the leader and holds a lease. The state machine may then serve a
    * linearizable read that arrived before this call, once it has applied up to `commit`.
    */
-  answersReadsAlone(): boolean {
+  canServeLeaseReads(): boolean {
     const { leadership } = this.#core;
-    return leadership !== null && answersAlone(this.#core, leadership);
+    return leadership !== null && canServeFromLease(this.#core, leadership);
   }
 
   /** The target of the leadership transfer in progress, or 0. */
@@ -230,7 +230,7 @@ export class RawNode {
   }
 
   /** True while reads on this leader are waiting for heartbeat responses. */
-  get readsWait(): boolean {
+  get hasWaitingReads(): boolean {
     return this.#core.leadership?.reads.hasWaiting === true;
   }
 
@@ -251,7 +251,7 @@ export class RawNode {
 
   /** Reports that the transfer of a snapshot to replica `id` succeeded or failed. */
   reportSnapshot(id: number, ok: boolean): void {
-    if (this.#core.leadership !== null) snapshotEnded(this.#core.leadership, id, ok);
+    if (this.#core.leadership !== null) snapshotFinished(this.#core.leadership, id, ok);
   }
 
   /** Reports that the entries for which storage returned `pending` are now in memory. */
@@ -264,8 +264,8 @@ export class RawNode {
   }
 
   /** Invalidates the read lease until the next round, for example after an event loop stall. */
-  voidLease(): void {
-    this.#core.leadership?.reads.voidLease();
+  invalidateLease(): void {
+    this.#core.leadership?.reads.invalidateLease();
   }
 
   /** Resets ReplicaStart.electionPriority to 0, effective from the next role change. */
@@ -363,7 +363,7 @@ export class RawNode {
    * Reports that the write of the Ready with this mark, and every earlier write, is durable. That Ready's
    * `messagesAfterSync` must not be sent or stepped before then.
    */
-  storedTo({ term, index, logTerm, snapshot }: StoredMark): void {
+  storedTo({ term, index, logTerm, snapshot }: StoredPosition): void {
     const core = this.#core;
     const { log } = core;
     // Ignore the entries in a report from an earlier term (INV-16). They may have been replaced and then
@@ -417,7 +417,7 @@ export class RawNode {
   }
 
   /** Returns the mark for this Ready's write, which covers everything not yet confirmed as durable. */
-  #unconfirmed(snapshot: SnapshotMeta | null): StoredMark | null {
+  #unconfirmed(snapshot: SnapshotMeta | null): StoredPosition | null {
     const { log, term } = this.#core;
     const isStable = log.stableIndex === log.lastIndex();
     if (isStable && snapshot === null) return null;

@@ -15,7 +15,7 @@ export interface ReadState {
 export const readFailedIndex = -1;
 
 /** Identifies what a write makes durable. The host passes it to RawNode.storedTo(). */
-export interface StoredMark {
+export interface StoredPosition {
   readonly term: number;
   /** The index of the last entry in the write, or 0 if there is none. `logTerm` is that entry's term. */
   readonly index: number;
@@ -39,7 +39,7 @@ export interface Ready {
   readonly entries: readonly LogEntry[];
   readonly snapshot: SnapshotMeta | null;
   /** Null if there is nothing to report to storedTo(). */
-  readonly mark: StoredMark | null;
+  readonly mark: StoredPosition | null;
   readonly committedEntries: readonly LogEntry[];
   readonly readStates: readonly ReadState[];
   /** Messages that can be sent immediately. */
@@ -56,12 +56,12 @@ export interface Ready {
  * - `transferring`: a leadership transfer is in progress.
  * - `busy`: too many bytes are uncommitted.
  */
-export type ProposalRefusal = 'notLeader' | 'notMember' | 'transferring' | 'busy';
+export type ProposalRejection = 'notLeader' | 'notMember' | 'transferring' | 'busy';
 
 /** On success, the entry's index and term. Both are 0 if the proposal was forwarded to the leader. */
 export type ProposeResult =
   | { readonly ok: true; readonly index: number; readonly term: number }
-  | { readonly ok: false; readonly reason: ProposalRefusal };
+  | { readonly ok: false; readonly reason: ProposalRejection };
 
 /**
  * `peerNotFound` is a response from a non-member, `localMessage` is a type that is never sent over the

@@ -72,7 +72,7 @@ export function broadcastHeartbeat(core: Core, leadership: Leadership): void {
   let context = 0;
   if (leaseBased || reads.hasWaiting) {
     reads.start(core.leaseStamp());
-    if (leadership.ownTermCommitted) reads.enlist(core.log.commit);
+    if (leadership.ownTermCommitted) reads.assignRound(core.log.commit);
     context = reads.round;
   }
   for (const peer of peers.all) {

@@ -1,6 +1,6 @@
 import { isMember } from './confchange/conf_state.js';
 import { stepDropped, stepOk, type Core, type Handler } from './core.js';
-import { handlePreVoteAnswer, handleVoteAnswer, handleVoteRequest, holdsPromise, promiseLeft } from './election.js';
+import { handlePreVoteResponse, handleVoteResponse, handleVoteRequest, holdsPromise, promiseLeft } from './election.js';
 import { campaignTransfer, isVoteRequest, MsgType, none } from './message.js';
 import type { LocalTypeName, Message, MsgTypeName } from './message.js';
 import type { Role, StepResult } from './ready.js';
@@ -29,8 +29,8 @@ function isResponse(type: MsgType): boolean {
 /** Applies the term rules of Raft §5.1. Term 0 marks a local message, or one for a leader of any term. */
 export function step(core: Core, m: Message): StepResult {
   if (isVoteRequest(m) && ignoresCandidate(core, m)) return stepOk;
-  if (m.term > core.term) takeHigherTerm(core, m);
-  else if (m.term !== 0 && m.term < core.term) return answerLowerTerm(core, m);
+  if (m.term > core.term) adoptHigherTerm(core, m);
+  else if (m.term !== 0 && m.term < core.term) return handleLowerTerm(core, m);
   return (table[core.role][m.type] ?? ignored)(core, m);
 }
 
@@ -44,7 +44,7 @@ function ignoresCandidate(core: Core, m: Message): boolean {
   return m.term === core.term && promiseLeft(core) > 0;
 }
 
-function takeHigherTerm(core: Core, { type, term, from, reject }: Message): void {
+function adoptHigherTerm(core: Core, { type, term, from, reject }: Message): void {
   // A pre-vote does not change the term. A granted pre-vote carries a future term, whereas a rejection
   // carries the voter's actual term.
   if (type === MsgType.MsgPreVote || (type === MsgType.MsgPreVoteResp && !reject)) return;
@@ -52,7 +52,7 @@ function takeHigherTerm(core: Core, { type, term, from, reject }: Message): void
   becomeFollower(core, term, leads ? from : none);
 }
 
-function answerLowerTerm(core: Core, m: Message): StepResult {
+function handleLowerTerm(core: Core, m: Message): StepResult {
   const { checkQuorum, preVote } = core.config;
   if (m.type === MsgType.MsgApp || m.type === MsgType.MsgHeartbeat) {
     // The sender may lead a quorum that has not seen this term. With CheckQuorum or PreVote, this replica
@@ -60,9 +60,9 @@ function answerLowerTerm(core: Core, m: Message): StepResult {
     if (checkQuorum || preVote) core.sendWhenDurable(core.message(MsgType.MsgAppResp, m.from));
   } else if (m.type === MsgType.MsgPreVote) {
     // Lets a candidate with an old term catch up.
-    const answer = core.message(MsgType.MsgPreVoteResp, m.from);
-    answer.reject = true;
-    core.sendWhenDurable(answer);
+    const response = core.message(MsgType.MsgPreVoteResp, m.from);
+    response.reject = true;
+    core.sendWhenDurable(response);
   }
   return stepOk;
 }
@@ -73,7 +73,7 @@ const ignored: Handler = () => stepOk;
 const dropped: Handler = () => stepDropped;
 
 /** Wraps a follower's handler for a candidate, which first steps down because the term has a leader. */
-function followAnd(handler: Handler): Handler {
+function stepDownThen(handler: Handler): Handler {
   return (core, m) => {
     becomeFollower(core, m.term, m.from);
     return handler(core, m);
@@ -87,15 +87,15 @@ type DispatchRow = Readonly<Record<Exclude<MsgTypeName, LocalTypeName>, Handler>
 const everyRole = { MsgVote: handleVoteRequest, MsgPreVote: handleVoteRequest };
 
 /** Messages meant for a leader. They are stale if they arrive at a replica in another role. */
-const notLeading = { MsgAppResp: ignored, MsgHeartbeatResp: ignored, MsgReadIndex: follower.refuseRead };
+const notLeading = { MsgAppResp: ignored, MsgHeartbeatResp: ignored, MsgReadIndex: follower.rejectRead };
 
 const campaigning = {
   ...everyRole,
   ...notLeading,
   MsgProp: dropped,
-  MsgApp: followAnd(follower.handleAppend),
-  MsgHeartbeat: followAnd(follower.handleHeartbeat),
-  MsgSnap: followAnd(follower.handleSnapshot),
+  MsgApp: stepDownThen(follower.handleAppend),
+  MsgHeartbeat: stepDownThen(follower.handleHeartbeat),
+  MsgSnap: stepDownThen(follower.handleSnapshot),
   MsgTransferLeader: dropped,
   // This replica is already campaigning.
   MsgTimeoutNow: ignored,
@@ -116,10 +116,10 @@ const table: Readonly<Record<Role, readonly Handler[]>> = Object.freeze({
     MsgPreVoteResp: ignored,
     MsgTransferLeader: follower.forward,
     MsgTimeoutNow: follower.handleTimeoutNow,
-    MsgReadIndexResp: follower.handleReadAnswer,
+    MsgReadIndexResp: follower.handleReadResponse,
   }),
-  preCandidate: byNumber({ ...campaigning, MsgVoteResp: ignored, MsgPreVoteResp: handlePreVoteAnswer }),
-  candidate: byNumber({ ...campaigning, MsgVoteResp: handleVoteAnswer, MsgPreVoteResp: ignored }),
+  preCandidate: byNumber({ ...campaigning, MsgVoteResp: ignored, MsgPreVoteResp: handlePreVoteResponse }),
+  candidate: byNumber({ ...campaigning, MsgVoteResp: handleVoteResponse, MsgPreVoteResp: ignored }),
   leader: byNumber({
     ...everyRole,
     MsgProp: leader.handleProposal,
@@ -127,8 +127,8 @@ const table: Readonly<Record<Role, readonly Handler[]>> = Object.freeze({
     MsgHeartbeat: leader.twoLeaders,
     // A snapshot may have been sent manually, but a leader never needs one.
     MsgSnap: ignored,
-    MsgAppResp: leader.handleAppendAnswer,
-    MsgHeartbeatResp: leader.handleHeartbeatAnswer,
+    MsgAppResp: leader.handleAppendResponse,
+    MsgHeartbeatResp: leader.handleHeartbeatResponse,
     // The election is already won.
     MsgVoteResp: ignored,
     MsgPreVoteResp: ignored,

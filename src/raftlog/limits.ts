@@ -47,9 +47,9 @@ export const pressureShare: number = 0.75;
 /** Above this fraction, no entries should be proposed or accepted. The rest is for entries in flight. */
 export const nearlyFullShare = 0.875;
 /** The number of groups that garbage collection scans before it yields to the event loop. */
-export const collectorGroupsPerTurn = 1024;
+export const collectorGroupsPerYield = 1024;
 /** The number of slots that garbage collection scans before it yields (about a millisecond of work). */
-export const collectorSlotsPerTurn = 131_072;
+export const collectorSlotsPerYield = 131_072;
 /** The bytes of a segment that garbage collection relocates at a time (a few milliseconds of work). */
 export const collectorWindowBytes = 256 * KiB;
 /** The estimated cost, in bytes, of relocating a group's newest record during garbage collection. */

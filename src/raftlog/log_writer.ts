@@ -84,7 +84,7 @@ export class LogWriter {
   readonly #table: SegmentTable;
   readonly #parts: WriterParts;
   /** The preallocated segment that will follow the last one in the table. */
-  ahead: Segment | null;
+  nextSegment: Segment | null;
   /** The segment that is currently being written. Later segments in the table are still empty on disk. */
   writtenSegment: Segment;
   /** The batches waiting to be written, oldest first. Only the last one may be open. */
@@ -101,7 +101,7 @@ export class LogWriter {
     this.#nextSequence = nextSequence;
     this.#parts = parts;
     this.writtenSegment = table.last;
-    this.ahead = parts.files.plan(this.writtenSegment, 0);
+    this.nextSegment = parts.files.plan(this.writtenSegment, 0);
   }
 
   /** True if `bytes` of records fit into the newest segment, even if they need a batch of their own. */
@@ -156,8 +156,8 @@ export class LogWriter {
     // Any failure has already been reported.
     await this.synced().catch(() => undefined);
     if (this.failure !== null) return;
-    await this.ahead?.ready;
-    const mark = this.#bareFrame(LogFrameKind.close);
+    await this.nextSegment?.ready;
+    const mark = this.#encodeEmptyFrame(LogFrameKind.close);
     const segment = this.writtenSegment;
     assert(segment === this.#table.last, 'all batches are written');
     // Skip the mark if it would use the space reserved for the seal.
@@ -198,8 +198,8 @@ export class LogWriter {
   #segmentFor(bytes: number): Segment {
     let segment = this.#table.last;
     while (segment.freeBytes < bytes) {
-      segment = this.ahead ?? this.#parts.files.plan(segment, bytes);
-      this.ahead = null;
+      segment = this.nextSegment ?? this.#parts.files.plan(segment, bytes);
+      this.nextSegment = null;
       this.#table.push(segment);
     }
     return segment;
@@ -268,16 +268,16 @@ export class LogWriter {
       const list = this.#table.list;
       const next = must(list[list.indexOf(this.writtenSegment) + 1], 'segment after the current one');
       await next.ready;
-      const seal = this.#bareFrame(LogFrameKind.seal, batch.sequence);
+      const seal = this.#encodeEmptyFrame(LogFrameKind.seal, batch.sequence);
       await this.writtenSegment.openFile().writeThrough([seal], this.writtenSegment.tail);
       this.writtenSegment = next;
     }
-    if (this.ahead === null && this.writtenSegment === this.#table.last)
-      this.ahead = this.#parts.files.plan(this.writtenSegment, 0);
+    if (this.nextSegment === null && this.writtenSegment === this.#table.last)
+      this.nextSegment = this.#parts.files.plan(this.writtenSegment, 0);
     this.#write(batch);
   }
 
-  #bareFrame(kind: LogFrameKind, sequence = this.#nextSequence): Buffer {
+  #encodeEmptyFrame(kind: LogFrameKind, sequence = this.#nextSequence): Buffer {
     const b = Buffer.alloc(emptyFrameBytes);
     const seed = this.writtenSegment.seed;
     const firstSegment = this.#table.first.sequence;

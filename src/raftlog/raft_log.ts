@@ -46,7 +46,7 @@ export interface LogWatcher {
   /** Called once per write, in order, when that write and all earlier ones are durable. */
   synced(write: number): void;
   /** Called when a group has lost entries. The group must stop immediately (see RaftLog.damaged). */
-  damaged(groupId: number): void;
+  reportCorruption(groupId: number): void;
   /** Called when a write or sync fails. Only writes already reported by synced() are known to be durable. */
   failed(error: Error): void;
 }
@@ -85,7 +85,7 @@ export async function openRaftLog(options: RaftLogOptions): Promise<RaftLog> {
   const host = new EntryAccess(options.cacheBytesMax ?? cacheBytesMaxDefault);
   const recovered = await recover({ ...options, segmentBytes, host });
   const log = new RaftLog(options, recovered, host);
-  await log.settle(recovered);
+  await log.finishRecovery(recovered);
   return log;
 }
 
@@ -139,10 +139,10 @@ export class RaftLog {
       },
     });
     host.onDamagedEntry = (group, index) => {
-      if (this.#refusal() !== null || this.#groups.get(group.groupId) !== group) return;
+      if (this.#writeError() !== null || this.#groups.get(group.groupId) !== group) return;
       options.logger.error({ group: group.groupId, index }, 'raft log entry failed its checksum');
       this.#markDamaged(group);
-      this.#watcher?.damaged(group.groupId);
+      this.#watcher?.reportCorruption(group.groupId);
       this.#writer.kick();
     };
     this.#collector = new Collector({
@@ -155,11 +155,11 @@ export class RaftLog {
       rewrite: (group, entries) => this.#rewrite(group, entries),
       onDamagedEntry: host.onDamagedEntry,
     });
-    host.failure = () => this.#refusal();
+    host.failure = () => this.#writeError();
   }
 
   /** Completes recovery by persisting the damage marks and recycling obsolete segments. */
-  async settle(recovered: Recovered): Promise<void> {
+  async finishRecovery(recovered: Recovered): Promise<void> {
     for (const group of this.#groups.values()) if (group.damaged) this.#markDamaged(group);
     if (this.damaged.size > 0) await this.#writer.flush();
     for (const segment of recovered.obsolete) await this.#files.recycle(segment);
@@ -173,8 +173,8 @@ export class RaftLog {
    * @throws RaftLogError failed, closed
    */
   take(records: readonly LogRecord[]): boolean {
-    const refusal = this.#refusal();
-    if (refusal !== null) throw refusal;
+    const rejection = this.#writeError();
+    if (rejection !== null) throw rejection;
     let bytes = 0;
     let hasEntries = false;
     for (const record of records) {
@@ -246,7 +246,7 @@ export class RaftLog {
     return {
       groups: this.#groups.size,
       segments: table.list.length,
-      diskBytes: table.sizeBytes + (writer.ahead?.sizeBytes ?? 0) + this.#files.bytesBesides,
+      diskBytes: table.sizeBytes + (writer.nextSegment?.sizeBytes ?? 0) + this.#files.bytesBesides,
       /** The upper limit of diskBytes. */
       diskBytesMax: this.#hardMaxBytes,
       /** True if the log is filling up. The owner should reject proposals and force compaction. */
@@ -276,7 +276,7 @@ export class RaftLog {
     return (this.#closing ??= this.#shutDown());
   }
 
-  #refusal(): Error | null {
+  #writeError(): Error | null {
     if (this.#writer.failure !== null) return this.#writer.failure;
     return this.#closing === null ? null : new RaftLogError('closed', 'the Raft log is closed');
   }
@@ -353,7 +353,7 @@ export class RaftLog {
     const batch = this.#writer.reserve(recordBytesMax(entries));
     const address = this.#beginRecord(group, batch, entries[0]?.index ?? 0, entries.length, group.lastIndex());
     for (const entry of entries) {
-      group.place(entry.index, putEntry(this.#host.buffer, group.groupId, entry), entry.data.length, entry.term);
+      group.setLocation(entry.index, putEntry(this.#host.buffer, group.groupId, entry), entry.data.length, entry.term);
     }
     group.moveAnchor(address);
   }
@@ -379,7 +379,7 @@ export class RaftLog {
     await this.#writer.close();
     // After a failure, skip the file operations. The next recovery determines what the files contain.
     if (this.#writer.failure === null) await this.#files.close();
-    await this.#writer.ahead?.file?.close();
+    await this.#writer.nextSegment?.file?.close();
     for (const segment of this.#host.table.list) await segment.file?.close();
   }
 }

@@ -123,13 +123,13 @@ function termAt(b: Buffer, at: number): number {
   return high === 0 ? u32(b, at + 9) : u32(b, at + 9) + high * 2 ** 32;
 }
 
-function entryTypeOf(value: number): EntryType | null {
+function toEntryType(value: number): EntryType | null {
   return value === 0 || value === 1 || value === 2 ? value : null;
 }
 
 /** Returns a copy of the entry at `at` without verifying it. Use it only for bytes this process wrote. */
 export function copyEntry(b: Buffer, at: number, index: number): LogEntry {
-  const type = entryTypeOf(b[at + 8] ?? -1);
+  const type = toEntryType(b[at + 8] ?? -1);
   assert(type !== null, 'entry type in memory is valid');
   const length = u32(b, at + 4);
   const start = at + entryHeaderBytes;
@@ -141,7 +141,7 @@ export function copyEntry(b: Buffer, at: number, index: number): LogEntry {
 /** Verifies and returns the entry at `at`, or null on a mismatch. Its data is a view into `b`. */
 export function checkEntry(b: Buffer, at: number, groupId: number, index: number, length: number): LogEntry | null {
   if (at < 0 || at + entryHeaderBytes + length > b.length || b.readUInt32LE(at + 4) !== length) return null;
-  const type = entryTypeOf(b[at + 8] ?? -1);
+  const type = toEntryType(b[at + 8] ?? -1);
   if (type === null) return null;
   const start = at + entryHeaderBytes;
   const entry: LogEntry = { term: termAt(b, at), index, type, data: b.subarray(start, start + length) };
@@ -250,7 +250,7 @@ function decodeEntries(r: RecordReader, state: DecodedState, sink: RecordSink): 
     if (r.at + entryHeaderBytes > r.end) return false;
     const { at, b } = r;
     const length = u32(b, at + 4);
-    if (length > r.end - at - entryHeaderBytes || entryTypeOf(b[at + 8] ?? -1) === null) return false;
+    if (length > r.end - at - entryHeaderBytes || toEntryType(b[at + 8] ?? -1) === null) return false;
     sink.entry(state.first + i, termAt(b, at), length, at);
     r.at = at + entryHeaderBytes + length;
   }

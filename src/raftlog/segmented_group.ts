@@ -8,7 +8,7 @@ import { LogBuffer } from './segments/log_buffer.js';
 import { SegmentTable } from './segments/segment.js';
 import { blockSlots, SlotPool } from './segments/slot_pool.js';
 
-export interface WantedEntry {
+export interface EntryLocation {
   readonly group: SegmentedGroup;
   readonly index: number;
   readonly address: number;
@@ -16,9 +16,9 @@ export interface WantedEntry {
 }
 
 /** The result of reading a wanted entry. `entry` is null if it failed its checksum. */
-export type FoundEntry = WantedEntry & { readonly entry: LogEntry | null };
+export type FoundEntry = EntryLocation & { readonly entry: LogEntry | null };
 
-function endOf(wanted: WantedEntry): number {
+function endAddress(wanted: EntryLocation): number {
   return wanted.address + entryHeaderBytes + wanted.length;
 }
 
@@ -26,18 +26,18 @@ function endOf(wanted: WantedEntry): number {
  * Splits the wanted entries into runs that take one read each. Relocated entries may be anywhere in the log,
  * so a lower address starts a new run.
  */
-export function planReads(wanted: readonly WantedEntry[], table: SegmentTable): WantedEntry[][] {
-  const runs: WantedEntry[][] = [];
-  let run: WantedEntry[] = [];
+export function planReads(wanted: readonly EntryLocation[], table: SegmentTable): EntryLocation[][] {
+  const runs: EntryLocation[][] = [];
+  let run: EntryLocation[] = [];
   for (const next of wanted) {
     const first = run[0];
     const last = run.at(-1);
     const joins =
       first !== undefined &&
       last !== undefined &&
-      next.address >= endOf(last) &&
-      next.address - endOf(last) <= readGapBytesMax &&
-      endOf(next) - first.address <= readBytesMax &&
+      next.address >= endAddress(last) &&
+      next.address - endAddress(last) <= readGapBytesMax &&
+      endAddress(next) - first.address <= readBytesMax &&
       table.find(next.address) === table.find(first.address);
     if (!joins) {
       run = [];
@@ -49,10 +49,10 @@ export function planReads(wanted: readonly WantedEntry[], table: SegmentTable): 
 }
 
 /** Reads one run. The entries' data are views into one buffer, which holds little else. */
-export async function readRun(run: readonly WantedEntry[], table: SegmentTable): Promise<FoundEntry[]> {
+export async function readRun(run: readonly EntryLocation[], table: SegmentTable): Promise<FoundEntry[]> {
   const first = must(run[0], 'first entry of a run');
   const segment = must(table.find(first.address), 'segment of a wanted entry');
-  const bytes = await segment.read(first.address, endOf(must(run.at(-1), 'last entry of a run')) - first.address);
+  const bytes = await segment.read(first.address, endAddress(must(run.at(-1), 'last entry of a run')) - first.address);
   return run.map((w) => ({
     ...w,
     entry: checkEntry(bytes, w.address - first.address, w.group.groupId, w.index, w.length),
@@ -98,9 +98,9 @@ export class LoadedEntries {
     for (const entry of entries) bytes += entry.data.length;
     const range: LoadedRange = { groupId, first, addresses, entries, bytes };
     this.#ranges.push(range);
-    const ofGroup = this.#byGroup.get(groupId);
-    if (ofGroup === undefined) this.#byGroup.set(groupId, [range]);
-    else ofGroup.unshift(range);
+    const groupRanges = this.#byGroup.get(groupId);
+    if (groupRanges === undefined) this.#byGroup.set(groupId, [range]);
+    else groupRanges.unshift(range);
     this.bytes += bytes;
     while (this.bytes > this.#bytesMax && this.#ranges.length > 1) this.#forgetOldest();
   }
@@ -108,9 +108,9 @@ export class LoadedEntries {
   #forgetOldest(): void {
     const range = must(this.#ranges.shift(), 'oldest range');
     this.bytes -= range.bytes;
-    const ofGroup = must(this.#byGroup.get(range.groupId), 'ranges of a group');
-    if (ofGroup.length === 1) this.#byGroup.delete(range.groupId);
-    else ofGroup.splice(ofGroup.indexOf(range), 1);
+    const groupRanges = must(this.#byGroup.get(range.groupId), 'ranges of a group');
+    if (groupRanges.length === 1) this.#byGroup.delete(range.groupId);
+    else groupRanges.splice(groupRanges.indexOf(range), 1);
   }
 }
 
@@ -184,7 +184,7 @@ export class SegmentedGroup {
   term(index: number): number | 'compacted' | 'unavailable' {
     if (index === this.baseIndex) return this.baseTerm;
     if (index < this.baseIndex) return 'compacted';
-    return index > this.lastIndex() ? 'unavailable' : this.#slots.term(this.#slotOf(index));
+    return index > this.lastIndex() ? 'unavailable' : this.#slots.term(this.#slotAt(index));
   }
 
   /** Returns entries from memory, or `pending` if the first one is only on disk and needs load(). */
@@ -194,7 +194,7 @@ export class SegmentedGroup {
     const out: LogEntry[] = [];
     let bytes = 0;
     for (let index = lo; index < hi; index++) {
-      const slot = this.#slotOf(index);
+      const slot = this.#slotAt(index);
       bytes += this.#slots.length(slot);
       if (bytes > maxBytes && out.length > 0) break;
       const entry = this.#host.cachedEntry(this, index, this.#slots.address(slot));
@@ -208,12 +208,12 @@ export class SegmentedGroup {
   async load(lo: number, hi: number, maxBytes: number): Promise<void> {
     const failure = this.#host.failure();
     if (failure !== null) throw failure;
-    const wanted: WantedEntry[] = [];
+    const wanted: EntryLocation[] = [];
     let bytes = 0;
     for (let index = lo; index < hi; index++) {
-      const address = this.addressOf(index);
+      const address = this.entryAddress(index);
       if (address === undefined) throw new RaftLogError('entriesGone', `entry ${index} is not in the log`);
-      const length = this.dataLengthOf(index);
+      const length = this.dataLength(index);
       bytes += length;
       if (wanted.length > 0 && bytes > Math.min(maxBytes, loadedBytesMax)) break;
       if (wanted.length >= loadEntriesMax) break;
@@ -224,13 +224,13 @@ export class SegmentedGroup {
   }
 
   /** Returns the entry's address, or undefined if the log has no such entry. */
-  addressOf(index: number): number | undefined {
+  entryAddress(index: number): number | undefined {
     if (index <= this.baseIndex || index > this.lastIndex()) return undefined;
-    return this.#slots.address(this.#slotOf(index));
+    return this.#slots.address(this.#slotAt(index));
   }
 
-  dataLengthOf(index: number): number {
-    return this.#slots.length(this.#slotOf(index));
+  dataLength(index: number): number {
+    return this.#slots.length(this.#slotAt(index));
   }
 
   /** Adds the entry after the last one. */
@@ -240,9 +240,9 @@ export class SegmentedGroup {
     this.#host.table.addLive(address, length + entryHeaderBytes);
   }
 
-  place(index: number, address: number, length: number, term: number): void {
+  setLocation(index: number, address: number, length: number, term: number): void {
     assert(index > this.baseIndex && index <= this.lastIndex(), 'entry is within the log');
-    const slot = this.#slotOf(index);
+    const slot = this.#slotAt(index);
     this.#release(slot);
     this.#slots.set(slot, address, length, term);
     this.#dataBytes += length;
@@ -252,7 +252,7 @@ export class SegmentedGroup {
   truncate(lastIndex: number): void {
     const kept = Math.max(0, lastIndex - this.baseIndex);
     if (kept >= this.#count) return;
-    for (let index = this.baseIndex + kept + 1; index <= this.lastIndex(); index++) this.#release(this.#slotOf(index));
+    for (let index = this.baseIndex + kept + 1; index <= this.lastIndex(); index++) this.#release(this.#slotAt(index));
     this.#count = kept;
     if (kept === 0) this.#head = 0;
     const blocksKept = Math.ceil((this.#head + kept) / blockSlots);
@@ -296,7 +296,7 @@ export class SegmentedGroup {
   /** Marks all entries as missing during recovery, because a later batch of this group was lost. */
   forgetEntries(): void {
     for (let index = this.baseIndex + 1; index <= this.lastIndex(); index++) {
-      const slot = this.#slotOf(index);
+      const slot = this.#slotAt(index);
       this.#release(slot);
       this.#slots.set(slot, missing, 0, 0);
     }
@@ -304,7 +304,7 @@ export class SegmentedGroup {
 
   hasMissing(): boolean {
     for (let index = this.baseIndex + 1; index <= this.lastIndex(); index++) {
-      if (this.#slots.address(this.#slotOf(index)) === missing) return true;
+      if (this.#slots.address(this.#slotAt(index)) === missing) return true;
     }
     return false;
   }
@@ -317,19 +317,19 @@ export class SegmentedGroup {
   /** Calls `visit` for each entry whose address is in [start, end). */
   eachEntryIn(start: number, end: number, visit: (index: number, address: number) => void): void {
     for (let index = this.baseIndex + 1; index <= this.lastIndex(); index++) {
-      const address = this.#slots.address(this.#slotOf(index));
+      const address = this.#slots.address(this.#slotAt(index));
       if (address >= start && address < end) visit(index, address);
     }
   }
 
-  async #loadRun(run: readonly WantedEntry[]): Promise<void> {
+  async #loadRun(run: readonly EntryLocation[]): Promise<void> {
     // The group may have changed while the previous run was being read.
-    const current = run.filter((w) => this.addressOf(w.index) === w.address);
+    const current = run.filter((w) => this.entryAddress(w.index) === w.address);
     if (current.length === 0) return;
     const found = await readRun(current, this.#host.table);
     const entries: LogEntry[] = [];
     for (const { index, address, entry } of found) {
-      if (entry === null && this.addressOf(index) === address) {
+      if (entry === null && this.entryAddress(index) === address) {
         this.#host.onDamagedEntry(this, index);
         throw new RaftLogError('entryDamaged', `group ${this.groupId}: entry ${index} failed its checksum`);
       }
@@ -340,7 +340,7 @@ export class SegmentedGroup {
     this.#host.loaded.add(this.groupId, entries, addresses);
   }
 
-  #slotOf(index: number): number {
+  #slotAt(index: number): number {
     const at = this.#head + index - this.baseIndex - 1;
     return must(this.#blocks[Math.floor(at / blockSlots)], 'block') + (at % blockSlots);
   }
@@ -368,7 +368,7 @@ export class SegmentedGroup {
   }
 
   #dropFront(count: number): void {
-    for (let n = 1; n <= count; n++) this.#release(this.#slotOf(this.baseIndex + n));
+    for (let n = 1; n <= count; n++) this.#release(this.#slotAt(this.baseIndex + n));
     this.#head += count;
     this.#count -= count;
     if (this.#head < blockSlots) return;

@@ -1,5 +1,5 @@
-import type { Admission, Credentials } from '../access/authenticator.js';
-import type { KeyspaceRights, Rights } from '../access/rights.js';
+import type { AuthResult, Credentials } from '../access/authenticator.js';
+import type { KeyspacePermissions, Permissions } from '../access/permissions.js';
 import type { Identity } from '../base/identity.js';
 import type { Logger } from '../base/logger.js';
 import type { Runtime } from '../base/runtime.js';
@@ -38,7 +38,7 @@ export interface Front {
   /** The time at which the port opened, in milliseconds since the Unix epoch. */
   readonly sinceMs: number;
   /** Authenticates a caller and returns its current permissions. */
-  readonly admit: (caller: Credentials) => Admission;
+  readonly admit: (caller: Credentials) => AuthResult;
 }
 
 export interface TransactionPart {
@@ -77,7 +77,7 @@ export abstract class RedisSession implements RedisCaller {
   credentials: Credentials;
   readonly #identity: Identity;
   /** The credentials and permissions against which the subscriptions were last authorized. */
-  #listensWith: { readonly credentials: Credentials; readonly rights: Rights | null };
+  #listensWith: { readonly credentials: Credentials; readonly rights: Permissions | null };
 
   constructor(front: Front, id: number, identity: Identity) {
     this.front = front;
@@ -127,10 +127,10 @@ export abstract class RedisSession implements RedisCaller {
    * Returns the client's permissions, or null if it is unrestricted.
    * @throws RedisError NOAUTH
    */
-  rights(): KeyspaceRights | null {
-    const { error, rights } = this.front.admit(this.credentials);
+  rights(): KeyspacePermissions | null {
+    const { error, permissions } = this.front.admit(this.credentials);
     if (error !== undefined) throw new RedisError('NOAUTH Authentication required.');
-    return rights === null ? null : rights.in(this.front.client.keyspaceId);
+    return permissions === null ? null : permissions.forKeyspace(this.front.client.keyspaceId);
   }
 
   /** @throws RedisError NOPERM */
@@ -163,12 +163,13 @@ export abstract class RedisSession implements RedisCaller {
   protected mayListen(): boolean {
     const { credentials, subscriptions } = this;
     const listensWith = this.#listensWith;
-    const { error, rights } = this.front.admit(credentials);
+    const { error, permissions } = this.front.admit(credentials);
     if (error !== undefined) return false;
     // A change of permissions creates a new object, so the same object needs no second check.
-    if (rights === null || (rights === listensWith.rights && credentials === listensWith.credentials)) return true;
-    this.#listensWith = { credentials, rights };
-    const { read } = rights.in(this.front.client.keyspaceId);
+    if (permissions === null || (permissions === listensWith.rights && credentials === listensWith.credentials))
+      return true;
+    this.#listensWith = { credentials, rights: permissions };
+    const { read } = permissions.forKeyspace(this.front.client.keyspaceId);
     const names = [...subscriptions.channel.values(), ...subscriptions.shard.values()];
     return names.every((name) => read.has(name)) && (subscriptions.pattern.size === 0 || read.isAll);
   }

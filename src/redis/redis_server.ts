@@ -1,13 +1,13 @@
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
-import type { Admission, Credentials } from '../access/authenticator.js';
+import type { AuthResult, Credentials } from '../access/authenticator.js';
 import type { Logger } from '../base/logger.js';
 import { type Runtime, within } from '../base/runtime.js';
 import { KeyspaceOpener, type KeyspaceOptions } from '../client/open_keyspace.js';
 import { lingerMs } from '../transport/limits.js';
 import { withPort } from '../transport/port/host_port.js';
 import { SocketServer } from '../transport/port/socket_server.js';
-import { identityOfSocket, refusalOn, type ServerTls } from '../transport/port/tls_acceptor.js';
+import { getSocketIdentity, checkPeerCertificate, type ServerTls } from '../transport/port/tls_acceptor.js';
 import { TlsDialler } from '../tls/tls_dialler.js';
 import { Channels } from './channels.js';
 import { commands } from './commands/index.js';
@@ -40,7 +40,7 @@ export interface RedisServerOptions {
   readonly redirects: boolean;
   /** Returns the active cluster version as the store knows it. It decides which row formats may be written. */
   readonly clusterVersion: () => number;
-  readonly admit: (caller: Credentials) => Admission;
+  readonly admit: (caller: Credentials) => AuthResult;
   /** Expiry times are computed with its wall clock, which must be the cluster time. */
   readonly runtime: Runtime;
   /** Resolves when that time is known. Clients wait until then. */
@@ -93,7 +93,7 @@ export class RedisServer {
    */
   async close(): Promise<void> {
     const { runtime } = this.#options;
-    const closed = this.#server.refuse();
+    const closed = this.#server.reject();
     this.#waiters?.close();
     const sent = [...this.#connections].map(([connection, socket]) => {
       connection.finish();
@@ -108,7 +108,7 @@ export class RedisServer {
   }
 
   async #accept(socket: Socket): Promise<void> {
-    const refusal = refusalOn(socket, this.#options.tls);
+    const refusal = checkPeerCertificate(socket, this.#options.tls);
     if (refusal !== null) {
       // A socket with unread input never closes, and neither does one whose client keeps its side open.
       socket.resume().end(`-NOAUTH ${refusal}\r\n`);
@@ -118,7 +118,7 @@ export class RedisServer {
     }
     const front = await this.#front;
     if (socket.destroyed) return;
-    const connection = new Connection(front, this.#nextId++, socket, identityOfSocket(socket));
+    const connection = new Connection(front, this.#nextId++, socket, getSocketIdentity(socket));
     this.#connections.set(connection, socket);
     socket.allowHalfOpen = true;
     socket.on('data', (chunk: Buffer) => connection.receive(chunk));

@@ -2,11 +2,11 @@ import { type ClientHttp2Session, connect as connectHttp2, constants, type Incom
 import { connect, type Socket } from 'node:net';
 import { frameBytesMax } from '../base/limits.js';
 import type { Runtime, TimerHandle } from '../base/runtime.js';
-import { messageOf } from '../base/thrown.js';
-import { reasonOfError, type TlsDialler } from '../tls/tls_dialler.js';
+import { errorMessage } from '../base/thrown.js';
+import { describeError, type TlsDialler } from '../tls/tls_dialler.js';
 import type { Dial, Headers, RpcChannel, RpcMethod, RpcStream, StreamHandlers, UnaryOptions } from './channel.js';
 import { RpcError } from './channel.js';
-import { framed, MessageParser, parseStatus, type GrpcStatus } from './grpc_format.js';
+import { frameMessage, MessageParser, parseStatus, type GrpcStatus } from './grpc_format.js';
 import {
   closeGraceMs,
   connectAttemptMs,
@@ -58,7 +58,7 @@ class GrpcChannel implements RpcChannel {
       let reply: Reply | null = null;
       const call = this.#present().call(method, options.headers, {
         message: (message) => (reply = message),
-        over: ({ code, message }) => {
+        onStatus: ({ code, message }) => {
           timer.cancel();
           if (code !== 0) reject(new RpcError(code === unimplemented ? 'unimplemented' : 'failed', message));
           else if (reply === null) reject(new RpcError('failed', 'the server sent an empty response'));
@@ -99,13 +99,13 @@ class GrpcChannel implements RpcChannel {
     return this.#present().call(method, headers, {
       message: (reply) => handlers.frame(reply),
       drained: () => handlers.drained?.(),
-      over: ({ code, message }) => handlers.closed(code === 0 ? 'the other side ended the stream' : message),
+      onStatus: ({ code, message }) => handlers.closed(code === 0 ? 'the other side ended the stream' : message),
     });
   }
 
   /** Returns the current connection, replacing it first if it no longer accepts calls. */
   #present(): Connection {
-    if (this.#connection !== null && (this.#closed || !this.#connection.isSpent)) return this.#connection;
+    if (this.#connection !== null && (this.#closed || !this.#connection.isExhausted)) return this.#connection;
     this.#connection?.close();
     this.#connection = new Connection(this.#address, this.#runtime, this.#tls);
     if (this.#closed) this.#connection.close();
@@ -120,7 +120,7 @@ interface CallHandlers<Reply> {
   message(reply: Reply): void;
   drained?(): void;
   /** Called once, unless the call was cancelled. */
-  over(status: GrpcStatus): void;
+  onStatus(status: GrpcStatus): void;
 }
 
 interface Call {
@@ -144,7 +144,7 @@ class Connection {
   readonly #runtime: ChannelRuntime;
   readonly #socket: Socket;
   readonly #session: ClientHttp2Session;
-  #settleReady: (problem: string | null) => void = () => undefined;
+  #resolveReady: (problem: string | null) => void = () => undefined;
   #state: 'connecting' | 'open' | 'draining' | 'destroyed' = 'connecting';
   #reason: string | null = null;
   /** For each open call, the function that reports its end. */
@@ -157,7 +157,7 @@ class Connection {
   constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null) {
     this.#address = address;
     this.#runtime = runtime;
-    this.ready = new Promise((resolve) => (this.#settleReady = resolve));
+    this.ready = new Promise((resolve) => (this.#resolveReady = resolve));
     const isAddress = URL.canParse(`http://${address}`);
     if (!isAddress) this.#reason = 'its address is not host:port';
     // Nothing listens on port 0, so a malformed address (from a member list, for example) fails like a
@@ -167,14 +167,14 @@ class Connection {
     const port = Number(url.port === '' ? 80 : url.port);
     this.#socket = tls === null ? connect({ host, port, noDelay: true }) : tls.connect(host, port);
     // The session reports a failure only after the socket has closed, and not at all once it is destroyed.
-    this.#socket.on('error', (error) => this.#destroy(reasonOfError(error)));
+    this.#socket.on('error', (error) => this.#destroy(describeError(error)));
     this.#socket.once('close', () => this.#destroy('the connection was closed'));
     this.#session = connectHttp2(url, {
       createConnection: () => this.#socket,
       settings: { enablePush: false, initialWindowSize: receiveWindowBytes },
     });
     this.#schedule(connectAttemptMs, () => this.#destroy(`${connectAttemptMs} ms without an answer`));
-    this.#session.on('error', (error: Error) => this.#destroy(reasonOfError(error)));
+    this.#session.on('error', (error: Error) => this.#destroy(describeError(error)));
     this.#session.once('connect', () => {
       // Node.js also emits this event on a destroyed session.
       if (!this.#session.destroyed) this.#session.setLocalWindowSize(receiveWindowBytes);
@@ -185,7 +185,7 @@ class Connection {
   }
 
   /** True if new calls need a new connection. */
-  get isSpent(): boolean {
+  get isExhausted(): boolean {
     return this.#state === 'draining' || this.#session.closed || this.#session.destroyed;
   }
 
@@ -199,16 +199,16 @@ class Connection {
     headers: Headers | undefined,
     handlers: CallHandlers<Reply>,
   ): Call {
-    let isOver = false;
+    let isFinished = false;
     let status: GrpcStatus | null = null;
     const end = (): void => {
-      if (isOver) return;
-      isOver = true;
-      handlers.over(status ?? { code: unavailable, message: this.#reason ?? 'the other side aborted the call' });
+      if (isFinished) return;
+      isFinished = true;
+      handlers.onStatus(status ?? { code: unavailable, message: this.#reason ?? 'the other side aborted the call' });
     };
-    if (this.isSpent) {
+    if (this.isExhausted) {
       this.#runtime.nextTurn(end);
-      return { write: () => true, end: () => undefined, cancel: () => void (isOver = true) };
+      return { write: () => true, end: () => undefined, cancel: () => void (isFinished = true) };
     }
     const stream = this.#session.request({
       ...headers,
@@ -219,7 +219,7 @@ class Connection {
     });
     const parser = new MessageParser(frameBytesMax);
     const deliver = (reply: Reply): void => {
-      if (!isOver) handlers.message(reply);
+      if (!isFinished) handlers.message(reply);
     };
     const learn = (received: IncomingHttpHeaders): void => void (status ??= parseStatus(received));
     this.#calls.add(end);
@@ -227,19 +227,19 @@ class Connection {
     stream.on('response', learn);
     stream.on('trailers', learn);
     stream.on('error', (error: Error) => {
-      status ??= { code: unavailable, message: this.#reason ?? reasonOfError(error) };
+      status ??= { code: unavailable, message: this.#reason ?? describeError(error) };
     });
     stream.on('drain', () => {
-      if (!isOver) handlers.drained?.();
+      if (!isFinished) handlers.drained?.();
     });
     stream.on('data', (chunk: Buffer) => {
-      if (isOver) return;
+      if (isFinished) return;
       let replies: Reply[] = [];
       try {
         replies = parser.push(chunk).map(responseDeserialize);
       } catch (error) {
         // The peer does not use this protocol.
-        status = { code: unavailable, message: messageOf(error) };
+        status = { code: unavailable, message: errorMessage(error) };
         stream.close(constants.NGHTTP2_CANCEL);
         end();
       }
@@ -256,10 +256,10 @@ class Connection {
       if (this.#state === 'draining' && this.#calls.size === 0) this.#destroy('the connection was closed');
     });
     return {
-      write: (message) => isOver || stream.writableEnded || stream.write(framed(message)),
-      end: (message) => stream.end(framed(message)),
+      write: (message) => isFinished || stream.writableEnded || stream.write(frameMessage(message)),
+      end: (message) => stream.end(frameMessage(message)),
       cancel: () => {
-        isOver = true;
+        isFinished = true;
         stream.close(constants.NGHTTP2_CANCEL);
       },
     };
@@ -269,7 +269,7 @@ class Connection {
     if (this.#state !== 'connecting') return;
     this.#state = 'open';
     this.#schedulePing();
-    this.#settleReady(null);
+    this.#resolveReady(null);
   }
 
   /** Accepts no more calls, and destroys the connection once the open ones have ended. */
@@ -289,7 +289,7 @@ class Connection {
     this.#reason ??= reason;
     this.#timer?.cancel();
     this.#session.destroy();
-    this.#settleReady(`no connection to ${this.#address}: ${this.#reason}`);
+    this.#resolveReady(`no connection to ${this.#address}: ${this.#reason}`);
     // This may be a callback of the session's native code, which still uses the socket.
     this.#runtime.nextTurn(() => {
       this.#socket.destroy();

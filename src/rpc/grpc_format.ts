@@ -1,13 +1,13 @@
 import type { IncomingHttpHeaders } from 'node:http2';
 
 /** The header of a message is a one-byte compression flag, always 0 here, and a four-byte length. */
-const headBytes = 5;
+const headerBytes = 5;
 
-export function framed(message: Buffer): Buffer {
-  const bytes = Buffer.allocUnsafe(headBytes + message.length);
+export function frameMessage(message: Buffer): Buffer {
+  const bytes = Buffer.allocUnsafe(headerBytes + message.length);
   bytes.writeUInt8(0, 0);
   bytes.writeUInt32BE(message.length, 1);
-  message.copy(bytes, headBytes);
+  message.copy(bytes, headerBytes);
   return bytes;
 }
 
@@ -17,7 +17,7 @@ export class MessageParser {
   #chunks: Buffer[] = [];
   #length = 0;
   /** The size of the next message including its header, or only the header size until that has arrived. */
-  #wanted = headBytes;
+  #neededBytes = headerBytes;
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
@@ -28,17 +28,17 @@ export class MessageParser {
     this.#chunks.push(chunk);
     this.#length += chunk.length;
     const messages: Buffer[] = [];
-    while (this.#length >= this.#wanted) {
+    while (this.#length >= this.#neededBytes) {
       let bytes = this.#chunks.length === 1 ? chunk : Buffer.concat(this.#chunks, this.#length);
-      while (bytes.length >= headBytes) {
+      while (bytes.length >= headerBytes) {
         const messageBytes = bytes.readUInt32BE(1);
         if (bytes.readUInt8(0) !== 0) throw new Error('received a compressed message, but compression is not enabled');
         if (messageBytes > this.#bytesMax) throw new Error(`a message of ${messageBytes} bytes exceeds the size limit`);
-        this.#wanted = headBytes + messageBytes;
-        if (bytes.length < this.#wanted) break;
-        messages.push(bytes.subarray(headBytes, this.#wanted));
-        bytes = bytes.subarray(this.#wanted);
-        this.#wanted = headBytes;
+        this.#neededBytes = headerBytes + messageBytes;
+        if (bytes.length < this.#neededBytes) break;
+        messages.push(bytes.subarray(headerBytes, this.#neededBytes));
+        bytes = bytes.subarray(this.#neededBytes);
+        this.#neededBytes = headerBytes;
       }
       this.#chunks = bytes.length === 0 ? [] : [bytes];
       this.#length = bytes.length;

@@ -3,11 +3,11 @@ import { ClusterState } from '../../placement/state/cluster_state.js';
 import type { KeyspaceRecord } from '../../placement/state/state_records.js';
 import { restoreRow } from '../../placement/state/rows.js';
 import { StoredCatalog } from '../../store/placement/stored_catalog.js';
-import { confStateOf } from '../../store/shard/descriptor.js';
-import { messageOf } from '../base/thrown.js';
+import { toConfState } from '../../store/shard/descriptor.js';
+import { errorMessage } from '../base/thrown.js';
 import type { PlacementPolicy } from '../gen/skerry/v1/admin.js';
 import type { Partitioning, Shard } from '../gen/skerry/v1/meta.js';
-import { generationOf, type PlacementCopy } from './stopped_placement.js';
+import { getGeneration, type PlacementCopy } from './stopped_placement.js';
 import type { StoppedStore } from './stopped_store.js';
 
 export interface CatalogKeyspace {
@@ -34,12 +34,12 @@ export async function findLatestCatalog(
       const catalog = await new StoredCatalog(engine).read();
       if (catalog === null) continue;
       const { generation, index, rows } = catalog;
-      if (latest !== null && (generation - generationOf(latest.state) || index - latest.index) <= 0) continue;
+      if (latest !== null && (generation - getGeneration(latest.state) || index - latest.index) <= 0) continue;
       const state = new ClusterState();
       for (const { key, value = [] } of rows) restoreRow(state, Buffer.from(key), Buffer.from(value));
       latest = { state, index };
     } catch (error) {
-      warn(`${source.path}: its list of keyspaces cannot be read: ${messageOf(error)}`);
+      warn(`${source.path}: its list of keyspaces cannot be read: ${errorMessage(error)}`);
     }
   }
   return latest?.state ?? null;
@@ -62,7 +62,7 @@ export function listKeyspaces(
     const names = new Set([...keyspaces.values()].map(({ name }) => name));
     let name = `keyspace-${keyspaceId}`;
     while (names.has(name)) name += '-salvaged';
-    const policy = plainRules(confStateOf(shard).voters.length);
+    const policy = plainRules(toConfState(shard).voters.length);
     keyspaces.set(keyspaceId, { keyspaceId, name, partitioning, policy, isReady: true });
     warn(`the name and policy of keyspace ${keyspaceId} are unknown, so it is saved as ${name}`);
   }

@@ -20,7 +20,7 @@ import type { ClusterState } from '../../placement/state/cluster_state.js';
 import { backupNames, newBackupName, type SavedKeyspace, writeManifest } from '../backup/manifest.js';
 import { type LocationOptions, openLocation } from '../backup/open_target.js';
 import type { Runtime } from '../base/runtime.js';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import { EngineError } from '../engine/engine.js';
 import { findLatestCatalog, listKeyspaces } from './catalog.js';
 import { byProgress, type ReplayedReplica, replayShards } from './replay_shards.js';
@@ -116,7 +116,7 @@ class SalvageRun {
       throw differentClusters('the stores', 'placement');
     const replayed = await this.#replay();
     const latest = await findLatestCatalog(placement, this.#stores, this.#warn);
-    const replicas = inOrderOfPreference(replayed, latest);
+    const replicas = sortByPreference(replayed, latest);
     const shards = replicas.map(({ machine }) => machine.shard);
     const catalog = listKeyspaces(latest, shards, this.#warn);
     const keyspaces: SavedKeyspace[] = [];
@@ -152,7 +152,7 @@ class SalvageRun {
         // The data is intact, and another machine can read it.
         if (error instanceof EngineError && error.code === 'unsupported')
           throw new SalvageError('UNREADABLE', `${source.path}: ${error.message}`);
-        this.#warn(`${source.path} is skipped: ${messageOf(error)}`);
+        this.#warn(`${source.path} is skipped: ${errorMessage(error)}`);
       }
     }
     const [first] = this.#stores;
@@ -171,7 +171,7 @@ class SalvageRun {
       let hasFailed = false;
       for (const [at, store] of this.#stores.entries()) {
         if (unwritable.has(store)) continue;
-        const failure = await store.engine.sync().then(() => null, messageOf);
+        const failure = await store.engine.sync().then(() => null, errorMessage);
         if (failure === null) continue;
         this.#warn(`${store.source.path}: its Raft log cannot be applied: ${failure}`);
         const reopened = await StoppedStore.open(store.source, this.#workPath, this.#options.runtime);
@@ -189,9 +189,10 @@ class SalvageRun {
  * Prefers intact replicas, and among those the most advanced. A store that was removed from the cluster comes
  * last, because `skerry recover` may have replaced the history of its shards.
  */
-function inOrderOfPreference(replicas: readonly ReplayedReplica[], placement: ClusterState | null): ReplayedReplica[] {
+function sortByPreference(replicas: readonly ReplayedReplica[], placement: ClusterState | null): ReplayedReplica[] {
   const isRemoved = ({ store }: ReplayedReplica): boolean => placement?.wasRemoved(store.source.id) === true;
-  const rank = (replica: ReplayedReplica): number => (replica.damage === null ? 0 : 2) + (isRemoved(replica) ? 1 : 0);
+  const rank = (replica: ReplayedReplica): number =>
+    (replica.corruption === null ? 0 : 2) + (isRemoved(replica) ? 1 : 0);
   return replicas
     .map((replica) => (isRemoved(replica) ? { ...replica, lag: 'its store was removed from the cluster' } : replica))
     .sort((a, b) => rank(a) - rank(b) || byProgress(a, b));

@@ -14,7 +14,7 @@ export const replayPageEntries = 1_024;
 export const replayBacklogBytes = 16 * 1024 * 1024;
 
 /** The locks that one settle step resolves. It is far below the limit on the items of a command. */
-export const settlementsPerStep = 256;
+export const resolutionsPerStep = 256;
 
 /** The limits of the session table in directory format 1. Replay must use the values of that release. */
 export const format1SessionsMax = 4_096;

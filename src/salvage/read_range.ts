@@ -1,5 +1,5 @@
 import { scanBytesMax } from '../base/limits.js';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import { type Engine, EngineError, type Row } from '../engine/engine.js';
 import type { RowRange } from '../engine/keys.js';
 import { keyAfter } from '../engine/scan_options.js';
@@ -32,7 +32,7 @@ export async function readRange(
     return;
   }
   const { engine, source } = replica.store;
-  const unprepared = await engineFailureOf(sink.prepare(replica));
+  const unprepared = await catchEngineError(sink.prepare(replica));
   const deliver = (rows: readonly Row[]): Promise<void> => sink.rows(replica, rows);
   const stop = unprepared === null ? await scan(engine, range, false, deliver) : { at: range.start, error: unprepared };
   const readUpTo = stop?.at ?? range.end;
@@ -41,7 +41,7 @@ export async function readRange(
   const rest = { start: stop.at, end: range.end };
   // A backward scan that meets no corruption contradicts the forward scan, so none of the rest is trusted.
   const resumeAt = (unprepared === null ? (await scan(engine, rest, true))?.at : null) ?? range.end;
-  const failure = `${source.path}: ${messageOf(stop.error)}`;
+  const failure = `${source.path}: ${errorMessage(stop.error)}`;
   const gapEnd = resumeAt.compare(stop.at) > 0 ? resumeAt : keyAfter(stop.at);
   await readRange({ start: stop.at, end: gapEnd }, others, sink, failure);
   if (gapEnd.compare(range.end) < 0) await readRange({ start: gapEnd, end: range.end }, [replica, ...others], sink);
@@ -59,7 +59,7 @@ async function scan(
   let { start, end } = range;
   for (let limit = salvagePageRows; ;) {
     const reading = engine.scan({ start, end, limit, maxBytes: scanBytesMax, reverse });
-    const error = await engineFailureOf(reading);
+    const error = await catchEngineError(reading);
     if (error !== null) {
       if (limit === 1) return { at: reverse ? end : start, error };
       // A page that meets corruption returns none of its rows, so smaller pages get closer to it.
@@ -75,7 +75,7 @@ async function scan(
   }
 }
 
-async function engineFailureOf(call: Promise<unknown>): Promise<EngineError | null> {
+async function catchEngineError(call: Promise<unknown>): Promise<EngineError | null> {
   try {
     await call;
     return null;

@@ -21,7 +21,7 @@ const ignore = (): undefined => undefined;
 export class ReplayHost implements ShardHost<ShardStateMachine> {
   readonly storeId: number;
   readonly engine: Engine;
-  readonly hints = new TtlIndex();
+  readonly ttlIndex = new TtlIndex();
   readonly loading = pLimit(1);
   readonly merges = new Merges(this);
   readonly repairs: RepairHost<ShardStateMachine>;
@@ -53,7 +53,7 @@ export class ReplayHost implements ShardHost<ShardStateMachine> {
       runtime,
       logger: silentLogger,
       retryHeld: () => finish(null),
-      damaged: () => finish(new Error('its rows are corrupt')),
+      onCorruption: () => finish(new Error('its rows are corrupt')),
       fatal: (error) => finish(toError(error)),
     });
     this.repairs = {

@@ -1,4 +1,4 @@
-import { confStateOf, epochOf } from '../../store/shard/descriptor.js';
+import { toConfState, getEpoch } from '../../store/shard/descriptor.js';
 import { type CommitPoint, findCommitPoint } from './commit_point.js';
 import type { StoppedReplica, StoppedStore } from './stopped_store.js';
 
@@ -12,7 +12,7 @@ export interface ReplayedReplica extends StoppedReplica {
  * Orders replicas with overlapping ranges, the most advanced first. Epochs order those of different shards.
  */
 export function byProgress({ machine: a }: StoppedReplica, { machine: b }: StoppedReplica): number {
-  const [first, second] = [epochOf(a.shard), epochOf(b.shard)];
+  const [first, second] = [getEpoch(a.shard), getEpoch(b.shard)];
   const byEpoch = second.version - first.version || second.confVer - first.confVer;
   return byEpoch || b.applied.term - a.applied.term || b.applied.index - a.applied.index;
 }
@@ -64,7 +64,7 @@ function findCommitPoints(replicas: readonly StoppedReplica[]): Map<StoppedRepli
   for (const group of shards.values()) {
     const latest = group.reduce((a, b) => (byProgress(a, b) <= 0 ? a : b));
     const logs = new Map(group.map(({ machine, log }) => [machine.replicaId, log]));
-    const point = findCommitPoint(logs, confStateOf(latest.machine.shard));
+    const point = findCommitPoint(logs, toConfState(latest.machine.shard));
     for (const replica of group) points.set(replica, point);
   }
   return points;

@@ -5,7 +5,7 @@ import { EntryType } from '../raft/message.js';
 import { noStamp } from '../wire/entry_codec.js';
 import { encodeWriteCommand } from '../wire/kv_codec.js';
 import { emptyBytes } from '../wire/reader.js';
-import { settlementsPerStep } from './limits.js';
+import { resolutionsPerStep } from './limits.js';
 import type { ReplayedReplica } from './replay_shards.js';
 
 /** The numbers of unfinished transactions, by their outcome. */
@@ -32,7 +32,7 @@ export class TransactionResolver {
     this.#replicas = replicas;
     for (const { machine } of replicas) {
       for (const { lock } of machine.locks.all()) {
-        if (isCommitRecord(lock)) this.#revisions.set(nameOf(lock.id), lock.revision);
+        if (isCommitRecord(lock)) this.#revisions.set(transactionKey(lock.id), lock.revision);
       }
     }
   }
@@ -52,9 +52,9 @@ export class TransactionResolver {
     for (const { key, lock } of machine.locks.all()) {
       // Commit records and locks that only protect reads leave no trace in a backup.
       if (lock.write === undefined) continue;
-      const revision = this.#revisions.get(nameOf(lock.id)) ?? 0;
+      const revision = this.#revisions.get(transactionKey(lock.id)) ?? 0;
       const uncommitted = this.#hasCurrentPrimary(lock) ? 'rolledBack' : 'undetermined';
-      this.#outcomes.set(nameOf(lock.id), revision > 0 ? 'committed' : uncommitted);
+      this.#outcomes.set(transactionKey(lock.id), revision > 0 ? 'committed' : uncommitted);
       settlements.push({ id: lock.id, key: machine.shardKeys.userKey(key), revision });
     }
     // The source of a prepared merge accepts no writes, so a state machine without the merge applies them.
@@ -63,8 +63,8 @@ export class TransactionResolver {
     const shard = { ...machine.shard, merge: undefined };
     const writable = new ShardStateMachine(store.host, { ...state, shard, phase: 'normal' });
     const entry = { ...applied, type: EntryType.EntryNormal, data: emptyBytes };
-    for (let at = 0; at < settlements.length; at += settlementsPerStep) {
-      const bytes = encodeSettleStep(settlements.slice(at, at + settlementsPerStep));
+    for (let at = 0; at < settlements.length; at += resolutionsPerStep) {
+      const bytes = encodeSettleStep(settlements.slice(at, at + resolutionsPerStep));
       await store.apply(writable, entry, { commands: [{ kind: 'write', bytes }], stamp: noStamp });
     }
   }
@@ -72,7 +72,7 @@ export class TransactionResolver {
   #hasCurrentPrimary({ primaryKey }: Lock): boolean {
     const key = this.#replicas[0]?.machine.shardKeys.engineKey(Buffer.from(primaryKey)) ?? emptyBytes;
     const primary = this.#replicas.find(({ machine }) => machine.shardKeys.contains(key));
-    return primary?.lag === null && primary.damage === null;
+    return primary?.lag === null && primary.corruption === null;
   }
 }
 
@@ -81,7 +81,7 @@ function isCommitRecord({ primaryKey }: Lock): boolean {
   return primaryKey.length === 0;
 }
 
-function nameOf(id: TransactionId | undefined): string {
+function transactionKey(id: TransactionId | undefined): string {
   return `${id?.sessionId ?? 0}/${id?.number ?? 0}`;
 }
 

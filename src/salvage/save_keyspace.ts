@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto';
-import { epochOf } from '../../store/shard/descriptor.js';
+import { getEpoch } from '../../store/shard/descriptor.js';
 import type { BackupTarget } from '../backup/backup_target.js';
 import { packEntries, type SavedEntry, writeChunk } from '../backup/chunk.js';
 import type { SavedKeyspace, SavedShard } from '../backup/manifest.js';
 import type { Row } from '../engine/engine.js';
-import { encodedKeyOf, type RowRange } from '../engine/keys.js';
+import { toEncodedKey, type RowRange } from '../engine/keys.js';
 import { PlacementPolicy } from '../gen/skerry/v1/admin.js';
 import { Partitioning } from '../gen/skerry/v1/meta.js';
-import { isExpired, revisionOf } from '../wire/row_codec.js';
+import { isExpired, readRevision } from '../wire/row_codec.js';
 import type { CatalogKeyspace } from './catalog.js';
 import { salvageChunkBytes } from './limits.js';
 import { type PlannedRange, planRanges } from './range_plan.js';
@@ -91,11 +91,11 @@ class KeyspaceWriter implements RangeSink {
   async write(range: PlannedRange): Promise<void> {
     if (this.#planned === null || this.#planned.replicas[0] !== range.replicas[0]) {
       await this.finishChunk();
-      this.#shard = { start: encodedKeyOf(range.start).toString('base64'), end: '', revision: 0, chunks: [] };
+      this.#shard = { start: toEncodedKey(range.start).toString('base64'), end: '', revision: 0, chunks: [] };
       this.shards.push(this.#shard);
     }
     this.#planned = range;
-    this.#shard.end = encodedKeyOf(range.end).toString('base64');
+    this.#shard.end = toEncodedKey(range.end).toString('base64');
     await readRange(range, range.replicas, this);
   }
 
@@ -109,8 +109,8 @@ class KeyspaceWriter implements RangeSink {
     for (const { key, value } of rows) {
       const row = store.format.toRow(value);
       if (isExpired(row, machine.timeUs)) continue;
-      shard.revision = Math.max(shard.revision, revisionOf(row));
-      this.#pending.push({ key: encodedKeyOf(key), row });
+      shard.revision = Math.max(shard.revision, readRevision(row));
+      this.#pending.push({ key: toEncodedKey(key), row });
       this.#pendingBytes += key.length + row.length;
       this.#entries++;
       if (this.#pendingBytes >= salvageChunkBytes) await this.finishChunk();
@@ -118,12 +118,12 @@ class KeyspaceWriter implements RangeSink {
   }
 
   covered(range: RowRange, replica: ReplayedReplica): void {
-    const { machine, store, damage, lag } = replica;
+    const { machine, store, corruption, lag } = replica;
     const origin = { shardId: machine.shardId, storeId: store.source.id };
-    const { version } = epochOf(machine.shard);
-    const isOutdated = this.#planned?.replicas.some((other) => epochOf(other.machine.shard).version > version);
+    const { version } = getEpoch(machine.shard);
+    const isOutdated = this.#planned?.replicas.some((other) => getEpoch(other.machine.shard).version > version);
     const behind = lag ?? (isOutdated === true ? 'it has missed a split or a merge' : null);
-    if (damage !== null) this.#report(range, { ...origin, status: 'corrupt', reason: damage });
+    if (corruption !== null) this.#report(range, { ...origin, status: 'corrupt', reason: corruption });
     else this.#report(range, { ...origin, status: behind === null ? 'complete' : 'behind', reason: behind ?? '' });
   }
 
@@ -151,12 +151,12 @@ class KeyspaceWriter implements RangeSink {
 
   #report({ start, end }: RowRange, outcome: Pick<SalvagedRange, 'status' | 'reason' | 'shardId' | 'storeId'>): void {
     const { name: keyspace, partitioning } = this.#keyspace;
-    const [endKey, entries] = [encodedKeyOf(end), this.#entries];
+    const [endKey, entries] = [toEncodedKey(end), this.#entries];
     this.#entries = 0;
     const last = this.ranges.at(-1);
     const isSameOrigin = last?.shardId === outcome.shardId && last.storeId === outcome.storeId;
     if (isSameOrigin && last.status === outcome.status)
       Object.assign(last, { endKey, entries: last.entries + entries });
-    else this.ranges.push({ keyspace, partitioning, startKey: encodedKeyOf(start), endKey, ...outcome, entries });
+    else this.ranges.push({ keyspace, partitioning, startKey: toEncodedKey(start), endKey, ...outcome, entries });
   }
 }

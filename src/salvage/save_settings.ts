@@ -4,7 +4,7 @@ import type { BackupTarget } from '../backup/backup_target.js';
 import { writeChunk } from '../backup/chunk.js';
 import type { Manifest } from '../backup/manifest.js';
 import { saveMetadata } from '../backup/saved_settings.js';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import { AccessRules } from '../gen/skerry/v1/access.js';
 import type { CatalogKeyspace } from './catalog.js';
 import type { StoppedStore } from './stopped_store.js';
@@ -24,7 +24,7 @@ export async function saveSettings(
       const stored = AccessRules.decode(Buffer.from(row ?? []));
       if (stored.version > rules.version) rules = stored;
     } catch (error) {
-      warn(`${source.path}: its access rules cannot be read: ${messageOf(error)}`);
+      warn(`${source.path}: its access rules cannot be read: ${errorMessage(error)}`);
     }
   }
   const access = {

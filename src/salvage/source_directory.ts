@@ -44,7 +44,7 @@ const memberIdentity = z.object({
 /** Identifies a directory by its identity file. @throws SalvageError */
 export function identifyDirectory(path: string): SourceDirectory {
   const identity = readIdentity(path);
-  const source = { ...identity, path, fingerprint: fingerprintOf(identity) };
+  const source = { ...identity, path, fingerprint: computeFingerprint(identity) };
   const pid = (source.kind === 'store' ? findDirectoryHolder(path) : null) ?? findEngineHolder(source.enginePath);
   if (pid !== null) throw new SalvageError('IN_USE', `${path} is in use by process ${pid}: stop it first`);
   return source;
@@ -52,13 +52,15 @@ export function identifyDirectory(path: string): SourceDirectory {
 
 /** Detects a server that this machine cannot see, such as one in another container. @throws SalvageError */
 export function checkUnchanged({ path, fingerprint, ...paths }: SourceDirectory): void {
-  if (fingerprintOf(paths) === fingerprint) return;
+  if (computeFingerprint(paths) === fingerprint) return;
   throw new SalvageError('IN_USE', `${path} changed while it was read: stop its server, and run the command again`);
 }
 
 /** Rejects an output path inside a source directory. @throws SalvageError */
 export function checkOutside(output: string, sources: readonly SourceDirectory[]): void {
-  const inside = sources.find(({ path }) => `${realPathOf(output)}${sep}`.startsWith(`${realPathOf(path)}${sep}`));
+  const inside = sources.find(({ path }) =>
+    `${resolveRealPath(output)}${sep}`.startsWith(`${resolveRealPath(path)}${sep}`),
+  );
   if (inside === undefined) return;
   throw new SalvageError('INVALID', `${output} is inside the data directory ${inside.path}: choose another path`);
 }
@@ -103,7 +105,7 @@ function parseFile<T>(path: string, schema: z.ZodType<T>): T {
   }
 }
 
-function fingerprintOf({ enginePath, logPath }: Pick<SourceDirectory, 'enginePath' | 'logPath'>): string {
+function computeFingerprint({ enginePath, logPath }: Pick<SourceDirectory, 'enginePath' | 'logPath'>): string {
   const folders = [enginePath, logPath].filter((one) => existsSync(one));
   const files = folders.flatMap((folder) => readdirSync(folder).map((name) => join(folder, name)));
   return files
@@ -117,7 +119,7 @@ function fingerprintOf({ enginePath, logPath }: Pick<SourceDirectory, 'enginePat
 
 /** Returns a process that has the engine's lock file open. Placement members have no other lock. */
 function findEngineHolder(enginePath: string): number | null {
-  const lock = realPathOf(join(enginePath, 'LOCK'));
+  const lock = resolveRealPath(join(enginePath, 'LOCK'));
   for (const pid of ifVisible(() => readdirSync('/proc')) ?? []) {
     if (!/^\d+$/.test(pid)) continue;
     const descriptors = ifVisible(() => readdirSync(`/proc/${pid}/fd`)) ?? [];
@@ -137,7 +139,7 @@ function ifVisible<T>(read: () => T): T | null {
 }
 
 /** Resolves the symbolic links in the part of a path that exists. */
-function realPathOf(path: string): string {
+function resolveRealPath(path: string): string {
   const absolute = resolve(path);
-  return existsSync(absolute) ? realpathSync(absolute) : join(realPathOf(dirname(absolute)), basename(absolute));
+  return existsSync(absolute) ? realpathSync(absolute) : join(resolveRealPath(dirname(absolute)), basename(absolute));
 }

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { must } from '../base/assert.js';
 import { silentLogger } from '../base/logger.js';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import type { LogEntry } from '../raft/message.js';
 import {
   decodeSegmentHeader,
@@ -12,8 +12,14 @@ import {
   segmentSeed,
 } from '../raftlog/format.js';
 import { NodeDisk, openReadOnly } from '../raftlog/node_disk.js';
-import { scanLog, whatIsMissing } from '../raftlog/opening/log_scan.js';
-import { EntryAccess, planReads, readRun, type SegmentedGroup, type WantedEntry } from '../raftlog/segmented_group.js';
+import { scanLog, describeMissing } from '../raftlog/opening/log_scan.js';
+import {
+  EntryAccess,
+  planReads,
+  readRun,
+  type SegmentedGroup,
+  type EntryLocation,
+} from '../raftlog/segmented_group.js';
 import { Segment } from '../raftlog/segments/segment.js';
 import { format1LogVersion, format1SegmentSeed } from './format1/codec.js';
 import { replayPageEntries } from './limits.js';
@@ -58,7 +64,7 @@ export class StoppedLog {
     try {
       await log.#scan(directory);
     } catch (error) {
-      log.problems.push(`the Raft log cannot be read: ${messageOf(error)}`);
+      log.problems.push(`the Raft log cannot be read: ${errorMessage(error)}`);
     }
     return log;
   }
@@ -88,7 +94,7 @@ export class StoppedLog {
   }
 
   /** The position before the first entry of a group, or null if the log has no such group. */
-  startOf(groupId: number): StoppedLogPosition | null {
+  startPosition(groupId: number): StoppedLogPosition | null {
     const group = this.#groups.get(groupId);
     return group === undefined ? null : { index: group.baseIndex, term: group.baseTerm };
   }
@@ -104,7 +110,7 @@ export class StoppedLog {
     if (this.#segments.length === 0) throw new Error('it has no segments');
     const scanned = await scanLog(this.#segments, this.#access, silentLogger);
     scanned.replay.finish();
-    const missing = whatIsMissing(scanned);
+    const missing = describeMissing(scanned);
     if (missing !== null) this.problems.push(`the Raft log is incomplete: ${missing}`);
     this.#groups = scanned.replay.groups;
     this.#hasAllGroups = this.problems.length === 0 && scanned.replay.lossCount === 0;
@@ -130,10 +136,10 @@ export class StoppedLog {
   async *#entries(group: SegmentedGroup, first: number, last: number): AsyncIterable<LogEntry> {
     const { table } = this.#access;
     for (let from = first; from <= last; from += replayPageEntries) {
-      const wanted: WantedEntry[] = [];
+      const wanted: EntryLocation[] = [];
       for (let index = from; index <= Math.min(last, from + replayPageEntries - 1); index++) {
-        const address = must(group.addressOf(index), 'the address of an entry');
-        wanted.push({ group, index, address, length: group.dataLengthOf(index) });
+        const address = must(group.entryAddress(index), 'the address of an entry');
+        wanted.push({ group, index, address, length: group.dataLength(index) });
       }
       for (const run of planReads(wanted, table)) {
         for (const { index, entry } of await readRun(run, table)) {

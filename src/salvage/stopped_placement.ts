@@ -2,7 +2,7 @@ import { PlacementStateMachine } from '../../placement/group/placement_state_mac
 import type { ClusterState } from '../../placement/state/cluster_state.js';
 import { decodeCommand } from '../../placement/state/command_codec.js';
 import type { PlacementCommand } from '../../placement/state/commands.js';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import { type ConfState, EntryType } from '../raft/message.js';
 import { decodeEntryPayload } from '../wire/entry_codec.js';
 import { findCommitPoint } from './commit_point.js';
@@ -48,7 +48,7 @@ export async function readPlacementState(
       for (const problem of log.problems) warn(`${source.path}: ${problem}`);
       await loadMember(source, log, workPath).then(
         (member) => members.push(member),
-        (error: unknown) => warn(`${source.path} is skipped: ${messageOf(error)}`),
+        (error: unknown) => warn(`${source.path} is skipped: ${errorMessage(error)}`),
       );
     }
     return members.length === 0 ? null : await replayMembers(members, warn);
@@ -62,7 +62,7 @@ async function loadMember(source: SourceDirectory, log: StoppedLog, workPath: st
   try {
     if (lostRows !== null) throw new Error('a rebuild of its engine lost rows');
     const { state, applied: recorded } = await PlacementStateMachine.load(engine);
-    const applied = recorded ?? log.startOf(placementGroupId);
+    const applied = recorded ?? log.startPosition(placementGroupId);
     if (applied === null) throw new Error('it has no placement state');
     return {
       source,
@@ -82,8 +82,8 @@ async function replayMembers(all: readonly StoppedMember[], warn: (text: string)
     throw new SalvageError('INVALID', 'the placement members belong to different clusters: pass those of one cluster');
   }
   // A recovery of the placement service starts a new log, which supersedes those of earlier generations.
-  const newest = Math.max(...all.map(({ state }) => generationOf(state)));
-  const members = all.filter(({ state }) => generationOf(state) === newest);
+  const newest = Math.max(...all.map(({ state }) => getGeneration(state)));
+  const members = all.filter(({ state }) => getGeneration(state) === newest);
   const latest = members.reduce((a, b) => (a.applied.index >= b.applied.index ? a : b));
   const unknown = { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };
   const point = findCommitPoint(new Map(members.map(({ source, log }) => [source.id, log])), latest.conf ?? unknown);
@@ -104,7 +104,7 @@ async function replayMembers(all: readonly StoppedMember[], warn: (text: string)
   return { state, index: lastIndex };
 }
 
-export function generationOf(state: ClusterState): number {
+export function getGeneration(state: ClusterState): number {
   return state.metaRecord.generation ?? 0;
 }
 

@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { confStateOf } from '../../store/shard/descriptor.js';
+import { toConfState } from '../../store/shard/descriptor.js';
 import { decodeReplicaRecord, initialPosition } from '../../store/shard/replica_records.js';
 import { SessionTable } from '../../store/shard/session_table.js';
 import { ShardStateMachine } from '../../store/shard/shard_state_machine.js';
@@ -7,9 +7,9 @@ import { installShardSnapshot, rowsIn } from '../../store/snapshots/shard_snapsh
 import { LockTable } from '../../store/transactions/lock_table.js';
 import { must } from '../base/assert.js';
 import type { Runtime } from '../base/runtime.js';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import type { Engine, Row } from '../engine/engine.js';
-import { keyedRanges, replicaRange, type RowRange, sessionRange, shardIdOfReplicaKey } from '../engine/keys.js';
+import { keyedRanges, replicaRange, type RowRange, sessionRange, readShardId } from '../engine/keys.js';
 import { type ReplicaRecord, ReplicaState } from '../gen/skerry/v1/kv.js';
 import type { Shard } from '../gen/skerry/v1/meta.js';
 import { hostLimits } from '../multiraft/limits.js';
@@ -32,7 +32,7 @@ export interface StoppedReplica {
   readonly machine: ShardStateMachine;
   readonly log: ReplicaLog;
   /** Why some of its rows may be absent or wrong, or null. Such a replica is read only as a last resort. */
-  damage: string | null;
+  corruption: string | null;
   /** Why it cannot apply its next entry, or null. */
   blocker: string | null;
 }
@@ -57,7 +57,7 @@ export class StoppedStore {
     try {
       for await (const { key, value } of rowsIn(store.engine, replicaRange())) {
         const record = decodeReplicaRecord(Buffer.from(value));
-        if (record.state === ReplicaState.TOMBSTONE) store.#tombstones.add(shardIdOfReplicaKey(key));
+        if (record.state === ReplicaState.TOMBSTONE) store.#tombstones.add(readShardId(key));
         else if (record.state !== ReplicaState.UNINITIALIZED) await store.#load(record);
       }
       return store;
@@ -79,7 +79,7 @@ export class StoppedStore {
 
   /** The replicas that have rows, except those that a merge has absorbed. */
   replicas(): StoppedReplica[] {
-    return [...this.#replicas.values()].filter((replica) => replica.damage !== null || this.#isHosted(replica));
+    return [...this.#replicas.values()].filter((replica) => replica.corruption !== null || this.#isHosted(replica));
   }
 
   /**
@@ -88,7 +88,7 @@ export class StoppedStore {
    */
   async replay(replica: StoppedReplica, lastIndex: number): Promise<boolean> {
     const { machine, log } = replica;
-    if (replica.damage !== null || !this.#isHosted(replica) || machine.applied.index >= lastIndex) return false;
+    if (replica.corruption !== null || !this.#isHosted(replica) || machine.applied.index >= lastIndex) return false;
     const before = machine.applied.index;
     replica.blocker = null;
     try {
@@ -99,7 +99,7 @@ export class StoppedStore {
         else if (!(await this.#applyEntry(replica, entry))) break;
       }
     } catch (error) {
-      replica.blocker = messageOf(error);
+      replica.blocker = errorMessage(error);
     }
     return machine.applied.index > before;
   }
@@ -148,7 +148,7 @@ export class StoppedStore {
       this.host.add(machine);
       this.#add(machine, null);
     } catch (error) {
-      this.#add(new ShardStateMachine(this.host, { ...state, sessions: new SessionTable() }), messageOf(error));
+      this.#add(new ShardStateMachine(this.host, { ...state, sessions: new SessionTable() }), errorMessage(error));
     }
   }
 
@@ -158,7 +158,7 @@ export class StoppedStore {
       const staged = await this.format.openStaged(join(this.source.path, 'staging', record.stagedFile));
       await installShardSnapshot(this.host, { ...record, shard, previous: null, taken: [] }, staged);
     } catch (cause) {
-      throw new Error(`it lost rows, or was installing a snapshot: ${messageOf(cause)}`, { cause });
+      throw new Error(`it lost rows, or was installing a snapshot: ${errorMessage(cause)}`, { cause });
     }
   }
 
@@ -168,12 +168,12 @@ export class StoppedStore {
     return lost !== null && ranges.some(({ start, end }) => start.compare(lost.end) < 0 && lost.start.compare(end) < 0);
   }
 
-  #add(machine: ShardStateMachine, damage: string | null): void {
+  #add(machine: ShardStateMachine, corruption: string | null): void {
     const { shardId, applied } = machine;
     const log = this.#tombstones.has(shardId)
       ? emptyLog(applied, false)
       : this.log.replicaLog(shardId, applied, applied.index === initialPosition.index);
-    this.#replicas.set(shardId, { store: this, machine, log, damage, blocker: null });
+    this.#replicas.set(shardId, { store: this, machine, log, corruption, blocker: null });
   }
 
   /** Returns false if the entry has to wait for another replica. */
@@ -203,7 +203,7 @@ export class StoppedStore {
 
 function applyMembershipChange(machine: ShardStateMachine, { index, term, data }: LogEntry): void {
   const change = must(decodeConfChange(data), 'a membership change that can be decoded');
-  const before = confStateOf(machine.shard);
+  const before = toConfState(machine.shard);
   if (machine.acceptConfChange(change)) machine.applyConfChange(index, term, change, confStateAfter(before, change));
   else machine.applyConfChange(index, term, null, before);
 }

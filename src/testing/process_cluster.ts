@@ -25,7 +25,7 @@ export class ProcessCluster extends Cluster {
   private constructor(cluster: LocalCluster) {
     super();
     this.#cluster = cluster;
-    this.stores = cluster.stores.map((server) => storeOf(server));
+    this.stores = cluster.stores.map((server) => toClusterStore(server));
   }
 
   /**
@@ -60,7 +60,7 @@ export class ProcessCluster extends Cluster {
   }
 }
 
-function storeOf(server: ServerProcess): ClusterStore {
+function toClusterStore(server: ServerProcess): ClusterStore {
   return {
     get id() {
       return server.ready.storeId ?? 0;

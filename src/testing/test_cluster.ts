@@ -43,7 +43,7 @@ export class TestCluster extends Cluster {
   readonly #cluster: MachineCluster;
   readonly #clients: ClientRuntime;
   /** The error of the first server that exited unexpectedly. */
-  #broken: Error | null = null;
+  #failure: Error | null = null;
 
   private constructor(clock: LiveClock, seed: number, stores: number) {
     super();
@@ -51,10 +51,10 @@ export class TestCluster extends Cluster {
     this.#clock = clock;
     const shape = { stores, placements: 1, clockDrift: 0, syncMs: 0, diskBytes };
     this.#cluster = new MachineCluster(clock, shape, seed, {
-      note: () => undefined,
-      unexpected: (error) => void (this.#broken ??= error),
+      log: () => undefined,
+      unexpected: (error) => void (this.#failure ??= error),
     });
-    this.#cluster.net.setWeather(0, 0, packetMs);
+    this.#cluster.net.setConditions(0, 0, packetMs);
     this.#clients = new ClientRuntime(clock, seed);
     this.stores = this.#cluster.stores.map((machine) => new TestStore(machine));
   }
@@ -83,7 +83,7 @@ export class TestCluster extends Cluster {
 
   get connection(): ConnectOptions {
     return {
-      placement: this.#cluster.around.placementAddresses,
+      placement: this.#cluster.environment.placementAddresses,
       runtime: this.#clients,
       dial: this.#cluster.net.rpc.dial(clientsName, this.#clients),
     };
@@ -100,7 +100,7 @@ export class TestCluster extends Cluster {
    * @throws SkerryError INVALID_ARGUMENT
    */
   partition(...groups: readonly (readonly PartitionMember[])[]): void {
-    const named = groups.map((group) => group.flatMap((member) => this.#namesOf(member)));
+    const named = groups.map((group) => group.flatMap((member) => this.#hostNames(member)));
     const all = named.flat();
     if (named.length < 2 || named.some((group) => group.length === 0) || new Set(all).size < all.length) {
       throw invalidArgument(
@@ -165,12 +165,12 @@ export class TestCluster extends Cluster {
     for (const machine of [...this.#cluster.stores, ...this.#cluster.placements]) machine.kill();
     // Clients that the test created itself may still be waiting for a deadline.
     this.#clock.unref();
-    if (this.#broken === null) return;
+    if (this.#failure === null) return;
     const message = `a simulated server exited unexpectedly; please report this with the seed ${this.seed}`;
-    throw new SkerryError('INTERNAL', message, { cause: this.#broken });
+    throw new SkerryError('INTERNAL', message, { cause: this.#failure });
   }
 
-  #namesOf(member: PartitionMember): string[] {
+  #hostNames(member: PartitionMember): string[] {
     if (member === 'clients') return [clientsName];
     if (member === 'placement') return this.#cluster.placements.map(({ name }) => name);
     const machine = this.#cluster.stores.find(({ storeId }) => storeId === member);

@@ -3,13 +3,13 @@ import type { TLSSocket } from 'node:tls';
 import type { Runtime } from '../base/runtime.js';
 
 /** Parses all certificates in a PEM text. @throws Error if one is malformed */
-export function certificatesIn(pem: string): X509Certificate[] {
+export function parseCertificates(pem: string): X509Certificate[] {
   const texts = pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
   return texts.map((text) => new X509Certificate(text));
 }
 
 /** The connections checked per event loop iteration after a revocation. Each takes under a millisecond. */
-const checkedPerTurn = 16;
+const checksPerTick = 16;
 
 /**
  * The set of revoked keys. Revocation applies to a key instead of a certificate, because a stolen key also
@@ -27,15 +27,15 @@ export class RevokedKeys {
 
   /** Replaces the set with the keys of the certificates in `pem`. @throws Error if one is malformed */
   revoke(pem: string): void {
-    this.#keys = new Set(certificatesIn(pem).map(keyOf));
-    if (this.#keys.size > 0) this.#endRevoked([...this.#open]);
+    this.#keys = new Set(parseCertificates(pem).map(publicKeyHash));
+    if (this.#keys.size > 0) this.#closeRevoked([...this.#open]);
   }
 
   /** @param certificate the peer's certificate, either parsed or as raw bytes */
   has(certificate: X509Certificate | Buffer | undefined): boolean {
     if (certificate === undefined || this.#keys.size === 0) return false;
     return this.#keys.has(
-      keyOf(certificate instanceof X509Certificate ? certificate : new X509Certificate(certificate)),
+      publicKeyHash(certificate instanceof X509Certificate ? certificate : new X509Certificate(certificate)),
     );
   }
 
@@ -45,15 +45,15 @@ export class RevokedKeys {
     socket.once('close', () => this.#open.delete(socket));
   }
 
-  #endRevoked(sockets: TLSSocket[]): void {
-    for (const socket of sockets.splice(0, checkedPerTurn)) {
+  #closeRevoked(sockets: TLSSocket[]): void {
+    for (const socket of sockets.splice(0, checksPerTick)) {
       if (!socket.destroyed && this.has(socket.getPeerX509Certificate())) socket.destroy();
     }
-    if (sockets.length > 0) this.#runtime.nextTurn(() => this.#endRevoked(sockets));
+    if (sockets.length > 0) this.#runtime.nextTurn(() => this.#closeRevoked(sockets));
   }
 }
 
-function keyOf({ publicKey }: X509Certificate): string {
+function publicKeyHash({ publicKey }: X509Certificate): string {
   return createHash('sha256')
     .update(publicKey.export({ type: 'spki', format: 'der' }))
     .digest('base64');

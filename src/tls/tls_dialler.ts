@@ -76,7 +76,7 @@ const causes: Readonly<Record<string, string>> = {
 };
 
 /** Returns a readable explanation of a connection error. */
-export function reasonOfError(error: Error): string {
+export function describeError(error: Error): string {
   // When several addresses of one name fail, the error has no message of its own.
   if (error instanceof AggregateError) return error.errors.map(String).join('; ');
   // This is reported as a read or a write error with different codes, so match the message.

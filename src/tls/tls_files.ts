@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { createSecureContext, DEFAULT_CIPHERS, type SecureContext, type SecureContextOptions } from 'node:tls';
 import { redactSecrets } from '../base/redact.js';
 import type { Runtime } from '../base/runtime.js';
-import { messageOf } from '../base/thrown.js';
+import { errorMessage } from '../base/thrown.js';
 import { type PemSource, readPem, TlsFilesError } from './pem_source.js';
 import { RevokedKeys } from './revoked_keys.js';
 
@@ -125,7 +125,7 @@ export class TlsFiles {
     try {
       this.revoked.revoke(text);
     } catch (error) {
-      throw new TlsFilesError(`cannot read a revoked certificate: ${messageOf(error)}`);
+      throw new TlsFilesError(`cannot read a revoked certificate: ${errorMessage(error)}`);
     }
     this.#revokedText = text;
   }
@@ -152,7 +152,7 @@ function loadMaterial(options: SecureContextOptions): TlsMaterial {
   } catch (error) {
     const isEncrypted = typeof key === 'string' && /BEGIN ENCRYPTED |Proc-Type: 4,ENCRYPTED/.test(key);
     const hint = isEncrypted ? `; the key is encrypted: ${passphrase === undefined ? 'set' : 'check'} passphrase` : '';
-    const cause = redactSecrets(messageOf(error));
+    const cause = redactSecrets(errorMessage(error));
     throw new TlsFilesError(`cannot load the certificate, key and CA certificates: ${cause}${hint}`);
   }
 }

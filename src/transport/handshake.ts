@@ -13,7 +13,7 @@ export interface HostIdentity {
   readonly raftTiming?: RaftTiming;
 }
 
-export interface HandshakeRefusal {
+export interface HandshakeRejection {
   /** A short code to search for in logs. */
   readonly reason: string;
   /** A readable description of what was expected and what was received. */
@@ -25,38 +25,38 @@ export function helloTo(self: HostIdentity, toId: number): Hello {
   return { clusterId, fromId, toId, incarnation, protocolVersion, raftTiming };
 }
 
-function refuse(reason: string, message: string): HandshakeRefusal {
+function reject(reason: string, message: string): HandshakeRejection {
   return { reason, message };
 }
 
 /** Validates the hello that a dialled host sent in reply. */
-export function checkAnswer(self: HostIdentity, peerId: number, hello: Hello | null): HandshakeRefusal | null {
+export function checkHelloReply(self: HostIdentity, peerId: number, hello: Hello | null): HandshakeRejection | null {
   if (hello !== null && hello.clusterId === self.clusterId && hello.fromId !== peerId) {
-    return refuse('hostMismatch', `dialled host ${peerId}, host ${hello.fromId} answered`);
+    return reject('hostMismatch', `dialled host ${peerId}, host ${hello.fromId} answered`);
   }
   return checkHello(self, hello);
 }
 
 /** Validates the hello of a host that opened an exchange stream to this host. */
-export function checkDialler(self: HostIdentity, hello: Hello | null): HandshakeRefusal | null {
-  const refusal = checkHello(self, hello);
-  if (refusal !== null || hello === null || hello.fromId < self.hostId) return refusal;
-  return refuse('wrongDirection', `host ${hello.fromId} dialled host ${self.hostId}, but the lower id dials`);
+export function checkDialler(self: HostIdentity, hello: Hello | null): HandshakeRejection | null {
+  const rejection = checkHello(self, hello);
+  if (rejection !== null || hello === null || hello.fromId < self.hostId) return rejection;
+  return reject('wrongDirection', `host ${hello.fromId} dialled host ${self.hostId}, but the lower id dials`);
 }
 
-export function checkHello(self: HostIdentity, hello: Hello | null): HandshakeRefusal | null {
-  if (hello === null) return refuse('helloMissing', 'the first frame has no hello');
+export function checkHello(self: HostIdentity, hello: Hello | null): HandshakeRejection | null {
+  if (hello === null) return reject('helloMissing', 'the first frame has no hello');
   const { clusterId, fromId, toId, raftTiming } = hello;
   const [from, own] = [`host ${fromId}`, `host ${self.hostId}`];
   if (clusterId !== self.clusterId) {
-    return refuse('clusterMismatch', `${from} belongs to cluster ${clusterId}, ${own} to cluster ${self.clusterId}`);
+    return reject('clusterMismatch', `${from} belongs to cluster ${clusterId}, ${own} to cluster ${self.clusterId}`);
   }
   if (hello.protocolVersion !== protocolVersion) {
     const message = `${from} speaks protocol version ${hello.protocolVersion}, ${own} version ${protocolVersion}`;
-    return refuse('protocolMismatch', message);
+    return reject('protocolMismatch', message);
   }
-  if (toId !== self.hostId) return refuse('hostMismatch', `${from} asked for host ${toId}, this is ${self.hostId}`);
-  if (fromId === 0 || fromId === self.hostId) return refuse('hostMismatch', `${from} cannot be a peer of ${own}`);
+  if (toId !== self.hostId) return reject('hostMismatch', `${from} asked for host ${toId}, this is ${self.hostId}`);
+  if (fromId === 0 || fromId === self.hostId) return reject('hostMismatch', `${from} cannot be a peer of ${own}`);
   const conflict = timingConflict(from, raftTiming, own, self.raftTiming);
-  return conflict === null ? null : refuse('timingMismatch', conflict);
+  return conflict === null ? null : reject('timingMismatch', conflict);
 }

@@ -56,7 +56,7 @@ export const reconnectDelays: DelayBounds = { firstMs: 50, maxMs: 500 };
 /**
  * The backoff after a rejected hello. A wrong cluster id or version is unlikely to be fixed within seconds.
  */
-export const refusedRetryMs = 5_000;
+export const rejectedRetryMs = 5_000;
 /** The time allowed from the start of a connection until the peer's hello arrives. */
 export const handshakeTimeoutMs = 2_000;
 /** How long a connection may be queued for its TLS handshake during a burst of connections. */
@@ -70,10 +70,10 @@ export const certificateChainMax = 5;
 /**
  * The file descriptors that clients may not use, as a fraction of the process limit and as a minimum count.
  */
-export const descriptorsKeptShare = 0.25;
-export const descriptorsKeptMin = 64;
+export const descriptorsReservedShare = 0.25;
+export const descriptorsReservedMin = 64;
 /** The minimum interval between warnings that connections are rejected for lack of file descriptors. */
-export const refusalLogMs = 60_000;
+export const rejectionLogMs = 60_000;
 /** The size limit for the first frame from an unidentified host, which is a hello or a snapshot header. */
 export const firstFrameBytesMax = 1024 * 1024;
 /**
@@ -82,7 +82,7 @@ export const firstFrameBytesMax = 1024 * 1024;
 export const unauthenticatedFrameBytesMax = 4 * 1024;
 
 /** The keepalive settings and the initial frame size limit for one end of a connection. */
-export interface Pace {
+export interface KeepaliveSettings {
   /** Each end sends something at least every two intervals. */
   readonly intervalMs: number;
   /** The peer is considered disconnected after this many intervals without a byte. */
@@ -91,15 +91,22 @@ export interface Pace {
 }
 
 /** Hosts time out after 0.7 s, which is shorter than any election timeout. */
-export const hostPace: Pace = { intervalMs: 100, silentIntervalsMax: 7, firstFrameBytesMax };
+export const hostKeepalive: KeepaliveSettings = { intervalMs: 100, silentIntervalsMax: 7, firstFrameBytesMax };
 /** The maximum time that a host needs to detect a silent peer. */
-export const silenceNoticedMs = hostPace.intervalMs * (hostPace.silentIntervalsMax + 1);
+export const silenceNoticedMs = hostKeepalive.intervalMs * (hostKeepalive.silentIntervalsMax + 1);
 /** A store times out its clients after 4 s. It has thousands, and their event loops may stall for longer. */
-export const clientPace: Pace = { intervalMs: 500, silentIntervalsMax: 8, firstFrameBytesMax: frameBytesMax };
+export const clientKeepalive: KeepaliveSettings = {
+  intervalMs: 500,
+  silentIntervalsMax: 8,
+  firstFrameBytesMax: frameBytesMax,
+};
 /** The settings for a client that has not presented a token yet. */
-export const unauthenticatedPace: Pace = { ...clientPace, firstFrameBytesMax: unauthenticatedFrameBytesMax };
+export const unauthenticatedKeepalive: KeepaliveSettings = {
+  ...clientKeepalive,
+  firstFrameBytesMax: unauthenticatedFrameBytesMax,
+};
 /** A client times out a store after 1.5 to 2 s, by which time other replicas have become leaders. */
-export const storePace: Pace = { ...clientPace, silentIntervalsMax: 3 };
+export const storeKeepalive: KeepaliveSettings = { ...clientKeepalive, silentIntervalsMax: 3 };
 
 /**
  * The memory budget for incomplete client frames across all connections. It holds at least two of the
@@ -161,7 +168,7 @@ assert(envelopeBytesMax <= outboxBytesMax, 'the outbox holds at least one envelo
 assert(valueBytesMax + keyBytesMax < snapshotChunkBytesMax, 'the largest row fits a chunk');
 assert(snapshotChunkBytesMax < frameBytesMax, 'a chunk fits a frame');
 assert(snapshotResumeWaitMs + handshakeTimeoutMs < snapshotParkedMs, 'a partial snapshot outlasts the sender wait');
-assert(2 * hostPace.intervalMs < silenceNoticedMs / 3, 'the silence timeout tolerates late pings');
+assert(2 * hostKeepalive.intervalMs < silenceNoticedMs / 3, 'the silence timeout tolerates late pings');
 assert(firstFrameBytesMax > 4 * keyBytesMax && firstFrameBytesMax <= frameBytesMax, 'a shard with its bounds fits');
 assert(unauthenticatedFrameBytesMax > 2 * tokenBytesMax, 'a token fits with its framing');
 assert(handshakeWaitMsMax * 2 <= handshakeTimeoutMs, 'a queued connection has time for its handshake');
@@ -170,4 +177,4 @@ assert(
   serverSilentIntervalsMax * serverKeepaliveTimeMs > serverKeepaliveTimeMs + serverKeepaliveTimeoutMs,
   'a client has the whole keepalive timeout to acknowledge a ping',
 );
-assert(reconnectDelays.maxMs * 2 <= refusedRetryMs, 'the backoff increases');
+assert(reconnectDelays.maxMs * 2 <= rejectedRetryMs, 'the backoff increases');

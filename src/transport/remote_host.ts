@@ -5,8 +5,8 @@ import { decodeEnvelope, encodeEnvelope, type Envelope } from '../wire/raft_code
 import { WireError } from '../wire/wire_error.js';
 import type { FrameStream, OpenStream, StreamClose } from './frames/frame_stream.js';
 import { newEnvelope, FrameQueue } from './frames/outbox.js';
-import { checkAnswer, helloTo, type HostIdentity, type HandshakeRefusal } from './handshake.js';
-import { handshakeTimeoutMs, refusedRetryMs, reconnectDelays } from './limits.js';
+import { checkHelloReply, helloTo, type HostIdentity, type HandshakeRejection } from './handshake.js';
+import { handshakeTimeoutMs, rejectedRetryMs, reconnectDelays } from './limits.js';
 import type { TransportHandlers } from './transport.js';
 
 export interface RemoteHostContext {
@@ -33,7 +33,7 @@ export interface PeerStats extends Readonly<typeof noTraffic> {
   readonly hostId: number;
   readonly connected: boolean;
   /** Why the handshake was last rejected, or null if it has not been rejected since it last succeeded. */
-  readonly refusal: string | null;
+  readonly rejection: string | null;
 }
 
 /**
@@ -65,7 +65,7 @@ export class RemoteHost {
   incarnation = 0;
   /** True from a write() that returned false until drained(). */
   #blocked = false;
-  #refusal: string | null = null;
+  #rejection: string | null = null;
   /** Ensures that an unreachable host is logged only once per outage. */
   #outageLogged = false;
   readonly #counts = { ...noTraffic };
@@ -135,7 +135,7 @@ export class RemoteHost {
   }
 
   stats(): PeerStats {
-    return { hostId: this.hostId, connected: this.#state === 'up', refusal: this.#refusal, ...this.#counts };
+    return { hostId: this.hostId, connected: this.#state === 'up', rejection: this.#rejection, ...this.#counts };
   }
 
   /** Handles a received frame. For an adopted stream, the transport's listener calls this. */
@@ -153,8 +153,8 @@ export class RemoteHost {
       return;
     }
     if (this.#state === 'dialling') {
-      const refusal = checkAnswer(this.#context.self, this.hostId, envelope.hello);
-      if (refusal !== null) this.#handleRefusal(refusal);
+      const rejection = checkHelloReply(this.#context.self, this.hostId, envelope.hello);
+      if (rejection !== null) this.#handleRejection(rejection);
       else this.#becomeUp(envelope);
     }
     this.#dispatch(envelope);
@@ -169,7 +169,7 @@ export class RemoteHost {
   handleClosed(stream: FrameStream, close: StreamClose): void {
     if (stream !== this.#stream) return;
     if (close.kind === 'refused' && this.#state === 'dialling') {
-      this.#handleRefusal({ reason: 'refusedByPeer', message: close.reason });
+      this.#handleRejection({ reason: 'refusedByPeer', message: close.reason });
       return;
     }
     if (this.#state === 'dialling') this.#logOutage(close.reason);
@@ -203,18 +203,18 @@ export class RemoteHost {
       if (envelope.messages.length > 0) handlers.messages(hostId, envelope.messages);
       for (const { id, payload } of envelope.forwards) handlers.forward(hostId, id, payload);
       for (const { id, payload } of envelope.forwardResponses) handlers.forwardResponse(hostId, id, payload);
-      for (const gone of envelope.gone) handlers.gone(hostId, gone);
+      for (const notice of envelope.gone) handlers.onRemoved(hostId, notice);
     });
   }
 
-  #handleRefusal(refusal: HandshakeRefusal): void {
-    this.#refusal = refusal.reason;
+  #handleRejection(rejection: HandshakeRejection): void {
+    this.#rejection = rejection.reason;
     this.#logger.error(
-      { reason: refusal.reason, detail: refusal.message, address: this.#address, retryMs: refusedRetryMs },
+      { reason: rejection.reason, detail: rejection.message, address: this.#address, retryMs: rejectedRetryMs },
       'the remote host rejected the handshake; check cluster id, host ids, addresses and Raft timing',
     );
     this.#drop();
-    this.#dialAfter(refusedRetryMs * (1 + this.#context.runtime.random() / 2));
+    this.#dialAfter(rejectedRetryMs * (1 + this.#context.runtime.random() / 2));
   }
 
   #becomeUp({ hello }: Envelope): void {
@@ -222,7 +222,7 @@ export class RemoteHost {
     this.#timer?.cancel();
     this.#state = 'up';
     this.incarnation = incarnation;
-    this.#refusal = null;
+    this.#rejection = null;
     this.#outageLogged = false;
     this.#failures = 0;
     this.#logger.info({ incarnation }, 'peer connected');

@@ -10,7 +10,7 @@ import { checkDialler, type HostIdentity } from './handshake.js';
 import { handshakeTimeoutMs, peersMax, snapshotBytesPerSecondDefault } from './limits.js';
 import { type PeerStats, RemoteHost, type RemoteHostContext } from './remote_host.js';
 import { Snapshots } from './snapshots/snapshots.js';
-import type { Beat, GoneNotice, SnapshotSource, TransportHandlers } from './transport.js';
+import type { HeartbeatBatch, RemovalNotice, SnapshotSource, TransportHandlers } from './transport.js';
 
 export interface StreamTransportOptions extends HostIdentity {
   readonly runtime: Runtime;
@@ -28,8 +28,8 @@ export class StreamTransport {
   readonly #peers = new Map<number, RemoteHost>();
   readonly #dirty = new Set<RemoteHost>();
   /** Addresses that were set before start(). */
-  readonly #early = new Map<number, string>();
-  readonly #greeting = new Set<FrameStream>();
+  readonly #pendingAddresses = new Map<number, string>();
+  readonly #handshaking = new Set<FrameStream>();
   readonly #context: RemoteHostContext;
   readonly #snapshots: Snapshots;
   readonly #deferred: (() => void)[] = [];
@@ -53,8 +53,8 @@ export class StreamTransport {
   start(handlers: TransportHandlers): void {
     assert(this.#handlers === null && !this.#closed, 'a transport starts once');
     this.#handlers = handlers;
-    for (const [hostId, address] of this.#early) this.setPeer(hostId, address);
-    this.#early.clear();
+    for (const [hostId, address] of this.#pendingAddresses) this.setPeer(hostId, address);
+    this.#pendingAddresses.clear();
   }
 
   /**
@@ -68,12 +68,12 @@ export class StreamTransport {
       this.#context.logger.error({ peer: hostId, address }, 'the address of a host is malformed; it is not dialled');
       return;
     }
-    if (this.#handlers === null) this.#early.set(hostId, address);
+    if (this.#handlers === null) this.#pendingAddresses.set(hostId, address);
     else this.#peer(hostId).setAddress(address);
   }
 
   removePeer(hostId: number): void {
-    this.#early.delete(hostId);
+    this.#pendingAddresses.delete(hostId);
     const peer = this.#peers.get(hostId);
     if (peer === undefined) return;
     this.#peers.delete(hostId);
@@ -89,7 +89,7 @@ export class StreamTransport {
     return this.#queue(hostId, (outbox, item) => outbox.addMessage(item), { groupId, message });
   }
 
-  sendBeat(hostId: number, beat: Beat): boolean {
+  sendBeat(hostId: number, beat: HeartbeatBatch): boolean {
     return this.#queue(hostId, (outbox, item) => outbox.addBeat(item), beat);
   }
 
@@ -101,8 +101,8 @@ export class StreamTransport {
     return this.#queue(hostId, (outbox, item) => outbox.addForward('forwardResponses', item), { id, payload });
   }
 
-  sendGone(hostId: number, gone: GoneNotice): boolean {
-    return this.#queue(hostId, (outbox, item) => outbox.addGone(item), gone);
+  sendRemovalNotice(hostId: number, notice: RemovalNotice): boolean {
+    return this.#queue(hostId, (outbox, item) => outbox.addRemovalNotice(item), notice);
   }
 
   /** Sends the messages queued during this turn, normally as one frame per host. */
@@ -131,8 +131,8 @@ export class StreamTransport {
   async close(): Promise<void> {
     this.#closed = true;
     this.#deferred.length = 0;
-    for (const stream of this.#greeting) stream.destroy();
-    this.#greeting.clear();
+    for (const stream of this.#handshaking) stream.destroy();
+    this.#handshaking.clear();
     for (const peer of this.#peers.values()) peer.close();
     this.#peers.clear();
     this.#dirty.clear();
@@ -141,25 +141,25 @@ export class StreamTransport {
 
   /** Handles an incoming envelope stream. Nothing is delivered until its hello has been accepted. */
   protected acceptExchange(stream: FrameStream): void {
-    if (this.#handlers === null || this.#closed || this.#greeting.size >= peersMax) {
+    if (this.#handlers === null || this.#closed || this.#handshaking.size >= peersMax) {
       stream.destroy();
       return;
     }
-    this.#greeting.add(stream);
+    this.#handshaking.add(stream);
     const timer = this.runtime.after(handshakeTimeoutMs, () => {
-      this.#greeting.delete(stream);
+      this.#handshaking.delete(stream);
       stream.destroy();
     });
     let peer: RemoteHost | null = null;
     stream.listen({
       frame: (bytes) => {
-        if (peer === null) peer = this.#greet(stream, bytes, timer);
+        if (peer === null) peer = this.#acceptHello(stream, bytes, timer);
         else peer.handleFrame(stream, bytes);
       },
       drained: () => peer?.handleDrained(stream),
       closed: (close) => {
         timer.cancel();
-        this.#greeting.delete(stream);
+        this.#handshaking.delete(stream);
         peer?.handleClosed(stream, close);
       },
     });
@@ -173,33 +173,33 @@ export class StreamTransport {
   /**
    * Validates the first frame of an incoming stream. Returns the peer, or null if the stream was rejected.
    */
-  #greet(stream: FrameStream, bytes: Buffer, timer: TimerHandle): RemoteHost | null {
+  #acceptHello(stream: FrameStream, bytes: Buffer, timer: TimerHandle): RemoteHost | null {
     timer.cancel();
-    this.#greeting.delete(stream);
+    this.#handshaking.delete(stream);
     let envelope: Envelope;
     try {
       envelope = decodeEnvelope(bytes);
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
-      return this.#refuse(stream, 'malformedHello', `the first frame is malformed: ${error.message}`);
+      return this.#reject(stream, 'malformedHello', `the first frame is malformed: ${error.message}`);
     }
     const { hello } = envelope;
-    const refusal = checkDialler(this.#context.self, hello);
-    if (refusal !== null) return this.#refuse(stream, refusal.reason, refusal.message);
+    const rejection = checkDialler(this.#context.self, hello);
+    if (rejection !== null) return this.#reject(stream, rejection.reason, rejection.message);
     assert(hello !== null, 'an accepted handshake has a hello');
     if (!this.#peers.has(hello.fromId) && this.#peers.size >= peersMax) {
-      return this.#refuse(stream, 'tooManyPeers', `more than ${peersMax} hosts`);
+      return this.#reject(stream, 'tooManyPeers', `more than ${peersMax} hosts`);
     }
     const peer = this.#peer(hello.fromId);
     if (hello.incarnation < peer.incarnation) {
       const message = `host ${hello.fromId} is connected as incarnation ${peer.incarnation}, not ${hello.incarnation}`;
-      return this.#refuse(stream, 'staleIncarnation', message);
+      return this.#reject(stream, 'staleIncarnation', message);
     }
     peer.adopt(stream, envelope);
     return peer;
   }
 
-  #refuse(stream: FrameStream, reason: string, message: string): null {
+  #reject(stream: FrameStream, reason: string, message: string): null {
     this.#context.logger.warn({ reason, detail: message }, 'rejected an incoming stream');
     stream.destroy(message);
     return null;

@@ -1,9 +1,9 @@
-import type { Beat } from '../wire/beat_codec.js';
-import type { GoneNotice } from '../wire/raft_codec.js';
+import type { HeartbeatBatch } from '../wire/beat_codec.js';
+import type { RemovalNotice } from '../wire/raft_codec.js';
 import type { GroupMessage } from '../wire/raft_message_codec.js';
 import type { SnapshotHeadInfo } from '../wire/snapshot_codec.js';
 
-export type { Beat, GoneNotice, SnapshotHeadInfo };
+export type { HeartbeatBatch, RemovalNotice, SnapshotHeadInfo };
 
 /** Handlers are called from the event loop, never synchronously from a method of the transport. */
 export interface TransportHandlers {
@@ -11,10 +11,10 @@ export interface TransportHandlers {
   peerUp(hostId: number, incarnation: number): void;
   peerDown(hostId: number): void;
   messages(fromHost: number, messages: readonly GroupMessage[]): void;
-  beat(fromHost: number, beat: Beat): void;
+  beat(fromHost: number, beat: HeartbeatBatch): void;
   forward(fromHost: number, id: number, payload: Buffer): void;
   forwardResponse(fromHost: number, id: number, payload: Buffer): void;
-  gone(fromHost: number, gone: GoneNotice): void;
+  onRemoved(fromHost: number, notice: RemovalNotice): void;
   /**
    * Handles an incoming snapshot by returning a sink, or throws to reject it. The sink's finish() resolves
    * once the snapshot has been staged and handed over. abort() is called once for any other outcome: write()

@@ -16,7 +16,7 @@ import { WireError } from './wire_error.js';
  */
 
 /** One store heartbeat with the heartbeats of the groups that need one (columns on the wire). */
-export interface Beat {
+export interface HeartbeatBatch {
   readonly sequence: number;
   readonly syncAgeMs: number;
   readonly diskFull: boolean;
@@ -68,11 +68,18 @@ const clockFields = [
 const clockBytesMax = 2 + 9 * clockFields.length;
 
 /** Returns an upper bound on the encoded size of a store heartbeat. */
-export function beatBytesMax({ heartbeats, responses }: Beat): number {
-  return beatHeadBytesMax + clockBytesMax + (heartbeats.length + responses.length) * rowBytesMax;
+export function heartbeatBatchBytesMax({ heartbeats, responses }: HeartbeatBatch): number {
+  return batchHeaderBytesMax + clockBytesMax + (heartbeats.length + responses.length) * rowBytesMax;
 }
 
-export function encodeBeat({ sequence, syncAgeMs, diskFull, clock, heartbeats, responses }: Beat): Buffer {
+export function encodeHeartbeatBatch({
+  sequence,
+  syncAgeMs,
+  diskFull,
+  clock,
+  heartbeats,
+  responses,
+}: HeartbeatBatch): Buffer {
   const lists = [heartbeats, responses].map((rows) => (rows.length === 0 ? emptyBytes : encodeColumns(rows)));
   let size = numberFieldSize(sequence) + numberFieldSize(syncAgeMs) + (diskFull ? 2 : 0);
   for (const list of lists) size += plainBytesFieldSize(list);
@@ -83,7 +90,7 @@ export function encodeBeat({ sequence, syncAgeMs, diskFull, clock, heartbeats, r
   for (const [at, list] of lists.entries()) writer.plainBytesField(at === 0 ? heartbeatsTag : responsesTag, list);
   writer.boolField(diskFullTag, diskFull);
   if (clock !== undefined) {
-    writer.messageHead(clockTag, clockSize(clock));
+    writer.messageHeader(clockTag, clockSize(clock));
     for (const [at, name] of clockFields.entries()) writer.numberField((at + 1) << 3, clock[name]);
   }
   return writer.finish();
@@ -115,7 +122,7 @@ function readClock(reader: Reader): ClockSample {
 }
 
 /** Reads up to the reader's current end. */
-export function readBeat(reader: Reader): Beat {
+export function readHeartbeatBatch(reader: Reader): HeartbeatBatch {
   let sequence = 0;
   let syncAgeMs = 0;
   let heartbeats: GroupHeartbeat[] = [];
@@ -151,7 +158,7 @@ const columns: readonly BeatColumn[] = [
 
 const rowBytesMax = columns.length * varintSize(Number.MAX_SAFE_INTEGER);
 /** An upper bound for the scalar fields, and for the tag and length of each column. */
-const beatHeadBytesMax = 256;
+const batchHeaderBytesMax = 256;
 
 function encodeColumns(rows: readonly GroupHeartbeat[]): Buffer {
   const lists = columns.map((column) => rows.map(column));

@@ -1,5 +1,5 @@
 import { CopyOp as CopyOpMessage, CopyPage as CopyPageMessage } from '../gen/skerry/v1/kv.js';
-import { decoded, encodeRare, viewOf } from './rare_messages.js';
+import { decoded, encodeGenerated, asBuffer } from './generated_messages.js';
 import { bytesFieldSize, Writer } from './writer.js';
 
 /** The codec of the shard copy operation and its results. kv.proto documents the fields. */
@@ -24,28 +24,34 @@ export type CopyPage = Readonly<Omit<CopyPageMessage, 'nextKey' | 'sha256' | 'co
 const contentTag = (6 << 3) | 2;
 
 export function encodeCopyOp(op: CopyOp): Buffer {
-  return encodeRare<CopyOpMessage>(CopyOpMessage, op);
+  return encodeGenerated<CopyOpMessage>(CopyOpMessage, op);
 }
 
 /** @throws WireError */
 export function decodeCopyOp(body: Buffer): CopyOp {
   const op = decoded(CopyOpMessage, body);
-  return { ...op, startKey: viewOf(op.startKey), endKey: viewOf(op.endKey), sha256: viewOf(op.sha256) };
+  return { ...op, startKey: asBuffer(op.startKey), endKey: asBuffer(op.endKey), sha256: asBuffer(op.sha256) };
 }
 
 /** Encodes the fields before the page's content. `contentBytes` is null if the content is omitted. */
 export function encodeCopyPageHead(page: Omit<CopyPage, 'content'>, contentBytes: number | null): Buffer {
-  const head = encodeRare(CopyPageMessage, { ...page, content: undefined });
+  const head = encodeGenerated(CopyPageMessage, { ...page, content: undefined });
   if (contentBytes === null) return head;
   const writer = new Writer(head.length + bytesFieldSize(contentBytes) - contentBytes);
   writer.raw(head);
-  writer.messageHead(contentTag, contentBytes);
+  writer.messageHeader(contentTag, contentBytes);
   return writer.finish();
 }
 
 /** @throws WireError */
 export function decodeCopyPage(body: Buffer): CopyPage {
   const page = decoded(CopyPageMessage, body);
-  const content = page.content === undefined ? null : viewOf(page.content);
-  return { ...page, nextKey: viewOf(page.nextKey), sha256: viewOf(page.sha256), content, resolved: page.resolved ?? 0 };
+  const content = page.content === undefined ? null : asBuffer(page.content);
+  return {
+    ...page,
+    nextKey: asBuffer(page.nextKey),
+    sha256: asBuffer(page.sha256),
+    content,
+    resolved: page.resolved ?? 0,
+  };
 }

@@ -1,4 +1,4 @@
-import { added } from '../base/short_list.js';
+import { appendCompact } from '../base/short_list.js';
 import { Reader } from './reader.js';
 import { WireError } from './wire_error.js';
 import { bytesFieldSize, numberFieldSize, Writer } from './writer.js';
@@ -97,7 +97,7 @@ export function decodeEntryPayload(data: Buffer): Command[] {
     const tag = reader.tag();
     if (tag === commandTag || tag === adminCommandTag) {
       reader.countItem();
-      commands = added(commands, {
+      commands = appendCompact(commands, {
         kind: tag === commandTag ? 'write' : 'admin',
         bytes: reader.bytes(),
         content: undefined,

@@ -62,7 +62,7 @@ export interface WireOp {
 }
 
 /** The bytes of an operation's content, for limits. */
-export function contentBytesOf({ body, followingWrites }: WireOp): number {
+export function contentBytes({ body, followingWrites }: WireOp): number {
   return followingWrites?.reduce((sum, { length }) => sum + length, body.length) ?? body.length;
 }
 
@@ -105,7 +105,7 @@ export function encodeBatchRequest(
   writer.numberField(clusterIdTag, clusterId);
   writer.numberField(storeIdTag, storeId);
   for (const op of ops) {
-    writer.messageHead(opsTag, opSize(op));
+    writer.messageHeader(opsTag, opSize(op));
     writeOp(writer, op);
   }
   writer.optionalBytesField(tokenTag, tokenBytes);
@@ -125,7 +125,7 @@ export function decodeBatchRequest(frame: Buffer): WireBatchRequest {
     const tag = reader.tag();
     if (tag === clusterIdTag) clusterId = reader.varint();
     else if (tag === storeIdTag) storeId = reader.varint();
-    else if (tag === tokenTag) token = tokenOf(reader.bytes());
+    else if (tag === tokenTag) token = decodeToken(reader.bytes());
     else if (tag === requestVersionTag) wireVersion = reader.uint32();
     else if (tag === opsTag) {
       if (ops.length === frameOpsMax) throw new WireError(`a frame holds more than ${frameOpsMax} operations`);
@@ -136,7 +136,7 @@ export function decodeBatchRequest(frame: Buffer): WireBatchRequest {
 }
 
 /** The length is limited because the token is hashed before the client is authenticated. */
-function tokenOf(bytes: Buffer): string {
+function decodeToken(bytes: Buffer): string {
   if (bytes.length > tokenBytesMax) throw new WireError(`a token can have at most ${tokenBytesMax} bytes`);
   return bytes.toString('utf8');
 }
@@ -256,7 +256,7 @@ export function encodeBatchResponse(results: readonly WireResult[], tailBytes = 
   writer.numberField(responseVersionTag, wireVersion);
   for (const result of results) {
     const more = result === last ? tailBytes : 0;
-    writer.messageHead(resultsTag, resultSize(result, more));
+    writer.messageHeader(resultsTag, resultSize(result, more));
     writeResult(writer, result, more);
   }
   return writer.finish();
@@ -322,7 +322,7 @@ function writeResult(writer: Writer, { id, kind, body }: WireResult, tailBytes =
     writer.tag(resultExistsTag);
     writer.raw(body);
   } else {
-    writer.messageHead((kind << 3) | 2, body.length + tailBytes);
+    writer.messageHeader((kind << 3) | 2, body.length + tailBytes);
     writer.raw(body);
   }
 }

@@ -10,7 +10,7 @@ export const varintBytesMax = 10;
 export const frameItemsMax = 1_048_576;
 
 /** The size of a message for the generated decoders, which do not limit the number of elements. */
-export const rareBytesMax = 256 * 1024;
+export const generatedBytesMax = 256 * 1024;
 
 /**
  * Operations per client frame. An operation can be as small as two bytes but always needs a response, if only

@@ -24,7 +24,7 @@ export function encodeKeyLocks({ locks, records, ranges = [] }: Content): Buffer
   for (const record of records) size += bytesFieldSize(recordSize(record));
   const writer = new Writer(size);
   for (const lock of locks) {
-    writer.messageHead(locksTag, lockSize(lock));
+    writer.messageHeader(locksTag, lockSize(lock));
     writeId(writer, lock.id);
     if (lock.primaryKey.length > 0) writer.bytesField((2 << 3) | 2, lock.primaryKey);
     writer.numberField((3 << 3) | 0, lock.revision);
@@ -33,7 +33,7 @@ export function encodeKeyLocks({ locks, records, ranges = [] }: Content): Buffer
     writer.numberField((6 << 3) | 0, lock.lifetimeMs ?? 0);
   }
   for (const record of records) {
-    writer.messageHead(recordsTag, recordSize(record));
+    writer.messageHeader(recordsTag, recordSize(record));
     writeId(writer, record.id);
     writer.numberField((2 << 3) | 0, record.revision);
     for (const key of record.keys) writer.bytesField((3 << 3) | 2, key);
@@ -69,7 +69,7 @@ function preparedSize({ value, tag, revision, expireInMs, expiresAtMs }: Prepare
 }
 
 function writePrepared(writer: Writer, write: PreparedWrite): void {
-  writer.messageHead((4 << 3) | 2, preparedSize(write));
+  writer.messageHeader((4 << 3) | 2, preparedSize(write));
   if (write.value !== undefined) writer.bytesField((1 << 3) | 2, write.value);
   writer.numberField((2 << 3) | 0, write.tag);
   writer.numberField((3 << 3) | 0, write.revision);
@@ -87,7 +87,7 @@ function idFieldSize(id: TransactionId | undefined): number {
 
 function writeId(writer: Writer, id: TransactionId | undefined): void {
   if (id === undefined) return;
-  writer.messageHead((1 << 3) | 2, idSize(id));
+  writer.messageHeader((1 << 3) | 2, idSize(id));
   writer.numberField((1 << 3) | 0, id.sessionId);
   writer.numberField((2 << 3) | 0, id.number);
 }

@@ -1,7 +1,7 @@
 import { GoneReplica, Hello as HelloMessage } from '../gen/skerry/v1/raft.js';
-import { encodeBeat, readBeat, type Beat } from './beat_codec.js';
+import { encodeHeartbeatBatch, readHeartbeatBatch, type HeartbeatBatch } from './beat_codec.js';
 import { raftMessageSize, readRaftMessage, writeRaftMessage, type GroupMessage } from './raft_message_codec.js';
-import { decodeRare, encodeRare } from './rare_messages.js';
+import { decodeGenerated, encodeGenerated } from './generated_messages.js';
 import { emptyBytes, Reader } from './reader.js';
 import { bytesFieldSize, numberFieldSize, optionalBytesFieldSize, plainBytesFieldSize, Writer } from './writer.js';
 
@@ -18,7 +18,7 @@ export interface Forwarded {
 }
 
 /** The receiver of a message, or its sender, is no longer a member of the group as of this epoch. */
-export interface GoneNotice {
+export interface RemovalNotice {
   readonly groupId: number;
   readonly replicaId: number;
   readonly confVer: number;
@@ -28,10 +28,10 @@ export interface GoneNotice {
 export interface Envelope {
   readonly hello: Hello | null;
   readonly messages: readonly GroupMessage[];
-  readonly beat: Beat | null;
+  readonly beat: HeartbeatBatch | null;
   readonly forwards: readonly Forwarded[];
   readonly forwardResponses: readonly Forwarded[];
-  readonly gone: readonly GoneNotice[];
+  readonly gone: readonly RemovalNotice[];
 }
 
 const helloTag = (1 << 3) | 2;
@@ -43,11 +43,11 @@ const goneTag = (6 << 3) | 2;
 
 export function encodeEnvelope(envelope: Envelope): Buffer {
   const { messages, forwards, forwardResponses } = envelope;
-  const hello = envelope.hello === null ? null : encodeRare(HelloMessage, envelope.hello);
+  const hello = envelope.hello === null ? null : encodeGenerated(HelloMessage, envelope.hello);
   const messageSizes = messages.map(({ groupId, message }) => raftMessageSize(groupId, message));
-  const beat = envelope.beat === null ? null : encodeBeat(envelope.beat);
+  const beat = envelope.beat === null ? null : encodeHeartbeatBatch(envelope.beat);
   const gone = envelope.gone.map(({ groupId: shardId, replicaId, confVer, version }) =>
-    encodeRare(GoneReplica, { shardId, replicaId, epoch: { confVer, version } }),
+    encodeGenerated(GoneReplica, { shardId, replicaId, epoch: { confVer, version } }),
   );
   let size = optionalBytesFieldSize(hello) + optionalBytesFieldSize(beat);
   for (const messageSize of messageSizes) size += bytesFieldSize(messageSize);
@@ -57,7 +57,7 @@ export function encodeEnvelope(envelope: Envelope): Buffer {
   const writer = new Writer(size);
   writer.optionalBytesField(helloTag, hello);
   for (const [i, { groupId, message }] of messages.entries()) {
-    writer.messageHead(messagesTag, messageSizes[i] ?? 0);
+    writer.messageHeader(messagesTag, messageSizes[i] ?? 0);
     writeRaftMessage(writer, groupId, message);
   }
   writer.optionalBytesField(beatTag, beat);
@@ -71,26 +71,26 @@ export function encodeEnvelope(envelope: Envelope): Buffer {
 export function decodeEnvelope(frame: Buffer): Envelope {
   const reader = new Reader(frame);
   let hello: Hello | null = null;
-  let beat: Beat | null = null;
+  let beat: HeartbeatBatch | null = null;
   const messages: GroupMessage[] = [];
   const forwards: Forwarded[] = [];
   const forwardResponses: Forwarded[] = [];
-  const gone: GoneNotice[] = [];
+  const gone: RemovalNotice[] = [];
   while (reader.more()) {
     const tag = reader.tag();
-    if (tag === helloTag) hello = decodeRare(HelloMessage, reader.bytes());
+    if (tag === helloTag) hello = decodeGenerated(HelloMessage, reader.bytes());
     else if (tag === messagesTag) messages.push(reader.nested(readRaftMessage));
-    else if (tag === beatTag) beat = reader.nested(readBeat);
+    else if (tag === beatTag) beat = reader.nested(readHeartbeatBatch);
     else if (tag === forwardsTag) forwards.push(reader.nested(readForward));
     else if (tag === forwardResponsesTag) forwardResponses.push(reader.nested(readForward));
-    else if (tag === goneTag) gone.push(decodeGone(reader.bytes()));
+    else if (tag === goneTag) gone.push(decodeRemovalNotice(reader.bytes()));
     else reader.skip(tag);
   }
   return { hello, messages, beat, forwards, forwardResponses, gone };
 }
 
-function decodeGone(bytes: Buffer): GoneNotice {
-  const { shardId: groupId, replicaId, epoch } = decodeRare(GoneReplica, bytes);
+function decodeRemovalNotice(bytes: Buffer): RemovalNotice {
+  const { shardId: groupId, replicaId, epoch } = decodeGenerated(GoneReplica, bytes);
   return { groupId, replicaId, confVer: epoch?.confVer ?? 0, version: epoch?.version ?? 0 };
 }
 
@@ -104,7 +104,7 @@ export function forwardSize(forward: Forwarded): number {
 
 function writeForwards(writer: Writer, tag: number, forwards: readonly Forwarded[]): void {
   for (const forward of forwards) {
-    writer.messageHead(tag, forwardSize(forward));
+    writer.messageHeader(tag, forwardSize(forward));
     writer.numberField(forwardIdTag, forward.id);
     writer.plainBytesField(forwardPayloadTag, forward.payload);
   }

@@ -3,8 +3,8 @@ import { emptyConfState } from '../raft/confchange/conf_state.js';
 import { SnapshotMeta as SnapshotMetaMessage } from '../gen/skerry/v1/raft.js';
 import type { LogEntry, Message, SnapshotMeta } from '../raft/message.js';
 import { assert } from '../base/assert.js';
-import { added } from '../base/short_list.js';
-import { decodeRare, encodeRare } from './rare_messages.js';
+import { appendCompact } from '../base/short_list.js';
+import { decodeGenerated, encodeGenerated } from './generated_messages.js';
 import type { Reader } from './reader.js';
 import { bytesFieldSize, numberFieldSize, plainBytesFieldSize, type Writer } from './writer.js';
 import { WireError } from './wire_error.js';
@@ -69,7 +69,7 @@ export function writeRaftMessage(writer: Writer, groupId: number, message: Messa
   writer.numberField(messageLogTermTag, message.logTerm);
   writer.numberField(messageIndexTag, message.index);
   for (const entry of message.entries) {
-    writer.messageHead(messageEntriesTag, entrySize(entry));
+    writer.messageHeader(messageEntriesTag, entrySize(entry));
     writeEntry(writer, entry);
   }
   writer.numberField(messageCommitTag, message.commit);
@@ -96,7 +96,7 @@ export function readRaftMessage(reader: Reader): GroupMessage {
     const tag = reader.tag();
     if (tag === messageTypeTag) type = reader.uint32();
     else if (tag === messageShardTag) groupId = reader.varint();
-    else if (tag === messageEntriesTag) entries = added(entries ?? [], reader.nested(readEntry));
+    else if (tag === messageEntriesTag) entries = appendCompact(entries ?? [], reader.nested(readEntry));
     else if (tag === messageSnapshotTag) message.snapshot = decodeMeta(reader.bytes());
     else if (tag === messageFromTag) message.from = reader.varint();
     else if (tag === messageToTag) message.to = reader.varint();
@@ -163,10 +163,10 @@ function encodeMeta({ index, term, confState }: SnapshotMeta): Buffer {
     learners: [...learners],
     learnersNext: [...learnersNext],
   };
-  return encodeRare(SnapshotMetaMessage, { index, term, confState: { ...lists, autoLeave } });
+  return encodeGenerated(SnapshotMetaMessage, { index, term, confState: { ...lists, autoLeave } });
 }
 
 function decodeMeta(bytes: Buffer): SnapshotMeta {
-  const { index, term, confState = emptyConfState } = decodeRare(SnapshotMetaMessage, bytes);
+  const { index, term, confState = emptyConfState } = decodeGenerated(SnapshotMetaMessage, bytes);
   return { index, term, confState };
 }

@@ -1,5 +1,5 @@
 import { Error as SkerryErrorMessage } from '../gen/skerry/v1/error.js';
-import { decoded, encodeRare } from './rare_messages.js';
+import { decoded, encodeGenerated } from './generated_messages.js';
 import { emptyBytes, Reader } from './reader.js';
 import { bytesFieldSize, numberFieldSize, optionalBytesFieldSize, plainBytesFieldSize, Writer } from './writer.js';
 
@@ -181,7 +181,7 @@ export function keyRowsSize(rows: readonly KeyRow[]): number {
 
 export function writeKeyRows(writer: Writer, rows: readonly KeyRow[]): void {
   for (const row of rows) {
-    writer.messageHead(rowsTag, rowSize(row));
+    writer.messageHeader(rowsTag, rowSize(row));
     writer.plainBytesField(rowKeyTag, row.key);
     writer.plainBytesField(rowValueTag, row.row);
   }
@@ -231,7 +231,7 @@ export function readKeyRow(reader: Reader): KeyRow {
 
 /** The typed error of a failed operation. */
 export function encodeErrorResult(error: SkerryErrorMessage): Buffer {
-  return encodeRare(SkerryErrorMessage, error);
+  return encodeGenerated(SkerryErrorMessage, error);
 }
 
 /** @throws WireError */

@@ -19,38 +19,38 @@ export interface DecodedRow {
   readonly value: Buffer;
 }
 
-const goneLayout = 0;
+const tombstoneLayout = 0;
 const plainLayout = 1;
 const expiringLayout = 2;
-const revisionAt = 2;
-const expiryAt = 10;
-const plainHeadBytes = 10;
-const expiringHeadBytes = 18;
+const revisionOffset = 2;
+const expiryOffset = 10;
+const plainHeaderBytes = 10;
+const expiringHeaderBytes = 18;
 const twoTo32 = 2 ** 32;
 
 /** The maximum size of a row header. */
-export const rowHeadBytesMax = expiringHeadBytes;
+export const rowHeaderBytesMax = expiringHeaderBytes;
 
 /** Reusable header buffers. */
-const plainHead = Buffer.alloc(plainHeadBytes, plainLayout);
-const expiringHead = Buffer.alloc(expiringHeadBytes, expiringLayout);
+const plainHeader = Buffer.alloc(plainHeaderBytes, plainLayout);
+const expiringHeader = Buffer.alloc(expiringHeaderBytes, expiringLayout);
 
 /** Returns a row header. The buffer is reused by the next call, so copy it immediately. */
-export function rowHead(tag: number, revision: number, expiresAtMs: number): Buffer {
-  const head = expiresAtMs === 0 ? plainHead : expiringHead;
+export function encodeRowHeader(tag: number, revision: number, expiresAtMs: number): Buffer {
+  const head = expiresAtMs === 0 ? plainHeader : expiringHeader;
   head[1] = tag;
-  writeU64(head, revisionAt, revision);
-  if (expiresAtMs !== 0) writeU64(head, expiryAt, expiresAtMs);
+  writeU64(head, revisionOffset, revision);
+  if (expiresAtMs !== 0) writeU64(head, expiryOffset, expiresAtMs);
   return head;
 }
 
 /** @throws WireError on an unknown layout */
 export function decodeRow(row: Buffer): DecodedRow {
-  const headBytes = headBytesOf(row);
+  const headBytes = headerLength(row);
   return {
     tag: row[1] ?? 0,
-    revision: readU64(row, revisionAt),
-    expiresAtMs: expiresAtMsOf(row),
+    revision: readU64(row, revisionOffset),
+    expiresAtMs: readExpiresAtMs(row),
     value: row.subarray(headBytes),
   };
 }
@@ -60,27 +60,27 @@ export type Cause = 'delete' | 'expire';
 
 /** Encodes the tombstone that replaces the row of a removed entry in watch results. It is never stored. */
 export function encodeTombstone(cause: Cause, revision: number): Buffer {
-  const mark = Buffer.alloc(plainHeadBytes, goneLayout);
-  mark[1] = cause === 'expire' ? 1 : 0;
-  writeU64(mark, revisionAt, revision);
-  return mark;
+  const tombstone = Buffer.alloc(plainHeaderBytes, tombstoneLayout);
+  tombstone[1] = cause === 'expire' ? 1 : 0;
+  writeU64(tombstone, revisionOffset, revision);
+  return tombstone;
 }
 
 /** Returns why the entry was removed, or null if the row is not a tombstone. */
 export function readTombstoneCause(row: Buffer): Cause | null {
-  if (row[0] !== goneLayout) return null;
+  if (row[0] !== tombstoneLayout) return null;
   return row[1] === 1 ? 'expire' : 'delete';
 }
 
 /** Returns the revision of a row, a row header or a tombstone. @throws WireError */
-export function revisionOf(row: Buffer): number {
-  if (row.length < plainHeadBytes) throw new WireError('a row is shorter than its header');
-  return readU64(row, revisionAt);
+export function readRevision(row: Buffer): number {
+  if (row.length < plainHeaderBytes) throw new WireError('a row is shorter than its header');
+  return readU64(row, revisionOffset);
 }
 
 /** The row without its value. */
-export function rowHeadOf(row: Buffer): Buffer {
-  return row.subarray(0, headBytesOf(row));
+export function sliceRowHeader(row: Buffer): Buffer {
+  return row.subarray(0, headerLength(row));
 }
 
 export function mayExpire(row: Buffer): boolean {
@@ -89,16 +89,16 @@ export function mayExpire(row: Buffer): boolean {
 
 /** Whether a row has expired by a clock in microseconds. */
 export function isExpired(row: Buffer, clockUs: number): boolean {
-  return mayExpire(row) && readU64(row, expiryAt) * 1000 <= clockUs;
+  return mayExpire(row) && readU64(row, expiryOffset) * 1000 <= clockUs;
 }
 
 /** Returns 0 if the row has no expiry. */
-export function expiresAtMsOf(row: Buffer): number {
-  return mayExpire(row) ? readU64(row, expiryAt) : 0;
+export function readExpiresAtMs(row: Buffer): number {
+  return mayExpire(row) ? readU64(row, expiryOffset) : 0;
 }
 
-function headBytesOf(row: Buffer): number {
-  const headBytes = row[0] === plainLayout ? plainHeadBytes : row[0] === expiringLayout ? expiringHeadBytes : 0;
+function headerLength(row: Buffer): number {
+  const headBytes = row[0] === plainLayout ? plainHeaderBytes : row[0] === expiringLayout ? expiringHeaderBytes : 0;
   if (headBytes === 0 || row.length < headBytes) throw new WireError(`a row of unknown layout ${row[0] ?? 'none'}`);
   return headBytes;
 }
@@ -119,7 +119,7 @@ export function revisionText(revision: number): string {
 }
 
 /** Parses a revision. Returns null if the text is invalid. */
-export function revisionOfText(text: string): number | null {
+export function parseRevision(text: string): number | null {
   const revision = /^[0-9a-f]{20}$/.test(text) ? Number.parseInt(text, 16) : NaN;
   return Number.isSafeInteger(revision) ? revision : null;
 }

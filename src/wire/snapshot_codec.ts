@@ -2,7 +2,7 @@ import { newMessage, MsgType, type Message } from '../raft/message.js';
 import { Hello as HelloMessage, SnapshotAck, SnapshotEnd } from '../gen/skerry/v1/raft.js';
 import type { Hello } from './raft_codec.js';
 import { raftMessageSize, readRaftMessage, writeRaftMessage } from './raft_message_codec.js';
-import { decodeRare, encodeRare } from './rare_messages.js';
+import { decodeGenerated, encodeGenerated } from './generated_messages.js';
 import { emptyBytes, Reader } from './reader.js';
 import { bytesFieldSize, numberFieldSize, optionalBytesFieldSize, plainBytesFieldSize, Writer } from './writer.js';
 import { WireError } from './wire_error.js';
@@ -43,9 +43,9 @@ export function encodeSnapshotFrame(frame: SnapshotFrame): Buffer {
     case 'chunk':
       return encodeChunk(frame);
     case 'end':
-      return oneField(endTag, encodeRare<SnapshotEnd>(SnapshotEnd, frame));
+      return oneField(endTag, encodeGenerated<SnapshotEnd>(SnapshotEnd, frame));
     case 'ack':
-      return oneField(ackTag, encodeRare<SnapshotAck>(SnapshotAck, frame));
+      return oneField(ackTag, encodeGenerated<SnapshotAck>(SnapshotAck, frame));
   }
 }
 
@@ -72,8 +72,8 @@ export function decodeSnapshotFrame(bytes: Buffer): SnapshotFrame {
 const decoders: Readonly<Record<number, (bytes: Buffer) => SnapshotFrame>> = {
   [headTag]: decodeHead,
   [chunkTag]: decodeChunk,
-  [endTag]: (bytes) => ({ kind: 'end', ...decodeRare(SnapshotEnd, bytes) }),
-  [ackTag]: (bytes) => ({ kind: 'ack', ...decodeRare(SnapshotAck, bytes) }),
+  [endTag]: (bytes) => ({ kind: 'end', ...decodeGenerated(SnapshotEnd, bytes) }),
+  [ackTag]: (bytes) => ({ kind: 'ack', ...decodeGenerated(SnapshotAck, bytes) }),
 };
 
 const headHelloTag = (1 << 3) | 2;
@@ -83,7 +83,7 @@ const headShardTag = (4 << 3) | 2;
 const headFormatTag = (5 << 3) | 0;
 
 function encodeHead({ hello, snapshotId, head }: FrameOf<'head'>): Buffer {
-  const helloBytes = hello === null ? null : encodeRare(HelloMessage, hello);
+  const helloBytes = hello === null ? null : encodeGenerated(HelloMessage, hello);
   const messageSize = raftMessageSize(head.groupId, head.message);
   const size =
     optionalBytesFieldSize(helloBytes) +
@@ -92,10 +92,10 @@ function encodeHead({ hello, snapshotId, head }: FrameOf<'head'>): Buffer {
     plainBytesFieldSize(head.descriptor) +
     numberFieldSize(head.formatVersion);
   const writer = new Writer(bytesFieldSize(size));
-  writer.messageHead(headTag, size);
+  writer.messageHeader(headTag, size);
   writer.optionalBytesField(headHelloTag, helloBytes);
   writer.numberField(headIdTag, snapshotId);
-  writer.messageHead(headMessageTag, messageSize);
+  writer.messageHeader(headMessageTag, messageSize);
   writeRaftMessage(writer, head.groupId, head.message);
   writer.plainBytesField(headShardTag, head.descriptor);
   writer.numberField(headFormatTag, head.formatVersion);
@@ -112,7 +112,7 @@ function decodeHead(bytes: Buffer): FrameOf<'head'> {
   let formatVersion = 0;
   while (reader.more()) {
     const tag = reader.tag();
-    if (tag === headHelloTag) hello = decodeRare(HelloMessage, reader.bytes());
+    if (tag === headHelloTag) hello = decodeGenerated(HelloMessage, reader.bytes());
     else if (tag === headIdTag) snapshotId = reader.varint();
     else if (tag === headMessageTag) {
       ({ groupId, message } = reader.nested(readRaftMessage));
@@ -133,7 +133,7 @@ const chunkDataTag = (3 << 3) | 2;
 function encodeChunk({ sequence, crc32, data }: FrameOf<'chunk'>): Buffer {
   const size = numberFieldSize(sequence) + numberFieldSize(crc32) + plainBytesFieldSize(data);
   const writer = new Writer(bytesFieldSize(size));
-  writer.messageHead(chunkTag, size);
+  writer.messageHeader(chunkTag, size);
   writer.numberField(chunkSequenceTag, sequence);
   writer.numberField(chunkCrcTag, crc32);
   writer.plainBytesField(chunkDataTag, data);

@@ -1,4 +1,4 @@
-import { added } from '../base/short_list.js';
+import { appendCompact } from '../base/short_list.js';
 import { emptyBytes, Reader } from './reader.js';
 import {
   bytesFieldSize,
@@ -64,7 +64,7 @@ export function foldCounter({ by, operand }: FoldMutation, value: Buffer): Buffe
 }
 
 /** Whether applying the mutation needs the whole existing entry, to rewrite it or to compare its value. */
-export function takesEntry({ kind }: Mutation): boolean {
+export function needsFullEntry({ kind }: Mutation): boolean {
   return kind === 'touch' || kind === 'swap';
 }
 
@@ -108,7 +108,7 @@ export interface WriteCommand {
 }
 
 /** The result of a mutation: whether the entry existed and, for a fold, the new counter value. */
-export interface Finding {
+export interface MutationResult {
   readonly found: boolean;
   readonly counter: Buffer;
   /** When the entry that a set wrote expires, if the store reports it (Finding in kv.proto). */
@@ -125,7 +125,7 @@ export interface WriteResult {
   /** The indexes of the checks that failed. */
   readonly failedChecks: readonly number[];
   /** One for each mutation, if a report was wanted. */
-  readonly findings: readonly Finding[];
+  readonly findings: readonly MutationResult[];
   /** For a transaction status query, the keys that the transaction has locked in other shards. */
   readonly lockedKeys?: readonly Buffer[];
   /** Only for a write run: the revisions of the following writes that took effect, in their order. */
@@ -141,7 +141,7 @@ export const counterTag = 4;
 /** Empty lists that all writes share. */
 const noNumbers: readonly number[] = [];
 const noChecks: readonly Check[] = [];
-const noFindings: readonly Finding[] = [];
+const noMutationResults: readonly MutationResult[] = [];
 const noKeys: readonly Buffer[] = [];
 
 const sessionIdTag = (1 << 3) | 0;
@@ -184,12 +184,12 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
   writer.boolField(retryTag, command.retry);
   writer.boolField(isRecentTag, command.isRecent === true);
   for (const mutation of command.mutations) {
-    writer.messageHead(mutationsTag, mutationSize(mutation));
+    writer.messageHeader(mutationsTag, mutationSize(mutation));
     writeMutation(writer, mutation);
   }
   writer.numbersField(partOfTag, command.partOf);
   for (const check of checks) {
-    writer.messageHead(checksTag, checkSize(check));
+    writer.messageHeader(checksTag, checkSize(check));
     writer.plainBytesField(checkKeyTag, check.key);
     writer.numberField(checkRevisionTag, check.revision);
   }
@@ -224,9 +224,9 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
     else if (tag === ackedBelowTag) ackedBelow = reader.varint();
     else if (tag === retryTag) retry = reader.bool();
     else if (tag === isRecentTag) isRecent = reader.bool();
-    else if (tag === mutationsTag) mutations = added(mutations, reader.nested(readMutation));
+    else if (tag === mutationsTag) mutations = appendCompact(mutations, reader.nested(readMutation));
     else if (tag === partOfUnpackedTag || tag === partOfTag) reader.numbers(tag, (partOf ??= []));
-    else if (tag === checksTag) checks = added(checks ?? [], reader.nested(readCheck));
+    else if (tag === checksTag) checks = appendCompact(checks ?? [], reader.nested(readCheck));
     else if (tag === reportTag) report = reader.bool();
     else if (tag === transactionTag) transaction = reader.bytes();
     else if (tag === rangeEndTag) rangeEnd = reader.bytes();
@@ -329,7 +329,7 @@ function writeMutation(writer: Writer, mutation: Mutation): void {
       writer.boolField(mutationDeleteTag, true);
       return;
     case 'swap':
-      writer.messageHead(mutationSwapTag, swapSize(mutation.expected, mutation.value));
+      writer.messageHeader(mutationSwapTag, swapSize(mutation.expected, mutation.value));
       writer.optionalBytesField(swapExpectedTag, mutation.expected);
       writer.optionalBytesField(swapValueTag, mutation.value);
       return;
@@ -337,7 +337,7 @@ function writeMutation(writer: Writer, mutation: Mutation): void {
       writer.bytesField(mutationDeleteRangeTag, mutation.end);
       return;
     case 'fold':
-      writer.messageHead(
+      writer.messageHeader(
         mutation.keepExpiry === true ? mutationFoldKeepingExpiryTag : mutationFoldTag,
         2 + plainBytesFieldSize(mutation.operand),
       );
@@ -403,7 +403,7 @@ function readMutation(reader: Reader): Mutation {
     case 'swap':
       return { kind, key, expected, value };
     case 'fold': {
-      const by = foldingOf(folding);
+      const by = findFolding(folding);
       if (by === undefined || value?.length !== counterBytes) throw new WireError('the counter operation is malformed');
       const fold = { kind, key, by, operand: value, expireInMs };
       return keepExpiry ? { ...fold, keepExpiry } : fold;
@@ -440,7 +440,7 @@ function readFold(reader: Reader): { folding: number; value: Buffer | null } {
 }
 
 /** Returns undefined for a number that this version does not know. */
-function foldingOf(number: number): Folding | undefined {
+function findFolding(number: number): Folding | undefined {
   return foldingNames.find((name) => foldings[name] === number);
 }
 
@@ -449,16 +449,16 @@ const writeCurrentTag = (2 << 3) | 2;
 const writeRevisionTag = (3 << 3) | 0;
 const writeFailedChecksTag = (4 << 3) | 2;
 const writeFailedChecksUnpackedTag = (4 << 3) | 0;
-const writeFindingsTag = (5 << 3) | 2;
+const writeMutationResultsTag = (5 << 3) | 2;
 const writeLockedKeysTag = (6 << 3) | 2;
 const writeFollowingTag = (7 << 3) | 2;
 const writeFollowingUnpackedTag = (7 << 3) | 0;
 const writeResumeKeyTag = (8 << 3) | 2;
-const findingFoundTag = (1 << 3) | 0;
-const findingCounterTag = (2 << 3) | 2;
-const findingExpiryTag = (3 << 3) | 0;
+const resultFoundTag = (1 << 3) | 0;
+const resultCounterTag = (2 << 3) | 2;
+const resultExpiryTag = (3 << 3) | 0;
 
-function findingSize({ found, counter, expiresAtMs = 0 }: Finding): number {
+function mutationResultSize({ found, counter, expiresAtMs = 0 }: MutationResult): number {
   return (found ? 2 : 0) + plainBytesFieldSize(counter) + numberFieldSize(expiresAtMs);
 }
 
@@ -471,18 +471,18 @@ export function encodeWriteResult(result: WriteResult): Buffer {
     numbersFieldSize(result.failedChecks) +
     numbersFieldSize(followingRevisions) +
     optionalBytesFieldSize(resumeKey);
-  for (const finding of result.findings) size += bytesFieldSize(findingSize(finding));
+  for (const mutationResult of result.findings) size += bytesFieldSize(mutationResultSize(mutationResult));
   for (const key of lockedKeys) size += bytesFieldSize(key.length);
   const writer = new Writer(size);
   writer.boolField(writeAppliedTag, result.applied);
   writer.optionalBytesField(writeCurrentTag, result.current);
   writer.numberField(writeRevisionTag, result.revision);
   writer.numbersField(writeFailedChecksTag, result.failedChecks);
-  for (const finding of result.findings) {
-    writer.messageHead(writeFindingsTag, findingSize(finding));
-    writer.boolField(findingFoundTag, finding.found);
-    writer.plainBytesField(findingCounterTag, finding.counter);
-    writer.numberField(findingExpiryTag, finding.expiresAtMs ?? 0);
+  for (const mutationResult of result.findings) {
+    writer.messageHeader(writeMutationResultsTag, mutationResultSize(mutationResult));
+    writer.boolField(resultFoundTag, mutationResult.found);
+    writer.plainBytesField(resultCounterTag, mutationResult.counter);
+    writer.numberField(resultExpiryTag, mutationResult.expiresAtMs ?? 0);
   }
   for (const key of lockedKeys) writer.bytesField(writeLockedKeysTag, key);
   writer.numbersField(writeFollowingTag, followingRevisions);
@@ -505,7 +505,7 @@ export function decodeWriteResult(body: Buffer): WriteResult {
   let current: Buffer | null = null;
   let revision = 0;
   let failedChecks: number[] | null = null;
-  let findings: Finding[] | null = null;
+  let findings: MutationResult[] | null = null;
   let lockedKeys: Buffer[] | null = null;
   let followingRevisions: number[] | null = null;
   let resumeKey: Buffer | null = null;
@@ -516,13 +516,14 @@ export function decodeWriteResult(body: Buffer): WriteResult {
     else if (tag === writeRevisionTag) revision = reader.varint();
     else if (tag === writeFailedChecksUnpackedTag || tag === writeFailedChecksTag)
       reader.numbers(tag, (failedChecks ??= []));
-    else if (tag === writeFindingsTag) findings = added(findings ?? [], reader.nested(readFinding));
+    else if (tag === writeMutationResultsTag)
+      findings = appendCompact(findings ?? [], reader.nested(readMutationResult));
     else if (tag === writeFollowingTag || tag === writeFollowingUnpackedTag)
       reader.numbers(tag, (followingRevisions ??= []));
     else if (tag === writeResumeKeyTag) resumeKey = reader.bytes();
     else if (tag === writeLockedKeysTag) {
       reader.countItem();
-      lockedKeys = added(lockedKeys ?? [], reader.bytes());
+      lockedKeys = appendCompact(lockedKeys ?? [], reader.bytes());
     } else reader.skip(tag);
   }
   const result = {
@@ -530,22 +531,22 @@ export function decodeWriteResult(body: Buffer): WriteResult {
     current,
     revision,
     failedChecks: failedChecks ?? noNumbers,
-    findings: findings ?? noFindings,
+    findings: findings ?? noMutationResults,
   };
   if (resumeKey !== null) return { ...result, resumeKey };
   const whole = lockedKeys === null ? result : { ...result, lockedKeys };
   return followingRevisions === null ? whole : { ...whole, followingRevisions };
 }
 
-function readFinding(reader: Reader): Finding {
+function readMutationResult(reader: Reader): MutationResult {
   let found = false;
   let counter = emptyBytes;
   let expiresAtMs = 0;
   while (reader.more()) {
     const tag = reader.tag();
-    if (tag === findingFoundTag) found = reader.bool();
-    else if (tag === findingCounterTag) counter = reader.bytes();
-    else if (tag === findingExpiryTag) expiresAtMs = reader.varint();
+    if (tag === resultFoundTag) found = reader.bool();
+    else if (tag === resultCounterTag) counter = reader.bytes();
+    else if (tag === resultExpiryTag) expiresAtMs = reader.varint();
     else reader.skip(tag);
   }
   return expiresAtMs === 0 ? { found, counter } : { found, counter, expiresAtMs };

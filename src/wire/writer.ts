@@ -92,7 +92,7 @@ export class Writer {
   /** A packed field of numbers; nothing when there are none. */
   numbersField(tag: number, values: readonly number[]): void {
     if (values.length === 0) return;
-    this.messageHead(tag, varintsSize(values));
+    this.messageHeader(tag, varintsSize(values));
     for (const value of values) this.varint(value);
   }
 
@@ -114,7 +114,7 @@ export class Writer {
   }
 
   /** Tag and length of a nested message; its fields follow. */
-  messageHead(tag: number, sizeBytes: number): void {
+  messageHeader(tag: number, sizeBytes: number): void {
     this.tag(tag);
     this.varint(sizeBytes);
   }

@@ -1,6 +1,6 @@
 import { decodeKey, endOfPrefix, type KeySpan, partitioningHash, tokenBytes } from '../../src/base/encoded_key.js';
-import type { Reach, Rights } from '../../src/access/rights.js';
-import { isSessionOf, mayUseSession } from '../../src/access/session_owner.js';
+import type { KeyCoverage, Permissions } from '../../src/access/permissions.js';
+import { isSessionOwner, mayUseSession } from '../../src/access/session_owner.js';
 import { type TypedError, invalidArgument, permissionDenied } from '../../src/base/wire_errors.js';
 import type { EncodedRange, TransactionId } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
@@ -11,7 +11,7 @@ import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { ShardWrite } from '../shard/shard_write.js';
 import { highestStepRevision, type KeyedStep } from '../transactions/keyed_step.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
-import { viewOf } from '../../src/wire/rare_messages.js';
+import { asBuffer } from '../../src/wire/generated_messages.js';
 
 /**
  * Authorizes an operation against every key and range that it touches. These functions return the error, or
@@ -25,7 +25,7 @@ import { viewOf } from '../../src/wire/rare_messages.js';
 
 /** Decodes and authorizes an operation. @throws WireError */
 export function authorizeOperation(
-  rights: Rights,
+  permissions: Permissions,
   machine: ShardStateMachine,
   { kind, body, followingWrites = [] }: WireOp,
   revisions: Pick<RevisionBounds, 'allows'>,
@@ -34,79 +34,90 @@ export function authorizeOperation(
   switch (kind) {
     case OpKind.write:
       for (const bytes of [body, ...followingWrites]) {
-        const error = authorizeWrite(rights, machine, new ShardWrite(decodeWriteCommand(bytes), shardKeys), revisions);
+        const error = authorizeWrite(
+          permissions,
+          machine,
+          new ShardWrite(decodeWriteCommand(bytes), shardKeys),
+          revisions,
+        );
         if (error !== null) return error;
       }
       return null;
     case OpKind.get:
     case OpKind.exists:
-      return authorizeReads(rights, shard, [body]);
+      return authorizeReads(permissions, shard, [body]);
     case OpKind.batchGet:
-      return authorizeReads(rights, shard, decodeKeyList(body));
+      return authorizeReads(permissions, shard, decodeKeyList(body));
     case OpKind.scan:
     case OpKind.watch:
-      return authorizeScan(rights, shard, decodeScanOp(body));
+      return authorizeScan(permissions, shard, decodeScanOp(body));
     case OpKind.copy:
-      return authorizeScan(rights, shard, decodeCopyOp(body));
+      return authorizeScan(permissions, shard, decodeCopyOp(body));
     case OpKind.history:
     case OpKind.readSnapshot:
     case OpKind.watchMore:
     case OpKind.unknown:
-      return denied(rights, 'of a server', shard);
+      return denied(permissions, 'of a server', shard);
   }
 }
 
 /** Authorizes the whole range of a scan, watch or copy, even if it spans several shards. */
 export function authorizeScan(
-  rights: Rights,
+  permissions: Permissions,
   shard: Shard,
   { startKey, endKey, prefix }: KeySpan & { readonly prefix?: Buffer },
 ): TypedError | null {
-  const { read } = rights.in(shard.keyspaceId);
+  const { read } = permissions.forKeyspace(shard.keyspaceId);
   const hasPrefix = prefix !== undefined && prefix.length > 0 && read.has(prefix);
-  return hasPrefix || hasRange(read, shard, startKey, endKey) ? null : denied(rights, 'read', shard);
+  return hasPrefix || hasRange(read, shard, startKey, endKey) ? null : denied(permissions, 'read', shard);
 }
 
-export function authorizeReads(rights: Rights, shard: Shard, userKeys: readonly Buffer[]): TypedError | null {
-  const { read } = rights.in(shard.keyspaceId);
-  return read.isAll || userKeys.every((key) => read.has(key)) ? null : denied(rights, 'read', shard);
+export function authorizeReads(permissions: Permissions, shard: Shard, userKeys: readonly Buffer[]): TypedError | null {
+  const { read } = permissions.forKeyspace(shard.keyspaceId);
+  return read.isAll || userKeys.every((key) => read.has(key)) ? null : denied(permissions, 'read', shard);
 }
 
 /** Shard boundaries can reveal keys, so only users with a grant in the keyspace may see them. */
-export function authorizeRoutes(rights: Rights | null, shard: Shard): TypedError | null {
-  return rights === null || rights.in(shard.keyspaceId).any ? null : denied(rights, 'read', shard);
+export function authorizeRoutes(permissions: Permissions | null, shard: Shard): TypedError | null {
+  return permissions === null || permissions.forKeyspace(shard.keyspaceId).hasAnyAccess
+    ? null
+    : denied(permissions, 'read', shard);
 }
 
 export function authorizeWrite(
-  rights: Rights,
+  permissions: Permissions,
   { shard }: ShardStateMachine,
   write: ShardWrite,
   revisions: Pick<RevisionBounds, 'allows'>,
 ): TypedError | null {
-  const there = rights.in(shard.keyspaceId);
+  const there = permissions.forKeyspace(shard.keyspaceId);
   const { mutations, step, command } = write;
-  if (!mayUseSession(command.sessionId, rights.userNumber)) {
-    return permissionDenied(rights.user, "to write in another user's session (reconnect to start a new session)", 0);
+  if (!mayUseSession(command.sessionId, permissions.userNumber)) {
+    return permissionDenied(
+      permissions.user,
+      "to write in another user's session (reconnect to start a new session)",
+      0,
+    );
   }
   const { checks = [], report = false } = command;
   const mayWrite = (one: Mutation): boolean =>
     one.kind === 'deleteRange'
       ? [one.end, command.rangeEnd ?? one.end].every((end) => hasRange(there.write, shard, one.key, end))
       : there.write.has(one.key);
-  if (!there.write.isAll && !mutations.every(mayWrite)) return denied(rights, 'write', shard);
+  if (!there.write.isAll && !mutations.every(mayWrite)) return denied(permissions, 'write', shard);
   const isRead = (one: Mutation): boolean => one.kind === 'swap' || (one.kind === 'fold' && report);
   const mayRead =
     there.read.isAll ||
     (checks.every(({ key }) => there.read.has(key)) &&
       mutations.every((one) => !isRead(one) || there.read.has(one.key)));
-  if (!mayRead) return denied(rights, 'read', shard);
+  if (!mayRead) return denied(permissions, 'read', shard);
   // A revision far in the future raises the shard's revision, so commits of other users miss their deadline.
   const clock = Math.max(command.after ?? 0, step === null ? 0 : highestStepRevision(step));
   if (!there.admin && !revisions.allows(clock, nonAdminRevisionLeadMsMax)) {
     return invalidArgument('revision', 'REVISION_TOO_LATE', 'a revision is too far ahead of the clock');
   }
   if (step === null) return null;
-  return mayStep(rights, shard, step) ? null : denied(rights, 'write', shard);
+  return mayRunStep(permissions, shard, step) ? null : denied(permissions, 'write', shard);
 }
 
 /**
@@ -120,15 +131,18 @@ export function authorizeWrite(
  * - Only the user who started a transaction may query its status or resolve its locks. If the client crashes,
  *   the stores do this.
  */
-function mayStep(rights: Rights, shard: Shard, { content }: KeyedStep): boolean {
-  const { userNumber } = rights;
-  const { read, write } = rights.in(shard.keyspaceId);
+function mayRunStep(permissions: Permissions, shard: Shard, { content }: KeyedStep): boolean {
+  const { userNumber } = permissions;
+  const { read, write } = permissions.forKeyspace(shard.keyspaceId);
   const mayScan = ({ startKey, endKey, prefix }: EncodedRange): boolean =>
-    authorizeScan(rights, shard, { startKey: viewOf(startKey), endKey: viewOf(endKey), prefix: viewOf(prefix) }) ===
-    null;
-  const userKey = (encoded: Uint8Array): Buffer => decodeKey(shard.partitioning, viewOf(encoded));
+    authorizeScan(permissions, shard, {
+      startKey: asBuffer(startKey),
+      endKey: asBuffer(endKey),
+      prefix: asBuffer(prefix),
+    }) === null;
+  const userKey = (encoded: Uint8Array): Buffer => decodeKey(shard.partitioning, asBuffer(encoded));
   const mayUse = (id: TransactionId | undefined): boolean => mayUseSession(id?.sessionId ?? 0, userNumber);
-  const hasBegun = (id: TransactionId | undefined): boolean => isSessionOf(id?.sessionId ?? 0, userNumber);
+  const hasStarted = (id: TransactionId | undefined): boolean => isSessionOwner(id?.sessionId ?? 0, userNumber);
   const mayWrite = (key: Uint8Array): boolean => write.has(Buffer.from(key));
   switch (content.$case) {
     case 'prepare':
@@ -144,30 +158,33 @@ function mayStep(rights: Rights, shard: Shard, { content }: KeyedStep): boolean 
       const { id, reads, ranges, writes, returnRow } = content.value;
       const mayTouch = (key: Uint8Array): boolean => read.has(userKey(key)) || (!returnRow && write.has(userKey(key)));
       return (
-        hasBegun(id) && reads.every(mayTouch) && ranges.every(mayScan) && writes.every((key) => write.has(userKey(key)))
+        hasStarted(id) &&
+        reads.every(mayTouch) &&
+        ranges.every(mayScan) &&
+        writes.every((key) => write.has(userKey(key)))
       );
     }
     case 'ask':
     case 'release':
-      return hasBegun(content.value.id);
+      return hasStarted(content.value.id);
     case 'settle':
-      return content.value.settlements.every(({ id }) => hasBegun(id));
+      return content.value.settlements.every(({ id }) => hasStarted(id));
   }
 }
 
 /** Whether a grant covers a range. The bounds are encoded keys. */
-function hasRange(reach: Reach, shard: Shard, start: Buffer, end: Buffer): boolean {
-  if (reach.isAll) return true;
-  if (shard.partitioning !== partitioningHash) return reach.hasRange(start, end);
+function hasRange(coverage: KeyCoverage, shard: Shard, start: Buffer, end: Buffer): boolean {
+  if (coverage.isAll) return true;
+  if (shard.partitioning !== partitioningHash) return coverage.hasRange(start, end);
   // In a hash keyspace, keys with a common prefix are scattered unless a hash tag gives them the same token.
   const token = start.subarray(0, tokenBytes);
   const userStart = start.subarray(tokenBytes);
   if (token.length < tokenBytes) return false;
-  if (end.equals(endOfPrefix(token))) return reach.hasRange(userStart, Buffer.alloc(0));
+  if (end.equals(endOfPrefix(token))) return coverage.hasRange(userStart, Buffer.alloc(0));
   const isWithin = end.length > tokenBytes && end.subarray(0, tokenBytes).equals(token);
-  return isWithin && reach.hasRange(userStart, end.subarray(tokenBytes));
+  return isWithin && coverage.hasRange(userStart, end.subarray(tokenBytes));
 }
 
-function denied(rights: Rights, grant: string, { keyspaceId }: Shard): TypedError {
-  return permissionDenied(rights.user, grant, keyspaceId);
+function denied(permissions: Permissions, grant: string, { keyspaceId }: Shard): TypedError {
+  return permissionDenied(permissions.user, grant, keyspaceId);
 }

@@ -1,4 +1,4 @@
-import { type Admission, Authenticator, everybody } from '../../src/access/authenticator.js';
+import { type AuthResult, Authenticator, unrestricted } from '../../src/access/authenticator.js';
 import type { Identity } from '../../src/base/identity.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import type { Engine } from '../../src/engine/engine.js';
@@ -15,7 +15,7 @@ export interface Requester {
   /** The SHA-256 hash of its token, if it has one. */
   readonly tokenHash?: Buffer | null;
   /** Its cached permissions and the state of the rules for which they hold. Only StoreAccess uses this. */
-  admitted?: { readonly state: number; readonly admission: Admission } | null;
+  admitted?: { readonly state: number; readonly admission: AuthResult } | null;
 }
 
 /**
@@ -56,7 +56,7 @@ export class StoreAccess {
       return;
     }
     const rules = AccessRules.decode(row);
-    this.#authenticator.take(rules);
+    this.#authenticator.setRules(rules);
     this.#reauthorize();
     this.version = rules.version;
   }
@@ -71,7 +71,7 @@ export class StoreAccess {
     const isNew = rules.version > this.#authenticator.rules.version;
     if (isNew || this.#isUnknown) {
       this.#isUnknown = false;
-      this.#authenticator.take(rules);
+      this.#authenticator.setRules(rules);
       this.#reauthorize();
     }
     if (!isNew) return false;
@@ -83,13 +83,13 @@ export class StoreAccess {
     return true;
   }
 
-  admit(requester: Requester): Admission {
-    if (!this.#authenticator.rules.required && !this.#isUnknown) return everybody;
+  admit(requester: Requester): AuthResult {
+    if (!this.#authenticator.rules.required && !this.#isUnknown) return unrestricted;
     const { admitted, identity, tokenHash = null } = requester;
     if (admitted?.state === this.#state) return admitted.admission;
     const admission = this.#isUnknown
       ? { error: serverIsBusy('access_rules', busyRetryAfterMs) }
-      : this.#authenticator.admit({ identity, tokenHash }, this.#runtime.wallMs());
+      : this.#authenticator.authenticate({ identity, tokenHash }, this.#runtime.wallMs());
     requester.admitted = { state: this.#state, admission };
     return admission;
   }

@@ -30,7 +30,7 @@ import { TrustedClock } from './trusted_clock.js';
 /** The last known clock of another store. Offsets are relative to this store's TrustedClock.elapsedMs(). */
 interface PeerClock {
   offsetMs: number;
-  heardAtMs: number;
+  receivedAtMs: number;
   sample: ClockSample;
 }
 
@@ -58,7 +58,7 @@ export class ClusterClock implements ClockExchange {
   #offsetMs: number | null = null;
   /** True if the offset goes back to a majority of three or more stores. */
   #isConfirmed = false;
-  #highestOfPeers = 0;
+  #highestPeerRevision = 0;
   #markVerified: () => void = () => undefined;
   /** Resolves when the clock is verified for the first time. */
   readonly firstVerified = new Promise<void>((resolve) => (this.#markVerified = resolve));
@@ -95,7 +95,7 @@ export class ClusterClock implements ClockExchange {
 
   /** The highest revision of any store, as far as this store has heard. */
   get highestKnownRevision(): number {
-    return Math.max(this.highestRevision, this.#highestOfPeers);
+    return Math.max(this.highestRevision, this.#highestPeerRevision);
   }
 
   sample(toStoreId: number): ClockSample {
@@ -127,20 +127,20 @@ export class ClusterClock implements ClockExchange {
       if (peer !== null) this.update();
       return;
     }
-    this.#highestOfPeers = Math.max(this.#highestOfPeers, sample.highestRevision);
-    const heardAtMs = this.trusted.elapsedMs();
-    this.#lastReceived.set(storeId, { sentMs: sample.sentMs, generation: sample.generation, atMs: heardAtMs });
+    this.#highestPeerRevision = Math.max(this.#highestPeerRevision, sample.highestRevision);
+    const receivedAtMs = this.trusted.elapsedMs();
+    this.#lastReceived.set(storeId, { sentMs: sample.sentMs, generation: sample.generation, atMs: receivedAtMs });
     const isEchoed = sample.echoMs > 0 && sample.echoGeneration === this.trusted.generation;
-    if (!isEchoed || heardAtMs - this.#startedMs - sample.echoMs > sampleRoundTripMsMax) return;
-    const offsetMs = sample.timeMs - heardAtMs;
+    if (!isEchoed || receivedAtMs - this.#startedMs - sample.echoMs > sampleRoundTripMsMax) return;
+    const offsetMs = sample.timeMs - receivedAtMs;
     if (peer?.sample.generation !== sample.generation) {
-      this.#peers.set(storeId, { offsetMs, heardAtMs, sample });
+      this.#peers.set(storeId, { offsetMs, receivedAtMs, sample });
       this.update();
       return;
     }
-    const decayMs = offsetDecayRate * (heardAtMs - peer.heardAtMs);
+    const decayMs = offsetDecayRate * (receivedAtMs - peer.receivedAtMs);
     peer.offsetMs = Math.max(offsetMs, peer.offsetMs - decayMs);
-    peer.heardAtMs = heardAtMs;
+    peer.receivedAtMs = receivedAtMs;
     peer.sample = sample;
   }
 
@@ -185,9 +185,9 @@ export class ClusterClock implements ClockExchange {
     const voters = offsets.length + unheard;
     if (voters < storesForMajority) {
       // No majority can tell which clock is wrong. The slower one does less harm.
-      const hasHeardAll = (listed !== null && unheard === 0) || this.#hasWaited;
+      const hasAllSamples = (listed !== null && unheard === 0) || this.#hasWaited;
       const adopted = listed === null ? confirmedOffset(heard) : null;
-      this.#offsetMs = adopted ?? (hasHeardAll ? must(offsets[0], 'the own clock') : null);
+      this.#offsetMs = adopted ?? (hasAllSamples ? must(offsets[0], 'the own clock') : null);
       this.#isConfirmed = false;
       return;
     }

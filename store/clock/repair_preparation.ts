@@ -3,7 +3,7 @@ import { scanBytesMax } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
 import { EngineError, isCorruptionError, type Row } from '../../src/engine/engine.js';
 import { nextStart } from '../../src/engine/packed_rows.js';
-import { isExpired, revisionOf } from '../../src/wire/row_codec.js';
+import { isExpired, readRevision } from '../../src/wire/row_codec.js';
 import { pageRowsMax } from '../limits.js';
 import type { RepairHost } from '../shard/shard_host.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -13,7 +13,7 @@ import { repairRetryMs, repairRewriteBytesMax, concurrentRepairsMax } from './li
 interface RepairPreparationOptions extends Pick<StoreParts, 'engine' | 'runtime' | 'logger'> {
   /** Asks the replicas whose next entry was held back again. */
   readonly retryHeld: () => void;
-  readonly damaged: (shardId: number, replicaId: number) => void;
+  readonly onCorruption: (shardId: number, replicaId: number) => void;
   readonly fatal: (error: unknown) => void;
 }
 
@@ -70,11 +70,11 @@ export class RepairPreparation implements RepairHost<ShardStateMachine> {
   }
 
   async #prepare(machine: ShardStateMachine, preparation: Preparation, timeMs: number): Promise<void> {
-    const { runtime, retryHeld, damaged } = this.#options;
+    const { runtime, retryHeld, onCorruption } = this.#options;
     try {
       preparation.rows = await this.#scan(machine, preparation.index, timeMs);
     } catch (error) {
-      if (isCorruptionError(error)) damaged(machine.shardId, machine.replicaId);
+      if (isCorruptionError(error)) onCorruption(machine.shardId, machine.replicaId);
       else if (error instanceof EngineError && error.code === 'busy') await sleep(runtime, repairRetryMs);
       else throw error;
     }
@@ -126,5 +126,5 @@ export class RepairPreparation implements RepairHost<ShardStateMachine> {
  * have less time left than the shard is ahead. Any other row lives at most twice as long as it should.
  */
 function expiresLate(row: Buffer, wrongTimeUs: number, timeUs: number): boolean {
-  return revisionOf(row) > timeUs && isExpired(row, wrongTimeUs + (wrongTimeUs - timeUs));
+  return readRevision(row) > timeUs && isExpired(row, wrongTimeUs + (wrongTimeUs - timeUs));
 }

@@ -2,34 +2,34 @@ import { scanBytesMax } from '../../src/base/limits.js';
 import { type TimerHandle, sleep } from '../../src/base/runtime.js';
 import type { EngineBatch } from '../../src/engine/engine.js';
 import {
-  dataKeyOfHint,
-  encodedKeyOf,
-  hintRange,
-  keyspaceIdOf,
-  lastHintSecond,
-  secondOfHint,
+  ttlKeyToDataKey,
+  toEncodedKey,
+  ttlIndexRange,
+  readKeyspaceId,
+  ttlIndexEndSecond,
+  ttlKeyToSecond,
 } from '../../src/engine/keys.js';
 import { nextStart } from '../../src/engine/packed_rows.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group } from '../../src/multiraft/host.js';
 import { overlayKey, readHeads } from '../../src/multiraft/turn/apply_pass.js';
-import { expiresAtMsOf, isExpired } from '../../src/wire/row_codec.js';
+import { readExpiresAtMs, isExpired } from '../../src/wire/row_codec.js';
 import { expiryCheckMs, expiryPageRowsMax, expiryPauseMs, fetchBytesMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
 import { proposeWrite } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
-import { hintSecondOf } from './ttl_index.js';
+import { expirySecond } from './ttl_index.js';
 import { mayRemoveExpired } from '../transactions/visibility.js';
 
 interface ExpirySweeperOptions extends Pick<StoreParts, 'runtime' | 'logger'> {
-  readonly replicas: Pick<Replicas, 'engine' | 'hints' | 'ranges' | 'machine' | 'machines' | 'group'>;
+  readonly replicas: Pick<Replicas, 'engine' | 'ttlIndex' | 'ranges' | 'machine' | 'machines' | 'group'>;
 }
 
 /** A TTL index row (hint) that is due. */
-interface Due {
-  readonly hint: Buffer;
+interface DueEntry {
+  readonly indexKey: Buffer;
   readonly second: number;
   /** The entry's engine key. `name` is the same key as a string. */
   readonly key: Buffer;
@@ -63,14 +63,14 @@ export class ExpirySweeper {
   start(): void {
     const { runtime, replicas, logger } = this.#options;
     this.#timer = runtime.every(expiryCheckMs, () => {
-      const from = replicas.hints.earliestSecond;
+      const from = replicas.ttlIndex.earliestSecond;
       if (this.#round !== null || from === Infinity) return;
       const nowSecond = this.#nowSecond();
       if (from > nowSecond) return;
-      replicas.hints.earliestSecond = Infinity;
+      replicas.ttlIndex.earliestSecond = Infinity;
       this.#round = this.#sweep(from, nowSecond)
         .catch((error: unknown) => {
-          replicas.hints.scanFrom(from);
+          replicas.ttlIndex.scanFrom(from);
           if (this.#timer !== null) logger.warn({ err: error }, 'cannot remove expired entries; retrying');
         })
         .finally(() => (this.#round = null));
@@ -95,31 +95,31 @@ export class ExpirySweeper {
 
   async #sweep(fromSecond: number, nowSecond: number): Promise<void> {
     const { runtime, replicas } = this.#options;
-    const { start, end } = hintRange(fromSecond, lastHintSecond);
+    const { start, end } = ttlIndexRange(fromSecond, ttlIndexEndSecond);
     const limits = { limit: expiryPageRowsMax, maxBytes: scanBytesMax, valueBytesMax: 0 };
     for (let next: Buffer | null = start; next !== null && this.#timer !== null;) {
       const beganMs = runtime.nowMs();
       const page = await replicas.engine.scan({ start: next, end, ...limits, reverse: false });
-      const due = page.rows.flatMap(({ key: hint }) => {
-        const key = dataKeyOfHint(hint);
-        const second = secondOfHint(hint);
-        return second <= nowSecond ? [{ hint, second, key, name: overlayKey(key) }] : [];
+      const due = page.rows.flatMap(({ key: indexKey }) => {
+        const key = ttlKeyToDataKey(indexKey);
+        const second = ttlKeyToSecond(indexKey);
+        return second <= nowSecond ? [{ indexKey, second, key, name: overlayKey(key) }] : [];
       });
-      await this.#moveClocks(due);
-      await this.#settle(due);
+      await this.#advanceClocks(due);
+      await this.#processDue(due);
       const later = page.rows[due.length];
-      if (later !== undefined) replicas.hints.scanFrom(secondOfHint(later.key));
+      if (later !== undefined) replicas.ttlIndex.scanFrom(ttlKeyToSecond(later.key));
       next = later === undefined ? nextStart(page) : null;
       if (next !== null) await sleep(runtime, Math.max(expiryPauseMs, runtime.nowMs() - beganMs));
     }
   }
 
   /** Advances the clocks of the shards that this store leads, if they are behind a due hint. */
-  async #moveClocks(due: readonly Due[]): Promise<void> {
+  async #advanceClocks(due: readonly DueEntry[]): Promise<void> {
     const { replicas } = this.#options;
     const groups = new Set<Group>();
     for (const { key, second } of due) {
-      const machine = this.#machineOf(key);
+      const machine = this.#findMachine(key);
       const dueUs = second * 1_000_000;
       if (machine === undefined || machine.timeUs >= dueUs || machine.nextTimeMs() * 1000 < dueUs) continue;
       const group = replicas.group(machine.shardId);
@@ -129,11 +129,11 @@ export class ExpirySweeper {
     await Promise.all([...groups].map((group) => new Promise((done) => proposeWrite(group, [], done))));
   }
 
-  async #settle(due: readonly Due[]): Promise<void> {
+  async #processDue(due: readonly DueEntry[]): Promise<void> {
     const { runtime, replicas } = this.#options;
     const unchanged = new Map<ShardStateMachine, UnchangedKeys>();
     for (const { key, name } of due) {
-      const machine = this.#machineOf(key);
+      const machine = this.#findMachine(key);
       if (machine === undefined) continue;
       const keys = unchanged.get(machine) ?? new UnchangedKeys(machine);
       unchanged.set(machine, keys);
@@ -147,7 +147,7 @@ export class ExpirySweeper {
       for (const one of due) {
         const row = rows.get(one.name) ?? null;
         // A renewed entry may have two hints.
-        if (this.#settleOne(one, row, unchanged, batch)) rows.set(one.name, null);
+        if (this.#processEntry(one, row, unchanged, batch)) rows.set(one.name, null);
       }
       if (batch.count > 0) await replicas.engine.write(batch);
     } finally {
@@ -156,38 +156,38 @@ export class ExpirySweeper {
   }
 
   /** Returns whether the entry is removed. */
-  #settleOne(
-    { hint, second, key, name }: Due,
+  #processEntry(
+    { indexKey, second, key, name }: DueEntry,
     row: Buffer | null,
     unchanged: ReadonlyMap<ShardStateMachine, UnchangedKeys>,
     batch: EngineBatch,
   ): boolean {
     const { replicas } = this.#options;
-    if (replicas.ranges.find(keyspaceIdOf(key), encodedKeyOf(key)) === undefined) {
-      batch.delete(hint);
+    if (replicas.ranges.find(readKeyspaceId(key), toEncodedKey(key)) === undefined) {
+      batch.delete(indexKey);
       return false;
     }
-    const machine = this.#machineOf(key);
-    const expiresAtMs = row === null ? 0 : expiresAtMsOf(row);
-    const isOver = machine !== undefined && row !== null && isExpired(row, machine.timeUs);
-    const isLater = expiresAtMs === 0 || hintSecondOf(expiresAtMs) > second;
-    const mayGo = isOver ? mayRemoveExpired(machine.locks, key) : isLater;
-    if (!mayGo || machine === undefined || unchanged.get(machine)?.has(name) !== true) {
-      replicas.hints.scanFrom(second);
+    const machine = this.#findMachine(key);
+    const expiresAtMs = row === null ? 0 : readExpiresAtMs(row);
+    const isFinished = machine !== undefined && row !== null && isExpired(row, machine.timeUs);
+    const isLater = expiresAtMs === 0 || expirySecond(expiresAtMs) > second;
+    const mayRemove = isFinished ? mayRemoveExpired(machine.locks, key) : isLater;
+    if (!mayRemove || machine === undefined || unchanged.get(machine)?.has(name) !== true) {
+      replicas.ttlIndex.scanFrom(second);
       return false;
     }
-    batch.delete(hint);
-    if (isOver) {
+    batch.delete(indexKey);
+    if (isFinished) {
       machine.changes.apply({ kind: 'expire', key, revision: machine.revision }, batch);
       if (replicas.group(machine.shardId)?.isLeader() === true) this.removed++;
-    } else if (expiresAtMs > 0) replicas.hints.add(batch, key, expiresAtMs);
-    return isOver;
+    } else if (expiresAtMs > 0) replicas.ttlIndex.add(batch, key, expiresAtMs);
+    return isFinished;
   }
 
   /** Returns the replica that holds a key, if its data is complete. */
-  #machineOf(key: Buffer): ShardStateMachine | undefined {
+  #findMachine(key: Buffer): ShardStateMachine | undefined {
     const { replicas } = this.#options;
-    const range = replicas.ranges.find(keyspaceIdOf(key), encodedKeyOf(key));
+    const range = replicas.ranges.find(readKeyspaceId(key), toEncodedKey(key));
     const machine = range === undefined ? undefined : replicas.machine(range.shardId);
     return machine?.phase === 'normal' ? machine : undefined;
   }

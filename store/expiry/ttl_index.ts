@@ -1,10 +1,10 @@
 import { scanBytesMax } from '../../src/base/limits.js';
 import type { Engine, EngineBatch } from '../../src/engine/engine.js';
-import { dataRange, hintKey, lastHintSecond } from '../../src/engine/keys.js';
+import { dataRange, ttlIndexKey, ttlIndexEndSecond } from '../../src/engine/keys.js';
 import { nextStart } from '../../src/engine/packed_rows.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { expiresAtMsOf, mayExpire, rowHeadBytesMax } from '../../src/wire/row_codec.js';
-import { hintsPerTtl, pageRowsMax } from '../limits.js';
+import { readExpiresAtMs, mayExpire, rowHeaderBytesMax } from '../../src/wire/row_codec.js';
+import { indexEntriesPerTtl, pageRowsMax } from '../limits.js';
 import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
 import type { SessionTable } from '../shard/session_table.js';
 
@@ -30,16 +30,16 @@ export class TtlIndex {
 
   /**
    * Adds a hint for an entry. Pass the remaining TTL as `ttlMs` if the entry may be set repeatedly. It then
-   * has at most 2 * hintsPerTtl hints, and each is early by less than `ttlMs / hintsPerTtl`.
+   * has at most 2 * indexEntriesPerTtl hints, and each is early by less than `ttlMs / indexEntriesPerTtl`.
    */
   add(batch: EngineBatch, dataKey: Buffer, expiresAtMs: number, ttlMs = 0): void {
-    const spacing = 2 ** Math.floor(Math.log2(Math.max(1, ttlMs / 1000 / hintsPerTtl)));
-    const exact = hintSecondOf(expiresAtMs);
+    const spacing = 2 ** Math.floor(Math.log2(Math.max(1, ttlMs / 1000 / indexEntriesPerTtl)));
+    const exact = expirySecond(expiresAtMs);
     const second = exact - (exact % spacing);
     this.scanFrom(second);
     const { keep } = batch;
     batch.keep = false;
-    batch.put(hintKey(second, dataKey), empty);
+    batch.put(ttlIndexKey(second, dataKey), empty);
     batch.keep = keep;
   }
 
@@ -61,9 +61,9 @@ export class TtlIndexer implements ChangeListener {
 
   changed(change: AppliedChange, batch: EngineBatch): void {
     if (change.kind !== 'set' || !mayExpire(change.head)) return;
-    const expiresAtMs = expiresAtMsOf(change.head);
-    const hasEarlierHint = change.previousExpiryMs > 0 && change.previousExpiryMs <= expiresAtMs;
-    if (hasEarlierHint) return;
+    const expiresAtMs = readExpiresAtMs(change.head);
+    const hasEarlierEntry = change.previousExpiryMs > 0 && change.previousExpiryMs <= expiresAtMs;
+    if (hasEarlierEntry) return;
     const { sessions } = this.#shard;
     sessions.noteExpiry();
     this.#index.add(batch, change.key, expiresAtMs, expiresAtMs - sessions.clock.timeUs / 1000);
@@ -71,18 +71,18 @@ export class TtlIndexer implements ChangeListener {
 }
 
 /** The first full second at which the entry has expired. The result is capped at the year 2106. */
-export function hintSecondOf(expiresAtMs: number): number {
-  return Math.min(Math.ceil(expiresAtMs / 1000), lastHintSecond - 1);
+export function expirySecond(expiresAtMs: number): number {
+  return Math.min(Math.ceil(expiresAtMs / 1000), ttlIndexEndSecond - 1);
 }
 
 /** Rebuilds the hints of a shard after they were lost or after a snapshot, which does not contain them. */
-export async function rebuildTtlIndex(engine: Engine, hints: TtlIndex, shard: Shard): Promise<void> {
+export async function rebuildTtlIndex(engine: Engine, ttlIndex: TtlIndex, shard: Shard): Promise<void> {
   const { start, end } = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
-  const limits = { limit: pageRowsMax, maxBytes: scanBytesMax, valueBytesMax: rowHeadBytesMax };
+  const limits = { limit: pageRowsMax, maxBytes: scanBytesMax, valueBytesMax: rowHeaderBytesMax };
   for (let next: Buffer | null = start; next !== null;) {
     const page = await engine.scan({ start: next, end, ...limits, reverse: false });
     const batch = engine.newBatch();
-    for (const { key, value } of page.rows) if (mayExpire(value)) hints.add(batch, key, expiresAtMsOf(value));
+    for (const { key, value } of page.rows) if (mayExpire(value)) ttlIndex.add(batch, key, readExpiresAtMs(value));
     if (batch.count > 0) await engine.write(batch);
     next = nextStart(page);
   }

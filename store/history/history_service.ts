@@ -1,4 +1,4 @@
-import type { Rights } from '../../src/access/rights.js';
+import type { Permissions } from '../../src/access/permissions.js';
 import { historyVersion } from '../../src/base/cluster_version.js';
 import { inRange, type KeySpan } from '../../src/base/encoded_key.js';
 import { historyStepMs, holdTtlMsMax, retainMsMax, retainMsMin } from '../../src/base/limits.js';
@@ -12,11 +12,11 @@ import {
   shardNotFound,
   type TypedError,
 } from '../../src/base/wire_errors.js';
-import { encodedKeyOf } from '../../src/engine/keys.js';
+import { toEncodedKey } from '../../src/engine/keys.js';
 import { type HistoryCommand, HistoryOp, HistoryResult, type ReadChanges } from '../../src/gen/skerry/v1/history.js';
 import type { ProposalOutcome } from '../../src/multiraft/host.js';
 import { ResultKind } from '../../src/wire/kv_codec.js';
-import { decodeRare, encodeRare, viewOf } from '../../src/wire/rare_messages.js';
+import { decodeGenerated, encodeGenerated, asBuffer } from '../../src/wire/generated_messages.js';
 import { authorizeRoutes, authorizeScan } from '../access/key_authorization.js';
 import type { StoreAccess } from '../access/store_access.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
@@ -27,7 +27,7 @@ import { droppedError, epochError, leaderError } from '../kv/wrong_replica.js';
 import { busyRetryAfterMs, clockAheadMsMax, nonAdminRevisionLeadMsMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ChangeListener } from '../shard/applied_changes.js';
-import { epochOf } from '../shard/descriptor.js';
+import { getEpoch } from '../shard/descriptor.js';
 import { proposeAdmin, proposeWrite } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
@@ -91,19 +91,19 @@ export class HistoryService {
   }
 
   /** Decodes, validates and authorizes an operation. @throws WireError */
-  check(body: Buffer, machine: ShardStateMachine, rights: Rights | null): HistoryRequest | TypedError {
-    const { request, ...op } = decodeRare(HistoryOp, body);
+  check(body: Buffer, machine: ShardStateMachine, permissions: Permissions | null): HistoryRequest | TypedError {
+    const { request, ...op } = decodeGenerated(HistoryOp, body);
     if (request === undefined)
       return invalidArgument('op', 'MALFORMED', 'this store does not support this request: upgrade the store');
     const { shard } = machine;
-    const span = { startKey: viewOf(op.startKey), endKey: viewOf(op.endKey), prefix: viewOf(op.prefix) };
-    const decoded = { ...span, request, version: epochOf(shard).version };
+    const span = { startKey: asBuffer(op.startKey), endKey: asBuffer(op.endKey), prefix: asBuffer(op.prefix) };
+    const decoded = { ...span, request, version: getEpoch(shard).version };
     return (
-      (rights === null ? null : authorize(rights, machine, decoded)) ??
+      (permissions === null ? null : authorize(permissions, machine, decoded)) ??
       checkHistoryVersion(this.#options) ??
       checkSpan(span) ??
       (inRange(span.startKey, shard.startKey, shard.endKey) ? null : keyNotInShard(shard, span.startKey)) ??
-      this.#validate(request, rights === null || rights.in(shard.keyspaceId).admin) ??
+      this.#validate(request, permissions === null || permissions.forKeyspace(shard.keyspaceId).admin) ??
       decoded
     );
   }
@@ -131,7 +131,7 @@ export class HistoryService {
       case 'read': {
         const { position, after } = request.value;
         if (after < Number.MAX_SAFE_INTEGER && (position.length === 0 || position.length >= positionHeadBytes)) {
-          return checkSpan({ startKey: viewOf(position).subarray(positionHeadBytes), endKey: noKey });
+          return checkSpan({ startKey: asBuffer(position).subarray(positionHeadBytes), endKey: noKey });
         }
         return invalidArgument('position', 'MALFORMED', 'the position must be one that an earlier page returned');
       }
@@ -202,9 +202,9 @@ export class HistoryService {
   #poll(call: KvCall, op: HistoryRequest, read: ReadChanges): void {
     const { machine, group } = call;
     const { batcher, deadlines } = this.#options;
-    const range = machine.shardKeys.rangeOfScan(op);
+    const range = machine.shardKeys.scanRange(op);
     const isReady = (): boolean =>
-      call.settled ||
+      call.isDone ||
       !group.isLeader() ||
       (this.#checkShard(call, op) ?? checkLog(machine, read.after)) !== null ||
       resolvedRevision(machine, range) > read.after;
@@ -266,14 +266,14 @@ export class HistoryService {
     const { after } = read;
     const check = (): TypedError | null => this.#checkShard(call, op) ?? checkLog(machine, after);
     const { sessions } = machine;
-    const range = machine.shardKeys.rangeOfScan(op);
+    const range = machine.shardKeys.scanRange(op);
     const upTo = Math.min(resolvedRevision(machine, range), read.upTo ?? Infinity);
     let error = check();
     let page = { ...noChanges, resolved: after, position: read.position };
     if (error === null && sessions.history !== null && upTo > after) {
-      const span = { startKey: encodedKeyOf(range.start), endKey: encodedKeyOf(range.end), prefix: op.prefix };
+      const span = { startKey: toEncodedKey(range.start), endKey: toEncodedKey(range.end), prefix: op.prefix };
       const pageBytes = Math.min(read.pageBytes || changePageBytesMax, changePageBytesMax);
-      const query = { ...span, after, position: viewOf(read.position), upTo, pageBytes };
+      const query = { ...span, after, position: asBuffer(read.position), upTo, pageBytes };
       const isEmpty = range.start.compare(range.end) >= 0;
       page = await readChanges(
         replicas.engine,
@@ -285,8 +285,8 @@ export class HistoryService {
       error = check() ?? (machine.sessions === sessions ? null : serverIsBusy('snapshot', busyRetryAfterMs));
     }
     // The caller's permissions may have changed while the request waited.
-    const { error: unauthenticated, rights = null } = access.admit(call.caller);
-    error = unauthenticated ?? (rights === null ? null : authorize(rights, machine, op)) ?? error;
+    const { error: unauthenticated, permissions = null } = access.admit(call.caller);
+    error = unauthenticated ?? (permissions === null ? null : authorize(permissions, machine, op)) ?? error;
     if (error !== null) call.fail(error);
     else {
       this.changesSent += page.changes.length;
@@ -300,7 +300,7 @@ export class HistoryService {
     if (replicas.machine(machine.shardId) !== machine || machine.phase !== 'normal')
       return shardNotFound(machine.shardId);
     if (machine.isMerging) return serverIsBusy('shard_merging', busyRetryAfterMs);
-    return epochOf(machine.shard).version === version ? null : epochError(replicas, machine);
+    return getEpoch(machine.shard).version === version ? null : epochError(replicas, machine);
   }
 
   #respond(call: KvCall, op: HistoryRequest, page = noChanges): void {
@@ -321,7 +321,7 @@ export class HistoryService {
       holds: history?.holds.length ?? 0,
       ...page,
     };
-    call.settle(ResultKind.history, encodeRare(HistoryResult, result));
+    call.complete(ResultKind.history, encodeGenerated(HistoryResult, result));
   }
 }
 
@@ -332,19 +332,19 @@ export function checkHistoryVersion({ clusterVersion }: Pick<StoreParts, 'cluste
   return failedPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);
 }
 
-function authorize(rights: Rights, { shard }: ShardStateMachine, op: HistoryRequest): TypedError | null {
-  const there = rights.in(shard.keyspaceId);
+function authorize(permissions: Permissions, { shard }: ShardStateMachine, op: HistoryRequest): TypedError | null {
+  const there = permissions.forKeyspace(shard.keyspaceId);
   switch (op.request.$case) {
     case 'status':
     case 'close':
-      return authorizeRoutes(rights, shard);
+      return authorizeRoutes(permissions, shard);
     case 'read':
-      return authorizeScan(rights, shard, op);
+      return authorizeScan(permissions, shard, op);
     case 'hold':
     case 'release':
-      return there.read.isAll ? null : permissionDenied(rights.user, 'read', shard.keyspaceId);
+      return there.read.isAll ? null : permissionDenied(permissions.user, 'read', shard.keyspaceId);
     case 'setRetention':
-      return there.admin ? null : permissionDenied(rights.user, 'admin', shard.keyspaceId);
+      return there.admin ? null : permissionDenied(permissions.user, 'admin', shard.keyspaceId);
   }
 }
 
@@ -360,17 +360,17 @@ function checkLog({ sessions: { history }, shardId }: ShardStateMachine, after: 
     return failedPrecondition('HISTORY_OFF', `shard ${shardId} keeps no history of its changes: ${remedy}`);
   }
   if (after >= history.logFrom) return null;
-  const problem = `the changes after ${timeOfRevision(after)} are no longer available`;
-  const window = `the history of shard ${shardId} begins at ${timeOfRevision(history.logFrom)}`;
+  const problem = `the changes after ${formatRevisionTime(after)} are no longer available`;
+  const window = `the history of shard ${shardId} begins at ${formatRevisionTime(history.logFrom)}`;
   return failedPrecondition('CURSOR_EXPIRED', `${problem}; ${window}: start again from a snapshot`);
 }
 
-function timeOfRevision(revision: number): string {
+function formatRevisionTime(revision: number): string {
   return new Date(revision / 1000).toISOString();
 }
 
 function writeLocksIn({ locks, shardKeys }: ShardStateMachine, span: KeySpan): LockConflict[] {
-  return [...pendingWrites(locks, shardKeys.rangeOfScan(span))];
+  return [...pendingWrites(locks, shardKeys.scanRange(span))];
 }
 
 /** All history commands are idempotent, so the client retries one whose outcome is unknown. */
@@ -378,6 +378,6 @@ function whenApplied(call: KvCall, applied: () => void): (outcome: ProposalOutco
   return (outcome) => {
     if (outcome.status !== 'applied') {
       call.fail(droppedError(call, outcome.status === 'dropped' ? outcome.reason : 'notLeader', outcome.leaderId));
-    } else if (!call.settled) applied();
+    } else if (!call.isDone) applied();
   };
 }

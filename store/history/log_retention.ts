@@ -7,7 +7,7 @@ import { proposeAdmin } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 import { retentionCheckMs, retentionProposalsMax, trimsPerBatchMax } from './limits.js';
-import { streamOfRow, streamRange, wholeLog } from './log_rows.js';
+import { readRowStream, streamRange, wholeLog } from './log_rows.js';
 import { isRetentionDue, listStreams } from './shard_history.js';
 
 const noKey: Buffer = Buffer.alloc(0);
@@ -53,7 +53,7 @@ export class LogRetention {
       for (let { start } = wholeLog; ;) {
         const [row] = (await this.#replicas.engine.scan({ start, ...firstKey })).rows;
         if (row === undefined) return;
-        const { keyspaceId, shardId } = streamOfRow(row.key);
+        const { keyspaceId, shardId } = readRowStream(row.key);
         this.#register(keyspaceId, shardId);
         start = rowsUpTo(keyspaceId, shardId, lastRevision).end;
       }

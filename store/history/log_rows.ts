@@ -1,6 +1,6 @@
 import { inRange, type KeySpan, rangesOverlap } from '../../src/base/encoded_key.js';
 import type { EngineBatch, Row } from '../../src/engine/engine.js';
-import { encodedKeyOf, keyspaceIdOf, type RowRange } from '../../src/engine/keys.js';
+import { toEncodedKey, readKeyspaceId, type RowRange } from '../../src/engine/keys.js';
 import type { ChangeRecord, LogStream } from '../../src/gen/skerry/v1/history.js';
 import type { AppliedChange, AppliedChanges, ChangeListener } from '../shard/applied_changes.js';
 import type { SessionTable } from '../shard/session_table.js';
@@ -18,23 +18,23 @@ import type { SessionTable } from '../shard/session_table.js';
  * after a split, and a Raft snapshot can be loaded over rows that are already there.
  */
 const logKind = 0x63;
-const streamAt = 5;
-const positionAt = 13;
-const orderAt = 21;
-const keyAt = 22;
+const streamOffset = 5;
+const positionOffset = 13;
+const orderOffset = 21;
+const keyOffset = 22;
 const twoTo32 = 2 ** 32;
 const empty: Buffer = Buffer.alloc(0);
 
 /** The size of a position without its key. */
-export const positionHeadBytes = keyAt - positionAt;
+export const positionHeadBytes = keyOffset - positionOffset;
 
 /** The rows of all keyspaces. */
 export const wholeLog: RowRange = { start: Buffer.of(logKind), end: Buffer.of(logKind + 1) };
 
 export function keyspaceLog(keyspaceId: number): RowRange {
   return {
-    start: logKey(keyspaceId, 0, 0).subarray(0, streamAt),
-    end: logKey(keyspaceId + 1, 0, 0).subarray(0, streamAt),
+    start: logKey(keyspaceId, 0, 0).subarray(0, streamOffset),
+    end: logKey(keyspaceId + 1, 0, 0).subarray(0, streamOffset),
   };
 }
 
@@ -44,32 +44,32 @@ export function streamRange(keyspaceId: number, { shardId, after, upTo }: LogStr
 }
 
 export function keyAtPosition(keyspaceId: number, shardId: number, position: Uint8Array): Buffer {
-  return Buffer.concat([logKey(keyspaceId, shardId, 0).subarray(0, positionAt), position]);
+  return Buffer.concat([logKey(keyspaceId, shardId, 0).subarray(0, positionOffset), position]);
 }
 
 /** Positions order the changes of all streams. Returns a view of the key. */
-export function positionOfRow(key: Buffer): Buffer {
-  return key.subarray(positionAt);
+export function readRowPosition(key: Buffer): Buffer {
+  return key.subarray(positionOffset);
 }
 
-export function revisionOfRow(key: Buffer): number {
-  return readU64(key, positionAt);
+export function readRowRevision(key: Buffer): number {
+  return readU64(key, positionOffset);
 }
 
-export function streamOfRow(key: Buffer): { readonly keyspaceId: number; readonly shardId: number } {
-  return { keyspaceId: key.readUInt32BE(1), shardId: readU64(key, streamAt) };
+export function readRowStream(key: Buffer): { readonly keyspaceId: number; readonly shardId: number } {
+  return { keyspaceId: key.readUInt32BE(1), shardId: readU64(key, streamOffset) };
 }
 
 /** Whether a row changes a key of the span. */
 export function affectsSpan({ key, value }: Row, { startKey, endKey }: Record<keyof KeySpan, Uint8Array>): boolean {
-  const encodedKey = key.subarray(keyAt);
+  const encodedKey = key.subarray(keyOffset);
   return deletesRange(key) ? rangesOverlap(encodedKey, value, startKey, endKey) : inRange(encodedKey, startKey, endKey);
 }
 
 /** Decodes a row that affects the span. A range deletion is clipped to the span. */
 export function decodeChange({ key: rowKey, value }: Row, { startKey, endKey }: KeySpan): ChangeRecord {
-  const revision = revisionOfRow(rowKey);
-  const key = rowKey.subarray(keyAt);
+  const revision = readRowRevision(rowKey);
+  const key = rowKey.subarray(keyOffset);
   if (!deletesRange(rowKey)) return value.length === 0 ? { revision, key } : { revision, key, row: value };
   const endsLater = value.length === 0 || (endKey.length > 0 && value.compare(endKey) > 0);
   return { revision, key: key.compare(startKey) < 0 ? startKey : key, endKey: endsLater ? endKey : value };
@@ -96,32 +96,32 @@ export class ChangeLogWriter implements ChangeListener {
     if (sessions.history === null || change.kind === 'internal' || change.kind === 'expire') return;
     const isRange = change.kind === 'deleteRange';
     const dataKey = isRange ? change.start : change.key;
-    const keyspaceId = keyspaceIdOf(dataKey);
+    const keyspaceId = readKeyspaceId(dataKey);
     const order = 2 * change.rangesBefore + (isRange ? 1 : 0);
-    const key = logKey(keyspaceId, shardId, change.revision, order, encodedKeyOf(dataKey));
+    const key = logKey(keyspaceId, shardId, change.revision, order, toEncodedKey(dataKey));
     // The log is only ever scanned, so it must not displace values from the cache.
     const { keep } = batch;
     batch.keep = false;
     if (change.kind === 'set') changes.apply({ kind: 'internal', key, head: change.head, value: change.value }, batch);
     // The end of a keyspace is the start of the next one, whose encoded key is empty too.
-    else changes.apply({ kind: 'internal', key, value: isRange ? encodedKeyOf(change.end) : empty }, batch);
+    else changes.apply({ kind: 'internal', key, value: isRange ? toEncodedKey(change.end) : empty }, batch);
     batch.keep = keep;
   }
 }
 
 function logKey(keyspaceId: number, shardId: number, revision: number, order = 0, encodedKey = empty): Buffer {
-  const key = Buffer.allocUnsafe(keyAt + encodedKey.length);
+  const key = Buffer.allocUnsafe(keyOffset + encodedKey.length);
   key[0] = logKind;
   key.writeUInt32BE(keyspaceId, 1);
-  writeU64(key, streamAt, shardId);
-  writeU64(key, positionAt, revision);
-  key[orderAt] = order;
-  key.set(encodedKey, keyAt);
+  writeU64(key, streamOffset, shardId);
+  writeU64(key, positionOffset, revision);
+  key[orderOffset] = order;
+  key.set(encodedKey, keyOffset);
   return key;
 }
 
 function deletesRange(key: Buffer): boolean {
-  return (key[orderAt] ?? 0) % 2 === 1;
+  return (key[orderOffset] ?? 0) % 2 === 1;
 }
 
 function writeU64(out: Buffer, at: number, value: number): void {

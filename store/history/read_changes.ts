@@ -3,10 +3,10 @@ import type { Engine, Row } from '../../src/engine/engine.js';
 import { keyAfter } from '../../src/engine/scan_options.js';
 import type { ChangeRecord, HistoryResult, LogStream } from '../../src/gen/skerry/v1/history.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { viewOf } from '../../src/wire/rare_messages.js';
+import { asBuffer } from '../../src/wire/generated_messages.js';
 import { pageRowsMax } from '../limits.js';
 import { streamsPerPageMax } from './limits.js';
-import { affectsSpan, decodeChange, keyAtPosition, positionOfRow, revisionOfRow, streamRange } from './log_rows.js';
+import { affectsSpan, decodeChange, keyAtPosition, readRowPosition, readRowRevision, streamRange } from './log_rows.js';
 
 const noPosition: Buffer = Buffer.alloc(0);
 
@@ -40,7 +40,7 @@ export async function readChanges(
   const wanted = streams.filter((stream) => stream.upTo > after).sort((a, b) => a.after - b.after);
   for (const [at, stream] of wanted.entries()) {
     if (at >= streamsPerPageMax && stream.after > after) upTo = Math.min(upTo, stream.after);
-    const bound: number = lastKnown === null ? upTo : Math.min(upTo, revisionOfRow(lastKnown));
+    const bound: number = lastKnown === null ? upTo : Math.min(upTo, readRowRevision(lastKnown));
     if (stream.after >= bound) break;
     const { shardId } = stream;
     const range = streamRange(keyspaceId, {
@@ -57,10 +57,10 @@ export async function readChanges(
     rows = rows.concat(page.rows.filter((row) => affectsSpan(row, query)));
   }
   if (wanted.length > 1) rows.sort((a, b) => compareRows(a.key, b.key));
-  const cut = lastKnown !== null && revisionOfRow(lastKnown) <= upTo ? lastKnown : null;
-  const resolved = cut === null ? upTo : revisionOfRow(cut) - 1;
-  const isWithinRevision = cut !== null && !rows.some(({ key }) => revisionOfRow(key) <= resolved);
-  rows = rows.filter(({ key }) => (isWithinRevision ? compareRows(key, cut) <= 0 : revisionOfRow(key) <= resolved));
+  const cut = lastKnown !== null && readRowRevision(lastKnown) <= upTo ? lastKnown : null;
+  const resolved = cut === null ? upTo : readRowRevision(cut) - 1;
+  const isWithinRevision = cut !== null && !rows.some(({ key }) => readRowRevision(key) <= resolved);
+  rows = rows.filter(({ key }) => (isWithinRevision ? compareRows(key, cut) <= 0 : readRowRevision(key) <= resolved));
   let changes = rows.map((row) => decodeChange(row, query));
   if (partitioning === partitioningHash && query.prefix.length > 0) {
     changes = changes.flatMap((change) => narrowToPrefix(change, query.prefix) ?? []);
@@ -68,20 +68,20 @@ export async function readChanges(
   return {
     changes,
     resolved,
-    position: isWithinRevision ? positionOfRow(cut) : noPosition,
+    position: isWithinRevision ? readRowPosition(cut) : noPosition,
     more: resolved < query.upTo,
   };
 }
 
 function compareRows(one: Buffer, other: Buffer): number {
-  return positionOfRow(one).compare(positionOfRow(other));
+  return readRowPosition(one).compare(readRowPosition(other));
 }
 
 /** In a hash keyspace a prefix is not a span, so it is applied to each change. */
 function narrowToPrefix(change: ChangeRecord, prefix: Buffer): ChangeRecord | null {
-  const key = viewOf(change.key);
+  const key = asBuffer(change.key);
   if (change.endKey === undefined) return hasPrefix(key.subarray(tokenBytes), prefix) ? change : null;
-  const endKey = viewOf(change.endKey);
+  const endKey = asBuffer(change.endKey);
   const token = key.subarray(0, tokenBytes);
   if (token.length < tokenBytes || !hasPrefix(endKey, token)) return change;
   const first = Buffer.concat([token, prefix]);

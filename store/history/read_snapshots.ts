@@ -1,4 +1,4 @@
-import type { Rights } from '../../src/access/rights.js';
+import type { Permissions } from '../../src/access/permissions.js';
 import { inRange, type KeySpan } from '../../src/base/encoded_key.js';
 import { readSnapshotIdleMs, scanRowsMax } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
@@ -7,8 +7,8 @@ import type { TypedError } from '../../src/base/wire_errors.js';
 import { EngineError, type EngineView, isCorruptionError } from '../../src/engine/engine.js';
 import { ReadSnapshotOp, ReadSnapshotResult } from '../../src/gen/skerry/v1/history.js';
 import { encodeErrorResult, ResultKind, type WireOp } from '../../src/wire/kv_codec.js';
-import { rareBytesMax } from '../../src/wire/limits.js';
-import { encodeRare, viewOf } from '../../src/wire/rare_messages.js';
+import { generatedBytesMax } from '../../src/wire/limits.js';
+import { encodeGenerated, asBuffer } from '../../src/wire/generated_messages.js';
 import { authorizeScan } from '../access/key_authorization.js';
 import { type Caller, type DeadlineWheel, type Due, notInWheel } from '../kv/kv_call.js';
 import { checkSpan } from '../kv/kv_checks.js';
@@ -59,28 +59,33 @@ export class ReadSnapshots {
   }
 
   /** Starts an operation, or returns the reason why it is rejected. */
-  execute(op: WireOp, caller: Caller, rights: Rights | null): TypedError | null {
+  execute(op: WireOp, caller: Caller, permissions: Permissions | null): TypedError | null {
     const { admission } = this.#options;
-    const decoded = op.body.length > rareBytesMax ? undefined : tryDecode(ReadSnapshotOp, op.body);
+    const decoded = op.body.length > generatedBytesMax ? undefined : tryDecode(ReadSnapshotOp, op.body);
     if (decoded === undefined) return invalidArgument('op', 'MALFORMED', 'the snapshot request is malformed');
     const { keyspaceId, snapshotId } = decoded;
-    if (rights?.in(keyspaceId).read.isEmpty === true) return permissionDenied(rights.user, 'read', keyspaceId);
-    const span = { startKey: viewOf(decoded.startKey), endKey: viewOf(decoded.endKey), prefix: viewOf(decoded.prefix) };
+    if (permissions?.forKeyspace(keyspaceId).read.isEmpty === true)
+      return permissionDenied(permissions.user, 'read', keyspaceId);
+    const span = {
+      startKey: asBuffer(decoded.startKey),
+      endKey: asBuffer(decoded.endKey),
+      prefix: asBuffer(decoded.prefix),
+    };
     const invalid = checkHistoryVersion(this.#options) ?? checkSpan(span);
     if (invalid !== null) return invalid;
     const limit = admission.admit(caller.load, op.shardId, op.body.length);
     if (limit !== null) return serverIsBusy(limit, busyRetryAfterMs);
-    const name = `${rights?.userNumber ?? ''}/${keyspaceId}/${snapshotId}`;
-    void this.#run(name, decoded, span, caller, rights)
+    const name = `${permissions?.userNumber ?? ''}/${keyspaceId}/${snapshotId}`;
+    void this.#run(name, decoded, span, caller, permissions)
       .catch((error: unknown) => this.#failed(name, error))
       .then((outcome) => {
         admission.release(caller.load, op.shardId, op.body.length);
-        if ('message' in outcome) caller.answer(op, ResultKind.error, encodeErrorResult(outcome));
+        if ('message' in outcome) caller.respond(op, ResultKind.error, encodeErrorResult(outcome));
         else
-          caller.answer(
+          caller.respond(
             op,
             ResultKind.readSnapshot,
-            encodeRare(ReadSnapshotResult, { ...ReadSnapshotResult.create(), ...outcome }),
+            encodeGenerated(ReadSnapshotResult, { ...ReadSnapshotResult.create(), ...outcome }),
           );
       });
     return null;
@@ -96,7 +101,7 @@ export class ReadSnapshots {
     { request, keyspaceId, keysOnly }: ReadSnapshotOp,
     span: KeySpan & { readonly prefix: Buffer },
     caller: Caller,
-    rights: Rights | null,
+    permissions: Permissions | null,
   ): Promise<Outcome> {
     if (request === undefined)
       return invalidArgument('op', 'MALFORMED', 'this store does not support this request: upgrade the store');
@@ -117,7 +122,7 @@ export class ReadSnapshots {
     if (request.$case === 'seal') return this.#seal(snapshot, request.value);
     if (request.$case !== 'read') return { revision: snapshot.revision };
     const limit = Math.max(1, Math.min(request.value, scanRowsMax));
-    return this.#read(snapshot, { ...span, limit, keysOnly }, caller, rights);
+    return this.#read(snapshot, { ...span, limit, keysOnly }, caller, permissions);
   }
 
   #begin(name: string, keyspaceId: number, span: KeySpan): void {
@@ -149,11 +154,16 @@ export class ReadSnapshots {
     return { spans: parts.filter(({ state }) => state === 'sealed').map(({ span }) => span) };
   }
 
-  async #read(snapshot: OpenSnapshot, request: PageRequest, caller: Caller, rights: Rights | null): Promise<Outcome> {
+  async #read(
+    snapshot: OpenSnapshot,
+    request: PageRequest,
+    caller: Caller,
+    permissions: Permissions | null,
+  ): Promise<Outcome> {
     const view = await snapshot.view;
     const part = snapshot.parts.find(({ span }) => inRange(request.startKey, span.startKey, span.endKey));
     if (part?.state !== 'sealed') return snapshotLost();
-    const denied = rights === null ? null : authorizeScan(rights, part.shard, request);
+    const denied = permissions === null ? null : authorizeScan(permissions, part.shard, request);
     if (denied !== null) return denied;
     if (this.#pagesInFlight >= snapshotPagesInFlightMax || !this.#options.admission.hasCapacityFor(caller.load)) {
       return serverIsBusy('snapshot_reads', busyRetryAfterMs);
@@ -186,6 +196,6 @@ export class ReadSnapshots {
   }
 }
 
-function snapshotLost(why = 'the store was restarted, or the snapshot was idle for too long'): TypedError {
-  return failedPrecondition('SNAPSHOT_LOST', `the store no longer has the snapshot: ${why}`);
+function snapshotLost(reason = 'the store was restarted, or the snapshot was idle for too long'): TypedError {
+  return failedPrecondition('SNAPSHOT_LOST', `the store no longer has the snapshot: ${reason}`);
 }

@@ -1,14 +1,14 @@
 import { hasPrefix, inRange, type KeySpan } from '../../src/base/encoded_key.js';
 import { firstIndex } from '../../src/base/first_index.js';
 import type { EngineView } from '../../src/engine/engine.js';
-import { encodedKeyOf, type RowRange } from '../../src/engine/keys.js';
+import { toEncodedKey, type RowRange } from '../../src/engine/keys.js';
 import { nextStart } from '../../src/engine/packed_rows.js';
 import { keyAfter } from '../../src/engine/scan_options.js';
 import type { ReadSnapshotResult, SnapshotRow } from '../../src/gen/skerry/v1/history.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { isExpired, rowHeadOf } from '../../src/wire/row_codec.js';
+import { isExpired, sliceRowHeader } from '../../src/wire/row_codec.js';
 import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
-import { epochOf } from '../shard/descriptor.js';
+import { getEpoch } from '../shard/descriptor.js';
 import type { SessionTable } from '../shard/session_table.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -67,14 +67,14 @@ export class SnapshotPart implements ChangeListener {
     this.shard = machine.shard;
     this.#keys = machine.shardKeys;
     this.#sessions = machine.sessions;
-    this.#range = machine.shardKeys.rangeOfScan(span);
+    this.#range = machine.shardKeys.scanRange(span);
     this.#budget = budget;
     this.#timeUs = machine.timeUs;
     machine.changes.subscribe(this);
   }
 
   get span(): KeySpan {
-    return { startKey: encodedKeyOf(this.#range.start), endKey: encodedKeyOf(this.#range.end) };
+    return { startKey: toEncodedKey(this.#range.start), endKey: toEncodedKey(this.#range.end) };
   }
 
   changed(change: AppliedChange): void {
@@ -91,7 +91,7 @@ export class SnapshotPart implements ChangeListener {
   seal(revision: number): void {
     if (this.state !== 'collecting') return;
     const machine = this.#machine;
-    const hasSameKeys = epochOf(machine.shard).version === epochOf(this.shard).version;
+    const hasSameKeys = getEpoch(machine.shard).version === getEpoch(this.shard).version;
     if (!hasSameKeys || machine.phase !== 'normal' || machine.sessions !== this.#sessions) this.close();
     else if (resolvedRevision(machine, this.#range) >= revision) {
       machine.changes.unsubscribe(this);
@@ -112,7 +112,7 @@ export class SnapshotPart implements ChangeListener {
   /** Reads a page from the start of a span, which must lie in this part. The page may be empty. */
   async read(view: EngineView, request: PageRequest): Promise<Pick<ReadSnapshotResult, 'rows' | 'nextKey'>> {
     const { prefix, limit, keysOnly } = request;
-    const wanted = this.#keys.rangeOfScan({ startKey: request.startKey, endKey: request.endKey });
+    const wanted = this.#keys.scanRange({ startKey: request.startKey, endKey: request.endKey });
     const { start } = wanted;
     const end = wanted.end.compare(this.#range.end) < 0 ? wanted.end : this.#range.end;
     const overlay = this.#overlay;
@@ -126,13 +126,13 @@ export class SnapshotPart implements ChangeListener {
     for (const { key, value } of this.#merge(page.rows, newer)) {
       if (value === null || isExpired(value, this.#timeUs)) continue;
       if (prefix.length > 0 && !hasPrefix(key.subarray(this.#keys.userKeyAt), prefix)) continue;
-      rows.push({ key: encodedKeyOf(key), row: keysOnly ? rowHeadOf(value) : value });
+      rows.push({ key: toEncodedKey(key), row: keysOnly ? sliceRowHeader(value) : value });
       bytes += key.length + value.length;
       if (rows.length < limit && bytes < 2 * snapshotReadBytesMax) continue;
       if (page.more || newer.length > 0) next = keyAfter(key);
       break;
     }
-    return { rows, nextKey: encodedKeyOf(next) };
+    return { rows, nextKey: toEncodedKey(next) };
   }
 
   #merge(stored: readonly OverlayRow[], newer: readonly OverlayRow[]): readonly OverlayRow[] {

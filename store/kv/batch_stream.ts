@@ -1,5 +1,5 @@
 import { inMicrotask } from '../../src/base/microtask.js';
-import { hashOfToken } from '../../src/access/token.js';
+import { hashToken } from '../../src/access/token.js';
 import { must } from '../../src/base/assert.js';
 import type { Identity } from '../../src/base/identity.js';
 import type { TcpStream } from '../../src/transport/frames/tcp_stream.js';
@@ -40,14 +40,14 @@ export interface ClientLink {
   pause(): void;
   resume(): void;
   /** Allows large frames because the client is authenticated. Called for each accepted frame. */
-  trust?(): void;
+  allowLargeFrames?(): void;
   /**
    * Ends the stream after the written frames. `problem` describes the client's protocol violation, if any.
    */
   end(problem: string | null): void;
 }
 
-interface Answer extends WireResult {
+interface QueuedResult extends WireResult {
   /** The end of the body, as separate buffers. Copying megabytes would cause garbage collection pauses. */
   readonly tail: readonly Buffer[];
 }
@@ -55,14 +55,14 @@ interface Answer extends WireResult {
 const noTail: readonly Buffer[] = [];
 
 /** The service that executes the operations. */
-export type BatchTarget = Pick<KvService, 'checkTarget' | 'execute' | 'flush' | 'holdAnswers' | 'deadlines'>;
+export type BatchTarget = Pick<KvService, 'checkTarget' | 'execute' | 'flush' | 'trackResponseBytes' | 'deadlines'>;
 
 /**
  * One client's batch stream. Results that complete in the same turn are sent in one frame, or in several if
  * they exceed the frame limits. While the connection is blocked, results are queued here. If too many bytes
  * are queued, the stream applies backpressure by no longer reading from the client.
  *
- * Unread responses use a budget that all clients share (answerBytesMax). The stream is therefore closed when
+ * Unread responses use a budget that all clients share (responseBytesMax). The stream is therefore closed when
  * it stays blocked for the maximum operation timeout, or immediately if the client is not authenticated.
  */
 export class BatchStream implements Caller {
@@ -74,7 +74,7 @@ export class BatchStream implements Caller {
   admitted: NonNullable<Requester['admitted']> | null = null;
   /** Becomes null when the stream is closing. */
   watches: Map<number, OpenWatch> | null = new Map();
-  #results: Answer[] = [];
+  #results: QueuedResult[] = [];
   #resultBytes = 0;
   #scheduled = false;
   /** True until a frame of the client has been accepted. */
@@ -112,22 +112,22 @@ export class BatchStream implements Caller {
       return;
     }
     if (request.token !== undefined) {
-      this.tokenHash = hashOfToken(request.token);
+      this.tokenHash = hashToken(request.token);
       this.admitted = null;
     }
     if (this.#wireVersion === 0) {
       this.#wireVersion = negotiateWireVersion(request.wireVersion, request.clusterId);
       if (request.wireVersion !== 0) this.#confirmedVersion = this.#wireVersion;
     }
-    const refusal = this.#service.checkTarget(resolveClusterId(request.clusterId), request.storeId, this);
-    if (refusal === null) {
+    const rejection = this.#service.checkTarget(resolveClusterId(request.clusterId), request.storeId, this);
+    if (rejection === null) {
       this.#isUnauthenticated = false;
-      this.#stream.trust?.();
+      this.#stream.allowLargeFrames?.();
     }
-    const refused = refusal === null ? null : encodeErrorResult(refusal);
+    const rejected = rejection === null ? null : encodeErrorResult(rejection);
     for (const op of request.ops) {
       if (op.kind === OpKind.watchMore) this.#allow(op);
-      else if (refused !== null) this.answer(op, ResultKind.error, refused);
+      else if (rejected !== null) this.respond(op, ResultKind.error, rejected);
       else this.#execute(op);
     }
     this.#service.flush();
@@ -137,7 +137,7 @@ export class BatchStream implements Caller {
     const unsupported = this.#wireVersion === valuesWireVersion ? checkVersion1Op(op.kind) : null;
     const error = op.shardId === 0 ? invalidArgument('shard_id', 'MISSING') : unsupported;
     if (error === null) this.#service.execute(op, this);
-    else this.answer(op, ResultKind.error, encodeErrorResult(error));
+    else this.respond(op, ResultKind.error, encodeErrorResult(error));
   }
 
   /** Called when the connection accepts frames again. */
@@ -164,7 +164,7 @@ export class BatchStream implements Caller {
     this.#releaseSent();
   }
 
-  answer(op: Pick<WireOp, 'id'> & Partial<WireOp>, kind: ResultKind, body: Buffer, tail = noTail): void {
+  respond(op: Pick<WireOp, 'id'> & Partial<WireOp>, kind: ResultKind, body: Buffer, tail = noTail): void {
     if (this.#closed) return;
     const { id } = op;
     const result =
@@ -172,9 +172,9 @@ export class BatchStream implements Caller {
         ? { id, ...toVersion1Result(op.kind, kind, body), tail }
         : { id, kind, body, tail };
     this.#results.push(result);
-    const bytes = sizeOf(result);
+    const bytes = resultSize(result);
     this.#resultBytes += bytes;
-    this.#service.holdAnswers(this.load, bytes);
+    this.#service.trackResponseBytes(this.load, bytes);
     if (!this.#paused && this.#resultBytes > streamReplyBytesMax) {
       this.#paused = true;
       this.#stream.pause();
@@ -201,7 +201,7 @@ export class BatchStream implements Caller {
       }
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
-      this.answer(op, ResultKind.error, encodeErrorResult(invalidArgument('op', 'MALFORMED', error.message)));
+      this.respond(op, ResultKind.error, encodeErrorResult(invalidArgument('op', 'MALFORMED', error.message)));
     }
     this.watches?.delete(op.id);
     watch.end();
@@ -215,9 +215,9 @@ export class BatchStream implements Caller {
   #flush(): void {
     if (this.#closed) return;
     while (this.#results.length > 0 && !this.#blocked) {
-      const results = this.#takeFrame();
+      const results = this.#buildFrame();
       const { tail } = must(results.at(-1), 'a result');
-      this.#blocked = !this.#stream.write(encodeBatchResponse(results, bytesOf(tail), this.#confirmedVersion), tail);
+      this.#blocked = !this.#stream.write(encodeBatchResponse(results, totalBytes(tail), this.#confirmedVersion), tail);
     }
     if (!this.#blocked) this.#releaseSent();
     else if (this.#isUnauthenticated) this.#stallTimer.expire();
@@ -231,8 +231,8 @@ export class BatchStream implements Caller {
 
   /** Releases the budget of the results that have been sent. Only the queued ones still count. */
   #releaseSent(): void {
-    const left = this.load.answerBytes - this.#resultBytes;
-    if (left > 0) this.#service.holdAnswers(this.load, -left);
+    const left = this.load.responseBytes - this.#resultBytes;
+    if (left > 0) this.#service.trackResponseBytes(this.load, -left);
   }
 
   #maybeEnd(): void {
@@ -247,11 +247,11 @@ export class BatchStream implements Caller {
   }
 
   /** Dequeues as many results as fit in one frame, and at least one. A result with a tail ends the frame. */
-  #takeFrame(): Answer[] {
+  #buildFrame(): QueuedResult[] {
     let bytes = 0;
     let count = 0;
     for (const result of this.#results) {
-      const size = sizeOf(result);
+      const size = resultSize(result);
       if (count > 0 && (count >= replyResultsMax || bytes + size > replyBytesMax)) break;
       bytes += size;
       count++;
@@ -283,7 +283,7 @@ export class ClientStreams {
       write: (frame, tail) => stream.write(frame, tail),
       pause: () => stream.pause(),
       resume: () => stream.resume(),
-      trust: () => stream.trust(),
+      allowLargeFrames: () => stream.allowLargeFrames(),
       end: (problem) => {
         this.#streams.delete(batch);
         if (problem === null) stream.end();
@@ -308,11 +308,11 @@ export class ClientStreams {
 }
 
 /** The approximate memory use of a queued result, in bytes. */
-function sizeOf({ body, tail }: Answer): number {
-  return body.length + bytesOf(tail) + resultOverheadBytes;
+function resultSize({ body, tail }: QueuedResult): number {
+  return body.length + totalBytes(tail) + resultOverheadBytes;
 }
 
-function bytesOf(tail: readonly Buffer[]): number {
+function totalBytes(tail: readonly Buffer[]): number {
   let bytes = 0;
   for (const piece of tail) bytes += piece.length;
   return bytes;

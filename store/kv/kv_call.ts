@@ -4,7 +4,7 @@ import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { TimingWheel, type WheelEntry } from '../../src/base/timing_wheel.js';
 import { deadlineExceeded, keyLocked, type TypedError, undetermined } from '../../src/base/wire_errors.js';
 import type { Group } from '../../src/multiraft/host.js';
-import { contentBytesOf, encodeErrorResult, OpKind, ResultKind, type WireOp } from '../../src/wire/kv_codec.js';
+import { contentBytes, encodeErrorResult, OpKind, ResultKind, type WireOp } from '../../src/wire/kv_codec.js';
 import type { Requester } from '../access/store_access.js';
 import { lockWaitMs } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -73,7 +73,7 @@ export interface Caller extends Requester {
   /** Its watches by operation id. Absent if it cannot have watches, and null once its stream is closing. */
   readonly watches?: Map<number, OpenWatch> | null;
   /** Receives the result of an operation. A watch has many results. `tail` is the rest of a large body. */
-  answer(op: Pick<WireOp, 'id'>, kind: ResultKind, body: Buffer, tail?: readonly Buffer[]): void;
+  respond(op: Pick<WireOp, 'id'>, kind: ResultKind, body: Buffer, tail?: readonly Buffer[]): void;
 }
 
 /** Counts for metrics. */
@@ -114,7 +114,7 @@ export class KvCall implements Due {
   readonly group: Group;
   /** True once a write may be applied regardless of what happens to this call. */
   proposed = false;
-  settled = false;
+  isDone = false;
   readonly #context: KvCallContext;
   #lockWaits = 0;
   #cleanups: (() => void)[] | null = null;
@@ -132,27 +132,27 @@ export class KvCall implements Due {
     return this.#context.admission.hasCapacityFor(this.caller.load);
   }
 
-  settle(kind: ResultKind, body: Buffer, tail?: readonly Buffer[]): void {
-    if (this.settled) return;
-    this.settled = true;
+  complete(kind: ResultKind, body: Buffer, tail?: readonly Buffer[]): void {
+    if (this.isDone) return;
+    this.isDone = true;
     const { op, caller } = this;
     const context = this.#context;
     context.deadlines.remove(this);
-    context.admission.release(caller.load, op.shardId, contentBytesOf(op));
-    caller.answer(op, kind, body, tail);
+    context.admission.release(caller.load, op.shardId, contentBytes(op));
+    caller.respond(op, kind, body, tail);
     if (this.#cleanups !== null) for (const cleanup of this.#cleanups) cleanup();
   }
 
-  whenSettled(cleanup: () => void): void {
+  onDone(cleanup: () => void): void {
     (this.#cleanups ??= []).push(cleanup);
   }
 
   fail(error: TypedError): void {
-    this.settle(ResultKind.error, encodeErrorResult(error));
+    this.complete(ResultKind.error, encodeErrorResult(error));
   }
 
   expire(): void {
-    assert(!this.settled, 'a settled call has no deadline');
+    assert(!this.isDone, 'a settled call has no deadline');
     this.#context.counters.expired++;
     const mayTakeEffect = this.proposed && this.op.kind === OpKind.write;
     this.fail(mayTakeEffect ? undetermined(this.op.shardId, 0) : deadlineExceeded());
@@ -167,12 +167,12 @@ export class KvCall implements Due {
    * new locks off `engineKeys` and `range`.
    */
   waitForLock(conflict: LockConflict, retry: () => void, engineKeys: readonly Buffer[], range?: EncodedRange): void {
-    if (this.settled) return;
+    if (this.isDone) return;
     const { machine } = this;
     const context = this.#context;
     if (++this.#lockWaits === 2) context.reservations.protect(this, engineKeys, range === undefined ? [] : [range]);
     const recheck = (): void => {
-      if (this.settled) return;
+      if (this.isDone) return;
       if (machine.locks.has(conflict)) machine.locks.addWaiter(recheck);
       else {
         context.deadlines.remove(timeout);

@@ -11,7 +11,7 @@ import {
   expiresAtMsMax,
   keyBytesMax,
   valueBytesMax,
-  wholeEntryBytes,
+  fullEntryReadBytes,
 } from '../../src/base/limits.js';
 import { type KeySpan, tokenBytes } from '../../src/base/encoded_key.js';
 import {
@@ -22,7 +22,7 @@ import {
   type TypedError,
 } from '../../src/base/wire_errors.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { type Mutation, takesEntry } from '../../src/wire/kv_codec.js';
+import { type Mutation, needsFullEntry } from '../../src/wire/kv_codec.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { needsInteractiveVersion } from '../transactions/keyed_step.js';
@@ -47,11 +47,11 @@ export function checkWrite(
     );
   }
   if (step !== null) {
-    const wrongStep = checkStep(shard, keys, write, step, revisions);
-    if (wrongStep !== null || !carriesWrite(step)) return wrongStep;
+    const stepError = checkStep(shard, keys, write, step, revisions);
+    if (stepError !== null || !carriesWrite(step)) return stepError;
   }
   if (mutations.length + checks.length === 0)
-    return wrong('BATCH_EMPTY', 'a write needs at least one mutation or check');
+    return invalidMutation('BATCH_EMPTY', 'a write needs at least one mutation or check');
   for (let at = 0; at < mutations.length; at++) {
     const mutation = must(mutations[at], 'a mutation');
     const isInShard =
@@ -64,39 +64,45 @@ export function checkWrite(
   if (outside >= 0) return keyNotInShard(shard, must(checks[outside], 'a check').key);
   let bytes = 0;
   for (const { key } of checks) {
-    const wrongKey = checkKey(key);
-    if (wrongKey !== null) return wrongKey;
+    const keyError = checkKey(key);
+    if (keyError !== null) return keyError;
     bytes += key.length;
   }
   for (const mutation of mutations) {
     if (mutation.kind === 'deleteRange') {
-      const wrongRange = checkRange(mutation.key, mutation.end);
-      if (wrongRange !== null) return wrongRange;
+      const rangeError = checkRange(mutation.key, mutation.end);
+      if (rangeError !== null) return rangeError;
       bytes += mutation.key.length + mutation.end.length;
       continue;
     }
-    const wrongKey = checkKey(mutation.key);
-    if (wrongKey !== null) return wrongKey;
+    const keyError = checkKey(mutation.key);
+    if (keyError !== null) return keyError;
     const valueBytes = 'value' in mutation ? (mutation.value?.length ?? 0) : 0;
     const expectedBytes = mutation.kind === 'swap' ? (mutation.expected?.length ?? 0) : 0;
     if (valueBytes > valueBytesMax) return valueTooLarge('value');
     if (expectedBytes > valueBytesMax) return valueTooLarge('expected');
-    const wrongHead = checkHead(mutation);
-    if (wrongHead !== null) return wrongHead;
-    bytes += Math.max(mutation.key.length + valueBytes + expectedBytes, takesEntry(mutation) ? wholeEntryBytes : 0);
+    const headerError = checkHeader(mutation);
+    if (headerError !== null) return headerError;
+    bytes += Math.max(
+      mutation.key.length + valueBytes + expectedBytes,
+      needsFullEntry(mutation) ? fullEntryReadBytes : 0,
+    );
   }
   if (mutations.length + checks.length > commandOpsMax) {
-    return wrong('BATCH_TOO_LARGE', `a write has at most ${commandOpsMax} mutations and checks`);
+    return invalidMutation('BATCH_TOO_LARGE', `a write has at most ${commandOpsMax} mutations and checks`);
   }
   if (mutations.filter(({ kind }) => kind === 'deleteRange').length > deletedRangesMax) {
-    return wrong('BATCH_TOO_LARGE', `a write deletes at most ${deletedRangesMax} ranges`);
+    return invalidMutation('BATCH_TOO_LARGE', `a write deletes at most ${deletedRangesMax} ranges`);
   }
-  if (changesTwice(mutations)) {
-    return wrong('KEY_TWICE', 'a write can change the counter or expiry of a key only once');
+  if (hasDuplicateKey(mutations)) {
+    return invalidMutation('KEY_TWICE', 'a write can change the counter or expiry of a key only once');
   }
   if (bytes > commandBytesMax) {
-    const what = `where an expiry change or a swap counts as at least ${wholeEntryBytes}`;
-    return wrong('BATCH_TOO_LARGE', `the keys and values of a write have at most ${commandBytesMax} bytes, ${what}`);
+    const what = `where an expiry change or a swap counts as at least ${fullEntryReadBytes}`;
+    return invalidMutation(
+      'BATCH_TOO_LARGE',
+      `the keys and values of a write have at most ${commandBytesMax} bytes, ${what}`,
+    );
   }
   return null;
 }
@@ -115,17 +121,17 @@ export function checkVersion({ mutations, step }: ShardWrite, { active, required
   return failedPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);
 }
 
-function wrong(reason: string, message: string): TypedError {
+function invalidMutation(reason: string, message: string): TypedError {
   return invalidArgument('mutations', reason, message);
 }
 
 /** The error for a write that exceeds the size limit before it is decoded. */
 export function writeTooLarge(): TypedError {
-  return wrong('BATCH_TOO_LARGE', `a write has at most ${writeBytesMax} bytes when encoded`);
+  return invalidMutation('BATCH_TOO_LARGE', `a write has at most ${writeBytesMax} bytes when encoded`);
 }
 
 /** Validates the fields that are stored in the row header. */
-function checkHead(mutation: Mutation): TypedError | null {
+function checkHeader(mutation: Mutation): TypedError | null {
   if ('tag' in mutation && (mutation.tag ?? 0) > 0xff)
     return invalidArgument('tag', 'TAG_TOO_LARGE', 'a tag must be between 0 and 255');
   if ('expireInMs' in mutation && (mutation.expireInMs ?? 0) > expireInMsMax)
@@ -143,7 +149,7 @@ function checkHead(mutation: Mutation): TypedError | null {
  * Whether a fold or touch, which reads the entry as it was before the write, shares its key with another
  * mutation.
  */
-function changesTwice(mutations: readonly Mutation[]): boolean {
+function hasDuplicateKey(mutations: readonly Mutation[]): boolean {
   const readsValue = (one: Mutation): boolean =>
     one.kind === 'fold' || one.kind === 'touch' || (one.kind === 'set' && one.keepExpiry === true);
   if (mutations.length === 1 || !mutations.some(readsValue)) return false;

@@ -8,7 +8,7 @@ import {
   ScanOp,
   WriteCommand,
 } from '../../src/gen/skerry/v1/kv.js';
-import { identityOfCall, tokenHashOf } from '../../src/transport/port/tls_acceptor.js';
+import { getCallIdentity, hashCallToken } from '../../src/transport/port/tls_acceptor.js';
 import type { GrpcService } from '../../src/transport/port/grpc_server.js';
 import type { RowsResult, WireOp, WriteResult } from '../../src/wire/kv_codec.js';
 import {
@@ -20,7 +20,7 @@ import {
   OpKind,
   ResultKind,
 } from '../../src/wire/kv_codec.js';
-import { encodeRare, viewOf } from '../../src/wire/rare_messages.js';
+import { encodeGenerated, asBuffer } from '../../src/wire/generated_messages.js';
 import { decodeRow } from '../../src/wire/row_codec.js';
 import type { Requester } from '../access/store_access.js';
 import { BatchStream } from './batch_stream.js';
@@ -56,19 +56,19 @@ class UnaryCall {
   write(mutations: Mutation[], checks: Check[] = [], report = false): Promise<Outcome<WriteResult>> {
     const { sessionId, sequence, ackedBelow, retry } = this.#header;
     const command = { sessionId, sequence, ackedBelow, retry, mutations, checks, report };
-    const body = encodeRare(WriteCommand, { ...command, partOf: [], transaction: undefined, after: 0 });
+    const body = encodeGenerated(WriteCommand, { ...command, partOf: [], transaction: undefined, after: 0 });
     const [first] = mutations;
     const key = first?.key ?? checks[0]?.key ?? Buffer.alloc(0);
-    const find = (): number => (first?.op?.$case === 'deleteRange' ? this.shardFrom(key) : this.shardOf(key));
+    const find = (): number => (first?.op?.$case === 'deleteRange' ? this.shardFrom(key) : this.findShard(key));
     return this.execute(OpKind.write, body, find, decodeWriteResult);
   }
 
-  shardOf(userKey: Uint8Array): number {
-    return this.#service.findShard(this.#header.keyspaceId, viewOf(userKey));
+  findShard(userKey: Uint8Array): number {
+    return this.#service.findShard(this.#header.keyspaceId, asBuffer(userKey));
   }
 
   shardFrom(encodedKey: Uint8Array, reverse = false): number {
-    return this.#service.findShardOfEncoded(this.#header.keyspaceId, viewOf(encodedKey), reverse);
+    return this.#service.findShardByEncodedKey(this.#header.keyspaceId, asBuffer(encodedKey), reverse);
   }
 
   async execute<T>(
@@ -81,17 +81,17 @@ class UnaryCall {
     const requester = this.#requester;
     const header = this.#header;
     const { clusterId, storeId, timeoutMs, consistency, allowForward } = header;
-    const refusal =
+    const rejection =
       clusterId === 0 ? clusterMismatch(0, service.clusterId) : service.checkTarget(clusterId, storeId, requester);
-    if (refusal !== null) return { error: refusal };
+    if (rejection !== null) return { error: rejection };
     const shardId = header.shardId === 0 ? findShard() : header.shardId;
     if (shardId === 0) return { error: shardNotFound(0) };
     const { confVer, version } = header.epoch ?? { confVer: 0, version: 0 };
     const op = { id: 0, shardId, confVer, version, timeoutMs, consistency, allowForward, kind, body };
     return new Promise((resolve) => {
-      const answer = (_op: Pick<WireOp, 'id'>, resultKind: ResultKind, result: Buffer): void =>
+      const respond = (_op: Pick<WireOp, 'id'>, resultKind: ResultKind, result: Buffer): void =>
         resolve(resultKind === ResultKind.error ? { error: decodeErrorResult(result) } : { value: decode(result) });
-      service.execute(op, { ...requester, load: null, answer });
+      service.execute(op, { ...requester, load: null, respond });
       service.flush();
     });
   }
@@ -120,32 +120,39 @@ type UnaryHandlers = Pick<
 function unaryHandlers(service: KvService): UnaryHandlers {
   return {
     set: unary(service, async (kv, { key, value, tag, expireInMs }) => {
-      return revisionOf(await kv.write([{ ...plain, key, op: { $case: 'set', value }, tag, expireInMs }]));
+      return toSetResponse(await kv.write([{ ...plain, key, op: { $case: 'set', value }, tag, expireInMs }]));
     }),
     delete: unary(service, async (kv, { key }) => {
-      return revisionOf(await kv.write([{ ...plain, key, op: { $case: 'delete', value: true } }]));
+      return toSetResponse(await kv.write([{ ...plain, key, op: { $case: 'delete', value: true } }]));
     }),
     get: unary(service, async (kv, { key }) => {
-      const { error, value } = await kv.execute(OpKind.get, viewOf(key), () => kv.shardOf(key), decodeValueResult);
+      const { error, value } = await kv.execute(OpKind.get, asBuffer(key), () => kv.findShard(key), decodeValueResult);
       const entry = value === undefined || value === null ? null : decodeRow(value);
       return { error, ...(entry ?? noEntry), value: entry?.value };
     }),
     exists: unary(service, async (kv, { key }) => {
-      const { error, value } = await kv.execute(OpKind.exists, viewOf(key), () => kv.shardOf(key), decodeExistsResult);
+      const { error, value } = await kv.execute(
+        OpKind.exists,
+        asBuffer(key),
+        () => kv.findShard(key),
+        decodeExistsResult,
+      );
       return { error, exists: value ?? false };
     }),
     scan: unary(service, async (kv, request) => {
       const { startKey, endKey, reverse } = request;
       // A reverse scan starts in the shard just below its end key.
       const find = (): number => kv.shardFrom(reverse ? endKey : startKey, reverse);
-      const scan = encodeRare(ScanOp, ScanOp.create(request));
-      return pageOf(await kv.execute(OpKind.scan, scan, find, decodeRowsResult));
+      const scan = encodeGenerated(ScanOp, ScanOp.create(request));
+      return toScanResponse(await kv.execute(OpKind.scan, scan, find, decodeRowsResult));
     }),
     batchGet: unary(service, async (kv, request) => {
       const [first] = request.keys;
-      if (first === undefined) return pageOf({});
-      const find = (): number => kv.shardOf(first);
-      return pageOf(await kv.execute(OpKind.batchGet, encodeRare(KeyList, request), find, decodeRowsResult));
+      if (first === undefined) return toScanResponse({});
+      const find = (): number => kv.findShard(first);
+      return toScanResponse(
+        await kv.execute(OpKind.batchGet, encodeGenerated(KeyList, request), find, decodeRowsResult),
+      );
     }),
     batchWrite: unary(service, async (kv, { mutations, checks, report }) => {
       const { error, value } = await kv.write(mutations, checks, report);
@@ -164,17 +171,17 @@ function unaryHandlers(service: KvService): UnaryHandlers {
 const plain: Omit<Mutation, 'key' | 'op'> = { tag: 0, expireInMs: 0, expiresAtMs: 0 };
 const noEntry = { revision: 0, expiresAtMs: 0, tag: 0 };
 
-function revisionOf({ error, value }: Outcome<WriteResult>): SetResponse {
+function toSetResponse({ error, value }: Outcome<WriteResult>): SetResponse {
   return { error, revision: value?.revision ?? 0 };
 }
 
-function pageOf({ error, value }: Outcome<RowsResult>): ScanResponse {
+function toScanResponse({ error, value }: Outcome<RowsResult>): ScanResponse {
   const { rows = [], more = false, nextKey = Buffer.alloc(0) } = value ?? {};
   return { error, rows: rows.map(({ key, row }) => ({ key, ...decodeRow(row) })), more, nextKey };
 }
 
-function identifyRequester(call: Parameters<typeof identityOfCall>[0] & { readonly metadata: Metadata }): Requester {
-  return { identity: identityOfCall(call), tokenHash: tokenHashOf(call.metadata) };
+function identifyRequester(call: Parameters<typeof getCallIdentity>[0] & { readonly metadata: Metadata }): Requester {
+  return { identity: getCallIdentity(call), tokenHash: hashCallToken(call.metadata) };
 }
 
 function batchHandler(service: KvService): (call: ServerDuplexStream<Buffer, Buffer>) => void {

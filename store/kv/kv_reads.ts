@@ -13,7 +13,7 @@ import {
 } from '../../src/wire/kv_codec.js';
 import { fetchBytesMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
-import { epochOf } from '../shard/descriptor.js';
+import { getEpoch } from '../shard/descriptor.js';
 import { proposeWrite } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { LockConflict } from '../transactions/lock_table.js';
@@ -23,7 +23,7 @@ import { anyMayExpire, ExpiryFilter, type Rows } from './expiry_filter.js';
 import { scanShard } from './scan_shard.js';
 import { ShardCopies } from './shard_copies.js';
 import { droppedError, epochError, needsLeader, type OpDemand } from './wrong_replica.js';
-import { blockerOfKeys, blockerOfRows, pendingWrites } from '../transactions/visibility.js';
+import { findKeysBlocker, findRowsBlocker, pendingWrites } from '../transactions/visibility.js';
 
 /** Serves reads that the KV service has validated. The batcher obtains their read index and rows. */
 export class KvReads {
@@ -45,7 +45,7 @@ export class KvReads {
    * The fast path: serves a read synchronously, without admission or a deadline. Returns false if the read
    * must take the slow path.
    */
-  answerNow(
+  serveFromCache(
     op: WireOp,
     machine: ShardStateMachine,
     group: Group,
@@ -54,26 +54,26 @@ export class KvReads {
     caller: Caller,
   ): boolean {
     if (!this.#context.admission.hasCapacityFor(caller.load)) return false;
-    const values = this.rowsNow(op, machine, group, engineKeys);
+    const values = this.cachedRows(op, machine, group, engineKeys);
     if (values === null) return false;
     const first = values[0] ?? null;
-    if (op.kind === OpKind.get) caller.answer(op, ResultKind.get, encodeValueResult(first));
-    else if (op.kind === OpKind.exists) caller.answer(op, ResultKind.exists, encodeExistsResult(first !== null));
-    else caller.answer(op, ResultKind.rows, encodeRowsResult(toRowsResult(userKeys, values)));
+    if (op.kind === OpKind.get) caller.respond(op, ResultKind.get, encodeValueResult(first));
+    else if (op.kind === OpKind.exists) caller.respond(op, ResultKind.exists, encodeExistsResult(first !== null));
+    else caller.respond(op, ResultKind.rows, encodeRowsResult(toRowsResult(userKeys, values)));
     return true;
   }
 
   /**
    * Returns the rows for the fast path, or null if it does not apply. The buffers must be used immediately.
    */
-  rowsNow(op: OpDemand, machine: ShardStateMachine, group: Group, engineKeys: readonly Buffer[]): Rows | null {
+  cachedRows(op: OpDemand, machine: ShardStateMachine, group: Group, engineKeys: readonly Buffer[]): Rows | null {
     if (machine.phase !== 'normal') return null;
     if (op.consistency !== Consistency.STALE && !group.readsNow()) return null;
     const found = this.#replicas.engine.getNow(engineKeys, fetchBytesMax);
     if (found === null) return null;
     if (!machine.locks.isEmpty && op.consistency !== Consistency.STALE) {
       const conflict =
-        blockerOfKeys(machine.locks, engineKeys) ?? blockerOfRows(machine.locks, engineKeys, found, machine.timeUs);
+        findKeysBlocker(machine.locks, engineKeys) ?? findRowsBlocker(machine.locks, engineKeys, found, machine.timeUs);
       if (conflict !== null) return null;
     }
     let values: Rows = found;
@@ -84,20 +84,20 @@ export class KvReads {
     }
     this.#countConsistency(op);
     this.#context.counters.reads++;
-    machine.readsTaken++;
+    machine.readCount++;
     return values;
   }
 
   read(call: KvCall, userKeys: readonly Buffer[], engineKeys: readonly Buffer[]): void {
     this.#context.counters.reads++;
     const { kind } = call.op;
-    this.#startRead(call, engineKeys, (found, filter, again) => {
+    this.#startRead(call, engineKeys, (found, filter, retry) => {
       const values = filter.live(found);
       const first = values[0] ?? null;
-      if (filter.isClockBehind) again();
-      else if (kind === OpKind.get) call.settle(ResultKind.get, encodeValueResult(first));
-      else if (kind === OpKind.exists) call.settle(ResultKind.exists, encodeExistsResult(first !== null));
-      else call.settle(ResultKind.rows, encodeRowsResult(toRowsResult(userKeys, values)));
+      if (filter.isClockBehind) retry();
+      else if (kind === OpKind.get) call.complete(ResultKind.get, encodeValueResult(first));
+      else if (kind === OpKind.exists) call.complete(ResultKind.exists, encodeExistsResult(first !== null));
+      else call.complete(ResultKind.rows, encodeRowsResult(toRowsResult(userKeys, values)));
     });
   }
 
@@ -108,19 +108,19 @@ export class KvReads {
     const { shard, timeEpoch } = machine;
     const unchanged = (): boolean =>
       machine.phase === 'normal' &&
-      epochOf(machine.shard).version === epochOf(shard).version &&
+      getEpoch(machine.shard).version === getEpoch(shard).version &&
       machine.timeEpoch === timeEpoch;
     const locks = op.consistency === Consistency.STALE ? null : machine.locks;
     const range = { ...scan, prefix: machine.shardKeys.hashed ? scan.prefix : Buffer.alloc(0) };
     this.#startRead(
       call,
       [],
-      async (_found, filter, again) => {
+      async (_found, filter, retry) => {
         const result = unchanged() ? await scanShard(this.#replicas.engine, shard, filter, scan, locks) : null;
-        if (filter.isClockBehind) again();
+        if (filter.isClockBehind) retry();
         else if (result === null || !unchanged()) call.fail(epochError(this.#replicas, machine));
-        else if ('rows' in result) call.settle(ResultKind.rows, encodeRowsResult(countIfRequested(scan, result)));
-        else again(result);
+        else if ('rows' in result) call.complete(ResultKind.rows, encodeRowsResult(countIfRequested(scan, result)));
+        else retry(result);
       },
       range,
     );
@@ -131,7 +131,7 @@ export class KvReads {
     const { machine } = call;
     let before: readonly LockConflict[] | null = null;
     const finish = (): void | Promise<void> => {
-      const { start, end } = machine.shardKeys.rangeOfScan(op);
+      const { start, end } = machine.shardKeys.scanRange(op);
       before ??= op.view === 0 ? [...pendingWrites(machine.locks, { start, end })] : [];
       const conflict = before.find((one) => machine.locks.has(one));
       if (conflict === undefined) return this.#copies.page(call, op);
@@ -143,22 +143,22 @@ export class KvReads {
   }
 
   /**
-   * `again` repeats the read when the given lock is released or, without a lock, when the shard's clock has
+   * `retry` repeats the read when the given lock is released or, without a lock, when the shard's clock has
    * advanced.
    */
   #startRead(
     call: KvCall,
     engineKeys: readonly Buffer[],
-    answer: (found: Rows, filter: ExpiryFilter, again: (conflict?: LockConflict) => void) => void | Promise<void>,
+    response: (found: Rows, filter: ExpiryFilter, retry: (conflict?: LockConflict) => void) => void | Promise<void>,
     range?: ShardRead['range'],
   ): void {
     let leaderTimeMs = leaderTimeFor(call.op, call.machine);
-    const again = (conflict?: LockConflict): void => {
+    const retry = (conflict?: LockConflict): void => {
       if (conflict !== undefined) this.#batcher.waitForLock(read, conflict);
       else {
         // On the second attempt only the shard's clock decides.
         leaderTimeMs = null;
-        this.#moveClock(call.group, [read]);
+        this.#advanceClock(call.group, [read]);
       }
     };
     const finish: ShardRead['finish'] = (found, timeUs) => {
@@ -167,7 +167,7 @@ export class KvReads {
         this.#batcher.run(read);
         return undefined;
       }
-      return answer(found, new ExpiryFilter(timeUs, leaderTimeMs), again);
+      return response(found, new ExpiryFilter(timeUs, leaderTimeMs), retry);
     };
     const read = { call, engineKeys, range, finish };
     this.#countConsistency(call.op);
@@ -180,7 +180,7 @@ export class KvReads {
    * one such write in flight. Reads that arrive meanwhile share the next one, because the entry in flight may
    * have been stamped before they read their rows.
    */
-  #moveClock(group: Group, reads: readonly ShardRead[]): void {
+  #advanceClock(group: Group, reads: readonly ShardRead[]): void {
     const waiting = this.#clockWaits.get(group);
     if (waiting !== undefined) {
       waiting.push(...reads);
@@ -190,7 +190,7 @@ export class KvReads {
     proposeWrite(group, [], (outcome) => {
       const next = must(this.#clockWaits.get(group), 'the waiters of a write in flight');
       this.#clockWaits.delete(group);
-      if (next.length > 0) this.#moveClock(group, next);
+      if (next.length > 0) this.#advanceClock(group, next);
       // If the outcome is unknown, the reads can be retried at the next leader, since an empty write is
       // harmless.
       const reason = outcome.status === 'dropped' ? outcome.reason : 'notLeader';

@@ -1,4 +1,4 @@
-import type { Rights } from '../../src/access/rights.js';
+import type { Permissions } from '../../src/access/permissions.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { encodeKey } from '../../src/base/encoded_key.js';
 import type { Identity } from '../../src/base/identity.js';
@@ -20,7 +20,7 @@ import type { Group, ProposalOutcome } from '../../src/multiraft/host.js';
 import { ForwardError } from '../../src/multiraft/turn/forwarding.js';
 import type { Command } from '../../src/wire/entry_codec.js';
 import {
-  contentBytesOf,
+  contentBytes,
   decodeCopyOp,
   decodeKeyList,
   decodeOp,
@@ -59,9 +59,9 @@ import { HistoryService } from '../history/history_service.js';
 import { ReadSnapshots } from '../history/read_snapshots.js';
 import { LoadMeter } from '../load_meter.js';
 import type { Replicas } from '../replicas/replicas.js';
-import { epochOf } from '../shard/descriptor.js';
+import { getEpoch } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import { ShardWrite, weightOf } from '../shard/shard_write.js';
+import { ShardWrite, writeWeight } from '../shard/shard_write.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
 import type { StoreParts } from '../store_parts.js';
 import { Watches } from '../watches/watches.js';
@@ -83,7 +83,7 @@ const noCommands: readonly Command[] = [];
 const linearizableGet = { kind: OpKind.get, consistency: Consistency.LINEARIZABLE };
 
 /** The default fields of a WriteResult. */
-const nothingWritten = { applied: false, current: null, revision: 0, failedChecks: [], findings: [] } as const;
+const emptyWriteResult = { applied: false, current: null, revision: 0, failedChecks: [], findings: [] } as const;
 
 const foldErrors = {
   NOT_A_COUNTER: 'the value is not a counter; counters are created by increment(), sum(), min() or max()',
@@ -109,7 +109,7 @@ export interface KvServiceOptions extends Pick<StoreParts, 'clusterId' | 'storeI
  *                                               │                              ├─ write ─▶ propose ─▶ apply
  *                                     forward or NotLeader                     └─ read ─▶ read index ─▶ rows
  *
- * A read that can be served from memory takes a fast path before admission (KvReads.answerNow()).
+ * A read that can be served from memory takes a fast path before admission (KvReads.serveFromCache()).
  *
  * The first check that fails returns a typed error, which tells the client how to recover.
  */
@@ -149,9 +149,9 @@ export class KvService {
     this.load = new LoadMeter(this.counters, runtime.nowMs());
     this.deadlines = new DeadlineWheel(runtime);
     this.reservations = new Reservations(runtime, this.deadlines, ({ machine, group }, encodedKey) => {
-      const key = machine.shardKeys.ofEncoded(encodedKey);
+      const key = machine.shardKeys.fromEncoded(encodedKey);
       if (machine.isMerging || !machine.shardKeys.contains(key)) return null;
-      return this.#reads.rowsNow(linearizableGet, machine, group, [key])?.[0] ?? null;
+      return this.#reads.cachedRows(linearizableGet, machine, group, [key])?.[0] ?? null;
     });
     this.#batcher = new ReadBatcher(replicas, options.fatal);
     this.watches = new Watches(replicas, access, this.admission);
@@ -178,7 +178,7 @@ export class KvService {
 
   /** Returns the local shard that holds a user key, or 0. It serves callers that do not specify a shard. */
   findShard(keyspaceId: number, userKey: Buffer): number {
-    const any = this.#replicas.ranges.anyOf(keyspaceId);
+    const any = this.#replicas.ranges.anyShard(keyspaceId);
     const partitioning = any === undefined ? undefined : this.#replicas.machine(any.shardId)?.shard.partitioning;
     if (partitioning === undefined) return 0;
     return this.#replicas.ranges.find(keyspaceId, encodeKey(partitioning, userKey))?.shardId ?? 0;
@@ -188,7 +188,7 @@ export class KvService {
    * Like findShard(), for an encoded key. With `reverse`, it finds the shard just below the key, and an empty
    * key means the end of the keyspace.
    */
-  findShardOfEncoded(keyspaceId: number, encodedKey: Buffer, reverse = false): number {
+  findShardByEncodedKey(keyspaceId: number, encodedKey: Buffer, reverse = false): number {
     const { ranges } = this.#replicas;
     return (reverse ? ranges.below(keyspaceId, encodedKey) : ranges.find(keyspaceId, encodedKey))?.shardId ?? 0;
   }
@@ -204,7 +204,7 @@ export class KvService {
     if (machine === undefined || group === undefined || machine.isMerging) return undefined;
     const engineKey = machine.shardKeys.engineKey(userKey);
     if (!machine.shardKeys.contains(engineKey)) return undefined;
-    return this.#reads.rowsNow(linearizableGet, machine, group, [engineKey])?.[0];
+    return this.#reads.cachedRows(linearizableGet, machine, group, [engineKey])?.[0];
   }
 
   /**
@@ -214,7 +214,7 @@ export class KvService {
     const error = this.#tryExecute(op, caller);
     if (error === null) return;
     if (error.detail?.$case === 'serverIsBusy') this.counters.busy++;
-    caller.answer(op, ResultKind.error, encodeErrorResult(error));
+    caller.respond(op, ResultKind.error, encodeErrorResult(error));
   }
 
   /** Starts the reads of the current frame. */
@@ -223,8 +223,8 @@ export class KvService {
   }
 
   /** Accounts for response bytes that a client has not read yet. A negative number releases them. */
-  holdAnswers(stream: Load, bytes: number): void {
-    this.admission.holdAnswers(stream, bytes);
+  trackResponseBytes(stream: Load, bytes: number): void {
+    this.admission.trackResponseBytes(stream, bytes);
     if (bytes >= 0) return;
     this.#batcher.resume();
     this.watches.resume();
@@ -233,56 +233,56 @@ export class KvService {
   /** Executes an operation that another store forwarded. It is never forwarded again. */
   forwarded(payload: Buffer): Promise<Buffer> {
     return new Promise((resolve) => {
-      const answer = ({ id }: WireOp, kind: ResultKind, body: Buffer, tail: readonly Buffer[] = []): void =>
+      const respond = ({ id }: WireOp, kind: ResultKind, body: Buffer, tail: readonly Buffer[] = []): void =>
         resolve(encodeResult({ id, kind, body: tail.length === 0 ? body : Buffer.concat([body, ...tail]) }));
-      this.execute({ ...decodeOp(payload), allowForward: false }, { identity: otherStore, load: null, answer });
+      this.execute({ ...decodeOp(payload), allowForward: false }, { identity: otherStore, load: null, respond });
       this.flush();
     });
   }
 
   #tryExecute(op: WireOp, caller: Caller): TypedError | null {
     if (this.stopping) return serverIsBusy('stopping', busyRetryAfterMs);
-    const { error, rights } = this.#access.admit(caller);
+    const { error, permissions } = this.#access.admit(caller);
     if (error !== undefined) return error;
-    if (op.kind === OpKind.readSnapshot) return this.readSnapshots.execute(op, caller, rights);
+    if (op.kind === OpKind.readSnapshot) return this.readSnapshots.execute(op, caller, permissions);
     const machine = this.#replicas.machine(op.shardId);
     if (machine === undefined || machine.phase === 'removed' || machine.phase === 'uninitialized') {
       return shardNotFound(op.shardId);
     }
-    if (!routedByEpoch(op, epochOf(machine.shard))) {
-      return authorizeRoutes(rights, machine.shard) ?? epochError(this.#replicas, machine);
+    if (!routedByEpoch(op, getEpoch(machine.shard))) {
+      return authorizeRoutes(permissions, machine.shard) ?? epochError(this.#replicas, machine);
     }
     if (machine.isMerging) return serverIsBusy('shard_merging', busyRetryAfterMs);
     const group = this.#replicas.group(op.shardId);
     if (group === undefined) return leaderError(machine, group);
     try {
-      if (needsLeader(op) && !group.isLeader()) return this.#passOn(op, machine, group, caller, rights);
-      return this.#begin(op, machine, group, caller, rights);
+      if (needsLeader(op) && !group.isLeader()) return this.#forwardToLeader(op, machine, group, caller, permissions);
+      return this.#begin(op, machine, group, caller, permissions);
     } catch (error) {
       if (error instanceof WireError) return invalidArgument('op', 'MALFORMED', error.message);
       throw error;
     }
   }
 
-  /** `rights` is null if the caller is unrestricted. */
+  /** `permissions` is null if the caller is unrestricted. */
   #begin(
     op: WireOp,
     machine: ShardStateMachine,
     group: Group,
     caller: Caller,
-    rights: Rights | null,
+    permissions: Permissions | null,
   ): TypedError | null {
     const { shard, shardKeys: keys } = machine;
     const reads = this.#reads;
     switch (op.kind) {
       case OpKind.write: {
         // This check comes first, because rejections must be cheap under overload.
-        const waitMs = this.admission.refuseWriteForMs();
+        const waitMs = this.admission.writeRetryDelayMs();
         if (waitMs > 0) return serverIsBusy('write_delay', waitMs);
         if (op.body.length > writeBytesMax) return writeTooLarge();
         const write = new ShardWrite(decodeWriteCommand(op.body), keys);
-        const wrong = this.#checkProposal(machine, write, rights);
-        if (wrong !== null) return wrong;
+        const invalid = this.#checkProposal(machine, write, permissions);
+        if (invalid !== null) return invalid;
         const step = write.step?.content;
         if (step?.$case === 'reserve') {
           return this.#admit(op, caller, machine, group, (call) => this.reservations.execute(call, step.value));
@@ -290,7 +290,7 @@ export class KvService {
         const following =
           op.followingWrites === undefined
             ? noCommands
-            : followingCommands(op, write, keys, (one) => this.#checkProposal(machine, one, rights) === null);
+            : followingCommands(op, write, keys, (one) => this.#checkProposal(machine, one, permissions) === null);
         if ('message' in following) return following;
         return this.#admit(op, caller, machine, group, (call) => {
           this.counters.writes += 1 + following.length;
@@ -302,37 +302,37 @@ export class KvService {
       case OpKind.exists:
       case OpKind.batchGet: {
         const userKeys = op.kind === OpKind.batchGet ? decodeKeyList(op.body) : [op.body];
-        const denied = rights === null ? null : authorizeReads(rights, shard, userKeys);
+        const denied = permissions === null ? null : authorizeReads(permissions, shard, userKeys);
         if (denied !== null) return denied;
         const engineKeys = checkKeys(shard, keys, userKeys);
         if (!Array.isArray(engineKeys)) return engineKeys;
-        if (reads.answerNow(op, machine, group, userKeys, engineKeys, caller)) return null;
+        if (reads.serveFromCache(op, machine, group, userKeys, engineKeys, caller)) return null;
         return this.#admit(op, caller, machine, group, (call) => reads.read(call, userKeys, engineKeys));
       }
       case OpKind.scan: {
         const scan = decodeScanOp(op.body);
-        const refusal = findSpanError(rights, shard, scan);
-        return refusal ?? this.#admit(op, caller, machine, group, (call) => reads.scan(call, scan));
+        const rejection = findSpanError(permissions, shard, scan);
+        return rejection ?? this.#admit(op, caller, machine, group, (call) => reads.scan(call, scan));
       }
       case OpKind.watch: {
         if (caller.watches === undefined) return invalidArgument('op', 'NEEDS_STREAM', 'a watch needs a batch stream');
         const scan = decodeScanOp(op.body);
-        const refusal = findSpanError(rights, shard, scan);
-        if (refusal !== null) return refusal;
-        const { version } = epochOf(shard);
+        const rejection = findSpanError(permissions, shard, scan);
+        if (rejection !== null) return rejection;
+        const { version } = getEpoch(shard);
         return this.#admit(op, caller, machine, group, (call) => {
-          const finish = (): void => this.watches.begin(call, version, rights, scan);
+          const finish = (): void => this.watches.begin(call, version, permissions, scan);
           // The read index covers every change that other stores have delivered to watchers of this range.
           this.#batcher.add({ call, engineKeys: [], finish });
         });
       }
       case OpKind.copy: {
         const copy = decodeCopyOp(op.body);
-        const refusal = findSpanError(rights, shard, copy);
-        return refusal ?? this.#admit(op, caller, machine, group, (call) => reads.copy(call, copy));
+        const rejection = findSpanError(permissions, shard, copy);
+        return rejection ?? this.#admit(op, caller, machine, group, (call) => reads.copy(call, copy));
       }
       case OpKind.history: {
-        const request = this.history.check(op.body, machine, rights);
+        const request = this.history.check(op.body, machine, permissions);
         if ('message' in request) return request;
         return this.#admit(op, caller, machine, group, (call) => this.history.start(call, request));
       }
@@ -350,10 +350,10 @@ export class KvService {
     group: Group,
     start: (call: KvCall) => void,
   ): TypedError | null {
-    const limit = this.admission.admit(caller.load, op.shardId, contentBytesOf(op));
+    const limit = this.admission.admit(caller.load, op.shardId, contentBytes(op));
     if (limit !== null) return serverIsBusy(limit, busyRetryAfterMs);
     const call = new KvCall(this, op, caller, machine, group);
-    this.deadlines.add(call, timeoutOf(op));
+    this.deadlines.add(call, opTimeoutMs(op));
     start(call);
     return null;
   }
@@ -367,7 +367,7 @@ export class KvService {
     // Pending writes are limited by their encoded size. Many small mutations take far more memory when
     // decoded.
     const content = write.mutations.length <= 1 ? write : undefined;
-    const command: Command = { kind: 'write', bytes: call.op.body, content, weight: weightOf(write) };
+    const command: Command = { kind: 'write', bytes: call.op.body, content, weight: writeWeight(write) };
     const done = (outcome: ProposalOutcome): void => {
       writes.leave();
       if (outcome.status === 'applied') {
@@ -379,10 +379,10 @@ export class KvService {
       } else if (outcome.status === 'dropped') {
         // A dropped proposal is not a latency sample.
         call.fail(droppedError(call, outcome.reason, outcome.leaderId));
-      } else call.fail(undetermined(call.op.shardId, call.machine.hostOf(outcome.leaderId)));
+      } else call.fail(undetermined(call.op.shardId, call.machine.findHost(outcome.leaderId)));
     };
     if (following.length === 0) call.group.propose(command, done);
-    else call.group.proposeTogether([command, ...following], done);
+    else call.group.proposeAtomically([command, ...following], done);
   }
 
   #finishRun(
@@ -393,10 +393,10 @@ export class KvService {
   ): void {
     const outcomes = isPlainRun(write, following) ? [] : finalOutcomes([first, ...rest]);
     if (outcomes.length > 0) {
-      const finish = (): void => call.settle(ResultKind.run, encodeRunResult(outcomes.map(toRunEntry)));
+      const finish = (): void => call.complete(ResultKind.run, encodeRunResult(outcomes.map(toRunEntry)));
       // The response may be large, so it waits until its client has capacity for it.
       if (outcomes.length * write.mutations.length <= immediateResultsMax) finish();
-      else this.#batcher.answer({ call, engineKeys: [], finish });
+      else this.#batcher.respondFromMemory({ call, engineKeys: [], finish });
       return;
     }
     if (first.kind !== 'written') {
@@ -404,12 +404,12 @@ export class KvService {
       return;
     }
     const result = {
-      ...nothingWritten,
+      ...emptyWriteResult,
       applied: true,
       revision: first.revision,
       followingRevisions: assignRevisions(rest),
     };
-    call.settle(ResultKind.write, encodeWriteResult(result));
+    call.complete(ResultKind.write, encodeWriteResult(result));
   }
 
   #finishWrite(call: KvCall, write: ShardWrite, following: readonly Command[], result: WriteOutcome): void {
@@ -417,8 +417,8 @@ export class KvService {
     if (result.kind === 'keyNotInShard') call.fail(epochError(this.#replicas, machine));
     else if (result.kind === 'conflict') {
       // The response may contain a large value.
-      const finish = (): void => call.settle(ResultKind.write, encodeWriteResult({ ...nothingWritten, ...result }));
-      this.#batcher.answer({ call, engineKeys: [], finish });
+      const finish = (): void => call.complete(ResultKind.write, encodeWriteResult({ ...emptyWriteResult, ...result }));
+      this.#batcher.respondFromMemory({ call, engineKeys: [], finish });
     } else if (result.kind !== 'locked') {
       // A small write can have a large response: the results of an earlier attempt, or a transaction's keys.
       const items =
@@ -428,8 +428,8 @@ export class KvService {
             ? result.status.keys
             : [];
       if (result.kind === 'written' && write.step === null) this.reservations.committed(machine.shardId, write);
-      if (items.length <= immediateResultsMax) this.#answerWrite(call, result);
-      else this.#batcher.answer({ call, engineKeys: [], finish: () => this.#answerWrite(call, result) });
+      if (items.length <= immediateResultsMax) this.#respondToWrite(call, result);
+      else this.#batcher.respondFromMemory({ call, engineKeys: [], finish: () => this.#respondToWrite(call, result) });
     } else if (write.step === null) {
       call.proposed = false;
       call.waitForLock(result, () => this.#write(call, write, following), [...write.keys, ...write.checkKeys]);
@@ -440,51 +440,51 @@ export class KvService {
     }
   }
 
-  #answerWrite(call: KvCall, result: Parameters<typeof encodeWriteResponse>[0]): void {
-    const answer = encodeWriteResponse(result, call.machine.shardId);
-    if (answer === null) this.#options.fatal(new Error(`a client write had the unexpected outcome ${result.kind}`));
-    else if (Buffer.isBuffer(answer)) call.settle(ResultKind.write, answer);
-    else call.fail(answer);
+  #respondToWrite(call: KvCall, result: Parameters<typeof encodeWriteResponse>[0]): void {
+    const response = encodeWriteResponse(result, call.machine.shardId);
+    if (response === null) this.#options.fatal(new Error(`a client write had the unexpected outcome ${result.kind}`));
+    else if (Buffer.isBuffer(response)) call.complete(ResultKind.write, response);
+    else call.fail(response);
   }
 
   /** On a follower, forwards the operation if the caller allows it, and otherwise returns NotLeader. */
-  #passOn(
+  #forwardToLeader(
     op: WireOp,
     machine: ShardStateMachine,
     group: Group,
     caller: Caller,
-    rights: Rights | null,
+    permissions: Permissions | null,
   ): TypedError | null {
-    const storeId = machine.hostOf(group.leaderId());
-    const refusal = leaderError(machine, group);
-    if (!op.allowForward || op.kind === OpKind.watch || storeId === 0 || storeId === this.storeId) return refusal;
+    const storeId = machine.findHost(group.leaderId());
+    const rejection = leaderError(machine, group);
+    if (!op.allowForward || op.kind === OpKind.watch || storeId === 0 || storeId === this.storeId) return rejection;
     // Authorize here, because the leader does not learn the client's identity.
-    const denied = rights === null ? null : authorizeOperation(rights, machine, op, this.#revisionBounds);
+    const denied = permissions === null ? null : authorizeOperation(permissions, machine, op, this.#revisionBounds);
     if (denied !== null) return denied;
     return this.#admit(op, caller, machine, group, (call) => {
       this.counters.forwards++;
       call.proposed = true;
-      const timeoutMs = timeoutOf(op);
+      const timeoutMs = opTimeoutMs(op);
       const payload = encodeOp({ ...op, allowForward: false, timeoutMs });
       this.#options
         .forward(storeId, payload, timeoutMs)
         .then(decodeResult)
         .then(
-          ({ kind, body }) => call.settle(kind, body),
+          ({ kind, body }) => call.complete(kind, body),
           (error: unknown) => {
             const unsent =
               error instanceof ForwardError && (error.reason === 'busy' || error.reason === 'notConnected');
             // If the request was sent, the connection failed or the response is malformed, so the outcome is
             // unknown.
-            call.fail(op.kind === OpKind.write && !unsent ? undetermined(op.shardId, storeId) : refusal);
+            call.fail(op.kind === OpKind.write && !unsent ? undetermined(op.shardId, storeId) : rejection);
           },
         );
     });
   }
 
-  #checkProposal(machine: ShardStateMachine, write: ShardWrite, rights: Rights | null): TypedError | null {
+  #checkProposal(machine: ShardStateMachine, write: ShardWrite, permissions: Permissions | null): TypedError | null {
     return (
-      (rights === null ? null : authorizeWrite(rights, machine, write, this.#revisionBounds)) ??
+      (permissions === null ? null : authorizeWrite(permissions, machine, write, this.#revisionBounds)) ??
       checkWrite(machine.shard, machine.shardKeys, write, this.#revisionBounds) ??
       checkVersion(write, this.#options.clusterVersion.current) ??
       checkTime(this.#options.clock, machine, write) ??
@@ -506,14 +506,14 @@ export class KvService {
 
 /** Authorizes and validates a range read. */
 function findSpanError(
-  rights: Rights | null,
+  permissions: Permissions | null,
   shard: Shard,
   span: Parameters<typeof authorizeScan>[2],
 ): TypedError | null {
-  return (rights === null ? null : authorizeScan(rights, shard, span)) ?? checkSpan(span);
+  return (permissions === null ? null : authorizeScan(permissions, shard, span)) ?? checkSpan(span);
 }
 
-function timeoutOf(op: WireOp): number {
+function opTimeoutMs(op: WireOp): number {
   return op.timeoutMs === 0 ? opTimeoutDefaultMs : Math.min(op.timeoutMs, opTimeoutMaxMs);
 }
 
@@ -525,7 +525,7 @@ function counterError({ reason, key }: Extract<WriteOutcome, { kind: 'notFoldabl
 function toRunEntry(outcome: FinalOutcome): WireResult {
   if (outcome.kind === 'notFoldable')
     return { id: 0, kind: ResultKind.error, body: encodeErrorResult(counterError(outcome)) };
-  const result = { ...nothingWritten, ...outcome, applied: outcome.kind === 'written' };
+  const result = { ...emptyWriteResult, ...outcome, applied: outcome.kind === 'written' };
   return { id: 0, kind: ResultKind.write, body: encodeWriteResult(result) };
 }
 
@@ -538,14 +538,14 @@ function encodeWriteResponse(
     case 'written': {
       const { revision, findings } = result;
       if (findings.length === 0) return encodeWritten(revision);
-      return encodeWriteResult({ ...nothingWritten, applied: true, revision, findings });
+      return encodeWriteResult({ ...emptyWriteResult, applied: true, revision, findings });
     }
     case 'late':
       return encodeWriteResult(lateCommitToResult(result.clock));
     case 'status':
       return encodeWriteResult(statusToResult(result.status));
     case 'released':
-      return encodeWriteResult({ ...nothingWritten, ...result, applied: true });
+      return encodeWriteResult({ ...emptyWriteResult, ...result, applied: true });
     case 'notFoldable':
       return counterError(result);
     case 'sessionExpired':

@@ -7,10 +7,10 @@ import { keyAfter } from '../../src/engine/scan_options.js';
 import { Consistency, type EncodedRange } from '../../src/gen/skerry/v1/kv.js';
 import type { Group, ReadFailure } from '../../src/multiraft/host.js';
 import { OpKind } from '../../src/wire/kv_codec.js';
-import { rowHeadBytesMax } from '../../src/wire/row_codec.js';
+import { rowHeaderBytesMax } from '../../src/wire/row_codec.js';
 import { busyRetryAfterMs, existsBytesMax, fetchBytesMax, fetchesInFlightMax, scansInFlightMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
-import { blockerOfKeys, blockerOfRows } from '../transactions/visibility.js';
+import { findKeysBlocker, findRowsBlocker } from '../transactions/visibility.js';
 import type { LockConflict } from '../transactions/lock_table.js';
 import type { KvCall } from './kv_call.js';
 import type { Rows } from './expiry_filter.js';
@@ -93,7 +93,7 @@ export class FetchQueue {
       const able: ShardRead[] = [];
       const unable: ShardRead[] = [];
       for (const read of next) {
-        if (!read.call.settled) (read.call.hasCapacity ? able : unable).push(read);
+        if (!read.call.isDone) (read.call.hasCapacity ? able : unable).push(read);
       }
       if (unable.length > 0) this.#parked.push(unable);
       if (able.length === 0) continue;
@@ -131,20 +131,20 @@ export class FetchQueue {
  * that exceeds it is retried in halves.
  */
 export class ReadBatcher {
-  readonly #replicas: Pick<Replicas, 'engine' | 'damaged'>;
+  readonly #replicas: Pick<Replicas, 'engine' | 'reportCorruption'>;
   readonly #fatal: (error: unknown) => void;
   /** Reads that wait for the end of their frame, by group. */
   #batched = new Map<Group, ShardRead[]>();
-  readonly #values = this.#queueOf(fetchesInFlightMax, getManyKeysMax);
-  readonly #exists = this.#queueOf(1, getManyKeysMax);
-  readonly #scans = this.#queueOf(scansInFlightMax, 1);
-  readonly #answers = new FetchQueue({
+  readonly #values = this.#createQueue(fetchesInFlightMax, getManyKeysMax);
+  readonly #exists = this.#createQueue(1, getManyKeysMax);
+  readonly #scans = this.#createQueue(scansInFlightMax, 1);
+  readonly #responses = new FetchQueue({
     inFlightMax: 1,
     keysMax: 1,
     begin: async ([read]) => read?.finish([], read.call.machine.timeUs),
   });
 
-  constructor(replicas: Pick<Replicas, 'engine' | 'damaged'>, fatal: (error: unknown) => void) {
+  constructor(replicas: Pick<Replicas, 'engine' | 'reportCorruption'>, fatal: (error: unknown) => void) {
     this.#replicas = replicas;
     this.#fatal = fatal;
   }
@@ -175,30 +175,30 @@ export class ReadBatcher {
   /** Continues a read that has its read index or needs none. */
   run(read: ShardRead): void {
     const { call, engineKeys } = read;
-    if (call.settled) return;
-    call.machine.readsTaken++;
+    if (call.isDone) return;
+    call.machine.readCount++;
     if (!this.#mayRead(read)) return;
-    const atHand =
+    const cached =
       engineKeys.length > 0 && call.hasCapacity ? this.#replicas.engine.getNow(engineKeys, fetchBytesMax) : null;
-    if (atHand !== null) {
-      void this.#finish(read, atHand, call.machine.timeUs);
+    if (cached !== null) {
+      void this.#finish(read, cached, call.machine.timeUs);
       return;
     }
     this.#queueFor(read).add(read);
   }
 
   /** Sends a possibly large response from memory once its client has capacity for it. */
-  answer(read: ShardRead): void {
+  respondFromMemory(read: ShardRead): void {
     if (read.call.hasCapacity) void read.finish([], read.call.machine.timeUs);
-    else this.#answers.add(read);
+    else this.#responses.add(read);
   }
 
   /** Resumes the parked reads after clients have read responses. */
   resume(): void {
-    for (const queue of [this.#answers, this.#values, this.#exists, this.#scans]) queue.resume();
+    for (const queue of [this.#responses, this.#values, this.#exists, this.#scans]) queue.resume();
   }
 
-  #queueOf(inFlightMax: number, keysMax: number): FetchQueue {
+  #createQueue(inFlightMax: number, keysMax: number): FetchQueue {
     return new FetchQueue({ inFlightMax, keysMax, begin: (reads) => this.#fetch(reads) });
   }
 
@@ -233,16 +233,16 @@ export class ReadBatcher {
    * Returns false if the shard cannot serve the read now. The read has then failed or is waiting for a lock.
    */
   #mayRead(read: ShardRead): boolean {
-    const refusal = findRejection(read);
-    if (refusal !== null) read.call.fail(refusal);
+    const rejection = findRejection(read);
+    if (rejection !== null) read.call.fail(rejection);
     const conflict =
-      refusal === null && seesLocks(read) ? blockerOfKeys(read.call.machine.locks, read.engineKeys) : null;
+      rejection === null && seesLocks(read) ? findKeysBlocker(read.call.machine.locks, read.engineKeys) : null;
     if (conflict !== null) this.waitForLock(read, conflict);
-    return refusal === null && conflict === null;
+    return rejection === null && conflict === null;
   }
 
   #finish(read: ShardRead, values: Rows, timeUs: number): void | Promise<void> {
-    const conflict = seesLocks(read) ? blockerOfRows(read.call.machine.locks, read.engineKeys, values, timeUs) : null;
+    const conflict = seesLocks(read) ? findRowsBlocker(read.call.machine.locks, read.engineKeys, values, timeUs) : null;
     if (conflict === null) return read.finish(values, timeUs);
     this.waitForLock(read, conflict);
   }
@@ -273,7 +273,7 @@ export class ReadBatcher {
     if (!this.#mayRead(read)) return;
     const { timeUs } = read.call.machine;
     try {
-      const bounds = { limit: 1, maxBytes: 1, valueBytesMax: rowHeadBytesMax };
+      const bounds = { limit: 1, maxBytes: 1, valueBytesMax: rowHeaderBytesMax };
       const { rows } = await this.#replicas.engine.scan({ start, end: keyAfter(start), reverse: false, ...bounds });
       await this.#finish(read, [rows[0]?.value ?? null], timeUs);
     } catch (error) {
@@ -282,22 +282,22 @@ export class ReadBatcher {
   }
 
   #fail(reads: Fetch, error: unknown): void {
-    if (isCorruptionError(error)) this.#findDamage(reads);
+    if (isCorruptionError(error)) this.#isolateCorruption(reads);
     else if (error instanceof EngineError && (error.code === 'busy' || error.code === 'closed')) {
-      const refusal = serverIsBusy(error.code === 'busy' ? 'engine_reads' : 'stopping', busyRetryAfterMs);
-      for (const read of reads) read.call.fail(refusal);
+      const rejection = serverIsBusy(error.code === 'busy' ? 'engine_reads' : 'stopping', busyRetryAfterMs);
+      for (const read of reads) read.call.fail(rejection);
     } else this.#fatal(error);
   }
 
   /** Retries reads one by one after corruption was detected, and quarantines the replica that is affected. */
-  #findDamage(reads: Fetch): void {
+  #isolateCorruption(reads: Fetch): void {
     const read = must(reads[0], 'a read of lost rows');
     if (reads.length > 1) {
       this.#queueFor(read).addParts(reads.map((one) => [one]));
       return;
     }
     const { shardId, replicaId } = read.call.machine;
-    this.#replicas.damaged(shardId, replicaId);
+    this.#replicas.reportCorruption(shardId, replicaId);
     read.call.fail(shardNotFound(shardId));
   }
 }

@@ -1,16 +1,16 @@
 import { hasPrefix } from '../../src/base/encoded_key.js';
 import type { Engine } from '../../src/engine/engine.js';
 import { keyAfter } from '../../src/engine/scan_options.js';
-import { encodedKeyOf } from '../../src/engine/keys.js';
+import { toEncodedKey } from '../../src/engine/keys.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { KeyRow, RowsResult, ScanOp } from '../../src/wire/kv_codec.js';
-import { rowHeadBytesMax, rowHeadOf } from '../../src/wire/row_codec.js';
+import { rowHeaderBytesMax, sliceRowHeader } from '../../src/wire/row_codec.js';
 import { scanBytesMax, scanRowsDefault, scanRowsMax } from '../../src/base/limits.js';
 import type { ExpiryFilter } from './expiry_filter.js';
 import { scanStepRowsMax, scanVisitedRowsMax } from '../limits.js';
 import { ShardKeys } from '../shard/shard_keys.js';
 import type { LockConflict, LockTable } from '../transactions/lock_table.js';
-import { blockerOfRange } from '../transactions/visibility.js';
+import { findRangeBlocker } from '../transactions/visibility.js';
 
 /**
  * Reads one page of a scan within the shard, and omits expired entries. The bounds are encoded keys.
@@ -30,7 +30,7 @@ export async function scanShard(
   locks: LockTable | null,
 ): Promise<RowsResult | LockConflict> {
   const keys = new ShardKeys(shard);
-  let { start, end } = keys.rangeOfScan(scan);
+  let { start, end } = keys.scanRange(scan);
   const limit = scan.limit === 0 ? scanRowsDefault : Math.min(scan.limit, scanRowsMax);
   const filter = keys.hashed && scan.prefix.length > 0 ? scan.prefix : null;
   const rows: KeyRow[] = [];
@@ -50,7 +50,7 @@ export async function scanShard(
       maxBytes: scanBytesMax - bytes,
       reverse: scan.reverse,
       // The row header is needed to check the expiry.
-      ...(scan.keysOnly ? { valueBytesMax: rowHeadBytesMax } : {}),
+      ...(scan.keysOnly ? { valueBytesMax: rowHeaderBytesMax } : {}),
     });
     more = page.more;
     const visitedBefore = visited;
@@ -59,7 +59,7 @@ export async function scanShard(
       last = key;
       const userKey = keys.userKey(key);
       if (expiry.hasExpired(row) || (filter !== null && !hasPrefix(userKey, filter))) continue;
-      const found = { key: userKey, row: scan.keysOnly ? rowHeadOf(row) : row };
+      const found = { key: userKey, row: scan.keysOnly ? sliceRowHeader(row) : row };
       rows.push(found);
       bytes += userKey.length + found.row.length;
       if (rows.length === limit) {
@@ -71,7 +71,7 @@ export async function scanShard(
       // A lock beyond the last row that was examined concerns the next page.
       const bound = !more || last === null ? {} : scan.reverse ? { start: last } : { end: keyAfter(last) };
       const range = { start, end, prefix: filter ?? undefined, ...bound };
-      const conflict = blockerOfRange(held, range, page.rows.slice(0, visited - visitedBefore), expiry.timeUs);
+      const conflict = findRangeBlocker(held, range, page.rows.slice(0, visited - visitedBefore), expiry.timeUs);
       if (conflict !== null) return conflict;
     }
     // An unfiltered page must be a consistent snapshot, so it is read in a single step.
@@ -80,5 +80,5 @@ export async function scanShard(
     else start = keyAfter(last);
   }
   const next = more && last !== null ? (scan.reverse ? last : keyAfter(last)) : null;
-  return { rows, more: next !== null, nextKey: next === null ? Buffer.alloc(0) : encodedKeyOf(next) };
+  return { rows, more: next !== null, nextKey: next === null ? Buffer.alloc(0) : toEncodedKey(next) };
 }

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { encodedKeyOf } from '../../src/engine/keys.js';
+import { toEncodedKey } from '../../src/engine/keys.js';
 import type { Engine, EngineView, PackedPage } from '../../src/engine/engine.js';
 import { failedPrecondition, serverIsBusy } from '../../src/base/wire_errors.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
@@ -67,7 +67,7 @@ export class ShardCopies {
     }
     const { shard, view, revision, resolved } = copy;
     const keys = new ShardKeys(shard);
-    const { start, end } = keys.rangeOfScan(op);
+    const { start, end } = keys.scanRange(op);
     const parts: Buffer[] = [];
     const hash = createHash('sha256');
     let entries = 0;
@@ -97,10 +97,10 @@ export class ShardCopies {
       else if (this.#copies.has(id)) this.#deadlines.add(copy.idle, copyIdleMs);
     }
     const sha256 = hash.digest();
-    const head = { view: isLast ? 0 : id, revision, resolved, nextKey: encodedKeyOf(next ?? end), entries, sha256 };
+    const head = { view: isLast ? 0 : id, revision, resolved, nextKey: toEncodedKey(next ?? end), entries, sha256 };
     // The content is omitted if the caller already has it.
     const isKnown = sha256.equals(op.sha256);
-    call.settle(ResultKind.copy, encodeCopyPageHead(head, isKnown ? null : bytes), isKnown ? undefined : parts);
+    call.complete(ResultKind.copy, encodeCopyPageHead(head, isKnown ? null : bytes), isKnown ? undefined : parts);
   }
 
   async #open(machine: ShardStateMachine): Promise<number | null> {

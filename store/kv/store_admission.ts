@@ -1,7 +1,7 @@
 import { DelayWindow } from '../../src/base/delay_window.js';
 import type { OverloadLimit } from '../../src/base/overload_limits.js';
 import {
-  answerBytesMax,
+  responseBytesMax,
   busyRetryAfterMs,
   busyRetryAfterMsMax,
   opOverheadBytes,
@@ -22,7 +22,7 @@ export class Load {
   ops = 0;
   bytes = 0;
   /** Bytes of responses that the client has not read yet. */
-  answerBytes = 0;
+  responseBytes = 0;
 
   add(bytes: number): void {
     this.ops++;
@@ -40,7 +40,7 @@ export class Load {
 }
 
 /** The name of a limit that can refuse an operation. */
-type BusyLimit = keyof StoreAdmission['refusals'];
+type BusyLimit = keyof StoreAdmission['rejections'];
 
 /**
  * Admission control. It limits the operations in flight per stream, per shard and per store. An operation
@@ -50,7 +50,7 @@ type BusyLimit = keyof StoreAdmission['refusals'];
 export class StoreAdmission {
   readonly store = new Load();
   /** Operations refused so far, by limit. */
-  readonly refusals = {
+  readonly rejections = {
     stream_in_flight: 0,
     shard_in_flight: 0,
     store_in_flight: 0,
@@ -72,29 +72,29 @@ export class StoreAdmission {
    * is null for a unary call, whose response is not counted.
    */
   hasCapacityFor(stream: Load | null): boolean {
-    return (stream?.answerBytes ?? 0) <= answerBytesMax - this.store.answerBytes;
+    return (stream?.responseBytes ?? 0) <= responseBytesMax - this.store.responseBytes;
   }
 
   /** Accounts for response bytes that a client has not read yet. A negative number releases them. */
-  holdAnswers(stream: Load, bytes: number): void {
-    stream.answerBytes += bytes;
-    this.store.answerBytes += bytes;
+  trackResponseBytes(stream: Load, bytes: number): void {
+    stream.responseBytes += bytes;
+    this.store.responseBytes += bytes;
   }
 
   /** Returns 0 to admit a write, or else a retry delay in milliseconds close to the current write latency. */
-  refuseWriteForMs(): number {
+  writeRetryDelayMs(): number {
     if (this.writes.hasCapacity) return 0;
-    this.refusals.write_delay++;
+    this.rejections.write_delay++;
     return Math.min(busyRetryAfterMsMax, Math.max(busyRetryAfterMs, Math.ceil(this.writes.delayMs)));
   }
 
   /** Admits an operation, or returns the limit that it hit. An idle shard always admits one operation. */
   admit(stream: Load | null, shardId: number, bodyBytes: number): BusyLimit | null {
     const bytes = bodyBytes + opOverheadBytes;
-    if (stream?.hasCapacity(bytes, streamOpsMax, streamBytesMax) === false) return this.#refuse('stream_in_flight');
-    if (!this.store.hasCapacity(bytes, storeOpsMax, storeBytesMax)) return this.#refuse('store_in_flight');
+    if (stream?.hasCapacity(bytes, streamOpsMax, streamBytesMax) === false) return this.#reject('stream_in_flight');
+    if (!this.store.hasCapacity(bytes, storeOpsMax, storeBytesMax)) return this.#reject('store_in_flight');
     let shard = this.#shards.get(shardId);
-    if (shard?.hasCapacity(bytes, shardOpsMax, shardBytesMax) === false) return this.#refuse('shard_in_flight');
+    if (shard?.hasCapacity(bytes, shardOpsMax, shardBytesMax) === false) return this.#reject('shard_in_flight');
     if (shard === undefined) this.#shards.set(shardId, (shard = new Load()));
     stream?.add(bytes);
     this.store.add(bytes);
@@ -111,8 +111,8 @@ export class StoreAdmission {
     if (shard?.ops === 0) this.#shards.delete(shardId);
   }
 
-  #refuse(limit: BusyLimit): BusyLimit {
-    this.refusals[limit]++;
+  #reject(limit: BusyLimit): BusyLimit {
+    this.rejections[limit]++;
     return limit;
   }
 }

@@ -1,7 +1,7 @@
 import { followingWritesMax, writeRunBytesMax } from '../../src/base/limits.js';
 import { invalidArgument, type TypedError } from '../../src/base/wire_errors.js';
 import type { Command } from '../../src/wire/entry_codec.js';
-import { contentBytesOf, decodeWriteCommand, type WireOp } from '../../src/wire/kv_codec.js';
+import { contentBytes, decodeWriteCommand, type WireOp } from '../../src/wire/kv_codec.js';
 import { mayBeInRun, writesSameKeys } from '../../src/wire/write_run_rules.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import { ShardWrite } from '../shard/shard_write.js';
@@ -25,7 +25,7 @@ export function followingCommands(
   isAcceptable: (write: ShardWrite) => boolean,
 ): Command[] | TypedError {
   const { followingWrites = [] } = op;
-  if (followingWrites.length > followingWritesMax || contentBytesOf(op) > writeRunBytesMax) {
+  if (followingWrites.length > followingWritesMax || contentBytes(op) > writeRunBytesMax) {
     const message = `a write run has at most ${followingWritesMax + 1} writes and ${writeRunBytesMax} bytes`;
     return invalidArgument('following_writes', 'BATCH_TOO_LARGE', message);
   }

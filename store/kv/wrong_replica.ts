@@ -5,7 +5,7 @@ import type { DropReason, Group } from '../../src/multiraft/host.js';
 import { OpKind, type WireOp } from '../../src/wire/kv_codec.js';
 import { busyRetryAfterMs, epochShardsMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
-import { epochOf } from '../shard/descriptor.js';
+import { getEpoch } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { KvCall } from './kv_call.js';
 
@@ -38,7 +38,7 @@ export function epochError(replicas: Pick<Replicas, 'machine' | 'ranges'>, machi
   while (endKey.length > 0 && shards.length < epochShardsMax) {
     const next = replicas.ranges.find(shard.keyspaceId, endKey);
     const neighbour = next === undefined ? undefined : replicas.machine(next.shardId)?.shard;
-    if (neighbour === undefined || epochOf(neighbour).version <= 1) break;
+    if (neighbour === undefined || getEpoch(neighbour).version <= 1) break;
     shards.push(neighbour);
     endKey = neighbour.endKey;
   }
@@ -51,7 +51,7 @@ export function leaderError(
   group: Group | undefined,
   leaderId = group?.leaderId() ?? 0,
 ): TypedError {
-  const storeId = machine.hostOf(leaderId);
+  const storeId = machine.findHost(leaderId);
   return notLeader(machine.shardId, { replicaId: storeId === 0 ? 0 : leaderId, storeId }, group?.term() ?? 0);
 }
 

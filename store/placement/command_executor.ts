@@ -23,14 +23,14 @@ import type {
 } from '../../src/gen/skerry/v1/placement.js';
 import type { Group, ProposalOutcome } from '../../src/multiraft/host.js';
 import { type ConfChange, ConfChangeTransition, ConfChangeType } from '../../src/raft/confchange/conf_change.js';
-import { acceptableChange, epochOf, sameEpoch } from '../shard/descriptor.js';
+import { acceptableChange, getEpoch, sameEpoch } from '../shard/descriptor.js';
 import { pendingEntries } from '../limits.js';
-import { type MergeRefusal, mergeRefusal } from '../shard/merge_rules.js';
+import { type MergeRejection, findMergeRejection } from '../shard/merge_rules.js';
 import type { MergeDriver } from '../replicas/merge_driver.js';
 import { proposeAdmin } from '../shard/own_proposals.js';
 import type { ReplicaRecovery } from '../replicas/replica_recovery.js';
 import type { Replicas } from '../replicas/replicas.js';
-import type { UnwantedReplicas } from '../replicas/unwanted_replicas.js';
+import type { StaleReplicas } from '../replicas/stale_replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { leaderError } from '../kv/wrong_replica.js';
 import { isSplitKey, middleKey, splitShard } from '../shard/split_shard.js';
@@ -44,7 +44,7 @@ interface CommandHelpers {
   readonly recovery: Pick<ReplicaRecovery, 'survey' | 'force'>;
   readonly merges: Pick<MergeDriver, 'cancel'>;
   readonly timeRepair: Pick<TimeRepair, 'run'>;
-  readonly unwanted: Pick<UnwantedReplicas, 'dropKeyspace'>;
+  readonly staleReplicas: Pick<StaleReplicas, 'dropKeyspace'>;
   /** Receives the parts of the response to SurveyReplicas. */
   readonly surveyed: (parts: readonly ReplicaSurvey[]) => void;
 }
@@ -72,7 +72,7 @@ export class CommandExecutor {
       case 'destroyReplica':
         return this.#destroyReplica(command.value);
       case 'dropKeyspace':
-        await this.#helpers.unwanted.dropKeyspace(command.value.keyspaceId, command.value.shardIds);
+        await this.#helpers.staleReplicas.dropKeyspace(command.value.keyspaceId, command.value.shardIds);
         return null;
       case 'surveyReplicas':
         this.#helpers.surveyed(this.#helpers.recovery.survey(command.value.surveyId, command.value.deadStoreIds));
@@ -141,14 +141,14 @@ export class CommandExecutor {
     if (!(error instanceof EngineError)) throw error;
     const isLost = isCorruptionError(error);
     if (!isLost && error.code !== 'busy' && error.code !== 'closed') throw error;
-    if (isLost) this.#replicas.damaged(shardId, replicaId);
+    if (isLost) this.#replicas.reportCorruption(shardId, replicaId);
     return failedPrecondition('SHARD_UNREADABLE', `the rows of shard ${shardId} cannot be read: ${error.message}`);
   }
 
   async #destroyReplica({ shardId, replicaId, epoch }: DestroyReplica): Promise<TypedError | null> {
     const held = this.#replicas.machineHeld(shardId, replicaId)?.shard;
     if (held === undefined) return null;
-    if (epochOf(held).confVer > (epoch?.confVer ?? 0)) return epochNotMatch([held]);
+    if (getEpoch(held).confVer > (epoch?.confVer ?? 0)) return epochNotMatch([held]);
     const done = await this.#replicas.destroy(shardId, replicaId);
     return done ? null : failedPrecondition('REPLICA_BUSY', `replica ${replicaId} cannot be destroyed right now`);
   }
@@ -160,9 +160,12 @@ export class CommandExecutor {
     const target = this.#replicas.machine(targetShardId);
     if (target?.phase !== 'normal')
       return failedPrecondition('MERGE_NO_TARGET', `this store has no shard ${targetShardId}`);
-    const refusal = mergeRefusal(machine.shard, target.shard);
-    if (refusal !== null)
-      return failedPrecondition(mergeReasons[refusal], `shard ${shardId} cannot be merged into shard ${targetShardId}`);
+    const rejection = findMergeRejection(machine.shard, target.shard);
+    if (rejection !== null)
+      return failedPrecondition(
+        mergeReasons[rejection],
+        `shard ${shardId} cannot be merged into shard ${targetShardId}`,
+      );
     // The merged shard gets the later time, which would expire the entries of the other one early.
     if (!this.#replicas.time.clock.isVerified) {
       return failedPrecondition('CLOCK_UNVERIFIED', 'the store cannot merge shards until it has verified its clock');
@@ -179,7 +182,7 @@ export class CommandExecutor {
   /** Aborts a merge as described in merge_rules.ts (INV-46). merge_driver.ts aborts one that has started. */
   async #cancelMerge(led: Led, { epoch }: CancelMerge): Promise<TypedError | null> {
     const { machine } = led;
-    const { version } = epochOf(machine.shard);
+    const { version } = getEpoch(machine.shard);
     const asked = epoch?.version ?? 0;
     if (machine.isMerging) {
       // The merge raised the version by one. Any later merge has a higher one, because ending this merge
@@ -222,7 +225,7 @@ async function changeReplicas(
 
 function transferLeader({ machine, group }: Led, { toReplicaId }: TransferLeader): TypedError | null {
   if (toReplicaId === machine.replicaId) return null;
-  if (machine.hostOf(toReplicaId) === 0)
+  if (machine.findHost(toReplicaId) === 0)
     return failedPrecondition('NOT_A_MEMBER', `replica ${toReplicaId} is not a member`);
   if (group.transferLeader(toReplicaId)) return null;
   return failedPrecondition('REPLICA_AWAY', `the store of replica ${toReplicaId} is unreachable`);
@@ -236,7 +239,7 @@ async function proposed(
   return proposalError(machine, group, outcome);
 }
 
-const mergeReasons: Readonly<Record<MergeRefusal, string>> = {
+const mergeReasons: Readonly<Record<MergeRejection, string>> = {
   epoch: 'MERGE_EPOCH',
   merging: 'MERGE_UNDER_WAY',
   notNeighbours: 'MERGE_NOT_NEIGHBOURS',
@@ -266,7 +269,7 @@ function proposalError(machine: ShardStateMachine, group: Group, outcome: Propos
       return done ? null : epochNotMatch([machine.shard]);
     }
     case 'undetermined':
-      return undetermined(machine.shardId, machine.hostOf(outcome.leaderId));
+      return undetermined(machine.shardId, machine.findHost(outcome.leaderId));
     case 'dropped':
       if (outcome.reason === 'notLeader' || outcome.reason === 'stopped') {
         return leaderError(machine, group, outcome.leaderId);

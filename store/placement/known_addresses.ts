@@ -89,8 +89,8 @@ export class KnownAddresses {
         changed = true;
       }
     }
-    const gone = stores.filter(({ address, state }) => address === '' || state === StoreState.TOMBSTONE);
-    this.#options.storesChanged(gone.map(({ storeId }) => storeId));
+    const removed = stores.filter(({ address, state }) => address === '' || state === StoreState.TOMBSTONE);
+    this.#options.storesChanged(removed.map(({ storeId }) => storeId));
     if (!changed) return;
     const batch = this.#options.engine.newBatch();
     const saved = [...this.#stores].map(([storeId, address]): SavedStore => [

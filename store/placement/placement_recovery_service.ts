@@ -20,7 +20,7 @@ import {
   PlacementRecoveryService,
 } from '../../src/gen/skerry/v1/placement_recovery.js';
 import type { GrpcService } from '../../src/transport/port/grpc_server.js';
-import { identityOfCall } from '../../src/transport/port/tls_acceptor.js';
+import { getCallIdentity } from '../../src/transport/port/tls_acceptor.js';
 import { replicasPerPageMax } from '../limits.js';
 import type { Store } from '../store.js';
 import type { StoreParts } from '../store_parts.js';
@@ -53,7 +53,7 @@ function serve<Request extends object, Reply extends { error: TypedError | undef
   return (call, callback) => {
     const reject = (error: TypedError): void =>
       callback(null, { ...method.responseDeserialize(Buffer.alloc(0)), error });
-    const caller = identityOfCall(call);
+    const caller = getCallIdentity(call);
     const { clusterId } = description();
     const wantedId = 'clusterId' in call.request ? Number(call.request.clusterId) : clusterId;
     if (serversAreKnown && (caller.kind !== 'server' || caller.role !== 'placement')) {

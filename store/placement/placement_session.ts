@@ -89,7 +89,7 @@ export class PlacementSession {
   }
 
   /** Queues a checksum that placement requested, possibly in an earlier session. */
-  checksumTaken(report: ReplicaChecksum): void {
+  checksumComputed(report: ReplicaChecksum): void {
     if (this.#checksums.length >= checksumReportsMax) {
       const dropped = this.#checksums.shift();
       this.#options.logger.warn({ shardId: dropped?.shardId }, 'dropped a checksum: placement is unreachable');
@@ -109,10 +109,10 @@ export class PlacementSession {
     for (const timer of this.#timers) timer.cancel();
     this.#flushTimer?.cancel();
     this.#retryTimer?.cancel();
-    this.#hangUp();
+    this.#disconnect();
   }
 
-  #hangUp(): void {
+  #disconnect(): void {
     this.connected = false;
     this.#connection?.cancel();
     this.#connection = null;
@@ -122,7 +122,7 @@ export class PlacementSession {
     const { connector, reports } = this.#options;
     this.#connection = connector.openSession(address, {
       frame: (response) => this.#receive(address, response),
-      closed: (reason) => this.#ended(address, reason),
+      closed: (reason) => this.#onClosed(address, reason),
     });
     reports.reset();
     this.#send({ store: this.#options.storeReport(), held: reports.held() });
@@ -130,9 +130,9 @@ export class PlacementSession {
   }
 
   /** Schedules a reconnect. `leader` is the address to try next, if the member named one. */
-  #ended(address: string, reason: string, leader = ''): void {
+  #onClosed(address: string, reason: string, leader = ''): void {
     const { members, logger, runtime } = this.#options;
-    this.#hangUp();
+    this.#disconnect();
     logger.debug({ address, reason, leader }, 'the placement session ended');
     const pauseMs = members.failed(address, leader);
     // Choose now, because other calls may rotate back to the failed member during the pause.
@@ -143,16 +143,16 @@ export class PlacementSession {
   #receive(address: string, response: StoreSessionResponse): void {
     const { members, addresses, access, fatal } = this.#options;
     if (response.error !== undefined) {
-      this.#refused(address, response.error);
+      this.#onRejected(address, response.error);
       return;
     }
     if (response.leaderAddress !== '') {
-      this.#ended(address, 'the member is not the leader', response.leaderAddress);
+      this.#onClosed(address, 'the member is not the leader', response.leaderAddress);
       return;
     }
     // The first frame has the member list. The store may have been fenced since it opened the session.
     if (response.memberList !== undefined && (response.memberList.generation ?? 0) < members.generation) {
-      this.#ended(address, 'the member belongs to a group that a recovery has replaced');
+      this.#onClosed(address, 'the member belongs to a group that a recovery has replaced');
       return;
     }
     this.connected = true;
@@ -166,27 +166,27 @@ export class PlacementSession {
     }
     // The catalog is written first, so that it is never older than the access rules or the replicas.
     if (response.catalog !== undefined) this.#options.catalog.update(response.catalog).catch(fatal);
-    if (response.memberList !== undefined) this.#reportOnceKept(addresses.updateMembers(response.memberList));
-    if (response.access !== undefined) this.#reportOnceKept(access.update(response.access));
+    if (response.memberList !== undefined) this.#reportWhenDurable(addresses.updateMembers(response.memberList));
+    if (response.access !== undefined) this.#reportWhenDurable(access.update(response.access));
     if (response.stores.length > 0) addresses.updateStores(response.stores).catch(fatal);
     for (const command of response.commands) this.#run(command);
   }
 
   /** Reports as soon as a change is durable, because the request that made the change waits for this. */
-  #reportOnceKept(change: Promise<boolean>): void {
+  #reportWhenDurable(change: Promise<boolean>): void {
     change.then((isNew) => {
       if (isNew) this.reportNow();
     }, this.#options.fatal);
   }
 
-  #refused(address: string, error: TypedError): void {
+  #onRejected(address: string, error: TypedError): void {
     const { members, logger, registration } = this.#options;
     // A recovery that ran without this store may not know it.
     if (error.detail?.$case === 'storeNotFound') registration.recorded('');
     if (!members.isForeign(address, error, logger)) {
       logger.warn({ address, error: error.message }, 'the placement service rejected a session message');
     }
-    this.#ended(address, error.message);
+    this.#onClosed(address, error.message);
   }
 
   #run(command: StoreCommand): void {

@@ -6,7 +6,7 @@ import {
 } from '../../src/base/cluster_version.js';
 import type { Logger } from '../../src/base/logger.js';
 import { type Runtime, sleep, type TimerHandle } from '../../src/base/runtime.js';
-import { messageOf } from '../../src/base/thrown.js';
+import { errorMessage } from '../../src/base/thrown.js';
 import { failedPrecondition, type TypedError } from '../../src/base/wire_errors.js';
 import type { RegisterStoreRequest, RegisterStoreResponse } from '../../src/gen/skerry/v1/placement.js';
 import { addressTakenRetryMs } from '../limits.js';
@@ -21,8 +21,8 @@ const transientErrors: ReadonlySet<NonNullable<TypedError['detail']>['$case']> =
 ]);
 
 /** A permanent error from placement, which a retry would not fix. */
-export class PlacementRefusal extends Error {
-  override readonly name = 'PlacementRefusal';
+export class PlacementRejection extends Error {
+  override readonly name = 'PlacementRejection';
   readonly typed: TypedError;
 
   constructor(typed: TypedError) {
@@ -42,7 +42,7 @@ interface RegistrationOptions {
   /** Returns the current description. clusterId and storeId are 0 for a new store. */
   readonly store: () => StoreDescription;
   /** Called if placement rejects a registered store, because it was removed or has the wrong directory. */
-  readonly refused: (refusal: PlacementRefusal) => void;
+  readonly onRejected: (rejection: PlacementRejection) => void;
 }
 
 /**
@@ -67,7 +67,7 @@ export class Registration {
     return this.#options.store().address;
   }
 
-  /** Requests the ids of a new store, and retries indefinitely. @throws PlacementRefusal */
+  /** Requests the ids of a new store, and retries indefinitely. @throws PlacementRejection */
   async waitForIds(): Promise<{ clusterId: number; storeId: number; clusterVersion: ClusterVersion }> {
     const { connector } = this.#options;
     const { clusterId, clusterVersion = initialClusterVersion } = await this.#callPlacement((member) =>
@@ -75,7 +75,7 @@ export class Registration {
     );
     // Placement checks this as well, unless it is too old to know about versions.
     const conflict = versionConflict('this store', supportedVersions, clusterVersion);
-    if (conflict !== null) throw new PlacementRefusal(failedPrecondition('VERSION_UNSUPPORTED', conflict));
+    if (conflict !== null) throw new PlacementRejection(failedPrecondition('VERSION_UNSUPPORTED', conflict));
     const { storeId } = await this.#register({ clusterId });
     return { clusterId, storeId, clusterVersion };
   }
@@ -101,12 +101,12 @@ export class Registration {
   }
 
   #failed(error: unknown): void {
-    const { runtime, logger, refused } = this.#options;
+    const { runtime, logger, onRejected } = this.#options;
     if (this.#stopped) return;
-    if (!(error instanceof PlacementRefusal)) throw error;
+    if (!(error instanceof PlacementRejection)) throw error;
     const { detail } = error.typed;
     if (detail?.$case !== 'failedPrecondition' || detail.value.reason !== 'ADDRESS_TAKEN') {
-      refused(error);
+      onRejected(error);
       return;
     }
     // Keep serving connected clients. The other store with this address may be the misconfigured one.
@@ -124,7 +124,7 @@ export class Registration {
     );
   }
 
-  /** Asks one member after another until one answers. @throws PlacementRefusal */
+  /** Asks one member after another until one answers. @throws PlacementRejection */
   async #callPlacement<T extends { readonly error: TypedError | undefined }>(
     call: (address: string) => Promise<T>,
   ): Promise<T> {
@@ -146,12 +146,12 @@ export class Registration {
         // for.
         const maySkip = this.#reporting || !members.isNamed(address);
         if (!isTransient && !(maySkip && members.isForeign(address, response.error, logger)))
-          throw new PlacementRefusal(response.error);
+          throw new PlacementRejection(response.error);
         problem = message;
         if (detail?.$case === 'placementUnavailable') leader = detail.value.leaderAddress;
       } catch (error) {
-        if (error instanceof PlacementRefusal) throw error;
-        problem = messageOf(error);
+        if (error instanceof PlacementRejection) throw error;
+        problem = errorMessage(error);
       }
       const pauseMs = members.failed(address, leader);
       // Choose now, because other calls may rotate back to the failed member during the pause.

@@ -7,7 +7,7 @@ import type {
   StoreSessionRequest,
 } from '../../src/gen/skerry/v1/placement.js';
 import type { Group, GroupStatus } from '../../src/multiraft/host.js';
-import { epochOf } from '../shard/descriptor.js';
+import { getEpoch } from '../shard/descriptor.js';
 import {
   catchingUpShardsMax,
   pendingEntries,
@@ -38,7 +38,7 @@ const idlePerS = 0.5;
 /** Operations per second. */
 type ShardLoad = Pick<ShardReport, 'readsPerS' | 'writesPerS'>;
 
-interface SeenCounts extends ShardLoad {
+interface LoadSample extends ShardLoad {
   reads: number;
   writes: number;
   atMs: number;
@@ -46,7 +46,7 @@ interface SeenCounts extends ShardLoad {
   reportedPerS: number;
 }
 
-const none: ShardLoad = Object.freeze({ readsPerS: 0, writesPerS: 0 });
+const noLoad: ShardLoad = Object.freeze({ readsPerS: 0, writesPerS: 0 });
 
 /**
  * Tracks the operations per second of the shards that this store leads, as exponentially weighted moving
@@ -54,33 +54,29 @@ const none: ShardLoad = Object.freeze({ readsPerS: 0, writesPerS: 0 });
  */
 export class ShardLoads {
   readonly #runtime: Pick<Runtime, 'nowMs'>;
-  readonly #seen = new Map<number, SeenCounts>();
+  readonly #seen = new Map<number, LoadSample>();
 
   constructor(runtime: Pick<Runtime, 'nowMs'>) {
     this.#runtime = runtime;
   }
 
   /** Reads one shard's counters. */
-  sample({
-    shardId,
-    readsTaken,
-    writesTaken,
-  }: Pick<ShardStateMachine, 'shardId' | 'readsTaken' | 'writesTaken'>): void {
+  sample({ shardId, readCount, writeCount }: Pick<ShardStateMachine, 'shardId' | 'readCount' | 'writeCount'>): void {
     const nowMs = this.#runtime.nowMs();
     const seen = this.#seen.get(shardId);
     if (seen === undefined) {
       // The first sample is only a baseline, because the period of the earlier operations is unknown.
-      const fresh = { reads: readsTaken, writes: writesTaken, atMs: nowMs, ...none, reportedPerS: 0 };
-      if (readsTaken + writesTaken > 0) this.#seen.set(shardId, fresh);
+      const fresh = { reads: readCount, writes: writeCount, atMs: nowMs, ...noLoad, reportedPerS: 0 };
+      if (readCount + writeCount > 0) this.#seen.set(shardId, fresh);
       return;
     }
     const elapsedMs = nowMs - seen.atMs;
     if (elapsedMs < loadCheckMs) return;
     const weight = 1 - Math.exp(-elapsedMs / loadMemoryMs);
-    seen.readsPerS += weight * (((readsTaken - seen.reads) * 1000) / elapsedMs - seen.readsPerS);
-    seen.writesPerS += weight * (((writesTaken - seen.writes) * 1000) / elapsedMs - seen.writesPerS);
-    seen.reads = readsTaken;
-    seen.writes = writesTaken;
+    seen.readsPerS += weight * (((readCount - seen.reads) * 1000) / elapsedMs - seen.readsPerS);
+    seen.writesPerS += weight * (((writeCount - seen.writes) * 1000) / elapsedMs - seen.writesPerS);
+    seen.reads = readCount;
+    seen.writes = writeCount;
     seen.atMs = nowMs;
   }
 
@@ -97,10 +93,10 @@ export class ShardLoads {
   /** The load to report now. */
   report(shardId: number): ShardLoad {
     const seen = this.#seen.get(shardId);
-    if (seen === undefined) return none;
+    if (seen === undefined) return noLoad;
     const { readsPerS, writesPerS } = seen;
     seen.reportedPerS = readsPerS + writesPerS;
-    return seen.reportedPerS < idlePerS ? none : { readsPerS, writesPerS };
+    return seen.reportedPerS < idlePerS ? noLoad : { readsPerS, writesPerS };
   }
 
   /** Called when this store no longer leads the shard. */
@@ -126,7 +122,7 @@ export class ShardReports {
   /** What was reported last, by shard. */
   readonly #reported = new Map<number, { readonly print: string; readonly size: ShardSize | undefined }>();
   /** Shards that this session has not mentioned yet. Placement may still list this store as their leader. */
-  readonly #unmentioned = new Set<number>();
+  readonly #unreported = new Set<number>();
   readonly #sizes = new Map<number, ShardSize>();
   readonly #loads: ShardLoads;
   /** When each unresponsive replica fell silent, by shard and replica. */
@@ -153,7 +149,7 @@ export class ShardReports {
   setSize(shardId: number, size: ShardSize): void {
     this.#sizes.set(shardId, size);
     const known = this.#reported.get(shardId)?.size;
-    if (known === undefined || changedMuch(known, size)) this.#dirty.add(shardId);
+    if (known === undefined || changedSignificantly(known, size)) this.#dirty.add(shardId);
   }
 
   /** Called for a new session, in which every shard that this store leads must be reported again. */
@@ -161,7 +157,7 @@ export class ShardReports {
     this.#reported.clear();
     for (const { shardId } of this.held()) {
       this.#dirty.add(shardId);
-      this.#unmentioned.add(shardId);
+      this.#unreported.add(shardId);
     }
   }
 
@@ -224,7 +220,7 @@ export class ShardReports {
       if (machine?.phase === 'normal' && group?.isLeader() === true) {
         // Placement destroys replicas that are no longer listed, so it must not learn of a configuration that
         // a power failure could undo.
-        if (!group.membershipSettled()) {
+        if (!group.isMembershipCommitted()) {
           unsettled.push(shardId);
           continue;
         }
@@ -232,10 +228,10 @@ export class ShardReports {
         const print = fingerprint(report);
         const size = this.#sizes.get(shardId);
         const known = this.#reported.get(shardId);
-        const resized = size !== undefined && (known?.size === undefined || changedMuch(known.size, size));
+        const resized = size !== undefined && (known?.size === undefined || changedSignificantly(known.size, size));
         if (known?.print === print && !resized && !this.#loads.hasChanged(shardId)) continue;
         this.#reported.set(shardId, { print, size });
-        this.#unmentioned.delete(shardId);
+        this.#unreported.delete(shardId);
         if (report.progress.some((p) => p.pending)) this.#catchingUp.add(shardId);
         else this.#catchingUp.delete(shardId);
         delta.shards.push({ ...report, ...this.#loads.report(shardId) });
@@ -244,7 +240,7 @@ export class ShardReports {
         this.#sizes.delete(shardId);
         this.#silent.delete(shardId);
         this.#loads.forget(shardId);
-        if (this.#reported.delete(shardId) || this.#unmentioned.delete(shardId)) delta.noLongerLed.push(shardId);
+        if (this.#reported.delete(shardId) || this.#unreported.delete(shardId)) delta.noLongerLed.push(shardId);
       }
     }
     for (const shardId of unsettled) this.#dirty.add(shardId);
@@ -297,7 +293,7 @@ export class ShardReports {
 }
 
 function heldReplica({ shardId, replicaId, shard }: ShardStateMachine): HeldReplica {
-  return { shardId, replicaId, epoch: epochOf(shard), keyspaceId: shard.keyspaceId };
+  return { shardId, replicaId, epoch: getEpoch(shard), keyspaceId: shard.keyspaceId };
 }
 
 function fingerprint(report: ShardReport): string {
@@ -306,7 +302,7 @@ function fingerprint(report: ShardReport): string {
   return `${shard?.epoch?.confVer ?? 0}.${shard?.epoch?.version ?? 0} ${term} ${health}`;
 }
 
-function changedMuch(known: ShardSize, now: ShardSize): boolean {
+function changedSignificantly(known: ShardSize, now: ShardSize): boolean {
   const moved = (a: number, b: number, least: number): boolean =>
     Math.abs(a - b) > Math.max(least, sizeChangeRatio * Math.max(a, b));
   return moved(known.bytes, now.bytes, sizeChangeBytes) || moved(known.keys, now.keys, sizeChangeKeys);

@@ -45,7 +45,7 @@ export class HeldRanges {
   }
 
   /** Returns any shard of a keyspace, for reading the properties that all of them share. */
-  anyOf(keyspaceId: number): IndexedRange | undefined {
+  anyShard(keyspaceId: number): IndexedRange | undefined {
     return this.#keyspaces.get(keyspaceId)?.[0];
   }
 

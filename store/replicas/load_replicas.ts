@@ -1,14 +1,14 @@
 import type { Engine, Row } from '../../src/engine/engine.js';
 import {
-  hintRange,
+  ttlIndexRange,
   keyedRanges,
-  lastHintSecond,
+  ttlIndexEndSecond,
   locksRange,
   replicaKey,
   replicaRange,
   type RowRange,
   sessionRange,
-  shardIdOfReplicaKey,
+  readShardId,
 } from '../../src/engine/keys.js';
 import type { LostRows } from '../../src/engine/rocksdb/rebuild.js';
 import { type ReplicaRecord, ReplicaState } from '../../src/gen/skerry/v1/kv.js';
@@ -54,7 +54,7 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
   const allSessions = { start: sessionRange(0).start, end: sessionRange(Number.MAX_SAFE_INTEGER - 1).end };
   const sessions = await loadSessions(engine, allSessions);
   if (lostRows !== null)
-    await giveUpReplicas(engine, lostRows, (id) => sessions.get(id)?.has(historyRecordId) === true);
+    await markLostReplicas(engine, lostRows, (id) => sessions.get(id)?.has(historyRecordId) === true);
   const locks: Row[] = [];
   for await (const row of rowsIn(engine, locksRange())) locks.push(row);
   const drops: LogRecord[] = [];
@@ -67,7 +67,7 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
     }
     const tables = {
       sessions: sessions.get(shardId) ?? new Map(),
-      locks: record.shard === undefined || locks.length === 0 ? [] : locksOf(record.shard, locks),
+      locks: record.shard === undefined || locks.length === 0 ? [] : selectLocks(record.shard, locks),
     };
     starting.push(startReplica(options, shardId, record, tables));
     if (starting.length >= startingGroupsMax) {
@@ -77,9 +77,9 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
   }
   await Promise.all(starting);
   if (drops.length > 0) await raftLog.write(drops);
-  if (lostRows !== null && isLost(hintRange(0, lastHintSecond), lostRows)) {
+  if (lostRows !== null && isLost(ttlIndexRange(0, ttlIndexEndSecond), lostRows)) {
     for (const { shard, mayExpire } of replicas.machines()) {
-      if (mayExpire) await rebuildTtlIndex(engine, replicas.hints, shard);
+      if (mayExpire) await rebuildTtlIndex(engine, replicas.ttlIndex, shard);
     }
   }
   for (const name of await disk.list(stagingDirectory)) await disk.unlink(`${stagingDirectory}/${name}`);
@@ -89,7 +89,11 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
  * Marks the replicas that lost rows. Each gets an INSTALLING record that can never complete, so every start
  * quarantines the replica until it is replaced.
  */
-async function giveUpReplicas(engine: Engine, lost: LostRows, hasHistory: (shardId: number) => boolean): Promise<void> {
+async function markLostReplicas(
+  engine: Engine,
+  lost: LostRows,
+  hasHistory: (shardId: number) => boolean,
+): Promise<void> {
   const batch = engine.newBatch();
   for await (const { shardId, record } of replicaRecords(engine)) {
     const { replicaId, state, shard, appliedIndex, appliedTerm } = record;
@@ -109,7 +113,7 @@ function isLost({ start, end }: RowRange, lost: LostRows): boolean {
   return Buffer.compare(start, lost.end) < 0 && Buffer.compare(lost.start, end) < 0;
 }
 
-function locksOf({ keyspaceId, startKey, endKey }: Shard, locks: readonly Row[]): readonly Row[] {
+function selectLocks({ keyspaceId, startKey, endKey }: Shard, locks: readonly Row[]): readonly Row[] {
   const [, { start, end }] = keyedRanges(keyspaceId, startKey, endKey);
   return locks.filter(({ key }) => key.compare(start) >= 0 && key.compare(end) < 0);
 }
@@ -151,6 +155,6 @@ async function startReplica(
 
 async function* replicaRecords(engine: Engine): AsyncIterable<{ shardId: number; record: ReplicaRecord }> {
   for await (const { key, value } of rowsIn(engine, replicaRange())) {
-    yield { shardId: shardIdOfReplicaKey(key), record: decodeReplicaRecord(value) };
+    yield { shardId: readShardId(key), record: decodeReplicaRecord(value) };
   }
 }

@@ -89,7 +89,7 @@ export class MergeDriver {
     if (source.proposing) return;
     const { machine } = source;
     const { replicas, logger } = this.#options;
-    const target = replicas.merges.stateOfTarget(into.shardId);
+    const target = replicas.merges.targetDescriptor(into.shardId);
     const outcome = target === undefined ? 'unseen' : findMergeOutcome(machine.shardId, into, target);
     switch (outcome) {
       case 'ruledOut':
@@ -106,7 +106,8 @@ export class MergeDriver {
       // Either this replica is about to be destroyed, or only another store knows the outcome of the merge.
       case 'merged':
       case 'forgotten':
-        if (this.#ageMs(source) > mergeBlindMs) this.#handOver(source, group, chooseTransferTarget(group.status()));
+        if (this.#ageMs(source) > mergeBlindMs)
+          this.#transferLeadership(source, group, chooseTransferTarget(group.status()));
     }
   }
 
@@ -121,11 +122,12 @@ export class MergeDriver {
     const hasLastEntry = ({ replicaId }: { replicaId: number }): boolean =>
       progress.some((p) => p.replicaId === replicaId && p.match >= into.index);
     if (!targetGroup.isLeader()) {
-      const storeId = target.hostOf(targetGroup.leaderId());
+      const storeId = target.findHost(targetGroup.leaderId());
       const there = replicaOn(machine.shard, storeId);
       if (there === undefined || storeId === replicas.storeId) return;
-      if (hasLastEntry(there) && this.#mayLeadElsewhere(source)) this.#handOver(source, group, there.replicaId);
-      else this.#handOver(source, targetGroup, target.replicaId);
+      if (hasLastEntry(there) && this.#mayLeadElsewhere(source))
+        this.#transferLeadership(source, group, there.replicaId);
+      else this.#transferLeadership(source, targetGroup, target.replicaId);
       return;
     }
     if (!sameEpoch(target.shard.epoch, into.epoch)) return;
@@ -163,7 +165,7 @@ export class MergeDriver {
     });
   }
 
-  #handOver(source: Watched, group: Group, toReplicaId: number | null): void {
+  #transferLeadership(source: Watched, group: Group, toReplicaId: number | null): void {
     const nowMs = this.#options.runtime.nowMs();
     if (toReplicaId === null || nowMs - source.transferredAtMs < mergeBlindMs) return;
     source.transferredAtMs = nowMs;

@@ -3,7 +3,7 @@ import { replicaOn } from '../../src/base/shard_rules.js';
 import type { Engine } from '../../src/engine/engine.js';
 import type { MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group, Readiness } from '../../src/multiraft/host.js';
-import { findMergeOutcome, hasMerged, mergedOf } from '../shard/merge_rules.js';
+import { findMergeOutcome, hasMerged, mergedShards } from '../shard/merge_rules.js';
 import type { MergeHost } from '../shard/shard_host.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 
@@ -53,7 +53,7 @@ export class Merges implements MergeHost<ShardStateMachine> {
    * Returns the descriptor that shows whether a target has absorbed a source. This is the target's own or, if
    * the target has itself been merged, that of the shard that absorbed it.
    */
-  stateOfTarget(shardId: number): Shard | undefined {
+  targetDescriptor(shardId: number): Shard | undefined {
     const machine = this.#replicas.machine(shardId);
     if (machine !== undefined) return machine.phase === 'normal' ? machine.shard : undefined;
     for (const other of this.#replicas.machines()) {
@@ -66,12 +66,12 @@ export class Merges implements MergeHost<ShardStateMachine> {
   awaitsTarget(shardId: number): boolean {
     const machine = this.#replicas.machine(shardId);
     const into = machine?.phase === 'normal' ? machine.shard.merge?.into : undefined;
-    const target = into === undefined ? undefined : this.stateOfTarget(into.shardId);
+    const target = into === undefined ? undefined : this.targetDescriptor(into.shardId);
     return into !== undefined && target !== undefined && findMergeOutcome(shardId, into, target) === 'open';
   }
 
   /** True if the other replica was merged into `shard`, so that installing the snapshot destroys it. */
-  endsWithSnapshotOf(shard: Shard, otherId: number): boolean {
+  isAbsorbedBySnapshot(shard: Shard, otherId: number): boolean {
     return hasMerged(shard, otherId) && this.#replicas.held(otherId)?.machine?.phase !== 'installing';
   }
 
@@ -101,14 +101,14 @@ export class Merges implements MergeHost<ShardStateMachine> {
 
   done(targetShardId: number, source: ShardStateMachine): void {
     // The target's range has changed.
-    this.#replicas.group(targetShardId)?.voidLease();
+    this.#replicas.group(targetShardId)?.invalidateLease();
     const synced = this.#replicas.engine.sync();
     synced.then(() => this.#replicas.forget(source)).catch(this.#replicas.fail);
   }
 
   takeMerged(shard: Shard): readonly ShardStateMachine[] {
     const taken: ShardStateMachine[] = [];
-    for (const { shardId } of mergedOf(shard)) {
+    for (const { shardId } of mergedShards(shard)) {
       const machine = this.#replicas.held(shardId)?.machine;
       if (machine?.phase !== 'normal' && machine?.phase !== 'leaving') continue;
       this.#replicas.retire(machine);

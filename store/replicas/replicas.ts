@@ -12,7 +12,7 @@ import { ReplicaDataLostError } from '../../src/multiraft/replica/prepare_log.js
 import { type Message, MsgType } from '../../src/raft/message.js';
 import type { SnapshotHeadInfo } from '../../src/transport/transport.js';
 import type { ChecksumRequest } from '../shard/checksums.js';
-import { confStateOf, epochOf } from '../shard/descriptor.js';
+import { toConfState, getEpoch } from '../shard/descriptor.js';
 import {
   destroyedTooEarlyMs,
   mergedShardsMax,
@@ -49,14 +49,14 @@ type ReplicaEntry =
 class ReplicaEntries {
   /** All but the tombstones. */
   readonly present = new Map<number, ReplicaEntry>();
-  readonly #gone = new Map<number, ReplicaEntry>();
+  readonly #tombstones = new Map<number, ReplicaEntry>();
 
   get(shardId: number): ReplicaEntry | undefined {
-    return this.present.get(shardId) ?? this.#gone.get(shardId);
+    return this.present.get(shardId) ?? this.#tombstones.get(shardId);
   }
 
   set(shardId: number, entry: ReplicaEntry): void {
-    const [to, from] = entry.kind === 'tombstone' ? [this.#gone, this.present] : [this.present, this.#gone];
+    const [to, from] = entry.kind === 'tombstone' ? [this.#tombstones, this.present] : [this.present, this.#tombstones];
     from.delete(shardId);
     to.set(shardId, entry);
   }
@@ -78,7 +78,7 @@ interface ReplicasOptions extends Pick<StoreParts, 'storeId' | 'engine' | 'runti
   readonly locksChanged: (shardId: number) => void;
   readonly historyChanged: (shardId: number) => void;
   /** A replica applied a checksum command. */
-  readonly checksumWanted: (request: ChecksumRequest) => void;
+  readonly onChecksumRequest: (request: ChecksumRequest) => void;
   /** The engine failed, or a peer could not be started. */
   readonly fatal: (error: unknown) => void;
 }
@@ -108,7 +108,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly storeId: number;
   readonly engine: Engine;
   readonly ranges = new HeldRanges();
-  readonly hints = new TtlIndex();
+  readonly ttlIndex = new TtlIndex();
   readonly loading = pLimit(snapshotsLoadingMax);
   readonly merges = new Merges(this);
   readonly repairs: RepairHost<ShardStateMachine>;
@@ -135,7 +135,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.storeId = options.storeId;
     this.engine = options.engine;
     this.fail = options.fatal;
-    this.takeChecksum = options.checksumWanted;
+    this.takeChecksum = options.onChecksumRequest;
     this.locksChanged = options.locksChanged;
     this.historyChanged = options.historyChanged;
     this.#multi = options.multi;
@@ -212,7 +212,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.merges.replicaChanged(machine);
     const { applied, shard } = machine;
     try {
-      const spec = { groupId: shardId, replicaId, stateMachine: machine, applied, confState: confStateOf(shard) };
+      const spec = { groupId: shardId, replicaId, stateMachine: machine, applied, confState: toConfState(shard) };
       await this.#multi.addGroup({ ...spec, ...extra });
     } catch (error) {
       if (!(error instanceof ReplicaDataLostError)) throw error;
@@ -222,9 +222,9 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   }
 
   /** Quarantines a replica whose rows are corrupt, in the same way as one whose log is corrupt. */
-  damaged(shardId: number, replicaId: number): void {
+  reportCorruption(shardId: number, replicaId: number): void {
     const group = this.group(shardId);
-    if (group?.replicaId === replicaId) group.damaged();
+    if (group?.replicaId === replicaId) group.reportCorruption();
   }
 
   /** Quarantines a replica that lost data until placement replaces it. Its peer has already stopped. */
@@ -367,7 +367,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   splitDone(child: SplitChild): void {
     this.ranges.set(child.shard);
     // The parent serves fewer keys from now on.
-    this.group(child.parentShardId)?.voidLease();
+    this.group(child.parentShardId)?.invalidateLease();
     const begin = async (): Promise<void> => {
       await this.engine.sync();
       const campaign = this.group(child.parentShardId)?.isLeader() ?? false;
@@ -386,7 +386,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     }
     this.merges.replicaChanged(machine);
     if (machine.isMerging) {
-      this.group(machine.shardId)?.voidLease();
+      this.group(machine.shardId)?.invalidateLease();
       // A target on this store may have waited for this replica.
       this.#multi.retryHeld();
     }
@@ -461,7 +461,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     const shard = Shard.decode(head.descriptor);
     const others = this.ranges
       .overlapping(shard.keyspaceId, shard.startKey, shard.endKey, 2 + mergedShardsMax)
-      .filter((range) => range.shardId !== groupId && !this.merges.endsWithSnapshotOf(shard, range.shardId));
+      .filter((range) => range.shardId !== groupId && !this.merges.isAbsorbedBySnapshot(shard, range.shardId));
     if (others.length === 0 && this.#claim(groupId, shard)) return true;
     const { logger } = this.#options;
     const overlaps = others.map((range) => range.shardId);
@@ -484,8 +484,8 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   /** Returns the epoch if a vote request comes from a non-member, which probably missed its own removal. */
   onUnknownSender(groupId: number, message: Message): { confVer: number; version: number } | null {
     const machine = this.machine(groupId);
-    if (machine?.phase !== 'normal' || machine.hostOf(message.from) !== 0) return null;
-    return epochOf(machine.shard);
+    if (machine?.phase !== 'normal' || machine.findHost(message.from) !== 0) return null;
+    return getEpoch(machine.shard);
   }
 }
 

@@ -3,7 +3,7 @@ import type { Row } from '../../src/engine/engine.js';
 import type { RepairTimeCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { ApplyContext } from '../../src/multiraft/host.js';
 import type { Command } from '../../src/wire/entry_codec.js';
-import { decodeRow, rowHead } from '../../src/wire/row_codec.js';
+import { decodeRow, encodeRowHeader } from '../../src/wire/row_codec.js';
 import { rowWriter, type WriteTarget } from './apply_write.js';
 import { decodeAdmin } from './own_proposals.js';
 
@@ -36,6 +36,6 @@ export function applyRepair(shard: WriteTarget, timeMs: number, rows: readonly R
   const writer = rowWriter(shard.changes, clock.revision, ctx);
   for (const row of must(rows, 'a replica is prepared before it applies a repair')) {
     const { tag, revision, expiresAtMs, value } = decodeRow(row.value);
-    writer.put(row.key, value, rowHead(tag, revision, expiresAtMs - leadMs));
+    writer.put(row.key, value, encodeRowHeader(tag, revision, expiresAtMs - leadMs));
   }
 }

@@ -1,7 +1,7 @@
 import { must } from '../../src/base/assert.js';
 import { lockKey, type RowRange } from '../../src/engine/keys.js';
 import type { ApplyContext } from '../../src/multiraft/host.js';
-import type { Finding } from '../../src/wire/kv_codec.js';
+import type { MutationResult } from '../../src/wire/kv_codec.js';
 import { clockLeadUsMax, revisionLeadUsMax } from '../limits.js';
 import { applyIdempotentStep, lockRanges, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
 import { highestStepRevision, isIdempotent } from '../transactions/keyed_step.js';
@@ -68,14 +68,14 @@ function applyMutations(
   write: ShardWrite,
   ranges: readonly RowRange[],
   ctx: ApplyContext,
-): readonly Finding[] {
+): readonly MutationResult[] {
   const { clock } = shard.sessions;
   const { revision } = clock;
   const { mutations, step } = write;
   if (step?.content.$case === 'prepare') return prepare(write, step.content.value, clock, ctx, stepTarget(shard, ctx));
   if (step?.content.$case === 'lockRanges') lockRanges(step.content.value, clock, stepTarget(shard, ctx));
   const { report = false } = write.command;
-  const findings: Finding[] = [];
+  const findings: MutationResult[] = [];
   let rows = rowWriter(shard.changes, revision, ctx);
   let range = 0;
   for (let at = 0; at < mutations.length; at++) {
@@ -85,8 +85,8 @@ function applyMutations(
       shard.changes.apply({ kind: 'deleteRange', start, end, revision, rangesBefore: range }, ctx.batch);
       rows = rowWriter(shard.changes, revision, ctx, ++range);
     } else {
-      const finding = applyToRow(mutation, write.keyAt(at), clock, report, ctx, rows);
-      if (report) findings.push(finding);
+      const mutationResult = applyToRow(mutation, write.keyAt(at), clock, report, ctx, rows);
+      if (report) findings.push(mutationResult);
     }
   }
   if (step?.content.$case === 'commit')

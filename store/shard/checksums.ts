@@ -11,7 +11,7 @@ import { isExpired } from '../../src/wire/row_codec.js';
 import { checksumPageBytesMax, checksumPageRowsMax, checksumsInFlightMax } from '../limits.js';
 import type { StoreParts } from '../store_parts.js';
 import type { AppliedChange, ChangeListener } from './applied_changes.js';
-import { epochOf } from './descriptor.js';
+import { getEpoch } from './descriptor.js';
 import { decodeReplicaRecord } from './replica_records.js';
 import type { LogStream } from '../../src/gen/skerry/v1/history.js';
 import { affectsSpan, streamRange } from '../history/log_rows.js';
@@ -35,7 +35,7 @@ export interface ChecksumRequest {
 interface ChecksumsOptions extends Pick<StoreParts, 'engine' | 'runtime' | 'logger'> {
   readonly report: (report: ReplicaChecksum) => void;
   /** Called when a replica's rows turn out to be corrupt. */
-  readonly damaged: (shardId: number, replicaId: number) => void;
+  readonly onCorruption: (shardId: number, replicaId: number) => void;
 }
 
 /**
@@ -100,7 +100,7 @@ export class Checksums {
         const found = record === null ? 0 : decodeReplicaRecord(record).appliedIndex;
         if (found !== changes.baseIndex)
           throw new Error(`the engine is at index ${found}, the replica was at ${changes.baseIndex}`);
-        const sum = await sumShard(view, request, changes, (bytes) => this.#pace(bytes, bytesPerSecond));
+        const sum = await sumShard(view, request, changes, (bytes) => this.#throttle(bytes, bytesPerSecond));
         this.#finished++;
         if (!this.#stopped) this.#options.report({ checkId, shardId, replicaId, index, ...sum, failure: '' });
       } finally {
@@ -109,12 +109,12 @@ export class Checksums {
     } catch (error) {
       // A failure of the whole engine reaches the store through the engine's own failure callback.
       if (!this.#stopped) this.#fail(request, error instanceof Error ? error.message : String(error));
-      if (isCorruptionError(error)) this.#options.damaged(shardId, replicaId);
+      if (isCorruptionError(error)) this.#options.onCorruption(shardId, replicaId);
     }
   }
 
   /** Called after each page with what was read; resolves when the next page may be read. */
-  async #pace(bytes: number, bytesPerSecond: number): Promise<void> {
+  async #throttle(bytes: number, bytesPerSecond: number): Promise<void> {
     const { runtime } = this.#options;
     this.#bytesRead += bytes;
     const costMs = (bytes * 1_000) / Math.max(bytesPerSecond, scrubBytesPerSecondMin);
@@ -209,10 +209,10 @@ async function sumShard(
   view: EngineView,
   { shard, timeUs, streams }: ChecksumRequest,
   changes: RowChanges,
-  pace: (bytes: number) => Promise<void>,
+  throttle: (bytes: number) => Promise<void>,
 ): Promise<Pick<ReplicaChecksum, 'checksum' | 'rows' | 'bytes'>> {
   const { shardId, keyspaceId, startKey, endKey } = shard;
-  const { confVer, version } = epochOf(shard);
+  const { confVer, version } = getEpoch(shard);
   const text = [shardId, keyspaceId, confVer, version, startKey.length, endKey.length].join();
   const sum = { checksum: crc32(endKey, crc32(startKey, crc32(text))), rows: 0, bytes: 0 };
   const lengths = Buffer.alloc(8);
@@ -227,14 +227,14 @@ async function sumShard(
     if (!isExpired(row, timeUs)) add(key, row);
   };
   const [values, locks] = keyedRanges(keyspaceId, startKey, endKey);
-  await sumRange(view, sessionRange(shardId), changes, add, pace);
-  await sumRange(view, values, changes, addLive, pace);
-  await sumRange(view, locks, changes, add, pace);
+  await sumRange(view, sessionRange(shardId), changes, add, throttle);
+  await sumRange(view, values, changes, addLive, throttle);
+  await sumRange(view, locks, changes, add, throttle);
   const addOwn = (key: Buffer, value: Buffer): void => {
     if (affectsSpan({ key, value }, shard)) add(key, value);
   };
   for (const stream of streams) {
-    if (stream.after < stream.upTo) await sumRange(view, streamRange(keyspaceId, stream), changes, addOwn, pace);
+    if (stream.after < stream.upTo) await sumRange(view, streamRange(keyspaceId, stream), changes, addOwn, throttle);
   }
   return sum;
 }
@@ -245,7 +245,7 @@ async function sumRange(
   { start, end }: RowRange,
   changes: RowChanges,
   add: (key: Buffer, row: Buffer) => void,
-  pace: (bytes: number) => Promise<void>,
+  throttle: (bytes: number) => Promise<void>,
 ): Promise<void> {
   const limits = { limit: checksumPageRowsMax, maxBytes: checksumPageBytesMax };
   const changed = changes.within(start, end);
@@ -269,7 +269,7 @@ async function sumRange(
       if (!addChanges(key) && !changes.hides(key)) add(key, value);
     }
     next = nextStart(page);
-    if (next !== null) await pace(bytes);
+    if (next !== null) await throttle(bytes);
   }
   addChanges(null);
 }

@@ -9,7 +9,7 @@ import type { ConfState } from '../../src/raft/message.js';
  * roles. acceptableChange() ensures that.
  */
 
-export function epochOf(shard: Shard): Epoch {
+export function getEpoch(shard: Shard): Epoch {
   return shard.epoch ?? { confVer: 0, version: 0 };
 }
 
@@ -20,7 +20,7 @@ export function sameEpoch(a: Epoch | undefined, b: Epoch | undefined): boolean {
 const noIds: readonly number[] = [];
 
 /** The group's configuration, from the replicas' roles. */
-export function confStateOf(shard: Shard): ConfState {
+export function toConfState(shard: Shard): ConfState {
   const ids = (...roles: readonly Replica['role'][]): readonly number[] => {
     const found = shard.replicas.filter((r) => roles.includes(r.role));
     // Share one empty list, because each of many thousands of shards has four lists and most are empty.
@@ -36,8 +36,8 @@ export function confStateOf(shard: Shard): ConfState {
   };
 }
 
-/** The replicas' roles, from the group's configuration. storeOf gives the store of a replica. */
-export function replicasOf(confState: ConfState, storeOf: (replicaId: number) => number): Replica[] {
+/** The replicas' roles, from the group's configuration. findStore gives the store of a replica. */
+export function toReplicas(confState: ConfState, findStore: (replicaId: number) => number): Replica[] {
   const joint = confState.votersOutgoing.length > 0;
   const roles = new Map<number, Replica['role']>();
   for (const id of confState.voters) {
@@ -52,7 +52,7 @@ export function replicasOf(confState: ConfState, storeOf: (replicaId: number) =>
   for (const id of confState.learners) roles.set(id, ReplicaRole.LEARNER);
   return [...roles]
     .sort((a, b) => a[0] - b[0])
-    .map(([replicaId, role]) => ({ replicaId, storeId: storeOf(replicaId), role }));
+    .map(([replicaId, role]) => ({ replicaId, storeId: findStore(replicaId), role }));
 }
 
 /**

@@ -1,7 +1,7 @@
 import { isLeftNeighbour, type MergePrecondition, unmetMergePrecondition } from '../../src/base/shard_rules.js';
 import type { CommitMergeCommand, PrepareMergeCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { MergedShard, MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
-import { epochOf, sameEpoch } from './descriptor.js';
+import { getEpoch, sameEpoch } from './descriptor.js';
 import { mergedShardsMax } from '../limits.js';
 
 /**
@@ -56,7 +56,7 @@ import { mergedShardsMax } from '../limits.js';
  * Placement only starts a merge. The store that leads the source then drives it (merge_driver.ts), so a
  * prepared merge finishes without placement. Placement's CancelMerge tells that store to abort it.
  */
-export type MergeRefusal = 'epoch' | 'notAligned' | 'notNeighbours' | 'merging';
+export type MergeRejection = 'epoch' | 'notAligned' | 'notNeighbours' | 'merging';
 
 /** The descriptor of a source that stops serving with the entry at this index and term. */
 export function prepareMerge(
@@ -64,16 +64,16 @@ export function prepareMerge(
   { epoch, target }: PrepareMergeCommand,
   index: number,
   term: number,
-): Shard | MergeRefusal {
+): Shard | MergeRejection {
   if (!sameEpoch(shard.epoch, epoch)) return 'epoch';
   if (target === undefined) return 'notNeighbours';
-  const refusal = mergeRefusal(shard, target);
-  if (refusal !== null) return refusal;
-  const into: MergingInto = { shardId: target.shardId, epoch: { ...epochOf(target) }, index, term };
-  return { ...nextVersion(shard), merge: { into, merged: [...mergedOf(shard)] } };
+  const rejection = findMergeRejection(shard, target);
+  if (rejection !== null) return rejection;
+  const into: MergingInto = { shardId: target.shardId, epoch: { ...getEpoch(target) }, index, term };
+  return { ...nextVersion(shard), merge: { into, merged: [...mergedShards(shard)] } };
 }
 
-const refusals: Readonly<Record<MergePrecondition, MergeRefusal>> = {
+const rejections: Readonly<Record<MergePrecondition, MergeRejection>> = {
   notMerging: 'merging',
   neighbours: 'notNeighbours',
   onlyVoters: 'notAligned',
@@ -81,24 +81,24 @@ const refusals: Readonly<Record<MergePrecondition, MergeRefusal>> = {
 };
 
 /** Returns the reason why two shards cannot be merged, or null. */
-export function mergeRefusal(source: Shard, target: Shard): MergeRefusal | null {
+export function findMergeRejection(source: Shard, target: Shard): MergeRejection | null {
   const unmet = unmetMergePrecondition(source, target);
-  return unmet === null ? null : refusals[unmet];
+  return unmet === null ? null : rejections[unmet];
 }
 
 /** Returns the descriptor of a target after it absorbs a prepared source. */
 export function commitMerge(
   target: Shard,
   { source }: CommitMergeCommand,
-): { readonly shard: Shard; readonly source: Shard; readonly into: MergingInto } | MergeRefusal {
+): { readonly shard: Shard; readonly source: Shard; readonly into: MergingInto } | MergeRejection {
   const into = source?.merge?.into;
   if (source === undefined || into?.shardId !== target.shardId || !sameEpoch(into.epoch, target.epoch)) return 'epoch';
-  const refusal = mergeRefusal({ ...source, merge: undefined }, target);
-  if (refusal !== null) return refusal;
-  const { confVer, version: own } = epochOf(target);
-  const version = Math.max(own, epochOf(source).version) + 1;
+  const rejection = findMergeRejection({ ...source, merge: undefined }, target);
+  if (rejection !== null) return rejection;
+  const { confVer, version: own } = getEpoch(target);
+  const version = Math.max(own, getEpoch(source).version) + 1;
   const below = isLeftNeighbour(source, target);
-  const merged = [...mergedOf(source), ...mergedOf(target), { shardId: source.shardId, version }];
+  const merged = [...mergedShards(source), ...mergedShards(target), { shardId: source.shardId, version }];
   const shard: Shard = {
     ...target,
     startKey: Buffer.from(below ? source.startKey : target.startKey),
@@ -110,13 +110,13 @@ export function commitMerge(
 }
 
 /** Returns the source to service if it is waiting for a merge at this epoch. */
-export function rollbackMerge(shard: Shard, epoch: Shard['epoch']): Shard | MergeRefusal {
+export function rollbackMerge(shard: Shard, epoch: Shard['epoch']): Shard | MergeRejection {
   if (shard.merge?.into === undefined || !sameEpoch(shard.epoch, epoch)) return 'epoch';
-  return { ...nextVersion(shard), merge: { into: undefined, merged: [...mergedOf(shard)] } };
+  return { ...nextVersion(shard), merge: { into: undefined, merged: [...mergedShards(shard)] } };
 }
 
 /** Aborts any merge that was prepared for this epoch of the shard, unless the epoch has already changed. */
-export function forbidMerge(shard: Shard, epoch: Shard['epoch']): Shard | MergeRefusal {
+export function forbidMerge(shard: Shard, epoch: Shard['epoch']): Shard | MergeRejection {
   return sameEpoch(shard.epoch, epoch) ? nextVersion(shard) : 'epoch';
 }
 
@@ -126,26 +126,26 @@ export function findMergeOutcome(
   into: MergingInto,
   target: Shard,
 ): 'open' | 'merged' | 'ruledOut' | 'forgotten' {
-  const merged = mergedOf(target);
+  const merged = mergedShards(target);
   if (merged.some(({ shardId }) => shardId === sourceId)) return 'merged';
-  const { confVer, version } = epochOf(target);
-  const asked = epochOf({ ...target, epoch: into.epoch });
+  const { confVer, version } = getEpoch(target);
+  const asked = getEpoch({ ...target, epoch: into.epoch });
   if (version < asked.version || confVer < asked.confVer || sameEpoch(target.epoch, into.epoch)) return 'open';
   const [oldest] = merged;
   const mayHaveForgotten = merged.length >= mergedShardsMax && oldest !== undefined && oldest.version > asked.version;
   return mayHaveForgotten ? 'forgotten' : 'ruledOut';
 }
 
-export function mergedOf(shard: Shard): readonly MergedShard[] {
+export function mergedShards(shard: Shard): readonly MergedShard[] {
   return shard.merge?.merged ?? [];
 }
 
 export function hasMerged(shard: Shard, sourceId: number): boolean {
-  return mergedOf(shard).some(({ shardId }) => shardId === sourceId);
+  return mergedShards(shard).some(({ shardId }) => shardId === sourceId);
 }
 
 /** A new epoch: versions only grow (INV-42). */
 function nextVersion(shard: Shard): Shard {
-  const { confVer, version } = epochOf(shard);
+  const { confVer, version } = getEpoch(shard);
   return { ...shard, epoch: { confVer, version: version + 1 } };
 }

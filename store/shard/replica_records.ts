@@ -57,11 +57,11 @@ export function dropRows(batch: EngineBatch, { keyspaceId, startKey, endKey }: S
 /** Drops a replica's rows and sessions and leaves its tombstone. */
 export function dropReplica(batch: EngineBatch, shard: Shard, replicaId: number): void {
   if (shard.replicas.length > 0) dropRows(batch, shard);
-  buryReplica(batch, shard, replicaId);
+  tombstoneReplica(batch, shard, replicaId);
 }
 
 /** Drops a replica's sessions and leaves its tombstone. Its rows, if any, belong to another shard now. */
-export function buryReplica(batch: EngineBatch, shard: Shard, replicaId: number): void {
+export function tombstoneReplica(batch: EngineBatch, shard: Shard, replicaId: number): void {
   const sessions = sessionRange(shard.shardId);
   batch.deleteRange(sessions.start, sessions.end);
   batch.put(replicaKey(shard.shardId), encodeReplicaRecord({ replicaId, state: ReplicaState.TOMBSTONE, shard }));

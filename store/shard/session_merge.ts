@@ -63,7 +63,7 @@ function mergeSession(target: SessionRecord, source: SessionRecord): SessionReco
   const ackedBelow = Math.max(target.ackedBelow, source.ackedBelow);
   const ascending = (sequences: Iterable<number>): number[] =>
     [...new Set(sequences)].filter((sequence) => sequence >= ackedBelow).sort((x, y) => x - y);
-  const revisions = new Map([...revisionsOf(source), ...revisionsOf(target)]);
+  const revisions = new Map([...appliedRevisions(source), ...appliedRevisions(target)]);
   const applied = ascending(revisions.keys());
   const reported = new Set(target.reports.map(({ sequence }) => sequence));
   const reports = [...target.reports, ...source.reports.filter(({ sequence }) => !reported.has(sequence))];
@@ -78,6 +78,6 @@ function mergeSession(target: SessionRecord, source: SessionRecord): SessionReco
   };
 }
 
-function revisionsOf({ applied, revisions }: SessionRecord): (readonly [sequence: number, revision: number])[] {
+function appliedRevisions({ applied, revisions }: SessionRecord): (readonly [sequence: number, revision: number])[] {
   return applied.map((sequence, at) => [sequence, revisions[at] ?? 0]);
 }

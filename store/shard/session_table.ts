@@ -1,8 +1,8 @@
-import { ownerOf } from '../../src/access/session_owner.js';
+import { ownerTag } from '../../src/access/session_owner.js';
 import { assert, must } from '../../src/base/assert.js';
-import { added } from '../../src/base/short_list.js';
+import { appendCompact } from '../../src/base/short_list.js';
 import { type Finding as StoredFinding, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
-import type { Finding, WriteCommand } from '../../src/wire/kv_codec.js';
+import type { MutationResult, WriteCommand } from '../../src/wire/kv_codec.js';
 import { sessionResultsMax, sessionSequencesMax, shardSessionsMax } from '../limits.js';
 import { type ClockRecord, ShardClock } from './shard_clock.js';
 import type { ShardHistory } from '../../src/gen/skerry/v1/history.js';
@@ -66,7 +66,7 @@ interface Session extends Omit<
   SessionRecord,
   keyof ClockRecord | 'mayExpire' | 'expiredUpTo' | 'droppedUpTo' | 'history'
 > {
-  reports: { readonly sequence: number; readonly findings: Finding[] }[];
+  reports: { readonly sequence: number; readonly findings: MutationResult[] }[];
 }
 
 /** What the table needs to know of a write. */
@@ -79,15 +79,15 @@ export type SessionChange = readonly [sessionId: number, record: SessionRecord |
 export interface AppliedWrite {
   readonly revision: number;
   /** One result per mutation, if the client requested them. */
-  readonly findings: readonly Finding[];
+  readonly findings: readonly MutationResult[];
 }
 
 const defaultLimits = { sessions: shardSessionsMax, sequences: sessionSequencesMax };
 /** Shared by all shards without sessions: ten thousand empty maps would waste heap. Never written to. */
 const noSessions = new Map<number, Session>();
-const noFindings: readonly Finding[] = [];
+const noMutationResults: readonly MutationResult[] = [];
 /** The default record. Its empty lists are shared too. */
-const blank = { ...SessionRecord.create(), reports: [] } satisfies SessionRecord;
+const emptyRecord = { ...SessionRecord.create(), reports: [] } satisfies SessionRecord;
 
 export class SessionTable {
   /** In the order of lastIndex: the least recently used first. */
@@ -188,7 +188,7 @@ export class SessionTable {
     for (const one of [sequence, ...partOf]) {
       const at = findIndex(session.applied, one);
       if (session.applied[at] !== one) continue;
-      const findings = session.reports.find((report) => report.sequence === one)?.findings ?? noFindings;
+      const findings = session.reports.find((report) => report.sequence === one)?.findings ?? noMutationResults;
       return { revision: session.revisions[at] ?? 0, findings };
     }
     throw new Error('the session table has no result for a duplicate write');
@@ -202,7 +202,7 @@ export class SessionTable {
     if (session === undefined) {
       const droppedBefore = this.#mayHaveDropped(sessionId);
       const expiredBefore = this.#mayHaveExpired(sessionId) || undefined;
-      session = this.#begin(sessionId, { ...blank, lastIndex: index, droppedBefore, expiredBefore });
+      session = this.#begin(sessionId, { ...emptyRecord, lastIndex: index, droppedBefore, expiredBefore });
     } else {
       assert(index >= session.lastIndex, 'log indexes of one shard do not go back');
       if (sessionId !== this.#newest) {
@@ -211,7 +211,7 @@ export class SessionTable {
       }
     }
     session.lastIndex = index;
-    raiseFloor(session, write.ackedBelow);
+    raiseWatermark(session, write.ackedBelow);
     for (const whole of write.partOf) this.#note(session, session.refused, whole);
     if (outcome === null) this.#note(session, session.refused, write.sequence);
     else this.#noteApplied(session, write.sequence, outcome);
@@ -246,7 +246,8 @@ export class SessionTable {
   #noteApplied(session: Session, sequence: number, { revision, findings }: AppliedWrite): void {
     if (sequence < session.ackedBelow) return;
     insert(session.revisions, findIndex(session.applied, sequence), revision);
-    if (findings.length > 0) session.reports = added(session.reports, { sequence, findings: copiesOf(findings) });
+    if (findings.length > 0)
+      session.reports = appendCompact(session.reports, { sequence, findings: copyResults(findings) });
     this.#note(session, session.applied, sequence);
     if (findings.length > 0) boundReports(session);
   }
@@ -256,7 +257,7 @@ export class SessionTable {
     const at = findIndex(list, sequence);
     if (list[at] !== sequence) insert(list, at, sequence);
     const surplus = list.length - this.#limits.sequences;
-    if (surplus > 0) raiseFloor(session, (list[surplus - 1] ?? 0) + 1);
+    if (surplus > 0) raiseWatermark(session, (list[surplus - 1] ?? 0) + 1);
   }
 
   /** Adds a session. It copies the lists of the record, because decoded arrays have spare capacity. */
@@ -267,7 +268,8 @@ export class SessionTable {
       applied: [...record.applied],
       revisions: [...record.revisions],
       refused: [...record.refused],
-      reports: reports.length === 0 ? blank.reports : reports.map((r) => ({ ...r, findings: copiesOf(r.findings) })),
+      reports:
+        reports.length === 0 ? emptyRecord.reports : reports.map((r) => ({ ...r, findings: copyResults(r.findings) })),
       lastIndex,
       droppedBefore,
       expiredBefore: record.expiredBefore,
@@ -310,7 +312,7 @@ export class SessionTable {
   }
 
   #historyRecord(): SessionRecord | null {
-    return this.#shardHistory === null ? null : { ...blank, history: this.#shardHistory };
+    return this.#shardHistory === null ? null : { ...emptyRecord, history: this.#shardHistory };
   }
 
   #ownRecord(): SessionRecord {
@@ -325,11 +327,11 @@ export class SessionTable {
   /** Evicts the least recently used session of the user with the most sessions. The lowest id breaks ties. */
   #evict(): void {
     const owners = must(this.#owners, 'the owner of a session');
-    const mayGo = owners.mayGo();
+    const evictionFilter = owners.evictionFilter();
     let oldest = 0;
     let oldestIndex = 0;
     for (const [sessionId, session] of this.#sessions) {
-      if (!mayGo(sessionId)) continue;
+      if (!evictionFilter(sessionId)) continue;
       if (oldest === 0) oldestIndex = session.lastIndex;
       if (session.lastIndex > oldestIndex) break;
       if (oldest === 0 || sessionId < oldest) oldest = sessionId;
@@ -358,24 +360,24 @@ export class SessionOwners {
   }
 
   add(sessionId: number): void {
-    const owner = ownerOf(sessionId);
+    const owner = ownerTag(sessionId);
     this.#sessions.set(owner, (this.#sessions.get(owner) ?? 0) + 1);
   }
 
   remove(sessionId: number): void {
-    const owner = ownerOf(sessionId);
+    const owner = ownerTag(sessionId);
     const left = (this.#sessions.get(owner) ?? 0) - 1;
     if (left > 0) this.#sessions.set(owner, left);
     else this.#sessions.delete(owner);
   }
 
   noteDropped(sessionId: number): void {
-    if (!this.mayHaveDropped(sessionId)) this.#droppedUpTo.set(ownerOf(sessionId), sessionId);
+    if (!this.mayHaveDropped(sessionId)) this.#droppedUpTo.set(ownerTag(sessionId), sessionId);
   }
 
   /** A user's session ids increase, so the highest evicted id is an upper bound for all evicted ones. */
   mayHaveDropped(sessionId: number): boolean {
-    return sessionId <= (this.#droppedUpTo.get(ownerOf(sessionId)) ?? 0);
+    return sessionId <= (this.#droppedUpTo.get(ownerTag(sessionId)) ?? 0);
   }
 
   /** Returns the highest evicted id of each user, in ascending order. */
@@ -384,16 +386,16 @@ export class SessionOwners {
   }
 
   /** Returns a predicate for the sessions that may be evicted: those of the users with the most sessions. */
-  mayGo(): (sessionId: number) => boolean {
+  evictionFilter(): (sessionId: number) => boolean {
     const most = Math.max(...this.#sessions.values());
-    return (sessionId) => this.#sessions.get(ownerOf(sessionId)) === most;
+    return (sessionId) => this.#sessions.get(ownerTag(sessionId)) === most;
   }
 }
 
 /** The record shares the session's lists. Fields are listed because a spread costs microseconds per write. */
 function toRecord(session: Session): SessionRecord {
   const { ackedBelow, applied, revisions, refused, reports, lastIndex, droppedBefore } = session;
-  const { clock, timeMs, timeEpoch, mayExpire, droppedUpTo } = blank;
+  const { clock, timeMs, timeEpoch, mayExpire, droppedUpTo } = emptyRecord;
   return {
     ackedBelow,
     applied,
@@ -403,7 +405,7 @@ function toRecord(session: Session): SessionRecord {
     lastIndex,
     droppedBefore,
     expiredBefore: session.expiredBefore,
-    expiredUpTo: blank.expiredUpTo,
+    expiredUpTo: emptyRecord.expiredUpTo,
     clock,
     timeMs,
     timeEpoch,
@@ -414,7 +416,7 @@ function toRecord(session: Session): SessionRecord {
 }
 
 /** Copies, because a counter may be a view of its log entry or row and would keep that in memory. */
-function copiesOf(findings: readonly StoredFinding[]): Finding[] {
+function copyResults(findings: readonly StoredFinding[]): MutationResult[] {
   return findings.map(({ found, counter, expiresAtMs }) => {
     const copy = { found, counter: Buffer.from(counter) };
     return expiresAtMs === undefined ? copy : { ...copy, expiresAtMs };
@@ -426,9 +428,9 @@ export function tableRecord(
   droppedUpTo: number[],
   { clock, timeMs, timeEpoch }: ClockRecord,
   mayExpire: boolean,
-  expiredUpTo = blank.expiredUpTo,
+  expiredUpTo = emptyRecord.expiredUpTo,
 ): SessionRecord {
-  return { ...blank, droppedUpTo, expiredUpTo, clock, timeMs, timeEpoch, mayExpire };
+  return { ...emptyRecord, droppedUpTo, expiredUpTo, clock, timeMs, timeEpoch, mayExpire };
 }
 
 function deduplicateIn(session: Session, sequence: number, mayBeForgotten: boolean): WriteVerdict {
@@ -438,31 +440,31 @@ function deduplicateIn(session: Session, sequence: number, mayBeForgotten: boole
   return mayBeForgotten ? 'expired' : 'apply';
 }
 
-function raiseFloor(session: Session, floor: number): void {
-  if (floor <= session.ackedBelow) return;
-  session.ackedBelow = floor;
-  const forgotten = findIndex(session.applied, floor);
+function raiseWatermark(session: Session, watermark: number): void {
+  if (watermark <= session.ackedBelow) return;
+  session.ackedBelow = watermark;
+  const forgotten = findIndex(session.applied, watermark);
   if (forgotten > 0) {
     dropFirst(session.applied, forgotten);
     dropFirst(session.revisions, forgotten);
-    if (session.reports.length > 0) session.reports = session.reports.filter(({ sequence }) => sequence >= floor);
+    if (session.reports.length > 0) session.reports = session.reports.filter(({ sequence }) => sequence >= watermark);
   }
-  dropFirst(session.refused, findIndex(session.refused, floor));
+  dropFirst(session.refused, findIndex(session.refused, watermark));
 }
 
 /** Enforces the limit on stored results by raising the low watermark past the oldest ones. */
 function boundReports(session: Session): void {
   const { reports } = session;
   let left = sessionResultsMax;
-  let floor = 0;
+  let watermark = 0;
   for (let at = reports.length - 1; at >= 0; at--) {
     const { sequence, findings } = must(reports[at], 'a report');
     left -= findings.length;
-    if (left < 0) floor = Math.max(floor, sequence + 1);
+    if (left < 0) watermark = Math.max(watermark, sequence + 1);
   }
   // Clients choose their sequences, and a watermark above the largest safe integer could not be encoded.
-  floor = Math.min(floor, Number.MAX_SAFE_INTEGER);
-  raiseFloor(session, floor);
+  watermark = Math.min(watermark, Number.MAX_SAFE_INTEGER);
+  raiseWatermark(session, watermark);
 }
 
 /** Avoids splice() where possible, because it always allocates an array of the removed items. */

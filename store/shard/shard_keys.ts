@@ -1,7 +1,7 @@
 import type { KeySpan } from '../../src/base/encoded_key.js';
 import { decodeKey, endOfPrefix, isBelow, partitioningHash, tokenBytes } from '../../src/base/encoded_key.js';
-import { tokenOf } from '../../src/base/slot.js';
-import { dataKey, dataRange, encodedKeyOf, type RowRange } from '../../src/engine/keys.js';
+import { computeHashToken } from '../../src/base/slot.js';
+import { dataKey, dataRange, toEncodedKey, type RowRange } from '../../src/engine/keys.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 
 const noKey: Buffer = Buffer.alloc(0);
@@ -35,7 +35,7 @@ export class ShardKeys {
     const keyAt = this.userKeyAt;
     const out = Buffer.allocUnsafe(keyAt + userKey.length);
     out.set(this.prefix, 0);
-    if (this.hashed) out.writeUInt16BE(tokenOf(userKey), prefixLength);
+    if (this.hashed) out.writeUInt16BE(computeHashToken(userKey), prefixLength);
     out.set(userKey, keyAt);
     return out;
   }
@@ -57,7 +57,7 @@ export class ShardKeys {
   }
 
   /** Returns the engine range for two encoded bounds. It may extend beyond the shard. */
-  rangeOfEncoded(startKey: Uint8Array, endKey: Uint8Array): RowRange {
+  encodedRange(startKey: Uint8Array, endKey: Uint8Array): RowRange {
     return dataRange(this.#shard.keyspaceId, startKey, endKey);
   }
 
@@ -72,7 +72,7 @@ export class ShardKeys {
    * Returns the part of a scan's range that is in the shard. It is empty if start is not below end. In a hash
    * keyspace, a prefix does not narrow the range.
    */
-  rangeOfScan({ startKey, endKey, prefix = noKey }: KeySpan & { readonly prefix?: Buffer }): RowRange {
+  scanRange({ startKey, endKey, prefix = noKey }: KeySpan & { readonly prefix?: Buffer }): RowRange {
     const spans = [{ startKey, endKey }];
     if (!this.hashed) spans.push({ startKey: prefix, endKey: endOfPrefix(prefix) });
     let { start, end } = this;
@@ -85,11 +85,11 @@ export class ShardKeys {
   }
 
   /** The engine key of an encoded key. */
-  ofEncoded(encodedKey: Uint8Array): Buffer {
+  fromEncoded(encodedKey: Uint8Array): Buffer {
     return dataKey(this.#shard.keyspaceId, encodedKey);
   }
 
   userKey(engineKey: Buffer): Buffer {
-    return decodeKey(this.#shard.partitioning, encodedKeyOf(engineKey));
+    return decodeKey(this.#shard.partitioning, toEncodedKey(engineKey));
   }
 }

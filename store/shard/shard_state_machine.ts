@@ -26,10 +26,10 @@ import { AppliedChanges } from './applied_changes.js';
 import { applyRepair, findRepair, isRepair } from './apply_repair.js';
 import { applyWrite, type WriteTarget } from './apply_write.js';
 import { RowChanges } from './checksums.js';
-import { acceptableChange, epochOf, replicasOf, sameEpoch } from './descriptor.js';
-import { commitMerge, forbidMerge, type MergeRefusal, prepareMerge, rollbackMerge } from './merge_rules.js';
+import { acceptableChange, getEpoch, toReplicas, sameEpoch } from './descriptor.js';
+import { commitMerge, forbidMerge, type MergeRejection, prepareMerge, rollbackMerge } from './merge_rules.js';
 import { decodeAdmin, decoded } from './own_proposals.js';
-import { addReplica, buryReplica, dropRows, initialPosition } from './replica_records.js';
+import { addReplica, tombstoneReplica, dropRows, initialPosition } from './replica_records.js';
 import { encodeReplicaRecord, encodeSessionRecord, recordAt } from './replica_records.js';
 import { mergeSessions } from './session_merge.js';
 import { type SessionChange, SessionTable } from './session_table.js';
@@ -77,8 +77,8 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
   readonly replicaId: number;
   readonly snapshotFormatVersion = snapshotFormatVersion;
   /** Reads served and writes applied since the start. */
-  readsTaken = 0;
-  writesTaken = 0;
+  readCount = 0;
+  writeCount = 0;
   /** Every change to this replica's rows passes through here. */
   readonly changes = new AppliedChanges();
   /** True while the leader keeps new transactions out, so that it can repair the shard's time. */
@@ -90,7 +90,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
   #currentPhase: Exclude<ReplicaPhase, 'leaving'>;
   #isMember: boolean;
   /** Created lazily. */
-  #keysMade: ShardKeys | null = null;
+  #cachedKeys: ShardKeys | null = null;
   #sessionTable: SessionTable;
   #lockTable: LockTable;
   /** The encoded replica record without its position. Created lazily. */
@@ -106,11 +106,11 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     // A copy, because a list made by the decoder has spare capacity.
     this.#current = { ...state.shard, replicas: state.shard.replicas.slice() };
     this.#currentPhase = state.phase;
-    this.#isMember = isMemberOf(state.shard, state.replicaId);
+    this.#isMember = hasReplica(state.shard, state.replicaId);
     this.#sessionTable = state.sessions;
     this.#lockTable = state.locks ?? new LockTable();
     this.#moveTo(state.applied.index, state.applied.term);
-    this.changes.subscribe(new TtlIndexer(host.hints, this));
+    this.changes.subscribe(new TtlIndexer(host.ttlIndex, this));
     this.changes.subscribe(new ChangeLogWriter(this));
   }
 
@@ -132,7 +132,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
   }
 
   get shardKeys(): ShardKeys {
-    return (this.#keysMade ??= new ShardKeys(this.#current));
+    return (this.#cachedKeys ??= new ShardKeys(this.#current));
   }
 
   /** True while the shard is neither read nor written because it waits for its merge. */
@@ -219,7 +219,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     const keys: Buffer[] = [];
     for (const command of commands) {
       if (command.kind === 'admin' && decodeAdmin(command.bytes).$case === 'checksum') this.#trackBatchChanges();
-      const write = ShardWrite.of(command, this.shardKeys);
+      const write = ShardWrite.fromCommand(command, this.shardKeys);
       if (write !== null) addKeysToRead(write, keys, isWhole);
     }
     return keys.length === 0 ? null : keys;
@@ -237,9 +237,9 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     const repair = findRepair(this, commands);
     if (repair !== null) applyRepair(this, repair.timeMs, this.#host.repairs.takeRows(this), ctx);
     return commands.map((command) => {
-      const write = ShardWrite.of(command, this.shardKeys);
+      const write = ShardWrite.fromCommand(command, this.shardKeys);
       if (write === null) return this.#applyAdmin(command.bytes, ctx);
-      this.writesTaken++;
+      this.writeCount++;
       return applyWrite(this, index, write, ctx);
     });
   }
@@ -256,8 +256,8 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     if (change === null) return { kind: 'refused', reason: 'epoch' };
     const context = decoded(ConfChangeContext, change.context);
     const added = new Map(context?.replicas.map((r) => [r.replicaId, r.storeId]) ?? []);
-    const replicas = replicasOf(confState, (id) => added.get(id) ?? this.hostOf(id));
-    const { confVer, version } = epochOf(this.#current);
+    const replicas = toReplicas(confState, (id) => added.get(id) ?? this.findHost(id));
+    const { confVer, version } = getEpoch(this.#current);
     this.#setShard({ ...this.#current, replicas, epoch: { confVer: confVer + 1, version } });
     this.#host.descriptorChanged(this);
     return { kind: 'changed', shard: this.#current };
@@ -274,7 +274,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     ctx.batch.put(replicaKey(shard.shardId), recordAt(this.#recordHead, this.#appliedIndex, this.#appliedTerm));
   }
 
-  hostOf(replicaId: number): number {
+  findHost(replicaId: number): number {
     // There are few replicas: a loop costs less time and memory than a map.
     for (const replica of this.#current.replicas) if (replica.replicaId === replicaId) return replica.storeId;
     return 0;
@@ -325,7 +325,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
   }
 
   trim(): void {
-    this.#keysMade = null;
+    this.#cachedKeys = null;
     this.#recordHead = null;
   }
 
@@ -337,7 +337,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
 
   #setShard(shard: Shard): void {
     this.#current = shard;
-    this.#isMember = isMemberOf(shard, this.replicaId);
+    this.#isMember = hasReplica(shard, this.replicaId);
     this.trim();
   }
 
@@ -414,7 +414,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     return { kind: 'checksum' };
   }
 
-  #changeTo(shard: Shard | MergeRefusal): WriteOutcome {
+  #changeTo(shard: Shard | MergeRejection): WriteOutcome {
     if (typeof shard === 'string') return { kind: 'refused', reason: shard };
     this.#setShard(shard);
     this.#host.descriptorChanged(this);
@@ -434,7 +434,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     this.#sessionTable = SessionTable.load(rows);
     this.sessions.setHistory(history);
     this.#lockTable.take(source.locks);
-    buryReplica(ctx.batch, source.shard, source.replicaId);
+    tombstoneReplica(ctx.batch, source.shard, source.replicaId);
     ctx.after(() => this.#host.merges.done(this.shardId, source));
     return this.#changeTo(merge.shard);
   }
@@ -464,6 +464,6 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
   }
 }
 
-function isMemberOf(shard: Shard, replicaId: number): boolean {
+function hasReplica(shard: Shard, replicaId: number): boolean {
   return shard.replicas.some((r) => r.replicaId === replicaId);
 }

@@ -1,20 +1,20 @@
 import { must } from '../../src/base/assert.js';
-import { wholeEntriesMax } from '../../src/base/limits.js';
+import { fullEntryReadsMax } from '../../src/base/limits.js';
 import type { RowRange } from '../../src/engine/keys.js';
 import type { ApplyContext } from '../../src/multiraft/host.js';
 import { hostLimits } from '../../src/multiraft/limits.js';
 import type { Command } from '../../src/wire/entry_codec.js';
-import type { Check, Finding, FoldMutation, Mutation, WriteCommand } from '../../src/wire/kv_codec.js';
+import type { Check, MutationResult, FoldMutation, Mutation, WriteCommand } from '../../src/wire/kv_codec.js';
 import {
   anyRevision,
   counterBytes,
   counterTag,
   decodeWriteCommand,
   foldCounter,
-  takesEntry,
+  needsFullEntry,
   WireError,
 } from '../../src/wire/kv_codec.js';
-import { decodeRow, expiresAtMsOf, isExpired, rowHead } from '../../src/wire/row_codec.js';
+import { decodeRow, readExpiresAtMs, isExpired, encodeRowHeader } from '../../src/wire/row_codec.js';
 import type { ShardKeys } from './shard_keys.js';
 import type { WriteOutcome } from './write_outcome.js';
 import type { ShardInstant } from './shard_clock.js';
@@ -42,7 +42,7 @@ export class ShardWrite {
   constructor(command: WriteCommand, keys: ShardKeys) {
     this.command = command;
     this.keys = command.mutations.map((mutation) =>
-      mutation.kind === 'deleteRange' ? keys.ofEncoded(mutation.key) : keys.engineKey(mutation.key),
+      mutation.kind === 'deleteRange' ? keys.fromEncoded(mutation.key) : keys.engineKey(mutation.key),
     );
     const { checks = noChecks } = command;
     this.checkKeys = checks.length === 0 ? noKeys : checks.map((check) => keys.engineKey(check.key));
@@ -50,7 +50,7 @@ export class ShardWrite {
   }
 
   /** Returns null for an administrative command. @throws UnknownCommandError */
-  static of(command: Command, keys: ShardKeys): ShardWrite | null {
+  static fromCommand(command: Command, keys: ShardKeys): ShardWrite | null {
     if (command.kind !== 'write') return null;
     command.content ??= decode(command.bytes, keys);
     return command.content as ShardWrite;
@@ -96,9 +96,9 @@ function decode(bytes: Buffer, keys: ShardKeys): ShardWrite {
  * clock, so every replica computes the same result.
  */
 
-const none: Buffer = Buffer.alloc(0);
-const noPlaces: readonly number[] = [];
-const nothingFound: Finding = Object.freeze({ found: false, counter: none });
+const emptyBuffer: Buffer = Buffer.alloc(0);
+const noIndexes: readonly number[] = [];
+const notFoundResult: MutationResult = Object.freeze({ found: false, counter: emptyBuffer });
 
 /** Receives the row changes of a write. */
 export interface RowWriter {
@@ -120,7 +120,7 @@ export function addKeysToRead(write: ShardWrite, into: Buffer[], isWhole: boolea
       mutation.kind === 'fold' ||
       (mutation.kind === 'delete' && report) ||
       (mutation.kind === 'set' && mutation.keepExpiry === true);
-    if (takesEntry(mutation) || (readsHead && !isWhole)) into.push(write.keyAt(at));
+    if (needsFullEntry(mutation) || (readsHead && !isWhole)) into.push(write.keyAt(at));
   }
 }
 
@@ -128,15 +128,15 @@ export function addKeysToRead(write: ShardWrite, into: Buffer[], isWhole: boolea
  * Returns the minimum number of bytes that the write counts toward the size of a Raft entry. This limits how
  * many rows one entry can make a replica load into memory.
  */
-export function weightOf({ mutations }: ShardWrite): number {
+export function writeWeight({ mutations }: ShardWrite): number {
   let rows = 0;
-  for (const mutation of mutations) if (takesEntry(mutation)) rows++;
-  return (rows * hostLimits.entryBytes) / wholeEntriesMax;
+  for (const mutation of mutations) if (needsFullEntry(mutation)) rows++;
+  return (rows * hostLimits.entryBytes) / fullEntryReadsMax;
 }
 
 /** Returns the outcome of a write whose conditions fail, or null if it may be applied. */
 export function checkConditions(write: ShardWrite, timeUs: number, ctx: ApplyContext): WriteOutcome | null {
-  const failedChecks = write.checkKeys.length === 0 ? noPlaces : findFailedChecks(write, timeUs, ctx);
+  const failedChecks = write.checkKeys.length === 0 ? noIndexes : findFailedChecks(write, timeUs, ctx);
   if (failedChecks.length > 0) return { kind: 'conflict', failedChecks, current: null };
   for (let at = 0; at < write.mutations.length; at++) {
     const mutation = write.mutations[at];
@@ -171,44 +171,44 @@ export function applyToRow(
   report: boolean,
   ctx: ApplyContext,
   rows: RowWriter,
-): Finding {
+): MutationResult {
   switch (mutation.kind) {
     case 'set': {
       const kept = mutation.keepExpiry === true ? liveRow(key, timeUs, ctx) : null;
-      const expiresAtMs = kept === null ? computeExpiry(mutation, timeUs) : expiresAtMsOf(kept);
-      rows.put(key, mutation.value, rowHead(mutation.tag ?? 0, revision, expiresAtMs));
-      return report && hasOwnTime && expiresAtMs > 0 ? { ...nothingFound, expiresAtMs } : nothingFound;
+      const expiresAtMs = kept === null ? computeExpiry(mutation, timeUs) : readExpiresAtMs(kept);
+      rows.put(key, mutation.value, encodeRowHeader(mutation.tag ?? 0, revision, expiresAtMs));
+      return report && hasOwnTime && expiresAtMs > 0 ? { ...notFoundResult, expiresAtMs } : notFoundResult;
     }
     case 'swap':
       if (mutation.value === null) rows.delete(key);
-      else rows.put(key, mutation.value, rowHead(0, revision, 0));
-      return nothingFound;
+      else rows.put(key, mutation.value, encodeRowHeader(0, revision, 0));
+      return notFoundResult;
     case 'delete': {
       const found = report && liveRow(key, timeUs, ctx) !== null;
       rows.delete(key);
-      return found ? { found, counter: none } : nothingFound;
+      return found ? { found, counter: emptyBuffer } : notFoundResult;
     }
     case 'touch': {
       const row = liveRow(key, timeUs, ctx);
-      if (row === null) return nothingFound;
+      if (row === null) return notFoundResult;
       const entry = decodeRow(row);
       rows.put(
         key,
         entry.value,
-        rowHead(entry.tag, entry.revision, computeExpiry(mutation, timeUs)),
+        encodeRowHeader(entry.tag, entry.revision, computeExpiry(mutation, timeUs)),
         entry.expiresAtMs,
       );
-      return { found: true, counter: none };
+      return { found: true, counter: emptyBuffer };
     }
     case 'fold': {
       const row = liveRow(key, timeUs, ctx);
       const counter = fold(mutation, row);
       if (typeof counter === 'string') throw new Error(`an invalid write passed validation: ${counter}`);
       // An expiry in the mutation replaces the old one. Without one, the counter keeps its expiry.
-      const earlierMs = row === null ? 0 : expiresAtMsOf(row);
+      const earlierMs = row === null ? 0 : readExpiresAtMs(row);
       const isKept = row !== null && mutation.keepExpiry === true;
       const expiresAtMs = isKept ? earlierMs : computeExpiry(mutation, timeUs) || earlierMs;
-      rows.put(key, counter, rowHead(counterTag, revision, expiresAtMs), earlierMs);
+      rows.put(key, counter, encodeRowHeader(counterTag, revision, expiresAtMs), earlierMs);
       return { found: row !== null, counter };
     }
   }

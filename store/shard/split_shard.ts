@@ -2,12 +2,12 @@ import { inRange, partitioningHash, tokenBytes } from '../../src/base/encoded_ke
 import { scanBytesMax } from '../../src/base/limits.js';
 import { isJointShard } from '../../src/base/shard_rules.js';
 import type { Engine } from '../../src/engine/engine.js';
-import { dataRange, encodedKeyOf } from '../../src/engine/keys.js';
+import { dataRange, toEncodedKey } from '../../src/engine/keys.js';
 import { nextStart } from '../../src/engine/packed_rows.js';
 import type { SplitCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { pageRowsMax, splitSamplesMax } from '../limits.js';
-import { epochOf, sameEpoch } from './descriptor.js';
+import { getEpoch, sameEpoch } from './descriptor.js';
 import type { WriteOutcome } from './write_outcome.js';
 
 /**
@@ -28,7 +28,7 @@ export function splitShard(shard: Shard, command: SplitCommand): Extract<WriteOu
   const splitKey = Buffer.from(command.splitKey);
   if (!isInside(shard, splitKey)) return { kind: 'refused', reason: 'splitKey' };
   const named = command.newShard;
-  const { confVer, version } = epochOf(shard);
+  const { confVer, version } = getEpoch(shard);
   const epoch = { confVer, version: version + 1 };
   const replicas = shard.replicas.map((old) => ({
     replicaId: named?.replicas.find((r) => r.storeId === old.storeId)?.replicaId ?? 0,
@@ -73,7 +73,7 @@ export async function middleKey(engine: Engine, shard: Shard): Promise<Buffer | 
     next = nextStart(page);
   }
   const middle = samples[Math.floor(samples.length / 2)];
-  return middle === undefined ? null : splitKeyAt(shard, encodedKeyOf(middle));
+  return middle === undefined ? null : splitKeyAt(shard, toEncodedKey(middle));
 }
 
 /** Returns a split key at or near an encoded key, or null. In a hash keyspace it is a slot boundary. */

@@ -1,6 +1,6 @@
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { LockConflict } from '../transactions/lock_table.js';
-import type { MergeRefusal } from './merge_rules.js';
+import type { MergeRejection } from './merge_rules.js';
 import type { AppliedWrite } from './session_table.js';
 import type { TransactionStatus } from '../../src/wire/transaction_status.js';
 
@@ -30,7 +30,7 @@ export type WriteOutcome =
   /** A RepairTimeCommand was applied, or had no effect. The shard's time epoch shows which. */
   | { readonly kind: 'repairTime' }
   /** An administrative command was meant for another epoch, or does not fit the shard. */
-  | { readonly kind: 'refused'; readonly reason: 'epoch' | 'joint' | 'splitKey' | 'replicas' | MergeRefusal }
+  | { readonly kind: 'refused'; readonly reason: 'epoch' | 'joint' | 'splitKey' | 'replicas' | MergeRejection }
   /** The shard's membership, merge state or history changed. */
   | { readonly kind: 'changed'; readonly shard: Shard }
   /** This replica was removed by an earlier entry. */

@@ -9,9 +9,9 @@ import {
   lockKey,
   replicaKey,
   type RowRange,
-  sessionIdOfKey,
+  readSessionId,
   sessionRange,
-  shardIdOfReplicaKey,
+  readShardId,
 } from '../../src/engine/keys.js';
 import { nextStart, packedEnd } from '../../src/engine/packed_rows.js';
 import { valueIn } from '../../src/engine/scan_options.js';
@@ -20,7 +20,7 @@ import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { StagedSnapshot, StateSnapshot } from '../../src/multiraft/host.js';
 import { type TtlIndex, rebuildTtlIndex } from '../expiry/ttl_index.js';
 import { pageRowsMax, snapshotChunkBytesMax, snapshotLoadBytesMax, snapshotPageBytesMax } from '../limits.js';
-import { confStateOf } from '../shard/descriptor.js';
+import { toConfState } from '../shard/descriptor.js';
 import { decodeReplicaRecord, dropReplica, dropRows, encodeReplicaRecord } from '../shard/replica_records.js';
 import { tableRecordId } from '../shard/session_table.js';
 import { logLoadTarget, packLog } from '../history/log_transfer.js';
@@ -71,7 +71,7 @@ export async function openShardSnapshot(engine: Engine, shardId: number): Promis
     }
     const chunks = readChunks(view, record.shard);
     return {
-      meta: { index: record.appliedIndex, term: record.appliedTerm, confState: confStateOf(record.shard) },
+      meta: { index: record.appliedIndex, term: record.appliedTerm, confState: toConfState(record.shard) },
       descriptor: Buffer.from(Shard.encode(record.shard).finish()),
       formatVersion: snapshotFormatVersion,
       next: async () => (await chunks.next()).value,
@@ -121,7 +121,7 @@ export interface ShardTables {
 /** What the snapshot code needs from the store. */
 export interface SnapshotHost {
   readonly engine: Engine;
-  readonly hints: TtlIndex;
+  readonly ttlIndex: TtlIndex;
   /** Limits concurrent loads. After an outage, a store may receive a snapshot for each of its shards. */
   readonly loading: LimitFunction;
 }
@@ -148,24 +148,24 @@ interface Installation extends Pick<ReplicaRecord, 'replicaId' | 'appliedIndex' 
  * @throws SnapshotFormatError if the snapshot is corrupt
  */
 export async function installShardSnapshot(
-  { engine, hints, loading }: SnapshotHost,
+  { engine, ttlIndex, loading }: SnapshotHost,
   installation: Installation,
   staged: StagedSnapshot,
 ): Promise<ShardTables> {
   const { shard, previous, taken } = installation;
   const stagedFile = staged.path.slice(staged.path.lastIndexOf('/') + 1);
   assert(stagedFile !== '', 'a staged snapshot has a file name');
-  const begun = engine.newBatch();
-  for (const gone of taken) dropReplica(begun, gone.shard, gone.replicaId);
-  for (const old of previous === null ? [shard] : [previous, shard]) dropRows(begun, old);
+  const started = engine.newBatch();
+  for (const gone of taken) dropReplica(started, gone.shard, gone.replicaId);
+  for (const old of previous === null ? [shard] : [previous, shard]) dropRows(started, old);
   const sessions = sessionRange(shard.shardId);
-  begun.deleteRange(sessions.start, sessions.end);
+  started.deleteRange(sessions.start, sessions.end);
   const installing = { ...installation, state: ReplicaState.INSTALLING, stagedFile };
-  begun.put(replicaKey(shard.shardId), encodeReplicaRecord(installing));
-  await engine.write(begun);
+  started.put(replicaKey(shard.shardId), encodeReplicaRecord(installing));
+  await engine.write(started);
   await engine.sync();
   const tables = await loading(() => loadSnapshotRows(engine, shard, staged.read()));
-  if (tables.sessions.get(tableRecordId)?.mayExpire === true) await rebuildTtlIndex(engine, hints, shard);
+  if (tables.sessions.get(tableRecordId)?.mayExpire === true) await rebuildTtlIndex(engine, ttlIndex, shard);
   await engine.sync();
   const done = engine.newBatch();
   done.put(replicaKey(shard.shardId), encodeReplicaRecord({ ...installation, state: ReplicaState.NORMAL }));
@@ -186,8 +186,8 @@ async function loadSnapshotRows(engine: Engine, shard: Shard, chunks: AsyncItera
     await loader.finish();
   } catch (error) {
     await loader.close();
-    const isDamaged = error instanceof EngineError && isCorruptionError(error);
-    throw isDamaged ? new SnapshotFormatError(`shard ${shardId}: ${error.message}`) : error;
+    const isCorrupt = error instanceof EngineError && isCorruptionError(error);
+    throw isCorrupt ? new SnapshotFormatError(`shard ${shardId}: ${error.message}`) : error;
   }
   const sessions = (await loadSessions(engine, sessionRange(shardId))).get(shardId) ?? new Map<number, SessionRecord>();
   const [, lockRange] = keyedRanges(shard.keyspaceId, shard.startKey, shard.endKey);
@@ -228,9 +228,9 @@ async function pipe(chunks: AsyncIterable<Buffer>, loader: EngineLoader): Promis
 export async function loadSessions(engine: Engine, range: RowRange): Promise<Map<number, Map<number, SessionRecord>>> {
   const shards = new Map<number, Map<number, SessionRecord>>();
   for await (const { key, value } of rowsIn(engine, range)) {
-    const shardId = shardIdOfReplicaKey(key);
+    const shardId = readShardId(key);
     const sessions = shards.get(shardId) ?? new Map<number, SessionRecord>();
-    shards.set(shardId, sessions.set(sessionIdOfKey(key), SessionRecord.decode(value)));
+    shards.set(shardId, sessions.set(readSessionId(key), SessionRecord.decode(value)));
   }
   return shards;
 }

@@ -1,5 +1,5 @@
 import { assert, must } from '../../src/base/assert.js';
-import { encodedKeyOf } from '../../src/engine/keys.js';
+import { toEncodedKey } from '../../src/engine/keys.js';
 import type {
   AskStep,
   CommitStep,
@@ -12,9 +12,9 @@ import type {
   TransactionId,
 } from '../../src/gen/skerry/v1/kv.js';
 import type { ApplyContext } from '../../src/multiraft/host.js';
-import type { Finding } from '../../src/wire/kv_codec.js';
-import { viewOf } from '../../src/wire/rare_messages.js';
-import { decodeRow, rowHead } from '../../src/wire/row_codec.js';
+import type { MutationResult } from '../../src/wire/kv_codec.js';
+import { asBuffer } from '../../src/wire/generated_messages.js';
+import { decodeRow, encodeRowHeader } from '../../src/wire/row_codec.js';
 import type { TransactionStatus } from '../../src/wire/transaction_status.js';
 import { resolvedBytesMax, resolvedKeysMax } from '../limits.js';
 import type { ShardInstant } from '../shard/shard_clock.js';
@@ -22,7 +22,7 @@ import type { ShardKeys } from '../shard/shard_keys.js';
 import { applyToRow, computeExpiry, liveRow, type RowWriter, type ShardWrite } from '../shard/shard_write.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
 import type { KeyedStep } from './keyed_step.js';
-import { lifetimeMsOf, type LockTable, prepareTimeUs } from './lock_table.js';
+import { transactionLifetimeMs, type LockTable, prepareTimeUs } from './lock_table.js';
 
 /**
  * Applies the steps of two-phase commit to a shard. Like all
@@ -41,7 +41,7 @@ export interface StepTarget {
 
 /** Whether the commit deadline, counted from the revision of a lock, has passed. No commit succeeds later. */
 export function isPastDeadline(lockRevision: number, step: AskStep | CommitStep, revision: number): boolean {
-  return revision > lockRevision + lifetimeMsOf(step) * 1000;
+  return revision > lockRevision + transactionLifetimeMs(step) * 1000;
 }
 
 /** The fields that all locks of a step share. */
@@ -59,7 +59,7 @@ function copyRange({ startKey, endKey, prefix }: EncodedRange): EncodedRange {
 export function lockRanges(step: LockRangesStep, now: ShardInstant, target: StepTarget): void {
   const lock = newLock(step, now);
   for (const range of step.ranges) {
-    const key = target.shardKeys.ofEncoded(range.startKey);
+    const key = target.shardKeys.fromEncoded(range.startKey);
     target.writeLocks(key, target.locks.lock(key, { ...lock, range: copyRange(range) }));
   }
 }
@@ -71,10 +71,10 @@ export function prepare(
   now: ShardInstant,
   ctx: ApplyContext,
   target: StepTarget,
-): readonly Finding[] {
+): readonly MutationResult[] {
   const { revision } = now;
   const report = write.command.report ?? false;
-  const findings: Finding[] = [];
+  const findings: MutationResult[] = [];
   const writes = new Map<string, { readonly key: Buffer; readonly write: PreparedWrite | undefined }>();
   for (const key of write.checkKeys) writes.set(key.toString('latin1'), { key, write: undefined });
   for (const [at, mutation] of write.mutations.entries()) {
@@ -84,7 +84,7 @@ export function prepare(
     const expireInMs = 'expireInMs' in mutation && !keepsExpiry ? (mutation.expireInMs ?? 0) : 0;
     /** The change that a commit will make to the entry, if any. */
     let prepared: PreparedWrite | undefined;
-    const finding = applyToRow(mutation, key, now, report, ctx, {
+    const mutationResult = applyToRow(mutation, key, now, report, ctx, {
       put: (_key, value, head) => {
         const entry = decodeRow(head);
         prepared = {
@@ -102,7 +102,7 @@ export function prepare(
     });
     writes.set(key.toString('latin1'), { key, write: prepared });
     // The expiry is not known before the commit.
-    if (report) findings.push({ found: finding.found, counter: finding.counter });
+    if (report) findings.push({ found: mutationResult.found, counter: mutationResult.counter });
   }
   const lock = newLock(step, now);
   for (const { key, write: kept } of writes.values()) {
@@ -128,7 +128,10 @@ export function applyIdempotentStep(
   target: StepTarget,
 ): WriteOutcome {
   if (content.$case === 'ask') {
-    return { kind: 'status', status: statusOf(content.value, must(keys[0], 'the primary key'), now, target.locks) };
+    return {
+      kind: 'status',
+      status: transactionStatus(content.value, must(keys[0], 'the primary key'), now, target.locks),
+    };
   }
   ctx.after(() => target.locks.wakeWaiters());
   if (content.$case === 'release') {
@@ -141,9 +144,9 @@ export function applyIdempotentStep(
   return { kind: 'written', revision: now.revision, findings: [] };
 }
 
-function statusOf(step: AskStep, primaryKey: Buffer, now: ShardInstant, locks: LockTable): TransactionStatus {
-  const record = locks.recordOf(primaryKey, must(step.id, 'the step was checked when it was decoded'));
-  if (record !== null) return { kind: 'committed', revision: record.revision, keys: record.keys.map(viewOf) };
+function transactionStatus(step: AskStep, primaryKey: Buffer, now: ShardInstant, locks: LockTable): TransactionStatus {
+  const record = locks.findRecord(primaryKey, must(step.id, 'the step was checked when it was decoded'));
+  if (record !== null) return { kind: 'committed', revision: record.revision, keys: record.keys.map(asBuffer) };
   return { kind: isPastDeadline(step.revision, step, now.revision) ? 'expired' : 'pending' };
 }
 
@@ -152,12 +155,12 @@ function release(step: ReleaseStep, now: ShardInstant, target: StepTarget): Buff
   const { locks, shardKeys } = target;
   const id = must(step.id, 'an id');
   const { startKey, endKey } = must(step.range, 'a range');
-  const { start, end } = shardKeys.rangeOfEncoded(startKey, endKey);
+  const { start, end } = shardKeys.encodedRange(startKey, endKey);
   const continues = end.compare(shardKeys.end) > 0;
   let resumeKey = continues ? shardKeys.end : undefined;
   const keys: Buffer[] = [];
   let bytes = 0;
-  for (const key of locks.keysOf(id, start, resumeKey ?? end)) {
+  for (const key of locks.lockedKeys(id, start, resumeKey ?? end)) {
     if (keys.length === resolvedKeysMax || bytes >= resolvedBytesMax) {
       resumeKey = key;
       break;
@@ -166,7 +169,7 @@ function release(step: ReleaseStep, now: ShardInstant, target: StepTarget): Buff
     bytes += locks.bytesAt(key);
   }
   for (const key of keys) resolveLock(key, id, step.revision, 'ranges', now, target);
-  return resumeKey === undefined ? undefined : encodedKeyOf(resumeKey);
+  return resumeKey === undefined ? undefined : toEncodedKey(resumeKey);
 }
 
 /** Removes a transaction's lock from a key, and applies its prepared write unless `revision` is 0. */
@@ -192,6 +195,10 @@ function resolveLock(
   // A lifetime begins at the commit, which lies between the prepare step and now. The commit revision says
   // when, unless it has run ahead of the time.
   const commitTimeUs = now.hasOwnTime ? Math.min(Math.max(revision, prepareTimeUs(lock)), now.timeUs) : revision;
-  const head = rowHead(write.tag, write.revision === 0 ? revision : write.revision, computeExpiry(write, commitTimeUs));
+  const head = encodeRowHeader(
+    write.tag,
+    write.revision === 0 ? revision : write.revision,
+    computeExpiry(write, commitTimeUs),
+  );
   rows.put(key, Buffer.from(write.value), head);
 }

@@ -2,7 +2,7 @@ import { keyBytesMax } from '../../src/base/limits.js';
 import type { RowRange } from '../../src/engine/keys.js';
 import { type EncodedRange, TransactionStep } from '../../src/gen/skerry/v1/kv.js';
 import { WireError } from '../../src/wire/kv_codec.js';
-import { decoded } from '../../src/wire/rare_messages.js';
+import { decoded } from '../../src/wire/generated_messages.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 
 export type StepContent = NonNullable<TransactionStep['step']>;
@@ -45,7 +45,7 @@ export function decodeStep(bytes: Buffer, shard: ShardKeys): KeyedStep {
     }
     case 'release':
       if (content.value.range === undefined) throw new WireError('a release step must have a range');
-      return { ...step, keys: [shard.ofEncoded(content.value.range.startKey)] };
+      return { ...step, keys: [shard.fromEncoded(content.value.range.startKey)] };
     case 'reserve':
       return step;
   }
@@ -57,7 +57,7 @@ function checkedKey(key: Uint8Array): Buffer {
 }
 
 function engineRange(shard: ShardKeys, { startKey, endKey }: EncodedRange): RowRange {
-  const range = shard.rangeOfEncoded(startKey, endKey);
+  const range = shard.encodedRange(startKey, endKey);
   if (range.start.compare(range.end) >= 0) throw new WireError('a range lock must not have an empty range');
   return range;
 }

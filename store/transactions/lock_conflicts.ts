@@ -8,7 +8,7 @@ import { liveRow, type ShardWrite } from '../shard/shard_write.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
 import { isPastDeadline } from './apply_step.js';
 import type { LockConflict, LockTable, LockUsage } from './lock_table.js';
-import { blockerOfKey, blockerOfRange } from './visibility.js';
+import { findKeyBlocker, findRangeBlocker } from './visibility.js';
 
 /**
  * Returns the outcome of a write or step that is blocked, or null. `ranges` are the ranges that it deletes.
@@ -52,14 +52,14 @@ function lockConflict(
     if (conflict !== null) return conflict;
   }
   for (const range of write.step?.lockedRanges ?? []) {
-    const conflict = blockerOfRange(locks, range, [], timeUs);
+    const conflict = findRangeBlocker(locks, range, [], timeUs);
     if (conflict !== null) return conflict;
   }
   for (const key of write.checkKeys) {
-    const conflict = blockerOfKey(locks, key, ctx.read(key), timeUs, own);
+    const conflict = findKeyBlocker(locks, key, ctx.read(key), timeUs, own);
     if (conflict !== null) return conflict;
-    const crowd = content?.$case === 'prepare' ? locks.crowdAt(key) : null;
-    if (crowd !== null) return crowd;
+    const fullKeyLock = content?.$case === 'prepare' ? locks.findLockIfFull(key) : null;
+    if (fullKeyLock !== null) return fullKeyLock;
   }
   return null;
 }
@@ -75,8 +75,8 @@ function hasCapacity(write: ShardWrite, timeUs: number, locks: LockTable, ctx: A
     const [primaryKey] = step.keys;
     if (keys.length === 0 || primaryKey === undefined) return true;
     // The records of one key are one row, which must fit into a snapshot chunk.
-    const rowFits = locks.bytesAt(primaryKey) + bytesOf(keys) <= lockTableLimits.bytes;
-    return rowFits && fits(locks.usage, limits, 1, bytesOf(keys));
+    const rowFits = locks.bytesAt(primaryKey) + lockBytes(keys) <= lockTableLimits.bytes;
+    return rowFits && fits(locks.usage, limits, 1, lockBytes(keys));
   }
   if (step?.content.$case === 'lockRanges') {
     return fits(locks.rangeUsage, rangeLockLimits, step.lockedRanges.length, command.transaction?.length ?? 0);
@@ -88,9 +88,9 @@ function hasCapacity(write: ShardWrite, timeUs: number, locks: LockTable, ctx: A
     if (mutation.kind === 'touch') valueBytes += liveRow(write.keyAt(at), timeUs, ctx)?.length ?? 0;
     else if ('value' in mutation) valueBytes += mutation.value?.length ?? 0;
   }
-  return fits(locks.usage, limits, keys.length, bytesOf(keys) + valueBytes);
+  return fits(locks.usage, limits, keys.length, lockBytes(keys) + valueBytes);
 }
 
-function bytesOf(parts: readonly Uint8Array[]): number {
+function lockBytes(parts: readonly Uint8Array[]): number {
   return parts.reduce((sum, part) => sum + part.length + lockOverheadBytes, 0);
 }

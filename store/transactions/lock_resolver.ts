@@ -23,8 +23,8 @@ import { lockResolutionsMax, lockSightingsMax, resolvedBytesMax, resolvedKeysMax
 import type { Replicas } from '../replicas/replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
-import { lifetimeMsOf, type LockConflict } from './lock_table.js';
-import { encodedKeyOf } from '../../src/engine/keys.js';
+import { transactionLifetimeMs, type LockConflict } from './lock_table.js';
+import { toEncodedKey } from '../../src/engine/keys.js';
 import { statusFromResult } from '../../src/wire/transaction_status.js';
 
 type Step = NonNullable<TransactionStep['step']>;
@@ -104,7 +104,7 @@ export class LockResolver {
     held: readonly LockConflict[],
     take: (key: Buffer, step: Step) => Promise<WriteResult>,
   ): Promise<void> {
-    const userKey = ({ key }: LockConflict): Buffer => decodeKey(partitioning, encodedKeyOf(key));
+    const userKey = ({ key }: LockConflict): Buffer => decodeKey(partitioning, toEncodedKey(key));
     const record = held.find(isRecord);
     const first = record ?? must(held[0], 'a lock');
     const { revision, lifetimeMs } = first.lock;
@@ -112,11 +112,13 @@ export class LockResolver {
     // A commit record is stored at the primary key itself.
     const primaryKey = record === undefined ? Buffer.from(first.lock.primaryKey) : userKey(record);
     // After this revision the transaction can no longer commit.
-    const deadline = revision + lifetimeMsOf(first.lock) * 1000;
+    const deadline = revision + transactionLifetimeMs(first.lock) * 1000;
     // A transaction with a longer lifetime is only asked for its status until that has passed.
     const isOverdue = lifetimeMs === undefined || this.#isOlderThan(transactionName(id), revision, lifetimeMs);
-    const ask = { id, primaryKey, revision, lifetimeMs, clock: isOverdue ? deadline : 0 };
-    const status = statusFromResult(await take(encodeKey(partitioning, primaryKey), { $case: 'ask', value: ask }));
+    const statusQuery = { id, primaryKey, revision, lifetimeMs, clock: isOverdue ? deadline : 0 };
+    const status = statusFromResult(
+      await take(encodeKey(partitioning, primaryKey), { $case: 'ask', value: statusQuery }),
+    );
     if (status.kind === 'pending') return;
     const commitRevision = status.kind === 'committed' ? status.revision : 0;
     // A read lock may belong to a commit that needed no record, or whose record is gone. Its shard passes
@@ -135,10 +137,10 @@ export class LockResolver {
 
     const locks = held.filter((one) => !isRecord(one));
     const keyLocks = locks.filter(({ lock }) => lock.range === undefined);
-    for (const chunk of chunksOf(keyLocks)) {
+    for (const chunk of splitIntoChunks(keyLocks)) {
       await settle(chunk.map((one) => ({ id, key: userKey(one), revision: one.lock.write ? commitRevision : clock })));
     }
-    for (const { key, lock } of locks) if (lock.range !== undefined) await release(encodedKeyOf(key), lock.range);
+    for (const { key, lock } of locks) if (lock.range !== undefined) await release(toEncodedKey(key), lock.range);
     if (status.kind !== 'committed') return;
     const span = record?.lock.range;
     // The record of a large transaction has a span instead of keys, which only its own shard knows.
@@ -193,7 +195,7 @@ export class LockResolver {
   async #findLeader(keyspaceId: number, key: Buffer): Promise<{ shardId: number; leaderStoreId: number }> {
     const { clusterId, replicas, members, connector } = this.#options;
     const { shardId = 0 } = replicas.ranges.find(keyspaceId, key) ?? {};
-    const leaderStoreId = replicas.machine(shardId)?.hostOf(replicas.group(shardId)?.leaderId() ?? 0) ?? 0;
+    const leaderStoreId = replicas.machine(shardId)?.findHost(replicas.group(shardId)?.leaderId() ?? 0) ?? 0;
     if (leaderStoreId > 0) return { shardId, leaderStoreId };
     const request = { clusterId, shardId: 0, keyspaceId, startKey: key };
     const { route } = await members.findShard(connector, request);
@@ -210,7 +212,7 @@ function isRecord({ lock }: LockConflict): boolean {
 }
 
 /** Groups locks into steps that apply quickly. */
-function* chunksOf(locks: readonly LockConflict[]): Generator<LockConflict[], void> {
+function* splitIntoChunks(locks: readonly LockConflict[]): Generator<LockConflict[], void> {
   let chunk: LockConflict[] = [];
   let bytes = 0;
   for (const one of locks) {

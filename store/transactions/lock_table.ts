@@ -3,7 +3,7 @@ import { BTree } from '../../src/base/btree.js';
 import { hasPrefix, tokenBytes } from '../../src/base/encoded_key.js';
 import { transactionMsMax } from '../../src/base/limits.js';
 import type { Row } from '../../src/engine/engine.js';
-import { dataKeyOfLock, dataRange, encodedKeyOf, keyspaceIdOf } from '../../src/engine/keys.js';
+import { lockKeyToDataKey, dataRange, toEncodedKey, readKeyspaceId } from '../../src/engine/keys.js';
 import { type CommitRecord, KeyLocks, type Lock, type TransactionId } from '../../src/gen/skerry/v1/kv.js';
 import { encodeKeyLocks } from '../../src/wire/lock_codec.js';
 import { keyLocksMax } from '../limits.js';
@@ -69,7 +69,7 @@ export class LockTable {
     const table = new LockTable();
     // Copy the value, because the decoder returns views and the engine reuses its memory.
     for (const { key, value } of rows)
-      table.#put(dataKeyOfLock(key), KeyLocks.decode(Buffer.from(value)), value.length);
+      table.#put(lockKeyToDataKey(key), KeyLocks.decode(Buffer.from(value)), value.length);
     return table;
   }
 
@@ -125,7 +125,7 @@ export class LockTable {
     const lock = this.#at(key)?.locks.find(matches);
     if (lock !== undefined) return { key, lock };
     if (this.#rangeRows === null) return null;
-    const name = nameOf(key);
+    const name = toMapKey(key);
     for (const one of this.#rangeLocks(name, `${name}\0`)) {
       if (matchesPrefix(key, one.lock.range?.prefix) && matches(one.lock)) return one;
     }
@@ -133,7 +133,7 @@ export class LockTable {
   }
 
   /** Returns the oldest lock on a key that has reached its lock limit, or null if it can take another. */
-  crowdAt(key: Buffer): LockConflict | null {
+  findLockIfFull(key: Buffer): LockConflict | null {
     const locks = this.#at(key)?.locks ?? [];
     const [lock] = locks;
     return lock === undefined || locks.length < keyLocksMax ? null : { key, lock };
@@ -155,12 +155,12 @@ export class LockTable {
   /** Returns a lock on a key in an engine key range, or on an overlapping range. */
   anyWithin(start: Buffer, end: Buffer): LockConflict | null {
     const [keyLock] = this.keyLocks(start, end);
-    const [rangeLock = null] = this.#rangeLocks(nameOf(start), nameOf(end));
+    const [rangeLock = null] = this.#rangeLocks(toMapKey(start), toMapKey(end));
     return keyLock ?? rangeLock;
   }
 
   /** Yields the keys in an engine key range at which a transaction has a lock, or the start of one. */
-  *keysOf(id: TransactionId, start: Buffer, end: Buffer): Generator<Buffer, void> {
+  *lockedKeys(id: TransactionId, start: Buffer, end: Buffer): Generator<Buffer, void> {
     const isOwn = (lock: Lock): boolean => isSameTransaction(lock.id, id);
     for (const { key, locks, ranges } of this.#rowsIn(start, end))
       if (locks.some(isOwn) || ranges.some(isOwn)) yield key;
@@ -205,7 +205,7 @@ export class LockTable {
     return first;
   }
 
-  recordOf(key: Buffer, id: TransactionId): CommitRecord | null {
+  findRecord(key: Buffer, id: TransactionId): CommitRecord | null {
     return this.#at(key)?.records.find((record) => isSameTransaction(record.id, id)) ?? null;
   }
 
@@ -257,7 +257,7 @@ export class LockTable {
     readonly boundaryRow: Buffer | null;
   } {
     const right = new LockTable();
-    const name = nameOf(key);
+    const name = toMapKey(key);
     for (const [, row] of [...(this.#rows?.entries(name) ?? [])]) {
       this.#drop(row);
       right.#put(row.key, row, row.bytes);
@@ -269,7 +269,7 @@ export class LockTable {
         const ranges = row.ranges.map((lock, at) => {
           if (lock.range === undefined || (row.rangeEnds[at] ?? '') <= name) return lock;
           crossing.push(lock);
-          return { ...lock, range: { ...lock.range, endKey: encodedKeyOf(key) } };
+          return { ...lock, range: { ...lock.range, endKey: toEncodedKey(key) } };
         });
         return { key: row.key, row: this.#change(row.key, { ...row, ranges }) };
       });
@@ -292,15 +292,15 @@ export class LockTable {
   }
 
   *#rowsIn(start: Buffer, end: Buffer): Generator<LockRow, void> {
-    const endName = nameOf(end);
-    for (const [name, row] of this.#rows?.entries(nameOf(start)) ?? []) {
+    const endName = toMapKey(end);
+    for (const [name, row] of this.#rows?.entries(toMapKey(start)) ?? []) {
       if (name >= endName) return;
       yield row;
     }
   }
 
   #at(key: Buffer): LockRow | undefined {
-    return this.#rows?.get(nameOf(key));
+    return this.#rows?.get(toMapKey(key));
   }
 
   /** Returns the encoded row, or null if it is empty. */
@@ -314,18 +314,18 @@ export class LockTable {
   }
 
   #put(key: Buffer, { locks, ranges, records }: RowContent, bytes: number): void {
-    const rangeEnds = ranges.length === 0 ? noEnds : ranges.map((lock) => nameOf(rangeEnd(key, lock)));
+    const rangeEnds = ranges.length === 0 ? noEnds : ranges.map((lock) => toMapKey(rangeEnd(key, lock)));
     const row = { key, locks, ranges, records, bytes, rangeEnds };
-    const isNew = (this.#rows ??= new BTree()).set(nameOf(key), row);
+    const isNew = (this.#rows ??= new BTree()).set(toMapKey(key), row);
     assert(isNew, 'a key has one lock row');
-    if (ranges.length > 0) (this.#rangeRows ??= new BTree()).set(nameOf(key), row);
+    if (ranges.length > 0) (this.#rangeRows ??= new BTree()).set(toMapKey(key), row);
     this.#account(row, 1);
   }
 
   #drop(row: LockRow): void {
-    const wasThere = this.#rows?.delete(nameOf(row.key)) ?? false;
+    const wasThere = this.#rows?.delete(toMapKey(row.key)) ?? false;
     assert(wasThere, 'a removed row was in the table');
-    if (row.ranges.length > 0) this.#rangeRows?.delete(nameOf(row.key));
+    if (row.ranges.length > 0) this.#rangeRows?.delete(toMapKey(row.key));
     this.#account(row, -1);
     if (this.#rows?.size === 0) this.#rows = null;
     if (this.#rangeRows?.size === 0) this.#rangeRows = null;
@@ -346,26 +346,26 @@ export function prepareTimeUs({ timeMs, revision }: Lock): number {
 }
 
 /** How long a transaction may take from its first lock to its commit, in milliseconds. */
-export function lifetimeMsOf({ lifetimeMs = 0 }: { readonly lifetimeMs?: number | undefined }): number {
+export function transactionLifetimeMs({ lifetimeMs = 0 }: { readonly lifetimeMs?: number | undefined }): number {
   return Math.max(lifetimeMs, transactionMsMax);
 }
 
 /** Whether an engine key is selected by the prefix of a range, which only hash keyspaces use. */
 export function matchesPrefix(key: Buffer, prefix: Uint8Array | undefined): boolean {
   if (prefix === undefined || prefix.length === 0) return true;
-  return hasPrefix(encodedKeyOf(key).subarray(tokenBytes), Buffer.from(prefix));
+  return hasPrefix(toEncodedKey(key).subarray(tokenBytes), Buffer.from(prefix));
 }
 
 function rangeEnd(start: Buffer, { range }: Lock): Buffer {
   assert(range !== undefined, 'a range lock has a range');
-  return dataRange(keyspaceIdOf(start), range.startKey, range.endKey).end;
+  return dataRange(readKeyspaceId(start), range.startKey, range.endKey).end;
 }
 
 function countItems({ locks, ranges, records }: RowContent): number {
   return locks.length + ranges.length + records.length;
 }
 
-function nameOf(key: Buffer): string {
+function toMapKey(key: Buffer): string {
   return key.toString('latin1');
 }
 

@@ -4,7 +4,7 @@ import { inMicrotask } from '../../src/base/microtask.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import { Claim, WaitQueue } from '../../src/base/wait_queue.js';
 import { keyLocked, serverIsBusy } from '../../src/base/wire_errors.js';
-import { encodedKeyOf } from '../../src/engine/keys.js';
+import { toEncodedKey } from '../../src/engine/keys.js';
 import type { EncodedRange, ReserveStep } from '../../src/gen/skerry/v1/kv.js';
 import { encodeWriteResult, encodeWritten, OpKind, ResultKind } from '../../src/wire/kv_codec.js';
 import { type DeadlineWheel, type Due, type KvCall, notInWheel } from '../kv/kv_call.js';
@@ -67,7 +67,7 @@ export class Reservations {
     if (existing !== undefined && step.renew) this.#renew(existing);
     // A second request after a merge would otherwise wait behind claims that wait for the first.
     else if (existing !== undefined) this.#end(existing);
-    if (step.renew || step.release) call.settle(ResultKind.write, encodeWritten(0));
+    if (step.renew || step.release) call.complete(ResultKind.write, encodeWritten(0));
     else this.#reserve(call, name, step);
   }
 
@@ -85,9 +85,9 @@ export class Reservations {
     const { step } = write;
     const footprint = {
       // Read locks would keep a waiting writer out, just as write locks keep a reader out.
-      reads: takesLocks(step) ? namesOf(write.checkKeys) : noNames,
+      reads: takesLocks(step) ? toMapKeys(write.checkKeys) : noNames,
       ranges: step?.content.$case === 'lockRanges' ? step.content.value.ranges.map(footprintRange) : [],
-      writes: namesOf(write.keys),
+      writes: toMapKeys(write.keys),
     };
     if (queue === undefined || write.command.reservation !== undefined || !queue.isHeldAgainst(footprint)) propose();
     else if (step !== null) call.fail(keyLocked());
@@ -103,7 +103,7 @@ export class Reservations {
 
   /** Keeps new locks off the keys of a call that has repeatedly waited for locks, until it is complete. */
   protect(call: KvCall, engineKeys: readonly Buffer[], ranges: readonly EncodedRange[]): void {
-    const reads = namesOf(engineKeys);
+    const reads = toMapKeys(engineKeys);
     const writes = call.op.kind === OpKind.write ? reads : noNames;
     this.#claimFor(call, { reads, ranges: ranges.map(footprintRange), writes }, null);
   }
@@ -112,11 +112,11 @@ export class Reservations {
     const { shardId } = call.op;
     const claim = new Claim(footprint, () =>
       inMicrotask(() => {
-        if (!call.settled) start?.();
+        if (!call.isDone) start?.();
       }),
     );
-    call.whenSettled(() => this.#release(shardId, claim));
-    this.#queueOf(shardId).add(claim);
+    call.onDone(() => this.#release(shardId, claim));
+    this.#getQueue(shardId).add(claim);
   }
 
   #reserve(call: KvCall, name: string, { reads, writes, ranges, returnRow }: ReserveStep): void {
@@ -127,8 +127,8 @@ export class Reservations {
       return;
     }
     const footprint = {
-      reads: new Set(reads.map(nameOf)),
-      writes: new Set(writes.map(nameOf)),
+      reads: new Set(reads.map(toMapKey)),
+      writes: new Set(writes.map(toMapKey)),
       ranges: ranges.map(footprintRange),
     };
     const claim = new Claim(footprint, () => inMicrotask(() => this.#grant(reservation)));
@@ -147,10 +147,10 @@ export class Reservations {
     };
     this.#reservations.set(name, reservation);
     this.#bytes += bytes;
-    call.whenSettled(() => {
+    call.onDone(() => {
       if (reservation.grantedMs === null) this.#end(reservation);
     });
-    if (this.#queueOf(shardId).add(claim)) this.#grant(reservation);
+    if (this.#getQueue(shardId).add(claim)) this.#grant(reservation);
   }
 
   #grant(reservation: Reservation): void {
@@ -166,7 +166,7 @@ export class Reservations {
     this.#deadlines.add(reservation, reservationMs);
     const current =
       reservation.rowKey !== undefined && call.hasCapacity ? this.#readNow(call, reservation.rowKey) : null;
-    call.settle(
+    call.complete(
       ResultKind.write,
       encodeWriteResult({ applied: true, current, revision: 0, failedChecks: [], findings: [] }),
     );
@@ -190,7 +190,7 @@ export class Reservations {
     call?.fail(keyLocked());
   }
 
-  #queueOf(shardId: number): WaitQueue {
+  #getQueue(shardId: number): WaitQueue {
     const queue = this.#queues.get(shardId) ?? new WaitQueue();
     this.#queues.set(shardId, queue);
     return queue;
@@ -207,14 +207,14 @@ function reservationName(shardId: number, sessionId: number, number: number): st
   return `${shardId}/${sessionId}/${number}`;
 }
 
-function namesOf(engineKeys: readonly Buffer[]): Set<string> {
-  return new Set(engineKeys.map((key) => nameOf(encodedKeyOf(key))));
+function toMapKeys(engineKeys: readonly Buffer[]): Set<string> {
+  return new Set(engineKeys.map((key) => toMapKey(toEncodedKey(key))));
 }
 
 function footprintRange({ startKey, endKey, prefix }: EncodedRange): FootprintRange {
-  return { start: nameOf(startKey), end: nameOf(endKey), prefix: nameOf(prefix) };
+  return { start: toMapKey(startKey), end: toMapKey(endKey), prefix: toMapKey(prefix) };
 }
 
-function nameOf(bytes: Uint8Array): string {
+function toMapKey(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
 }

@@ -37,7 +37,7 @@ export function checkStep(
   if ('lifetimeMs' in content.value && (content.value.lifetimeMs ?? 0) > transactionLifetimeMsMax) {
     return invalidStep('OUT_OF_RANGE', `a transaction may hold its locks for at most ${transactionLifetimeMsMax} ms`);
   }
-  if (!keys.hashed && rangesOf(content).some(({ prefix }) => prefix.length > 0)) {
+  if (!keys.hashed && stepRanges(content).some(({ prefix }) => prefix.length > 0)) {
     return invalidStep('MALFORMED', 'only a range in a hash keyspace can have a prefix');
   }
   if (!carriesWrite(step) && mutations.length + checkKeys.length > 0) {
@@ -60,7 +60,7 @@ function checkSizes({ content, keys, lockedRanges }: KeyedStep): TypedError | nu
   // The keys that the transaction has locked in other shards.
   const others = content.$case === 'commit' ? content.value.keys : [];
   const reserved = content.$case === 'reserve' ? [...content.value.reads, ...content.value.writes] : [];
-  const ranges = rangesOf(content);
+  const ranges = stepRanges(content);
   if (Math.max(others.length, keys.length) > commandOpsMax || reserved.length + ranges.length > reservedKeysMax) {
     return invalidStep('BATCH_TOO_LARGE', `a transaction step has at most ${commandOpsMax} keys`);
   }
@@ -74,7 +74,7 @@ function checkSizes({ content, keys, lockedRanges }: KeyedStep): TypedError | nu
   return isTooLong ? invalidArgument('key', 'KEY_TOO_LARGE', `a key can have at most ${keyBytesMax} bytes`) : null;
 }
 
-function rangesOf({ $case, value }: StepContent): readonly EncodedRange[] {
+function stepRanges({ $case, value }: StepContent): readonly EncodedRange[] {
   if ($case === 'lockRanges' || $case === 'reserve') return value.ranges;
   const range = $case === 'release' ? value.range : $case === 'commit' ? value.span : undefined;
   return range === undefined ? [] : [range];

@@ -17,18 +17,18 @@ import { isSameTransaction, type LockConflict, type LockTable, matchesPrefix, pr
  */
 
 /** `row` is null if the key has no row or has not been read yet. Locks of `except` are ignored for rule 2. */
-export function blockerOfKey(
+export function findKeyBlocker(
   locks: LockTable,
   key: Buffer,
   row: Buffer | null,
   timeUs: number,
   except: TransactionId | null = null,
 ): LockConflict | null {
-  return locks.findReadConflict(key) ?? blockerOfExpiry(locks, key, row, timeUs, except);
+  return locks.findReadConflict(key) ?? findExpiryBlocker(locks, key, row, timeUs, except);
 }
 
 /** Applies rule 1 before the rows of some keys are read. */
-export function blockerOfKeys(locks: LockTable, keys: readonly Buffer[]): LockConflict | null {
+export function findKeysBlocker(locks: LockTable, keys: readonly Buffer[]): LockConflict | null {
   if (locks.isEmpty) return null;
   for (const key of keys) {
     const conflict = locks.findReadConflict(key);
@@ -38,7 +38,7 @@ export function blockerOfKeys(locks: LockTable, keys: readonly Buffer[]): LockCo
 }
 
 /** Applies rule 2 to the rows that were read at `keys`. */
-export function blockerOfRows(
+export function findRowsBlocker(
   locks: LockTable,
   keys: readonly Buffer[],
   rows: readonly (Buffer | null)[],
@@ -47,14 +47,14 @@ export function blockerOfRows(
   if (locks.isEmpty) return null;
   for (const [at, row] of rows.entries()) {
     const key = keys[at];
-    const conflict = key === undefined ? null : blockerOfExpiry(locks, key, row, timeUs, null);
+    const conflict = key === undefined ? null : findExpiryBlocker(locks, key, row, timeUs, null);
     if (conflict !== null) return conflict;
   }
   return null;
 }
 
 /** Applies both rules to a range and all rows that were found in it. See matchesPrefix() for `prefix`. */
-export function blockerOfRange(
+export function findRangeBlocker(
   locks: LockTable,
   range: RowRange & { readonly prefix?: Uint8Array | undefined },
   rows: readonly Row[],
@@ -62,7 +62,7 @@ export function blockerOfRange(
 ): LockConflict | null {
   for (const conflict of pendingWrites(locks, range)) if (matchesPrefix(conflict.key, range.prefix)) return conflict;
   for (const { key, value } of rows) {
-    const conflict = blockerOfExpiry(locks, key, value, timeUs, null);
+    const conflict = findExpiryBlocker(locks, key, value, timeUs, null);
     if (conflict !== null) return conflict;
   }
   return null;
@@ -80,7 +80,7 @@ export function mayRemoveExpired(locks: LockTable, key: Buffer): boolean {
   return locks.findWriteConflict(key, null) === null;
 }
 
-function blockerOfExpiry(
+function findExpiryBlocker(
   locks: LockTable,
   key: Buffer,
   row: Buffer | null,

@@ -1,7 +1,7 @@
-import type { Rights } from '../../src/access/rights.js';
+import type { Permissions } from '../../src/access/permissions.js';
 import { keyAfter } from '../../src/engine/scan_options.js';
 import { type ScanOp, encodeWatchResult } from '../../src/wire/kv_codec.js';
-import { encodeTombstone, isExpired, revisionOf } from '../../src/wire/row_codec.js';
+import { encodeTombstone, isExpired, readRevision } from '../../src/wire/row_codec.js';
 import type { Caller } from '../kv/kv_call.js';
 import { watchChangeBytes, watchedBytesMax, watchResultBytesMax } from '../limits.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
@@ -15,7 +15,7 @@ interface Change {
   /** The new row, or a tombstone (row_codec.ts). */
   readonly row: Buffer;
   /** The encoded result that contains only this change. Created lazily and shared between watches. */
-  alone: Buffer | null;
+  encodedResult: Buffer | null;
 }
 
 /** The keys that a watch covers. */
@@ -33,7 +33,7 @@ interface Target {
 /** Returns the part of a scan's range that is in the shard, or null if it is empty. */
 export function parseTarget(keys: ShardKeys, scan: ScanOp): Target | null {
   const { prefix } = scan;
-  const { start, end } = keys.rangeOfScan(scan);
+  const { start, end } = keys.scanRange(scan);
   if (start.compare(end) >= 0) return null;
   const filter = keys.hashed ? prefix.toString('latin1') : '';
   // Single-key watches are notified without checking the filter, so they must not have one.
@@ -41,7 +41,7 @@ export function parseTarget(keys: ShardKeys, scan: ScanOp): Target | null {
   return {
     start,
     end,
-    common: (isKey ? start : keys.hashed ? keys.prefix : keys.ofEncoded(prefix)).toString('latin1'),
+    common: (isKey ? start : keys.hashed ? keys.prefix : keys.fromEncoded(prefix)).toString('latin1'),
     isKey,
     filter,
   };
@@ -56,7 +56,7 @@ export class StoreWatch {
   readonly shardId: number;
   readonly caller: Caller;
   /** The permissions that authorized the watch, or null if the caller is unrestricted. */
-  readonly rights: Rights | null;
+  readonly permissions: Permissions | null;
   readonly target: Target;
   /** The flow control credit: how many more results may be sent. */
   allowed = 0;
@@ -69,11 +69,11 @@ export class StoreWatch {
   /** Pending changes by engine key. Null when there are none, because most watches are idle. */
   #changes: Map<string, Change> | null = null;
 
-  constructor(id: number, shardId: number, caller: Caller, rights: Rights | null, target: Target) {
+  constructor(id: number, shardId: number, caller: Caller, permissions: Permissions | null, target: Target) {
     this.id = id;
     this.shardId = shardId;
     this.caller = caller;
-    this.rights = rights;
+    this.permissions = permissions;
     this.target = target;
   }
 
@@ -87,17 +87,17 @@ export class StoreWatch {
     this.#changes ??= new Map();
     const before = this.#changes.get(name);
     if (before !== undefined) {
-      this.bytes -= sizeOf(before);
+      this.bytes -= changeSize(before);
       // Move the key to the end, so that changes are delivered in revision order.
       this.#changes.delete(name);
     }
     this.#changes.set(name, change);
-    this.bytes += sizeOf(change);
-    if (this.bytes > watchedBytesMax && this.#changes.size > 1) this.readAgain();
+    this.bytes += changeSize(change);
+    if (this.bytes > watchedBytesMax && this.#changes.size > 1) this.requireReread();
   }
 
   /** Drops the changes: the client has to read its keys again. */
-  readAgain(): void {
+  requireReread(): void {
     this.#mustRead = true;
     this.#changes = null;
     this.bytes = 0;
@@ -112,7 +112,7 @@ export class StoreWatch {
     const taken: Change[] = [];
     let bytes = 0;
     for (const [name, change] of this.#changes) {
-      const size = sizeOf(change);
+      const size = changeSize(change);
       if (taken.length > 0 && bytes + size > watchResultBytesMax) break;
       taken.push(change);
       bytes += size;
@@ -122,11 +122,11 @@ export class StoreWatch {
     if (this.#changes.size === 0) this.#changes = null;
     const [only] = taken;
     if (only === undefined || taken.length > 1) return encodeWatchResult({ changes: taken, sinceRevision: 0 });
-    return (only.alone ??= encodeWatchResult({ changes: taken, sinceRevision: 0 }));
+    return (only.encodedResult ??= encodeWatchResult({ changes: taken, sinceRevision: 0 }));
   }
 }
 
-function sizeOf({ key, row }: Change): number {
+function changeSize({ key, row }: Change): number {
   return key.length + row.length + watchChangeBytes;
 }
 
@@ -192,24 +192,24 @@ export class ShardWatches implements ChangeListener {
       if (isExpired(head, clock.hasOwnTime ? clock.timeUs : revision))
         this.#notify(key, () => encodeTombstone('expire', revision));
       // Otherwise only the expiry has changed, which watchers are not notified of.
-      else if (revisionOf(head) === revision) this.#notify(key, () => Buffer.concat([head, value]));
+      else if (readRevision(head) === revision) this.#notify(key, () => Buffer.concat([head, value]));
     }
   }
 
   #rangeDeleted(start: Buffer, end: Buffer): void {
     for (const watch of this.all()) {
       if (watch.target.start.compare(end) >= 0 || watch.target.end.compare(start) <= 0) continue;
-      watch.readAgain();
+      watch.requireReread();
       this.#markPending(watch);
     }
   }
 
-  #notify(key: Buffer, rowOf: () => Buffer): void {
+  #notify(key: Buffer, getRow: () => Buffer): void {
     const name = key.toString('latin1');
     const { shardKeys } = this.machine;
     let change: Change | null = null;
     const notifyOne = (watch: StoreWatch): void => {
-      change ??= { key: shardKeys.userKey(key), row: rowOf(), alone: null };
+      change ??= { key: shardKeys.userKey(key), row: getRow(), encodedResult: null };
       watch.note(name, change);
       this.#markPending(watch);
     };

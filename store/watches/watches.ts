@@ -1,5 +1,5 @@
 import { inMicrotask } from '../../src/base/microtask.js';
-import type { Rights } from '../../src/access/rights.js';
+import type { Permissions } from '../../src/access/permissions.js';
 import { must } from '../../src/base/assert.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
 import { epochNotMatch, invalidArgument, serverIsBusy, shardNotFound } from '../../src/base/wire_errors.js';
@@ -10,7 +10,7 @@ import { leaderError } from '../kv/wrong_replica.js';
 import type { StoreAdmission } from '../kv/store_admission.js';
 import { busyRetryAfterMs, watchedBytesTotalMax, watchesMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
-import { epochOf } from '../shard/descriptor.js';
+import { getEpoch } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { ShardWatches, parseTarget, StoreWatch } from './watch.js';
 
@@ -55,21 +55,21 @@ export class Watches {
     this.#admission = admission;
   }
 
-  /** Opens a watch that has its read index. `version` and `rights` are those with which it was admitted. */
-  begin(call: KvCall, version: number, rights: Rights | null, scan: ScanOp): void {
+  /** Opens a watch that has its read index. `version` and `permissions` are those with which it was admitted. */
+  begin(call: KvCall, version: number, permissions: Permissions | null, scan: ScanOp): void {
     const { op, caller, machine } = call;
     const target = parseTarget(machine.shardKeys, scan);
     const busy = this.count >= this.limits.watches ? serverIsBusy('watches', busyRetryAfterMs) : null;
-    const denial = this.#access.admit(caller).rights === rights ? null : rightsChanged();
+    const denial = this.#access.admit(caller).permissions === permissions ? null : permissionsChanged();
     const twice = caller.watches?.has(op.id) === true ? invalidArgument('id', 'IN_USE') : null;
-    const refusal = this.#findRejection(machine, version) ?? busy ?? denial ?? twice;
+    const rejection = this.#findRejection(machine, version) ?? busy ?? denial ?? twice;
     // If the caller has no watch list, its stream is closing.
-    if (refusal !== null || target === null || !caller.watches) {
-      call.fail(refusal ?? epochNotMatch([machine.shard]));
+    if (rejection !== null || target === null || !caller.watches) {
+      call.fail(rejection ?? epochNotMatch([machine.shard]));
       return;
     }
-    const watch = new StoreWatch(op.id, machine.shardId, caller, rights, target);
-    this.#of(machine, version).add(watch);
+    const watch = new StoreWatch(op.id, machine.shardId, caller, permissions, target);
+    this.#getShardWatches(machine, version).add(watch);
     this.count++;
     caller.watches.set(watch.id, {
       allow: (results) => {
@@ -78,7 +78,7 @@ export class Watches {
       },
       end: () => this.#end(watch),
     });
-    call.settle(ResultKind.watch, encodeWatchResult({ changes: [], sinceRevision: machine.revision }));
+    call.complete(ResultKind.watch, encodeWatchResult({ changes: [], sinceRevision: machine.revision }));
   }
 
   /** Resumes the parked watches after clients have read responses. */
@@ -93,9 +93,9 @@ export class Watches {
   shardChanged(shardId: number): void {
     const watches = this.#shards.get(shardId);
     if (watches === undefined) return;
-    const refusal = this.#findRejection(watches.machine, watches.version);
-    if (refusal === null) return;
-    const body = encodeErrorResult(refusal);
+    const rejection = this.#findRejection(watches.machine, watches.version);
+    if (rejection === null) return;
+    const body = encodeErrorResult(rejection);
     for (const watch of [...watches.all()]) this.#endWith(watch, body);
   }
 
@@ -103,28 +103,28 @@ export class Watches {
    * Closes the watches whose permissions have changed. Their clients reopen them and are authorized again.
    */
   accessChanged(): void {
-    const body = encodeErrorResult(rightsChanged());
+    const body = encodeErrorResult(permissionsChanged());
     for (const watch of [...this.#shards.values()].flatMap((watches) => [...watches.all()])) {
-      if (this.#access.admit(watch.caller).rights !== watch.rights) this.#endWith(watch, body);
+      if (this.#access.admit(watch.caller).permissions !== watch.permissions) this.#endWith(watch, body);
     }
   }
 
   #endWith(watch: StoreWatch, error: Buffer): void {
     this.#end(watch);
     watch.caller.watches?.delete(watch.id);
-    watch.caller.answer(watch, ResultKind.error, error);
+    watch.caller.respond(watch, ResultKind.error, error);
   }
 
   /** Returns the error if a shard can no longer serve its watches, or null. */
   #findRejection(machine: ShardStateMachine, version: number): TypedError | null {
     const { shardId, shard, phase } = machine;
     if (this.#replicas.machine(shardId) !== machine || phase !== 'normal') return shardNotFound(shardId);
-    if (epochOf(shard).version !== version || machine.isMerging) return epochNotMatch([shard]);
+    if (getEpoch(shard).version !== version || machine.isMerging) return epochNotMatch([shard]);
     const group = this.#replicas.group(shardId);
     return group?.isLeader() === true ? null : leaderError(machine, group);
   }
 
-  #of(machine: ShardStateMachine, version: number): ShardWatches {
+  #getShardWatches(machine: ShardStateMachine, version: number): ShardWatches {
     const { shardId } = machine;
     const known = this.#shards.get(shardId);
     if (known?.machine === machine) return known;
@@ -145,7 +145,7 @@ export class Watches {
     watch.countedBytes = 0;
     watch.allowed = 0;
     // Drop the pending changes.
-    watch.readAgain();
+    watch.requireReread();
     if (!watches.isEmpty) return;
     this.#shards.delete(watch.shardId);
     watches.machine.changes.unsubscribe(watches);
@@ -178,15 +178,15 @@ export class Watches {
         break;
       }
       watch.allowed--;
-      watch.caller.answer(watch, ResultKind.watch, watch.take(machine.revision));
+      watch.caller.respond(watch, ResultKind.watch, watch.take(machine.revision));
     }
-    if (this.#countedBytes - watch.countedBytes + watch.bytes > this.limits.bytes) watch.readAgain();
+    if (this.#countedBytes - watch.countedBytes + watch.bytes > this.limits.bytes) watch.requireReread();
     this.#countedBytes += watch.bytes - watch.countedBytes;
     watch.countedBytes = watch.bytes;
   }
 }
 
 /** A retryable error, which makes the client reopen the watch and be authorized again. */
-function rightsChanged(): TypedError {
+function permissionsChanged(): TypedError {
   return serverIsBusy('access_changed', busyRetryAfterMs);
 }

@@ -1,7 +1,7 @@
 import t from 'tap';
 import type { Credentials } from '../../src/access/authenticator.js';
 import { sessionIdFor } from '../../src/access/session_owner.js';
-import { authorizationKey, formatAuthorization, hashOfToken } from '../../src/access/token.js';
+import { authorizationKey, formatAuthorization, hashToken } from '../../src/access/token.js';
 import { anonymous } from '../../src/base/identity.js';
 import { must } from '../../src/base/assert.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
@@ -323,7 +323,7 @@ t.test('every operation is authorized against all keys that it touches', async (
     let found = '';
     for (const column of columns.slice(0, -1)) {
       const { token } = must(callers.get(column), column);
-      const tokenHash = token === undefined ? null : hashOfToken(token);
+      const tokenHash = token === undefined ? null : hashToken(token);
       found += await world.resolve(letterAt(store, { shardId, kind, body }, { identity: anonymous, tokenHash }));
     }
     return found;
@@ -355,7 +355,7 @@ t.test('no user can write in a server session, which carries Redis and Deno KV w
   const write = { sequence: 1, ackedBelow: 0, retry: false, partOf: [], mutations: [], checks };
   const letterOfReader = (sessionId: number): Promise<string> => {
     const op = { shardId, kind: OpKind.write, body: encodeWriteCommand({ ...write, sessionId }) };
-    return world.resolve(letterAt(store, op, { identity: anonymous, tokenHash: hashOfToken(reader.token) }));
+    return world.resolve(letterAt(store, op, { identity: anonymous, tokenHash: hashToken(reader.token) }));
   };
   t.equal(await letterOfReader(firstId), 'D');
   t.equal(await letterOfReader(0), '+');
@@ -365,9 +365,9 @@ t.test('no user can write in a server session, which carries Redis and Deno KV w
 /** Returns the result letter for an operation at a store. */
 function letterAt({ kv }: Store, op: Pick<WireOp, 'shardId' | 'kind' | 'body'>, by: Credentials): Promise<string> {
   return new Promise((resolve) => {
-    const answer = (_op: object, result: ResultKind, content: Buffer): void =>
+    const respond = (_op: object, result: ResultKind, content: Buffer): void =>
       resolve(result === ResultKind.error ? letterOf(decodeErrorResult(content)) : '+');
-    kv.execute({ ...emptyOp, ...op, allowForward: true }, { ...by, load: null, answer });
+    kv.execute({ ...emptyOp, ...op, allowForward: true }, { ...by, load: null, respond });
     kv.flush();
   });
 }

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { hashOfToken } from '../../src/access/token.js';
+import { hashToken } from '../../src/access/token.js';
 import { must } from '../../src/base/assert.js';
 import { anonymous } from '../../src/base/identity.js';
 import { SkerryError } from '../../src/client/index.js';
@@ -131,9 +131,9 @@ t.test('a user cannot move the clock by which the entries of others expire', asy
     const op = { id: 1, shardId, confVer: 0, version: 0, timeoutMs: 0, consistency: 0, allowForward: false };
     return world.resolve(
       new Promise((resolve) => {
-        const answer = (_op: object, kind: ResultKind, body: Buffer): void =>
+        const respond = (_op: object, kind: ResultKind, body: Buffer): void =>
           resolve(kind === ResultKind.error ? (decodeErrorResult(body).detail?.$case ?? 'error') : 'ok');
-        const caller = { identity: anonymous, tokenHash: hashOfToken(by), load: null, answer };
+        const caller = { identity: anonymous, tokenHash: hashToken(by), load: null, respond };
         const command = isStep ? { ...head, transaction } : { ...head, after: clock };
         kv.execute({ ...op, kind: OpKind.write, body: encodeWriteCommand(command) }, caller);
         kv.flush();

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { hashOfToken } from '../../src/access/token.js';
+import { hashToken } from '../../src/access/token.js';
 import { anonymous } from '../../src/base/identity.js';
 import { MemoryEngine } from '../../src/engine/memory/memory_engine.js';
 import { AccessRules } from '../../src/gen/skerry/v1/access.js';
@@ -12,10 +12,10 @@ import { VirtualClock, VirtualRuntime } from '../../src/testing/simulated/virtua
 const clock = new VirtualClock();
 const runtime = new VirtualRuntime(clock, 1);
 const none = AccessRules.create();
-const visitor = (token: string): Requester => ({ identity: anonymous, tokenHash: hashOfToken(token) });
+const visitor = (token: string): Requester => ({ identity: anonymous, tokenHash: hashToken(token) });
 
 function rulesWith(version: number, expiresAtMs: number): AccessRules {
-  const token = { tokenId: 1, user: 'ada', hash: hashOfToken('hers'), expiresAtMs, createdAtMs: 0 };
+  const token = { tokenId: 1, user: 'ada', hash: hashToken('hers'), expiresAtMs, createdAtMs: 0 };
   return { ...none, version, required: true, users: [{ name: 'ada', roles: [], number: 1 }], tokens: [token] };
 }
 
@@ -59,7 +59,7 @@ t.test('a stale route does not reveal shard boundaries to a user without a grant
   const ada: Caller = {
     ...visitor('hers'),
     load: null,
-    answer: (_op, _kind, body) => void answers.push(decodeErrorResult(body).detail?.$case),
+    respond: (_op, _kind, body) => void answers.push(decodeErrorResult(body).detail?.$case),
   };
   store.kv.execute({ ...head, confVer: 9, version: 9, kind: OpKind.get, body: Buffer.from('x') }, ada);
   t.same(answers, ['permissionDenied']);

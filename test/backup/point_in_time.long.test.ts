@@ -12,7 +12,7 @@ import { must } from '../../src/base/assert.js';
 import { forEachBounded } from '../../src/client/bounded.js';
 import { connect, type Key, SkerryError } from '../../src/client/index.js';
 import { KeyCodec } from '../../src/client/kv/key_codec.js';
-import { revisionOfText } from '../../src/wire/row_codec.js';
+import { parseRevision } from '../../src/wire/row_codec.js';
 import { type Ended, ended, runSkerry, startSkerry } from '../cli/support/run_skerry.js';
 import { clusterFor, eventually, insist, metric, shardId, shardsOf, storesOf } from '../cluster/support.js';
 import { connectBackupCluster, fullBackup } from './support/backup_rig.js';
@@ -72,7 +72,7 @@ async function transfer(): Promise<void> {
     .set(source.key, must(source.value, 'a balance') - amount)
     .set(destination.key, must(destination.value, 'a balance') + amount)
     .commit();
-  if (result.ok) transfers.push({ revision: must(revisionOfText(result.revision), 'a revision'), from, to, amount });
+  if (result.ok) transfers.push({ revision: must(parseRevision(result.revision), 'a revision'), from, to, amount });
 }
 
 async function split(account: number): Promise<void> {
@@ -204,7 +204,7 @@ t.test('snapshots and the change feed are right while the cluster changes', asyn
   t.ok(transfers.length > cuts, `${transfers.length} transfers`);
   for (const { revision, balances } of snapshots) {
     t.equal(sum(balances), total, `the snapshot at ${revision}`);
-    t.same(balances, balancesAt(must(revisionOfText(revision), 'a revision')));
+    t.same(balances, balancesAt(must(parseRevision(revision), 'a revision')));
   }
   archiver.kill('SIGTERM');
   t.match(await archiverEnded, { code: 0, stderr: /archiving the changes of bank/ });

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { packEntries } from '../../src/backup/chunk.js';
 import { restoreAccess, restoreMetadata, saveAccess, saveMetadata } from '../../src/backup/saved_settings.js';
-import { hashOfToken } from '../../src/access/token.js';
+import { hashToken } from '../../src/access/token.js';
 import { backupReportPrefix } from '../../src/base/backup_report.js';
 import { Permission } from '../../src/gen/skerry/v1/access.js';
 import { ScriptedCluster } from '../placement/support/scripted_cluster.js';
@@ -45,7 +45,7 @@ t.test('users are restored with their roles and tokens, and existing users are u
   ]);
   t.same(
     rules.tokens.map(({ user, hash }) => [user, Buffer.from(hash)]),
-    [['web', hashOfToken(token)]],
+    [['web', hashToken(token)]],
     'the token that was made there counts here',
   );
   t.match(await clock.resolve(restoreAccess(other, saved)), { users: 0, tokens: 0 }, 'it can be repeated');

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { BucketCounts } from '../../src/base/bucket_counts.js';
-import { addDelays, delayAt, delayBoundsMs } from '../../src/base/delay_buckets.js';
+import { addDelays, delayAtQuantile, delayBoundsMs } from '../../src/base/delay_buckets.js';
 
 function bucketsOf(delaysMs: readonly number[]): number[] {
   const counts = new BucketCounts(delayBoundsMs);
@@ -18,10 +18,10 @@ t.test('a percentile across several stores is accurate to one bucket', async (t)
       for (const own of [first, second]) addDelays(sum, bucketsOf(own));
       const sorted = [...first, ...second].sort((a, b) => a - b);
       const exact = sorted[Math.ceil(sorted.length * fraction) - 1] ?? 0;
-      const found = delayAt(sum, fraction) ?? 0;
+      const found = delayAtQuantile(sum, fraction) ?? 0;
       return found >= exact && found <= Math.max(0.25, exact * Math.SQRT2 * 1.000_001);
     }),
   );
-  t.equal(delayAt([], 0.5), null, 'nothing was written');
-  t.equal(delayAt(bucketsOf([1e9]), 0.5), delayBoundsMs.at(-1), 'longer than any bucket');
+  t.equal(delayAtQuantile([], 0.5), null, 'nothing was written');
+  t.equal(delayAtQuantile(bucketsOf([1e9]), 0.5), delayBoundsMs.at(-1), 'longer than any bucket');
 });

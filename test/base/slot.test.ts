@@ -8,9 +8,9 @@ import {
   partitioningRange,
   rangesOverlap,
 } from '../../src/base/encoded_key.js';
-import { crc16, tokenOf } from '../../src/base/slot.js';
+import { crc16, computeHashToken } from '../../src/base/slot.js';
 
-const slotOf = (key: Buffer): number => tokenOf(key) >> 2;
+const slotOf = (key: Buffer): number => computeHashToken(key) >> 2;
 
 t.test('crc16 is CRC-16/XMODEM: the check value of the Redis Cluster specification', async (t) => {
   t.equal(crc16(Buffer.from('123456789')), 0x31c3);
@@ -31,7 +31,9 @@ t.test('slots are those that Redis Cluster gives the same keys', async (t) => {
 
 t.test('the token is the slot followed by the two remaining bits of the CRC', async (t) => {
   const keys = Array.from({ length: 1000 }, (_, i) => Buffer.from(`key-${i}`));
-  const wrong = keys.filter((key) => slotOf(key) !== (crc16(key) & 0x3fff) || (tokenOf(key) & 3) !== crc16(key) >> 14);
+  const wrong = keys.filter(
+    (key) => slotOf(key) !== (crc16(key) & 0x3fff) || (computeHashToken(key) & 3) !== crc16(key) >> 14,
+  );
   t.same(wrong.map(String), []);
 });
 

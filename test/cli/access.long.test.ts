@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import type { AuditEntry } from '../../placement/audit_log.js';
-import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
+import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { exitCodes } from '../../src/cli/command_errors.js';
 import { clusterFor } from '../cluster/support.js';
 import { type Ended, runSkerry } from './support/run_skerry.js';
@@ -15,7 +15,7 @@ t.test('the CLI alone can enable authentication and grant permissions', async (t
   const cluster = await clusterFor(t, { stores: 1, tls: true, placementFlags: ['--audit-log', log] });
   await writeCertificates({ directory: cluster.certificates, hosts: [], users: ['web'], days: 1 });
   const run = (command: string, name = 'user-admin', token = ''): Promise<Ended> => {
-    const { cert, key } = filesOf(cluster.certificates, name);
+    const { cert, key } = certificatePaths(cluster.certificates, name);
     const who = { SKERRY_TLS_CERT: cert, SKERRY_TLS_KEY: key, ...(token === '' ? {} : { SKERRY_TOKEN: token }) };
     return runSkerry(command.split(' '), { env: { ...cluster.environment, ...who } });
   };

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { tokenOf } from '../../src/base/slot.js';
+import { computeHashToken } from '../../src/base/slot.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { batchOpsMax } from '../../src/client/limits.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
@@ -117,7 +117,7 @@ t.test('scan walks the shards of a hash keyspace in slot order, page by page', a
   for await (const row of client.scan()) rows.push(row);
   t.same(new Set(rows.map((r) => r.key.toString())), new Set(keys));
   t.equal(rows.length, keys.length);
-  const slots = rows.map((r) => tokenOf(r.key) >> 2);
+  const slots = rows.map((r) => computeHashToken(r.key) >> 2);
   t.same(
     slots,
     [...slots].sort((a, b) => a - b),

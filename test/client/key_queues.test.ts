@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
-import type { KeyPlace, QueuedWrite } from '../../src/client/router/key_queues.js';
+import type { KeyNode, QueuedWrite } from '../../src/client/router/key_queues.js';
 import { KeyQueues } from '../../src/client/router/key_queues.js';
 import { must } from '../../src/base/assert.js';
 
@@ -9,11 +9,11 @@ class Write implements QueuedWrite {
   readonly moreKeys: readonly Buffer[];
   readonly holder = this;
   keyHash = -1;
-  nextKey: KeyPlace | null = null;
-  ahead: KeyPlace | null = null;
-  behind: KeyPlace | null = null;
-  moreKeyPlaces: readonly KeyPlace[] | null = null;
-  turnsMissing = 0;
+  nextKey: KeyNode | null = null;
+  previous: KeyNode | null = null;
+  following: KeyNode | null = null;
+  moreKeyNodes: readonly KeyNode[] | null = null;
+  blockedQueues = 0;
   readonly names: readonly string[];
 
   constructor(names: readonly string[]) {

@@ -1,7 +1,7 @@
 import t from 'tap';
 import type { SkerryError } from '../../src/client/errors.js';
 import {
-  inFlightOpsFirst,
+  inFlightOpsInitial,
   overloadTriesMax,
   overloadTriesPerSecond,
   serviceTargetMs,
@@ -119,7 +119,7 @@ class World {
       const following = operation instanceof WriteOperation ? operation.followingWrites : undefined;
       const followingRevisions = following?.map((_, at) => at + 2) ?? [];
       const result = { applied: true, current: null, revision: 1, failedChecks: [], findings: [], followingRevisions };
-      router.answered(operation, ResultKind.write, encodeWriteResult(result));
+      router.handleResponse(operation, ResultKind.write, encodeWriteResult(result));
     }
     this.pass();
   }
@@ -127,7 +127,7 @@ class World {
   /** Simulates one millisecond in which the store rejects all operations. */
   refuse(limit: string, retryAfterMs: number): void {
     const body = encodeErrorResult(serverIsBusy(limit, retryAfterMs));
-    for (const { router, operation } of this.flush()) router.answered(operation, ResultKind.error, body);
+    for (const { router, operation } of this.flush()) router.handleResponse(operation, ResultKind.error, body);
     this.pass();
   }
 
@@ -212,7 +212,7 @@ t.test('above the queue byte limit, a client rejects operations and names the li
   const world = new World();
   const places = Math.floor(waitingBytesMax / (waitingOpBytes + 10));
   for (let i = 0; i < places + 10_000; i++) world.write(10_000);
-  t.equal(world.count('CLIENT_OVERLOADED'), 10_000 - inFlightOpsFirst);
+  t.equal(world.count('CLIENT_OVERLOADED'), 10_000 - inFlightOpsInitial);
   t.match(world.lastError?.details, { limit: 'waitingBytesMax' });
 });
 
@@ -225,7 +225,7 @@ t.test(
       world.refuse('write_delay', 50);
       if (ms === 9_900) t.equal(world.outcomes.size, 0, 'nobody is refused while there is time');
     }
-    const triesMax = overloadTriesMax + 10 * overloadTriesPerSecond + inFlightOpsFirst;
+    const triesMax = overloadTriesMax + 10 * overloadTriesPerSecond + inFlightOpsInitial;
     t.ok(world.sent <= triesMax, `${world.sent} were sent for 30,000 operations`);
   },
 );
@@ -254,13 +254,13 @@ t.test('a possibly applied write is sent even without retry budget, to learn its
     operation.storeId = 1;
     return operation;
   };
-  load.refused(write(), { limit: 'write_delay', retryAfterMs: 1 }, 0);
-  for (let i = 0; i < overloadTriesMax; i++) load.refusedBy(1, write(), 0);
+  load.recordRejection(write(), { limit: 'write_delay', retryAfterMs: 1 }, 0);
+  for (let i = 0; i < overloadTriesMax; i++) load.checkOverload(1, write(), 0);
   const [fresh, part] = [write(), write()];
   // This simulates a part of a split batch whose first attempt got no response.
   part.maybeApplied = true;
-  t.match(load.refusedBy(1, fresh, 0), { limit: 'write_delay' });
-  t.equal(load.refusedBy(1, part, 0), null);
+  t.match(load.checkOverload(1, fresh, 0), { limit: 'write_delay' });
+  t.equal(load.checkOverload(1, part, 0), null);
 });
 
 t.test('the client waits out a transient state of a store', async (t) => {

@@ -7,7 +7,7 @@ const refusal = { limit: 'write_delay', retryAfterMs: 500 };
 /** Returns a budget after `count` attempts at time 0. */
 function triedTimes(count: number): OverloadBudget {
   const budget = new OverloadBudget(refusal, 0);
-  for (let i = 0; i < count; i++) budget.tried();
+  for (let i = 0; i < count; i++) budget.recordAttempt();
   return budget;
 }
 
@@ -18,10 +18,10 @@ t.test('a store with an exhausted budget gets no attempts', async (t) => {
 
 t.test('a success earns back a rejected attempt, up to the limit', async (t) => {
   const budget = triedTimes(overloadTriesMax + 500);
-  budget.served();
+  budget.recordServed();
   t.equal(budget.mayTry(0), true);
-  for (let i = 0; i < 3 * overloadTriesMax; i++) budget.served();
-  for (let i = 0; i < overloadTriesMax; i++) budget.tried();
+  for (let i = 0; i < 3 * overloadTriesMax; i++) budget.recordServed();
+  for (let i = 0; i < overloadTriesMax; i++) budget.recordAttempt();
   t.equal(budget.mayTry(0), false, 'no more was saved up than the bound');
 });
 
@@ -29,7 +29,7 @@ t.test('the budget refills over time, so that a store that serves nothing is tri
   const budget = triedTimes(overloadTriesMax);
   t.equal(budget.mayTry(500 / overloadTriesPerSecond), false);
   t.equal(budget.mayTry(1_000 / overloadTriesPerSecond), true);
-  budget.tried();
+  budget.recordAttempt();
   t.equal(budget.mayTry(1_000 / overloadTriesPerSecond), false);
 });
 
@@ -43,10 +43,10 @@ t.test('a store at three times its capacity gets about twice what it serves, reg
     for (let i = 0; i < 3_000 + again; i++) {
       if (!budget.mayTry(second * 1_000)) break;
       asked++;
-      budget.tried();
+      budget.recordAttempt();
       if (i % 3 === 0) {
         served++;
-        budget.served();
+        budget.recordServed();
       } else again++;
     }
   }
@@ -55,13 +55,13 @@ t.test('a store at three times its capacity gets about twice what it serves, reg
 
 t.test('each overloaded store has separate budgets for reads and writes', async (t) => {
   const budgets = new OverloadBudgets();
-  budgets.refused(1, true, refusal, 0);
-  for (let i = 0; i < overloadTriesMax; i++) budgets.find(1, true, 0)?.tried();
+  budgets.recordRejection(1, true, refusal, 0);
+  for (let i = 0; i < overloadTriesMax; i++) budgets.find(1, true, 0)?.recordAttempt();
   t.equal(budgets.find(1, true, 0)?.mayTry(0), false);
   t.same(budgets.find(1, true, 0)?.last, refusal);
   t.equal(budgets.find(1, false, 0), undefined);
   t.equal(budgets.find(2, true, 0), undefined);
-  budgets.refused(1, true, refusal, 1_000);
+  budgets.recordRejection(1, true, refusal, 1_000);
   t.not(budgets.find(1, true, overloadMemoryMs), undefined);
   t.equal(budgets.find(1, true, 1_000 + overloadMemoryMs), undefined, 'forgotten');
 });

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { SkerryClient } from '../../src/client/index.js';
-import { inFlightOpsFirst } from '../../src/client/limits.js';
+import { inFlightOpsInitial } from '../../src/client/limits.js';
 import { Partitioning, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { MockServers } from './support/mock_servers.js';
 import { failure } from './support/mock_servers.js';
@@ -52,7 +52,7 @@ t.test('operations on a leaderless shard do not block operations on healthy shar
   const sound = keyIn(cluster, 101);
   await Promise.all([client.set(lost, 'a'), client.set(sound, 'a')]);
   cluster.setLeader(100, 0);
-  const stuck = Array.from({ length: 2 * inFlightOpsFirst }, () => client.get(lost));
+  const stuck = Array.from({ length: 2 * inFlightOpsInitial }, () => client.get(lost));
   // This read is submitted behind more stuck operations than the window can hold.
   t.equal((await client.get(sound))?.toString(), 'a');
   cluster.setLeader(100, 2);

@@ -8,7 +8,7 @@ const noneGivenUp = (): void => {
 };
 
 function write(session: Session): SequencedWrite {
-  const made: SequencedWrite = { sequence: 0, partOf: [], place: null, morePlaces: null, givenUp: false };
+  const made: SequencedWrite = { sequence: 0, partOf: [], node: null, moreNodes: null, isAbandoned: false };
   session.number(made);
   return made;
 }
@@ -24,9 +24,9 @@ t.test('sequence numbers are consecutive and unique', async (t) => {
 t.test('the low watermark of a shard is its smallest outstanding sequence number, or else the next one', async (t) => {
   const session = new Session(noneGivenUp);
   const [a, b, c] = [write(session), write(session), write(session)];
-  session.placeIn(a, 10);
-  session.placeIn(b, 20);
-  session.placeIn(c, 10);
+  session.assignToShard(a, 10);
+  session.assignToShard(b, 20);
+  session.assignToShard(c, 10);
   t.equal(session.ackedBelow(10), 1);
   t.equal(session.ackedBelow(20), 2);
   t.equal(session.ackedBelow(30), 4);
@@ -38,10 +38,10 @@ t.test('the low watermark of a shard is its smallest outstanding sequence number
 t.test('a write that is waiting for a retry holds back the watermark', async (t) => {
   const session = new Session(noneGivenUp);
   const waiting = write(session);
-  session.placeIn(waiting, 10);
+  session.assignToShard(waiting, 10);
   for (let i = 0; i < 100; i++) {
     const quick = write(session);
-    session.placeIn(quick, 10);
+    session.assignToShard(quick, 10);
     session.remove(quick);
   }
   t.equal(session.ackedBelow(10), waiting.sequence);
@@ -50,15 +50,15 @@ t.test('a write that is waiting for a retry holds back the watermark', async (t)
 t.test('after a split the watermarks follow the keys', async (t) => {
   const session = new Session(noneGivenUp);
   const [left, right] = [write(session), write(session)];
-  session.placeIn(left, 10);
-  session.placeIn(right, 10);
-  const displaced = session.displace([10]);
+  session.assignToShard(left, 10);
+  session.assignToShard(right, 10);
+  const displaced = session.unassign([10]);
   t.same(
     displaced.map((w) => w.sequence),
     [1, 2],
   );
-  session.placeIn(right, 11);
-  session.placeIn(left, 10);
+  session.assignToShard(right, 11);
+  session.assignToShard(left, 10);
   t.equal(session.ackedBelow(10), 1);
   t.equal(session.ackedBelow(11), 2);
 });
@@ -66,39 +66,39 @@ t.test('after a split the watermarks follow the keys', async (t) => {
 t.test('a write with an unknown shard is reassigned on every range change', async (t) => {
   const session = new Session(noneGivenUp);
   const homeless = write(session);
-  session.placeAmong(homeless, [null]);
+  session.assignToShards(homeless, [null]);
   t.equal(session.ackedBelow(10), 2, 'it holds no known shard back');
-  t.same(session.displace([]), [homeless]);
-  session.placeIn(homeless, 10);
-  t.same(session.displace([]), []);
+  t.same(session.unassign([]), [homeless]);
+  session.assignToShard(homeless, 10);
+  t.same(session.unassign([]), []);
   t.equal(session.ackedBelow(10), 1);
 });
 
 t.test('a write with keys in several shards holds each of them back', async (t) => {
   const session = new Session(noneGivenUp);
   const wide = write(session);
-  session.placeAmong(wide, [10, 20, 10, null]);
+  session.assignToShards(wide, [10, 20, 10, null]);
   write(session);
   t.same([session.ackedBelow(10), session.ackedBelow(20), session.ackedBelow(30)], [1, 1, 3]);
   session.remove(wide);
   t.same([session.ackedBelow(10), session.ackedBelow(20)], [3, 3]);
-  t.same(session.displace([]), []);
+  t.same(session.unassign([]), []);
 });
 
 t.test('an abandoned write finishes once the watermark of its current shard has passed it', async (t) => {
   const over: number[] = [];
   const session = new Session(({ sequence }) => over.push(sequence));
   const [first, second, third, other] = [write(session), write(session), write(session), write(session)];
-  for (const one of [first, second, third]) session.placeIn(one, 10);
-  session.placeIn(other, 20);
-  session.giveUp(other);
+  for (const one of [first, second, third]) session.assignToShard(one, 10);
+  session.assignToShard(other, 20);
+  session.abandon(other);
   t.same(over, [4], 'nothing older holds its shard back');
-  session.giveUp(second);
-  session.giveUp(third);
+  session.abandon(second);
+  session.abandon(third);
   t.same([over, session.ackedBelow(10)], [[4], 1]);
   // The shard splits. The first two writes are on the left, and the third is on the right, where nothing
   // blocks it.
-  for (const one of session.displace([10])) session.placeAmong(one, [one === third ? 11 : 10]);
+  for (const one of session.unassign([10])) session.assignToShards(one, [one === third ? 11 : 10]);
   t.same(over, [4, 3]);
   session.remove(first);
   t.same([over, session.ackedBelow(10)], [[4, 3, 2], 5]);
@@ -108,13 +108,13 @@ t.test('a part holds the watermark at the sequence number of its original, until
   const over: number[] = [];
   const session = new Session(({ sequence }) => over.push(sequence));
   const [whole, between, part] = [write(session), write(session), write(session)];
-  session.placeAmong(whole, [10, 20]);
+  session.assignToShards(whole, [10, 20]);
   part.partOf = [whole.sequence];
-  session.placeIn(part, 10);
-  session.placeIn(between, 10);
+  session.assignToShard(part, 10);
+  session.assignToShard(between, 10);
   session.remove(whole);
   t.same([session.ackedBelow(10), session.ackedBelow(20)], [1, 4]);
-  session.giveUp(part);
+  session.abandon(part);
   t.same([over, session.ackedBelow(10)], [[], 2], 'it can still take effect');
   session.remove(between);
   t.same([over, session.ackedBelow(10)], [[3], 4]);
@@ -124,10 +124,10 @@ t.test('a write holds back the watermark throughout its reassignment', async (t)
   const over: number[] = [];
   const session = new Session(({ sequence }) => over.push(sequence));
   const [first, second] = [write(session), write(session)];
-  for (const one of [first, second]) session.placeIn(one, 10);
-  session.giveUp(second);
-  session.placeIn(first, 10);
-  session.placeAmong(first, [10]);
+  for (const one of [first, second]) session.assignToShard(one, 10);
+  session.abandon(second);
+  session.assignToShard(first, 10);
+  session.assignToShards(first, [10]);
   t.same(over, []);
   session.remove(first);
   t.same(over, [2]);
@@ -152,10 +152,10 @@ t.test('watermarks match a reference model for any sequence of operations', asyn
         if (kind === 'begin') {
           const begun = write(session);
           next++;
-          session.placeIn(begun, shard);
+          session.assignToShard(begun, shard);
           model.set(begun, shard);
         } else if (one !== undefined && kind === 'move') {
-          session.placeIn(one, shard);
+          session.assignToShard(one, shard);
           model.set(one, shard);
         } else if (one !== undefined) {
           session.remove(one);

@@ -103,9 +103,9 @@ t.test('only a newer term replaces a known leader', async (t) => {
   t.equal(cache.applyLeader(1, 3, 5), false, 'older term');
   t.equal(cache.applyLeader(1, 3, 6), false, 'one term has one leader');
   t.equal(cache.byId(1)?.leaderStoreId, 2);
-  cache.denyLeader(1, 3);
+  cache.invalidateLeader(1, 3);
   t.equal(cache.byId(1)?.leaderStoreId, 2, 'only the one that is thought to lead can deny it');
-  cache.denyLeader(1, 2);
+  cache.invalidateLeader(1, 2);
   t.equal(cache.byId(1)?.leaderStoreId, 0);
   t.equal(cache.applyLeader(1, 3, 6), true, 'what is not known may be filled in at the same term');
   t.equal(cache.applyLeader(1, 9, 8), false, 'a store without a replica cannot lead');

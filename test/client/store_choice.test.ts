@@ -92,7 +92,7 @@ t.test('a lost store is redialed immediately, and then with backoff until it res
   stores.lost(1, longMs);
   t.equal(dialsWithin(longMs, reconnectMaxMs), 0, 'it had not answered');
   stores.connected(1);
-  stores.answered(1);
+  stores.recordResponse(1);
   stores.lost(1, 2 * longMs);
   t.equal(dialsWithin(2 * longMs, 1), 1);
   t.end();

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { answerRateIntervalMs, serviceSamplesMin, serviceWindowMs } from '../../src/client/limits.js';
+import { responseRateIntervalMs, serviceSamplesMin, serviceWindowMs } from '../../src/client/limits.js';
 import { ServiceTime } from '../../src/client/load/service_time.js';
 import { WaitingTime } from '../../src/client/load/waiting_time.js';
 
@@ -7,7 +7,7 @@ import { WaitingTime } from '../../src/client/load/waiting_time.js';
 function steady(untilMs: number): WaitingTime {
   const time = new WaitingTime();
   time.begin(0);
-  for (let nowMs = 0; nowMs <= untilMs; nowMs++) time.answered(nowMs);
+  for (let nowMs = 0; nowMs <= untilMs; nowMs++) time.recordResponse(nowMs);
   return time;
 }
 
@@ -16,9 +16,9 @@ t.test('the expected wait is the number of responses ahead divided by the respon
 });
 
 t.test('there is no estimate for a burst until an interval has passed', async (t) => {
-  const time = steady(answerRateIntervalMs - 1);
-  t.equal(time.expectedMs(60_000, answerRateIntervalMs - 1), 0);
-  t.ok(time.expectedMs(60_000, answerRateIntervalMs) > 0);
+  const time = steady(responseRateIntervalMs - 1);
+  t.equal(time.expectedMs(60_000, responseRateIntervalMs - 1), 0);
+  t.ok(time.expectedMs(60_000, responseRateIntervalMs) > 0);
 });
 
 t.test('a stalled queue is detected without any response', async (t) => {
@@ -30,7 +30,7 @@ t.test('a stalled queue is detected without any response', async (t) => {
 t.test('responses while the queue is empty are ignored, because they measure demand and not capacity', async (t) => {
   const time = steady(2_000);
   time.end(2_001);
-  time.answered(2_300);
+  time.recordResponse(2_300);
   time.begin(2_400);
   t.ok(time.expectedMs(700, 2_400) < 750);
 });
@@ -39,10 +39,10 @@ t.test('the first measurement starts at the first response, so a busy event loop
   const time = new WaitingTime();
   time.begin(0);
   t.equal(time.expectedMs(10_000, 60_000), 0, 'no answer could be read yet');
-  time.answered(60_000);
-  t.equal(time.expectedMs(10_000, 60_000 + answerRateIntervalMs), 0, 'nor does the first one say how fast');
-  for (let n = 0; n < 50; n++) time.answered(60_000 + answerRateIntervalMs - 1);
-  t.equal(time.expectedMs(10_000, 60_000 + answerRateIntervalMs), (10_000 / 50) * answerRateIntervalMs);
+  time.recordResponse(60_000);
+  t.equal(time.expectedMs(10_000, 60_000 + responseRateIntervalMs), 0, 'nor does the first one say how fast');
+  for (let n = 0; n < 50; n++) time.recordResponse(60_000 + responseRateIntervalMs - 1);
+  t.equal(time.expectedMs(10_000, 60_000 + responseRateIntervalMs), (10_000 / 50) * responseRateIntervalMs);
 });
 
 t.test('the rate is discarded after the load has ended', async (t) => {

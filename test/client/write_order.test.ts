@@ -199,21 +199,21 @@ class World {
     const dice = this.#hasWeather ? prng.int(0, 99) : 0;
     if (dice < 50) {
       const result = this.#apply(attempt);
-      if (Buffer.isBuffer(result)) router.answered(operation, ResultKind.write, result);
-      else router.answered(operation, ResultKind.error, encodeErrorResult(result));
+      if (Buffer.isBuffer(result)) router.handleResponse(operation, ResultKind.write, result);
+      else router.handleResponse(operation, ResultKind.error, encodeErrorResult(result));
     } else if (dice < 60) {
-      router.answered(operation, ResultKind.error, encodeErrorResult(serverIsBusy('x', prng.int(1, 40))));
+      router.handleResponse(operation, ResultKind.error, encodeErrorResult(serverIsBusy('x', prng.int(1, 40))));
     } else if (dice < 70) {
       const storeId = prng.int(0, 3);
       const refusal = notLeader(shardId, { replicaId: storeId, storeId }, prng.int(1, 20));
-      router.answered(operation, ResultKind.error, encodeErrorResult(refusal));
+      router.handleResponse(operation, ResultKind.error, encodeErrorResult(refusal));
     } else {
       // The response is lost, or the attempt is delayed or dropped.
       const fate = prng.int(0, 2);
       if (fate === 0) this.#apply(attempt);
       if (fate === 1) this.#network.push(attempt);
-      if (prng.chance(0.5)) router.failed(operation, 'connectionLost', 'lost');
-      else router.answered(operation, ResultKind.error, encodeErrorResult(undetermined(shardId, prng.int(0, 3))));
+      if (prng.chance(0.5)) router.handleFailure(operation, 'connectionLost', 'lost');
+      else router.handleResponse(operation, ResultKind.error, encodeErrorResult(undetermined(shardId, prng.int(0, 3))));
     }
   }
 

@@ -24,10 +24,10 @@ async function start(t: Test): Promise<{ world: SimWorld; client: SkerryClient; 
 await t.test('10,000 concurrent sets are all applied, in order, in few Raft entries', async (t) => {
   const { world, client, shardId } = await start(t);
   const machine = must(world.leaderOf(shardId).store?.replicas.machine(shardId), 'the shard');
-  const before = { index: machine.applied.index, writes: machine.writesTaken };
+  const before = { index: machine.applied.index, writes: machine.writeCount };
   const revisions = await world.resolve(sets(client, 10_000));
   t.ok(isAscending(revisions));
-  t.equal(machine.writesTaken - before.writes, 10_000);
+  t.equal(machine.writeCount - before.writes, 10_000);
   t.ok(machine.applied.index - before.index <= 20, `${machine.applied.index - before.index} entries`);
   t.match(await world.resolve(client.getEntry('key')), { value: Buffer.from('9999'), revision: revisions.at(-1) });
 });

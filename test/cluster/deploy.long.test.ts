@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
 import { parse } from 'yaml';
-import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
+import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { eventually } from './support.js';
@@ -140,10 +140,10 @@ t.test('the systemd units run the sample configurations with TLS', { skip: elsew
       }),
     );
   }
-  const { cert, key } = filesOf(certificates, 'user-admin');
+  const { cert, key } = certificatePaths(certificates, 'user-admin');
   await use(t, {
     SKERRY_PLACEMENT: addresses.map((address) => `${address}:4000`).join(','),
-    SKERRY_TLS_CA: filesOf(certificates, 'ca').cert,
+    SKERRY_TLS_CA: certificatePaths(certificates, 'ca').cert,
     SKERRY_TLS_CERT: cert,
     SKERRY_TLS_KEY: key,
   });

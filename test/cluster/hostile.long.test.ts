@@ -9,7 +9,7 @@ import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { Prng } from '../../src/base/prng.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { TlsFiles } from '../../src/tls/tls_files.js';
-import { encodeFrameHead, encodePreamble } from '../../src/transport/frames/frame_format.js';
+import { encodeFrameHeader, encodePreamble } from '../../src/transport/frames/frame_format.js';
 import { parseHostPort } from '../../src/transport/port/host_port.js';
 import { encodeBatchRequest } from '../../src/wire/index.js';
 import { Mutator } from '../fuzz/mutator.js';
@@ -56,7 +56,7 @@ const http2 = Buffer.concat([
   Buffer.from('828684410861626364', 'hex'),
 ]);
 const ask = encodeBatchRequest(1, 1, []);
-const frames = Buffer.concat([encodePreamble('client'), encodeFrameHead('data', ask.length), ask]);
+const frames = Buffer.concat([encodePreamble('client'), encodeFrameHeader('data', ask.length), ask]);
 const request = Buffer.from('GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n');
 
 const prng = new Prng(1);
@@ -83,7 +83,7 @@ const attacks: Readonly<Record<string, { readonly times: number; readonly run: (
     times: 10,
     run: (address) => {
       const socket = dialAs(address);
-      socket.write(Buffer.concat([encodePreamble('client'), encodeFrameHead('data', frameBytesMax)]));
+      socket.write(Buffer.concat([encodePreamble('client'), encodeFrameHeader('data', frameBytesMax)]));
       const part = Buffer.alloc(1024 * 1024);
       for (let sent = part.length; sent < frameBytesMax; sent += part.length) socket.write(part);
       // Wait until everything but the last part has been sent, or the server has closed the connection.

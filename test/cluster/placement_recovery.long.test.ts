@@ -8,7 +8,7 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { MemberRole } from '../../src/gen/skerry/v1/members.js';
 import { PlacementRecoveryService } from '../../src/gen/skerry/v1/placement_recovery.js';
-import { filesOf } from '../../src/local_cluster/certificates.js';
+import { certificatePaths } from '../../src/local_cluster/certificates.js';
 import { ServerProcess } from '../../src/local_cluster/server_process.js';
 import { dialGrpc } from '../../src/rpc/grpc_channel.js';
 import { TlsDialler } from '../../src/tls/tls_dialler.js';
@@ -22,7 +22,7 @@ t.setTimeout(900_000);
 const manual = readFileSync(join(packageRoot, 'docs/disaster_recovery.md'), 'utf8');
 const cluster = await clusterFor(t, { tls: true, placements: 3, stores: 4 });
 const { dataDir, certificates, placementAddresses: addresses } = cluster;
-const ca = filesOf(certificates, 'ca').cert;
+const ca = certificatePaths(certificates, 'ca').cert;
 const asUser = { ...cluster.connection, keyspace: 'orders' };
 const seed = must(cluster.stores[0], 'a store').address;
 const directory = (n: number): string => join(dataDir, `placement-${n}`);
@@ -32,7 +32,7 @@ const configFile = (n: number): string => join(dataDir, `placement-${n}.yaml`);
 async function configure(n: number, joinAt?: string): Promise<void> {
   const members = Object.fromEntries(addresses.map((address, at) => [at + 1, address]));
   const role = joinAt === undefined ? { member_id: n, members } : { join: [joinAt], address: addresses[n - 1] };
-  const config = { ...role, data_dir: directory(n), tls: { ca, ...filesOf(certificates, 'placement') } };
+  const config = { ...role, data_dir: directory(n), tls: { ca, ...certificatePaths(certificates, 'placement') } };
   await writeFile(configFile(n), JSON.stringify(config));
 }
 
@@ -203,7 +203,7 @@ t.test('placement is recovered under load after the loss of two members, and the
 t.test('the stores serve a recovery only to a placement certificate', async (t) => {
   const runtime = nodeRuntime();
   for (const name of ['user-admin', 'store']) {
-    const files = new TlsFiles({ ca, ...filesOf(certificates, name) }, runtime, () => undefined);
+    const files = new TlsFiles({ ca, ...certificatePaths(certificates, name) }, runtime, () => undefined);
     const channel = dialGrpc(runtime, new TlsDialler(files, 'any'))(seed);
     t.teardown(() => channel.close());
     const limits = { timeoutMs: 60_000 };

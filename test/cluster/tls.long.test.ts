@@ -3,7 +3,12 @@ import { appendFile, cp, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { filesOf, loopbackNames, revokedIn, writeCertificates } from '../../src/local_cluster/certificates.js';
+import {
+  certificatePaths,
+  loopbackNames,
+  revokedPath,
+  writeCertificates,
+} from '../../src/local_cluster/certificates.js';
 import { type ClientTls, SkerryClient, SkerryError } from '../../src/client/index.js';
 import { MembersService } from '../../src/gen/skerry/v1/members.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
@@ -20,8 +25,8 @@ const runtime = nodeRuntime();
 const cluster = await clusterFor(t, { tls: true });
 await cluster.createKeyspace('default');
 const { certificates } = cluster;
-const ca = filesOf(certificates, 'ca').cert;
-const admin: TlsSources = { ca, ...filesOf(certificates, 'user-admin') };
+const ca = certificatePaths(certificates, 'ca').cert;
+const admin: TlsSources = { ca, ...certificatePaths(certificates, 'user-admin') };
 
 /** Certificates from another CA. Key generation is slow, so the existing keys are reused. */
 const strange = join(cluster.dataDir, 'strange');
@@ -45,7 +50,7 @@ function opensslHears(address: string, input: Buffer, options: readonly string[]
 
 const openssl = spawnSync('openssl', ['version']).status === 0 ? false : 'NOT TESTED: there is no openssl here';
 t.test('every port sends openssl s_client a rejection and nothing else', { skip: openssl }, async (t) => {
-  const { cert, key } = filesOf(strange, 'store');
+  const { cert, key } = certificatePaths(strange, 'store');
   const refused: [string, readonly string[], RegExp][] = [
     ['no certificate', [], /^SKERRY[^]{7}this server requires a client certificate: connect with `cert` and `key`$/],
     ['another authority', ['-cert', cert, '-key', key], /^SKERRY[^]{7}this server does not accept the certificate/],
@@ -117,7 +122,7 @@ async function refusalOf(tls: ClientTls): Promise<string | null> {
 
 t.test('revoking a key rejects that user and closes its open connections, without affecting other users', async (t) => {
   await writeCertificates({ directory: certificates, hosts: [], users: ['ada'], days: 1 });
-  const ada: TlsSources = { ca, ...filesOf(certificates, 'user-ada') };
+  const ada: TlsSources = { ca, ...certificatePaths(certificates, 'user-ada') };
   const [thief, other] = await Promise.all(
     [ada, admin].map((tls) => SkerryClient.connect({ placement: cluster.placement, tls, timeoutMs: 1_000 })),
   );
@@ -125,7 +130,7 @@ t.test('revoking a key rejects that user and closes its open connections, withou
     t.teardown(() => client?.close());
     t.ok(await client?.set('key/leaked', 'x'));
   }
-  await appendFile(revokedIn(certificates), await readFile(filesOf(certificates, 'user-ada').cert));
+  await appendFile(revokedPath(certificates), await readFile(certificatePaths(certificates, 'user-ada').cert));
   await eventually('the open connection is of no use', async () => {
     const outcome = await thief?.get('key/leaked').catch((error: unknown) => error);
     return outcome instanceof SkerryError ? true : null;
@@ -137,18 +142,20 @@ t.test('revoking a key rejects that user and closes its open connections, withou
 t.test('the CA and all certificates are rotated under load, and no operation fails', async (t) => {
   const before = join(cluster.dataDir, 'before');
   await cp(certificates, before, { recursive: true });
-  const old: TlsSources = { ca, ...filesOf(before, 'user-admin') };
-  const fresh: TlsSources = { ca, ...filesOf(strange, 'user-admin') };
+  const old: TlsSources = { ca, ...certificatePaths(before, 'user-admin') };
+  const fresh: TlsSources = { ca, ...certificatePaths(strange, 'user-admin') };
   const client = await SkerryClient.connect({ ...cluster.connection, timeoutMs: 60_000 });
   t.teardown(() => client.close());
   const load = keepBusy(client);
   t.match(await refusalOf(fresh), /this server does not accept the certificate/);
-  const authorities = await Promise.all([before, strange].map((of) => readFile(filesOf(of, 'ca').cert, 'utf8')));
+  const authorities = await Promise.all(
+    [before, strange].map((of) => readFile(certificatePaths(of, 'ca').cert, 'utf8')),
+  );
   await writeFile(ca, authorities.join(''));
   await eventually('the new authority counts', async () => ((await refusalOf(fresh)) === null ? true : null));
   t.equal(await refusalOf(old), null, 'both authorities count');
   for (const name of ['store', 'placement', 'user-admin']) {
-    await cp(filesOf(strange, name).cert, filesOf(certificates, name).cert);
+    await cp(certificatePaths(strange, name).cert, certificatePaths(certificates, name).cert);
   }
   await writeFile(ca, authorities[1] ?? '');
   // For up to a second the servers still have their old certificates, which this client does not accept.

@@ -5,7 +5,7 @@ import t from 'tap';
 import { Prng } from '../../src/base/prng.js';
 import { dataKey, redoKey } from '../../src/engine/keys.js';
 import { loadBinding } from '../../src/engine/rocksdb/load_binding.js';
-import { called, openDatabase } from '../../src/engine/rocksdb/rocksdb_binding.js';
+import { callAsync, openDatabase } from '../../src/engine/rocksdb/rocksdb_binding.js';
 import { openEngineCopy } from '../../src/salvage/engine_copy.js';
 import { decodeFormat1Session } from '../../src/salvage/format1/codec.js';
 import { Format1Sessions } from '../../src/salvage/format1/sessions.js';
@@ -120,7 +120,7 @@ t.test('a range delete that a crash interrupted is completed', async (t) => {
   const record = ['02000000', '02', '01000000', '01000000', '6163', '00', '01000000', '01000000', '6432'];
   binding.batch_put(batch, redoKey, Buffer.from(record.join(''), 'hex'), null);
   binding.batch_write(db, batch, { sync: true });
-  await called((done) => binding.db_close(db, done));
+  await callAsync((done) => binding.db_close(db, done));
   const source = {
     kind: 'store',
     path,

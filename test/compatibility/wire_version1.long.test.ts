@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { Client, credentials } from '@grpc/grpc-js';
 import t from 'tap';
-import { ownerOf } from '../../src/access/session_owner.js';
+import { ownerTag } from '../../src/access/session_owner.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
@@ -100,7 +100,7 @@ t.test('programs of 45cd09f work with the current servers', requiresRelease('45c
     t.teardown(() => admin.close());
     for (let i = 0; i < 2; i++) {
       const request = { clusterId: admin.clusterId, count: 1, session: false };
-      t.equal(ownerOf((await call(PlacementService.allocateIds, request)).firstId), 0);
+      t.equal(ownerTag((await call(PlacementService.allocateIds, request)).firstId), 0);
     }
     // eslint-disable-next-line @typescript-eslint/no-deprecated -- this tests the deprecated call
     const { stores } = await call(PlacementService.listStoreAddresses, { clusterId });

@@ -3,8 +3,8 @@ import t from 'tap';
 import { ConfigError } from '../../src/base/config_schema.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
-import { isLoopback, requireName, securityProblems, tlsOfServer } from '../../src/config/tls_settings.js';
+import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
+import { isLoopback, requireName, securityProblems, loadServerTls } from '../../src/config/tls_settings.js';
 
 const without = { requireCertificate: true, minVersion: '1.3' as const };
 const files = { cert: 'c', key: 'k', ca: 'a' };
@@ -29,8 +29,8 @@ t.test('incomplete TLS settings are rejected for any address', async (t) => {
 t.test('a server does not start with a certificate that its peers would reject', async (t) => {
   const directory = t.testdir();
   await writeCertificates({ directory, hosts: ['127.0.0.1', '*.stores.example.net'], users: [], days: 1 });
-  const tls = { ...without, ...filesOf(directory, 'store'), ca: join(directory, 'ca.pem') };
-  const ours = tlsOfServer({ tls, insecure: false }, 'store', nodeRuntime(), silentLogger);
+  const tls = { ...without, ...certificatePaths(directory, 'store'), ca: join(directory, 'ca.pem') };
+  const ours = loadServerTls({ tls, insecure: false }, 'store', nodeRuntime(), silentLogger);
   for (const address of ['127.0.0.1:4100', 'a.stores.example.net:4100']) requireName(ours, address);
   for (const address of ['127.0.0.2:4100', 'stores.example.net:4100']) {
     t.throws(() => requireName(ours, address), ConfigError, address);

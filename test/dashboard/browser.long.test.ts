@@ -3,7 +3,7 @@ import { get, type RequestOptions } from 'node:https';
 import type { Locator, Page } from 'playwright-core';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { filesOf } from '../../src/local_cluster/certificates.js';
+import { certificatePaths } from '../../src/local_cluster/certificates.js';
 import { AdminClient, SkerryClient } from '../../src/client/index.js';
 import { clusterFor } from '../cluster/support.js';
 import { findBrowser, startBrowser } from './support/browser.js';
@@ -140,8 +140,8 @@ function figure(page: Page, name: string): Locator {
 
 t.test('with TLS, requires a certificate, or a token once authentication is enabled', async (t) => {
   const cluster = await clusterFor(t, { tls: true, stores: 1 });
-  const ca = readFileSync(filesOf(cluster.certificates, 'ca').cert);
-  const { cert, key } = filesOf(cluster.certificates, 'user-admin');
+  const ca = readFileSync(certificatePaths(cluster.certificates, 'ca').cert);
+  const { cert, key } = certificatePaths(cluster.certificates, 'user-admin');
   const ask = (own: RequestOptions, path = 'api/overview'): Promise<number | undefined> =>
     new Promise((resolve, reject) => {
       const request = get(`${cluster.dashboard}${path}`, { ca, ...own, agent: false });

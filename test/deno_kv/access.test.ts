@@ -1,6 +1,6 @@
 import t from 'tap';
-import { Rights } from '../../src/access/rights.js';
-import { hashOfToken } from '../../src/access/token.js';
+import { Permissions } from '../../src/access/permissions.js';
+import { hashToken } from '../../src/access/token.js';
 import { unauthenticated } from '../../src/base/wire_errors.js';
 import { encodeKey } from '../../src/deno_kv/kv/key_codec.js';
 import { Permission } from '../../src/gen/skerry/v1/access.js';
@@ -9,8 +9,11 @@ import { denoKvFor } from './support.js';
 
 /** An access token identifies a user, whose grants are checked for each key. */
 const grant = (permission: Permission, ...key: string[]) => ({ permission, keyspaceId: 0, prefix: encodeKey(key) });
-const reader = new Rights({ name: 'rea', number: 1 }, [grant(Permission.READ)]);
-const owner = new Rights({ name: 'owen', number: 2 }, [grant(Permission.READ, 'own'), grant(Permission.WRITE, 'own')]);
+const reader = new Permissions({ name: 'rea', number: 1 }, [grant(Permission.READ)]);
+const owner = new Permissions({ name: 'owen', number: 2 }, [
+  grant(Permission.READ, 'own'),
+  grant(Permission.WRITE, 'own'),
+]);
 const users = new Map([
   ['reader', reader],
   ['owner', owner],
@@ -18,8 +21,8 @@ const users = new Map([
 
 const { connect, url } = await denoKvFor(t, {
   admit: ({ tokenHash }) => {
-    const found = [...users].find(([token]) => tokenHash?.equals(hashOfToken(token)));
-    return found === undefined ? { error: unauthenticated('TOKEN_UNKNOWN') } : { rights: found[1] };
+    const found = [...users].find(([token]) => tokenHash?.equals(hashToken(token)));
+    return found === undefined ? { error: unauthenticated('TOKEN_UNKNOWN') } : { permissions: found[1] };
   },
 });
 

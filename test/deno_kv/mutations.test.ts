@@ -1,22 +1,22 @@
 import t from 'tap';
 import { codecs } from '../../src/client/index.js';
-import { changed, type DenoRow, type SumBounds } from '../../src/deno_kv/data/mutations.js';
-import { numberOf, storedNumber, type StoredValue } from '../../src/deno_kv/data/values.js';
+import { applyMutation, type DenoRow, type SumBounds } from '../../src/deno_kv/data/mutations.js';
+import { decodeU64, encodeU64, type StoredValue } from '../../src/deno_kv/data/values.js';
 
 /** Newer versions of Deno also sum numbers and bigints, with optional bounds. */
 const v8 = (value: unknown): StoredValue => ({ tag: codecs.v8.tag, value: Buffer.from(codecs.v8.encode(value)) });
 const key = Buffer.from('k');
 
 function sum(present: StoredValue, by: unknown, bounds: SumBounds | null = null): unknown {
-  const row = changed({ ...present, expiresAtMs: 7 }, { type: 'sum', key, value: v8(by), bounds }) as DenoRow;
+  const row = applyMutation({ ...present, expiresAtMs: 7 }, { type: 'sum', key, value: v8(by), bounds }) as DenoRow;
   t.equal(row.expiresAtMs, 7, 'an entry keeps its expiry');
-  return numberOf(row) ?? codecs.v8.decode(row.value);
+  return decodeU64(row) ?? codecs.v8.decode(row.value);
 }
 
 t.test('numbers and bigints can be added only to a matching type', async (t) => {
   t.equal(sum(v8(1.5), 2), 3.5);
   t.equal(sum(v8(2n ** 70n), -1n), 2n ** 70n - 1n);
-  t.equal(sum(storedNumber(5n), 2n), 7n, 'a bigint may be added to a KvU64');
+  t.equal(sum(encodeU64(5n), 2n), 7n, 'a bigint may be added to a KvU64');
   t.throws(() => sum(v8(1), 2n), /Cannot sum Number with BigInt/);
   t.throws(() => sum(v8('1'), 2), /unsupported value type/);
 });

@@ -1,7 +1,7 @@
 import { serialize, deserialize } from 'node:v8';
 import { type Kv, makeRemoteService } from '@deno/kv';
 import type { Test } from 'tap';
-import { everybody } from '../../src/access/authenticator.js';
+import { unrestricted } from '../../src/access/authenticator.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { DenoKvServer, type DenoKvServerOptions } from '../../src/deno_kv/index.js';
@@ -22,7 +22,7 @@ export async function denoKvFor(t: Test, options: Partial<DenoKvServerOptions> =
     address: '127.0.0.1:0',
     tls: null,
     cluster: { ...connection, keyspace: 'deno' },
-    admit: () => everybody,
+    admit: () => unrestricted,
     runtime: connection.runtime ?? nodeRuntime(),
     logger: silentLogger,
     ...options,

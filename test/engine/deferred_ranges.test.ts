@@ -62,7 +62,7 @@ for (const seed of [1, 2, 3]) {
       } else if (choice < 15) {
         const write = (): RowWrite => [randomKey(), prng.int(0, 9) === 0 ? null : bytes(String(round))];
         const writes = Array.from({ length: prng.int(1, 3) }, write);
-        deferred.makeRoom(writes);
+        deferred.prepareForWrites(writes);
         model.commit(writes);
         stored.commit(writes);
       } else if (choice < 19) deferred.step();

@@ -2,14 +2,14 @@ import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { basename, join } from 'node:path';
 import t from 'tap';
-import { markDamaged, rebuildIfDamaged } from '../../src/engine/rocksdb/rebuild.js';
+import { markCorrupt, rebuildIfCorrupt } from '../../src/engine/rocksdb/rebuild.js';
 import { openDatabase } from '../../src/engine/rocksdb/rocksdb_binding.js';
 import { loadTestedBinding } from './tested_binding.js';
 
 t.test('the record of lost rows, and its name, are synced before the new database replaces the old one', async (t) => {
   const path = join(t.testdir({ engine: { LOST: '61\n62' } }), 'engine');
   const { binding } = await loadTestedBinding();
-  markDamaged(path);
+  markCorrupt(path);
   const { openSync, fsyncSync, renameSync } = fs;
   const names = new Map<number, string>();
   const events: string[] = [];
@@ -31,6 +31,6 @@ t.test('the record of lost rows, and its name, are synced before the new databas
     Object.assign(fs, { openSync, fsyncSync, renameSync });
     syncBuiltinESMExports();
   });
-  await rebuildIfDamaged(binding, path, (at) => openDatabase(binding, { path: at }));
+  await rebuildIfCorrupt(binding, path, (at) => openDatabase(binding, { path: at }));
   t.same(events.slice(0, 3), ['sync LOST', 'sync engine.new', 'rename engine']);
 });

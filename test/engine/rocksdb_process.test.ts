@@ -8,7 +8,7 @@ import { Prng } from '../../src/base/prng.js';
 import { openDatabase, type RocksdbBinding } from '../../src/engine/rocksdb/rocksdb_binding.js';
 import { type Engine, EngineError, isCorruptionError, type RangePage } from '../../src/engine/engine.js';
 import { engineKeyBytesMax } from '../../src/engine/limits.js';
-import { forgetLostRows, readLostRows, markDamaged, rebuildIfDamaged } from '../../src/engine/rocksdb/rebuild.js';
+import { forgetLostRows, readLostRows, markCorrupt, rebuildIfCorrupt } from '../../src/engine/rocksdb/rebuild.js';
 import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
 import { exited, linesOf, start } from './child_support.js';
 import { loadTestedBinding, testedBinding } from './tested_binding.js';
@@ -130,7 +130,7 @@ void t.test('a corrupt table file fails the affected reads, and a restart salvag
     await engine.close();
     const { binding } = await loadTestedBinding();
     const unwanted = (): Promise<never> => Promise.reject(new Error('nothing is copied where there is no room'));
-    await rebuildIfDamaged(binding, path, unwanted, () => content.length - 1);
+    await rebuildIfCorrupt(binding, path, unwanted, () => content.length - 1);
 
     engine = await open(path);
     const { rows } = await engine.scan(all);
@@ -256,7 +256,7 @@ void t.test('a rebuild loses no rows if the corruption does not recur on a secon
     for (const key of ['a', 'b', 'c', 'd']) batch.put(Buffer.from(key), Buffer.from('v'));
     await engine.write(batch);
     await engine.close();
-    markDamaged(path);
+    markCorrupt(path);
     const { binding } = await loadTestedBinding();
     let steps = 0;
     const damagedOnce: RocksdbBinding = {
@@ -267,7 +267,7 @@ void t.test('a rebuild loses no rows if the corruption does not recur on a secon
       },
     };
     const settings = { cacheBytes: 1 << 20, writeBufferBytes: 1 << 20, compression: false, backgroundJobs: 1 };
-    await rebuildIfDamaged(damagedOnce, path, (at) => openDatabase(binding, { ...settings, path: at }));
+    await rebuildIfCorrupt(damagedOnce, path, (at) => openDatabase(binding, { ...settings, path: at }));
     t.equal(readLostRows(path), null);
     const rebuilt = await open(path);
     const all = {

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { Prng } from '../../src/base/prng.js';
-import { sizeBucketsMax, sizeRecheckKeys, sizeRecheckQuestionsMax } from '../../src/engine/limits.js';
+import { sizeBucketsMax, sizeRecheckKeys, sizeRecheckEstimatesMax } from '../../src/engine/limits.js';
 import { type CountedSlice, SizeMap } from '../../src/engine/size_map.js';
 import { SortedMap } from '../../src/engine/memory/memory_engine.js';
 
@@ -201,7 +201,7 @@ void t.test('an emptied small range is estimated as empty, whichever writes were
       others(6);
       if (prng.int(0, 30) === 0) ask();
     }
-    for (let i = 0; i < 2 * sizeRecheckQuestionsMax; i++) ask();
+    for (let i = 0; i < 2 * sizeRecheckEstimatesMax; i++) ask();
     const { counted } = rows;
     if (ask() !== 0) wrong.push(`seed ${seed}: ${ask()} keys`);
     t.equal(rows.counted, counted, 'it is not counted any more');

@@ -9,7 +9,7 @@ import { ValueCodec } from '../../src/client/kv/value_codec.js';
 import { parsePolicy } from '../../src/config/placement_policy.js';
 import { TlsFiles } from '../../src/tls/tls_files.js';
 import { isWildcard, parseHostPort } from '../../src/transport/port/host_port.js';
-import { revisionOfText } from '../../src/wire/row_codec.js';
+import { parseRevision } from '../../src/wire/row_codec.js';
 import { cronProblem } from '../../placement/clock/cron.js';
 import { placementConfigProblems, placementConfigSchema } from '../../placement/placement_config.js';
 import { storeConfigProblems, storeConfigSchema } from '../../store/store_config.js';
@@ -74,7 +74,7 @@ export const textDecoders: readonly Decoder[] = [
   textDecoder('identity', ['DNS:a, URI:skerry://user/ada', 'URI:skerry://store, IP Address:127.0.0.1'], parseIdentity),
   textDecoder('token', ['Bearer skerry_abcdef'], parseBearerToken),
   textDecoder('address', ['127.0.0.1:4000', '[::1]:4000'], (text) => [parseHostPort(text), isWildcard(text)]),
-  textDecoder('revision', ['00000000000000000fff'], revisionOfText),
+  textDecoder('revision', ['00000000000000000fff'], parseRevision),
   textDecoder('grant', ['read:*:["user",7]', 'write:*:a/', 'cluster'], (text) => grantsOf(text, []), [
     'CommandError',
     'SkerryError',

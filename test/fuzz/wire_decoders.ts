@@ -9,7 +9,7 @@ import { PlacementService, StoreSessionRequest } from '../../src/gen/skerry/v1/p
 import { RaftTransportService } from '../../src/gen/skerry/v1/raft.js';
 import { RecoverService } from '../../src/gen/skerry/v1/recover.js';
 import {
-  encodeFrameHead,
+  encodeFrameHeader,
   encodePreamble,
   FrameParser,
   isHostStream,
@@ -17,7 +17,7 @@ import {
 } from '../../src/transport/frames/frame_format.js';
 import * as wire from '../../src/wire/index.js';
 import { decodeEntryStamp } from '../../src/wire/entry_codec.js';
-import { readTombstoneCause, revisionOf, rowHead, rowHeadOf } from '../../src/wire/row_codec.js';
+import { readTombstoneCause, readRevision, encodeRowHeader, sliceRowHeader } from '../../src/wire/row_codec.js';
 import { decoders, samples } from '../wire/samples.js';
 import type { Decoder } from './decoder.js';
 
@@ -41,7 +41,7 @@ const frames = Object.entries({ ...decoders, decodeEntryStamp }).map(([name, dec
 });
 
 const framed = (kind: 'data' | 'alive', payload: Buffer): Buffer =>
-  Buffer.concat([encodeFrameHead(kind, payload.length), payload]);
+  Buffer.concat([encodeFrameHeader(kind, payload.length), payload]);
 const connection = Buffer.concat([
   encodePreamble('client'),
   framed('data', Buffer.from('hello')),
@@ -59,10 +59,10 @@ function parseReads(bytes: Buffer): void {
 }
 
 function readRow(bytes: Buffer): void {
-  revisionOf(bytes);
+  readRevision(bytes);
   if (readTombstoneCause(bytes) !== null) return;
   wire.decodeRow(bytes);
-  rowHeadOf(bytes);
+  sliceRowHeader(bytes);
 }
 
 const services: readonly ServiceDefinition[] = [
@@ -121,8 +121,8 @@ export const wireDecoders: readonly Decoder[] = [
   {
     name: 'rows',
     samples: [
-      Buffer.concat([rowHead(1, 2 ** 50, 0), Buffer.from('value')]),
-      Buffer.concat([rowHead(1, 2 ** 50, 2 ** 40), Buffer.from('value')]),
+      Buffer.concat([encodeRowHeader(1, 2 ** 50, 0), Buffer.from('value')]),
+      Buffer.concat([encodeRowHeader(1, 2 ** 50, 2 ** 40), Buffer.from('value')]),
       wire.encodeTombstone('expire', 5),
     ],
     decode: readRow,

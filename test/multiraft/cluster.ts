@@ -334,7 +334,7 @@ export class Cluster {
       acceptSnapshot: (groupId, head, bytes) => host().callbacks.acceptSnapshot?.(groupId, head, bytes) ?? true,
       onUnknownSender: (groupId, message) => host().callbacks.onUnknownSender?.(groupId, message) ?? null,
       dataLost: (groupId, replicaId) => host().callbacks.dataLost?.(groupId, replicaId),
-      gone: (groupId, replicaId) => void host().gone.push({ groupId, replicaId }),
+      onRemoved: (groupId, replicaId) => void host().gone.push({ groupId, replicaId }),
       forwarded: (fromHost, payload) => must(host().callbacks.forwarded, 'forwarded')(fromHost, payload),
       fatal: (error) => void host().fatals.push(error),
     };

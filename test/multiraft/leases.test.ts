@@ -3,7 +3,7 @@ import { assert } from '../../src/base/assert.js';
 import { HostLeaseClock, leaseMarginPercent } from '../../src/multiraft/liveness/lease_clock.js';
 import { defaultOptions } from '../../src/multiraft/options.js';
 import { Peer } from '../../src/multiraft/replica/peer.js';
-import { calmLink } from '../../src/testing/simulated/memory_network/memory_network.js';
+import { healthyLink } from '../../src/testing/simulated/memory_network/memory_network.js';
 import { VirtualClock, VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
 import { Cluster, type ClusterOptions } from './cluster.js';
 
@@ -249,9 +249,9 @@ t.test('a transfer voids the lease', async (t) => {
   await cluster.close();
 });
 
-t.test('after voidLease(), the next read needs a round of heartbeats', async (t) => {
+t.test('after invalidateLease(), the next read needs a round of heartbeats', async (t) => {
   const cluster = await leased();
-  cluster.group(1, 1).voidLease();
+  cluster.group(1, 1).invalidateLease();
   const before = reads(cluster);
   await cluster.clock.resolve(cluster.read(1, 1, 'a'));
   t.same(reads(cluster), { ...before, byRound: before.byRound + 1, rounds: before.rounds + 1 });
@@ -261,7 +261,7 @@ t.test('after voidLease(), the next read needs a round of heartbeats', async (t)
 t.test('a voter’s promise starts when the heartbeat arrives, not at its last turn or tick', async (t) => {
   const cluster = await leased();
   const latencyMs = 37;
-  cluster.network.setPolicy(1, 2, { ...calmLink, delayMinMs: latencyMs, delayMaxMs: latencyMs });
+  cluster.network.setPolicy(1, 2, { ...healthyLink, delayMinMs: latencyMs, delayMaxMs: latencyMs });
   const sentAtMs = new Set<number>();
   const { transport } = cluster.host(1);
   const send = transport.sendBeat.bind(transport);

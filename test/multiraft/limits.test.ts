@@ -242,7 +242,7 @@ t.test('commands that are proposed together share one entry, or are all dropped'
   const together = (count: number): Promise<ProposalOutcome> => {
     const bytes = toyCommand({ op: 'set', key: 'key', value: 'value' });
     return new Promise((resolve) =>
-      group.proposeTogether(
+      group.proposeAtomically(
         Array.from({ length: count }, () => ({ kind: 'write', bytes })),
         resolve,
       ),

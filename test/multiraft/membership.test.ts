@@ -201,7 +201,7 @@ t.test('a change is settled only by an entry appended after it was applied', asy
   await cluster.waitForLeader(1);
   await cluster.waitForCaughtUp(1);
   const group = cluster.leaderGroup(1);
-  t.ok(group.membershipSettled(), 'nothing changed yet');
+  t.ok(group.isMembershipCommitted(), 'nothing changed yet');
   const removed = proposeChange(cluster, 1, change([[RemoveNode, 13]], {}));
   const { lastIndex, commit } = group.status();
   await cluster.clock.until(() => group.status().lastIndex > lastIndex, 'the change is appended');
@@ -210,8 +210,8 @@ t.test('a change is settled only by an entry appended after it was applied', asy
   const behind = cluster.set(group, 'a', '1');
   t.match(await cluster.clock.resolve(removed), { status: 'applied' });
   t.match(await cluster.clock.resolve(behind), { status: 'applied' });
-  t.notOk(group.membershipSettled(), 'not by the entry that was on its way already');
-  await cluster.clock.until(() => group.membershipSettled(), 'settled');
+  t.notOk(group.isMembershipCommitted(), 'not by the entry that was on its way already');
+  await cluster.clock.until(() => group.isMembershipCommitted(), 'settled');
   await cluster.close();
 });
 
@@ -225,15 +225,15 @@ t.test('membershipSettled() wakes a hibernating leader and has no effect on a st
     status: 'applied',
   });
   await cluster.clock.until(() => group.status().hibernates, 'it sleeps');
-  t.notOk(group.membershipSettled());
+  t.notOk(group.isMembershipCommitted());
   t.notOk(group.status().hibernates, 'the entry that it proposes needs ticks');
-  await cluster.clock.until(() => group.membershipSettled(), 'settled');
+  await cluster.clock.until(() => group.isMembershipCommitted(), 'settled');
   t.match(await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 12]], {}))), {
     status: 'applied',
   });
   const before = group.status().lastIndex;
   await cluster.clock.resolve(cluster.host(1).multiRaft.removeGroup(1));
-  t.notOk(group.membershipSettled());
+  t.notOk(group.isMembershipCommitted());
   t.equal(group.status().lastIndex, before, 'it proposes nothing any more');
   await cluster.close();
 });

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { ProposalWaiters, type AwaitedEntry } from '../../src/multiraft/replica/proposals.js';
+import { ProposalWaiters, type PendingEntry } from '../../src/multiraft/replica/proposals.js';
 
-function entry(index: number, term: number): AwaitedEntry {
-  return { index, term, commands: [], dones: [], bytes: 0, deadlineTick: 0 };
+function entry(index: number, term: number): PendingEntry {
+  return { index, term, commands: [], callbacks: [], bytes: 0, deadlineTick: 0 };
 }
 
 /** Removes the entries that wait at an index and returns their terms. */

@@ -117,14 +117,14 @@ t.test('the Reads queue', async (t) => {
     reads.startRound();
     reads.add(wait('b'));
     peer.appliedIndex = 19;
-    reads.answered({ context: 1, index: 20 });
+    reads.onReadState({ context: 1, index: 20 });
     t.same(take(), []);
     reads.appliedTo(19);
     t.same(take(), []);
     reads.appliedTo(20);
     t.same(take(), ['a ok']);
     t.notOk(reads.isEmpty, 'b came after the round started');
-    reads.answered({ context: 1, index: 20 });
+    reads.onReadState({ context: 1, index: 20 });
     t.same(take(), [], 'a round is answered once');
   });
 
@@ -132,7 +132,7 @@ t.test('the Reads queue', async (t) => {
     const { reads } = make();
     reads.add(wait('indexed'));
     reads.startRound();
-    reads.answered({ context: 1, index: 5 });
+    reads.onReadState({ context: 1, index: 5 });
     reads.add(wait('asked'));
     reads.startRound();
     reads.add(wait('gathering'));
@@ -149,7 +149,7 @@ t.test('the Reads queue', async (t) => {
     const { reads } = make();
     reads.add(wait('a'));
     reads.startRound();
-    reads.answered({ context: 1, index: readFailedIndex });
+    reads.onReadState({ context: 1, index: readFailedIndex });
     t.same(take(), ['a notLeader']);
     t.ok(reads.isEmpty);
   });
@@ -163,9 +163,9 @@ t.test('the Reads queue', async (t) => {
     t.same(take(), ['early timeout']);
     reads.add(wait('late'));
     reads.startRound();
-    reads.answered({ context: 1, index: 0 });
+    reads.onReadState({ context: 1, index: 0 });
     t.same(take(), [], 'its read point may be older than the read');
-    reads.answered({ context: 2, index: 0 });
+    reads.onReadState({ context: 2, index: 0 });
     t.same(take(), ['late ok']);
   });
 
@@ -173,7 +173,7 @@ t.test('the Reads queue', async (t) => {
     const { host, reads } = make();
     reads.add(wait('indexed'));
     reads.startRound();
-    reads.answered({ context: 1, index: 5 });
+    reads.onReadState({ context: 1, index: 5 });
     host.tick = 2;
     reads.add(wait('asked'));
     reads.startRound();

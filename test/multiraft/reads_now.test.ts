@@ -91,10 +91,10 @@ t.test('readsNow() is false while a committed entry is not yet applied', async (
   await cluster.close();
 });
 
-t.test('readsNow() is false after voidLease() and during a leadership transfer', async (t) => {
+t.test('readsNow() is false after invalidateLease() and during a leadership transfer', async (t) => {
   const cluster = await leased();
   const group = cluster.group(1, 1);
-  group.voidLease();
+  group.invalidateLease();
   t.notOk(group.readsNow());
   await cluster.clock.advance(2 * heartbeatTicks * tickMs);
   t.ok(group.readsNow(), 'the next heartbeats give a lease again');

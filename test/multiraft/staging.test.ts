@@ -1,6 +1,6 @@
 import t from 'tap';
 import { Prng } from '../../src/base/prng.js';
-import { stagedBehindBytesMax } from '../../src/multiraft/limits.js';
+import { stagedUnwrittenBytesMax } from '../../src/multiraft/limits.js';
 import { openStagedSnapshot, StagedFileError, StagedFileWriter } from '../../src/multiraft/snapshots/staging.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
 
@@ -87,7 +87,7 @@ async function isSettled(promise: Promise<unknown>): Promise<boolean> {
 
 t.test('a staged file applies backpressure when too many bytes are waiting to be written', async (t) => {
   const { disk, writer, goOn } = await stageSlowly();
-  const chunk = Buffer.alloc(stagedBehindBytesMax / 8, 1);
+  const chunk = Buffer.alloc(stagedUnwrittenBytesMax / 8, 1);
   for (let n = 0; n < 7; n++) await writer.write(chunk);
   const past = writer.write(chunk);
   t.notOk(await isSettled(past), 'with its head, the eighth chunk is past the limit');
@@ -103,7 +103,7 @@ t.test('a staged file applies backpressure when too many bytes are waiting to be
 
 t.test('a disk error is reported to a sender that is waiting', async (t) => {
   const { disk, writer, goOn } = await stageSlowly();
-  const past = writer.write(Buffer.alloc(stagedBehindBytesMax + 1));
+  const past = writer.write(Buffer.alloc(stagedUnwrittenBytesMax + 1));
   t.notOk(await isSettled(past));
   goOn(new Error('EIO'));
   await t.rejects(past, /EIO/);

@@ -144,7 +144,7 @@ export class ToyStateMachine implements StateMachine {
     this.#writeRecord(ctx.batch);
   }
 
-  hostOf(replicaId: number): number {
+  findHost(replicaId: number): number {
     return this.record.hosts[replicaId] ?? 0;
   }
 

@@ -50,8 +50,8 @@ const electionFaults: readonly Mutant[] = [
     'INV-8, INV-20, Raft figure 2',
     'election',
     'election',
-    '  core.sendWhenDurable(answer);\n  if (granted',
-    '  core.send(answer);\n  if (granted',
+    '  core.sendWhenDurable(response);\n  if (granted',
+    '  core.send(response);\n  if (granted',
   ),
   mutant(
     'own-vote-counts-before-it-is-durable',
@@ -98,7 +98,7 @@ const electionFaults: readonly Mutant[] = [
     'INV-1, Raft §5.1',
     'election',
     'step_message',
-    '  else if (m.term !== 0 && m.term < core.term) return answerLowerTerm(core, m);\n',
+    '  else if (m.term !== 0 && m.term < core.term) return handleLowerTerm(core, m);\n',
     '',
   ),
   mutant(
@@ -248,7 +248,7 @@ const lostHostFaults: readonly Mutant[] = [
     edits: [
       {
         file: 'src/multiraft/turn/inbound.ts',
-        find: 'if (peer?.knows(message.from) === true) this.#parts.campaigns.candidateHeard(peer, message);',
+        find: 'if (peer?.hasMember(message.from) === true) this.#parts.campaigns.onVoteRequest(peer, message);',
         replace: '',
       },
     ],

@@ -89,8 +89,8 @@ export const flowControl: readonly Mutant[] = [
     'INV-63: one proposal above the limit passes alone',
     'proposals',
     'propose',
-    'const hasRoom = bytes === 0 || uncommittedBytes === 0;',
-    'const hasRoom = bytes === 0;',
+    'const hasCapacity = bytes === 0 || uncommittedBytes === 0;',
+    'const hasCapacity = bytes === 0;',
   ),
   mutant(
     'committed-bytes-count-as-uncommitted',

@@ -1,6 +1,6 @@
 import { writeSync } from 'node:fs';
 import { parseArgs } from 'node:util';
-import { messageOf } from '../../src/base/thrown.js';
+import { errorMessage } from '../../src/base/thrown.js';
 import type { Mutant } from './mutant.js';
 import { mutants } from './table.js';
 import { coreTests, Workspace } from './workspace.js';
@@ -139,7 +139,7 @@ async function main(args: string[]): Promise<number> {
   try {
     ({ chosen, jobs } = parseOptions(args));
   } catch (error) {
-    print(`${messageOf(error)}\n${usage}`);
+    print(`${errorMessage(error)}\n${usage}`);
     return 2;
   }
   const first = Workspace.fresh();

@@ -33,8 +33,8 @@ const roundFaults: readonly Mutant[] = [
     'INV-10, Raft §8',
     'reads',
     'replication',
-    'if (leadership.ownTermCommitted) reads.enlist(core.log.commit);',
-    'reads.enlist(core.log.commit);',
+    'if (leadership.ownTermCommitted) reads.assignRound(core.log.commit);',
+    'reads.assignRound(core.log.commit);',
   ),
   mutant(
     'read-index-from-before-the-own-term-commit',
@@ -88,7 +88,7 @@ const atOnceFaults: readonly Mutant[] = [
   atOnce(
     'read-at-once-without-a-lease',
     'INV-10, INV-15: a deposed leader would serve stale reads',
-    '!this.core.answersReadsAlone()',
+    '!this.core.canServeLeaseReads()',
     '!this.isLeader()',
   ),
   atOnce(
@@ -122,7 +122,7 @@ const answerFaults: readonly Mutant[] = [
     'INV-11, known fault of peers: reads dropped without an answer',
     'reads',
     'reads/reads',
-    'for (const read of leadership.reads.drain()) answerRead(core, read, readFailedIndex);',
+    'for (const read of leadership.reads.drain()) completeRead(core, read, readFailedIndex);',
     'leadership.reads.drain();',
   ),
   mutant(
@@ -146,7 +146,7 @@ const answerFaults: readonly Mutant[] = [
     'INV-11, INV-63',
     'reads',
     'reads/reads',
-    '  if (!leadership.reads.add(read)) answerRead(core, read, readFailedIndex);\n',
+    '  if (!leadership.reads.add(read)) completeRead(core, read, readFailedIndex);\n',
     '  leadership.reads.add(read);\n',
   ),
   mutant(
@@ -154,7 +154,7 @@ const answerFaults: readonly Mutant[] = [
     'INV-11, known fault of peers: reads dropped without an answer',
     'reads',
     'roles/follower',
-    '  answerRead(core, m, readFailedIndex);\n',
+    '  completeRead(core, m, readFailedIndex);\n',
     '',
   ),
   mutant(
@@ -199,7 +199,7 @@ const answerFaults: readonly Mutant[] = [
     edits: [
       {
         file: 'src/multiraft/replica/reads.ts',
-        find: "if (index === readFailedIndex) this.#settle(round.dones, this.#failure('notLeader'));",
+        find: "if (index === readFailedIndex) this.#complete(round.callbacks, this.#failure('notLeader'));",
         replace: 'if (index === readFailedIndex) return;',
       },
     ],
@@ -214,8 +214,8 @@ const leaseFaults: readonly Mutant[] = [
     edits: [
       {
         file: 'src/multiraft/turn/inbound.ts',
-        find: '      this.#host.leaseClock.stampNow();\n      this.#takeBeat(',
-        replace: '      this.#takeBeat(',
+        find: '      this.#host.leaseClock.stampNow();\n      this.#handleHeartbeats(',
+        replace: '      this.#handleHeartbeats(',
       },
     ],
     killedBy: ['multiraft/leases'],
@@ -253,7 +253,7 @@ const leaseFaults: readonly Mutant[] = [
         'core.ticks - sentAt <= electionTick',
         'core.ticks - leadership.reads.answeredAt <= electionTick',
       ),
-      inCore('reads/read_rounds', '  #voidTo = 0;\n', '  #voidTo = 0;\n  answeredAt = 0;\n'),
+      inCore('reads/read_rounds', '  #invalidUpTo = 0;\n', '  #invalidUpTo = 0;\n  answeredAt = 0;\n'),
       inCore(
         'reads/reads',
         '  peer.ackedRound = round;\n',
@@ -267,7 +267,7 @@ const leaseFaults: readonly Mutant[] = [
     'INV-15: none after a stall',
     'reads',
     'reads/read_rounds',
-    'round <= this.#voidTo || ',
+    'round <= this.#invalidUpTo || ',
     '',
   ),
   mutant(
@@ -283,8 +283,8 @@ const leaseFaults: readonly Mutant[] = [
     'INV-15',
     'reads',
     'core',
-    'this.leaderHeardAt = this.term > 0 ? 0 : -config.electionTick;',
-    'this.leaderHeardAt = -config.electionTick;',
+    'this.leaderContactAt = this.term > 0 ? 0 : -config.electionTick;',
+    'this.leaderContactAt = -config.electionTick;',
   ),
   mutant(
     'promise-ends-with-the-term',

@@ -133,8 +133,8 @@ const logFaults: readonly Mutant[] = [
     'INV-20, Raft figure 2, thesis §10.2.1',
     'async_storage',
     'core',
-    '    m.index = index;\n    this.deferred = added(this.deferred, m);',
-    '    m.index = index;\n    if (to === this.id) this.deferred = added(this.deferred, m);\n    else this.send(m);',
+    '    m.index = index;\n    this.deferred = appendCompact(this.deferred, m);',
+    '    m.index = index;\n    if (to === this.id) this.deferred = appendCompact(this.deferred, m);\n    else this.send(m);',
   ),
   mutant(
     'entries-with-gaps-are-taken',

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { Authenticator } from '../../src/access/authenticator.js';
-import { hashOfToken } from '../../src/access/token.js';
+import { hashToken } from '../../src/access/token.js';
 import { anonymous } from '../../src/base/identity.js';
 import type { AccessChange } from '../../src/gen/skerry/v1/access.js';
 import { Permission } from '../../src/gen/skerry/v1/access.js';
@@ -18,7 +18,7 @@ const byToken = (user: string, tokenId: number): AccessAuthor => ({ user, tokenI
 const user = (name: string, ...roles: string[]): Change => ({ $case: 'putUser', value: { name, roles, number: 0 } });
 const token = (name: string, text: string, expiresAtMs = 0): Change => ({
   $case: 'putToken',
-  value: { tokenId: 0, user: name, hash: hashOfToken(text), expiresAtMs, createdAtMs: 0 },
+  value: { tokenId: 0, user: name, hash: hashToken(text), expiresAtMs, createdAtMs: 0 },
 });
 const required: Change = { $case: 'require', value: true };
 
@@ -80,7 +80,7 @@ t.test('restores the rules from their row, and adding a token is idempotent', as
     if (value !== null) restoreRow(restored, key, value);
   t.same(restored.access.rules, state.access.rules);
   const authenticator = new Authenticator();
-  authenticator.take({ ...restored.access.rules, required: true });
-  const admission = authenticator.admit({ identity: anonymous, tokenHash: hashOfToken('one') }, 0);
-  t.ok(admission.rights?.isAdmin);
+  authenticator.setRules({ ...restored.access.rules, required: true });
+  const admission = authenticator.authenticate({ identity: anonymous, tokenHash: hashToken('one') }, 0);
+  t.ok(admission.permissions?.isAdmin);
 });

@@ -39,7 +39,7 @@ t.test('placement responds to arbitrary requests, and neither it nor a store cra
     keyspace: ['', keyspaceName, keyspaceName],
   });
   const dial = cluster.net.rpc.dial('client', world.newProcess());
-  const channel = dial(must(cluster.around.placementAddresses[0], 'a member'));
+  const channel = dial(must(cluster.environment.placementAddresses[0], 'a member'));
   const methods = services.flatMap((service) => Object.values(service));
   for (let call = 0; call < calls; call++) {
     const { path, requestStream, responseStream } = maker.pick(methods);

@@ -239,12 +239,12 @@ t.test('lookups by key and by range find exactly the matching shards', async (t)
 
 t.test('a shard target overrides the keyspace until it is cleared', async (t) => {
   const state = populated();
-  const shard = changed(state, 1, {}) as Parameters<ClusterState['wantedVoters']>[0];
-  t.equal(state.wantedVoters(shard), 2);
+  const shard = changed(state, 1, {}) as Parameters<ClusterState['targetVoters']>[0];
+  t.equal(state.targetVoters(shard), 2);
   ok(state.apply(targeted(1, 4, [2])));
-  t.equal(state.wantedVoters(shard), 4);
+  t.equal(state.targetVoters(shard), 4);
   ok(state.apply(targeted(1, 0, [])));
-  t.equal(state.wantedVoters(shard), 2);
+  t.equal(state.targetVoters(shard), 2);
   t.equal(refusal(state.apply(targeted(99, 1, []))), 'shardNotFound');
 });
 
@@ -320,7 +320,7 @@ t.test('a keyspace of 16,384 shards is planned in chunks', async (t) => {
     ok(state.apply(decodeCommand(encodeCommand({ kind: 'addShards', keyspaceId: 1, shards }))));
   }
   t.equal(state.keyspaces.get(1)?.phase, 'creating');
-  t.equal(state.shards.countOf(1), 16_384);
+  t.equal(state.shards.countShards(1), 16_384);
   t.equal(state.shards.at(1, Buffer.from([0x80, 0]))?.shardId, 1 + 8192 * 2);
 });
 
@@ -347,8 +347,8 @@ t.test('a merged shard replaces its source, and a delayed report does not bring 
   t.equal(state.shards.at(1, Buffer.from('g'))?.shardId, 7);
   t.equal(ok(state.apply({ kind: 'updateShards', shards: [late] })), 0, 'a report from before the merge');
   t.equal(state.shards.get(4), undefined);
-  t.equal(state.shards.holderOf(4)?.shardId, 7, 'whoever still has a replica of it hears where it went');
-  t.equal(state.shards.holderOf(1), undefined);
+  t.equal(state.shards.findMergeTarget(4)?.shardId, 7, 'whoever still has a replica of it hears where it went');
+  t.equal(state.shards.findMergeTarget(1), undefined);
   t.ok(state.shards.idsOn(1).has(7));
   t.notOk(state.shards.idsOn(1).has(4));
 });

@@ -31,12 +31,12 @@ class Stage {
       throw error;
     };
     const plan = { ...planOf(3), stores: 4, placements: 1, clockDrift: 0, syncMs: 1 };
-    const cluster = new SimCluster(clock, plan, 3, { note: () => undefined, unexpected });
+    const cluster = new SimCluster(clock, plan, 3, { log: () => undefined, unexpected });
     await cluster.begin({ splitKeys: ['h', 'p'] });
     const runtime = new VirtualRuntime(clock, 5);
     const client = await clock.resolve(
       SkerryClient.connect({
-        placement: cluster.around.placementToAsk(),
+        placement: cluster.environment.placementSeeds(),
         keyspace: keyspaceName,
         runtime,
         dial: cluster.net.rpc.dial('client', runtime),
@@ -61,11 +61,11 @@ class Stage {
 
   /** The error that placement returns to a store that looks up the shard of a leaderless replica. */
   async errorOfShard(shardId: number, keyspaceId: number): Promise<string | undefined> {
-    const { net, around } = this.cluster;
+    const { net, environment } = this.cluster;
     const channel = net.rpc.dial(
       'asker',
       new VirtualRuntime(this.clock, 6),
-    )(must(around.placementToAsk()[0], 'a member'));
+    )(must(environment.placementSeeds()[0], 'a member'));
     const request = { clusterId: this.client.clusterId, shardId, keyspaceId, startKey: none };
     const { error } = await this.clock.resolve(
       channel.unary(PlacementService.getShardById, request, { timeoutMs: 1_000 }),

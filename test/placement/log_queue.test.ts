@@ -15,18 +15,18 @@ interface Staged {
   readonly flush: () => Promise<void>;
 }
 
-function stage(mayBeLeftOut?: (item: string) => boolean): Staged {
+function stage(mayBeDropped?: (item: string) => boolean): Staged {
   const sent: string[][] = [];
   const failures: unknown[] = [];
   const queue = new LogQueue<string>({
     propose: () => (staged.hasLeader ? Promise.resolve() : Promise.reject(new Error('no leader'))),
-    commandOf: (items): PlacementCommand => {
+    toCommand: (items): PlacementCommand => {
       sent.push([...items]);
       return { kind: 'allocateIds', count: items.length };
     },
     itemsPerCommandMax,
     backlogMax,
-    ...(mayBeLeftOut === undefined ? {} : { mayBeLeftOut }),
+    ...(mayBeDropped === undefined ? {} : { mayBeDropped }),
     failed: (error) => failures.push(error),
   });
   const flush = async (): Promise<void> => {

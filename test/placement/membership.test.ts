@@ -5,7 +5,7 @@ import { AdminClient, MetaClient, SkerryError } from '../../src/client/index.js'
 import { MemberRole } from '../../src/gen/skerry/v1/members.js';
 import type { PlacementMachine } from '../../src/testing/machines/placement_machine.js';
 import {
-  formerMemberKeptMs,
+  formerMemberRetentionMs,
   formerMemberNoticeMs,
   joinAttemptMs,
   joinAttemptsMax,
@@ -113,7 +113,7 @@ t.test('a member that missed its removal is notified, although all members that 
 
 t.test('no notices are sent to the address of a member that was removed long ago', async (t) => {
   const { group, away, left } = await missRemoval();
-  must(left.runtime, 'its process').stepWall(formerMemberKeptMs);
+  must(left.runtime, 'its process').stepWall(formerMemberRetentionMs);
   away.boot();
   await group.clock.advance(2 * formerMemberNoticeMs);
   t.equal(away.state, 'running');
@@ -286,7 +286,7 @@ class Turmoil {
   /** Stops injecting faults, and waits until the group matches its records. */
   async converge(): Promise<void> {
     const group = this.#group;
-    group.net.calm();
+    group.net.resetConditions();
     this.#bootAll();
     for (let round = 0; this.#pending.length > 0; round++) {
       if (round > 20) throw new Error('additions do not get through');
@@ -405,7 +405,7 @@ for (let seed = 1; seed <= 12; seed++) {
     async (t) => {
       const prng = new Prng(seed);
       const group = await PlacementGroup.start(prng.int(0, 1) === 0 ? 1 : 3);
-      group.net.setWeather(5, 0.02);
+      group.net.setConditions(5, 0.02);
       const turmoil = new Turmoil(group, prng);
       for (let step = 0; step < 30; step++) await turmoil.step(`step ${step}`);
       await turmoil.converge();

@@ -91,7 +91,7 @@ function stage(
     bytesPerSecond: 1_000_000,
     send: (storeId, command) => void sent.push({ storeId, command }),
     newCheckId: () => ++nextId,
-    ended: () => undefined,
+    onFinished: () => undefined,
     found,
   });
   return {
@@ -242,7 +242,7 @@ t.test('an inconsistency is kept until the shard is found consistent or is delet
   t.equal(scrubber.inconsistent.size, 0);
   check((storeId) => storeId);
   t.equal(scrubber.inconsistent.size, 1);
-  scrubber.shardGone(1);
+  scrubber.shardRemoved(1);
   t.equal(scrubber.inconsistent.size, 0);
 });
 

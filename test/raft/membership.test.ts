@@ -46,9 +46,9 @@ void t.test('one change at a time: a second one becomes an empty entry (thesis Â
   const group = new Group(3);
   const leader = group.elect(1);
   const change = changeOf([['remove', 3]]);
-  t.equal(leader.node.confChangeRefusal(change), null);
+  t.equal(leader.node.checkConfChange(change), null);
   leader.node.proposeConfChange(change);
-  t.equal(leader.node.confChangeRefusal(change), 'pending');
+  t.equal(leader.node.checkConfChange(change), 'pending');
   const second = leader.node.proposeConfChange(changeOf([['remove', 2]]));
   t.ok(second.ok);
   group.settle();
@@ -66,10 +66,10 @@ void t.test('a new leader rejects membership changes until it has applied earlie
   next.node.campaign();
   group.settle((m) => m.type !== MsgType.MsgApp);
   t.equal(next.node.role, 'leader');
-  t.equal(next.node.confChangeRefusal(changeOf([['remove', 3]])), 'pending');
+  t.equal(next.node.checkConfChange(changeOf([['remove', 3]])), 'pending');
   next.tick(heartbeatTick);
   group.settle();
-  t.equal(next.node.confChangeRefusal(changeOf([['remove', 3]])), null);
+  t.equal(next.node.checkConfChange(changeOf([['remove', 3]])), null);
   t.end();
 });
 
@@ -117,12 +117,12 @@ void t.test('an explicit joint configuration stays until it is left', (t) => {
   leader.node.proposeConfChange(changeOf([['remove', 3]], ConfChangeTransition.JointExplicit));
   group.settle();
   t.strictSame(leader.node.confState, { ...voters(1, 2), votersOutgoing: [1, 2, 3] });
-  t.equal(leader.node.confChangeRefusal(changeOf([['remove', 2]])), 'joint');
-  t.equal(leader.node.confChangeRefusal(leaveJoint), null);
+  t.equal(leader.node.checkConfChange(changeOf([['remove', 2]])), 'joint');
+  t.equal(leader.node.checkConfChange(leaveJoint), null);
   leader.node.proposeConfChange(leaveJoint);
   group.settle();
   t.strictSame(leader.node.confState, voters(1, 2));
-  t.equal(leader.node.confChangeRefusal(leaveJoint), 'notJoint');
+  t.equal(leader.node.checkConfChange(leaveJoint), 'notJoint');
   t.end();
 });
 

@@ -273,7 +273,7 @@ void t.test('an invalidated lease is not used until another round is confirmed',
   const leader = group.elect(1);
   leader.tick(heartbeatTick);
   group.settle();
-  leader.node.voidLease();
+  leader.node.invalidateLease();
   leader.node.readIndex(1);
   leader.work();
   t.strictSame(answers(leader), []);
@@ -361,7 +361,7 @@ void t.test('ReadRounds keeps the send times of the latest rounds as lease start
   t.equal(rounds.leaseStart(round), roundTimesKept + 1);
   t.equal(rounds.leaseStart(round - roundTimesKept + 1), 2);
   t.equal(rounds.leaseStart(round - roundTimesKept), null, 'its time was overwritten');
-  rounds.voidLease();
+  rounds.invalidateLease();
   t.equal(rounds.leaseStart(round), null);
   t.end();
 });

@@ -14,14 +14,14 @@ const settings = {
 
 /** Handles a heartbeat or response through the fast path, if it qualifies. */
 function takeUsual({ node, outgoing }: Peer, m: Message): boolean {
-  if (m.type === MsgType.MsgHeartbeatResp) return node.answeredAgain(m.from, m.term, m.context);
+  if (m.type === MsgType.MsgHeartbeatResp) return node.tryHeartbeatResponseFastPath(m.from, m.term, m.context);
   if (m.type !== MsgType.MsgHeartbeat || !node.repeatHeartbeat(m.from, m.term, m.commit)) return false;
   outgoing.push({ ...newMessage(MsgType.MsgHeartbeatResp, m.to, m.from), term: m.term, context: m.context });
   return true;
 }
 
 function stateOf({ node, readStates, values }: Peer): unknown {
-  return { ...node.status(), leads: node.answersReadsAlone(), readStates: [...readStates], values: values.length };
+  return { ...node.status(), leads: node.canServeLeaseReads(), readStates: [...readStates], values: values.length };
 }
 
 t.test('the heartbeat fast path has the same effect as step()', (t) => {

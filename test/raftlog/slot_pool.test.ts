@@ -44,7 +44,7 @@ t.test('a group’s entry index matches an array under appends, truncations, com
         side.base += count;
       } else if (action === 8 && model.length > 0) {
         const at = prng.int(0, model.length - 1);
-        group.place(side.base + at + 1, place.address, place.length, place.term);
+        group.setLocation(side.base + at + 1, place.address, place.length, place.term);
         model[at] = place;
       } else if (prng.chance(0.2)) {
         side.base = prng.int(0, 1000);
@@ -56,13 +56,13 @@ t.test('a group’s entry index matches an array under appends, truncations, com
     }
     for (const { group, model, base, liveBytes } of sides) {
       const found = model.map((_, i) => ({
-        address: group.addressOf(base + i + 1),
-        length: group.dataLengthOf(base + i + 1),
+        address: group.entryAddress(base + i + 1),
+        length: group.dataLength(base + i + 1),
         term: group.term(base + i + 1),
       }));
       t.same(found, model, `seed ${seed}`);
-      t.equal(group.addressOf(base), undefined);
-      t.equal(group.addressOf(group.lastIndex() + 1), undefined);
+      t.equal(group.entryAddress(base), undefined);
+      t.equal(group.entryAddress(group.lastIndex() + 1), undefined);
       t.equal(group.term(group.lastIndex() + 1), 'unavailable');
       t.equal(
         liveBytes(),

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { Redis } from 'ioredis';
 import t from 'tap';
-import { filesOf } from '../../src/local_cluster/certificates.js';
+import { certificatePaths } from '../../src/local_cluster/certificates.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { clusterFor } from '../cluster/support.js';
 import { until } from '../placement/support/running_members.js';
@@ -22,7 +22,7 @@ t.test('Redis clients use TLS, authenticate with a token, and get the permission
     return stdout.toString();
   };
   const [port = 0, otherPort = 0] = cluster.redisUrls.map((url) => Number(new URL(url).port));
-  const ca = readFileSync(filesOf(cluster.certificates, 'ca').cert);
+  const ca = readFileSync(certificatePaths(cluster.certificates, 'ca').cert);
   const connect = (password?: string, at = port): Redis => {
     const client = new Redis({
       host: 'localhost',

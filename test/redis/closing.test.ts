@@ -1,6 +1,6 @@
 import { Redis } from 'ioredis';
 import t from 'tap';
-import { everybody } from '../../src/access/authenticator.js';
+import { unrestricted } from '../../src/access/authenticator.js';
 import { startCluster } from '../../src/testing/index.js';
 import { until } from '../placement/support/running_members.js';
 import { serveRedis } from './support.js';
@@ -9,9 +9,9 @@ t.test('a closing store finishes requests in progress and disconnects blocked cl
   const cluster = await startCluster();
   t.teardown(() => cluster.stop());
   let handled = (): void => undefined;
-  const admit = (): typeof everybody => {
+  const admit = (): typeof unrestricted => {
     handled();
-    return everybody;
+    return unrestricted;
   };
   const server = await serveRedis(cluster, 1, { admit });
   const connect = (): Redis => {

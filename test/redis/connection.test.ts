@@ -1,5 +1,5 @@
 import t from 'tap';
-import { everybody } from '../../src/access/authenticator.js';
+import { unrestricted } from '../../src/access/authenticator.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { unauthenticated } from '../../src/base/wire_errors.js';
@@ -28,12 +28,12 @@ const names = (count: number): string[] => Array.from({ length: count }, (_, at)
 
 /** Requires a token and accepts any. */
 const admitWithToken: Front['admit'] = ({ tokenHash }) =>
-  tokenHash === null ? { error: unauthenticated('MISSING') } : everybody;
+  tokenHash === null ? { error: unauthenticated('MISSING') } : unrestricted;
 
 /** Creates a connection whose commands stay pending until the test completes them. */
 function heldConnection(
   wire: Partial<Wire>,
-  admit: Front['admit'] = () => everybody,
+  admit: Front['admit'] = () => unrestricted,
 ): { readonly connection: Connection; readonly tasks: Task[] } {
   const tasks: Task[] = [];
   const front = {

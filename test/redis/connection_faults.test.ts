@@ -5,8 +5,8 @@ import { connect } from 'node:tls';
 import t from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
-import { tlsOfServer } from '../../src/config/tls_settings.js';
+import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
+import { loadServerTls } from '../../src/config/tls_settings.js';
 import { Peers } from '../../src/redis/peers.js';
 import { startCluster } from '../../src/testing/index.js';
 import { eventually } from '../cluster/support.js';
@@ -18,9 +18,14 @@ const runtime = nodeRuntime();
 t.test('the socket of a rejected client is released although its commands were never read', async (t) => {
   const directory = t.testdir();
   await writeCertificates({ directory, hosts: ['127.0.0.1'], users: [], days: 1 });
-  const ca = filesOf(directory, 'ca').cert;
-  const settings = { ca, ...filesOf(directory, 'store'), requireCertificate: true, minVersion: '1.3' as const };
-  const tls = tlsOfServer({ tls: settings, insecure: false }, 'store', runtime, silentLogger)?.accepting ?? null;
+  const ca = certificatePaths(directory, 'ca').cert;
+  const settings = {
+    ca,
+    ...certificatePaths(directory, 'store'),
+    requireCertificate: true,
+    minVersion: '1.3' as const,
+  };
+  const tls = loadServerTls({ tls: settings, insecure: false }, 'store', runtime, silentLogger)?.accepting ?? null;
   const cluster = await startCluster();
   const server = await serveRedis(cluster, 1, { tls });
   t.teardown(async () => {

@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import type { Redis } from 'ioredis';
 import t, { type Test } from 'tap';
-import { everybody } from '../../src/access/authenticator.js';
-import { Rights } from '../../src/access/rights.js';
+import { unrestricted } from '../../src/access/authenticator.js';
+import { Permissions } from '../../src/access/permissions.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { Permission } from '../../src/gen/skerry/v1/access.js';
 import { shardsFirst } from '../../src/redis/limits.js';
@@ -13,12 +13,14 @@ import { redisFor } from './support.js';
 async function guarded(
   t: Test,
 ): Promise<{ admin: Redis; signIn: () => Promise<Redis>; revoke: (...permissions: Permission[]) => void }> {
-  const rightsTo = (...permissions: Permission[]): Rights => {
+  const rightsTo = (...permissions: Permission[]): Permissions => {
     const grants = permissions.map((permission) => ({ permission, keyspaceId: 0, prefix: Buffer.from('app:') }));
-    return new Rights({ name: 'app', number: 1 }, grants);
+    return new Permissions({ name: 'app', number: 1 }, grants);
   };
   let rights = rightsTo(Permission.READ, Permission.WRITE);
-  const { connect } = await redisFor(t, { admit: ({ tokenHash }) => (tokenHash === null ? everybody : { rights }) });
+  const { connect } = await redisFor(t, {
+    admit: ({ tokenHash }) => (tokenHash === null ? unrestricted : { permissions: rights }),
+  });
   const signIn = async (): Promise<Redis> => {
     const client = connect();
     await client.auth('token');

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import type { Test } from 'tap';
-import { everybody } from '../../src/access/authenticator.js';
+import { unrestricted } from '../../src/access/authenticator.js';
 import { supportedVersions } from '../../src/base/cluster_version.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
@@ -32,7 +32,7 @@ export function serveRedis(
     address: '127.0.0.1:0',
     tls: null,
     cluster: { ...connection, keyspace: 'redis', ownStore },
-    admit: () => everybody,
+    admit: () => unrestricted,
     storeId,
     advertiseAddress: '127.0.0.1:0',
     redirects: false,

@@ -58,7 +58,7 @@ export class ClockFaults {
           runtime.stepWall(errorMs - (this.#jumped.get(runtime) ?? 0));
           this.#jumped.set(runtime, errorMs);
         }
-        cluster.around.note(`all clocks jump to an error of ${errorMs} ms`);
+        cluster.environment.log(`all clocks jump to an error of ${errorMs} ms`);
         return true;
       }
       case 'smallSteps': {
@@ -67,7 +67,7 @@ export class ClockFaults {
         if (state !== 'running') return false;
         const ms = prng.int(-10_000, 10_000);
         runtime?.stepWall(ms);
-        cluster.around.note(`the clock of ${name} jumps by ${ms} ms`);
+        cluster.environment.log(`the clock of ${name} jumps by ${ms} ms`);
         return true;
       }
     }

@@ -34,11 +34,11 @@ const closeCalls = [writesBehindSplit, repairAfterWrongTime, moveToHungStore];
 export async function playCloseCall(cluster: SimCluster, seed: number): Promise<void> {
   const play = closeCalls[seed % (2 * closeCalls.length)];
   if (play === undefined) return;
-  const { clock, around } = cluster;
-  around.note(`close call: ${play.name}`);
+  const { clock, environment } = cluster;
+  environment.log(`close call: ${play.name}`);
   await cluster.createKeyspace(keyspace, { splitKeys: [], replicas: 3 });
   const admin = await clock.resolve(cluster.admin());
-  const client = new SimClient('close-caller', clientNumber, around, seed);
+  const client = new SimClient('close-caller', clientNumber, environment, seed);
   const kv = await clock.resolve(client.open((options) => connect({ ...options, keyspace, timeoutMs: waitTimeoutMs })));
   await clock.resolve(kv.set('first', 0));
   const shard = must(cluster.shards().at(-1), 'the shard of the latest keyspace');

@@ -1,5 +1,5 @@
 import { inspect } from 'node:util';
-import { hashOfToken } from '../../src/access/token.js';
+import { hashToken } from '../../src/access/token.js';
 import { assert, must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import type { CreateKeyspaceOptions } from '../../src/client/index.js';
@@ -30,8 +30,8 @@ export class SimCluster extends MachineCluster {
   /** Creates a machine for another placement member without starting it. */
   newPlacement(): PlacementMachine {
     const name = `placement-${this.placements.length + 1}:1`;
-    const machine = new PlacementMachine(name, this.around, this.#placementPrng.nextU32());
-    machine.joinAddresses = () => this.placementToAsk().filter((address) => address !== name);
+    const machine = new PlacementMachine(name, this.environment, this.#placementPrng.nextU32());
+    machine.joinAddresses = () => this.placementSeeds().filter((address) => address !== name);
     this.placements.push(machine);
     return machine;
   }
@@ -57,13 +57,13 @@ export class SimCluster extends MachineCluster {
       }
       admin.close();
     };
-    const about = { tokenId: 0, user: 'root', hash: hashOfToken(token), expiresAtMs: 0, createdAtMs: 0 };
+    const about = { tokenId: 0, user: 'root', hash: hashToken(token), expiresAtMs: 0, createdAtMs: 0 };
     const user = { name: 'root', roles: ['admin'], number: 0 };
     await this.clock.resolve(
       change(undefined, [{ $case: 'putUser', value: user }], [{ $case: 'putToken', value: about }]),
     );
     await this.clock.resolve(change(token, [{ $case: 'require', value: true }]));
-    this.around.token = token;
+    this.environment.token = token;
   }
 
   /**

@@ -2,7 +2,7 @@ import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import type { SkerryClient } from '../../src/client/index.js';
 import { SkerryError } from '../../src/client/index.js';
-import { dataRange, hintRange, lastHintSecond } from '../../src/engine/keys.js';
+import { dataRange, ttlIndexRange, ttlIndexEndSecond } from '../../src/engine/keys.js';
 import { type DecodedRow, mayExpire } from '../../src/wire/row_codec.js';
 import type { ClockFaults } from './clock_faults.js';
 import type { SimCluster } from './cluster.js';
@@ -69,12 +69,12 @@ export class ExpiringKeys {
   }
 
   start(): void {
-    const { around } = this.#cluster;
+    const { environment } = this.#cluster;
     for (const [at, own] of this.#keys.entries()) {
       const number = firstNumber + at;
-      const client = new SimClient(`renewer-${number}`, number, around, this.#prng.nextU32());
+      const client = new SimClient(`renewer-${number}`, number, environment, this.#prng.nextU32());
       this.#clients++;
-      this.#run(client, own).catch((error: unknown) => around.unexpected(error as Error));
+      this.#run(client, own).catch((error: unknown) => environment.unexpected(error as Error));
     }
   }
 
@@ -100,7 +100,7 @@ export class ExpiringKeys {
         machine.engine.contents
           .page({ ...range, limit: 1_000_000, maxBytes: 2 ** 30, reverse: false })
           .rows.filter(({ value }) => isLeft(value)).length;
-      const hints = count(hintRange(0, lastHintSecond), () => true);
+      const hints = count(ttlIndexRange(0, ttlIndexEndSecond), () => true);
       if (hints > 0) return `${machine.name} has ${hints} hints`;
       for (const { shard } of store.replicas.machines()) {
         const rows = count(dataRange(shard.keyspaceId, shard.startKey, shard.endKey), mayExpire);
@@ -140,14 +140,14 @@ export class ExpiringKeys {
     if (beganMs < sentMs - slackMs || beganMs > trueTimeMs + slackMs) {
       throw new SafetyError(`the lifetime of ${own.key} begins at ${beganMs}, and it was written at ${sentMs}`);
     }
-    this.#cluster.around.note(`${own.key} at ${revision} expires at ${own.expiresAtMs}`);
+    this.#cluster.environment.log(`${own.key} at ${revision} expires at ${own.expiresAtMs}`);
   }
 
   async #renew(skerry: SkerryClient, own: Known, expireInMs: number): Promise<void> {
     begin(own);
     const mutation = { type: 'touch', key: own.key, expireInMs } as const;
     own.isOpen = (await givenUp(skerry.write({ mutations: [mutation] }))) === 'givenUp';
-    this.#cluster.around.note(`${own.key} is renewed for ${expireInMs}`);
+    this.#cluster.environment.log(`${own.key} is renewed for ${expireInMs}`);
   }
 
   /**
@@ -167,7 +167,7 @@ export class ExpiringKeys {
     const stores = this.#verifiedStores();
     const entry = await givenUp(skerry.getEntry(known.key, isFollowers ? { consistency: 'follower' } : {}));
     if (entry === 'givenUp') return;
-    this.#cluster.around.note(`${client.name} ${known.key} -> ${entry?.revision ?? 'gone'}`);
+    this.#cluster.environment.log(`${client.name} ${known.key} -> ${entry?.revision ?? 'gone'}`);
     if (entry === null) {
       known.goneUpTo = Math.max(known.goneUpTo, revision);
       const { trueTimeMs, slackMs } = this.#clocks;

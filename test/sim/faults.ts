@@ -92,11 +92,11 @@ export class Faults {
     const { net, machines, stores } = this.#cluster;
     this.#note('the faults end');
     net.healAll();
-    net.calm();
+    net.resetConditions();
     for (const machine of machines) {
       machine.slowSyncMs = 0;
       machine.disk.totalBytes = diskBytes;
-      machine.excuses.delete('fullDisk');
+      machine.expectedFaults.delete('fullDisk');
       machine.resume();
       machine.boot();
     }
@@ -110,7 +110,7 @@ export class Faults {
     const cluster = this.#cluster;
     const delayMs = [0.5, 5, 50][prng.int(0, 2)] ?? 0.5;
     const loss = prng.chance(0.5) ? 0.2 * prng.random() : 0;
-    cluster.net.setWeather(delayMs, loss);
+    cluster.net.setConditions(delayMs, loss);
     this.#note(`weather: up to ${delayMs} ms, ${(loss * 100).toFixed(1)}% lost`);
     return true;
   }
@@ -222,12 +222,12 @@ export class Faults {
   fullDisk(): boolean {
     const machine = this.#anyOf(this.#cluster.stores);
     if (machine.state !== 'running') return false;
-    machine.excuses.add('fullDisk');
+    machine.expectedFaults.add('fullDisk');
     machine.disk.totalBytes = machine.disk.usedBytes() + Math.floor(diskReserveBytes / 2);
     this.#note(`the disk of ${machine.name} is full`);
     this.#later(this.#prng.int(2_000, 10_000), () => {
       machine.disk.totalBytes = diskBytes;
-      machine.excuses.delete('fullDisk');
+      machine.expectedFaults.delete('fullDisk');
     });
     return true;
   }
@@ -237,9 +237,9 @@ export class Faults {
     const machine = this.#anyOf(this.#cluster.stores);
     if (machine.state !== 'running' || !mayLoseOne(this.#cluster)) return false;
     machine.powerCut();
-    machine.excuses.add('damage');
+    machine.expectedFaults.add('damage');
     void flipBit(machine.disk, this.#prng).then((where) => {
-      if (where === null) machine.excuses.delete('damage');
+      if (where === null) machine.expectedFaults.delete('damage');
       else this.#note(`a bit of ${machine.name} flips: ${where}`);
       this.#later(this.#prng.int(10, 2_000), () => machine.boot());
     });
@@ -280,7 +280,8 @@ export class Faults {
     this.#note(`a new store comes with the address of ${name}`);
     this.#cluster.registerStranger(name).then(
       (problem) => this.#note(`the store with the address of ${name}: ${problem ?? 'is registered'}`),
-      (error: unknown) => this.#cluster.around.unexpected(error instanceof Error ? error : new Error(String(error))),
+      (error: unknown) =>
+        this.#cluster.environment.unexpected(error instanceof Error ? error : new Error(String(error))),
     );
     return true;
   }
@@ -453,6 +454,6 @@ export class Faults {
   }
 
   #note(event: string): void {
-    this.#cluster.around.note(event);
+    this.#cluster.environment.log(event);
   }
 }

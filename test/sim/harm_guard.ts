@@ -2,7 +2,7 @@ import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { EntryType } from '../../src/raft/message.js';
 import { epochIsNewer } from '../../placement/state/state_records.js';
-import { epochOf } from '../../store/shard/descriptor.js';
+import { getEpoch } from '../../store/shard/descriptor.js';
 import type { SimCluster } from './cluster.js';
 import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
 
@@ -20,15 +20,15 @@ const lookBytes = 1024 * 1024;
  * while a log contains an unapplied change, or while placement knows an epoch that no running store has.
  */
 export function mayLoseOne(cluster: SimCluster): boolean {
-  for (const { excuses, store } of cluster.stores) {
-    if (!excuses.has('damage')) continue;
+  for (const { expectedFaults, store } of cluster.stores) {
+    if (!expectedFaults.has('damage')) continue;
     if (store === null || store.replicas.quarantinedCount > 0) return false;
-    excuses.delete('damage');
+    expectedFaults.delete('damage');
   }
   const shards = newestDescriptors(cluster);
   const isNews = (told: Shard): boolean => {
     const known = shards.get(told.shardId);
-    return known === undefined || epochIsNewer(epochOf(told), epochOf(known));
+    return known === undefined || epochIsNewer(getEpoch(told), getEpoch(known));
   };
   if (shards.size === 0 || cluster.shards().some(isNews)) return false;
   if (cluster.stores.some(holdsUnappliedChange)) return false;
@@ -42,7 +42,7 @@ function newestDescriptors(cluster: SimCluster): Map<number, Shard> {
     for (const { shard, shardId, phase } of store.replicas.machines()) {
       if (phase !== 'normal') continue;
       const known = newest.get(shardId);
-      if (known === undefined || epochIsNewer(epochOf(shard), epochOf(known))) newest.set(shardId, shard);
+      if (known === undefined || epochIsNewer(getEpoch(shard), getEpoch(known))) newest.set(shardId, shard);
     }
   }
   return newest;

@@ -221,7 +221,7 @@ export class Historians {
   #killSoon(client: SimClient): void {
     this.#around.clock.addTimer(client.prng.random() * 20, () => {
       if (!this.#lanes.delete(client)) return;
-      this.#around.note(`${client.name} dies`);
+      this.#around.log(`${client.name} dies`);
       client.kill();
       if (!this.#isStopped) this.#startLane((next, skerry) => this.#write(next, skerry));
     });
@@ -246,7 +246,7 @@ export class Historians {
         await client.pause(client.prng.random() * 50);
       }
       this.#snapshots.push({ revision, rows });
-      this.#around.note(`${client.name} read ${rows.size} rows at ${revision}`);
+      this.#around.log(`${client.name} read ${rows.size} rows at ${revision}`);
     };
     await this.#attempt(client, read());
     void snapshot.close();
@@ -274,7 +274,7 @@ export class Historians {
       } catch (error) {
         const mayExpire = this.#plan.retainMs < catchUpMs;
         if (!(error instanceof SkerryError) || error.details['reason'] !== 'CURSOR_EXPIRED' || !mayExpire) throw error;
-        this.#around.note(`${client.name} starts again from a snapshot`);
+        this.#around.log(`${client.name} starts again from a snapshot`);
         Object.assign(copy, { rows: new Map(), received: new Map(), cursor: undefined });
       }
       await client.pause(client.prng.random() * 1_000);
@@ -288,7 +288,7 @@ export class Historians {
     } catch (error) {
       if (!(error instanceof SkerryError) || !(isTransient(error) || error.details['reason'] === 'SNAPSHOT_LOST'))
         throw error;
-      this.#around.note(`${client.name} ${error.code}`);
+      this.#around.log(`${client.name} ${error.code}`);
       return null;
     }
   }

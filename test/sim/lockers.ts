@@ -91,11 +91,11 @@ export class Lockers {
     while (!this.#isOver) {
       try {
         await using lock = await kv.lock(lockName, { ttl: this.#ttl, timeoutMs: waitTimeoutMs });
-        this.#around.note(`${client.name} has the lock ${lock.token}`);
+        this.#around.log(`${client.name} has the lock ${lock.token}`);
         await this.#work(client, kv, lock);
       } catch (error) {
         if (!(error instanceof SkerryError)) throw error;
-        this.#around.note(`${client.name} failed: ${error.code}`);
+        this.#around.log(`${client.name} failed: ${error.code}`);
       }
       await client.pause(client.prng.random() * pauseMs);
     }
@@ -125,7 +125,7 @@ export class Lockers {
     const there = (await kv.get<string>(writtenKey)).value ?? '';
     if (there < before) throw new SafetyError(`a holder of ${there} wrote after one of ${before}`);
     const { ok } = await kv.atomic().holding(lock).set(writtenKey, lock.token).commit();
-    this.#around.note(`${name} ${ok ? 'wrote' : 'may not write'} with ${lock.token}`);
+    this.#around.log(`${name} ${ok ? 'wrote' : 'may not write'} with ${lock.token}`);
     if (ok && lock.token > this.#written) this.#written = lock.token;
   }
 
@@ -146,14 +146,14 @@ export class Lockers {
     if (this.#prng.chance(trouble.stall)) {
       const ms = this.#prng.int(1, 2 * this.#ttl);
       const how = this.#prng.chance(0.5) ? 'pause' : 'sleep';
-      this.#around.note(`${name}: ${how} for ${ms} ms`);
+      this.#around.log(`${name}: ${how} for ${ms} ms`);
       runtime[how]();
       this.#around.clock.addTimer(ms, () => runtime.resume());
     } else if (this.#prng.chance(trouble.cut)) {
-      this.#around.note(`${name} is cut off`);
+      this.#around.log(`${name} is cut off`);
       for (let store = 1; store <= this.#plan.stores; store++) this.#around.net.cut(`store-${store}:1`, name);
     } else if (this.#prng.chance(trouble.kill)) {
-      this.#around.note(`${name} is killed`);
+      this.#around.log(`${name} is killed`);
       this.#clients.delete(client);
       client.kill();
       this.#add();

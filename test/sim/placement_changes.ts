@@ -32,7 +32,7 @@ export class PlacementChanges {
   add(): boolean {
     if (this.#cluster.placementMachines().length >= membersMax) return false;
     const machine = this.#cluster.newPlacement();
-    machine.excuses.add('joining');
+    machine.expectedFaults.add('joining');
     void this.#persist(`placement member ${machine.name} is added`, (admin) => admin.addMember(machine.name)).then(() =>
       machine.boot(),
     );
@@ -55,7 +55,7 @@ export class PlacementChanges {
     const machine = this.#cluster.placements.find((m) => m.member !== null && m.member === leader);
     const [operator] = leader?.leading?.planner.table.running() ?? [];
     if (machine === undefined || operator === undefined) return null;
-    this.#cluster.around.note(`${machine.name} leads placement through operator ${operator.operatorId}`);
+    this.#cluster.environment.log(`${machine.name} leads placement through operator ${operator.operatorId}`);
     if (this.#prng.chance(0.5)) machine.kill();
     else machine.powerCut();
     return machine;
@@ -66,18 +66,18 @@ export class PlacementChanges {
   }
 
   async #persist(what: string, call: (admin: AdminClient) => Promise<unknown>): Promise<void> {
-    const { clock, around } = this.#cluster;
-    around.note(`asked for: ${what}`);
+    const { clock, environment } = this.#cluster;
+    environment.log(`asked for: ${what}`);
     for (;;) {
       try {
         const admin = await this.#cluster.admin();
         await call(admin).finally(() => admin.close());
-        around.note(`begun: ${what}`);
+        environment.log(`begun: ${what}`);
         this.agreed++;
         return;
       } catch (error) {
         if (!(error instanceof SkerryError)) throw error;
-        around.note(`not yet: ${what}: ${error.code} ${error.message}`);
+        environment.log(`not yet: ${what}: ${error.code} ${error.message}`);
         await new Promise<void>((resolve) => void clock.addTimer(askAgainMs, resolve));
       }
     }

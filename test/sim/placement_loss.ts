@@ -41,13 +41,13 @@ export class PlacementLoss {
 
   step(step: number): void {
     const machines = this.#cluster.placementMachines();
-    const isJoining = machines.some(({ excuses }) => excuses.has('joining'));
+    const isJoining = machines.some(({ expectedFaults }) => expectedFaults.has('joining'));
     if (step < (this.#steps[0] ?? Infinity) || this.#isRecovering || isJoining) return;
     this.#steps.shift();
     this.#isRecovering = true;
     const target = must(machines[this.#prng.int(0, machines.length - 1)], 'a member to recover');
     const lost = machines.filter((machine) => machine !== target);
-    this.#cluster.around.note(`placement loses its majority, and ${target.name} is recovered`);
+    this.#cluster.environment.log(`placement loses its majority, and ${target.name} is recovered`);
     for (const machine of lost) {
       machine.powerCut();
       Object.assign(machine, { wasRemoved: true, isLost: true, isSwitchedOff: true });
@@ -93,7 +93,7 @@ export class PlacementLoss {
   }
 
   #recovery(target: PlacementMachine, lost: readonly PlacementMachine[]): Recovery {
-    const { net, stores, around } = this.#cluster;
+    const { net, stores, environment } = this.#cluster;
     return {
       run: async (runtime, found) => {
         const dial = net.rpc.dial(target.name, runtime);
@@ -108,13 +108,13 @@ export class PlacementLoss {
               return await applyPlacementRecovery(options, plan.planId);
           } catch (error) {
             if (!(error instanceof PlacementRecoveryError)) throw error;
-            around.note(`placement cannot be recovered yet: ${error.message}`);
+            environment.log(`placement cannot be recovered yet: ${error.message}`);
           }
           await sleep(runtime, retryMs);
         }
       },
       done: ({ state, plan }) => {
-        around.note(`placement is recovered: ${JSON.stringify(plan)}`);
+        environment.log(`placement is recovered: ${JSON.stringify(plan)}`);
         this.#checkCounters(state);
         this.#isRecovering = false;
         // A store that has never registered may know only lost members, so the operator reconfigures it.

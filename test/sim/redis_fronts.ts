@@ -65,8 +65,8 @@ export class RedisFronts {
   #lanes = 0;
   #stopped = false;
 
-  constructor({ around, stores }: MachineCluster, plan: Plan) {
-    this.#around = around;
+  constructor({ environment, stores }: MachineCluster, plan: Plan) {
+    this.#around = environment;
     this.#stores = stores;
     this.#plan = plan;
     this.#prng = new Prng(plan.redisSeed);
@@ -164,7 +164,7 @@ export class RedisFronts {
       for (const [group, element] of appends) await append(keys, group, String(element));
       return null;
     });
-    this.#around.note(`${name} ${outcomeOf(reply)}`);
+    this.#around.log(`${name} ${outcomeOf(reply)}`);
     if (reply instanceof RedisError) {
       kept.hadNoEffect = !isOpen(reply);
       for (const [group, { list }] of contents) reads.set(group, list);
@@ -183,7 +183,7 @@ export class RedisFronts {
       if (dice < 0.4) return this.#add(front);
       return dice < 0.6 ? this.#take(front) : this.#useRegister(number, front, prng.chance(0.4));
     });
-    this.#around.note(`${name} ${(await Promise.all(tasks)).join(', ')}`);
+    this.#around.log(`${name} ${(await Promise.all(tasks)).join(', ')}`);
   }
 
   async #count(front: Front): Promise<string> {

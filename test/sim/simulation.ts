@@ -144,16 +144,16 @@ class Simulation {
     const plan = planOf(seed, options);
     this.#steps = plan.steps;
     this.#cluster = new SimCluster(this.#clock, plan, this.#prng.nextU32(), {
-      note: (event) => this.#note(event),
+      log: (event) => this.#note(event),
       unexpected: (error) => (this.#broken ??= error),
     });
-    this.#workload = new Workload(this.#cluster.around, plan, this.#prng.nextU32());
-    this.#watchers = new Watchers(this.#cluster.around, plan, this.#workload.keys());
-    this.#transactors = new Transactors(this.#cluster.around, plan);
+    this.#workload = new Workload(this.#cluster.environment, plan, this.#prng.nextU32());
+    this.#watchers = new Watchers(this.#cluster.environment, plan, this.#workload.keys());
+    this.#transactors = new Transactors(this.#cluster.environment, plan);
     this.#clocks = new ClockFaults(this.#cluster, plan);
     this.#expiring = new ExpiringKeys(this.#cluster, plan, this.#clocks);
-    this.#lockers = new Lockers(this.#cluster.around, plan);
-    this.#historians = new Historians(this.#cluster.around, plan);
+    this.#lockers = new Lockers(this.#cluster.environment, plan);
+    this.#historians = new Historians(this.#cluster.environment, plan);
     this.#redis = new RedisFronts(this.#cluster, plan);
     this.#faults = new Faults(this.#cluster, plan, this.#workload, this.#clocks, new Prng(this.#prng.nextU32()));
     this.#placementLoss = new PlacementLoss(this.#cluster, plan);
@@ -216,7 +216,8 @@ class Simulation {
     if (this.#broken !== null) throw this.#broken;
     for (const { machine, store } of this.#cluster.running()) {
       const isOpen = store.access.admit({ identity: anonymous }).error === undefined;
-      if (isOpen && this.#cluster.around.token !== undefined) throw new SafetyError(`${machine.name} serves strangers`);
+      if (isOpen && this.#cluster.environment.token !== undefined)
+        throw new SafetyError(`${machine.name} serves strangers`);
       const { raftLog } = machine;
       if (raftLog === null || machine.runtime?.isPaused === true) continue;
       this.#storeRaft.observe({ name: machine.name, multi: store.multi, raftLog });

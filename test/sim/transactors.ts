@@ -133,7 +133,7 @@ export class Transactors {
   #killSoon(client: SimClient): void {
     this.#around.clock.addTimer(client.prng.random() * lifeMs, () => {
       if (!this.#alive.delete(client)) return;
-      this.#around.note(`${client.name} dies`);
+      this.#around.log(`${client.name} dies`);
       client.kill();
       if (!this.#stopped) this.#begin();
     });
@@ -144,7 +144,7 @@ export class Transactors {
     const ms = transactionMsMax * (0.8 + 0.9 * client.prng.random());
     this.#around.clock.addTimer(client.prng.random() * lifeMs, () => {
       if (!this.#alive.has(client)) return;
-      this.#around.note(`${client.name} stands still`);
+      this.#around.log(`${client.name} stands still`);
       client.standStill(ms);
     });
   }
@@ -157,7 +157,7 @@ export class Transactors {
       this.committed++;
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
-      this.#around.note(`${client.name} counts ${error.code}`);
+      this.#around.log(`${client.name} counts ${error.code}`);
     }
   }
 
@@ -196,12 +196,12 @@ export class Transactors {
       kept.endedMs = clock.nowMs;
       this.committed++;
       for (const element of appends.values()) this.#learn(element, answer.revision);
-      this.#around.note(`${kept.name} committed at ${answer.revision}`);
+      this.#around.log(`${kept.name} committed at ${answer.revision}`);
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
       // Trust the client's error code. The history check verifies it.
       kept.hadNoEffect = error.code !== 'UNDETERMINED';
-      this.#around.note(`${kept.name} ${error.code}`);
+      this.#around.log(`${kept.name} ${error.code}`);
     }
   }
 
@@ -226,11 +226,11 @@ export class Transactors {
       );
       kept.endedMs = clock.nowMs;
       this.committed++;
-      this.#around.note(`${title} committed`);
+      this.#around.log(`${title} committed`);
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
       kept.hadNoEffect = error.code !== 'UNDETERMINED';
-      this.#around.note(`${title} ${error.code}`);
+      this.#around.log(`${title} ${error.code}`);
     }
   }
 

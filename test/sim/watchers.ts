@@ -110,6 +110,6 @@ class Watcher {
     this.#revisions.set(key, change.revision);
     if (change.type === 'set') this.#values.set(key, change.value.toString('latin1'));
     else this.#values.delete(key);
-    this.#around.note(`${this.name} ${key} ${change.type} ${change.revision}`);
+    this.#around.log(`${this.name} ${key} ${change.type} ${change.revision}`);
   }
 }

@@ -83,7 +83,7 @@ export class Workload {
   killClient(): void {
     const [victim] = this.#clients.splice(this.#prng.int(0, this.#clients.length - 1), 1);
     if (victim === undefined) return;
-    this.#around.note(`${victim.name} is killed`);
+    this.#around.log(`${victim.name} is killed`);
     this.#lanes -= victim.lanes;
     victim.kill();
     this.#addClient();
@@ -118,7 +118,7 @@ export class Workload {
         }
         const own = new OwnKey(client, skerry);
         void this.#run(client, async () => {
-          this.#around.note(`${client.name} ${await own.writeBurst()}`);
+          this.#around.log(`${client.name} ${await own.writeBurst()}`);
         });
       },
       (error: unknown) => this.#around.unexpected(error as Error),
@@ -177,7 +177,7 @@ export class Workload {
     this.history.end(id, answer, clock.nowMs);
     this.counts.answered++;
     client.learn(key, call, answer);
-    this.#around.note(`${client.name} ${describe(key, call)} -> ${JSON.stringify(answer)}`);
+    this.#around.log(`${client.name} ${describe(key, call)} -> ${JSON.stringify(answer)}`);
   }
 
   /**
@@ -200,7 +200,7 @@ export class Workload {
     for (const id of ids) this.history.end(id, call, clock.nowMs);
     this.counts.answered += ids.length;
     for (const key of keys) client.learn(key, call, call);
-    this.#around.note(`${client.name} deleted ${keys.join()}`);
+    this.#around.log(`${client.name} deleted ${keys.join()}`);
   }
 
   /**
@@ -215,7 +215,7 @@ export class Workload {
       this.counts.refused++;
     }
     this.codes.set(error.code, (this.codes.get(error.code) ?? 0) + 1);
-    this.#around.note(`${client.name} ${describe(key, call)} -> ${error.code}`);
+    this.#around.log(`${client.name} ${describe(key, call)} -> ${error.code}`);
   }
 
   #newValue(): string {
@@ -252,7 +252,7 @@ export class SimClient {
     for (;;) {
       try {
         return await connect({
-          placement: this.#around.placementToAsk(),
+          placement: this.#around.placementSeeds(),
           keyspace: keyspaceName,
           timeoutMs: operationTimeoutMs,
           runtime: this.runtime,

@@ -23,7 +23,7 @@ async function damageOn(world: StoreWorld, storeId: number): Promise<void> {
   await world.startStore(storeId);
   await world.clock.advance(1_000);
   const { engine, store } = world.store(storeId);
-  engine.damage(must(store.replicas.machine(1), 'a replica').shardKeys.engineKey(Buffer.from('a')));
+  engine.corrupt(must(store.replicas.machine(1), 'a replica').shardKeys.engineKey(Buffer.from('a')));
 }
 
 const stale = { consistency: Consistency.STALE };
@@ -72,7 +72,7 @@ t.test('a leader with corrupt rows steps down', async (t) => {
   const leader = await world.leaderOf(1);
   await world.clock.advance(1_000);
   const { engine, store } = world.store(leader);
-  engine.damage(must(store.replicas.machine(1), 'a replica').shardKeys.engineKey(Buffer.from('absent')));
+  engine.corrupt(must(store.replicas.machine(1), 'a replica').shardKeys.engineKey(Buffer.from('absent')));
   t.match(await world.get(leader, 'absent'), { error: 'shardNotFound' });
   t.same(world.quarantinedOn(leader), [10 + leader]);
   t.not(await world.leaderOf(1), leader);
@@ -86,7 +86,7 @@ t.test('corruption found while choosing a split key quarantines the replica with
   await world.clock.advance(1_000);
   const { engine, store, fatals } = world.store(leader);
   const machine = must(store.replicas.machine(1), 'a replica');
-  engine.damage(machine.shardKeys.engineKey(Buffer.from('a')));
+  engine.corrupt(machine.shardKeys.engineKey(Buffer.from('a')));
   const into = { shardId: 3, replicaIds: [31, 32, 33] };
   const value = { shardId: 1, epoch: machine.shard.epoch, splitKey: Buffer.alloc(0), into };
   const commandId = world.placement.command(leader, { $case: 'splitShard', value });

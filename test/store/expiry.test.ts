@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { sleep } from '../../src/base/runtime.js';
-import { dataKey, hintKey, hintRange, lastHintSecond } from '../../src/engine/keys.js';
+import { dataKey, ttlIndexKey, ttlIndexRange, ttlIndexEndSecond } from '../../src/engine/keys.js';
 import { TransactionStep } from '../../src/gen/skerry/v1/kv.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { Mutation } from '../../src/wire/kv_codec.js';
@@ -36,7 +36,7 @@ function rows(world: StoreWorld): string[] {
 
 /** How many hints each store has. */
 function hints(world: StoreWorld): number[] {
-  const { start, end } = hintRange(0, lastHintSecond);
+  const { start, end } = ttlIndexRange(0, ttlIndexEndSecond);
   return [...world.stores.keys()].map((storeId) => keysOn(world, storeId, start, end).length);
 }
 
@@ -126,9 +126,9 @@ t.test('hints that only a follower has are processed while the shard is idle', a
   const second = Math.floor(world.store(2).runtime.wallMs() / 1000);
   const { engine } = world.store(2).store.replicas;
   const batch = engine.newBatch();
-  for (const key of ['a', 'b', 'x']) batch.put(hintKey(second, dataKey(1, Buffer.from(key))), Buffer.alloc(0));
+  for (const key of ['a', 'b', 'x']) batch.put(ttlIndexKey(second, dataKey(1, Buffer.from(key))), Buffer.alloc(0));
   await world.clock.resolve(engine.write(batch));
-  world.store(2).store.replicas.hints.scanFrom(second);
+  world.store(2).store.replicas.ttlIndex.scanFrom(second);
   t.same(hints(world), [1, 4, 1]);
   await world.clock.advance(2_000);
   t.same(hints(world), [1, 1, 1]);
@@ -205,7 +205,7 @@ t.test('a store that lost its hints to corruption rebuilds them', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [setFor('a', 20_000), set('b', 'v')]);
   await world.clock.advance(500);
-  const lost = hintRange(0, lastHintSecond);
+  const lost = ttlIndexRange(0, ttlIndexEndSecond);
   const { engine } = world.store(3).store.replicas;
   const batch = engine.newBatch();
   batch.deleteRange(lost.start, lost.end);

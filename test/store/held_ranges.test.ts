@@ -34,7 +34,7 @@ t.test('setting a shard again replaces its range', async (t) => {
   t.equal(index.find(1, key('b')), undefined);
   index.delete(1);
   index.delete(2);
-  t.equal(index.anyOf(1), undefined);
+  t.equal(index.anyShard(1), undefined);
 });
 
 t.test('a reverse scan begins in the last shard below its end', async (t) => {

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { delayAt } from '../../src/base/delay_buckets.js';
+import { delayAtQuantile } from '../../src/base/delay_buckets.js';
 import { noKvCounts } from '../../store/kv/kv_call.js';
 import { LoadMeter } from '../../store/load_meter.js';
 
@@ -14,9 +14,9 @@ t.test('a report covers the load since the previous one', async (t) => {
   for (let n = 0; n < 20; n++) meter.writes.add(3);
   const first = meter.report(3_000, lag);
   t.match(first, { readsPerS: 20, writesPerS: 10, eventLoopLagP99Us: 7 });
-  t.equal(delayAt(first?.writeBuckets ?? [], 0.99), 4);
+  t.equal(delayAtQuantile(first?.writeBuckets ?? [], 0.99), 4);
   t.equal(meter.report(3_001, lag), first, 'a moment later it says the same');
   const idle = meter.report(4_000, lag);
   t.match(idle, { readsPerS: 0, writesPerS: 0 });
-  t.equal(delayAt(idle?.writeBuckets ?? [], 0.99), null);
+  t.equal(delayAtQuantile(idle?.writeBuckets ?? [], 0.99), null);
 });

@@ -44,7 +44,7 @@ async function plan(world: StoreWorld, driver: PlannerDriver, deadStoreIds: read
   const surveys = new ReplicaSurveys({
     send: (storeId, { command }) => world.placement.command(storeId, must(command, 'a command')),
     newId: () => 1,
-    answered: () => undefined,
+    onResponse: () => undefined,
   });
   let heard = world.placement.frames.length;
   const survey = must(surveys.begin([...world.stores.keys()], deadStoreIds), 'a survey');
@@ -60,7 +60,7 @@ async function plan(world: StoreWorld, driver: PlannerDriver, deadStoreIds: read
     state: driver.state,
     deadStoreIds: new Set(deadStoreIds),
     replicas,
-    isLed: (shardId) => driver.view.liveLeaderOf(shardId) !== undefined,
+    isLed: (shardId) => driver.view.findLiveLeader(shardId) !== undefined,
     lastKnown: () => ({ term: 0, index: 0 }),
   });
 }
@@ -87,7 +87,7 @@ t.test(
     await world.crashStore(2);
     await driver.until(() => !driver.view.isConnected(1) && !driver.view.isConnected(2), 'both are silent');
     await driver.until(
-      () => lost.every((id) => driver.view.liveLeaderOf(id) === undefined),
+      () => lost.every((id) => driver.view.findLiveLeader(id) === undefined),
       'the shards have no leader',
     );
 
@@ -158,7 +158,7 @@ t.test('a shard whose split was not committed when the others were lost: both ha
   const into = { shardId: 2, replicaIds: [21, 22, 23] };
   const value = { shardId: 1, epoch, splitKey: Buffer.from('m'), into };
   world.placement.command(1, { $case: 'splitShard', value });
-  await driver.until(() => driver.view.liveLeaderOf(1) === undefined, 'the shard has no leader');
+  await driver.until(() => driver.view.findLiveLeader(1) === undefined, 'the shard has no leader');
 
   const choose = async (): Promise<readonly number[]> => {
     const { recoveries } = await plan(world, driver, [2, 3]);

@@ -22,7 +22,7 @@ import { type GrpcServer, startGrpcServer } from '../../src/transport/port/grpc_
 import { AddressInUseError } from '../../src/transport/port/host_port.js';
 import { encodeBatchRequest, decodeBatchResponse, OpKind, ResultKind } from '../../src/wire/kv_codec.js';
 import { StoreDirectoryError } from '../../store/store_directory.js';
-import { PlacementRefusal } from '../../store/placement/registration.js';
+import { PlacementRejection } from '../../store/placement/registration.js';
 import { type StoreConfig, storeConfigProblems, storeConfigSchema } from '../../store/store_config.js';
 import { StoreServer } from '../../store/store_server.js';
 import { call } from '../placement/support/running_members.js';
@@ -222,7 +222,7 @@ t.test('a directory in use, an address in use and a rejection by placement give 
   t.equal(placement.registrations.length, registered, 'a store that can not listen takes no address on record');
   await server.close();
   placement.refuse = true;
-  await t.rejects(startStore(placement, join(root, 'third')), PlacementRefusal);
+  await t.rejects(startStore(placement, join(root, 'third')), PlacementRejection);
   t.same(fatals, []);
   const known = await startStore(placement, dataDir);
   await placement.heard((frame) => (frame.store?.incarnation ?? 0) === 2);

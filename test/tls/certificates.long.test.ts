@@ -5,7 +5,7 @@ import { isIP } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
 import { parseIdentity } from '../../src/base/identity.js';
-import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
+import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { normalizeHost } from '../../src/local_cluster/host_names.js';
 import { hosts, longName, users } from './support/unusual_names.js';
 
@@ -23,9 +23,9 @@ const requiresOpenSsl = {
 };
 
 const directory = t.testdir();
-const ca = filesOf(directory, 'ca').cert;
-const store = filesOf(directory, 'store').cert;
-const userFile = (name: string): string => filesOf(directory, `user-${name}`).cert;
+const ca = certificatePaths(directory, 'ca').cert;
+const store = certificatePaths(directory, 'store').cert;
+const userFile = (name: string): string => certificatePaths(directory, `user-${name}`).cert;
 // The validity ends after 2049, where the encoding of dates changes.
 await writeCertificates({ directory, hosts: [...hosts.keys()], users, days: 20_000 });
 
@@ -50,13 +50,15 @@ t.test('a long user name is complete in the identity, and cut in the common name
 t.test('an existing CA can have any name and key identifier', requiresOpenSsl, async (t) => {
   const own = join(directory, 'own');
   mkdirSync(own);
-  const { cert, key } = filesOf(own, 'ca');
-  copyFileSync(filesOf(directory, 'ca').key, key);
+  const { cert, key } = certificatePaths(own, 'ca');
+  copyFileSync(certificatePaths(directory, 'ca').key, key);
   const extensions = ['subjectKeyIdentifier=01020304', 'authorityKeyIdentifier=none', 'keyUsage=critical,keyCertSign'];
   const request = ['req', '-x509', '-utf8', '-subj', '/C=DE/O=Müller/CN=CA', '-key', key, '-out', cert];
   t.match(run('openssl', ...request, ...extensions.flatMap((one) => ['-addext', one])), { status: 0 });
   await writeCertificates({ directory: own, hosts: [], users: ['ada'], days: 1 });
-  t.match(run('openssl', 'verify', '-x509_strict', '-CAfile', cert, filesOf(own, 'user-ada').cert), { status: 0 });
+  t.match(run('openssl', 'verify', '-x509_strict', '-CAfile', cert, certificatePaths(own, 'user-ada').cert), {
+    status: 0,
+  });
 });
 
 t.test('text that is not a host is rejected', async (t) => {

@@ -2,7 +2,7 @@ import { createPrivateKey } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
+import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { connect, type ConnectOptions } from '../../src/client/index.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { clusterFor } from '../cluster/support.js';
@@ -39,11 +39,11 @@ t.test('with TLS', async (t) => {
   const ca = join(directory, 'ca.pem');
   const flagsOf = (server: string): string[] => [
     '--tls-key',
-    encrypt(filesOf(directory, server).key),
+    encrypt(certificatePaths(directory, server).key),
     '--tls-passphrase',
     passphrase,
   ];
-  const user = { ca, ...filesOf(directory, 'user-ada') };
+  const user = { ca, ...certificatePaths(directory, 'user-ada') };
   const cluster = await clusterFor(t, {
     stores: 1,
     tls: true,

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { connect, createServer } from 'node:tls';
 import t from 'tap';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
+import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { TlsFiles, TlsFilesError } from '../../src/tls/tls_files.js';
 
 const runtime = nodeRuntime();
@@ -20,7 +20,7 @@ async function changing(name: string): Promise<{ at: string; nowMs: number; prob
   const at = join(directory, name);
   await cp(first, at, { recursive: true });
   const world = { at, nowMs: 0, problems: [] as string[] };
-  const sources = { ca: filesOf(at, 'ca').cert, ...filesOf(at, 'store') };
+  const sources = { ca: certificatePaths(at, 'ca').cert, ...certificatePaths(at, 'store') };
   const files = new TlsFiles(sources, { ...runtime, nowMs: () => world.nowMs }, (problem) =>
     world.problems.push(problem),
   );
@@ -31,8 +31,8 @@ t.test('changed files are loaded once the certificate and the key match', async 
   const world = await changing('changed');
   const before = world.files.current();
   const replace = (file: 'cert' | 'key'): Promise<void> =>
-    cp(filesOf(second, 'store')[file], `${world.at}/new`).then(() =>
-      rename(`${world.at}/new`, filesOf(world.at, 'store')[file]),
+    cp(certificatePaths(second, 'store')[file], `${world.at}/new`).then(() =>
+      rename(`${world.at}/new`, certificatePaths(world.at, 'store')[file]),
     );
   await replace('key');
   t.equal(world.files.current(), before, 'not looked at again yet');
@@ -55,7 +55,7 @@ t.test('a certificate that is about to expire is reported until it is renewed', 
   await writeCertificates({ directory: at, ...subjects });
   const clock = { nowMs: 0, wallMs: Date.now() };
   const own = { ...runtime, nowMs: () => clock.nowMs, wallMs: () => clock.wallMs };
-  const files = new TlsFiles(filesOf(at, 'store'), own, (problem) => t.fail(problem));
+  const files = new TlsFiles(certificatePaths(at, 'store'), own, (problem) => t.fail(problem));
   t.equal(files.overdueMs(), 0);
   clock.wallMs += 23 * 3_600_000;
   const untilMs = files.current().validity?.untilMs ?? 0;
@@ -67,12 +67,12 @@ t.test('a certificate that is about to expire is reported until it is renewed', 
 
 t.test('unusable files are rejected at startup with the reason', async (t) => {
   const world = await changing('broken');
-  const { cert, key } = filesOf(world.at, 'store');
+  const { cert, key } = certificatePaths(world.at, 'store');
   const open = (sources: ConstructorParameters<typeof TlsFiles>[0]) => () =>
     new TlsFiles(sources, { ...runtime, nowMs: () => 0 }, () => undefined);
   t.throws(open({ cert }), new TlsFilesError('cert and key must be specified together'));
   t.throws(open({ ca: `${world.at}/none.pem` }), /cannot read .*none.pem: ENOENT/);
-  t.throws(open({ cert, key: filesOf(second, 'store').key }), /cannot load the certificate, key and CA/);
+  t.throws(open({ cert, key: certificatePaths(second, 'store').key }), /cannot load the certificate, key and CA/);
   // PEM text may start with a blank line, as it often does in tool output and environment variables.
   const text = `\n${await readFile(key, 'utf8')}`;
   t.doesNotThrow(open({ cert, key: text }), 'the text itself is no path');
@@ -89,7 +89,7 @@ t.test('both sides negotiate the fastest cipher', async (t) => {
   const { port } = server.address() as AddressInfo;
   for (const [whose, own] of [
     ['ours', { secureContext: context }],
-    ["another program's", { ca: await readFile(filesOf(at, 'ca').cert) }],
+    ["another program's", { ca: await readFile(certificatePaths(at, 'ca').cert) }],
   ] as const) {
     const socket = connect({ ...own, port, host: '127.0.0.1', servername: 'localhost' });
     await once(socket, 'secureConnect');

@@ -7,8 +7,8 @@ import { connect as connectTls } from 'node:tls';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
-import { tlsOfServer } from '../../src/config/tls_settings.js';
+import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
+import { loadServerTls } from '../../src/config/tls_settings.js';
 import { dialGrpc } from '../../src/rpc/grpc_channel.js';
 import { TlsDialler } from '../../src/tls/tls_dialler.js';
 import { TlsFiles } from '../../src/tls/tls_files.js';
@@ -28,10 +28,10 @@ import { echoMethod, echoService } from './support/echo.js';
 const runtime = nodeRuntime();
 const directory = t.testdir();
 await writeCertificates({ directory, hosts: ['127.0.0.1', 'dual.test'], users: ['ada'], days: 1 });
-const ca = filesOf(directory, 'ca').cert;
-const user = filesOf(directory, 'user-ada');
-const settings = { ca, ...filesOf(directory, 'store'), requireCertificate: true, minVersion: '1.3' as const };
-const serverTls = tlsOfServer({ tls: settings, insecure: false }, 'store', runtime, silentLogger)?.accepting ?? null;
+const ca = certificatePaths(directory, 'ca').cert;
+const user = certificatePaths(directory, 'user-ada');
+const settings = { ca, ...certificatePaths(directory, 'store'), requireCertificate: true, minVersion: '1.3' as const };
+const serverTls = loadServerTls({ tls: settings, insecure: false }, 'store', runtime, silentLogger)?.accepting ?? null;
 const credentials = { ca: readFileSync(ca), cert: readFileSync(user.cert), key: readFileSync(user.key) };
 
 async function serveGrpc(test: Test, tls: boolean): Promise<number> {

@@ -8,12 +8,12 @@ import type { Runtime } from '../../src/base/runtime.js';
 import type { RpcStream, StreamChannel } from '../../src/rpc/channel.js';
 import { dialFrames } from '../../src/transport/frames/frame_channel.js';
 import {
-  encodeFrameHead,
+  encodeFrameHeader,
   encodePreamble,
-  frameHeadBytes,
+  frameHeaderBytes,
   preambleBytes,
 } from '../../src/transport/frames/frame_format.js';
-import { storePace, streamBytesInFlightMax } from '../../src/transport/limits.js';
+import { storeKeepalive, streamBytesInFlightMax } from '../../src/transport/limits.js';
 import { startRawServer, type RawStream } from './support/raw.js';
 import { startHost } from './support/two_hosts.js';
 
@@ -148,9 +148,9 @@ t.test('a stream reports its closure once with the reason, and not at all after 
   for (const [reason, end] of [
     [/the other side ended it/, (socket: Socket) => void socket.end()],
     [/ECONNRESET|closed/, (socket: Socket) => void socket.resetAndDestroy()],
-    [/in the middle of a frame/, (socket: Socket) => void socket.end(encodeFrameHead('data', 10))],
-    [/exceeds the limit/, (socket: Socket) => void socket.write(encodeFrameHead('data', frameBytesMax + 1))],
-    [/unknown kind of frame/, (socket: Socket) => void socket.write(Buffer.alloc(frameHeadBytes, 0xff))],
+    [/in the middle of a frame/, (socket: Socket) => void socket.end(encodeFrameHeader('data', 10))],
+    [/exceeds the limit/, (socket: Socket) => void socket.write(encodeFrameHeader('data', frameBytesMax + 1))],
+    [/unknown kind of frame/, (socket: Socket) => void socket.write(Buffer.alloc(frameHeaderBytes, 0xff))],
   ] as const) {
     t.equal(await channel.connected(waitMs), null, 'connected again');
     const heard = new Heard(channel);
@@ -227,10 +227,10 @@ t.test('the connection to a silent store is closed after the configured number o
   const heard = new Heard(channel);
   t.same(
     ticks.map(({ periodMs }) => periodMs),
-    [storePace.intervalMs],
+    [storeKeepalive.intervalMs],
   );
   // The preamble arrived during the first interval.
-  for (let i = 0; i < storePace.silentIntervalsMax; i++) ticks[0]?.tick();
+  for (let i = 0; i < storeKeepalive.silentIntervalsMax; i++) ticks[0]?.tick();
   await new Promise((resolve) => setImmediate(resolve));
   t.same(heard.reasons, []);
   ticks[0]?.tick();

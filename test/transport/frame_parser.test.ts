@@ -3,16 +3,16 @@ import t from 'tap';
 import { frameBytesMax } from '../../src/base/limits.js';
 import {
   decodePreamble,
-  encodeFrameHead,
+  encodeFrameHeader,
   encodePreamble,
   FrameParser,
   FramingError,
-  frameHeadBytes,
+  frameHeaderBytes,
   preambleBytes,
   recognize,
   UnfinishedBytes,
   type FrameKind,
-  type FrameTaker,
+  type FrameHandler,
   type StreamKind,
 } from '../../src/transport/frames/frame_format.js';
 import { firstFrameBytesMax } from '../../src/transport/limits.js';
@@ -60,7 +60,7 @@ t.test('frames round-trip regardless of read boundaries', async () => {
 
 t.test('truncated input is incomplete unless it ends at a frame boundary', async (t) => {
   const whole = Buffer.concat([encodePreamble('exchange'), frame(Buffer.from('first')), frame(Buffer.from('second'))]);
-  const ends = new Set([preambleBytes, preambleBytes + frameHeadBytes + 5, whole.length]);
+  const ends = new Set([preambleBytes, preambleBytes + frameHeaderBytes + 5, whole.length]);
   for (let length = 0; length <= whole.length; length++) {
     const taken = new Taken();
     taken.parser.push(whole.subarray(0, length));
@@ -80,7 +80,7 @@ t.test('arbitrary bytes are frames or a FramingError, never anything else', asyn
       } catch (error) {
         return error instanceof FramingError;
       }
-      const told = taken.frames.reduce((sum, { payload }) => sum + frameHeadBytes + payload.length / 2, 0);
+      const told = taken.frames.reduce((sum, { payload }) => sum + frameHeaderBytes + payload.length / 2, 0);
       return told <= garbage.length;
     }),
     { numRuns: 1_000 },
@@ -94,9 +94,9 @@ t.test('an oversized frame is rejected as soon as its header arrives', async (t)
   ] as const) {
     for (const excess of [0, 1]) {
       const { parser } = new Taken();
-      parser.push(Buffer.concat([encodePreamble('exchange'), encodeFrameHead('alive', 0)]));
+      parser.push(Buffer.concat([encodePreamble('exchange'), encodeFrameHeader('alive', 0)]));
       parser.lengthBytesMax = limit;
-      const head = encodeFrameHead('data', limit + excess);
+      const head = encodeFrameHeader('data', limit + excess);
       if (excess === 0) t.doesNotThrow(() => parser.push(head), title);
       else t.throws(() => parser.push(head), { name: 'FramingError', message: /exceeds the limit/ }, title);
     }
@@ -106,10 +106,10 @@ t.test('an oversized frame is rejected as soon as its header arrives', async (t)
 t.test('incomplete frames use bounded memory, and small frames still pass', async (t) => {
   const unfinished = new UnfinishedBytes(1_000);
   const taken: Buffer[] = [];
-  const taker: FrameTaker = { preamble: () => undefined, frame: (_kind, payload) => void taken.push(payload) };
+  const taker: FrameHandler = { preamble: () => undefined, frame: (_kind, payload) => void taken.push(payload) };
   const parsers = [0, 1, 2].map(() => new FrameParser(taker, frameBytesMax, unfinished));
   const [large, small, third] = parsers as [FrameParser, FrameParser, FrameParser];
-  for (const parser of parsers) parser.push(Buffer.concat([encodePreamble('client'), encodeFrameHead('data', 900)]));
+  for (const parser of parsers) parser.push(Buffer.concat([encodePreamble('client'), encodeFrameHeader('data', 900)]));
   large.push(Buffer.alloc(500));
   small.push(Buffer.alloc(100));
   t.throws(() => large.push(Buffer.alloc(1)), { name: 'FramingError', message: /too many clients/ });
@@ -118,13 +118,13 @@ t.test('incomplete frames use bounded memory, and small frames still pass', asyn
   small.push(Buffer.alloc(300));
   small.push(Buffer.alloc(500));
   t.same(taken, [Buffer.alloc(900)]);
-  small.push(Buffer.concat([encodeFrameHead('data', 900), Buffer.alloc(500)]));
+  small.push(Buffer.concat([encodeFrameHeader('data', 900), Buffer.alloc(500)]));
   t.equal(taken.length, 1, 'nothing of the others is held any more');
 });
 
 t.test('a frame within one read is not copied, and one that spans reads is copied once', async (t) => {
   const frames: Buffer[] = [];
-  const taker: FrameTaker = { preamble: () => undefined, frame: (_kind, payload) => void frames.push(payload) };
+  const taker: FrameHandler = { preamble: () => undefined, frame: (_kind, payload) => void frames.push(payload) };
   const parser = new FrameParser(taker, frameBytesMax);
   parser.push(encodePreamble('exchange'));
   const chunk = frame(Buffer.from('whole'));
@@ -151,6 +151,6 @@ t.test('the framing has the expected byte layout', async (t) => {
   t.equal(encodePreamble('exchange').toString('hex'), '534b455252590101');
   t.equal(encodePreamble('snapshot').toString('hex'), '534b455252590102');
   t.equal(frame(Buffer.from('ab')).toString('hex'), '00000000026162');
-  t.equal(encodeFrameHead('alive', 0).toString('hex'), '0100000000');
+  t.equal(encodeFrameHeader('alive', 0).toString('hex'), '0100000000');
   t.equal(frame(Buffer.from('no'), 'refusal').toString('hex'), '02000000026e6f');
 });

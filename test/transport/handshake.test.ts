@@ -1,5 +1,5 @@
 import t from 'tap';
-import { checkAnswer, checkDialler, helloTo } from '../../src/transport/handshake.js';
+import { checkHelloReply, checkDialler, helloTo } from '../../src/transport/handshake.js';
 
 const raftTiming = { tickMs: 100, electionTicks: 10, leases: true };
 const host = (hostId: number, change: Partial<typeof raftTiming> = {}) => ({
@@ -11,7 +11,7 @@ const host = (hostId: number, change: Partial<typeof raftTiming> = {}) => ({
 
 t.test('hosts with equal Raft timing accept each other', (t) => {
   t.equal(checkDialler(host(2), helloTo(host(1), 2)), null);
-  t.equal(checkAnswer(host(1), 2, helloTo(host(2), 1)), null);
+  t.equal(checkHelloReply(host(1), 2, helloTo(host(2), 1)), null);
   t.end();
 });
 
@@ -19,7 +19,7 @@ t.test('hosts whose Raft timing differs refuse each other, and say what to do', 
   for (const change of [{ tickMs: 20 }, { electionTicks: 5 }, { leases: false }]) {
     const refused = { reason: 'timingMismatch', message: /host 1 has raft\.tick_ms .* give host 1 the settings/ };
     t.match(checkDialler(host(2), helloTo(host(1, change), 2)), refused);
-    t.match(checkAnswer(host(2), 1, helloTo(host(1, change), 2)), refused);
+    t.match(checkHelloReply(host(2), 1, helloTo(host(1, change), 2)), refused);
   }
   t.end();
 });

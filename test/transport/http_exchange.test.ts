@@ -8,15 +8,15 @@ import { text } from 'node:stream/consumers';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
-import { tlsOfServer } from '../../src/config/tls_settings.js';
+import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
+import { loadServerTls } from '../../src/config/tls_settings.js';
 import { type HttpExchange, startHttpExchanges } from '../../src/transport/port/http_server.js';
-import { identityOfSocket, refusalOn, type ServerTls } from '../../src/transport/port/tls_acceptor.js';
+import { getSocketIdentity, checkPeerCertificate, type ServerTls } from '../../src/transport/port/tls_acceptor.js';
 
 async function serve(t: Test, tls: ServerTls | null): Promise<string> {
   const answer = async (exchange: HttpExchange): Promise<void> => {
     const { method, url, headers, socket, body } = exchange;
-    const caller = { identity: identityOfSocket(socket), refusal: refusalOn(socket, tls) };
+    const caller = { identity: getSocketIdentity(socket), refusal: checkPeerCertificate(socket, tls) };
     const said = { method, url, name: headers['x-name'], body: await text(body), ...caller };
     exchange.answer(201, 'application/json').end(JSON.stringify(said));
   };
@@ -68,16 +68,16 @@ t.test('a connection whose request never ends is closed', async (t) => {
 t.test('both HTTP versions work with TLS and expose the client certificate', async (t) => {
   const directory = t.testdir();
   await writeCertificates({ directory, hosts: ['127.0.0.1'], users: ['ada'], days: 1 });
-  const { cert: ca } = filesOf(directory, 'ca');
-  const settings = { tls: { ca, ...filesOf(directory, 'store'), requireCertificate: true }, insecure: false };
-  const tls = tlsOfServer(
+  const { cert: ca } = certificatePaths(directory, 'ca');
+  const settings = { tls: { ca, ...certificatePaths(directory, 'store'), requireCertificate: true }, insecure: false };
+  const tls = loadServerTls(
     { ...settings, tls: { ...settings.tls, minVersion: '1.3' } },
     'store',
     nodeRuntime(),
     silentLogger,
   );
   const url = await serve(t, tls?.accepting ?? null);
-  const own = filesOf(directory, 'user-ada');
+  const own = certificatePaths(directory, 'user-ada');
   const client = { ca: readFileSync(ca), cert: readFileSync(own.cert), key: readFileSync(own.key) };
   for (const call of [overHttp1, overHttp2]) {
     t.match(await call(url, client), { ...heard, identity: { kind: 'user', name: 'ada' } });

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { handshakeTimeoutMs, snapshotParkedMs } from '../../src/transport/limits.js';
-import { calmLink, type LinkPolicy } from '../../src/testing/simulated/memory_network/memory_network.js';
+import { healthyLink, type LinkPolicy } from '../../src/testing/simulated/memory_network/memory_network.js';
 import { appendMessage, ListSink, ListSource } from './support/two_hosts.js';
 import { World, type Member } from './support/world.js';
 
@@ -70,7 +70,7 @@ t.test('the same seed gives the same run, another seed another one', async (t) =
 });
 
 t.test('forwarded requests are never duplicated', async (t) => {
-  const world = new World(3, { ...calmLink, duplicateRate: 1 });
+  const world = new World(3, { ...healthyLink, duplicateRate: 1 });
   const a = await world.start(1);
   const b = await world.start(2);
   await world.run(100);
@@ -130,7 +130,7 @@ t.test('messages can be lost in one direction while the connection stays up', as
   const a = await world.start(1);
   const b = await world.start(2);
   await world.run(100);
-  world.network.setPolicy(1, 2, { ...calmLink, dropRate: 1 });
+  world.network.setPolicy(1, 2, { ...healthyLink, dropRate: 1 });
   for (const [from, to] of [
     [a, 2],
     [b, 1],

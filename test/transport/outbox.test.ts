@@ -24,7 +24,7 @@ t.test('queued items are sent in one frame, which empties the outbox', (t) => {
   t.ok(outbox.addMessage({ groupId: 1, message: appendMessage(1) }));
   t.ok(outbox.addForward('forwards', { id: 2, payload: Buffer.from('x') }));
   t.ok(outbox.addForward('forwardResponses', { id: 3, payload: Buffer.from('y') }));
-  t.ok(outbox.addGone({ groupId: 5, replicaId: 6, confVer: 7, version: 8 }));
+  t.ok(outbox.addRemovalNotice({ groupId: 5, replicaId: 6, confVer: 7, version: 8 }));
   t.ok(outbox.addBeat({ sequence: 9, syncAgeMs: 1, diskFull: false, heartbeats: [row], responses: [] }));
   t.match(take(outbox), {
     messages: [{ groupId: 1 }],

@@ -15,7 +15,7 @@ import { commandOpsMax, frameBytesMax, hashShardsMax } from '../../src/base/limi
 import { AdminService, CreateKeyspaceRequest } from '../../src/gen/skerry/v1/admin.js';
 import { BatchWriteRequest, KvService } from '../../src/gen/skerry/v1/kv.js';
 import { RecoverService } from '../../src/gen/skerry/v1/recover.js';
-import { framed, MessageParser } from '../../src/rpc/grpc_format.js';
+import { frameMessage, MessageParser } from '../../src/rpc/grpc_format.js';
 import { flowControlWindowBytes, requestNumbersMax } from '../../src/transport/limits.js';
 import { type GrpcServer, startGrpcServer } from '../../src/transport/port/grpc_server.js';
 
@@ -111,7 +111,7 @@ function call(session: ClientHttp2Session, path: string): ClientHttp2Stream {
 t.test('the requests of unfinished calls use bounded memory', async (t) => {
   const server = await serve(t, () => undefined);
   const session = await open(t, server);
-  const large = framed(Buffer.alloc(requestNumbersMax - 2, Buffer.from([2 * 8 + 2, 0])));
+  const large = frameMessage(Buffer.alloc(requestNumbersMax - 2, Buffer.from([2 * 8 + 2, 0])));
   const answers: unknown[] = [];
   const calls = Array.from({ length: 64 }, () => call(session, batchWrite));
   for (const stream of calls) {
@@ -134,7 +134,7 @@ t.test('reflection stops reading requests while its responses are unread', async
   const session = await open(t, await serve(t, () => undefined));
   const questions = 1_000;
   const stream = call(session, '/grpc.reflection.v1.ServerReflection/ServerReflectionInfo');
-  stream.end(Buffer.concat(Array.from({ length: questions }, () => framed(field(7, Buffer.alloc(0))))));
+  stream.end(Buffer.concat(Array.from({ length: questions }, () => frameMessage(field(7, Buffer.alloc(0))))));
   // These calls follow all the requests, and their responses have no body that would need a window.
   for (let i = 0; i < 20; i++) await once(call(session, '/nothing').end(), 'response');
   const answered = asked().length;

@@ -3,7 +3,7 @@ import { createServer, type AddressInfo } from 'node:net';
 import t from 'tap';
 import { frameBytesMax } from '../../src/base/limits.js';
 import type { Logger } from '../../src/base/logger.js';
-import { encodeFrameHead, encodePreamble, framingVersion } from '../../src/transport/frames/frame_format.js';
+import { encodeFrameHeader, encodePreamble, framingVersion } from '../../src/transport/frames/frame_format.js';
 import { firstFrameBytesMax } from '../../src/transport/limits.js';
 import { dialRaw, envelope, frame, hello, nextEnvelope, RawStream, startRawServer } from './support/raw.js';
 import { appendMessage, join, startHost } from './support/two_hosts.js';
@@ -30,7 +30,7 @@ t.test('a host of another cluster is rejected, both sides log the reason, and th
   t.teardown(() => Promise.all([a.stop(), b.stop()]));
   const refused = new Promise<void>((resolve) => {
     const timer = setInterval(() => {
-      if (a.transport.stats()[0]?.refusal === null) return;
+      if (a.transport.stats()[0]?.rejection === null) return;
       clearInterval(timer);
       resolve();
     }, 5);
@@ -78,7 +78,7 @@ const preamble = encodePreamble('exchange');
 const garbageConnections = [
   Buffer.alloc(10_000, 0x42),
   Buffer.concat([preamble, Buffer.of(9, 0, 0, 0, 1)]),
-  Buffer.concat([preamble, encodeFrameHead('data', firstFrameBytesMax + 1)]),
+  Buffer.concat([preamble, encodeFrameHeader('data', firstFrameBytesMax + 1)]),
   Buffer.concat([preamble, frame(envelope({ hello: hello() }), 'refusal')]),
   Buffer.concat([preamble.subarray(0, -1), Buffer.of(7)]),
   Buffer.concat([encodePreamble('snapshot'), Buffer.alloc(10_000, 0xff)]),
@@ -125,7 +125,7 @@ t.test('the accepting side rejects mismatching hellos and garbage, and keeps ser
 t.test('garbage after the hello closes only that stream', async (t) => {
   const b = await startHost({ hostId: 2 });
   t.teardown(() => b.stop());
-  const garbage = [frame(Buffer.alloc(50, 0xff)), Buffer.alloc(50, 0xff), encodeFrameHead('data', frameBytesMax + 1)];
+  const garbage = [frame(Buffer.alloc(50, 0xff)), Buffer.alloc(50, 0xff), encodeFrameHeader('data', frameBytesMax + 1)];
   for (const [round, bytes] of garbage.entries()) {
     const stream = RawStream.dial(b.address, 'exchange');
     stream.write(envelope({ hello: hello() }));

@@ -37,7 +37,7 @@ t.test('the messages of one turn are sent in one frame and arrive in order', asy
   const before = framesSent(a, 2);
   let taken = 0;
   for (let i = 1; i <= 1000; i++) if (a.transport.sendMessage(2, i, appendMessage(i))) taken++;
-  a.transport.sendGone(2, { groupId: 5, replicaId: 6, confVer: 7, version: 8 });
+  a.transport.sendRemovalNotice(2, { groupId: 5, replicaId: 6, confVer: 7, version: 8 });
   a.transport.flush();
   await b.heard.until('gone');
   t.equal(taken, 1000);
@@ -65,7 +65,7 @@ t.test('every kind of item arrives unchanged in both directions', async (t) => {
     transport.sendBeat(to.hostId, beat);
     transport.sendForward(to.hostId, 1, Buffer.from('request'));
     transport.sendForwardResponse(to.hostId, 2, Buffer.from('response'));
-    transport.sendGone(to.hostId, { groupId: 5, replicaId: 6, confVer: 7, version: 8 });
+    transport.sendRemovalNotice(to.hostId, { groupId: 5, replicaId: 6, confVer: 7, version: 8 });
     transport.flush();
     await to.heard.until('gone');
     const id = from.hostId;

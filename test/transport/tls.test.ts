@@ -8,13 +8,13 @@ import t from 'tap';
 import { identityUri, type Identity } from '../../src/base/identity.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
-import { tlsOfServer, type TlsOfServer } from '../../src/config/tls_settings.js';
+import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
+import { loadServerTls, type ServerTlsSetup } from '../../src/config/tls_settings.js';
 import { dialGrpc } from '../../src/rpc/grpc_channel.js';
 import { TlsDialler } from '../../src/tls/tls_dialler.js';
 import { TlsFiles, type TlsSources } from '../../src/tls/tls_files.js';
 import { VirtualClock, VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
-import { streamKindOf, type StreamKind } from '../../src/transport/frames/frame_format.js';
+import { parseStreamKind, type StreamKind } from '../../src/transport/frames/frame_format.js';
 import { TcpStream } from '../../src/transport/frames/tcp_stream.js';
 import { TcpTransport } from '../../src/transport/frames/tcp_transport.js';
 import { handshakeWaitMsMax, unauthenticatedFrameBytesMax } from '../../src/transport/limits.js';
@@ -43,11 +43,11 @@ await writeCertificates({ directory: old, hosts, users, days: -1 });
 for (const name of ['ca.pem', 'ca-key.pem']) await rm(join(strange, name));
 await writeCertificates({ directory: strange, hosts, users, days: 1 });
 
-const ca = filesOf(ours, 'ca').cert;
+const ca = certificatePaths(ours, 'ca').cert;
 
-function serverTls(changes: object = {}, role: 'store' | 'placement' = 'store'): TlsOfServer {
-  const tls = { ca, ...filesOf(ours, role), requireCertificate: true, minVersion: '1.3' as const, ...changes };
-  const both = tlsOfServer({ tls, insecure: false }, role, runtime, silentLogger);
+function serverTls(changes: object = {}, role: 'store' | 'placement' = 'store'): ServerTlsSetup {
+  const tls = { ca, ...certificatePaths(ours, role), requireCertificate: true, minVersion: '1.3' as const, ...changes };
+  const both = loadServerTls({ tls, insecure: false }, role, runtime, silentLogger);
   if (both === null) throw new Error('there is a certificate');
   return both;
 }
@@ -67,16 +67,16 @@ interface Owner {
 }
 
 /** Starts a port that echoes frames and gRPC calls. */
-async function listen(test: Owner, tls: TlsOfServer | null): Promise<Port> {
+async function listen(test: Owner, tls: ServerTlsSetup | null): Promise<Port> {
   const met: Identity[] = [];
   const server = await startGrpcServer({
     address: '127.0.0.1:0',
     services: [echoService],
     tls: tls?.accepting,
-    callsOfServers: [echoMethod.forServers.path],
+    serverOnlyMethods: [echoMethod.forServers.path],
     acceptFrames: (socket, preamble, identity) => {
       met.push(identity);
-      const stream = new TcpStream(socket, streamKindOf(preamble) ?? 'client', runtime);
+      const stream = new TcpStream(socket, parseStreamKind(preamble) ?? 'client', runtime);
       stream.listen({ frame: (bytes) => void stream.write(bytes), drained: () => undefined, closed: () => undefined });
     },
     closeGraceMs: 0,
@@ -116,8 +116,8 @@ async function callTo(address: string, sources: TlsSources | null, method = echo
   }
 }
 
-const ada = { ca, ...filesOf(ours, 'user-ada') };
-const store = { ca, ...filesOf(ours, 'store') };
+const ada = { ca, ...certificatePaths(ours, 'user-ada') };
+const store = { ca, ...certificatePaths(ours, 'store') };
 
 t.test('a caller with a certificate is served and identified by its name', async (t) => {
   const { address, met } = await listen(t, serverTls());
@@ -132,9 +132,9 @@ t.test('a caller without a valid certificate receives only the rejection reason'
   const refused: [string, TlsSources | null, RegExp][] = [
     ['no TLS', null, /this port requires TLS: connect with `tls`/],
     ['no certificate', { ca }, /requires a client certificate: connect with `cert` and `key`/],
-    ['another authority', { ca, ...filesOf(strange, 'user-ada') }, /does not accept the certificate/],
-    ['another authority of servers', { ca, ...filesOf(strange, 'store') }, /does not accept the certificate/],
-    ['an expired certificate', { ca, ...filesOf(old, 'user-ada') }, /does not accept.*CERT_HAS_EXPIRED/],
+    ['another authority', { ca, ...certificatePaths(strange, 'user-ada') }, /does not accept the certificate/],
+    ['another authority of servers', { ca, ...certificatePaths(strange, 'store') }, /does not accept the certificate/],
+    ['an expired certificate', { ca, ...certificatePaths(old, 'user-ada') }, /does not accept.*CERT_HAS_EXPIRED/],
   ];
   for (const [name, sources, reason] of refused) {
     t.match(await frameTo(address, sources), reason, `a frame with ${name}`);
@@ -146,7 +146,7 @@ t.test('a caller without a valid certificate receives only the rejection reason'
 
 t.test('only servers of the same role can use Raft, and only servers can make server-only calls', async (t) => {
   const { address, met } = await listen(t, serverTls());
-  const strangers = [ada, { ca, ...filesOf(ours, 'placement') }];
+  const strangers = [ada, { ca, ...certificatePaths(ours, 'placement') }];
   for (const kind of ['exchange', 'snapshot'] as const) {
     for (const sources of strangers) t.match(await frameTo(address, sources, kind), /only servers with the role store/);
     t.equal(await frameTo(address, store, kind), 'hello');
@@ -158,9 +158,9 @@ t.test('only servers of the same role can use Raft, and only servers can make se
 
 t.test('the client CA cannot issue server certificates', async (t) => {
   // The store certificate is issued by the CA that is trusted only for clients.
-  const { address } = await listen(t, serverTls({ clientCa: filesOf(strange, 'ca').cert }));
-  t.equal(await frameTo(address, { ca, ...filesOf(strange, 'user-ada') }), 'hello');
-  t.match(await frameTo(address, { ca, ...filesOf(strange, 'store') }), /cannot be issued by the client CA/);
+  const { address } = await listen(t, serverTls({ clientCa: certificatePaths(strange, 'ca').cert }));
+  t.equal(await frameTo(address, { ca, ...certificatePaths(strange, 'user-ada') }), 'hello');
+  t.match(await frameTo(address, { ca, ...certificatePaths(strange, 'store') }), /cannot be issued by the client CA/);
   t.equal(await frameTo(address, store, 'exchange'), 'hello');
 });
 
@@ -169,13 +169,13 @@ t.test('a client accepts only a server whose certificate matches the dialled add
   const elsewhere = join(directory, 'elsewhere');
   await cp(ours, elsewhere, { recursive: true });
   await writeCertificates({ directory: elsewhere, hosts: ['store1'], users: [], days: 1 });
-  const wrongName = await listen(t, serverTls(filesOf(elsewhere, 'store')));
-  const expired = await listen(t, serverTls(filesOf(old, 'store')));
-  const asServer = await listen(t, serverTls(filesOf(ours, 'user-ada')));
+  const wrongName = await listen(t, serverTls(certificatePaths(elsewhere, 'store')));
+  const expired = await listen(t, serverTls(certificatePaths(old, 'store')));
+  const asServer = await listen(t, serverTls(certificatePaths(ours, 'user-ada')));
   const plain = await listen(t, null);
   const unbelieved: [string, TlsSources, RegExp][] = [
     [wrongName.address, ada, /does not name 127.0.0.1, but URI:skerry:..store, DNS:store1/],
-    [right.address, { ...ada, ca: filesOf(strange, 'ca').cert }, /CA that is not in `ca`/],
+    [right.address, { ...ada, ca: certificatePaths(strange, 'ca').cert }, /CA that is not in `ca`/],
     [expired.address, ada, /its certificate has expired/],
     [asServer.address, ada, /purpose|presented a user certificate/],
     [plain.address, ada, /it does not use TLS: connect without `tls`/],
@@ -210,7 +210,7 @@ t.test('a client without a certificate sends only small frames until its token i
   const acceptFrames = transport.acceptor((stream) => {
     stream.listen({
       frame: (bytes) => {
-        if (bytes.toString() === 'token') stream.trust();
+        if (bytes.toString() === 'token') stream.allowLargeFrames();
         stream.write(Buffer.from(`${bytes.length} bytes`));
       },
       drained: () => undefined,
@@ -289,12 +289,12 @@ t.test('a revoked key is rejected in every certificate, and its open connections
   });
   t.equal(await frameTo(address, ada), 'hello');
   // Revoke the same key through a certificate with another validity period.
-  await appendFile(revoked, await readFile(filesOf(old, 'user-ada').cert));
+  await appendFile(revoked, await readFile(certificatePaths(old, 'user-ada').cert));
   t.match(await ended, /closed|ended|reset/i);
   t.match(await frameTo(address, ada), /the key of this certificate was revoked/);
   t.equal(await frameTo(address, store), 'hello', 'others go on');
   // In the other direction, a client rejects a server whose key is revoked.
-  const wary = { ...ada, revoked: filesOf(ours, 'store').cert };
+  const wary = { ...ada, revoked: certificatePaths(ours, 'store').cert };
   t.match(await frameTo(address, wary), /its key was revoked/);
 });
 
@@ -340,5 +340,5 @@ t.test('the metrics port requires a client certificate', async (t) => {
     });
   t.equal(await ask(ada), 200);
   await t.rejects(ask({ ca }));
-  await t.rejects(ask({ ca, ...filesOf(strange, 'user-ada') }));
+  await t.rejects(ask({ ca, ...certificatePaths(strange, 'user-ada') }));
 });

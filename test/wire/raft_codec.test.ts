@@ -102,7 +102,7 @@ const heartbeat: fc.Arbitrary<wire.GroupHeartbeat> = record({
   sleep: fc.constantFrom(0, 1, 2),
 });
 
-const beat: fc.Arbitrary<wire.Beat> = record({
+const beat: fc.Arbitrary<wire.HeartbeatBatch> = record({
   sequence: id,
   syncAgeMs: uint32,
   diskFull: fc.boolean(),

@@ -39,6 +39,6 @@ export const ignoringHandlers: TransportHandlers = {
   beat: nothing,
   forward: nothing,
   forwardResponse: nothing,
-  gone: nothing,
+  onRemoved: nothing,
   snapshot: () => Promise.reject(new Error('this host does not accept snapshots')),
 };

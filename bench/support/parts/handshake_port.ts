@@ -1,9 +1,9 @@
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
-import { tlsOfServer } from '../../../src/config/tls_settings.js';
+import { loadServerTls } from '../../../src/config/tls_settings.js';
 import { must } from '../../../src/base/assert.js';
 import { PortListener } from '../../../src/transport/port/port_listener.js';
-import { filesOf } from '../../../src/local_cluster/certificates.js';
+import { certificatePaths } from '../../../src/local_cluster/certificates.js';
 import { ownCpuMs } from '../process_meters.js';
 
 /** The CPU time used since the previous message, in milliseconds. */
@@ -20,9 +20,9 @@ export interface PortCpu {
  */
 const directory = must(process.argv[2], 'a directory');
 const runtime = nodeRuntime();
-const ca = filesOf(directory, 'ca').cert;
-const tls = { ca, ...filesOf(directory, 'store'), requireCertificate: true, minVersion: '1.3' as const };
-const { accepting } = must(tlsOfServer({ tls, insecure: false }, 'store', runtime, silentLogger), 'a certificate');
+const ca = certificatePaths(directory, 'ca').cert;
+const tls = { ca, ...certificatePaths(directory, 'store'), requireCertificate: true, minVersion: '1.3' as const };
+const { accepting } = must(loadServerTls({ tls, insecure: false }, 'store', runtime, silentLogger), 'a certificate');
 const listener = new PortListener({ runtime, logger: silentLogger, tls: accepting });
 listener.serve({ acceptFrames: (socket) => socket.end('welcome'), acceptOther: (socket) => void socket.destroy() });
 await listener.listen('127.0.0.1:0');

@@ -12,7 +12,7 @@ import { emptyConfState } from '../../../src/raft/confchange/conf_state.js';
 import { openRaftLog } from '../../../src/raftlog/raft_log.js';
 import { ownCpuMs } from '../process_meters.js';
 import {
-  calmLink,
+  healthyLink,
   MemoryNetwork,
   MemoryTransport,
 } from '../../../src/testing/simulated/memory_network/memory_network.js';
@@ -56,7 +56,7 @@ class PutMachine implements StateMachine {
     ctx.batch.put(this.#position, record);
   }
 
-  hostOf(replicaId: number): number {
+  findHost(replicaId: number): number {
     return replicaId - this.#groupId * 10;
   }
 
@@ -86,7 +86,7 @@ export class HostTrio {
   static async start(groups: number, options: MultiRaftOptionsInput = {}): Promise<HostTrio> {
     const trio = new HostTrio();
     const runtime = trio.#runtime();
-    const network = new MemoryNetwork({ runtime, policy: { ...calmLink, delayMinMs: 0, delayMaxMs: 0 } });
+    const network = new MemoryNetwork({ runtime, policy: { ...healthyLink, delayMinMs: 0, delayMaxMs: 0 } });
     for (const hostId of [1, 2, 3]) trio.hosts.push(await makeHost(hostId, runtime, network, options));
     for (const host of trio.hosts) host.start();
     await turns(20);
@@ -182,7 +182,7 @@ async function makeHost(
     callbacks: {
       unknownGroup: () => null,
       dataLost: () => undefined,
-      gone: () => undefined,
+      onRemoved: () => undefined,
       forwarded: () => Promise.reject(new Error('this benchmark does not forward requests')),
       fatal: onFatal,
     },

@@ -106,7 +106,7 @@ export class ListeningServer {
 
   async #install(head: SnapshotHeadInfo, staged: StagedSnapshot): Promise<void> {
     const startMs = performance.now();
-    const host = { engine: must(this.#engine, 'an engine'), hints: new TtlIndex(), loading: pLimit(1) };
+    const host = { engine: must(this.#engine, 'an engine'), ttlIndex: new TtlIndex(), loading: pLimit(1) };
     const meta = must(head.message.snapshot, 'a position');
     const installation = {
       replicaId: head.message.to,

@@ -4,14 +4,14 @@ import type { ShardRecord } from '../../state/state_records.js';
 import type { PlanningContext } from '../planning_context.js';
 
 /** A desired change: the kind of operator that would make it, and the reason. */
-export interface Want {
+export interface DesiredChange {
   readonly kind: string;
   readonly reason: string;
 }
 
 /** A desired change and the reason why it is blocked. */
 export interface Blocked {
-  readonly wants: Want;
+  readonly wants: DesiredChange;
   readonly blocker: BlockingReason;
 }
 

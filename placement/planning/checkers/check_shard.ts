@@ -25,7 +25,7 @@ export const checkers: readonly (readonly [name: string, check: Checker])[] = [
 
 /** Checks one shard. A shard without a leader cannot be repaired: its group must elect one first. */
 export function checkShard(context: PlanningContext, shard: ShardRecord): CheckResult {
-  if (context.view.liveLeaderOf(shard.shardId) === undefined) return leaderless;
+  if (context.view.findLiveLeader(shard.shardId) === undefined) return leaderless;
   // The stores reject any change until the merge has completed or been rolled back.
   if (shard.merge?.into !== undefined) return blocked('merge-shards', 'a merge is in progress', { kind: 'merging' });
   let waiting = healthy;

@@ -2,7 +2,7 @@ import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { findTarget, leaderScore, findLowestScore, rankSuccessors, voterHolders } from '../choose_target.js';
 import type { Rejection } from '../blocking_reason.js';
 import { moveSteps } from '../../operators/plans.js';
-import { type Fit, computeRuleFit, improvement, leastCrowd } from '../rules/fit.js';
+import { type Fit, computeRuleFit, findImprovement, minZoneExcess } from '../rules/fit.js';
 import { hasLabels, labelsText, type PlacementRules } from '../rules/placement_rules.js';
 import type { PlanningContext } from '../planning_context.js';
 import type { ShardRecord } from '../../state/state_records.js';
@@ -26,14 +26,14 @@ export function checkLabels(context: PlanningContext, shard: ShardRecord): Check
       for (const r of found.rejected) if (!rejected.some((known) => known.storeId === r.storeId)) rejected.push(r);
       continue;
     }
-    const better = improvement(
+    const better = findImprovement(
       fit,
       computeRuleFit(rules, [...voterHolders(view, shard, replica.storeId), found.store]),
     );
     if (better === null) continue;
     // A nearly full disk is reserved for replicas that no other store can accept, so do not use it for an
     // optional move.
-    const isOptional = better === 'crowd' || (better === 'spread' && rules.spreadOver === 0);
+    const isOptional = better === 'zoneExcess' || (better === 'spread' && rules.spreadOver === 0);
     if (isOptional && !hasSpace(context.loads.get(found.store.storeId))) continue;
     const steps = moveSteps(view, shard, replica.storeId, found.store.storeId, context.loads);
     return repair(shard, kind, describeViolation(better, rules, replica.storeId, found.store.storeId), steps);
@@ -43,23 +43,23 @@ export function checkLabels(context: PlanningContext, shard: ShardRecord): Check
 
 /** A fast path that avoids the search, which examines every store for every voter. */
 function isOptimal(context: PlanningContext, rules: PlacementRules, fit: Fit, voters: number): boolean {
-  if (fit.sharedHosts > 0 || fit.strays > 0 || !fit.hasLeaderLocation) return false;
+  if (fit.sharedHosts > 0 || fit.misplacedVoters > 0 || !fit.hasLeaderLocation) return false;
   const zones = context.spreadValues(rules);
   const wanted = rules.spreadOver === 0 ? zones : rules.spreadOver;
-  return fit.spread >= Math.min(voters, wanted) && fit.crowd <= leastCrowd(rules, zones);
+  return fit.spread >= Math.min(voters, wanted) && fit.zoneExcess <= minZoneExcess(rules, zones);
 }
 
 function describeViolation(better: keyof Fit, rules: PlacementRules, fromStoreId: number, toStoreId: number): string {
   switch (better) {
     case 'sharedHosts':
       return `store ${fromStoreId} shares its host with another replica`;
-    case 'strays':
+    case 'misplacedVoters':
       return `store ${fromStoreId} does not have ${labelsText(rules.votersOn)}`;
     case 'hasLeaderLocation':
       return `no voter is on a store with the leader's labels: ${labelsText(rules.leaderOn)}`;
     case 'spread':
       return `store ${toStoreId} is in a ${rules.spread} of its own`;
-    case 'crowd':
+    case 'zoneExcess':
       return `losing the ${rules.spread} of store ${fromStoreId} would lose the quorum`;
   }
 }
@@ -70,8 +70,8 @@ function describeViolation(better: keyof Fit, rules: PlacementRules, fromStoreId
 function unmet(rules: PlacementRules, fit: Fit, voters: number, rejected: readonly Rejection[]): CheckResult {
   const unmovable = (reason: string): CheckResult => blocked(kind, reason, { kind: 'noCandidate', rejected });
   if (fit.sharedHosts > 0) return unmovable('two of its replicas share a host');
-  if (fit.strays > 0) {
-    return unmovable(`${fit.strays} of its voters are not on stores with ${labelsText(rules.votersOn)}`);
+  if (fit.misplacedVoters > 0) {
+    return unmovable(`${fit.misplacedVoters} of its voters are not on stores with ${labelsText(rules.votersOn)}`);
   }
   if (!fit.hasLeaderLocation)
     return unmovable(`no voter is on a store with the leader's labels: ${labelsText(rules.leaderOn)}`);
@@ -86,7 +86,7 @@ export function checkLeaderLocation(context: PlanningContext, shard: ShardRecord
   const { view } = context;
   const { leaderOn } = view.effectiveRules(shard);
   const place = 'place-leader';
-  const leaderStore = view.state.stores.get(view.leaderOf(shard.shardId)?.leaderStoreId ?? 0);
+  const leaderStore = view.state.stores.get(view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
   if (leaderStore === undefined || hasLabels(leaderStore, leaderOn)) return healthy;
   const successor = findLowestScore(rankSuccessors(context, shard, leaderStore.storeId), leaderScore);
   const reason = `the leader should be on a store with ${labelsText(leaderOn)}`;

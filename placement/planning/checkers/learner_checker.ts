@@ -18,7 +18,7 @@ import type { LearnerRule } from '../../../src/gen/skerry/v1/admin.js';
  *   removed.
  */
 export function checkLearners({ view, loads }: PlanningContext, shard: ShardRecord): CheckResult {
-  const { wanted, stray } = learnersWanted(view, shard);
+  const { wanted, stray } = classifyLearners(view, shard);
   const damaged = wanted.find((r) => view.isQuarantined(r.replicaId) && loads.get(r.storeId)?.acceptsReplicas === true);
   if (damaged !== undefined) {
     const reason = `the learner on store ${damaged.storeId} lost data`;
@@ -56,7 +56,7 @@ function isHealthy(view: ClusterView, shard: ShardRecord, learner: Replica, with
 /** Adds the learners that the policy requires. */
 export function checkLearnerRules({ view, loads }: PlanningContext, shard: ShardRecord): CheckResult {
   const kind = 'add-learner';
-  const missing = learnersWanted(view, shard).missing[0];
+  const missing = classifyLearners(view, shard).missing[0];
   if (missing === undefined) return healthy;
   const reason = `a learner is missing${missing.on.length === 0 ? '' : ` on a store with ${labelsText(missing.on)}`}`;
   if (shard.replicas.some((r) => r.role !== ReplicaRole.VOTER && r.role !== ReplicaRole.LEARNER)) return healthy;
@@ -70,7 +70,7 @@ export function checkLearnerRules({ view, loads }: PlanningContext, shard: Shard
  * that is down or draining is never wanted. If a rule required it, it is replaced, and so is a learner whose
  * store has the wrong labels. `missing` has the rule of each missing learner.
  */
-function learnersWanted(
+function classifyLearners(
   view: ClusterView,
   shard: ShardRecord,
 ): { wanted: Replica[]; stray: Replica[]; missing: LearnerRule[] } {
@@ -82,7 +82,7 @@ function learnersWanted(
   const missing: LearnerRule[] = [];
   for (const rule of view.effectiveRules(shard).learners) {
     for (let i = 0; i < rule.count; i++) {
-      const at = free.findIndex((r) => suits(view, r, rule));
+      const at = free.findIndex((r) => matchesRule(view, r, rule));
       if (at === -1) missing.push(rule);
       else wanted.push(...free.splice(at, 1));
     }
@@ -90,7 +90,7 @@ function learnersWanted(
   return { wanted, stray: free, missing };
 }
 
-function suits(view: ClusterView, { storeId, replicaId }: Replica, rule: LearnerRule): boolean {
+function matchesRule(view: ClusterView, { storeId, replicaId }: Replica, rule: LearnerRule): boolean {
   const store = view.state.stores.get(storeId);
   return store !== undefined && hasLabels(store, rule.on) && mayKeep(view, storeId) && !view.isQuarantined(replicaId);
 }

@@ -4,7 +4,7 @@ import type { NeighbourRejection, NeighbourRejectionKind } from '../blocking_rea
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { isMerge } from '../../operators/operator.js';
 import { alignment, mergeSteps } from '../../operators/plans.js';
-import { computeRuleFit, setback } from '../rules/fit.js';
+import { computeRuleFit, findRegression } from '../rules/fit.js';
 import { mergedShareMax } from '../planning_settings.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace } from '../../view/store_loads.js';
@@ -53,7 +53,7 @@ function isSmall({ view, sizes }: PlanningContext, shard: ShardRecord): boolean 
   return (
     status.approximateBytes < sizes.mergeBytes &&
     status.approximateKeys < sizes.mergeKeys &&
-    fits(view.workOf(shard.shardId), sizes.splitWork)
+    isWithinMergeLimit(view.shardOpsPerSecond(shard.shardId), sizes.splitWork)
   );
 }
 
@@ -62,8 +62,8 @@ function hasSpareShards(context: PlanningContext, shard: ShardRecord): boolean {
   const { view, operators } = context;
   const { keyspaceId } = shard;
   const { state } = view;
-  const initial = Math.max(state.keyspaces.get(keyspaceId)?.initialShards ?? Infinity, context.shardsWanted(shard));
-  const count = state.shards.countOf(keyspaceId);
+  const initial = Math.max(state.keyspaces.get(keyspaceId)?.initialShards ?? Infinity, context.targetShardCount(shard));
+  const count = state.shards.countShards(keyspaceId);
   if (count <= initial) return false;
   let merging = 0;
   for (const { plan } of operators.running()) {
@@ -83,8 +83,8 @@ function isStable(view: ClusterView, shard: ShardRecord): boolean {
 }
 
 /** Whether a combined value stays within the allowed fraction of a split threshold. 0 means no threshold. */
-function fits(together: number, limit: number): boolean {
-  return limit === 0 || together <= limit * mergedShareMax;
+function isWithinMergeLimit(combined: number, limit: number): boolean {
+  return limit === 0 || combined <= limit * mergedShareMax;
 }
 
 /** Returns why the shard cannot be merged into the neighbour, or null if it can. */
@@ -99,9 +99,12 @@ function findRejection(
   const blocker = operators.reshapeBlocker(neighbour.shardId, view.nowMs);
   if (blocker !== null) return blocker.kind === 'resting' ? 'resting' : 'busy';
   const staysWhole =
-    fits(ours.approximateBytes + theirs.approximateBytes, sizes.splitBytes) &&
-    fits(ours.approximateKeys + theirs.approximateKeys, sizes.splitKeys) &&
-    fits(view.workOf(shard.shardId) + view.workOf(neighbour.shardId), sizes.splitWork);
+    isWithinMergeLimit(ours.approximateBytes + theirs.approximateBytes, sizes.splitBytes) &&
+    isWithinMergeLimit(ours.approximateKeys + theirs.approximateKeys, sizes.splitKeys) &&
+    isWithinMergeLimit(
+      view.shardOpsPerSecond(shard.shardId) + view.shardOpsPerSecond(neighbour.shardId),
+      sizes.splitWork,
+    );
   return staysWhole ? locationRejection(context, shard, neighbour) : 'tooLarge';
 }
 
@@ -117,7 +120,7 @@ function locationRejection(
   if (coming.some((storeId) => !hasSpace(loads.get(storeId)))) return 'noRoom';
   const rules = view.effectiveRules(shard);
   const fit = (of: ShardRecord): ReturnType<typeof computeRuleFit> => computeRuleFit(rules, voterHolders(view, of, 0));
-  return setback(fit(shard), fit(neighbour)) === null ? null : 'misplaced';
+  return findRegression(fit(shard), fit(neighbour)) === null ? null : 'misplaced';
 }
 
 /** Returns the right and left neighbours, if they exist. */

@@ -5,7 +5,7 @@ import type { ClusterView } from '../../view/cluster_view.js';
 import { isOnSeparateHost } from '../isolation.js';
 import { addSteps, moveSteps, removeSteps, renewSteps } from '../../operators/plans.js';
 import type { ShardRecord } from '../../state/state_records.js';
-import { computeRuleFit, setback } from '../rules/fit.js';
+import { computeRuleFit, findRegression } from '../rules/fit.js';
 import { hasLabels } from '../rules/placement_rules.js';
 import type { PlanningContext } from '../planning_context.js';
 import { blocked, type CheckResult, repair, healthy } from './check_result.js';
@@ -24,7 +24,7 @@ export function checkReplicas(context: PlanningContext, shard: ShardRecord): Che
   const wanted = view.effectiveRules(shard).voters;
   if (voters.length > wanted) return removeExtra(context, shard, voters);
   const damaged = voters.find((r) => view.isQuarantined(r.replicaId));
-  const held = damaged === undefined ? healthy : replaceDamaged(context, shard, damaged, voters.length < wanted);
+  const held = damaged === undefined ? healthy : replaceCorrupt(context, shard, damaged, voters.length < wanted);
   if (held.kind === 'plan') return held;
   for (const replica of voters) {
     if (!view.isDown(replica.storeId)) continue;
@@ -51,7 +51,7 @@ function replace(
 }
 
 /** Replaces a corrupt voter without a grace period, but only one at a time, so that enough voters remain. */
-function replaceDamaged(
+function replaceCorrupt(
   { view, loads }: PlanningContext,
   shard: ShardRecord,
   damaged: Replica,
@@ -85,7 +85,7 @@ function addMissing({ view, loads }: PlanningContext, shard: ShardRecord, voters
 function removeExtra({ view, loads }: PlanningContext, shard: ShardRecord, voters: readonly Replica[]): CheckResult {
   const rules = view.effectiveRules(shard);
   const fit = computeRuleFit(rules, voterHolders(view, shard, 0));
-  const leaderStoreId = view.leaderOf(shard.shardId)?.leaderStoreId;
+  const leaderStoreId = view.findLeader(shard.shardId)?.leaderStoreId;
   const penalty = (replica: Replica): readonly number[] => {
     const left = computeRuleFit(rules, voterHolders(view, shard, replica.storeId));
     const store = view.state.stores.get(replica.storeId);
@@ -97,8 +97,8 @@ function removeExtra({ view, loads }: PlanningContext, shard: ShardRecord, voter
       store?.state === 'draining' ? 1 : 0,
       store !== undefined && !isOnSeparateHost(store, holders(view, shard, replica.storeId)) ? 1 : 0,
       store !== undefined && !hasLabels(store, rules.votersOn) ? 1 : 0,
-      setback(fit, left) === null ? 1 : 0,
-      -left.crowd,
+      findRegression(fit, left) === null ? 1 : 0,
+      -left.zoneExcess,
       replica.storeId === leaderStoreId ? 0 : 1,
       load === undefined ? 0 : replicaScore(load),
     ];

@@ -9,7 +9,7 @@ import { type CheckResult, repair, healthy } from './check_result.js';
 
 const kind = 'split-shard';
 /** An empty split key makes the store choose a key near the middle. */
-const nearTheMiddle = Buffer.alloc(0);
+const automaticSplitKey = Buffer.alloc(0);
 /** The number of encoded tokens per slot. A shard of a hash keyspace consists of whole slots. */
 const tokensPerSlot = 4;
 
@@ -21,9 +21,9 @@ const tokensPerSlot = 4;
 export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view, operators, sizes } = context;
   const status = view.status(shard.shardId);
-  const share = Math.min(1, view.state.shards.countOf(shard.keyspaceId) / context.shardsWanted(shard));
+  const share = Math.min(1, view.state.shards.countShards(shard.keyspaceId) / context.targetShardCount(shard));
   const reason = status === undefined ? null : describeExcess(status, sizes, share);
-  if (reason === null || slotsOf(shard) < 2) return healthy;
+  if (reason === null || maxParts(shard) < 2) return healthy;
   const wants = { kind, reason };
   const blocker = operators.reshapeBlocker(shard.shardId, view.nowMs);
   if (blocker !== null && !(share < 1 && isCooldownOver(blocker, sizes, view.nowMs))) {
@@ -32,12 +32,12 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
   // Every store must apply the split. An unreachable store would later receive messages for a shard that it
   // does not know.
   if (!view.isHealthy(shard)) return { kind: 'resting', wants, blocker: { kind: 'unhealthy' } };
-  const leader = replicaOn(shard, view.leaderOf(shard.shardId)?.leaderStoreId ?? 0);
+  const leader = replicaOn(shard, view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
   if (leader === undefined) return { kind: 'resting', wants, blocker: { kind: 'noLeader' } };
   return repair(shard, kind, reason, [
     {
       kind: 'splitShard',
-      splitKey: nearTheMiddle,
+      splitKey: automaticSplitKey,
       newShardId: 0,
       newReplicaIds: shard.replicas.map(() => 0),
       version: shard.epoch.version,
@@ -64,7 +64,7 @@ function isCooldownOver(blocker: BlockingReason, { restMs }: ShardSizes, nowMs: 
 }
 
 /** The number of parts into which the shard could be split, which is Infinity in an ordered keyspace. */
-function slotsOf(shard: ShardRecord): number {
+function maxParts(shard: ShardRecord): number {
   if (shard.partitioning !== Partitioning.HASH) return Infinity;
   const token = (key: Buffer, open: number): number => (key.length === 0 ? open : ((key[0] ?? 0) << 8) | (key[1] ?? 0));
   return (token(shard.endKey, 1 << 16) - token(shard.startKey, 0)) / tokensPerSlot;

@@ -7,7 +7,7 @@ export interface Fit {
   /** Voters that share their host with another voter. */
   readonly sharedHosts: number;
   /** Voters on stores without the required labels. */
-  readonly strays: number;
+  readonly misplacedVoters: number;
   /** True if a voter is on a store with the leader labels. */
   readonly hasLeaderLocation: boolean;
   /** The number of distinct values of the spread label, capped at the number that the policy requires. */
@@ -15,25 +15,25 @@ export interface Fit {
   /**
    * The number of voters by which the fullest zone exceeds what the shard can lose without losing its quorum.
    */
-  readonly crowd: number;
+  readonly zoneExcess: number;
 }
 
 export function computeRuleFit(rules: PlacementRules, stores: readonly StoreRecord[]): Fit {
   return {
     sharedHosts: stores.length - distinctHosts(stores),
-    strays: rules.votersOn.length === 0 ? 0 : stores.filter((s) => !hasLabels(s, rules.votersOn)).length,
+    misplacedVoters: rules.votersOn.length === 0 ? 0 : stores.filter((s) => !hasLabels(s, rules.votersOn)).length,
     hasLeaderLocation: rules.leaderOn.length === 0 || stores.some((s) => hasLabels(s, rules.leaderOn)),
     spread: spreadCounted(rules, distinctValues(stores, rules.spread)),
-    crowd: crowdOf(rules, stores),
+    zoneExcess: computeZoneExcess(rules, stores),
   };
 }
 
-export function crowdOf(rules: PlacementRules, stores: readonly StoreRecord[]): number {
+export function computeZoneExcess(rules: PlacementRules, stores: readonly StoreRecord[]): number {
   return Math.max(0, largestShare(stores, rules.spread) - zoneVotersMax(rules));
 }
 
-/** The lowest possible `crowd` if the voters can be spread over this many zones. */
-export function leastCrowd(rules: PlacementRules, zones: number): number {
+/** The lowest possible `zoneExcess` if the voters can be spread over this many zones. */
+export function minZoneExcess(rules: PlacementRules, zones: number): number {
   return Math.max(0, Math.ceil(rules.voters / Math.max(1, zones)) - zoneVotersMax(rules));
 }
 
@@ -46,19 +46,20 @@ function zoneVotersMax({ voters, spreadOver }: PlacementRules): number {
 /**
  * Returns the most important criterion that a change affects, if the change improves it, and otherwise null.
  */
-export function improvement(before: Fit, after: Fit): keyof Fit | null {
+export function findImprovement(before: Fit, after: Fit): keyof Fit | null {
   if (after.sharedHosts !== before.sharedHosts) return after.sharedHosts < before.sharedHosts ? 'sharedHosts' : null;
-  if (after.strays !== before.strays) return after.strays < before.strays ? 'strays' : null;
+  if (after.misplacedVoters !== before.misplacedVoters)
+    return after.misplacedVoters < before.misplacedVoters ? 'misplacedVoters' : null;
   if (after.hasLeaderLocation !== before.hasLeaderLocation) return after.hasLeaderLocation ? 'hasLeaderLocation' : null;
   if (after.spread !== before.spread) return after.spread > before.spread ? 'spread' : null;
-  return after.crowd < before.crowd ? 'crowd' : null;
+  return after.zoneExcess < before.zoneExcess ? 'zoneExcess' : null;
 }
 
 /** Returns the first criterion that a change makes worse, or null if there is none. */
-export function setback(before: Fit, after: Fit): keyof Fit | null {
+export function findRegression(before: Fit, after: Fit): keyof Fit | null {
   if (after.sharedHosts > before.sharedHosts) return 'sharedHosts';
-  if (after.strays > before.strays) return 'strays';
+  if (after.misplacedVoters > before.misplacedVoters) return 'misplacedVoters';
   if (before.hasLeaderLocation && !after.hasLeaderLocation) return 'hasLeaderLocation';
   if (after.spread < before.spread) return 'spread';
-  return after.crowd > before.crowd ? 'crowd' : null;
+  return after.zoneExcess > before.zoneExcess ? 'zoneExcess' : null;
 }

@@ -1,13 +1,13 @@
 import { isJointShard } from '../../../src/base/shard_rules.js';
 import { leadersComparedMax } from '../../limits.js';
-import { leaderScore, leadersOf, findLowestScore, rankSuccessors } from '../choose_target.js';
+import { leaderScore, leaderCount, findLowestScore, rankSuccessors } from '../choose_target.js';
 import type { BlockingReason } from '../blocking_reason.js';
 import { clusterTransfersReached, reached } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { StoreLoad } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
-import { evenEnough, fairShare, planRound } from './scheduler.js';
+import { balanceTolerance, fairShare, planRound } from './scheduler.js';
 
 /**
  * Equalizes the number of leaders per unit of weight, using only leader transfers. Among a few candidates, it
@@ -23,10 +23,10 @@ function nextTransfer(context: PlanningContext, taken: ReadonlySet<number>): Ope
   if (clusterTransfersReached(loads, limits) !== null) return null;
   const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
   stores.sort((a, b) => leaderScore(b) - leaderScore(a));
-  const fair = fairShare(stores, leadersOf);
+  const fair = fairShare(stores, leaderCount);
   const smallest = stores.at(-1);
   for (const source of stores) {
-    if (smallest === undefined || cursors.isSpent) break;
+    if (smallest === undefined || cursors.isExhausted) break;
     if (leaderPairBlocker(context, source, smallest, fair)?.kind === 'tolerance') break;
     if (source.transfers >= limits.transfersPerStore) continue;
     const plan = findTransfer(context, source, fair, taken);
@@ -43,7 +43,7 @@ export function leaderPairBlocker(
   fair: number,
 ): BlockingReason | null {
   const [larger, smaller] = [leaderScore(source), leaderScore(target)];
-  const tolerance = evenEnough(fair);
+  const tolerance = balanceTolerance(fair);
   if ((source.leaders - 1) / source.weight < (target.leaders + 1) / target.weight || larger - smaller <= tolerance) {
     return { kind: 'tolerance', larger, smaller, tolerance };
   }
@@ -78,7 +78,7 @@ function findTransfer(
       hot ??= planTransfer(shardId, source, successor);
       continue;
     }
-    const miss = Math.abs(view.workOf(shardId) - fittingWork(source, successor));
+    const miss = Math.abs(view.shardOpsPerSecond(shardId) - fittingWork(source, successor));
     if (miss < smallestMiss) {
       best = planTransfer(shardId, source, successor);
       smallestMiss = miss;
@@ -126,6 +126,6 @@ export function successorBlocker(
 ): BlockingReason | null {
   const held = leaderPairBlocker(context, source, successor, fair);
   if (held !== null || !context.view.isHot(shard.shardId)) return held;
-  const work = context.view.workOf(shard.shardId);
+  const work = context.view.shardOpsPerSecond(shard.shardId);
   return source.work - work < successor.work + work ? { kind: 'hot' } : null;
 }

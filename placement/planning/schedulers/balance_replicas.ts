@@ -1,17 +1,17 @@
 import { replicaOn } from '../../../src/base/shard_rules.js';
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
-import { replicaScore, shardUse, useOf, voterHolders, holders } from '../choose_target.js';
+import { replicaScore, shardUsage, storeUsage, voterHolders, holders } from '../choose_target.js';
 import type { BlockingReason, RejectionKind } from '../blocking_reason.js';
 import { isOnSeparateHost } from '../isolation.js';
 import { clusterMovesReached, limitReached, reached } from '../move_limits.js';
 import { computePlanEffect, type OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
-import { computeRuleFit, setback } from '../rules/fit.js';
+import { computeRuleFit, findRegression } from '../rules/fit.js';
 import { hasLabels } from '../rules/placement_rules.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
 import type { PlanningContext } from '../planning_context.js';
-import { evenEnough, fairShare, planRound } from './scheduler.js';
+import { balanceTolerance, fairShare, planRound } from './scheduler.js';
 
 /**
  * Equalizes the stores' usage per unit of weight. Every move goes from a store with a higher score to one
@@ -65,13 +65,13 @@ function nextMove(context: PlanningContext, choice: Choice, taken: ReadonlySet<n
   const { view, limits } = context;
   if (clusterMovesReached(context.loads, limits) !== null) return null;
   const stores = [...context.loads.values()].filter((load) => load.store.state === 'up');
-  const fair = fairShare(stores, useOf);
+  const fair = fairShare(stores, storeUsage);
   const sources = stores
     .filter((l) => view.isConnected(l.store.storeId))
     .sort((a, b) => replicaScore(b) - replicaScore(a));
   const targets = stores.filter((l) => l.acceptsReplicas).sort((a, b) => replicaScore(a) - replicaScore(b));
   for (const source of sources) {
-    if (context.cursors.isSpent) break;
+    if (context.cursors.isExhausted) break;
     const worthy: StoreLoad[] = [];
     for (const target of targets) {
       if (!mayRelieve(source, target)) continue;
@@ -101,7 +101,7 @@ export function pairBlocker(
   fair: number,
 ): BlockingReason | null {
   const [larger, smaller] = [replicaScore(source), replicaScore(target)];
-  const tolerance = evenEnough(fair);
+  const tolerance = balanceTolerance(fair);
   // Moving even the smallest shard must not reverse the difference.
   if (larger - smaller <= tolerance || larger - smaller < 1 / source.weight + 1 / target.weight) {
     return { kind: 'tolerance', larger, smaller, tolerance };
@@ -121,14 +121,14 @@ function findMove(
   const { view, cursors } = context;
   const from = source.store.storeId;
   for (const shardId of cursors.through(`move ${choice.name} ${from}`, view.state.shards.idsOn(from))) {
-    if (taken.has(shardId) || (view.leaderOf(shardId)?.leaderStoreId === from) !== choice.leaders) continue;
+    if (taken.has(shardId) || (view.findLeader(shardId)?.leaderStoreId === from) !== choice.leaders) continue;
     if (view.isHot(shardId) !== choice.hot) continue;
     const shard = view.state.shards.get(shardId);
     if (shard === undefined || moveBlocker(context, shard) !== null) continue;
     for (const target of targets) {
       if (choice.spreads && !spreads(context, shard, source, target)) continue;
       if (!mayMove(context, shard, source, target)) continue;
-      const plan = moveOf(context, shard, source, target);
+      const plan = buildMovePlan(context, shard, source, target);
       if (limitReached(plan, context.loads, context.limits) === null) return plan;
     }
   }
@@ -150,14 +150,14 @@ export function moveBlocker(
 /** Whether the keyspace has fewer replicas on the target than on the source. */
 function spreads({ view }: PlanningContext, shard: ShardRecord, source: StoreLoad, target: StoreLoad): boolean {
   const on = (load: StoreLoad): number =>
-    view.state.shards.replicasOf(shard.keyspaceId, load.store.storeId) / load.weight;
+    view.state.shards.countReplicas(shard.keyspaceId, load.store.storeId) / load.weight;
   return on(target) < on(source);
 }
 
 function mayMove(context: PlanningContext, shard: ShardRecord, source: StoreLoad, target: StoreLoad): boolean {
-  const use = shardUse(context.view, shard.shardId);
+  const use = shardUsage(context.view, shard.shardId);
   // After the move, the source's score must still be at least as high as the target's.
-  if ((useOf(source) - use) / source.weight < (useOf(target) + use) / target.weight) return false;
+  if ((storeUsage(source) - use) / source.weight < (storeUsage(target) + use) / target.weight) return false;
   return locationRejection(context, shard, source, target) === null;
 }
 
@@ -173,22 +173,29 @@ export function locationRejection(
   if (!hasLabels(target.store, rules.votersOn)) return 'labels';
   if (!isOnSeparateHost(target.store, holders(view, shard, source.store.storeId))) return 'sharesHost';
   const others = voterHolders(view, shard, source.store.storeId);
-  switch (setback(computeRuleFit(rules, [...others, source.store]), computeRuleFit(rules, [...others, target.store]))) {
+  switch (
+    findRegression(computeRuleFit(rules, [...others, source.store]), computeRuleFit(rules, [...others, target.store]))
+  ) {
     case null:
       return null;
     case 'sharedHosts':
       return 'sharesHost';
-    case 'strays':
+    case 'misplacedVoters':
       return 'labels';
     case 'hasLeaderLocation':
       return 'leaderPlace';
     case 'spread':
-    case 'crowd':
+    case 'zoneExcess':
       return 'fewerZones';
   }
 }
 
-function moveOf(context: PlanningContext, shard: ShardRecord, source: StoreLoad, target: StoreLoad): OperatorPlan {
+function buildMovePlan(
+  context: PlanningContext,
+  shard: ShardRecord,
+  source: StoreLoad,
+  target: StoreLoad,
+): OperatorPlan {
   const [from, to] = [source.store.storeId, target.store.storeId];
   const steps = moveSteps(context.view, shard, from, to, context.loads);
   const reason = `store ${from} has ${source.replicas} replicas, store ${to} has ${target.replicas}`;

@@ -15,7 +15,7 @@ export class SchedulerCursors {
   }
 
   /** True if this round has used up its budget. */
-  get isSpent(): boolean {
+  get isExhausted(): boolean {
     return this.#left <= 0;
   }
 

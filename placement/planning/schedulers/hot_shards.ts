@@ -38,7 +38,7 @@ function hottestTransfer(
   const { view, operators } = context;
   let best: { shardId: number; work: number; successor: StoreLoad } | null = null;
   for (const shardId of view.leaders.ledBy(source.store.storeId)) {
-    const work = view.workOf(shardId);
+    const work = view.shardOpsPerSecond(shardId);
     if (work <= (best?.work ?? 0) || taken.has(shardId) || !view.isHot(shardId)) continue;
     if (operators.transferBlocker(shardId, view.nowMs) !== null) continue;
     const shard = view.state.shards.get(shardId);

@@ -41,7 +41,7 @@ function nextMove(context: PlanningContext, taken: ReadonlySet<number>): Operato
 /** The replica on the full store may lag, because that store can reject log entries. */
 function isMovable({ view, operators }: PlanningContext, shard: ShardRecord, fromStoreId: number): boolean {
   const { shardId, replicas } = shard;
-  if (operators.moveBlocker(shardId, view.nowMs) !== null || view.liveLeaderOf(shardId) === undefined) return false;
+  if (operators.moveBlocker(shardId, view.nowMs) !== null || view.findLiveLeader(shardId) === undefined) return false;
   return replicas.every(({ replicaId, storeId, role }) =>
     storeId === fromStoreId
       ? role === ReplicaRole.VOTER

@@ -1,6 +1,6 @@
 import { replicaOn } from '../../../src/base/shard_rules.js';
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
-import { replicaScore, shardUse, useOf } from '../choose_target.js';
+import { replicaScore, shardUsage, storeUsage } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
 import { scatterTolerance } from '../../limits.js';
 import { limitReached } from '../move_limits.js';
@@ -10,7 +10,7 @@ import type { KeyspaceRecord, ShardRecord } from '../../state/state_records.js';
 import { hasSpace, type StoreLoad } from '../../view/store_loads.js';
 import { moveBlocker, locationRejection } from './balance_replicas.js';
 import type { PlanningContext } from '../planning_context.js';
-import { evenEnough, fairShare } from './scheduler.js';
+import { balanceTolerance, fairShare } from './scheduler.js';
 
 /**
  * Spreads each keyspace over the stores. A keyspace that grew from one shard by splits has all of its
@@ -21,7 +21,7 @@ import { evenEnough, fairShare } from './scheduler.js';
 export function scatterKeyspaces(context: PlanningContext): OperatorPlan[] {
   for (const keyspace of context.view.state.keyspaces.all()) {
     if (keyspace.phase !== 'ready') continue;
-    if (context.cursors.isSpent) break;
+    if (context.cursors.isExhausted) break;
     const plan = scatter(context, keyspace);
     if (plan !== null) return [plan];
   }
@@ -39,7 +39,7 @@ function scatter(context: PlanningContext, { keyspaceId }: KeyspaceRecord): Oper
   const stores = [...context.loads.values()].filter((l) => l.store.state === 'up');
   const shares: Share[] = stores.map((load) => ({
     load,
-    share: view.state.shards.replicasOf(keyspaceId, load.store.storeId) / load.weight,
+    share: view.state.shards.countReplicas(keyspaceId, load.store.storeId) / load.weight,
   }));
   shares.sort((a, b) => b.share - a.share);
   const [largest, smallest] = [shares[0], shares.at(-1)];
@@ -48,7 +48,7 @@ function scatter(context: PlanningContext, { keyspaceId }: KeyspaceRecord): Oper
   // Moving one replica changes the difference by two, so the tolerance must be at least two.
   const tolerance = Math.max(2, mean * scatterTolerance);
   if (largest.share - smallest.share <= tolerance) return null;
-  const fair = fairShare(stores, useOf);
+  const fair = fairShare(stores, storeUsage);
   for (const target of shares.toReversed()) {
     if (largest.share - target.share <= tolerance) break;
     const plan = findMove(context, keyspaceId, largest.load, target.load, fair);
@@ -74,7 +74,7 @@ function findMove(
     if (shard?.keyspaceId !== keyspaceId || replicaOn(shard, from)?.role !== ReplicaRole.VOTER) continue;
     if (!swaps && !staysEven(view, shardId, source, target, fair)) continue;
     if (moveBlocker(context, shard) !== null || locationRejection(context, shard, source, target) !== null) continue;
-    const isCheap = view.leaderOf(shardId)?.leaderStoreId !== from && !view.isHot(shardId);
+    const isCheap = view.findLeader(shardId)?.leaderStoreId !== from && !view.isHot(shardId);
     if (isCheap) return planMove(context, shard, source, target);
     costly ??= shard;
   }
@@ -83,9 +83,9 @@ function findMove(
 
 /** Whether the stores stay within the balancing tolerance after the move, so that it is not undone. */
 function staysEven(view: ClusterView, shardId: number, source: StoreLoad, target: StoreLoad, fair: number): boolean {
-  const use = shardUse(view, shardId);
-  const after = (useOf(target) + use) / target.weight - (useOf(source) - use) / source.weight;
-  return after <= evenEnough(fair);
+  const use = shardUsage(view, shardId);
+  const after = (storeUsage(target) + use) / target.weight - (storeUsage(source) - use) / source.weight;
+  return after <= balanceTolerance(fair);
 }
 
 /** Whether balancing can compensate by moving back a shard of a keyspace with too many on the target. */
@@ -93,7 +93,7 @@ function maySwap({ view }: PlanningContext, keyspaceId: number, source: StoreLoa
   if (Math.abs(replicaScore(source) - replicaScore(target)) > 1) return false;
   for (const other of view.state.keyspaces.all()) {
     const on = (load: StoreLoad): number =>
-      view.state.shards.replicasOf(other.keyspaceId, load.store.storeId) / load.weight;
+      view.state.shards.countReplicas(other.keyspaceId, load.store.storeId) / load.weight;
     if (other.keyspaceId !== keyspaceId && on(target) - on(source) >= 2) return true;
   }
   return false;

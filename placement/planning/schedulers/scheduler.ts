@@ -27,9 +27,9 @@ export function planRound(
 }
 
 /** The amount that a store of weight 1 would have if the stores were perfectly balanced. */
-export function fairShare(stores: readonly StoreLoad[], amountOf: (load: StoreLoad) => number): number {
-  const sum = (valueOf: (load: StoreLoad) => number): number => stores.reduce((all, load) => all + valueOf(load), 0);
-  return stores.length === 0 ? 0 : sum(amountOf) / sum((load) => load.weight);
+export function fairShare(stores: readonly StoreLoad[], getAmount: (load: StoreLoad) => number): number {
+  const sum = (getValue: (load: StoreLoad) => number): number => stores.reduce((all, load) => all + getValue(load), 0);
+  return stores.length === 0 ? 0 : sum(getAmount) / sum((load) => load.weight);
 }
 
 /**
@@ -37,6 +37,6 @@ export function fairShare(stores: readonly StoreLoad[], amountOf: (load: StoreLo
  * tolerance below one would make shards oscillate. A difference of one percent of the fair share is not worth
  * the traffic.
  */
-export function evenEnough(fair: number): number {
+export function balanceTolerance(fair: number): number {
   return Math.max(1, Math.floor(fair / 100));
 }

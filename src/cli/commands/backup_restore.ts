@@ -15,7 +15,7 @@ import {
 } from '../../backup/restore_plan.js';
 import { restoreAccess, restoreMetadata } from '../../backup/saved_settings.js';
 import { KeyCodec, type KeyPart } from '../../client/kv/key_codec.js';
-import { revisionOfText, revisionText } from '../../wire/row_codec.js';
+import { parseRevision, revisionText } from '../../wire/row_codec.js';
 import { withCluster } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { message, ProgressBar } from '../output.js';
@@ -55,7 +55,7 @@ function parsePrefix(text: string): Buffer {
 
 async function parsePoint(text: string): Promise<{ point: RestorePoint; zone: string | number }> {
   if (text === 'latest') return { point: 'latest', zone: localZone() };
-  const revision = revisionOfText(text);
+  const revision = parseRevision(text);
   if (revision !== null) return { point: { revision }, zone: localZone() };
   const time = await parseTime(text, Date.now());
   message(`understood --at as ${describeTime(time)}`);

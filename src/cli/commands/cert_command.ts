@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { userNamePattern } from '../../base/identity.js';
-import { filesOf, loopbackNames, writeCertificates } from '../../local_cluster/certificates.js';
+import { certificatePaths, loopbackNames, writeCertificates } from '../../local_cluster/certificates.js';
 import { normalizeHost } from '../../local_cluster/host_names.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { wholeNumber } from '../command_context.js';
@@ -42,7 +42,7 @@ export function certCommand(): Command {
         throw new CommandError(exitCodes.usage, `--days must be at most ${certificateDaysMax}`);
       }
       const first = hosts === undefined && users === undefined;
-      if (first && existsSync(filesOf(dir, 'ca').cert)) {
+      if (first && existsSync(certificatePaths(dir, 'ca').cert)) {
         const remedy = 'pass --hosts or --users to renew them';
         throw new CommandError(exitCodes.usage, `${dir} already contains certificates: ${remedy}`);
       }

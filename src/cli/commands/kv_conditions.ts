@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import type { ClientMutation, SkerryClient, WriteAnswer } from '../../client/index.js';
-import { checkOf } from '../../client/kv/atomic.js';
+import { toLockCheck } from '../../client/kv/atomic.js';
 import { revisionNumber } from '../../client/kv/entry.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 
@@ -35,7 +35,7 @@ export async function writeIf(
     if (name === undefined || token === undefined) {
       throw new CommandError(exitCodes.usage, '--holding can only be used inside skerry lock NAME -- COMMAND ...');
     }
-    checks.push(checkOf({ name, token }));
+    checks.push(toLockCheck({ name, token }));
   }
   const answer = await client.write({ checks, mutations: [mutation], report: true });
   if (answer.ok) return answer;

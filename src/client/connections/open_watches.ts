@@ -4,36 +4,36 @@ import type { Operation } from '../router/operation.js';
 import type { WatchFeed } from '../watch/watch_feed.js';
 import { WatchOperation } from '../watch/watch_operation.js';
 
-const head = { shardId: 0, confVer: 0, version: 0, timeoutMs: 0, consistency: 0, allowForward: false };
+const controlOpHeader = { shardId: 0, confVer: 0, version: 0, timeoutMs: 0, consistency: 0, allowForward: false };
 
 /** The open watches of one connection, keyed by the ids of the operations that opened them. */
 export class OpenWatches {
   readonly #feeds = new Map<number, WatchFeed>();
   /** Control messages (flow-control credits and cancellations) to send with the next frame. */
-  #words: WireOp[] = [];
-  readonly #hasWords: () => void;
+  #controlOps: WireOp[] = [];
+  readonly #hasControlOps: () => void;
 
-  constructor(hasWords: () => void) {
-    this.#hasWords = hasWords;
+  constructor(hasControlOps: () => void) {
+    this.#hasControlOps = hasControlOps;
   }
 
-  get hasWords(): boolean {
-    return this.#words.length > 0;
+  get hasControlOps(): boolean {
+    return this.#controlOps.length > 0;
   }
 
   /** Removes and returns as many control messages as fit into a frame. */
-  takeWords(): WireOp[] {
-    return this.#words.splice(0, batchOpsMax);
+  takeControlOps(): WireOp[] {
+    return this.#controlOps.splice(0, batchOpsMax);
   }
 
   /** Registers a watch after the store has confirmed it in the first response to `operation`. */
   opened(id: number, operation: Operation): void {
-    const allow = (results: number): void => this.#say(id, results);
+    const allow = (results: number): void => this.#queueControlOp(id, results);
     const close = (): void => {
-      if (this.#feeds.delete(id)) this.#say(id, 0);
+      if (this.#feeds.delete(id)) this.#queueControlOp(id, 0);
     };
     const feed = operation instanceof WatchOperation ? operation.open({ allow, close }) : null;
-    if (feed === null) this.#say(id, 0);
+    if (feed === null) this.#queueControlOp(id, 0);
     else this.#feeds.set(id, feed);
   }
 
@@ -42,7 +42,7 @@ export class OpenWatches {
     const feed = this.#feeds.get(id);
     if (kind === ResultKind.watch) {
       // If the operation was abandoned but still opened a watch, cancel that watch.
-      if (feed === undefined) this.#say(id, 0);
+      if (feed === undefined) this.#queueControlOp(id, 0);
       else feed.onEvents(body);
     } else if (feed !== undefined) {
       this.#feeds.delete(id);
@@ -54,12 +54,12 @@ export class OpenWatches {
   endAll(): void {
     const feeds = [...this.#feeds.values()];
     this.#feeds.clear();
-    this.#words = [];
+    this.#controlOps = [];
     for (const feed of feeds) feed.end();
   }
 
-  #say(id: number, results: number): void {
-    this.#words.push({ ...head, id, kind: OpKind.watchMore, body: encodeWatchMore(results) });
-    this.#hasWords();
+  #queueControlOp(id: number, results: number): void {
+    this.#controlOps.push({ ...controlOpHeader, id, kind: OpKind.watchMore, body: encodeWatchMore(results) });
+    this.#hasControlOps();
   }
 }

@@ -140,7 +140,7 @@ export class PlacementClient {
       timer?.cancel();
       cancelStream?.();
     };
-    const again = (): void => {
+    const resubscribe = (): void => {
       cancelStream = null;
       if (this.#closed) return;
       this.members.rotate(member);
@@ -150,26 +150,26 @@ export class PlacementClient {
       member = this.members.present;
       const request = { clusterId: this.clusterId, keyspaceId };
       // An error response ends the stream, just like a lost connection.
-      let refused: (() => void) | null = null;
+      let rejected: (() => void) | null = null;
       const frame = (response: WatchRoutesResponse): void => {
         if (response.error !== undefined) {
           if (response.error.detail?.$case === 'keyspaceNotFound') handlers.dropped();
-          refused?.();
+          rejected?.();
           return;
         }
         failures = 0;
         this.members.learn(response.memberList);
         handlers.changed(response.routes, response.stores, response.initialDone);
       };
-      void this.members.stream(PlacementService.watchRoutes, request, { frame, closed: again }).then((stream) => {
+      void this.members.stream(PlacementService.watchRoutes, request, { frame, closed: resubscribe }).then((stream) => {
         if (stream === null) {
-          again();
+          resubscribe();
           return;
         }
         cancelStream = () => stream.cancel();
-        refused = () => {
+        rejected = () => {
           stream.cancel();
-          again();
+          resubscribe();
         };
       });
     };
@@ -183,22 +183,22 @@ export class PlacementClient {
   }
 }
 
-/** Discovers the cluster's id and members. If `wantedId` is set, members of other clusters are skipped. */
+/** Discovers the cluster's id and members. If `expectedId` is set, members of other clusters are skipped. */
 async function findCluster(
   members: PlacementMembers,
   runtime: Runtime,
   deadlineMs: number,
-  wantedId?: number,
+  expectedId?: number,
 ): Promise<GetClusterInfoResponse> {
   for (let attempt = 0; ; attempt++) {
     const info = await members.call(PlacementService.getClusterInfo, {}, { deadlineMs, repeatable: true });
-    const isOther = wantedId !== undefined && info.clusterId !== wantedId;
+    const isOther = expectedId !== undefined && info.clusterId !== expectedId;
     if (isOther) members.rotate(members.present);
     else members.learn(info.memberList);
     if (info.clusterId !== 0 && !isOther) return info;
     const pauseMs = backoffMs(attempt, retryDelays, runtime.random());
     if (runtime.nowMs() + pauseMs >= deadlineMs) {
-      if (isOther) throw toSkerryError(clusterMismatch(wantedId, info.clusterId));
+      if (isOther) throw toSkerryError(clusterMismatch(expectedId, info.clusterId));
       throw new SkerryError('FAILED_PRECONDITION', 'the cluster is not bootstrapped yet: start its stores', {
         retryable: true,
         details: { reason: 'NOT_BOOTSTRAPPED' },

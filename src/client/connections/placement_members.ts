@@ -94,12 +94,12 @@ export class PlacementMembers {
         if (outcome.written && !limits.repeatable) {
           // Send the next call to another member, because this one may still be unresponsive.
           this.rotate(address);
-          throw brokenOff(address, method.path, outcome.reason);
+          throw interruptedError(address, method.path, outcome.reason);
         }
       }
       this.rotate(address);
-      const roundIsOver = (failures + 1) % this.addresses.length === 0;
-      if (roundIsOver) await sleep(this.#runtime, backoffMs(failures, retryDelays, this.#runtime.random()));
+      const isRoundComplete = (failures + 1) % this.addresses.length === 0;
+      if (isRoundComplete) await sleep(this.#runtime, backoffMs(failures, retryDelays, this.#runtime.random()));
     }
     if (this.#closed) throw new SkerryError('CLIENT_CLOSED', 'the client was closed');
     throw unavailable(this.addresses, reasons);
@@ -129,7 +129,7 @@ export class PlacementMembers {
       return { reply, reason: '', written: true };
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
-      return { reply: null, reason: reasonOf(error), written: true };
+      return { reply: null, reason: describeRpcError(error), written: true };
     }
   }
 
@@ -171,11 +171,11 @@ export class PlacementMembers {
   }
 }
 
-function reasonOf(error: RpcError): string {
+function describeRpcError(error: RpcError): string {
   return error.failure === 'unimplemented' ? 'it is not a Skerry placement member' : error.message;
 }
 
-function brokenOff(address: string, path: string, reason: string): SkerryError {
+function interruptedError(address: string, path: string, reason: string): SkerryError {
   const call = path.slice(path.lastIndexOf('/') + 1);
   return new SkerryError(
     'UNDETERMINED',

@@ -1,6 +1,6 @@
 import type { Runtime } from '../../base/runtime.js';
 import {
-  contentBytesOf,
+  contentBytes,
   decodeBatchResponse,
   encodeBatchRequest,
   ResultKind,
@@ -104,7 +104,7 @@ export class StoreConnection {
         this.#failAll('the connection was closed');
         return;
       case 'open':
-        while (this.#writable && (this.#batched.length > 0 || this.#watches.hasWords)) this.#writeFrame();
+        while (this.#writable && (this.#batched.length > 0 || this.#watches.hasControlOps)) this.#writeFrame();
     }
   }
 
@@ -112,7 +112,7 @@ export class StoreConnection {
     const stream = this.#stream;
     if (stream === null) return;
     const nowMs = this.#runtime.nowMs();
-    const batch: WireOp[] = this.#watches.takeWords();
+    const batch: WireOp[] = this.#watches.takeControlOps();
     let bytes = 0;
     let taken = 0;
     const batched = this.#batched;
@@ -122,7 +122,7 @@ export class StoreConnection {
       if (!this.#router.prepare(operation, this.#outstanding.nextId, nowMs)) continue;
       this.#outstanding.put(operation);
       batch.push(operation);
-      bytes += contentBytesOf(operation);
+      bytes += contentBytes(operation);
     }
     // prepare() may have queued more operations during the loop.
     this.#batched = taken === this.#batched.length ? [] : this.#batched.slice(taken);
@@ -175,12 +175,12 @@ export class StoreConnection {
     if (this.#stream !== stream) return;
     try {
       const results = decodeBatchResponse(frame);
-      this.#router.stores.answered(this.storeId);
+      this.#router.stores.recordResponse(this.storeId);
       for (const { id, kind, body } of results) {
         const operation = this.#outstanding.take(id);
         if (operation === null) this.#watches.dispatch(id, kind, body);
         else {
-          this.#router.answered(operation, kind, body);
+          this.#router.handleResponse(operation, kind, body);
           if (kind === ResultKind.watch) this.#watches.opened(id, operation);
         }
       }
@@ -204,10 +204,10 @@ export class StoreConnection {
     this.#watches.endAll();
     const written = this.#outstanding.clear();
     const batched = this.#batched.splice(0);
-    for (const operation of written) this.#router.failed(operation, 'connectionLost', reason);
+    for (const operation of written) this.#router.handleFailure(operation, 'connectionLost', reason);
     for (const operation of batched) {
       if (operation.storeId === this.storeId && !operation.written) {
-        this.#router.failed(operation, 'unreachable', reason);
+        this.#router.handleFailure(operation, 'unreachable', reason);
       }
     }
   }

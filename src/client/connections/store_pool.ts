@@ -49,7 +49,7 @@ export class StorePool {
       // Deferred to the next tick, because the router is not reentrant.
       this.#runtime.nextTurn(() => {
         this.#router.stores.lost(storeId, this.#runtime.nowMs());
-        this.#router.failed(operation, 'unreachable', `the address of store ${storeId} is not known`);
+        this.#router.handleFailure(operation, 'unreachable', `the address of store ${storeId} is not known`);
       });
     }
   }

@@ -1,7 +1,7 @@
 import type { KeySpan } from '../../base/encoded_key.js';
 import { historyStepMs } from '../../base/limits.js';
-import { viewOf } from '../../wire/rare_messages.js';
-import { revisionOf } from '../../wire/row_codec.js';
+import { asBuffer } from '../../wire/generated_messages.js';
+import { readRevision } from '../../wire/row_codec.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../errors.js';
 import { scanPageRowsDefault } from '../limits.js';
@@ -147,7 +147,7 @@ export class ChangeFeed {
           if (last === undefined) continue;
           position = positionAt(spanFrom(Buffer.concat([last.key, Buffer.of(0)]), span));
           const changes = rows.map(({ key, row }): LoggedChange => {
-            return { type: 'set', revision: revisionOf(viewOf(row)), key: Buffer.from(key), row: Buffer.from(row) };
+            return { type: 'set', revision: readRevision(asBuffer(row)), key: Buffer.from(key), row: Buffer.from(row) };
           });
           yield { changes, cursor: this.#cursors.encode(position), isInitial: true };
         }

@@ -1,7 +1,7 @@
 import type { KeySpan } from '../../base/encoded_key.js';
 import { sleep } from '../../base/runtime.js';
 import type { ChangeRecord, HistoryResult } from '../../gen/skerry/v1/history.js';
-import { viewOf } from '../../wire/rare_messages.js';
+import { asBuffer } from '../../wire/generated_messages.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../errors.js';
 import { callShard, divideByShards, isTransient, noKey, spanFrom } from './history_calls.js';
@@ -141,7 +141,7 @@ export class ChangeReader {
       const count = part.buffer.findLastIndex(({ revision }) => revision <= upTo) + 1;
       if (count === 0) continue;
       const changes = part.buffer.splice(0, count);
-      part.bufferBytes -= sizeOf(changes);
+      part.bufferBytes -= totalBytes(changes);
       taken.push(changes);
     }
     const changes = taken.flat();
@@ -158,8 +158,8 @@ export class ChangeReader {
     for (const part of this.#parts) {
       if (part.received >= this.#options.upTo) continue;
       // A revision is buffered whole, however large it is.
-      const hasRoom = part.bufferBytes < pageBytes || (part.buffer[0]?.revision ?? 0) > part.received;
-      if (!part.isPolling && hasRoom) this.#inBackground(this.#poll(part, pageBytes));
+      const hasCapacity = part.bufferBytes < pageBytes || (part.buffer[0]?.revision ?? 0) > part.received;
+      if (!part.isPolling && hasCapacity) this.#inBackground(this.#poll(part, pageBytes));
       const isBehind = part.isCaughtUp && Math.max(part.received, part.closed) < target;
       if (!part.isClosing && isBehind) this.#inBackground(this.#close(part, target));
     }
@@ -222,14 +222,14 @@ export class ChangeReader {
   }
 
   #accept(part: Part, result: HistoryResult): void {
-    const rest = spanFrom(viewOf(result.endKey), part);
+    const rest = spanFrom(asBuffer(result.endKey), part);
     if (rest !== null) {
       this.#parts.splice(this.#parts.indexOf(part) + 1, 0, newPart(rest, part.received, part.delivered, part.position));
       part.endKey = rest.startKey;
     }
     const changes = result.changes.map(toLoggedChange);
     part.buffer = part.buffer.concat(changes);
-    part.bufferBytes += sizeOf(changes);
+    part.bufferBytes += totalBytes(changes);
     if (changes.length > 0) part.changedAtMs = this.#core.runtime.nowMs();
     part.shardId = result.shardId;
     part.received = result.resolved;
@@ -312,6 +312,6 @@ function toLoggedChange({ revision, key: keyView, row, endKey }: ChangeRecord): 
   return { type: 'delete', revision, key };
 }
 
-function sizeOf(changes: readonly LoggedChange[]): number {
+function totalBytes(changes: readonly LoggedChange[]): number {
   return changes.reduce((sum, change) => sum + change.key.length + (change.type === 'set' ? change.row.length : 0), 0);
 }

@@ -1,8 +1,8 @@
 import { crc32 } from 'node:zlib';
 import { inRange } from '../../base/encoded_key.js';
 import { FeedCursor } from '../../gen/skerry/v1/history.js';
-import { decoded, encodeRare } from '../../wire/rare_messages.js';
-import { revisionOfText } from '../../wire/row_codec.js';
+import { decoded, encodeGenerated } from '../../wire/generated_messages.js';
+import { parseRevision } from '../../wire/row_codec.js';
 import { invalidArgument, type SkerryError } from '../errors.js';
 import type { SpanPosition } from './change_reader.js';
 import { noKey, type Selection } from './history_calls.js';
@@ -17,7 +17,7 @@ export interface FeedPosition {
 }
 
 /** The format version. It also distinguishes a cursor from a revision, which consists of hex digits. */
-const formatMark = 'v1.';
+const formatPrefix = 'v1.';
 const checksumBytes = 4;
 
 /** Converts the positions of one feed to and from URL-safe text. */
@@ -41,18 +41,18 @@ export class CursorCodec {
         encoded.push({ startKey: at === 0 ? noKey : (group[0]?.startKey ?? noKey), after });
     }
     if (snapshotFrom !== null) encoded.push({ startKey: spans.length === 0 ? noKey : snapshotFrom });
-    const content = encodeRare(FeedCursor, { subject: this.#subject, spans: encoded });
+    const content = encodeGenerated(FeedCursor, { subject: this.#subject, spans: encoded });
     // A truncated cursor could otherwise be valid, and would skip changes.
     const checksum = Buffer.alloc(checksumBytes);
     checksum.writeUInt32BE(crc32(content));
-    return formatMark + Buffer.concat([checksum, content]).toString('base64url');
+    return formatPrefix + Buffer.concat([checksum, content]).toString('base64url');
   }
 
   /** Also accepts a revision. @throws SkerryError INVALID_ARGUMENT */
   decode(text: unknown): FeedPosition {
     const { startKey, endKey } = this.#selection;
     if (typeof text !== 'string') throw malformed();
-    const revision = revisionOfText(text);
+    const revision = parseRevision(text);
     if (revision !== null) return { spans: [{ startKey, endKey, after: revision }], snapshotFrom: null };
     const cursor = parse(text);
     if (cursor.subject !== this.#subject) {
@@ -75,9 +75,9 @@ export class CursorCodec {
 }
 
 function parse(text: string): FeedCursor {
-  const bytes = Buffer.from(text.slice(formatMark.length), 'base64url');
+  const bytes = Buffer.from(text.slice(formatPrefix.length), 'base64url');
   const content = bytes.subarray(checksumBytes);
-  if (!text.startsWith(formatMark) || content.length === 0 || bytes.readUInt32BE() !== crc32(content))
+  if (!text.startsWith(formatPrefix) || content.length === 0 || bytes.readUInt32BE() !== crc32(content))
     throw malformed();
   try {
     return decoded(FeedCursor, content);

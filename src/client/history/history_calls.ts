@@ -1,7 +1,7 @@
 import type { KeySpan } from '../../base/encoded_key.js';
 import { HistoryOp, HistoryResult, ReadSnapshotOp, ReadSnapshotResult } from '../../gen/skerry/v1/history.js';
 import { OpKind, ResultKind } from '../../wire/kv_codec.js';
-import { decoded, encodeRare, viewOf } from '../../wire/rare_messages.js';
+import { decoded, encodeGenerated, asBuffer } from '../../wire/generated_messages.js';
 import { computeDeadlineMs, type TimeLimits } from '../arguments.js';
 import { forEachBounded } from '../bounded.js';
 import type { ClientCore } from '../client_core.js';
@@ -34,7 +34,7 @@ export async function callShard(
   request: ShardRequest,
   { time, signal }: HistoryCallLimits,
 ): Promise<HistoryResult> {
-  const body = encodeRare(HistoryOp, { startKey, endKey, prefix, request });
+  const body = encodeGenerated(HistoryOp, { startKey, endKey, prefix, request });
   const deadlineMs = computeDeadlineMs(time, core.runtime);
   return new Promise<HistoryResult>((resolve, reject) => {
     const init = { key: startKey, consistency: consistencyLinearizable, deadlineMs, bytes: 0, reject };
@@ -53,10 +53,10 @@ export async function callStore(
   op: ReadSnapshotOp,
   { time, signal }: HistoryCallLimits,
 ): Promise<ReadSnapshotResult> {
-  const body = encodeRare(ReadSnapshotOp, op);
+  const body = encodeGenerated(ReadSnapshotOp, op);
   const deadlineMs = computeDeadlineMs(time, core.runtime);
   return new Promise<ReadSnapshotResult>((resolve, reject) => {
-    const init = { key: viewOf(op.startKey), consistency: consistencyStale, deadlineMs, bytes: body.length, reject };
+    const init = { key: asBuffer(op.startKey), consistency: consistencyStale, deadlineMs, bytes: body.length, reject };
     const accept = (result: Buffer): void => resolve(decoded(ReadSnapshotResult, result));
     const operation = new RepeatableOperation(init, OpKind.readSnapshot, body, ResultKind.readSnapshot, accept);
     operation.pinnedStoreId = storeId;
@@ -81,7 +81,7 @@ export async function callShards(
     for (let rest: KeySpan | null = part; rest !== null;) {
       const result = await callShard(core, rest, request, limits);
       results.push(result);
-      rest = spanFrom(viewOf(result.endKey), rest);
+      rest = spanFrom(asBuffer(result.endKey), rest);
     }
   });
   return results;

@@ -3,7 +3,7 @@ import { inRange, type KeySpan, rangesOverlap } from '../../base/encoded_key.js'
 import { readSnapshotIdleMs } from '../../base/limits.js';
 import { sleep, type TimerHandle, within } from '../../base/runtime.js';
 import type { ReadSnapshotOp, ReadSnapshotResult, SnapshotRow } from '../../gen/skerry/v1/history.js';
-import { viewOf } from '../../wire/rare_messages.js';
+import { asBuffer } from '../../wire/generated_messages.js';
 import { computeDeadlineMs } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import { invalidArgument, SkerryError } from '../errors.js';
@@ -63,7 +63,7 @@ export class ReadSnapshot {
   #renewal: TimerHandle | null = null;
   #usedAtMs: number;
   /** Why reads fail, or null while the snapshot is open. */
-  #endedBy: SkerryError | null = null;
+  #closeReason: SkerryError | null = null;
 
   private constructor(core: ClientCore, span: KeySpan, registry: Set<ReadSnapshot>) {
     this.#core = core;
@@ -164,7 +164,7 @@ export class ReadSnapshot {
     for (let pending: Promise<ReadSnapshotResult> | null = fetch(scan); pending !== null;) {
       const { rows, nextKey }: ReadSnapshotResult = await pending;
       remaining -= rows.length;
-      const rest: KeySpan | null = remaining > 0 ? spanFrom(viewOf(nextKey), scan) : null;
+      const rest: KeySpan | null = remaining > 0 ? spanFrom(asBuffer(nextKey), scan) : null;
       pending = rest === null ? null : fetch(rest);
       // The failure is reported when the page is awaited. The caller may stop before that.
       pending?.catch(() => undefined);
@@ -176,7 +176,7 @@ export class ReadSnapshot {
     const { runtime } = this.#core;
     const endMs = computeDeadlineMs(limits.time, runtime);
     for (let attempt = 0; ; attempt++) {
-      if (this.#endedBy !== null) throw this.#endedBy;
+      if (this.#closeReason !== null) throw this.#closeReason;
       this.#usedAtMs = runtime.nowMs();
       const [source, other] = this.#sources.filter(({ spans }) =>
         spans.some(({ startKey, endKey }) => inRange(scan.startKey, startKey, endKey)),
@@ -202,8 +202,8 @@ export class ReadSnapshot {
 
   /** Releases the snapshot. A store that cannot be reached releases its part after an idle timeout. */
   async close(reason = closedError()): Promise<void> {
-    if (this.#endedBy !== null) return;
-    this.#endedBy = reason;
+    if (this.#closeReason !== null) return;
+    this.#closeReason = reason;
     this.#renewal?.cancel();
     this.#registry.delete(this);
     await within(this.#core.runtime, stragglerWaitMs, this.#notifyAll({ $case: 'release', value: true }));
@@ -270,8 +270,8 @@ function cannotOpen(failures: readonly unknown[]): unknown {
   return new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true, cause: failures[0] });
 }
 
-function lost(why: string): SkerryError {
-  const message = `the snapshot is no longer available because ${why}: take a new snapshot`;
+function lost(reason: string): SkerryError {
+  const message = `the snapshot is no longer available because ${reason}: take a new snapshot`;
   return new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'SNAPSHOT_LOST' } });
 }
 

@@ -13,7 +13,7 @@ import type { ClientMutation } from '../mutations.js';
 import { enqueueMutations, type Queue } from '../queue/queue.js';
 import type { EnqueueOptions } from '../queue/types.js';
 import type { WriteAnswer } from '../skerry_client.js';
-import { nameOf } from '../watch/watch_part.js';
+import { toMapKey } from '../watch/watch_part.js';
 import { explainCounterError } from './counter_errors.js';
 import { revisionNumber, type Revision, type Scope } from './entry.js';
 import { KeyCodec, type Key } from './key_codec.js';
@@ -90,7 +90,7 @@ export class Atomic<V = unknown> {
    * the check fails, `conflicts` contains the lock's name.
    */
   holding(held: Held): this {
-    this.#checks.push({ ...checkOf(held), named: held.name });
+    this.#checks.push({ ...toLockCheck(held), named: held.name });
     return this;
   }
 
@@ -144,8 +144,8 @@ export class Atomic<V = unknown> {
       throw invalidArgument('operand', 'OUT_OF_RANGE', 'the operand must be a whole number; use a bigint beyond 2^53');
     }
     const encoded = this.#scope.keys.encode(key);
-    const life = this.#resolveTtl(encoded, expiry);
-    return this.#add({ type: 'fold', key: encoded, by, operand: BigInt(operand), ...life });
+    const ttl = this.#resolveTtl(encoded, expiry);
+    return this.#add({ type: 'fold', key: encoded, by, operand: BigInt(operand), ...ttl });
   }
 
   #resolveTtl(
@@ -180,10 +180,10 @@ export class Atomic<V = unknown> {
 
   /** Sends the write. A failed check resolves with `ok: false` instead of throwing. */
   async commit(options?: OperationOptions): Promise<CommitResult> {
-    const answer = await this.write(false, options);
-    if (answer.ok) return { ok: true, revision: revisionText(answer.revision) };
-    const failed = new Set(answer.conflicts.map(nameOf));
-    const conflicts = this.#checks.filter(({ key }) => failed.has(nameOf(key))).map(({ named }) => named);
+    const response = await this.write(false, options);
+    if (response.ok) return { ok: true, revision: revisionText(response.revision) };
+    const failed = new Set(response.conflicts.map(toMapKey));
+    const conflicts = this.#checks.filter(({ key }) => failed.has(toMapKey(key))).map(({ named }) => named);
     return { ok: false, conflicts };
   }
 
@@ -193,11 +193,14 @@ export class Atomic<V = unknown> {
     let revision: number | null = null;
     try {
       for (const [lease, keys] of this.#leased) begun.push(lease.begin(keys));
-      const answer = await this.#scope.raw.write({ checks: this.#checks, mutations: this.#mutations, report }, options);
-      if (!answer.ok) return answer;
-      ({ revision } = answer);
+      const response = await this.#scope.raw.write(
+        { checks: this.#checks, mutations: this.#mutations, report },
+        options,
+      );
+      if (!response.ok) return response;
+      ({ revision } = response);
       for (const { type, key } of this.#mutations) if (type !== 'touch') this.#scope.leases.replaced(key, revision);
-      return answer;
+      return response;
     } catch (error) {
       throw explainCounterError(error, this.#scope.keys, this.#mutations);
     } finally {
@@ -207,7 +210,7 @@ export class Atomic<V = unknown> {
 }
 
 /** Returns a check for the byte-level client that passes as long as the lock is held. */
-export function checkOf({ name, token }: Held): { readonly key: Buffer; readonly revision: number } {
+export function toLockCheck({ name, token }: Held): { readonly key: Buffer; readonly revision: number } {
   return { key: KeyCodec.whole.locks.encode(name), revision: revisionNumber(token) };
 }
 

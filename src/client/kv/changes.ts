@@ -4,7 +4,7 @@ import { parseBounds, checkOptionNames, noOptions, validateTimeoutMs } from '../
 import { invalidArgument } from '../errors.js';
 import type { FeedBatch } from '../history/change_feed.js';
 import type { LoggedChange } from '../history/change_reader.js';
-import { type Entry, entryOf, type Revision, type Scope } from './entry.js';
+import { type Entry, decodeEntry, type Revision, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
 
 /**
@@ -144,5 +144,5 @@ function decodeChange<T>(scope: Scope, change: LoggedChange): FeedChange<T> | nu
   }
   const key = keys.decode(userKey);
   if (change.type === 'delete') return { type: 'delete', key, revision, sortKey };
-  return { type: 'set', key, entry: entryOf(scope, key, decodeRow(change.row)), revision, sortKey };
+  return { type: 'set', key, entry: decodeEntry(scope, key, decodeRow(change.row)), revision, sortKey };
 }

@@ -23,7 +23,7 @@ const json: Codec<unknown> = {
   encode: (value) => {
     const text: unknown = JSON.stringify(value);
     if (typeof text !== 'string') throw new TypeError(`JSON cannot represent a value of type ${typeof value}`);
-    refuseLosses(value);
+    rejectLossyJson(value);
     return Buffer.from(text, 'utf8');
   },
   decode: (stored): unknown => JSON.parse(stored.toString('utf8')),
@@ -33,14 +33,14 @@ const json: Codec<unknown> = {
  * Throws for values that JSON.stringify would silently change. A separate pass adds a fifth to the encoding
  * time, whereas a replacer function would double it.
  */
-function refuseLosses(value: unknown): void {
+function rejectLossyJson(value: unknown): void {
   if (typeof value === 'number' && !Number.isFinite(value))
     throw new TypeError(`JSON cannot represent ${value}: use codecs.v8`);
   if (typeof value !== 'object' || value === null) return;
   // An object with toJSON() controls its own encoding. Buffers and dates are still checked.
   if ('toJSON' in value && !Buffer.isBuffer(value) && !types.isDate(value)) return;
   if (Array.isArray(value)) {
-    for (const item of value) refuseLosses(item);
+    for (const item of value) rejectLossyJson(item);
     return;
   }
   if (Object.getPrototypeOf(value) !== Object.prototype) {
@@ -49,9 +49,9 @@ function refuseLosses(value: unknown): void {
     }
     if (types.isMap(value) || types.isSet(value))
       throw new TypeError('JSON cannot represent a Map or Set: use codecs.v8');
-    if (types.isDate(value)) refuseLosses(value.getTime());
+    if (types.isDate(value)) rejectLossyJson(value.getTime());
   }
-  for (const item of Object.values(value)) refuseLosses(item);
+  for (const item of Object.values(value)) rejectLossyJson(item);
 }
 
 const text: Codec<string> = {
@@ -66,18 +66,18 @@ const text: Codec<string> = {
 const v8: Codec<unknown> = {
   tag: 3,
   encode: serialize,
-  decode: (stored): unknown => deserialize(asFormatOfHere(stored)),
+  decode: (stored): unknown => deserialize(toLocalV8Format(stored)),
 };
 
 /** The offset of the format version in V8's output, which starts with the byte ff. */
-const formatAt = 1;
-const formatOfHere = serialize(null)[formatAt];
+const formatOffset = 1;
+const localV8Format = serialize(null)[formatOffset];
 
 /** Format 16 differs from 15 only for buffers above 4 GiB, so a Node.js that supports 15 can read it. */
-function asFormatOfHere(stored: Buffer): Buffer {
-  if (formatOfHere !== 15 || stored[formatAt] !== 16) return stored;
+function toLocalV8Format(stored: Buffer): Buffer {
+  if (localV8Format !== 15 || stored[formatOffset] !== 16) return stored;
   const copy = Buffer.from(stored);
-  copy[formatAt] = formatOfHere;
+  copy[formatOffset] = localV8Format;
   return copy;
 }
 

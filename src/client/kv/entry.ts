@@ -1,4 +1,4 @@
-import { revisionOfText, revisionText, type DecodedRow as StoredEntry } from '../../wire/row_codec.js';
+import { parseRevision, revisionText, type DecodedRow as StoredEntry } from '../../wire/row_codec.js';
 import { invalidArgument } from '../errors.js';
 import type { LeaseHost } from '../locks/lease.js';
 import type { Key, KeyCodec } from './key_codec.js';
@@ -39,14 +39,14 @@ export interface Scope extends LeaseHost {
 }
 
 /** Decodes an entry. The cast to T is unchecked unless there is a schema. */
-export function entryOf<T>({ values }: Scope, key: Key, stored: StoredEntry): Entry<T> {
+export function decodeEntry<T>({ values }: Scope, key: Key, stored: StoredEntry): Entry<T> {
   const { expiresAtMs, revision } = stored;
   const value = values.decode(stored) as T;
   return { key, value, revision: revisionText(revision), expiresAt: expiresAtMs === 0 ? null : expiresAtMs };
 }
 
-export function maybeEntryOf<T>(scope: Scope, key: Key, stored: StoredEntry | null): MaybeEntry<T> {
-  return stored === null ? noEntry(key) : entryOf<T>(scope, key, stored);
+export function decodeMaybeEntry<T>(scope: Scope, key: Key, stored: StoredEntry | null): MaybeEntry<T> {
+  return stored === null ? noEntry(key) : decodeEntry<T>(scope, key, stored);
 }
 
 export function noEntry(key: Key): NoEntry {
@@ -56,7 +56,7 @@ export function noEntry(key: Key): NoEntry {
 /** Converts a revision to the number that stores use. 0 stands for "no entry". */
 export function revisionNumber(revision: Revision | null): number {
   if (revision === null) return 0;
-  const number = revisionOfText(revision);
+  const number = parseRevision(revision);
   if (number !== null) return number;
   throw invalidArgument(
     'revision',

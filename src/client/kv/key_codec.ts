@@ -63,11 +63,11 @@ export function isInRange(key: Buffer, { prefix, start, end }: EncodedRange): bo
  * FoundationDB. Numbers are encoded differently, because in FoundationDB's encoding 1.5 sorts after 2 and 2n
  * is decoded as 2.
  */
-const bytesMark = 0xf8;
-const tupleMark = 0xf9;
-const lockMark = 0xfa;
-const placeMark = 0xfb;
-const queueMark = 0xfc;
+const bytesTag = 0xf8;
+const tupleTag = 0xf9;
+const lockTag = 0xfa;
+const waiterTag = 0xfb;
+const queueTag = 0xfc;
 const separator = 1;
 const bytesCode = 1;
 const stringCode = 2;
@@ -99,12 +99,12 @@ export class KeyCodec {
 
   /** The codec for the names of this subspace's locks. */
   get locks(): KeyCodec {
-    return new KeyCodec(rootBehind(this.#root, lockMark));
+    return new KeyCodec(retagRoot(this.#root, lockTag));
   }
 
   /** The codec for a lock's wait queue. A hash tag keeps the queue in one shard of a hash keyspace. */
-  placesFor(name: Key): KeyCodec {
-    return new KeyCodec(rootBehind(this.#root, placeMark)).at(['{', ...partsOf(name), '}']);
+  waitQueue(name: Key): KeyCodec {
+    return new KeyCodec(retagRoot(this.#root, waiterTag)).at(['{', ...toParts(name), '}']);
   }
 
   /**
@@ -113,12 +113,12 @@ export class KeyCodec {
    */
   queuePrefix(name: Key): Buffer {
     // Encoding the name by itself validates it.
-    const whole = KeyCodec.whole.decode(this.encode(partsOf(name)));
-    return KeyCodec.#queues.at([...partsOf(whole), '}']).#root;
+    const whole = KeyCodec.whole.decode(this.encode(toParts(name)));
+    return KeyCodec.#queues.at([...toParts(whole), '}']).#root;
   }
 
   static get #queues(): KeyCodec {
-    return new KeyCodec(Buffer.of(queueMark)).at(['{']);
+    return new KeyCodec(Buffer.of(queueTag)).at(['{']);
   }
 
   /**
@@ -126,35 +126,35 @@ export class KeyCodec {
    */
   static reachOf(prefix: string | readonly KeyPart[]): Buffer[] {
     const { whole } = KeyCodec;
-    const places = new KeyCodec(Buffer.of(placeMark));
+    const waiters = new KeyCodec(Buffer.of(waiterTag));
     const entries = whole.#encodePrefix(prefix);
     const reach = [
       entries,
       whole.locks.#encodePrefix(prefix),
-      places.at(['{']).#encodePrefix(prefix),
+      waiters.at(['{']).#encodePrefix(prefix),
       KeyCodec.#queues.#encodePrefix(prefix),
     ];
     // A tuple prefix also covers the wait queues of the subspace with that prefix.
-    return typeof prefix === 'string' ? reach : [...reach, rootBehind(entries, placeMark)];
+    return typeof prefix === 'string' ? reach : [...reach, retagRoot(entries, waiterTag)];
   }
 
   /** Decodes a result of reachOf() to its tuple or string. Returns null for a lock or queue prefix. */
   static prefixOf(reach: Buffer): Key | null {
-    const mark = reach[0] ?? 0;
-    if (mark >= lockMark) return null;
-    return KeyCodec.whole.decode(mark === tupleMark ? reach.subarray(0, -1) : reach);
+    const tag = reach[0] ?? 0;
+    if (tag >= lockTag) return null;
+    return KeyCodec.whole.decode(tag === tupleTag ? reach.subarray(0, -1) : reach);
   }
 
   /**
    * Whether a key found in one of this codec's ranges belongs to it, and is not the key of a lock or queue.
    */
   has(encoded: Buffer): boolean {
-    return this.#root.length > 0 || (encoded[0] ?? 0) < lockMark;
+    return this.#root.length > 0 || (encoded[0] ?? 0) < lockTag;
   }
 
   /** The bound below which has() is true, or undefined if all keys in this codec's ranges belong to it. */
   get ownKeysEnd(): Buffer | undefined {
-    return this.#root.length > 0 ? undefined : Buffer.of(lockMark);
+    return this.#root.length > 0 ? undefined : Buffer.of(lockTag);
   }
 
   /** The subspace of the keys that begin with these parts. */
@@ -164,9 +164,9 @@ export class KeyCodec {
 
   /** @throws SkerryError INVALID_ARGUMENT */
   encode(key: Key): Buffer {
-    if (this.#root.length > 0) return this.#tuple(partsOf(key));
+    if (this.#root.length > 0) return this.#tuple(toParts(key));
     if (typeof key === 'string') return Buffer.from(wellFormed(key), 'utf8');
-    if (key instanceof Uint8Array) return Buffer.concat([Buffer.of(bytesMark), key]);
+    if (key instanceof Uint8Array) return Buffer.concat([Buffer.of(bytesTag), key]);
     return this.#tuple(key);
   }
 
@@ -184,11 +184,11 @@ export class KeyCodec {
     const isTuple: boolean = Array.isArray(parts);
     if (!isTuple)
       throw invalidArgument('key', 'WRONG_TYPE', 'a key must be a string, a Uint8Array or an array of parts');
-    scratch[0] = tupleMark;
+    scratch[0] = tupleTag;
     let at = Math.max(1, this.#root.copy(scratch));
     for (const part of parts) {
       at = writePart(part, at);
-      if (at > keyBytesMax) throw tooLarge();
+      if (at > keyBytesMax) throw keyTooLargeError();
       scratch[at++] = separator;
     }
     return at;
@@ -199,7 +199,7 @@ export class KeyCodec {
     const { prefix, start, end, ...rest } = range;
     // The added end excludes lock keys. A prefix alone gets none, because a hash keyspace does not support
     // bounds. In that case has() filters them out.
-    const last = start !== undefined && this.#root.length === 0 ? { end: Buffer.of(lockMark) } : {};
+    const last = start !== undefined && this.#root.length === 0 ? { end: Buffer.of(lockTag) } : {};
     return {
       ...rest,
       prefix: prefix === undefined ? this.#root : this.#encodePrefix(prefix),
@@ -219,19 +219,19 @@ export class KeyCodec {
 
   /** @throws SkerryError UNREADABLE if the key was not written in this encoding */
   decode(encoded: Buffer): Key {
-    if (this.#root.length > 0) return new PartReader(encoded, this.#root.length).rest();
-    if (encoded[0] === tupleMark) return new PartReader(encoded, 1).rest();
-    return encoded[0] === bytesMark ? encoded.subarray(1) : textOf(encoded, encoded);
+    if (this.#root.length > 0) return new PartReader(encoded, this.#root.length).readRemaining();
+    if (encoded[0] === tupleTag) return new PartReader(encoded, 1).readRemaining();
+    return encoded[0] === bytesTag ? encoded.subarray(1) : decodeText(encoded, encoded);
   }
 }
 
 /** Returns the same subspace prefix with a different leading byte. */
-function rootBehind(root: Buffer, mark: number): Buffer {
-  return Buffer.concat([Buffer.of(mark), root.subarray(1)]);
+function retagRoot(root: Buffer, tag: number): Buffer {
+  return Buffer.concat([Buffer.of(tag), root.subarray(1)]);
 }
 
 /** In a subspace every key is a tuple. */
-export function partsOf(key: Key): readonly KeyPart[] {
+export function toParts(key: Key): readonly KeyPart[] {
   return typeof key === 'string' || key instanceof Uint8Array ? [key] : key;
 }
 
@@ -272,7 +272,7 @@ function writePart(part: KeyPart, start: number): number {
 }
 
 function writeText(text: string, start: number): number {
-  if (text.length > keyBytesMax) throw tooLarge();
+  if (text.length > keyBytesMax) throw keyTooLargeError();
   let at = start;
   for (let i = 0; i < text.length; i++) {
     const unit = text.charCodeAt(i);
@@ -284,7 +284,7 @@ function writeText(text: string, start: number): number {
 }
 
 function writeEscaped(bytes: Uint8Array, start: number): number {
-  if (bytes.length > keyBytesMax) throw tooLarge();
+  if (bytes.length > keyBytesMax) throw keyTooLargeError();
   let at = start;
   for (const byte of bytes) {
     scratch[at++] = byte;
@@ -319,10 +319,10 @@ class PartReader {
     this.#at = at;
   }
 
-  rest(): KeyPart[] {
+  readRemaining(): KeyPart[] {
     const parts = [this.#part()];
     while (this.#at < this.#bytes.length) {
-      if (this.#bytes[this.#at++] !== separator) throw unreadable(this.#bytes);
+      if (this.#bytes[this.#at++] !== separator) throw undecodableKeyError(this.#bytes);
       parts.push(this.#part());
     }
     return parts;
@@ -333,7 +333,7 @@ class PartReader {
       case bytesCode:
         return this.#escaped();
       case stringCode:
-        return textOf(this.#escaped(), this.#bytes);
+        return decodeText(this.#escaped(), this.#bytes);
       case numberCode: {
         const bytes = Buffer.from(this.#take(8));
         if (((bytes[0] ?? 0) & 0x80) === 0) invert(bytes, 0, 8);
@@ -347,13 +347,13 @@ class PartReader {
       case trueCode:
         return true;
       default:
-        throw unreadable(this.#bytes);
+        throw undecodableKeyError(this.#bytes);
     }
   }
 
   #take(length: number): Buffer {
     const taken = this.#bytes.subarray(this.#at, this.#at + length);
-    if (taken.length < length) throw unreadable(this.#bytes);
+    if (taken.length < length) throw undecodableKeyError(this.#bytes);
     this.#at += length;
     return taken;
   }
@@ -362,7 +362,7 @@ class PartReader {
     const pieces: Buffer[] = [];
     for (;;) {
       const zero = this.#bytes.indexOf(0, this.#at);
-      if (zero === -1) throw unreadable(this.#bytes);
+      if (zero === -1) throw undecodableKeyError(this.#bytes);
       const isEnd = this.#bytes[zero + 1] !== 0xff;
       const piece = this.#take(zero - this.#at + (isEnd ? 0 : 1));
       this.#at++;
@@ -381,10 +381,10 @@ class PartReader {
   }
 }
 
-function textOf(bytes: Buffer, key: Buffer): string {
+function decodeText(bytes: Buffer, key: Buffer): string {
   const text = bytes.toString('utf8');
   // Invalid UTF-8 decodes to U+FFFD, but a valid key can also contain that character.
-  if (text.includes('\ufffd') && !Buffer.from(text, 'utf8').equals(bytes)) throw unreadable(key);
+  if (text.includes('\ufffd') && !Buffer.from(text, 'utf8').equals(bytes)) throw undecodableKeyError(key);
   return text;
 }
 
@@ -393,7 +393,7 @@ function wellFormed(text: string): string {
   throw invalidArgument('key', 'NOT_UNICODE', 'a string in a key contains an unpaired surrogate: use a Uint8Array');
 }
 
-function tooLarge(): SkerryError {
+function keyTooLargeError(): SkerryError {
   return invalidArgument(
     'key',
     'KEY_TOO_LARGE',
@@ -401,7 +401,7 @@ function tooLarge(): SkerryError {
   );
 }
 
-function unreadable(key: Buffer): SkerryError {
+function undecodableKeyError(key: Buffer): SkerryError {
   // The key is kept out of the message, because messages end up in logs.
   const message = 'a key (details.key) was written by another program: read it through kv.raw';
   return new SkerryError('UNREADABLE', message, { details: { key } });

@@ -30,7 +30,7 @@ import { connectOptionNames, SkerryClient, type ConnectOptions, type WriteAnswer
 import { Atomic, type CounterExpiry, counterExpiryNames, expiryNames, toExpiryOptions, type Expiry } from './atomic.js';
 import { type ChangeBatch, type ChangesOptions, type Feed, followChanges, type TransactionBatch } from './changes.js';
 import { codecs, type Codec } from './codecs.js';
-import { maybeEntryOf, noEntry, type MaybeEntry, type Revision, type Scope } from './entry.js';
+import { decodeMaybeEntry, noEntry, type MaybeEntry, type Revision, type Scope } from './entry.js';
 import { isInRange, KeyCodec, type Key, type KeyPart, type KeyRange } from './key_codec.js';
 import { List, type ListOptions } from './list.js';
 import { type Snapshot, type SnapshotOptions, takeSnapshot } from './snapshot.js';
@@ -117,20 +117,20 @@ export class Kv<V = unknown> implements AsyncDisposable {
   /** Reads an entry. If the key does not exist, `value`, `revision` and `expiresAt` are null. */
   async get<T extends V = V>(key: Key, options?: ReadOptions): Promise<MaybeEntry<T>> {
     const { raw, keys } = this.#scope;
-    return maybeEntryOf(this.#scope, key, await raw.getEntry(keys.encode(key), options));
+    return decodeMaybeEntry(this.#scope, key, await raw.getEntry(keys.encode(key), options));
   }
 
   /**
-   * Reads several entries, and returns them in the order of `wanted`. The keys of one shard are read from a
+   * Reads several entries, and returns them in the order of `keyList`. The keys of one shard are read from a
    * consistent snapshot.
    */
-  async getMany<T extends V = V>(wanted: readonly Key[], options?: ReadOptions): Promise<MaybeEntry<T>[]> {
-    const isList: boolean = Array.isArray(wanted);
+  async getMany<T extends V = V>(keyList: readonly Key[], options?: ReadOptions): Promise<MaybeEntry<T>[]> {
+    const isList: boolean = Array.isArray(keyList);
     if (!isList) throw invalidArgument('keys', 'WRONG_TYPE', 'getMany() takes an array of keys');
     const { raw, keys } = this.#scope;
-    const encoded = wanted.map((key) => keys.encode(key));
+    const encoded = keyList.map((key) => keys.encode(key));
     const found = await raw.getEntries(encoded, options);
-    return wanted.map((key, i) => maybeEntryOf(this.#scope, key, found[i] ?? null));
+    return keyList.map((key, i) => decodeMaybeEntry(this.#scope, key, found[i] ?? null));
   }
 
   /**
@@ -218,22 +218,22 @@ export class Kv<V = unknown> implements AsyncDisposable {
    * if the entry does not exist.
    */
   async touch(key: Key, expireIn: number | null, options?: OperationOptions): Promise<boolean> {
-    return this.#finds(this.atomic().touch(key, expireIn), options);
+    return this.#writeAndCheckFound(this.atomic().touch(key, expireIn), options);
   }
 
   /** Deletes an entry. Resolves with false if it did not exist. */
   async delete(key: Key, options?: OperationOptions): Promise<boolean> {
-    return this.#finds(this.atomic().delete(key), options);
+    return this.#writeAndCheckFound(this.atomic().delete(key), options);
   }
 
-  async #finds(write: Atomic<V>, options?: OperationOptions): Promise<boolean> {
+  async #writeAndCheckFound(write: Atomic<V>, options?: OperationOptions): Promise<boolean> {
     return must((await this.#write(write, options)).findings[0], 'what the write found').found;
   }
 
   async #write(write: Atomic<V>, options?: OperationOptions): Promise<Extract<WriteAnswer, { ok: true }>> {
-    const answer = await write.write(true, options);
-    assert(answer.ok, 'a write without checks takes effect');
-    return answer;
+    const response = await write.write(true, options);
+    assert(response.ok, 'a write without checks takes effect');
+    return response;
   }
 
   /**

@@ -8,7 +8,7 @@ import {
 import { invalidArgument } from '../errors.js';
 import { scanPageRowsDefault } from '../limits.js';
 import type { KeyEntry } from '../skerry_client.js';
-import { entryOf, type Entry, type Scope } from './entry.js';
+import { decodeEntry, type Entry, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
 
 export interface ListOptions extends ReadOptions {
@@ -60,7 +60,7 @@ export class List<T> implements AsyncIterable<Entry<T>> {
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Entry<T>, void, undefined> {
-    for await (const row of this.#rows(false)) yield entryOf(this.#scope, this.#scope.keys.decode(row.key), row);
+    for await (const row of this.#rows(false)) yield decodeEntry(this.#scope, this.#scope.keys.decode(row.key), row);
   }
 
   /** Iterates over the keys only, without transferring the values. */
@@ -75,13 +75,13 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     const range = keys.encodeRange(this.#range);
     let left = limit === undefined ? Infinity : validatePositiveInteger(limit, 'limit');
     // One entry beyond the limit shows whether another page exists.
-    const wanted = Math.min(left + 1, Number.MAX_SAFE_INTEGER);
+    const keyList = Math.min(left + 1, Number.MAX_SAFE_INTEGER);
     const end = range.end ?? (raw.isOrdered && range.prefix.length === 0 ? keys.ownKeysEnd : undefined);
     // An unbounded scan also returns internal keys, which must not count towards the limit.
     const isBounded = range.prefix.length > 0 || end !== undefined;
-    const most = isBounded ? { limit: wanted } : { pageSize: Math.min(wanted, scanPageRowsDefault) };
+    const most = isBounded ? { limit: keyList } : { pageSize: Math.min(keyList, scanPageRowsDefault) };
     const fullScan = range.fullScan ?? false;
-    const scan = { ...options, ...range, end, ...most, keysOnly, fullScan, after: keyOfCursor(after) };
+    const scan = { ...options, ...range, end, ...most, keysOnly, fullScan, after: decodeCursor(after) };
     this.#hasMore = true;
     for await (const row of this.#scan(scan)) {
       if (!keys.has(row.key)) continue;
@@ -94,7 +94,7 @@ export class List<T> implements AsyncIterable<Entry<T>> {
 }
 
 /** A URL without a cursor yields null or an empty string, so both mean the first page. */
-function keyOfCursor(cursor: unknown): Buffer | undefined {
+function decodeCursor(cursor: unknown): Buffer | undefined {
   if (cursor === undefined || cursor === null || cursor === '') return undefined;
   if (typeof cursor === 'string' && /^[\w-]{2,}$/.test(cursor)) return Buffer.from(cursor, 'base64url');
   throw invalidArgument('after', 'MALFORMED', 'after must be the cursor of an earlier list');

@@ -1,5 +1,5 @@
 import { decodeKey, encodeKey, partitioningHash, partitioningRange } from '../../base/encoded_key.js';
-import { viewOf } from '../../wire/rare_messages.js';
+import { asBuffer } from '../../wire/generated_messages.js';
 import { type DecodedRow, decodeRow, revisionText } from '../../wire/row_codec.js';
 import * as check from '../arguments.js';
 import type { OperationOptions, ScanOptions } from '../arguments.js';
@@ -11,7 +11,7 @@ import type { ReadSnapshot } from '../history/read_snapshot.js';
 import { scanPageRowsDefault } from '../limits.js';
 import { encodedRange, rangeAfterKey } from '../router/range_scan.js';
 import type { KeyEntry } from '../skerry_client.js';
-import { type MaybeEntry, maybeEntryOf, type Revision, type Scope } from './entry.js';
+import { type MaybeEntry, decodeMaybeEntry, type Revision, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
 import { List, type ListOptions } from './list.js';
 
@@ -62,7 +62,7 @@ export class Snapshot<V = unknown> implements AsyncDisposable {
   /** Reads an entry. If the key did not exist, `value`, `revision` and `expiresAt` are null. */
   async get<T extends V = V>(key: Key, options: OperationOptions = check.noOptions): Promise<MaybeEntry<T>> {
     check.checkOptionNames(options, check.writeOptionNames);
-    const startKey = encodeKey(this.#partitioning, check.keyOf(this.#scope.keys.encode(key)));
+    const startKey = encodeKey(this.#partitioning, check.validateKey(this.#scope.keys.encode(key)));
     const scan = { startKey, endKey: Buffer.concat([startKey, Buffer.of(0)]), prefix: noKey };
     let found: DecodedRow | null = null;
     for await (const [entry] of this.#source.pages(
@@ -71,15 +71,15 @@ export class Snapshot<V = unknown> implements AsyncDisposable {
     )) {
       if (entry !== undefined) found = decodeRow(Buffer.from(entry.row));
     }
-    return maybeEntryOf(this.#scope, key, found);
+    return decodeMaybeEntry(this.#scope, key, found);
   }
 
-  /** Reads several entries, and returns them in the order of `wanted`. */
-  async getMany<T extends V = V>(wanted: readonly Key[], options?: OperationOptions): Promise<MaybeEntry<T>[]> {
-    const isList: boolean = Array.isArray(wanted);
+  /** Reads several entries, and returns them in the order of `keyList`. */
+  async getMany<T extends V = V>(keyList: readonly Key[], options?: OperationOptions): Promise<MaybeEntry<T>[]> {
+    const isList: boolean = Array.isArray(keyList);
     if (!isList) throw invalidArgument('keys', 'WRONG_TYPE', 'getMany() takes an array of keys');
-    const entries = new Array<MaybeEntry<T>>(wanted.length);
-    await forEachBounded(wanted.entries(), snapshotGetsMax, async ([at, key]) => {
+    const entries = new Array<MaybeEntry<T>>(keyList.length);
+    await forEachBounded(keyList.entries(), snapshotGetsMax, async ([at, key]) => {
       entries[at] = await this.get<T>(key, options);
     });
     return entries;
@@ -95,7 +95,7 @@ export class Snapshot<V = unknown> implements AsyncDisposable {
     const bounds = check.parseBounds(options);
     let span = encodedRange(this.#partitioning, bounds);
     if (span !== null && options.after !== undefined) {
-      span = rangeAfterKey(span, encodeKey(this.#partitioning, check.keyBytesOf(options.after, 'after')), false);
+      span = rangeAfterKey(span, encodeKey(this.#partitioning, check.toKeyBytes(options.after, 'after')), false);
     }
     if (span === null) return;
     const { limit = Infinity, pageSize = scanPageRowsDefault, keysOnly = false } = options;
@@ -103,7 +103,7 @@ export class Snapshot<V = unknown> implements AsyncDisposable {
     for await (const rows of this.#source.pages(scan, this.#limits(options))) {
       // Rows are copied, because a view would keep the whole page in memory while any row is in use.
       for (const { key, row } of rows) {
-        yield { key: Buffer.from(decodeKey(this.#partitioning, viewOf(key))), ...decodeRow(Buffer.from(row)) };
+        yield { key: Buffer.from(decodeKey(this.#partitioning, asBuffer(key))), ...decodeRow(Buffer.from(row)) };
       }
     }
   }

@@ -6,10 +6,10 @@ import type { ClientMutation } from '../mutations.js';
 import type { RawTransactionOptions } from '../skerry_client.js';
 import type { RawTransaction } from '../transactions/raw_transaction.js';
 import type { Committed } from '../transactions/runner.js';
-import { Atomic, checkOf, type CounterExpiry, type Held } from './atomic.js';
+import { Atomic, toLockCheck, type CounterExpiry, type Held } from './atomic.js';
 import { type Codec, codecs } from './codecs.js';
 import { explainCounterError } from './counter_errors.js';
-import { maybeEntryOf, type MaybeEntry, type Scope } from './entry.js';
+import { decodeMaybeEntry, type MaybeEntry, type Scope } from './entry.js';
 import { type Key, KeyCodec, type KeyPart, type KeyRange } from './key_codec.js';
 import { List, type ListOptions } from './list.js';
 import type { Schema } from './value_codec.js';
@@ -52,15 +52,15 @@ export class ReadOnlyTransaction<V = unknown> {
   }
 
   async get<T extends V = V>(key: Key): Promise<MaybeEntry<T>> {
-    return maybeEntryOf(this.scope, key, await this.state.raw.getEntry(this.scope.keys.encode(key)));
+    return decodeMaybeEntry(this.scope, key, await this.state.raw.getEntry(this.scope.keys.encode(key)));
   }
 
-  /** Reads several entries in one round trip, and returns them in the order of `wanted`. */
-  async getMany<T extends V = V>(wanted: readonly Key[]): Promise<MaybeEntry<T>[]> {
-    const isList: boolean = Array.isArray(wanted);
+  /** Reads several entries in one round trip, and returns them in the order of `keyList`. */
+  async getMany<T extends V = V>(keyList: readonly Key[]): Promise<MaybeEntry<T>[]> {
+    const isList: boolean = Array.isArray(keyList);
     if (!isList) throw invalidArgument('keys', 'WRONG_TYPE', 'getMany() takes an array of keys');
-    const found = await this.state.raw.getEntries(wanted.map((key) => this.scope.keys.encode(key)));
-    return wanted.map((key, at) => maybeEntryOf(this.scope, key, found[at] ?? null));
+    const found = await this.state.raw.getEntries(keyList.map((key) => this.scope.keys.encode(key)));
+    return keyList.map((key, at) => decodeMaybeEntry(this.scope, key, found[at] ?? null));
   }
 
   /**
@@ -153,7 +153,7 @@ export class Transaction<V = unknown> extends ReadOnlyTransaction<V> {
    * LOCK_NOT_HELD, and is not retried.
    */
   holding(held: Held): this {
-    const { key, revision } = checkOf(held);
+    const { key, revision } = toLockCheck(held);
     const details = { reason: 'LOCK_NOT_HELD', name: held.name };
     const message = 'the transaction was not committed, because its lock is no longer held: acquire the lock again';
     this.state.raw.require(key, revision, () => new SkerryError('FAILED_PRECONDITION', message, { details }));
@@ -210,11 +210,11 @@ export async function update<T>(
   { expireIn, lease, keepExpiry, ...call }: OperationOptions & CounterExpiry,
 ): Promise<MaybeEntry<T>> {
   const encoded = scope.keys.encode(key);
-  const lifeMs = expireIn ?? lease?.ttl;
+  const ttlMs = expireIn ?? lease?.ttl;
   const expiry = { expireIn, lease, keepExpiry };
   const body = async (transaction: Transaction<T>): Promise<T | null> => {
     const stored = await transaction.storedEntry(encoded);
-    const value = await change(maybeEntryOf<T>(scope, key, stored).value);
+    const value = await change(decodeMaybeEntry<T>(scope, key, stored).value);
     const staysCounter =
       stored?.tag === codecs.counter.tag && (typeof value === 'bigint' || Number.isSafeInteger(value));
     if (staysCounter) transaction.typed(codecs.counter).set(key, BigInt(value as bigint | number), expiry);
@@ -222,10 +222,10 @@ export async function update<T>(
     else if (stored !== null) transaction.delete(key);
     return staysCounter ? (BigInt(value as bigint | number) as T) : value;
   };
-  const report = lifeMs !== undefined || keepExpiry === true;
+  const report = ttlMs !== undefined || keepExpiry === true;
   const { value, revision, findings } = await runTransaction(scope, body, { ...call, keys: [encoded], report });
-  if (value === null) return maybeEntryOf(scope, key, null);
+  if (value === null) return decodeMaybeEntry(scope, key, null);
   // Stores at cluster version 1 do not report the expiry, so it is derived from the revision.
-  const derived = lifeMs === undefined || keepExpiry === true ? null : Math.floor(revision / 1000) + lifeMs;
+  const derived = ttlMs === undefined || keepExpiry === true ? null : Math.floor(revision / 1000) + ttlMs;
   return { key, value, revision: revisionText(revision), expiresAt: findings[0]?.expiresAtMs ?? derived };
 }

@@ -9,7 +9,7 @@ import {
 } from '../arguments.js';
 import { invalidArgument } from '../errors.js';
 import type { KeyChange } from '../watch/watch_part.js';
-import { entryOf, revisionNumber, type Entry, type Revision, type Scope } from './entry.js';
+import { decodeEntry, revisionNumber, type Entry, type Revision, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
 
 /** A watch event for one key. */
@@ -52,7 +52,7 @@ export function watch<T>(
       // An empty list marks the end of the initial state, so the filter must not produce one.
       if (own.length === 0 && result.value.length > 0) continue;
       try {
-        return { done: false, value: own.map((change) => changeOf<T>(scope, change)) };
+        return { done: false, value: own.map((change) => decodeChange<T>(scope, change)) };
       } catch (error) {
         // `for await` does not call return() on an iterator that throws.
         await changes.return?.();
@@ -82,8 +82,8 @@ function isTuple(what: object): what is Extract<Key, readonly unknown[]> {
   return Array.isArray(what);
 }
 
-function changeOf<T>(scope: Scope, change: KeyChange): Change<T> {
+function decodeChange<T>(scope: Scope, change: KeyChange): Change<T> {
   const key = scope.keys.decode(change.key);
-  if (change.type === 'set') return { type: 'set', entry: entryOf(scope, key, change) };
+  if (change.type === 'set') return { type: 'set', entry: decodeEntry(scope, key, change) };
   return { type: change.type, key, revision: revisionText(change.revision) };
 }

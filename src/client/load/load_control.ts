@@ -3,7 +3,7 @@ import { isOverloadLimit } from '../../base/overload_limits.js';
 import type { SkerryError } from '../errors.js';
 import {
   inFlightGrowthOps,
-  inFlightOpsFirst,
+  inFlightOpsInitial,
   inFlightOpsMin,
   sendTimeMsMin,
   serviceIntervalMs,
@@ -14,7 +14,7 @@ import {
 } from '../limits.js';
 import { type Operation, WriteOperation } from '../router/operation.js';
 import { overloadedError, tooLateError } from '../router/operation_errors.js';
-import { OverloadBudgets, type OverloadRefusal } from './overload_budget.js';
+import { OverloadBudgets, type OverloadRejection } from './overload_budget.js';
 import { ServiceTime } from './service_time.js';
 import { WaitingTime } from './waiting_time.js';
 
@@ -41,7 +41,7 @@ export class LoadControl {
       targetMs: serviceTargetMs,
       intervalMs: serviceIntervalMs,
       opsMin: Math.min(inFlightOpsMin, inFlightOps),
-      opsFirst: Math.min(inFlightOpsFirst, inFlightOps),
+      opsFirst: Math.min(inFlightOpsInitial, inFlightOps),
       opsMax: inFlightOps,
       growthOps: inFlightGrowthOps,
     });
@@ -52,26 +52,26 @@ export class LoadControl {
     if (waiting < waitingOpsFree) return null;
     // After the window has shrunk, the excess operations must finish before others are admitted.
     const beyond = Math.max(0, this.window.ops - this.window.opsMax);
-    const waitMs = this.waiting.expectedMs(waiting + beyond, nowMs) + this.#timeOf(operation).fastestMs(nowMs);
+    const waitMs = this.waiting.expectedMs(waiting + beyond, nowMs) + this.#serviceTimeFor(operation).fastestMs(nowMs);
     const leftMs = operation.deadlineMs - nowMs;
     const allowedMs = Math.max(leftMs - waitingMarginMs, leftMs * waitingShareMin);
     return waitMs > allowedMs ? overloadedError('waitingMarginMs', waitMs) : null;
   }
 
   /** Returns an error if the operation has less time left than a response takes, or else null. */
-  comesTooLate(operation: Operation, nowMs: number): SkerryError | null {
+  checkRemainingTime(operation: Operation, nowMs: number): SkerryError | null {
     const leftMs = operation.deadlineMs - nowMs;
-    const neededMs = Math.max(sendTimeMsMin, this.#timeOf(operation).fastestMs(nowMs));
+    const neededMs = Math.max(sendTimeMsMin, this.#serviceTimeFor(operation).fastestMs(nowMs));
     return leftMs < neededMs ? tooLateError(operation, leftMs, neededMs) : null;
   }
 
   /** Records a successful response. */
-  served(operation: Operation, nowMs: number): void {
+  recordServed(operation: Operation, nowMs: number): void {
     if (operation.isBackground) return;
-    this.waiting.answered(nowMs);
+    this.waiting.recordResponse(nowMs);
     this.window.observe(operation.writtenMs, nowMs);
-    this.#timeOf(operation).observe(nowMs - operation.writtenMs, nowMs);
-    this.#budgets.find(operation.storeId, operation instanceof WriteOperation, nowMs)?.served();
+    this.#serviceTimeFor(operation).observe(nowMs - operation.writtenMs, nowMs);
+    this.#budgets.find(operation.storeId, operation instanceof WriteOperation, nowMs)?.recordServed();
   }
 
   /** Records a timeout, which counts as a latency sample of that length. */
@@ -86,20 +86,20 @@ export class LoadControl {
    * or null if the attempt may be sent. A write that may have been applied is always sent, because only a
    * response can resolve its outcome.
    */
-  refusedBy(storeId: number, operation: Operation, nowMs: number): OverloadRefusal | null {
+  checkOverload(storeId: number, operation: Operation, nowMs: number): OverloadRejection | null {
     const budget = this.#budgets.find(storeId, operation instanceof WriteOperation, nowMs);
     if (budget === undefined) return null;
     if (!operation.maybeApplied && !budget.mayTry(nowMs)) return budget.last;
-    budget.tried();
+    budget.recordAttempt();
     return null;
   }
 
-  refused(operation: Operation, refusal: OverloadRefusal, nowMs: number): void {
-    if (!isOverloadLimit(refusal.limit)) return;
-    this.#budgets.refused(operation.storeId, operation instanceof WriteOperation, refusal, nowMs);
+  recordRejection(operation: Operation, rejection: OverloadRejection, nowMs: number): void {
+    if (!isOverloadLimit(rejection.limit)) return;
+    this.#budgets.recordRejection(operation.storeId, operation instanceof WriteOperation, rejection, nowMs);
   }
 
-  #timeOf(operation: Operation): ServiceTime {
+  #serviceTimeFor(operation: Operation): ServiceTime {
     return operation instanceof WriteOperation ? this.#writes : this.#reads;
   }
 }

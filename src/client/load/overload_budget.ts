@@ -2,7 +2,7 @@ import { assert } from '../../base/assert.js';
 import { overloadMemoryMs, overloadTriesMax, overloadTriesPerSecond } from '../limits.js';
 
 /** The details of a store's overload rejection. */
-export interface OverloadRefusal {
+export interface OverloadRejection {
   readonly limit: string;
   readonly retryAfterMs: number;
 }
@@ -17,31 +17,31 @@ export interface OverloadRefusal {
 export class OverloadBudget {
   #tries: number = overloadTriesMax;
   #refilledMs: number;
-  last: OverloadRefusal;
-  #refusedMs: number;
+  last: OverloadRejection;
+  #rejectedAtMs: number;
 
-  constructor(first: OverloadRefusal, nowMs: number) {
+  constructor(first: OverloadRejection, nowMs: number) {
     this.last = first;
     this.#refilledMs = nowMs;
-    this.#refusedMs = nowMs;
+    this.#rejectedAtMs = nowMs;
   }
 
-  tried(): void {
+  recordAttempt(): void {
     this.#tries = Math.max(0, this.#tries - 1);
   }
 
-  served(): void {
+  recordServed(): void {
     this.#tries = Math.min(overloadTriesMax, this.#tries + 2);
   }
 
-  refused(refusal: OverloadRefusal, nowMs: number): void {
-    this.last = refusal;
-    this.#refusedMs = nowMs;
+  recordRejection(rejection: OverloadRejection, nowMs: number): void {
+    this.last = rejection;
+    this.#rejectedAtMs = nowMs;
   }
 
   /** Whether the last rejection is so old that the store counts as healthy again. */
-  isOver(nowMs: number): boolean {
-    return nowMs - this.#refusedMs >= overloadMemoryMs;
+  hasExpired(nowMs: number): boolean {
+    return nowMs - this.#rejectedAtMs >= overloadMemoryMs;
   }
 
   mayTry(nowMs: number): boolean {
@@ -63,14 +63,14 @@ export class OverloadBudgets {
   find(storeId: number, isWrite: boolean, nowMs: number): OverloadBudget | undefined {
     const budgets = isWrite ? this.#writes : this.#reads;
     const budget = budgets.get(storeId);
-    if (budget === undefined || !budget.isOver(nowMs)) return budget;
+    if (budget === undefined || !budget.hasExpired(nowMs)) return budget;
     budgets.delete(storeId);
     return undefined;
   }
 
-  refused(storeId: number, isWrite: boolean, refusal: OverloadRefusal, nowMs: number): void {
+  recordRejection(storeId: number, isWrite: boolean, rejection: OverloadRejection, nowMs: number): void {
     const budget = this.find(storeId, isWrite, nowMs);
-    if (budget !== undefined) budget.refused(refusal, nowMs);
-    else (isWrite ? this.#writes : this.#reads).set(storeId, new OverloadBudget(refusal, nowMs));
+    if (budget !== undefined) budget.recordRejection(rejection, nowMs);
+    else (isWrite ? this.#writes : this.#reads).set(storeId, new OverloadBudget(rejection, nowMs));
   }
 }

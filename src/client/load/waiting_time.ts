@@ -1,4 +1,4 @@
-import { answerRateHalfLifeMs, answerRateIntervalMs } from '../limits.js';
+import { responseRateHalfLifeMs, responseRateIntervalMs } from '../limits.js';
 
 /**
  * Estimates how long an operation will be queued: the number of responses that must arrive first, divided by
@@ -13,54 +13,54 @@ import { answerRateHalfLifeMs, answerRateIntervalMs } from '../limits.js';
 export class WaitingTime {
   /** The start of the current interval, or null if the queue is empty. */
   #sinceMs: number | null = null;
-  #answers = 0;
+  #responses = 0;
   /** Responses per millisecond, or null if unknown. */
   #rate: number | null = null;
   /** True once the first response of the first measurement has arrived. */
-  #begun = false;
+  #hasStarted = false;
   /** When the queue last became empty. */
   #idleMs = -Infinity;
 
   begin(nowMs: number): void {
     if (this.#sinceMs !== null) return;
-    if (nowMs - this.#idleMs > answerRateHalfLifeMs) this.#rate = null;
+    if (nowMs - this.#idleMs > responseRateHalfLifeMs) this.#rate = null;
     this.#sinceMs = nowMs;
   }
 
-  answered(nowMs: number): void {
+  recordResponse(nowMs: number): void {
     if (this.#sinceMs === null) return;
-    if (this.#rate === null && !this.#begun) {
-      this.#begun = true;
+    if (this.#rate === null && !this.#hasStarted) {
+      this.#hasStarted = true;
       this.#sinceMs = nowMs;
       return;
     }
-    this.#answers++;
-    this.#turn(nowMs);
+    this.#responses++;
+    this.#rotateWindow(nowMs);
   }
 
   end(nowMs: number): void {
     if (this.#sinceMs === null) return;
     this.#sinceMs = null;
     this.#idleMs = nowMs;
-    this.#begun = false;
-    this.#answers = 0;
+    this.#hasStarted = false;
+    this.#responses = 0;
   }
 
   /** Returns the expected milliseconds until this many responses have arrived, or 0 if unknown. */
-  expectedMs(answersBefore: number, nowMs: number): number {
-    this.#turn(nowMs);
-    return this.#rate === null ? 0 : answersBefore / this.#rate;
+  expectedMs(responsesBefore: number, nowMs: number): number {
+    this.#rotateWindow(nowMs);
+    return this.#rate === null ? 0 : responsesBefore / this.#rate;
   }
 
-  #turn(nowMs: number): void {
+  #rotateWindow(nowMs: number): void {
     const sinceMs = this.#sinceMs;
-    if (sinceMs === null || nowMs - sinceMs < answerRateIntervalMs) return;
+    if (sinceMs === null || nowMs - sinceMs < responseRateIntervalMs) return;
     const elapsedMs = nowMs - sinceMs;
-    if (this.#rate === null && this.#answers === 0) return;
-    const rate = this.#answers / elapsedMs;
-    const kept = 0.5 ** (elapsedMs / answerRateHalfLifeMs);
+    if (this.#rate === null && this.#responses === 0) return;
+    const rate = this.#responses / elapsedMs;
+    const kept = 0.5 ** (elapsedMs / responseRateHalfLifeMs);
     this.#rate = this.#rate === null ? rate : this.#rate * kept + rate * (1 - kept);
     this.#sinceMs = nowMs;
-    this.#answers = 0;
+    this.#responses = 0;
   }
 }

@@ -13,7 +13,7 @@ import {
 import type { SkerryClient } from '../skerry_client.js';
 import type { ClientMutation } from '../mutations.js';
 import { closedError } from '../router/operation_errors.js';
-import { nameOf } from '../watch/watch_part.js';
+import { toMapKey } from '../watch/watch_part.js';
 
 /** A reading of both clocks. The monotonic clock stops during a suspend, and the wall clock can be set. */
 interface ClockReading {
@@ -38,7 +38,7 @@ export class OpenLeases extends Set<Lease> {
   /** This client has deleted or replaced a key at this revision, so an older entry leaves its lease. */
   replaced(key: Buffer, revision: number): void {
     if (this.byKey.size === 0) return;
-    const name = nameOf(key);
+    const name = toMapKey(key);
     this.byKey.get(name)?.forget(name, revision);
   }
 
@@ -141,7 +141,7 @@ export class Lease implements AsyncDisposable {
       const message = `${title} has ended: create a new one and write its entries again`;
       throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'LEASE_OVER' } });
     }
-    const names = keys.map(nameOf);
+    const names = keys.map(toMapKey);
     if (this.#size + names.filter((name) => !this.#counts(name)).length > leaseEntriesMax) {
       // Other clients may have deleted entries. A renewal finds that out, so that a retry can succeed.
       if (this.#renewing.size === 0) this.#renewAll();
@@ -212,7 +212,7 @@ export class Lease implements AsyncDisposable {
 
   #retain(entry: LeasedEntry): void {
     if (this.#hasEnded) return void this.#delete(entry);
-    const name = nameOf(entry.key);
+    const name = toMapKey(entry.key);
     this.#entries.set(name, entry);
     if (!this.#endsWithEntry) this.#host.leases.byKey.set(name, this);
     if (entry.sent.nowMs < this.#oldest.nowMs || entry.sent.wallMs < this.#oldest.wallMs) {
@@ -238,11 +238,11 @@ export class Lease implements AsyncDisposable {
     const exists = await this.#write(entry, { type: 'touch', key, expireInMs: this.ttl }, leftMs);
     this.#renewing.delete(entry);
     // Meanwhile this process may have set the entry again.
-    if (this.#entries.get(nameOf(key)) !== entry || exists === null) return;
+    if (this.#entries.get(toMapKey(key)) !== entry || exists === null) return;
     this.#failure = undefined;
     if (exists) this.#retain({ ...entry, sent });
     else if (this.#endsWithEntry) this.#finish('was revoked: its entry was deleted or replaced');
-    else this.forget(nameOf(key));
+    else this.forget(toMapKey(key));
   }
 
   /** Returns whether the entry still had its revision, or null if the write failed. */

@@ -100,7 +100,7 @@ export async function takeLock(scope: Scope, name: Key, options: LockOptions = n
   const timer =
     waitTimeoutMs === undefined
       ? null
-      : scope.runtime.after(validateTimeoutMs(waitTimeoutMs), () => candidate.stop(tooLate(name)));
+      : scope.runtime.after(validateTimeoutMs(waitTimeoutMs), () => candidate.stop(lockTimeoutError(name)));
   if (signal?.aborted === true) candidate.stop(abortedBy(signal.reason));
   else if (signal !== undefined) signals.register(candidate, signal);
   const run = async (): Promise<Lock | null> => {
@@ -145,7 +145,7 @@ function abortedBy(reason: unknown): SkerryError {
   return new SkerryError('ABORTED', 'aborted by the caller', { cause: reason });
 }
 
-function tooLate(name: Key): SkerryError {
+function lockTimeoutError(name: Key): SkerryError {
   const message = `the lock ${String(name)} could not be acquired in time`;
   return new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true });
 }
@@ -166,13 +166,13 @@ class Candidate {
   readonly #ttlMs: number;
   readonly #title: string;
   readonly #record: LockRecord;
-  readonly #over = new AbortController();
+  readonly #abortController = new AbortController();
   /** The lease on this call's wait queue entry, or null if it is not queued. */
   #position: Lease | null = null;
   /** The watch that this call is waiting on. It is closed if the queue entry is lost. */
   #watch: AsyncIterator<unknown> | null = null;
   /** True if a write with an unknown outcome may have acquired the lock. */
-  #isUnsure = false;
+  #isUndetermined = false;
 
   constructor(scope: Scope, name: Key, ttlMs: number, value: unknown) {
     const { keys, runtime } = scope;
@@ -183,7 +183,7 @@ class Candidate {
     );
     this.#name = name;
     this.#locks = { ...scope, keys: keys.locks, values: lockRecords };
-    this.#waitQueue = { ...scope, keys: keys.placesFor(name), values: lockRecords };
+    this.#waitQueue = { ...scope, keys: keys.waitQueue(name), values: lockRecords };
     this.#ttlMs = ttlMs;
     this.#title = `the lock ${String(name)}`;
     this.#record = { owner: digits.join(''), value };
@@ -192,7 +192,7 @@ class Candidate {
   }
 
   stop(reason: unknown): void {
-    this.#over.abort(reason);
+    this.#abortController.abort(reason);
   }
 
   async run(wait: boolean): Promise<Lock | null> {
@@ -200,15 +200,15 @@ class Candidate {
     for (let failures = 0; ;) {
       try {
         // Without the undo, this call would wait for its own lock to expire.
-        if (this.#isUnsure) await this.#undo({ signal: this.#over.signal });
-        const ahead = await this.#ahead();
-        if (this.#position !== null) await this.#wait(ahead);
-        const lock = ahead === null ? await this.#create() : null;
+        if (this.#isUndetermined) await this.#undo({ signal: this.#abortController.signal });
+        const findPredecessor = await this.#findPredecessor();
+        if (this.#position !== null) await this.#wait(findPredecessor);
+        const lock = findPredecessor === null ? await this.#create() : null;
         if (lock !== null || !wait) return lock;
         if (this.#position === null) await this.#join();
         failures = 0;
       } catch (error) {
-        this.#over.signal.throwIfAborted();
+        this.#abortController.signal.throwIfAborted();
         if (!(error instanceof SkerryError && (error.retryable || error.code === 'UNDETERMINED'))) throw error;
         await sleep(runtime, backoffMs(failures++, retryDelays, runtime.random()));
       }
@@ -221,23 +221,23 @@ class Candidate {
   leave(): void {
     this.detach?.();
     void this.#position?.release();
-    if (this.#isUnsure) this.#locks.raw.track(this.#undo()).catch(leftToExpire);
+    if (this.#isUndetermined) this.#locks.raw.track(this.#undo()).catch(leftToExpire);
   }
 
   /** Returns this call's predecessor, or the last waiter if it is not queued, or null if there is none. */
-  async #ahead(): Promise<QueuePosition | null> {
+  async #findPredecessor(): Promise<QueuePosition | null> {
     const { raw, keys } = this.#waitQueue;
     const own = keys.encode(this.#record.owner);
     const waitQueue: QueuePosition[] = [];
-    const places = raw.scan({ ...keys.encodeRange({}), keysOnly: true, signal: this.#over.signal });
-    for await (const { key, revision } of places) waitQueue.push({ key, revision });
+    const waiters = raw.scan({ ...keys.encodeRange({}), keysOnly: true, signal: this.#abortController.signal });
+    for await (const { key, revision } of waiters) waitQueue.push({ key, revision });
     waitQueue.sort((a, b) => a.revision - b.revision || a.key.compare(b.key));
     const at = waitQueue.findIndex(({ key }) => key.equals(own));
     if (at === -1 && waitQueue.length >= lockWaitersMax) {
       const message = `${waitQueue.length} calls are already waiting for ${this.#title}`;
       // The error is retryable for the caller, but this call stops.
       this.stop(new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details: { limit: 'lockLineMax' } }));
-      this.#over.signal.throwIfAborted();
+      this.#abortController.signal.throwIfAborted();
     }
     return waitQueue[(at === -1 ? waitQueue.length : at) - 1] ?? null;
   }
@@ -251,7 +251,9 @@ class Candidate {
     this.#position = lease;
     const { owner } = this.#record;
     try {
-      await new Atomic(this.#waitQueue).set(owner, this.#record, { lease }).commit({ signal: this.#over.signal });
+      await new Atomic(this.#waitQueue)
+        .set(owner, this.#record, { lease })
+        .commit({ signal: this.#abortController.signal });
     } catch (error) {
       void lease.release();
       // The entry may have been written anyway, and would block other waiters until it expires.
@@ -265,22 +267,24 @@ class Candidate {
    * Resolves when the predecessor has left, when the lock is free, or when this call's queue entry is lost.
    * In the last case, the call rejoins at the end of the queue.
    */
-  async #wait(ahead: QueuePosition | null): Promise<void> {
+  async #wait(findPredecessor: QueuePosition | null): Promise<void> {
     const { raw, keys } = this.#locks;
-    const [key, sinceRevision] = ahead === null ? [keys.encode(this.#name)] : [ahead.key, ahead.revision];
-    const watch = raw.watch(key, { signal: this.#over.signal, sinceRevision });
+    const [key, sinceRevision] =
+      findPredecessor === null ? [keys.encode(this.#name)] : [findPredecessor.key, findPredecessor.revision];
+    const watch = raw.watch(key, { signal: this.#abortController.signal, sinceRevision });
     this.#watch = watch;
-    for await (const changes of watch) if (ahead !== null || changes.some(({ type }) => type !== 'set')) return;
+    for await (const changes of watch)
+      if (findPredecessor !== null || changes.some(({ type }) => type !== 'set')) return;
   }
 
   async #create(): Promise<Lock | null> {
     const lease = new Lease(this.#locks, this.#ttlMs, this.#title, 'one entry');
     const name = this.#name;
     try {
-      this.#isUnsure = true;
+      this.#isUndetermined = true;
       const write = new Atomic(this.#locks).check(noEntry(name)).set(name, this.#record, { lease });
-      const result = await write.commit({ signal: this.#over.signal });
-      this.#isUnsure = false;
+      const result = await write.commit({ signal: this.#abortController.signal });
+      this.#isUndetermined = false;
       if (result.ok) return new Lock(wholeLocks.decode(this.#locks.keys.encode(name)), result.revision, lease);
     } catch (error) {
       void lease.release();
@@ -294,7 +298,7 @@ class Candidate {
   async #undo(options: OperationOptions = noOptions): Promise<void> {
     const { raw, keys, values } = this.#locks;
     await raw.compareAndSwap(keys.encode(this.#name), values.encode(this.#record).value, null, options);
-    this.#isUnsure = false;
+    this.#isUndetermined = false;
   }
 }
 

@@ -45,13 +45,13 @@ export class MessageRow {
   async #replace(mutations: readonly ClientMutation[]): Promise<number | null> {
     if (this.#possibleKeys.length > 0) await this.#locate();
     const check = this.#current;
-    const answer = await this.#client.write({
+    const response = await this.#client.write({
       checks: [check],
       mutations: [{ type: 'delete', key: check.key }, ...mutations],
     });
-    if (!answer.ok) return null;
+    if (!response.ok) return null;
     this.#possibleKeys = [];
-    return answer.revision;
+    return response.revision;
   }
 
   async #locate(): Promise<void> {

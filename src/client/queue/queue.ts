@@ -1,4 +1,4 @@
-import { messageOf } from '../../base/thrown.js';
+import { errorMessage } from '../../base/thrown.js';
 import {
   checkOptionNames,
   noOptions,
@@ -11,7 +11,7 @@ import {
 } from '../arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 import type { Scope } from '../kv/entry.js';
-import { type Key, type KeyPart, partsOf } from '../kv/key_codec.js';
+import { type Key, type KeyPart, toParts } from '../kv/key_codec.js';
 import * as limits from './limits.js';
 import { decodeMessage, encodeMessage, type StoredMessage } from './message_codec.js';
 import { QueueConsumer } from './queue_consumer.js';
@@ -33,8 +33,8 @@ const consumeOptionNames: ReadonlySet<string> = new Set([
 ]);
 
 /** These bytes follow the name. They are no type codes of key parts, so a longer name cannot contain them. */
-const messagesMark = Buffer.from('m');
-const notificationsMark = Buffer.from('n');
+const messagesTag = Buffer.from('m');
+const notificationsTag = Buffer.from('n');
 
 /**
  * A durable queue with at-least-once delivery. It needs no setup, and its messages are not visible as
@@ -51,11 +51,11 @@ export class Queue<T = unknown> {
   /** Use Kv.queue(). */
   constructor(scope: Scope, name: Key) {
     this.#prefix = scope.keys.queuePrefix(name);
-    this.name = [...partsOf(name)];
+    this.name = [...toParts(name)];
     this.#scope = scope;
     this.#layout = new QueueLayout(
-      Buffer.concat([this.#prefix, messagesMark]),
-      Buffer.concat([this.#prefix, notificationsMark]),
+      Buffer.concat([this.#prefix, messagesTag]),
+      Buffer.concat([this.#prefix, notificationsTag]),
       limits.notificationKeysMax,
     );
   }
@@ -207,5 +207,8 @@ function warn(error: unknown, messageId?: string): void {
     messageId === undefined
       ? 'a queue consumer has failed and will retry'
       : `the handler of message ${messageId} has failed`;
-  process.emitWarning(`${subject}: ${messageOf(error)}`, error instanceof Error ? { detail: error.stack ?? '' } : {});
+  process.emitWarning(
+    `${subject}: ${errorMessage(error)}`,
+    error instanceof Error ? { detail: error.stack ?? '' } : {},
+  );
 }

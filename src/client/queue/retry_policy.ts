@@ -1,6 +1,6 @@
 import { backoffMs } from '../../base/backoff.js';
 import type { Runtime } from '../../base/runtime.js';
-import { messageOf } from '../../base/thrown.js';
+import { errorMessage } from '../../base/thrown.js';
 import { invalidArgument } from '../errors.js';
 import { failureTextMax, messageDelayMsMax, redeliveryDelays } from './limits.js';
 import { decodeMessage, encodeMessage, type StoredMessage } from './message_codec.js';
@@ -37,7 +37,7 @@ export function withRetryPolicy(policy: RetryPolicy, runtime: Runtime): MessageF
 }
 
 function describe(error: unknown): string {
-  return messageOf(error).slice(0, failureTextMax);
+  return errorMessage(error).slice(0, failureTextMax);
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */

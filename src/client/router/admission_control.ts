@@ -19,7 +19,7 @@ interface RouterCallbacks {
  * Client-side admission control. It limits the operations in flight, and sends writes to the same key one at
  * a time.
  *
- *     enter() ─▶ in-flight slot ─▶ per-key queue ─▶ start ... leaveWrite() ─▶ letIn()
+ *     enter() ─▶ in-flight slot ─▶ per-key queue ─▶ start ... leaveWrite() ─▶ admitQueued()
  */
 export class AdmissionControl {
   readonly #router: RouterCallbacks;
@@ -30,8 +30,8 @@ export class AdmissionControl {
   /** Tracks the in-flight slots. The router reports when an operation waits for anything but a response. */
   readonly admission: ClientAdmission<Operation>;
   readonly #keyQueues = new KeyQueues<KeyQueueEntry<WriteOperation>>();
-  /** True while letIn() runs. Slots that are freed meanwhile are filled by the same loop. */
-  #lettingIn = false;
+  /** True while admitQueued() runs. Slots that are freed meanwhile are filled by the same loop. */
+  #isAdmitting = false;
 
   constructor(
     router: RouterCallbacks,
@@ -50,8 +50,8 @@ export class AdmissionControl {
   /** Admits or queues an operation. Returns an error if neither is possible. */
   enter(operation: Operation): SkerryError | null {
     const nowMs = this.#runtime.nowMs();
-    const refusal = this.#load.checkQueueDelay(operation, this.admission.waiting, nowMs);
-    if (refusal !== null) return refusal;
+    const rejection = this.#load.checkQueueDelay(operation, this.admission.waiting, nowMs);
+    if (rejection !== null) return rejection;
     const entry = this.admission.enter(operation);
     if (entry === 'refused')
       return overloadedError(this.admission.isQueueFull ? 'waitingOpsMax' : 'waitingBytesMax', 0);
@@ -62,8 +62,8 @@ export class AdmissionControl {
   }
 
   /** Fails the operation and returns true if it has too little time left. */
-  endsTooLate(operation: Operation, nowMs: number): boolean {
-    const error = this.#load.comesTooLate(operation, nowMs);
+  wouldMissDeadline(operation: Operation, nowMs: number): boolean {
+    const error = this.#load.checkRemainingTime(operation, nowMs);
     if (error !== null) this.#router.fail(operation, error);
     return error !== null;
   }
@@ -75,10 +75,10 @@ export class AdmissionControl {
   }
 
   /** Replaces a write by its parts in the queues of its keys. */
-  divide(whole: WriteOperation, groups: readonly (readonly number[])[], parts: readonly WriteOperation[]): void {
-    if (whole.takesTurns)
+  divide(original: WriteOperation, groups: readonly (readonly number[])[], parts: readonly WriteOperation[]): void {
+    if (original.usesKeyQueues)
       this.#keyQueues.divide(
-        whole.queueEntry,
+        original.queueEntry,
         groups,
         parts.map((part) => part.queueEntry),
       );
@@ -94,42 +94,42 @@ export class AdmissionControl {
     this.#keyQueues.leave(write.queueEntry);
   }
 
-  /** Frees a finished write's slot and queue positions. The caller must then call letIn(). */
+  /** Frees a finished write's slot and queue positions. The caller must then call admitQueued(). */
   leaveWrite(write: WriteOperation): void {
     if (!write.isCoordinated) this.leaveKeyQueues(write);
     this.leave(write);
   }
 
-  /** Frees a finished operation's slot. The caller must then call letIn(). */
+  /** Frees a finished operation's slot. The caller must then call admitQueued(). */
   leave(operation: Operation): void {
     if (!operation.isBackground) this.admission.leave(operation);
   }
 
   /** Starts the queued operations that can run now. Those with too little time left fail instead. */
-  letIn(): void {
-    if (this.#lettingIn) return;
-    this.#lettingIn = true;
+  admitQueued(): void {
+    if (this.#isAdmitting) return;
+    this.#isAdmitting = true;
     const nowMs = this.#runtime.nowMs();
     for (;;) {
       const write = this.#keyQueues.next()?.write ?? null;
       const next = write ?? this.admission.next();
       if (next === null) break;
-      if (next.done || this.endsTooLate(next, nowMs)) continue;
+      if (next.done || this.wouldMissDeadline(next, nowMs)) continue;
       if (write === null) this.#begin(next);
       else this.#router.start(write);
     }
-    this.#lettingIn = false;
+    this.#isAdmitting = false;
     if (this.admission.waiting === 0) this.#load.waiting.end(nowMs);
   }
 
   /** Stops starting queued operations. */
   close(): void {
-    this.#lettingIn = true;
+    this.#isAdmitting = true;
   }
 
   #begin(operation: Operation): void {
     const waits =
-      operation instanceof WriteOperation && operation.takesTurns && !this.#keyQueues.enter(operation.queueEntry);
+      operation instanceof WriteOperation && operation.usesKeyQueues && !this.#keyQueues.enter(operation.queueEntry);
     if (waits) this.admission.park(operation);
     else this.#router.start(operation);
   }

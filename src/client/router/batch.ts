@@ -22,12 +22,12 @@ export interface BatchItem<T> {
   readonly content: T;
 }
 
-export function itemOf<T>(core: OperationSink, key: Buffer, content: T, bytes = key.length): BatchItem<T> {
+export function toBatchItem<T>(core: OperationSink, key: Buffer, content: T, bytes = key.length): BatchItem<T> {
   return { encodedKey: core.encodedKey(key), bytes, content };
 }
 
 /** Splits the items into chunks that each fit into one command. */
-function* chunksOf<T>(items: readonly BatchItem<T>[]): Generator<BatchItem<T>[]> {
+function* splitIntoChunks<T>(items: readonly BatchItem<T>[]): Generator<BatchItem<T>[]> {
   let chunk: BatchItem<T>[] = [];
   let bytes = 0;
   for (const item of items) {
@@ -49,10 +49,10 @@ export interface BatchPart<R> {
 }
 
 /** Creates an operation that the router can split into one part per shard. */
-export function divisible<R, Whole extends Operation>(
+export function makeSplittable<R, Whole extends Operation>(
   { core, signal }: BatchContext,
   create: (resolve: (result: R | Promise<R>) => void, reject: (error: SkerryError) => void) => Whole,
-  partsOf: (whole: Whole, ...found: Parameters<NonNullable<Operation['divide']>>) => BatchPart<R>[],
+  splitIntoParts: (original: Whole, ...found: Parameters<NonNullable<Operation['divide']>>) => BatchPart<R>[],
   combine: (outcomes: PromiseSettledResult<R>[]) => R,
 ): BatchPart<R> {
   let made: Operation | null = null;
@@ -60,7 +60,7 @@ export function divisible<R, Whole extends Operation>(
     const operation = create(resolve, reject);
     made = operation;
     operation.divide = (groups, shards) => {
-      const parts = partsOf(operation, groups, shards);
+      const parts = splitIntoParts(operation, groups, shards);
       Promise.allSettled(parts.map((part) => part.result))
         .then(combine)
         .then(resolve, reject);
@@ -72,34 +72,34 @@ export function divisible<R, Whole extends Operation>(
 }
 
 /** Returns a function that creates one part for each group of items by calling `start`. */
-function partsBy<T, R>(
+function groupIntoParts<T, R>(
   start: (context: BatchContext, items: readonly BatchItem<T>[]) => BatchPart<R>,
   context: BatchContext,
   items: readonly BatchItem<T>[],
-): (whole: Operation, groups: readonly (readonly number[])[]) => BatchPart<R>[] {
-  const itemsOf = (group: readonly number[]): BatchItem<T>[] =>
+): (original: Operation, groups: readonly (readonly number[])[]) => BatchPart<R>[] {
+  const itemsByPart = (group: readonly number[]): BatchItem<T>[] =>
     group.map((at) => must(items[at], 'an item for each key'));
-  return (_whole, groups) => groups.map((group) => start(context, itemsOf(group)));
+  return (_whole, groups) => groups.map((group) => start(context, itemsByPart(group)));
 }
 
 function startRead(context: BatchContext, items: readonly BatchItem<Buffer>[]): BatchPart<readonly KeyRow[]> {
   /** Requests the remaining keys if the values did not fit into one response. */
-  const readRest = async (rows: readonly KeyRow[], keysRead: number): Promise<readonly KeyRow[]> => {
+  const readRemaining = async (rows: readonly KeyRow[], keysRead: number): Promise<readonly KeyRow[]> => {
     const rest = startRead(context, items.slice(keysRead));
     context.core.submit(rest.operation, context.signal);
     return [...rows, ...(await rest.result)];
   };
-  return divisible<readonly KeyRow[], Operation>(
+  return makeSplittable<readonly KeyRow[], Operation>(
     context,
     (resolve, reject) => {
       const userKeys = items.map((i) => i.content);
-      const operation = batchGetOperation(initOf(context, items, reject), userKeys, (rows, keysRead) =>
-        resolve(keysRead === items.length ? rows : readRest(rows, keysRead)),
+      const operation = batchGetOperation(createInit(context, items, reject), userKeys, (rows, keysRead) =>
+        resolve(keysRead === items.length ? rows : readRemaining(rows, keysRead)),
       );
-      operation.moreKeys = moreKeysOf(items);
+      operation.moreKeys = additionalKeys(items);
       return operation;
     },
-    partsBy(startRead, context, items),
+    groupIntoParts(startRead, context, items),
     combineReads,
   );
 }
@@ -112,15 +112,15 @@ function combineReads(outcomes: PromiseSettledResult<readonly KeyRow[]>[]): read
 }
 
 function startWrite(context: BatchContext, items: readonly BatchItem<Mutation>[]): BatchPart<WriteResult> {
-  return divisible(
+  return makeSplittable(
     context,
-    (resolve, reject) => writeOf(context, items, resolve, reject),
-    partsBy(startWrite, context, items),
+    (resolve, reject) => createWrite(context, items, resolve, reject),
+    groupIntoParts(startWrite, context, items),
     combineWrites,
   );
 }
 
-function writeOf(
+function createWrite(
   context: BatchContext,
   items: readonly BatchItem<Mutation | null>[],
   resolve: (result: WriteResult) => void,
@@ -128,10 +128,10 @@ function writeOf(
   conditions?: WriteConditions,
 ): WriteOperation {
   const mutations = items.flatMap((i) => i.content ?? []);
-  return new WriteOperation(initOf(context, items, reject), moreKeysOf(items), mutations, resolve, conditions);
+  return new WriteOperation(createInit(context, items, reject), additionalKeys(items), mutations, resolve, conditions);
 }
 
-function initOf(
+function createInit(
   { consistency, deadlineMs }: BatchContext,
   items: readonly BatchItem<unknown>[],
   reject: OperationInit['reject'],
@@ -141,7 +141,7 @@ function initOf(
   return { key, consistency, deadlineMs, bytes: items.reduce((sum, i) => sum + i.bytes, 0), reject };
 }
 
-function moreKeysOf(items: readonly BatchItem<unknown>[]): Buffer[] {
+function additionalKeys(items: readonly BatchItem<unknown>[]): Buffer[] {
   return items.slice(1).map((i) => i.encodedKey);
 }
 
@@ -149,7 +149,7 @@ function moreKeysOf(items: readonly BatchItem<unknown>[]): Buffer[] {
  * Returns the results if all parts succeeded. Throws UNDETERMINED if only some did, or if any outcome is
  * unknown.
  */
-export function resultsOf<R>(outcomes: readonly PromiseSettledResult<R>[]): R[] {
+export function unwrapResults<R>(outcomes: readonly PromiseSettledResult<R>[]): R[] {
   const results = outcomes.flatMap((o) => (o.status === 'fulfilled' ? [o.value] : []));
   const reasons = outcomes.flatMap((o) => (o.status === 'rejected' ? [o.reason as unknown] : []));
   if (reasons.length === 0) return results;
@@ -166,20 +166,20 @@ export function resultsOf<R>(outcomes: readonly PromiseSettledResult<R>[]): R[] 
 }
 
 function combineWrites(outcomes: readonly PromiseSettledResult<WriteResult>[]): WriteResult {
-  resultsOf(outcomes);
+  unwrapResults(outcomes);
   // There is no single revision, because each shard's part has its own.
   return { applied: true, current: null, revision: 0, failedChecks: [], findings: [] };
 }
 
 export async function batchGet(context: BatchContext, items: readonly BatchItem<Buffer>[]): Promise<readonly KeyRow[]> {
-  const parts = [...chunksOf(items)].map((chunk) => startRead(context, chunk));
+  const parts = [...splitIntoChunks(items)].map((chunk) => startRead(context, chunk));
   for (const { operation } of parts) context.core.submit(operation, context.signal);
   return combineReads(await Promise.allSettled(parts.map((p) => p.result)));
 }
 
 /** Writes a batch that is atomic within each shard, but not across shards. */
 export async function batchWrite(context: BatchContext, items: readonly BatchItem<Mutation>[]): Promise<WriteResult> {
-  const parts = [...chunksOf(items)].map((chunk) => startWrite(context, chunk));
+  const parts = [...splitIntoChunks(items)].map((chunk) => startWrite(context, chunk));
   for (const { operation } of parts) context.core.submit(operation, context.signal);
   return combineWrites(await Promise.allSettled(parts.map((p) => p.result)));
 }
@@ -192,7 +192,7 @@ export function atomicWrite(
   extras?: CommitExtras,
 ): Promise<WriteResult> {
   return new Promise((resolve, reject) => {
-    const write = writeOf(context, items, resolve, reject, conditions);
+    const write = createWrite(context, items, resolve, reject, conditions);
     const { checks = [], report = false, after = 0, reservation = 0 } = conditions;
     context.core.allowTwoPhaseCommit(write, {
       mutations: write.mutations,

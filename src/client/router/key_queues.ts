@@ -1,10 +1,10 @@
 import { assert } from '../../base/assert.js';
-import { keyTurnSlots } from '../limits.js';
+import { keyQueueSlots } from '../limits.js';
 
-const slotMask = keyTurnSlots - 1;
+const slotMask = keyQueueSlots - 1;
 
 /** A write's node in the queue of one key. All fields except `key` and `holder` are private to the queue. */
-export interface KeyPlace {
+export interface KeyNode {
   /** The encoded key. */
   readonly key: Buffer;
   /** The write that owns this node. */
@@ -12,18 +12,18 @@ export interface KeyPlace {
   /** The hash of the key, or -1 if the node is not in a queue. */
   keyHash: number;
   /** The head node of the next key in the same hash slot. */
-  nextKey: KeyPlace | null;
+  nextKey: KeyNode | null;
   /** The previous node in the queue. In the head node, it points to the tail. */
-  ahead: KeyPlace | null;
-  behind: KeyPlace | null;
+  previous: KeyNode | null;
+  following: KeyNode | null;
 }
 
 /** A write's entry is also the node for its first key, so that a single-key write needs only one object. */
-export interface QueuedWrite extends KeyPlace {
+export interface QueuedWrite extends KeyNode {
   readonly moreKeys: readonly Buffer[];
-  moreKeyPlaces: readonly KeyPlace[] | null;
+  moreKeyNodes: readonly KeyNode[] | null;
   /** The number of queues in which another write is ahead of this one. */
-  turnsMissing: number;
+  blockedQueues: number;
 }
 
 /** The queue positions of a write. */
@@ -34,11 +34,11 @@ export class KeyQueueEntry<
   readonly key: Buffer;
   readonly holder = this;
   keyHash = -1;
-  nextKey: KeyPlace | null = null;
-  ahead: KeyPlace | null = null;
-  behind: KeyPlace | null = null;
-  moreKeyPlaces: readonly KeyPlace[] | null = null;
-  turnsMissing = 0;
+  nextKey: KeyNode | null = null;
+  previous: KeyNode | null = null;
+  following: KeyNode | null = null;
+  moreKeyNodes: readonly KeyNode[] | null = null;
+  blockedQueues = 0;
 
   constructor(write: W) {
     this.write = write;
@@ -60,7 +60,7 @@ export class KeyQueueEntry<
  */
 export class KeyQueues<T extends QueuedWrite> {
   /** The head nodes of the queues, by hash slot. */
-  readonly #firsts: (KeyPlace | null)[] = new Array<KeyPlace | null>(keyTurnSlots).fill(null);
+  readonly #heads: (KeyNode | null)[] = new Array<KeyNode | null>(keyQueueSlots).fill(null);
   /** Queued writes that can start now. They share no key, so they may start in any order. */
   readonly #ready: T[] = [];
 
@@ -71,10 +71,10 @@ export class KeyQueues<T extends QueuedWrite> {
   enter(write: T): boolean {
     this.#queue(write);
     if (write.moreKeys.length > 0) {
-      write.moreKeyPlaces = write.moreKeys.map((key) => placeOf(key, write));
-      for (const place of write.moreKeyPlaces) this.#queue(place);
+      write.moreKeyNodes = write.moreKeys.map((key) => createNode(key, write));
+      for (const node of write.moreKeyNodes) this.#queue(node);
     }
-    return write.turnsMissing === 0;
+    return write.blockedQueues === 0;
   }
 
   /** Returns the next queued write that can start, or null. */
@@ -88,10 +88,10 @@ export class KeyQueues<T extends QueuedWrite> {
    */
   *successors(write: T): Generator<T, void> {
     let previous: QueuedWrite = write;
-    const followsPrevious = ({ ahead }: KeyPlace): boolean => ahead === null || ahead.holder === previous;
-    for (let place = write.behind; place !== null; place = place.behind) {
-      const { holder } = place;
-      if (!followsPrevious(holder) || holder.moreKeyPlaces?.every(followsPrevious) === false) return;
+    const followsPrevious = ({ previous: ahead }: KeyNode): boolean => ahead === null || ahead.holder === previous;
+    for (let node = write.following; node !== null; node = node.following) {
+      const { holder } = node;
+      if (!followsPrevious(holder) || holder.moreKeyNodes?.every(followsPrevious) === false) return;
       yield holder as T;
       previous = holder;
     }
@@ -99,103 +99,103 @@ export class KeyQueues<T extends QueuedWrite> {
 
   /** Removes a write that has finished and can no longer be applied. The call is idempotent. */
   leave(write: T): void {
-    this.#unqueue(write);
-    for (const place of write.moreKeyPlaces ?? []) this.#unqueue(place);
-    write.moreKeyPlaces = null;
+    this.#dequeue(write);
+    for (const node of write.moreKeyNodes ?? []) this.#dequeue(node);
+    write.moreKeyNodes = null;
   }
 
   /** Replaces a started write by its parts. Each group contains indexes into [key, ...moreKeys]. */
   divide(write: T, groups: readonly (readonly number[])[], parts: readonly T[]): void {
-    assert(write.turnsMissing === 0, 'a write is divided when it is under way');
-    const places = [write, ...(write.moreKeyPlaces ?? [])];
+    assert(write.blockedQueues === 0, 'a write is divided when it is under way');
+    const nodes = [write, ...(write.moreKeyNodes ?? [])];
     for (const [at, part] of parts.entries()) {
-      const own = [part, ...part.moreKeys.map((key) => placeOf(key, part))];
-      part.moreKeyPlaces = own.slice(1);
+      const own = [part, ...part.moreKeys.map((key) => createNode(key, part))];
+      part.moreKeyNodes = own.slice(1);
       for (const [i, index] of (groups[at] ?? []).entries()) {
-        const [from, to] = [places[index], own[i]];
+        const [from, to] = [nodes[index], own[i]];
         assert(from !== undefined && to !== undefined, 'a part has the keys of its group');
-        this.#replaceFirst(from, to);
+        this.#replaceHead(from, to);
       }
     }
   }
 
-  #queue(place: KeyPlace): void {
-    const hash = hashOf(place.key);
-    const first = this.#firstOf(hash, place.key);
-    const last = first?.ahead ?? null;
+  #queue(node: KeyNode): void {
+    const hash = hashKey(node.key);
+    const first = this.#findHead(hash, node.key);
+    const last = first?.previous ?? null;
     if (first === null || last === null) {
       const slot = hash & slotMask;
-      place.keyHash = hash;
-      place.nextKey = this.#firsts[slot] ?? null;
-      place.ahead = place;
-      this.#firsts[slot] = place;
+      node.keyHash = hash;
+      node.nextKey = this.#heads[slot] ?? null;
+      node.previous = node;
+      this.#heads[slot] = node;
       return;
     }
     // An atomic batch may contain the same key twice.
-    if (last.holder === place.holder) return;
-    place.keyHash = hash;
-    last.behind = place;
-    place.ahead = last;
-    first.ahead = place;
-    place.holder.turnsMissing++;
+    if (last.holder === node.holder) return;
+    node.keyHash = hash;
+    last.following = node;
+    node.previous = last;
+    first.previous = node;
+    node.holder.blockedQueues++;
   }
 
-  #unqueue(place: KeyPlace): void {
-    const { keyHash, ahead, behind } = place;
-    if (keyHash < 0 || ahead === null) return;
-    if (ahead.behind === null) {
-      this.#replaceFirst(place, behind);
-      if (behind !== null && --behind.holder.turnsMissing === 0) this.#ready.push(behind.holder as T);
+  #dequeue(node: KeyNode): void {
+    const { keyHash, previous, following } = node;
+    if (keyHash < 0 || previous === null) return;
+    if (previous.following === null) {
+      this.#replaceHead(node, following);
+      if (following !== null && --following.holder.blockedQueues === 0) this.#ready.push(following.holder as T);
       return;
     }
-    ahead.behind = behind;
-    const next = behind ?? this.#firstOf(keyHash, place.key);
+    previous.following = following;
+    const next = following ?? this.#findHead(keyHash, node.key);
     assert(next !== null, 'a queue with a waiting write has a head');
-    next.ahead = ahead;
-    clear(place);
+    next.previous = previous;
+    clear(node);
   }
 
   /** Replaces the head node of a key by a new node, by its successor, or by nothing. */
-  #replaceFirst(place: KeyPlace, by: KeyPlace | null): void {
-    const { keyHash, nextKey, ahead, behind } = place;
+  #replaceHead(node: KeyNode, by: KeyNode | null): void {
+    const { keyHash, nextKey, previous, following } = node;
     const slot = keyHash & slotMask;
-    let before = this.#firsts[slot] ?? null;
-    if (before === place) this.#firsts[slot] = by ?? nextKey;
+    let before = this.#heads[slot] ?? null;
+    if (before === node) this.#heads[slot] = by ?? nextKey;
     else {
-      while (before !== null && before.nextKey !== place) before = before.nextKey;
+      while (before !== null && before.nextKey !== node) before = before.nextKey;
       assert(before !== null, 'the first place of a key is in the table');
       before.nextKey = by ?? nextKey;
     }
-    clear(place);
+    clear(node);
     if (by === null) return;
     by.keyHash = keyHash;
     by.nextKey = nextKey;
-    by.ahead = ahead === place ? by : ahead;
-    if (by === behind) return;
-    by.behind = behind;
-    if (behind !== null) behind.ahead = by;
+    by.previous = previous === node ? by : previous;
+    if (by === following) return;
+    by.following = following;
+    if (following !== null) following.previous = by;
   }
 
-  #firstOf(hash: number, key: Buffer): KeyPlace | null {
-    let first = this.#firsts[hash & slotMask] ?? null;
+  #findHead(hash: number, key: Buffer): KeyNode | null {
+    let first = this.#heads[hash & slotMask] ?? null;
     while (first !== null && (first.keyHash !== hash || !first.key.equals(key))) first = first.nextKey;
     return first;
   }
 }
 
-function placeOf(key: Buffer, holder: QueuedWrite): KeyPlace {
-  return { key, holder, keyHash: -1, nextKey: null, ahead: null, behind: null };
+function createNode(key: Buffer, holder: QueuedWrite): KeyNode {
+  return { key, holder, keyHash: -1, nextKey: null, previous: null, following: null };
 }
 
-function clear(place: KeyPlace): void {
-  place.keyHash = -1;
-  place.nextKey = null;
-  place.ahead = null;
-  place.behind = null;
+function clear(node: KeyNode): void {
+  node.keyHash = -1;
+  node.nextKey = null;
+  node.previous = null;
+  node.following = null;
 }
 
 /** FNV-1a, folded to 30 bits so that the result is a non-negative small integer in V8. */
-function hashOf(key: Buffer): number {
+function hashKey(key: Buffer): number {
   let hash = 0x811c9dc5;
   for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ (key[i] ?? 0), 0x01000193);
   return (hash ^ (hash >>> 15)) & 0x3fffffff;

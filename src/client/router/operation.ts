@@ -102,11 +102,11 @@ export abstract class Operation implements WireOp, WheelEntry {
   /** True once an attempt has ended with an unknown outcome. */
   maybeApplied = false;
   /** The number of backoffs so far. */
-  pauses = 0;
+  backoffs = 0;
   /** The number of attempts since the last backoff. */
-  attemptsSincePause = 0;
+  attemptsSinceBackoff = 0;
   /** Whether to look up the route after the backoff, even if one is cached. */
-  wantsLookUp = false;
+  needsRouteLookup = false;
   lastFailure: LastFailure | null = null;
   /** Stops listening to the caller's signal. */
   detach: (() => void) | null = null;
@@ -183,7 +183,7 @@ export class WriteOperation extends Operation {
   /** If true, this write does not start a run. */
   isSentAlone = false;
   /** Whether it waits for the client's earlier writes to its keys. */
-  readonly takesTurns: boolean = true;
+  readonly usesKeyQueues: boolean = true;
   /**
    * Starts two-phase commit if the keys span shards. The groups are as for `divide`. If it is null, such a
    * write fails.
@@ -194,20 +194,20 @@ export class WriteOperation extends Operation {
   readonly #mutations: readonly Mutation[];
   readonly #conditions: WriteConditions;
   /** Passes the result to the caller. The result may also come from a transaction or a write run. */
-  readonly settle: (result: WriteResult) => void;
+  readonly resolve: (result: WriteResult) => void;
 
   constructor(
     init: OperationInit,
     moreKeys: readonly Buffer[],
     mutations: readonly Mutation[],
-    settle: (result: WriteResult) => void,
+    resolve: (result: WriteResult) => void,
     conditions = noConditions,
   ) {
     super(init);
     this.moreKeys = moreKeys;
     this.#mutations = mutations;
     this.#conditions = conditions;
-    this.settle = settle;
+    this.resolve = resolve;
   }
 
   get mutations(): readonly Mutation[] {
@@ -257,7 +257,7 @@ export class WriteOperation extends Operation {
       const applied = { applied: true, current: null, failedChecks: [], findings: [] };
       this.run.outcomes = result.followingRevisions.map((revision) => ({ ...applied, revision }));
     }
-    this.settle(result.current === null ? result : { ...result, current: detached(result.current) });
+    this.resolve(result.current === null ? result : { ...result, current: detached(result.current) });
     return true;
   }
 }
@@ -268,17 +268,17 @@ export class WriteOperation extends Operation {
  */
 export class DeleteRangeOperation extends WriteOperation {
   /** A range deletion joins no per-key queues, because its keys are unknown. */
-  override readonly takesTurns = false;
+  override readonly usesKeyQueues = false;
   #end: Buffer;
   /** The end of the range as requested, if it was clamped. */
   #rangeEnd: Buffer | null = null;
 
   /**
-   * An empty `end` means the end of the keyspace. With `whole`, the range is not clamped. `resolve` receives
+   * An empty `end` means the end of the keyspace. With `original`, the range is not clamped. `resolve` receives
    * the end of the range that was deleted.
    */
-  constructor(init: OperationInit, end: Buffer, whole: boolean, resolve: (end: Buffer) => void) {
-    super(init, whole ? [lastKeyBelow(end)] : noKeys, [], () => resolve(this.#end));
+  constructor(init: OperationInit, end: Buffer, original: boolean, resolve: (end: Buffer) => void) {
+    super(init, original ? [lastKeyBelow(end)] : noKeys, [], () => resolve(this.#end));
     this.#end = end;
   }
 

@@ -1,7 +1,7 @@
 import type { Error as ErrorReply } from '../../gen/skerry/v1/error.js';
-import { detailsOf, SkerryError, type SkerryErrorCode } from '../errors.js';
+import { flattenDetails, SkerryError, type SkerryErrorCode } from '../errors.js';
 import { type LastFailure, type Operation, WriteOperation } from './operation.js';
-import type { OverloadRefusal } from '../load/overload_budget.js';
+import type { OverloadRejection } from '../load/overload_budget.js';
 import { retryTable } from './retry_table.js';
 import { plural } from '../../base/plural.js';
 
@@ -33,7 +33,7 @@ function toFailureCause(failure: LastFailure | null): SkerryError | undefined {
   });
 }
 
-const waitedFor: Readonly<Record<Operation['state'], string>> = {
+const describeWait: Readonly<Record<Operation['state'], string>> = {
   waiting: 'it was still waiting for an in-flight slot or for an earlier write to its key',
   routing: 'it was still waiting for its route; are the placement members reachable?',
   backoff: 'no store could serve it; skerry cluster health says why',
@@ -45,12 +45,12 @@ const waitedFor: Readonly<Record<Operation['state'], string>> = {
 /**
  * Builds the error for an operation that has timed out or is about to. It says whether the outcome is known.
  */
-function outOfTime(operation: Operation, what: string): SkerryError {
+function timeoutError(operation: Operation, what: string): SkerryError {
   const uncertain = isUncertain(operation);
-  const fate = uncertain ? 'the write may or may not take effect' : 'it did not take effect';
+  const outcome = uncertain ? 'the write may or may not take effect' : 'it did not take effect';
   return withoutStack(
     () =>
-      new SkerryError(uncertain ? 'UNDETERMINED' : 'DEADLINE_EXCEEDED', `${what}; ${fate}`, {
+      new SkerryError(uncertain ? 'UNDETERMINED' : 'DEADLINE_EXCEEDED', `${what}; ${outcome}`, {
         cause: toFailureCause(operation.lastFailure),
         retryable: !uncertain,
         details: { attempts: operation.attempts },
@@ -61,29 +61,29 @@ function outOfTime(operation: Operation, what: string): SkerryError {
 /** The error for a write that timed out before the client had a session. */
 export function noSessionError(operation: Operation): SkerryError {
   const cause = 'the first write of a client needs a session from placement, which did not provide one';
-  return outOfTime(operation, `timed out: ${cause} (a majority of the placement members must be running)`);
+  return timeoutError(operation, `timed out: ${cause} (a majority of the placement members must be running)`);
 }
 
 export function deadlineError(operation: Operation): SkerryError {
   const failure = operation.lastFailure;
   const last = failure === null ? '' : ` (last, store ${failure.storeId}: ${failure.kind}, ${failure.message})`;
-  return outOfTime(
+  return timeoutError(
     operation,
-    `timed out after ${plural(operation.attempts, 'attempt')}: ${waitedFor[operation.state]}${last}`,
+    `timed out after ${plural(operation.attempts, 'attempt')}: ${describeWait[operation.state]}${last}`,
   );
 }
 
 /** The error for an operation that is not sent or retried, because a response would arrive too late. */
 export function tooLateError(operation: Operation, leftMs: number, neededMs: number): SkerryError {
   const left = Math.max(0, Math.round(leftMs));
-  return outOfTime(
+  return timeoutError(
     operation,
     `not sent: ${left} ms are left and responses currently take at least ${Math.ceil(neededMs)} ms`,
   );
 }
 
 /** The error for abort() and close(). details.maybeApplied says whether a write may have been applied. */
-export function givenUpError(
+export function abandonedError(
   operation: Operation,
   code: 'ABORTED' | CloseCode,
   message: string,
@@ -102,7 +102,7 @@ export function finalError(
   reply: ErrorReply | null,
   message: string,
 ): SkerryError {
-  const details = reply === null ? {} : detailsOf(reply);
+  const details = reply === null ? {} : flattenDetails(reply);
   const text = message === '' ? code : message;
   const error = new SkerryError(code, text, { details });
   // Earlier attempts of an invalid request were rejected too, unless its validity depends on a store's clock.
@@ -126,7 +126,7 @@ export function keysInSeveralShardsError(operation: Operation): SkerryError {
 }
 
 /** The error for an operation that an overloaded store did not apply. */
-export function busyError(operation: Operation, { limit, retryAfterMs }: OverloadRefusal): SkerryError {
+export function busyError(operation: Operation, { limit, retryAfterMs }: OverloadRejection): SkerryError {
   const cause =
     limit === 'clock_unverified'
       ? 'a store rejects writes with a TTL until a majority of the stores agrees on the time (see `skerry cluster health`)'
@@ -141,7 +141,7 @@ export function closedError(): SkerryError {
 }
 
 /** The error for a write that is not sent, because too many abandoned writes to its shard may still apply. */
-export function heldUpError(): SkerryError {
+export function blockedError(): SkerryError {
   const message =
     'too many writes to this shard got no response while an older write with a longer timeout is still ' +
     'being retried; await or abort that write';

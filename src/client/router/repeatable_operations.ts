@@ -21,15 +21,21 @@ import type { CachedShard, ShardCache } from './shard_cache.js';
 /** An idempotent operation, which needs no session. All of its attempts send the same body. */
 export class RepeatableOperation extends Operation {
   readonly kind: OpKind;
-  readonly #answer: ResultKind;
+  readonly #resultKind: ResultKind;
   readonly #resolve: (body: Buffer) => void;
 
-  /** `resolve` receives the body of a response of kind `answer`. It may throw WireError. */
-  constructor(init: OperationInit, kind: OpKind, body: Buffer, answer: ResultKind, resolve: (body: Buffer) => void) {
+  /** `resolve` receives the body of a response of kind `resultKind`. It may throw WireError. */
+  constructor(
+    init: OperationInit,
+    kind: OpKind,
+    body: Buffer,
+    resultKind: ResultKind,
+    resolve: (body: Buffer) => void,
+  ) {
     super(init);
     this.kind = kind;
     this.body = body;
-    this.#answer = answer;
+    this.#resultKind = resultKind;
     this.#resolve = resolve;
   }
 
@@ -38,7 +44,7 @@ export class RepeatableOperation extends Operation {
   }
 
   override accept(kind: ResultKind, body: Buffer): boolean {
-    if (kind !== this.#answer) return false;
+    if (kind !== this.#resultKind) return false;
     this.#resolve(body);
     return true;
   }

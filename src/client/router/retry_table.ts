@@ -1,5 +1,5 @@
 import type { Error as ErrorReply } from '../../gen/skerry/v1/error.js';
-import { detailsOf, SkerryError, type SkerryErrorCode } from '../errors.js';
+import { flattenDetails, SkerryError, type SkerryErrorCode } from '../errors.js';
 
 /**
  * The retry policy for all failed attempts. There is one row for each error type in error.proto, and three
@@ -76,6 +76,6 @@ export function toSkerryError(reply: ErrorReply): SkerryError {
   const { code, action } = retryTable[classifyFailure(reply)];
   return new SkerryError(code, reply.message === '' ? code : reply.message, {
     retryable: action !== 'fail',
-    details: detailsOf(reply),
+    details: flattenDetails(reply),
   });
 }

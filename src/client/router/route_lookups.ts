@@ -2,22 +2,22 @@ import { assert } from '../../base/assert.js';
 import type { Operation } from './operation.js';
 
 const noKey: Buffer = Buffer.alloc(0);
-const justAfter: Buffer = Buffer.from([0]);
+const keySuccessor: Buffer = Buffer.from([0]);
 
 /** Batches route lookups. One lookup runs at a time, and operations that arrive meanwhile share the next. */
 export class RouteLookups {
-  readonly #ask: (startKey: Buffer, endKey: Buffer) => void;
+  readonly #sendLookup: (startKey: Buffer, endKey: Buffer) => void;
   #next = new Set<Operation>();
   #now = new Set<Operation>();
   #inFlight = false;
   /** The number of lookups started so far. */
   count = 0;
 
-  constructor(ask: (startKey: Buffer, endKey: Buffer) => void) {
-    this.#ask = ask;
+  constructor(sendLookup: (startKey: Buffer, endKey: Buffer) => void) {
+    this.#sendLookup = sendLookup;
   }
 
-  want(operation: Operation): void {
+  enqueue(operation: Operation): void {
     this.#next.add(operation);
     this.startNext();
   }
@@ -44,13 +44,13 @@ export class RouteLookups {
     this.#now = this.#next;
     this.#next = new Set();
     this.count++;
-    const { startKey, endKey } = rangeOf(this.#now);
-    this.#ask(startKey, endKey);
+    const { startKey, endKey } = coveringRange(this.#now);
+    this.#sendLookup(startKey, endKey);
   }
 }
 
 /** Returns the range that covers all keys of the operations. */
-function rangeOf(operations: Iterable<Operation>): { startKey: Buffer; endKey: Buffer } {
+function coveringRange(operations: Iterable<Operation>): { startKey: Buffer; endKey: Buffer } {
   let low: Buffer | null = null;
   let high = noKey;
   for (const { key, moreKeys } of operations) {
@@ -61,5 +61,5 @@ function rangeOf(operations: Iterable<Operation>): { startKey: Buffer; endKey: B
   }
   // A reverse scan has an empty routing key and is located by its upper bound, so it may need any route.
   if (low === null || low.length === 0) return { startKey: noKey, endKey: noKey };
-  return { startKey: low, endKey: Buffer.concat([high, justAfter]) };
+  return { startKey: low, endKey: Buffer.concat([high, keySuccessor]) };
 }

@@ -18,16 +18,16 @@ export function learnRoutes(
   if (shard === null) return;
   const detail = reply?.detail;
   if (detail?.$case === 'notLeader' || detail?.$case === 'undetermined') {
-    cache.denyLeader(shard.shardId, operation.storeId);
+    cache.invalidateLeader(shard.shardId, operation.storeId);
     const leader = detail.value.leaderStoreId;
     const term = detail.$case === 'notLeader' ? detail.value.term : shard.term;
     if (leader !== operation.storeId) cache.applyLeader(shard.shardId, leader, term);
   } else if (detail?.$case === 'epochNotMatch') {
-    for (const current of detail.value.currentShards) writes.displaced(cache.applyShard(current));
+    for (const current of detail.value.currentShards) writes.unassign(cache.applyShard(current));
   } else if (detail?.$case === 'keyNotInShard') {
-    writes.displaced([cache.forget(shard.shardId)]);
+    writes.unassign([cache.forget(shard.shardId)]);
   } else if (retryTable[kind].action === 'refresh') {
-    cache.denyLeader(shard.shardId, operation.storeId);
+    cache.invalidateLeader(shard.shardId, operation.storeId);
   }
 }
 
@@ -38,11 +38,12 @@ export function canRetryImmediately(
   operation: Operation,
   kind: FailureKind,
 ): boolean {
-  if (operation.attemptsSincePause > redirectsMax) return false;
-  const asked = operation.shard;
+  if (operation.attemptsSinceBackoff > redirectsMax) return false;
+  const contacted = operation.shard;
   const now = operation.locate(cache);
-  if (now === null || asked === null) return true;
-  if (now.shardId !== asked.shardId || now.version !== asked.version || now.confVer !== asked.confVer) return true;
+  if (now === null || contacted === null) return true;
+  if (now.shardId !== contacted.shardId || now.version !== contacted.version || now.confVer !== contacted.confVer)
+    return true;
   if (kind === 'connectionLost' || kind === 'unreachable') return stores.hasOther(now, operation);
   const leader = now.leaderStoreId;
   return leader !== 0 && leader !== operation.storeId && !stores.isLost(leader);

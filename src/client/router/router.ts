@@ -9,14 +9,14 @@ import { SkerryError, withKeyspaceName } from '../errors.js';
 import { AdmissionControl } from './admission_control.js';
 import { redirectsMax, retryDelays } from '../limits.js';
 import { LoadControl } from '../load/load_control.js';
-import type { OverloadRefusal } from '../load/overload_budget.js';
+import type { OverloadRejection } from '../load/overload_budget.js';
 import { RouteLookups } from './route_lookups.js';
 import { type Operation, WriteOperation } from './operation.js';
 import {
   busyError,
   type CloseCode,
   finalError,
-  givenUpError,
+  abandonedError,
   isUncertain,
   keysInSeveralShardsError,
 } from './operation_errors.js';
@@ -110,11 +110,11 @@ export class Router {
 
   /** Submits an operation. It is settled exactly once, at its deadline at the latest. */
   submit(operation: Operation): void {
-    const refusal = this.#closedError?.() ?? this.#admissionControl.enter(operation);
-    if (refusal === null) return;
+    const rejection = this.#closedError?.() ?? this.#admissionControl.enter(operation);
+    if (rejection === null) return;
     operation.state = 'done';
     operation.detach?.();
-    this.#port.nextTurn(() => operation.reject(refusal));
+    this.#port.nextTurn(() => operation.reject(rejection));
   }
 
   #start(operation: Operation): void {
@@ -139,7 +139,7 @@ export class Router {
   }
 
   /** Fails the writes that are waiting for a session that could not be opened. The next write tries again. */
-  sessionRefused(error: SkerryError): void {
+  sessionFailed(error: SkerryError): void {
     for (const operation of this.#writes.opened(null)) if (!operation.done) this.#fail(operation, error);
   }
 
@@ -158,7 +158,7 @@ export class Router {
     }
     const error = this.#policyFor(operation).routed(operation, shard.shardId);
     if (error !== null) {
-      this.#refuse(operation, error);
+      this.#rejectRetryable(operation, error);
       return;
     }
     const storeId = operation.pinnedStoreId || this.stores.choose(shard, operation, this.#runtime.nowMs());
@@ -166,9 +166,9 @@ export class Router {
       this.#lookUp(operation);
       return;
     }
-    const refusal = this.#load.refusedBy(storeId, operation, this.#runtime.nowMs());
-    if (refusal !== null) {
-      this.#waitForStore(operation, refusal);
+    const rejection = this.#load.checkOverload(storeId, operation, this.#runtime.nowMs());
+    if (rejection !== null) {
+      this.#waitForStore(operation, rejection);
       return;
     }
     this.#admissionControl.admission.unpark(operation);
@@ -178,7 +178,7 @@ export class Router {
     operation.written = false;
     if (operation.attempts > 0) this.#retries++;
     operation.attempts++;
-    operation.attemptsSincePause++;
+    operation.attemptsSinceBackoff++;
     this.#port.send(storeId, operation);
   }
 
@@ -224,8 +224,8 @@ export class Router {
   /**
    * Retries a write whose transaction was rolled back, unless the write has already timed out or was aborted.
    */
-  goOn(write: WriteOperation): void {
-    if (write.done) this.concluded(write);
+  retryWrite(write: WriteOperation): void {
+    if (write.done) this.finishWrite(write);
     else {
       write.isCoordinated = false;
       this.#dispatch(write);
@@ -235,11 +235,11 @@ export class Router {
   /**
    * Finishes a write whose transaction has ended. `error` goes to the caller, unless it already has a result.
    */
-  concluded(write: WriteOperation, error?: SkerryError): void {
+  finishWrite(write: WriteOperation, error?: SkerryError): void {
     write.isCoordinated = false;
     if (write.done) {
       this.#admissionControl.leaveKeyQueues(write);
-      this.#admissionControl.letIn();
+      this.#admissionControl.admitQueued();
       return;
     }
     if (error !== undefined) write.reject(error);
@@ -258,7 +258,7 @@ export class Router {
       this.#dispatch(operation);
       return false;
     }
-    if (this.#admissionControl.endsTooLate(operation, nowMs)) return false;
+    if (this.#admissionControl.wouldMissDeadline(operation, nowMs)) return false;
     operation.id = id;
     operation.shardId = shard.shardId;
     operation.confVer = shard.confVer;
@@ -272,7 +272,7 @@ export class Router {
   }
 
   /** Handles a store's response to the current attempt. */
-  answered(operation: Operation, kind: ResultKind, body: Buffer): void {
+  handleResponse(operation: Operation, kind: ResultKind, body: Buffer): void {
     if (operation.state !== 'sent') return;
     operation.written = false;
     let reply: ErrorReply | null = null;
@@ -284,7 +284,7 @@ export class Router {
       }
       if (kind === ResultKind.error) reply = withKeyspaceName(decodeErrorResult(body), this.#keyspace);
       else if (operation.accept(kind, body)) {
-        this.#load.served(operation, this.#runtime.nowMs());
+        this.#load.recordServed(operation, this.#runtime.nowMs());
         this.#learnFromSuccess(operation);
         this.#policyFor(operation).attemptSucceeded(operation);
         this.#finish(operation);
@@ -299,7 +299,7 @@ export class Router {
   }
 
   /** Handles an attempt that gets no response because the connection was lost or could not be opened. */
-  failed(operation: Operation, kind: 'connectionLost' | 'unreachable', message: string): void {
+  handleFailure(operation: Operation, kind: 'connectionLost' | 'unreachable', message: string): void {
     if (operation.state !== 'sent') return;
     operation.written = false;
     this.#handle(operation, kind, null, message);
@@ -333,7 +333,7 @@ export class Router {
       case 'refresh':
         if (operation.pinnedStoreId !== 0) this.#fail(operation, finalError(operation, code, reply, message));
         else if (canRetryImmediately(this.cache, this.stores, operation, kind)) this.#dispatch(operation);
-        else if (operation.attemptsSincePause <= redirectsMax && reply !== null) this.#lookUp(operation);
+        else if (operation.attemptsSinceBackoff <= redirectsMax && reply !== null) this.#lookUp(operation);
         else this.#backOff(operation, 0, true);
         return;
       case 'backOff':
@@ -344,18 +344,18 @@ export class Router {
         }
         if (reply?.detail?.$case !== 'serverIsBusy') this.#backOff(operation, 0, false);
         else {
-          this.#load.refused(operation, reply.detail.value, this.#runtime.nowMs());
+          this.#load.recordRejection(operation, reply.detail.value, this.#runtime.nowMs());
           this.#waitForStore(operation, reply.detail.value);
         }
     }
   }
 
-  /** Backs off before the next attempt. With `wantsLookUp`, the route is looked up again before the retry. */
-  #backOff(operation: Operation, atLeastMs: number, wantsLookUp: boolean): void {
-    const pauseMs = Math.max(atLeastMs, backoffMs(operation.pauses, retryDelays, this.#runtime.random()));
-    operation.pauses++;
-    operation.attemptsSincePause = 0;
-    operation.wantsLookUp = wantsLookUp;
+  /** Backs off before the next attempt. With `needsRouteLookup`, the route is looked up again before the retry. */
+  #backOff(operation: Operation, atLeastMs: number, needsRouteLookup: boolean): void {
+    const pauseMs = Math.max(atLeastMs, backoffMs(operation.backoffs, retryDelays, this.#runtime.random()));
+    operation.backoffs++;
+    operation.attemptsSinceBackoff = 0;
+    operation.needsRouteLookup = needsRouteLookup;
     operation.state = 'backoff';
     this.#wheel.remove(operation);
     this.#wheel.add(operation, Math.min(this.#runtime.nowMs() + pauseMs, operation.deadlineMs));
@@ -363,22 +363,22 @@ export class Router {
     // that store. One that is waiting for a leader or a route leaves the window.
     if (atLeastMs > 0) return;
     this.#admissionControl.admission.park(operation);
-    this.#admissionControl.letIn();
+    this.#admissionControl.admitQueued();
   }
 
   /**
    * Retries after the overloaded store's retry delay, or fails the operation if there is no time for that.
    */
-  #waitForStore(operation: Operation, refusal: OverloadRefusal): void {
-    if (operation.maybeApplied || this.#runtime.nowMs() + refusal.retryAfterMs < operation.deadlineMs) {
-      this.#backOff(operation, refusal.retryAfterMs, false);
+  #waitForStore(operation: Operation, rejection: OverloadRejection): void {
+    if (operation.maybeApplied || this.#runtime.nowMs() + rejection.retryAfterMs < operation.deadlineMs) {
+      this.#backOff(operation, rejection.retryAfterMs, false);
       return;
     }
-    this.#refuse(operation, busyError(operation, refusal));
+    this.#rejectRetryable(operation, busyError(operation, rejection));
   }
 
   /** Fails an operation that had no effect and that the caller may retry. */
-  #refuse(operation: Operation, error: SkerryError): void {
+  #rejectRetryable(operation: Operation, error: SkerryError): void {
     // Deferred, so that a caller that retries immediately cannot starve the reading of responses.
     this.#port.nextTurn(() => operation.reject(error));
     this.#finish(operation);
@@ -386,11 +386,11 @@ export class Router {
 
   #lookUp(operation: Operation): void {
     operation.state = 'routing';
-    operation.wantsLookUp = false;
+    operation.needsRouteLookup = false;
     this.#policyFor(operation).unrouted(operation);
     this.#admissionControl.admission.park(operation);
-    this.#routeLookups.want(operation);
-    this.#admissionControl.letIn();
+    this.#routeLookups.enqueue(operation);
+    this.#admissionControl.admitQueued();
   }
 
   /**
@@ -423,12 +423,12 @@ export class Router {
 
   /** Adds routes from a lookup or a push to the cache. */
   applyRoutes(routes: readonly ShardRoute[]): void {
-    for (const route of routes) this.#writes.displaced(this.cache.applyRoute(route));
+    for (const route of routes) this.#writes.unassign(this.cache.applyRoute(route));
   }
 
   /**
    * Advances the time, which resumes operations after their backoff and fails those past their deadline. Call
-   * it only after all responses that arrived by `nowMs` have been passed to answered(). Otherwise an
+   * it only after all responses that arrived by `nowMs` have been passed to handleResponse(). Otherwise an
    * operation could time out although its response has arrived.
    */
   advance(nowMs: number): void {
@@ -440,15 +440,15 @@ export class Router {
       }
       this.#wheel.add(operation, operation.deadlineMs);
       if (operation.state !== 'backoff') return;
-      if (operation.wantsLookUp) this.#lookUp(operation);
+      if (operation.needsRouteLookup) this.#lookUp(operation);
       else this.#dispatch(operation);
     });
     // New routes may have released an abandoned write, which unblocks the next write to its key.
-    this.#admissionControl.letIn();
+    this.#admissionControl.admitQueued();
   }
 
   abort(operation: Operation, reason: unknown): void {
-    if (!operation.done) this.#fail(operation, givenUpError(operation, 'ABORTED', 'aborted by the caller', reason));
+    if (!operation.done) this.#fail(operation, abandonedError(operation, 'ABORTED', 'aborted by the caller', reason));
   }
 
   /** Fails all unfinished operations and accepts no new ones. */
@@ -456,7 +456,7 @@ export class Router {
     this.#closedError = () => new SkerryError(code, message);
     this.#admissionControl.close();
     for (const operation of this.#wheel.clear()) {
-      operation.reject(givenUpError(operation, code, message, undefined));
+      operation.reject(abandonedError(operation, code, message, undefined));
       operation.state = 'done';
       operation.detach?.();
     }
@@ -476,6 +476,6 @@ export class Router {
     this.#wheel.remove(operation);
     this.#routeLookups.forget(operation);
     this.#policyFor(operation).release(operation, isAbandoned);
-    this.#admissionControl.letIn();
+    this.#admissionControl.admitQueued();
   }
 }

@@ -14,7 +14,7 @@ export interface RouterPort {
    * lookUpDone() or keyspaceDropped() is called asynchronously.
    */
   lookUp(startKey: Buffer, endKey: Buffer): void;
-  /** Requests a session id, one request at a time. sessionOpened() or sessionRefused() must follow. */
+  /** Requests a session id, one request at a time. sessionOpened() or sessionFailed() must follow. */
   openSession(): void;
   /** Runs `fn` on the next tick, so that a caller that retries immediately cannot block the event loop. */
   nextTurn(fn: () => void): void;

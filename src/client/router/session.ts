@@ -30,11 +30,11 @@ export interface SequencedWrite {
   /**
    * Its node in the list of its key's shard. This field and the following ones are private to the session.
    */
-  place: WritePlace | null;
+  node: WriteNode | null;
   /** Its nodes in the lists of other shards and, for a part, those with the original's sequence number. */
-  morePlaces: WritePlace[] | null;
+  moreNodes: WriteNode[] | null;
   /** True if the write was abandoned with an unknown outcome and will not be retried. */
-  givenUp: boolean;
+  isAbandoned: boolean;
 }
 
 const noSequences: readonly number[] = [];
@@ -46,9 +46,9 @@ export class SessionEntry<W> implements SequencedWrite {
   partOf = noSequences;
   /** The shard for which the sequence number was assigned. */
   shardId = 0;
-  place: WritePlace | null = null;
-  morePlaces: WritePlace[] | null = null;
-  givenUp = false;
+  node: WriteNode | null = null;
+  moreNodes: WriteNode[] | null = null;
+  isAbandoned = false;
 
   constructor(write: W) {
     this.write = write;
@@ -56,46 +56,46 @@ export class SessionEntry<W> implements SequencedWrite {
 }
 
 /** A node in one shard's list of outstanding writes, which is sorted by sequence number. */
-export interface WritePlace {
+export interface WriteNode {
   readonly write: SequencedWrite;
   readonly sequence: number;
   readonly list: OutstandingList;
-  previous: WritePlace | null;
-  next: WritePlace | null;
+  previous: WriteNode | null;
+  next: WriteNode | null;
 }
 
 class OutstandingList {
-  first: WritePlace | null = null;
-  last: WritePlace | null = null;
+  first: WriteNode | null = null;
+  last: WriteNode | null = null;
   /** The number of nodes that belong to abandoned writes. */
   abandoned = 0;
   /** True once the shard's range has changed and the writes in this list are being reassigned. */
   isDropped = false;
 
-  insert(write: SequencedWrite, sequence: number): WritePlace {
-    const place: WritePlace = { write, sequence, list: this, previous: this.last, next: null };
+  insert(write: SequencedWrite, sequence: number): WriteNode {
+    const node: WriteNode = { write, sequence, list: this, previous: this.last, next: null };
     // New writes are appended. Only reassigned writes have to search the list.
-    while (place.previous !== null && place.previous.sequence > sequence) {
-      place.next = place.previous;
-      place.previous = place.previous.previous;
+    while (node.previous !== null && node.previous.sequence > sequence) {
+      node.next = node.previous;
+      node.previous = node.previous.previous;
     }
-    if (place.previous === null) this.first = place;
-    else place.previous.next = place;
-    if (place.next === null) this.last = place;
-    else place.next.previous = place;
-    if (write.givenUp) this.abandoned++;
-    return place;
+    if (node.previous === null) this.first = node;
+    else node.previous.next = node;
+    if (node.next === null) this.last = node;
+    else node.next.previous = node;
+    if (write.isAbandoned) this.abandoned++;
+    return node;
   }
 
-  remove(place: WritePlace): void {
-    if (place.write.givenUp) this.abandoned--;
-    if (place.previous === null) this.first = place.next;
-    else place.previous.next = place.next;
-    if (place.next === null) this.last = place.previous;
-    else place.next.previous = place.previous;
+  remove(node: WriteNode): void {
+    if (node.write.isAbandoned) this.abandoned--;
+    if (node.previous === null) this.first = node.next;
+    else node.previous.next = node.next;
+    if (node.next === null) this.last = node.previous;
+    else node.next.previous = node.previous;
     // Clear the links, so that an old node does not keep later ones from being garbage collected early.
-    place.previous = null;
-    place.next = null;
+    node.previous = null;
+    node.next = null;
   }
 }
 
@@ -110,11 +110,11 @@ export class Session {
   readonly #shards = new Map<number, OutstandingList>();
   /** The number of abandoned writes that may still be applied. */
   #abandoned = 0;
-  readonly #over: (write: SequencedWrite) => void;
+  readonly #onFinished: (write: SequencedWrite) => void;
 
-  /** `over` is called synchronously when an abandoned write can no longer be applied. */
-  constructor(over: (write: SequencedWrite) => void) {
-    this.#over = over;
+  /** `onFinished` is called synchronously when an abandoned write can no longer be applied. */
+  constructor(onFinished: (write: SequencedWrite) => void) {
+    this.#onFinished = onFinished;
   }
 
   get id(): number {
@@ -144,22 +144,22 @@ export class Session {
   }
 
   /** Assigns a numbered write to the shard that contains all its keys, replacing any earlier assignment. */
-  placeIn(write: SequencedWrite, shardId: number): void {
-    const { place, morePlaces } = write;
-    write.place = null;
-    write.morePlaces = null;
+  assignToShard(write: SequencedWrite, shardId: number): void {
+    const { node, moreNodes } = write;
+    write.node = null;
+    write.moreNodes = null;
     this.#insert(write, shardId);
-    this.#leave(place, morePlaces);
+    this.#leave(node, moreNodes);
   }
 
-  /** Like placeIn(), for keys in several shards. A null id stands for a key whose shard is unknown. */
-  placeAmong(write: SequencedWrite, shardIds: Iterable<number | null>): void {
-    const { place, morePlaces } = write;
-    write.place = null;
-    write.morePlaces = null;
+  /** Like assignToShard(), for keys in several shards. A null id stands for a key whose shard is unknown. */
+  assignToShards(write: SequencedWrite, shardIds: Iterable<number | null>): void {
+    const { node, moreNodes } = write;
+    write.node = null;
+    write.moreNodes = null;
     for (const shardId of new Set(shardIds)) this.#insert(write, shardId ?? noShardId);
-    this.#leave(place, morePlaces);
-    if (write.givenUp) this.#passAll(write);
+    this.#leave(node, moreNodes);
+    if (write.isAbandoned) this.#passAll(write);
   }
 
   #insert(write: SequencedWrite, shardId: number): void {
@@ -169,41 +169,41 @@ export class Session {
       list = new OutstandingList();
       this.#shards.set(shardId, list);
     }
-    const place = list.insert(write, write.sequence);
-    if (write.place === null) write.place = place;
-    else (write.morePlaces ??= []).push(place);
+    const node = list.insert(write, write.sequence);
+    if (write.node === null) write.node = node;
+    else (write.moreNodes ??= []).push(node);
     const [oldest] = write.partOf;
-    if (oldest !== undefined) (write.morePlaces ??= []).push(list.insert(write, oldest));
+    if (oldest !== undefined) (write.moreNodes ??= []).push(list.insert(write, oldest));
   }
 
   /** Removes a write that has a response or was replaced by its parts. The call is idempotent. */
   remove(write: SequencedWrite): void {
-    const { place, morePlaces } = write;
-    write.place = null;
-    write.morePlaces = null;
-    this.#leave(place, morePlaces);
+    const { node, moreNodes } = write;
+    write.node = null;
+    write.moreNodes = null;
+    this.#leave(node, moreNodes);
   }
 
   /**
    * Removes a write's old nodes. It is called last, so that a moving write holds the watermark throughout.
    */
-  #leave(place: WritePlace | null, morePlaces: readonly WritePlace[] | null): void {
-    if (place === null) return;
-    place.list.remove(place);
-    for (const one of morePlaces ?? []) one.list.remove(one);
-    this.#pass(place.list);
-    for (const { list } of morePlaces ?? []) this.#pass(list);
+  #leave(node: WriteNode | null, moreNodes: readonly WriteNode[] | null): void {
+    if (node === null) return;
+    node.list.remove(node);
+    for (const one of moreNodes ?? []) one.list.remove(one);
+    this.#pass(node.list);
+    for (const { list } of moreNodes ?? []) this.#pass(list);
   }
 
   /** Abandons a write that has no response and will not be retried. */
-  giveUp(write: SequencedWrite): void {
-    write.givenUp = true;
-    if (write.place === null) {
-      this.#over(write);
+  abandon(write: SequencedWrite): void {
+    write.isAbandoned = true;
+    if (write.node === null) {
+      this.#onFinished(write);
       return;
     }
     this.#abandoned++;
-    for (const { list } of placesOf(write)) list.abandoned++;
+    for (const { list } of listNodes(write)) list.abandoned++;
     this.#passAll(write);
   }
 
@@ -211,26 +211,26 @@ export class Session {
    * Whether there are too many abandoned writes, some of them in this shard. They accumulate while an older
    * write is still being retried and holds back the watermark.
    */
-  isHeldUp(shardId: number, abandonedMax: number): boolean {
+  isBlocked(shardId: number, abandonedMax: number): boolean {
     return this.#abandoned >= abandonedMax && (this.#shards.get(shardId)?.abandoned ?? 0) > 0;
   }
 
   #passAll(write: SequencedWrite): void {
-    for (const { list } of placesOf(write)) this.#pass(list);
+    for (const { list } of listNodes(write)) this.#pass(list);
   }
 
   /** Removes the abandoned writes that the watermark has passed from a shard's list. */
   #pass(list: OutstandingList): void {
     if (list.isDropped) return;
-    for (let first = list.first; first?.write.givenUp === true; first = list.first) {
+    for (let first = list.first; first?.write.isAbandoned === true; first = list.first) {
       const { write } = first;
       list.remove(first);
-      const left = placesOf(write).filter((place) => place !== first);
-      write.place = left[0] ?? null;
-      write.morePlaces = left.slice(1);
+      const left = listNodes(write).filter((node) => node !== first);
+      write.node = left[0] ?? null;
+      write.moreNodes = left.slice(1);
       if (left.length > 0) continue;
       this.#abandoned--;
-      this.#over(write);
+      this.#onFinished(write);
     }
   }
 
@@ -243,20 +243,20 @@ export class Session {
    * Returns the writes to reassign after these shards have changed, plus those without a known shard.
    * Abandoned writes come last, so that the writes that hold back the watermarks are reassigned first.
    */
-  displace(shardIds: readonly number[]): SequencedWrite[] {
+  unassign(shardIds: readonly number[]): SequencedWrite[] {
     const writes = new Set<SequencedWrite>();
     for (const shardId of [noShardId, ...shardIds]) {
       const list = this.#shards.get(shardId);
       if (list === undefined) continue;
-      for (let place = list.first; place !== null; place = place.next) writes.add(place.write);
+      for (let node = list.first; node !== null; node = node.next) writes.add(node.write);
       list.isDropped = true;
       this.#shards.delete(shardId);
     }
     const all = [...writes];
-    return [...all.filter((write) => !write.givenUp), ...all.filter((write) => write.givenUp)];
+    return [...all.filter((write) => !write.isAbandoned), ...all.filter((write) => write.isAbandoned)];
   }
 }
 
-function placesOf({ place, morePlaces }: SequencedWrite): WritePlace[] {
-  return place === null ? [] : [place, ...(morePlaces ?? [])];
+function listNodes({ node, moreNodes }: SequencedWrite): WriteNode[] {
+  return node === null ? [] : [node, ...(moreNodes ?? [])];
 }

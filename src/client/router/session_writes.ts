@@ -14,9 +14,9 @@ export class SessionWrites {
   readonly #waiting = new Set<WriteOperation>();
   #opening = false;
 
-  /** `request` requests a session id. `over` is called when an abandoned write can no longer be applied. */
-  constructor(cache: ShardCache, request: () => void, over: (write: WriteOperation) => void) {
-    this.session = new Session((entry) => over(ownerOf(entry)));
+  /** `request` requests a session id. `onFinished` is called when an abandoned write can no longer be applied. */
+  constructor(cache: ShardCache, request: () => void, onFinished: (write: WriteOperation) => void) {
+    this.session = new Session((entry) => onFinished(owningWrite(entry)));
     this.#cache = cache;
     this.#request = request;
   }
@@ -65,23 +65,23 @@ export class SessionWrites {
     if (entry.sequence > 0 && entry.shardId !== shardId && !write.maybeApplied) this.renumber(write);
     if (entry.sequence === 0) this.session.number(entry);
     entry.shardId = shardId;
-    this.session.placeIn(entry, shardId);
+    this.session.assignToShard(entry, shardId);
   }
 
   /** Reassigns the writes of shards whose ranges have changed. */
-  displaced(shards: readonly (CachedShard | null)[] | null): void {
+  unassign(shards: readonly (CachedShard | null)[] | null): void {
     if (shards === null) return;
     const shardIds = shards.flatMap((s) => (s === null ? [] : [s.shardId]));
-    for (const entry of this.session.displace(shardIds)) this.place(ownerOf(entry));
+    for (const entry of this.session.unassign(shardIds)) this.assign(owningWrite(entry));
   }
 
-  place(write: WriteOperation): void {
+  assign(write: WriteOperation): void {
     const shardIds = [write.key, ...write.moreKeys].map((key) => this.#cache.find(key)?.shardId ?? null);
-    this.session.placeAmong(write.sessionEntry, shardIds);
+    this.session.assignToShards(write.sessionEntry, shardIds);
   }
 }
 
-function ownerOf(entry: SequencedWrite): WriteOperation {
+function owningWrite(entry: SequencedWrite): WriteOperation {
   assert('write' in entry && entry.write instanceof WriteOperation, 'an entry of the session belongs to a write');
   return entry.write;
 }

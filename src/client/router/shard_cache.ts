@@ -28,7 +28,7 @@ export interface CachedShard {
 }
 
 /** Returns the first six bytes of a key as a number, so that the binary search mostly compares numbers. */
-function prefixOf(key: Buffer): number {
+function numericPrefix(key: Buffer): number {
   if (key.length >= 6) return key.readUIntBE(0, 6);
   let value = 0;
   for (let i = 0; i < 6; i++) value = value * 256 + (key[i] ?? 0);
@@ -92,7 +92,7 @@ export class ShardCache {
 
   /** Returns the index of the last shard whose startKey <= key, or -1. */
   #lastAtOrBefore(key: Buffer): number {
-    const prefix = prefixOf(key);
+    const prefix = numericPrefix(key);
     const prefixes = this.#prefixes;
     let low = 0;
     let high = prefixes.length;
@@ -126,7 +126,7 @@ export class ShardCache {
       displaced.push(other);
     }
     // After a split, the leader is most likely on the same store. A wrong guess costs one redirect.
-    const fresh = cachedShardOf(shard, known, known ?? displaced[0]);
+    const fresh = toCachedShard(shard, known, known ?? displaced[0]);
     if (known !== undefined && !sameRange(known, fresh)) displaced.push(known);
     this.#replace(known, displaced, fresh);
     return displaced;
@@ -146,10 +146,10 @@ export class ShardCache {
   #replace(known: CachedShard | undefined, displaced: readonly CachedShard[], fresh: CachedShard): void {
     if (known !== undefined && displaced.length === 0) this.#shards[this.#indexOf(known)] = fresh;
     else {
-      for (const gone of displaced) this.#take(gone);
+      for (const removed of displaced) this.#take(removed);
       const at = this.#lastAtOrBefore(fresh.startKey) + 1;
       this.#shards.splice(at, 0, fresh);
-      this.#prefixes.splice(at, 0, prefixOf(fresh.startKey));
+      this.#prefixes.splice(at, 0, numericPrefix(fresh.startKey));
     }
     this.#byId.set(fresh.shardId, fresh);
   }
@@ -193,7 +193,7 @@ export class ShardCache {
   }
 
   /** Clears the cached leader if it is this store, which has denied being the leader or is unreachable. */
-  denyLeader(shardId: number, storeId: number): void {
+  invalidateLeader(shardId: number, storeId: number): void {
     const shard = this.#byId.get(shardId);
     if (shard !== undefined && shard.leaderStoreId === storeId) shard.leaderStoreId = 0;
   }
@@ -212,7 +212,7 @@ export class ShardCache {
     assert(this.#prefixes.length === this.#shards.length, 'one prefix for each shard');
     this.#shards.forEach((shard, i) => {
       assert(this.#byId.get(shard.shardId) === shard, 'ranges and ids hold the same shards');
-      assert(this.#prefixes[i] === prefixOf(shard.startKey), 'prefixes belong to start keys');
+      assert(this.#prefixes[i] === numericPrefix(shard.startKey), 'prefixes belong to start keys');
       const next = this.#shards[i + 1];
       if (next === undefined) return;
       assert(shard.startKey.compare(next.startKey) < 0, 'shards are sorted');
@@ -229,7 +229,7 @@ function sameRange(a: CachedShard, b: CachedShard): boolean {
   return a.startKey.equals(b.startKey) && a.endKey.equals(b.endKey);
 }
 
-function cachedShardOf(shard: Shard, known: CachedShard | undefined, parent: CachedShard | undefined): CachedShard {
+function toCachedShard(shard: Shard, known: CachedShard | undefined, parent: CachedShard | undefined): CachedShard {
   const replicas = shard.replicas.map(({ storeId, role }) => ({ storeId, voter: role !== ReplicaRole.LEARNER }));
   const leader = parent?.leaderStoreId ?? 0;
   return {

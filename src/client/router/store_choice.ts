@@ -6,10 +6,10 @@ import type { CachedShard } from './shard_cache.js';
 /**
  * The inputs of the choice. Each attempt tries the next replica. `storeId` is the store that was tried last.
  */
-type Choosing = Pick<Operation, 'consistency' | 'attempts' | 'storeId'>;
+type ChoiceInput = Pick<Operation, 'consistency' | 'attempts' | 'storeId'>;
 
 /** The state of the connection to a store. */
-interface Contact {
+interface StoreState {
   connected: boolean;
   /** The reconnect backoff, or 0 if the store was never lost or has responded since. */
   delayMs: number;
@@ -26,9 +26,9 @@ interface Contact {
  * Until then, the store is chosen only if there is no alternative.
  */
 export class StoreChoice {
-  readonly #contacts = new Map<number, Contact>();
+  readonly #storeStates = new Map<number, StoreState>();
   readonly #connect: (storeId: number) => void;
-  #turn = 0;
+  #rotation = 0;
 
   /** `connect` starts connecting, if necessary. It must call connected() or lost() asynchronously. */
   constructor(connect: (storeId: number) => void) {
@@ -37,45 +37,45 @@ export class StoreChoice {
 
   /** Marks a store as unreachable until it reconnects. Call this before failing its operations. */
   lost(storeId: number, nowMs: number): void {
-    const before = this.#contacts.get(storeId);
+    const before = this.#storeStates.get(storeId);
     const isFirst = before === undefined || before.delayMs === 0;
     const delayMs = isFirst ? reconnectFirstMs : Math.min(reconnectMaxMs, before.delayMs * 2);
     // Reconnect immediately the first time, because the store may still be running.
     const retryMs = isFirst && before?.connected === true ? nowMs : nowMs + delayMs;
-    this.#contacts.set(storeId, { connected: false, delayMs, retryMs });
+    this.#storeStates.set(storeId, { connected: false, delayMs, retryMs });
   }
 
   connected(storeId: number): void {
-    const contact = this.#contacts.get(storeId);
-    if (contact === undefined) this.#contacts.set(storeId, { connected: true, delayMs: 0, retryMs: 0 });
-    else contact.connected = true;
+    const storeState = this.#storeStates.get(storeId);
+    if (storeState === undefined) this.#storeStates.set(storeId, { connected: true, delayMs: 0, retryMs: 0 });
+    else storeState.connected = true;
   }
 
   /** Records a response from the store, which resets its reconnect backoff. */
-  answered(storeId: number): void {
-    const contact = this.#contacts.get(storeId);
-    if (contact !== undefined) contact.delayMs = 0;
+  recordResponse(storeId: number): void {
+    const storeState = this.#storeStates.get(storeId);
+    if (storeState !== undefined) storeState.delayMs = 0;
   }
 
   /** Discards the state of a store whose address has changed. */
   moved(storeId: number): void {
-    this.#contacts.delete(storeId);
+    this.#storeStates.delete(storeId);
   }
 
   /** Whether the store was lost and has not reconnected. */
   isLost(storeId: number): boolean {
-    const contact = this.#contacts.get(storeId);
-    return contact !== undefined && !contact.connected && contact.delayMs > 0;
+    const storeState = this.#storeStates.get(storeId);
+    return storeState !== undefined && !storeState.connected && storeState.delayMs > 0;
   }
 
   /** Returns the store to try, or 0 if no replica of the shard can serve the operation. */
-  choose(shard: CachedShard, operation: Choosing, nowMs: number): number {
+  choose(shard: CachedShard, operation: ChoiceInput, nowMs: number): number {
     const { consistency } = operation;
-    const wantsLeader = consistency !== consistencyFollower && consistency !== consistencyStale;
+    const needsLeader = consistency !== consistencyFollower && consistency !== consistencyStale;
     const leader = shard.leaderStoreId;
-    if (wantsLeader && leader !== 0 && !this.isLost(leader)) return leader;
+    if (needsLeader && leader !== 0 && !this.isLost(leader)) return leader;
     // A search for the leader continues after the store that was tried last.
-    const start = wantsLeader ? operation.attempts : this.#turn++;
+    const start = needsLeader ? operation.attempts : this.#rotation++;
     const { replicas } = shard;
     let best = 0;
     let bestRank = -1;
@@ -84,26 +84,26 @@ export class StoreChoice {
       if (replica === undefined || (!replica.voter && consistency !== consistencyStale)) continue;
       const { storeId } = replica;
       const isLost = this.isLost(storeId);
-      const isConnected = this.#contacts.get(storeId)?.connected === true;
-      if (isLost || (!wantsLeader && !isConnected)) this.#connectSoon(storeId, nowMs);
+      const isConnected = this.#storeStates.get(storeId)?.connected === true;
+      if (isLost || (!needsLeader && !isConnected)) this.#scheduleReconnect(storeId, nowMs);
       let rank = storeId === leader ? 1 : 0;
       if (!isLost && storeId === operation.storeId) rank = 2;
-      else if (!isLost) rank = isConnected && !wantsLeader ? 4 : 3;
+      else if (!isLost) rank = isConnected && !needsLeader ? 4 : 3;
       if (rank > bestRank) [best, bestRank] = [storeId, rank];
     }
     return best;
   }
 
-  #connectSoon(storeId: number, nowMs: number): void {
-    const contact = this.#contacts.get(storeId) ?? { connected: false, delayMs: 0, retryMs: 0 };
-    if (nowMs < contact.retryMs) return;
-    contact.retryMs = nowMs + Math.max(reconnectFirstMs, contact.delayMs);
-    this.#contacts.set(storeId, contact);
+  #scheduleReconnect(storeId: number, nowMs: number): void {
+    const storeState = this.#storeStates.get(storeId) ?? { connected: false, delayMs: 0, retryMs: 0 };
+    if (nowMs < storeState.retryMs) return;
+    storeState.retryMs = nowMs + Math.max(reconnectFirstMs, storeState.delayMs);
+    this.#storeStates.set(storeId, storeState);
     this.#connect(storeId);
   }
 
   /** Whether a voter other than the last one tried is available for an immediate retry. */
-  hasOther(shard: CachedShard, operation: Choosing): boolean {
+  hasOther(shard: CachedShard, operation: ChoiceInput): boolean {
     return shard.replicas.some((r) => r.voter && r.storeId !== operation.storeId && !this.isLost(r.storeId));
   }
 }

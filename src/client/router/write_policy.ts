@@ -5,7 +5,7 @@ import type { SkerryError } from '../errors.js';
 import type { LoadControl } from '../load/load_control.js';
 import type { AdmissionControl } from './admission_control.js';
 import type { AttemptRun, WriteOperation } from './operation.js';
-import { deadlineError, finalError, heldUpError, noSessionError } from './operation_errors.js';
+import { deadlineError, finalError, blockedError, noSessionError } from './operation_errors.js';
 import type { KeyGroups, OperationPolicy } from './operation_policy.js';
 import { classifyFailure, type FailureKind, retryTable } from './retry_table.js';
 import type { SessionWrites } from './session_writes.js';
@@ -54,7 +54,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
   }
 
   unrouted(write: WriteOperation): void {
-    if (write.sessionEntry.sequence > 0) this.#writes.place(write);
+    if (write.sessionEntry.sequence > 0) this.#writes.assign(write);
   }
 
   /** The transaction later calls the router's goOn() or concluded(). */
@@ -69,12 +69,12 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     return true;
   }
 
-  divided(whole: WriteOperation, groups: KeyGroups, parts: readonly WriteOperation[]): void {
-    this.#admissionControl.divide(whole, groups, parts);
-    if (!whole.maybeApplied) return;
+  divided(original: WriteOperation, groups: KeyGroups, parts: readonly WriteOperation[]): void {
+    this.#admissionControl.divide(original, groups, parts);
+    if (!original.maybeApplied) return;
     // Both halves of a split inherit the deduplication state of the original write, so each can check its
     // part.
-    const { partOf, sequence } = whole.sessionEntry;
+    const { partOf, sequence } = original.sessionEntry;
     for (const part of parts) {
       part.sessionEntry.partOf = [...partOf, sequence];
       part.maybeApplied = true;
@@ -84,13 +84,13 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
 
   routed(write: WriteOperation, shardId: number): SkerryError | null {
     const isNew = write.attempts === 0 && !write.maybeApplied;
-    if (isNew && this.#writes.session.isHeldUp(shardId, this.#context.abandonedMax)) return heldUpError();
+    if (isNew && this.#writes.session.isBlocked(shardId, this.#context.abandonedMax)) return blockedError();
     this.#writes.assignToShard(write, shardId);
     return null;
   }
 
   beginAttempt(write: WriteOperation, nowMs: number): void {
-    if (write.queueEntry.behind === null) return;
+    if (write.queueEntry.following === null) return;
     write.run = WriteRun.begin(write, this.#admissionControl.successors(write), this.#writes, nowMs);
   }
 
@@ -133,9 +133,9 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
       const follower = followers[at];
       if (follower === undefined || follower.done) continue;
       follower.isFollowing = false;
-      if ('applied' in outcome) follower.settle(outcome);
+      if ('applied' in outcome) follower.resolve(outcome);
       else follower.reject(finalError(follower, retryTable[classifyFailure(outcome)].code, outcome, outcome.message));
-      this.#context.load.waiting.answered(nowMs);
+      this.#context.load.waiting.recordResponse(nowMs);
       this.#context.finish(follower);
     }
   }
@@ -148,7 +148,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     this.#writes.forget(write);
     if (isAbandoned) {
       this.#admissionControl.admission.park(write);
-      this.#writes.session.giveUp(write.sessionEntry);
+      this.#writes.session.abandon(write.sessionEntry);
     } else {
       this.#writes.session.remove(write.sessionEntry);
       this.#admissionControl.leaveWrite(write);

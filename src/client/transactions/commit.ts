@@ -5,8 +5,8 @@ import { forEachBounded } from '../bounded.js';
 import type { OperationSink } from '../client_core.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 import { transactionKeysMax, validatedRangesMax } from '../limits.js';
-import { bytesOfMutation } from '../mutations.js';
-import { atomicWrite, type BatchContext, itemOf } from '../router/batch.js';
+import { mutationBytes } from '../mutations.js';
+import { atomicWrite, type BatchContext, toBatchItem } from '../router/batch.js';
 import { commandWeight } from './commit_plan.js';
 import type { RangeRead } from './range_reads.js';
 import { checkTransactionSize } from './write_buffer.js';
@@ -39,8 +39,8 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
   const { mutations, checks, report = false, after = 0, reservation = 0 } = request;
   const ranges = request.ranges?.filter(({ covered }) => covered !== null) ?? [];
   const items = [
-    ...mutations.map((mutation) => itemOf(core, mutation.key, mutation, bytesOfMutation(mutation))),
-    ...checks.map(({ key }) => itemOf(core, key, null)),
+    ...mutations.map((mutation) => toBatchItem(core, mutation.key, mutation, mutationBytes(mutation))),
+    ...checks.map(({ key }) => toBatchItem(core, key, null)),
   ];
   if (items.length + ranges.length === 0) return { ...conflict, applied: true };
   const conditions = { checks, report, after, reservation };
@@ -91,7 +91,7 @@ export function bypassQueues(core: OperationSink, givesWay = false): OperationSi
     allowTwoPhaseCommit: (write, content) => core.allowTwoPhaseCommit(write, content),
     clusterVersion: (wanted, deadlineMs) => core.clusterVersion(wanted, deadlineMs),
     encodedKey: (key) => core.encodedKey(key),
-    shardOf: (key) => core.shardOf(key),
+    findShard: (key) => core.findShard(key),
     shardStarts: (span) => core.shardStarts(span),
   };
 }
@@ -107,7 +107,7 @@ async function areUnchanged(context: BatchContext, ranges: readonly RangeRead[])
 function checkLimits({ mutations, checks }: CommitRequest): void {
   checkTransactionSize(
     mutations.length,
-    mutations.reduce((sum, mutation) => sum + bytesOfMutation(mutation), 0),
+    mutations.reduce((sum, mutation) => sum + mutationBytes(mutation), 0),
   );
   checkItemsPerKey(mutations, checks);
   if (checks.length <= transactionKeysMax) return;

@@ -4,11 +4,11 @@ import { lastKeyBelow } from '../../base/encoded_key.js';
 import { commandOpsMax, transactionMsMax } from '../../base/limits.js';
 import { sleep } from '../../base/runtime.js';
 import type { CommitStep, TransactionId } from '../../gen/skerry/v1/kv.js';
-import type { Finding, WriteResult } from '../../wire/kv_codec.js';
+import type { MutationResult, WriteResult } from '../../wire/kv_codec.js';
 import { commitFromResult, type TransactionStatus } from '../../wire/transaction_status.js';
 import { forEachBounded } from '../bounded.js';
 import { SkerryError } from '../errors.js';
-import { largePreparesMax, retryDelays, settleTimeoutMs } from '../limits.js';
+import { largePreparesMax, retryDelays, resolveTimeoutMs } from '../limits.js';
 import type { WriteOperation } from '../router/operation.js';
 import {
   type CommitPart,
@@ -97,8 +97,8 @@ export class CommitAttempt {
     const { primary } = this.#plan;
     try {
       if (rangeLocks !== undefined && !(await this.#lockRanges(rangeLocks))) return await this.#rollBack(conflict([]));
-      const refused = await this.#prepare();
-      if (refused.length > 0) return await this.#rollBack(conflict(refused));
+      const rejected = await this.#prepare();
+      if (rejected.length > 0) return await this.#rollBack(conflict(rejected));
       if (this.#write.done) return await this.#rollBack(retry);
       if (primary === null) {
         await whileLocked?.();
@@ -107,7 +107,7 @@ export class CommitAttempt {
         return await this.#rollBack(kind === 'pending' ? applied(this.#earliest, []) : retry);
       }
     } catch (error) {
-      return this.#rollBack(outcomeOfError(error));
+      return this.#rollBack(classifyError(error));
     }
     return this.#commit(primary);
   }
@@ -125,20 +125,20 @@ export class CommitAttempt {
 
   /** Returns the parts whose conditions failed. They take precedence over errors. */
   async #prepare(): Promise<PartResult[]> {
-    const refused: PartResult[] = [];
+    const rejected: PartResult[] = [];
     const value = { ...this.#head, clock: this.#clock };
     try {
       await this.#forEach(this.#plan.secondaries, async (part) => {
-        if (refused.length > 0 || this.#write.done) return;
+        if (rejected.length > 0 || this.#write.done) return;
         this.#sentParts.push(part);
         const result = await this.#sendPart(part, { $case: 'prepare', value });
-        (result.applied ? this.#results : refused).push({ part, result });
+        (result.applied ? this.#results : rejected).push({ part, result });
         if (result.applied) this.#locked(result);
       });
     } catch (error) {
-      if (refused.length === 0) throw error;
+      if (rejected.length === 0) throw error;
     }
-    return refused;
+    return rejected;
   }
 
   /** Runs all steps at once, or a few at a time for a large write. Throws the first error after all end. */
@@ -161,9 +161,9 @@ export class CommitAttempt {
     try {
       result = await this.#sendPart(primary, { $case: 'commit', value });
     } catch (error) {
-      if (mayHaveEffect(error)) return this.#findOutcome(primary, error);
+      if (mayHaveApplied(error)) return this.#findOutcome(primary, error);
       this.#write.maybeApplied = false;
-      return this.#rollBack(outcomeOfError(error));
+      return this.#rollBack(classifyError(error));
     }
     const commit = commitFromResult(result);
     if (commit.kind === 'committed') {
@@ -193,10 +193,10 @@ export class CommitAttempt {
     const written = this.#keyGroups('writtenKeys');
     if (written.length > 0) void this.#locks.finish(id, primaryKey, written, revision);
     void this.#releaseReadLocks(revision, revision);
-    const findings: Finding[] = [];
+    const findings: MutationResult[] = [];
     for (const { part, result } of this.#results) {
-      for (const [at, finding] of result.findings.entries()) {
-        findings[part.mutationPlaces[at] ?? 0] = { ...finding, counter: Buffer.from(finding.counter) };
+      for (const [at, mutationResult] of result.findings.entries()) {
+        findings[part.mutationIndexes[at] ?? 0] = { ...mutationResult, counter: Buffer.from(mutationResult.counter) };
       }
     }
     return applied(revision, findings);
@@ -215,7 +215,7 @@ export class CommitAttempt {
     const { runtime } = this.#port;
     for (let pauses = 0; !this.#isAbandoned(); pauses++) {
       try {
-        const latestMs = runtime.nowMs() + settleTimeoutMs;
+        const latestMs = runtime.nowMs() + resolveTimeoutMs;
         const status = await this.#status(this.#write.done ? latestMs : Math.min(latestMs, this.#write.deadlineMs));
         if (status.kind === 'committed') {
           const outcome = this.#committed(status.revision);
@@ -240,7 +240,7 @@ export class CommitAttempt {
 
   /** Whether the caller has an error and the shard's low watermark has passed the commit (see Session). */
   #isAbandoned(): boolean {
-    return this.#write.done && this.#lastStep?.sessionEntry.place === null;
+    return this.#write.done && this.#lastStep?.sessionEntry.node === null;
   }
 
   #sendPart(part: CommitPart, step: ProtocolStep): Promise<WriteResult> {
@@ -262,7 +262,7 @@ export class CommitAttempt {
 
   /** Only a retry waits for the rollback, because it would conflict with the locks. */
   async #rollBack(outcome: AttemptOutcome, clock = 0): Promise<AttemptOutcome> {
-    const written = this.#locks.settle(this.#head.id, this.#keyGroups('writtenKeys'), 0);
+    const written = this.#locks.resolveLocks(this.#head.id, this.#keyGroups('writtenKeys'), 0);
     const read = this.#releaseReadLocks(0, clock);
     if (outcome.kind === 'retry') await Promise.all([written, read]);
     return outcome;
@@ -275,7 +275,7 @@ export class CommitAttempt {
   async #releaseReadLocks(revision: number, clock: number): Promise<void> {
     const { id } = this.#head;
     await Promise.all([
-      this.#locks.settle(id, this.#keyGroups('checkedKeys'), clock),
+      this.#locks.resolveLocks(id, this.#keyGroups('checkedKeys'), clock),
       this.#locks.releaseRanges(id, this.#sentRanges, revision, clock),
     ]);
   }
@@ -287,21 +287,21 @@ export class CommitAttempt {
   }
 }
 
-function applied(revision: number, findings: readonly Finding[]): AttemptOutcome {
+function applied(revision: number, findings: readonly MutationResult[]): AttemptOutcome {
   return { kind: 'answered', result: { applied: true, current: null, revision, failedChecks: [], findings } };
 }
 
 /** Builds the outcome for failed checks, a failed compare-and-swap or a changed range. */
-function conflict(refused: readonly PartResult[]): AttemptOutcome {
-  const failedChecks = refused
-    .flatMap(({ part, result }) => result.failedChecks.flatMap((at) => part.checkPlaces[at] ?? []))
+function conflict(rejected: readonly PartResult[]): AttemptOutcome {
+  const failedChecks = rejected
+    .flatMap(({ part, result }) => result.failedChecks.flatMap((at) => part.checkIndexes[at] ?? []))
     .sort((a, b) => a - b);
-  const current = refused.find(({ result }) => result.current !== null)?.result.current ?? null;
+  const current = rejected.find(({ result }) => result.current !== null)?.result.current ?? null;
   return { kind: 'answered', result: { applied: false, current, revision: 0, failedChecks, findings: [] } };
 }
 
 /** Decides whether to retry after an error that left nothing applied. */
-function outcomeOfError(error: unknown): AttemptOutcome {
+function classifyError(error: unknown): AttemptOutcome {
   if (!(error instanceof SkerryError)) throw error;
   const { code, details } = error;
   const isTransient =
@@ -313,6 +313,6 @@ function outcomeOfError(error: unknown): AttemptOutcome {
   return isTransient ? retry : { kind: 'failed', error };
 }
 
-function mayHaveEffect(error: unknown): error is SkerryError {
+function mayHaveApplied(error: unknown): error is SkerryError {
   return error instanceof SkerryError && (error.code === 'UNDETERMINED' || error.details['maybeApplied'] === true);
 }

@@ -4,11 +4,11 @@ import {
   lockedRangesMax,
   transactionLifetimeMsMax,
   transactionMsMax,
-  wholeEntryBytes,
+  fullEntryReadBytes,
 } from '../../base/limits.js';
-import { type Check, type Mutation, takesEntry } from '../../wire/kv_codec.js';
+import { type Check, type Mutation, needsFullEntry } from '../../wire/kv_codec.js';
 import * as limits from '../limits.js';
-import { bytesOfMutation } from '../mutations.js';
+import { mutationBytes } from '../mutations.js';
 import type { TransactionPort } from './steps.js';
 
 /** A span of encoded keys. In a hash keyspace, it contains only the user keys with `prefix`. */
@@ -52,8 +52,8 @@ export interface CommitPart {
   /** The keys that this part writes, and those that it only checks. */
   readonly writtenKeys: readonly Buffer[];
   readonly checkedKeys: readonly Buffer[];
-  readonly mutationPlaces: readonly number[];
-  readonly checkPlaces: readonly number[];
+  readonly mutationIndexes: readonly number[];
+  readonly checkIndexes: readonly number[];
 }
 
 export interface CommitPlan {
@@ -67,7 +67,7 @@ export interface CommitPlan {
 /** Each group holds the indexes of one shard's items. */
 export function planCommit(content: WriteContent, groups: readonly (readonly number[])[]): CommitPlan {
   if (content.mutations.length + content.checks.length === 0) {
-    return { primary: null, primaryKey: keyNear(content.rangeLocks?.spans[0]), secondaries: [] };
+    return { primary: null, primaryKey: routingKeyFor(content.rangeLocks?.spans[0]), secondaries: [] };
   }
   const chunks = content.isLarge === true ? groups.flatMap((group) => splitGroup(content, group)) : groups;
   const parts = chunks.map((chunk) => buildPart(content, chunk));
@@ -85,7 +85,7 @@ export function planCommit(content: WriteContent, groups: readonly (readonly num
 }
 
 /** Returns a valid user key. In an ordered keyspace, it is in the shard where the span starts. */
-function keyNear(span: KeySpan | undefined): Buffer {
+function routingKeyFor(span: KeySpan | undefined): Buffer {
   return span === undefined || span.startKey.length === 0 ? Buffer.of(0) : span.startKey.subarray(0, keyBytesMax);
 }
 
@@ -96,7 +96,7 @@ export function planRangeLocks(routes: TransactionPort, spans: readonly Prefixed
   for (const span of spans) {
     const starts = [span.startKey, ...routes.shardStarts(span)];
     for (const [at, startKey] of starts.entries()) {
-      const shard = routes.shardStartOf(startKey).toString('latin1');
+      const shard = routes.findShardStart(startKey).toString('latin1');
       let step = byShard.get(shard);
       if (step === undefined || step.length === lockedRangesMax) {
         step = [];
@@ -135,7 +135,7 @@ export function estimateLifetimeMs({ mutations, checks, isLarge, rangeLocks }: W
 }
 
 function mutationWeight(mutation: Mutation): number {
-  return Math.max(bytesOfMutation(mutation), takesEntry(mutation) ? wholeEntryBytes : 0);
+  return Math.max(mutationBytes(mutation), needsFullEntry(mutation) ? fullEntryReadBytes : 0);
 }
 
 /** Splits a shard's items into commands that apply quickly. All items of a key stay in one command. */
@@ -169,10 +169,10 @@ function splitGroup({ mutations, checks }: WriteContent, group: readonly number[
 }
 
 function buildPart({ mutations, checks }: WriteContent, group: readonly number[]): CommitPart {
-  const mutationPlaces = group.filter((at) => at < mutations.length);
-  const checkPlaces = group.filter((at) => at >= mutations.length).map((at) => at - mutations.length);
-  const ownMutations = mutationPlaces.flatMap((at) => mutations[at] ?? []);
-  const ownChecks = checkPlaces.flatMap((at) => checks[at] ?? []);
+  const mutationIndexes = group.filter((at) => at < mutations.length);
+  const checkIndexes = group.filter((at) => at >= mutations.length).map((at) => at - mutations.length);
+  const ownMutations = mutationIndexes.flatMap((at) => mutations[at] ?? []);
+  const ownChecks = checkIndexes.flatMap((at) => checks[at] ?? []);
   const written = new Map(ownMutations.map(({ key }) => [key.toString('latin1'), key]));
   const checked = new Map(ownChecks.map(({ key }) => [key.toString('latin1'), key]));
   for (const name of written.keys()) checked.delete(name);
@@ -181,8 +181,8 @@ function buildPart({ mutations, checks }: WriteContent, group: readonly number[]
     checks: ownChecks,
     writtenKeys: [...written.values()],
     checkedKeys: [...checked.values()],
-    mutationPlaces,
-    checkPlaces,
+    mutationIndexes,
+    checkIndexes,
   };
 }
 

@@ -50,14 +50,14 @@ export class Coordinator {
     );
     if (outcome.kind === 'retry') outcome = await this.#prepareRetry(outcome);
     if (outcome.kind === 'retry') {
-      this.#port.goOn(write);
+      this.#port.retryWrite(write);
       // After a merge the write may be sent without the coordinator, and must not wait for itself.
       if (!write.isCoordinated) this.#releaseReservation();
       return;
     }
     this.#releaseReservation();
-    if (outcome.kind === 'answered' && !write.done) write.settle(outcome.result);
-    this.#port.concluded(write, outcome.kind === 'failed' ? outcome.error : undefined);
+    if (outcome.kind === 'answered' && !write.done) write.resolve(outcome.result);
+    this.#port.finishWrite(write, outcome.kind === 'failed' ? outcome.error : undefined);
   }
 
   async #prepareRetry(outcome: Extract<AttemptOutcome, { kind: 'retry' }>): Promise<AttemptOutcome> {
@@ -91,13 +91,13 @@ export class Coordinator {
   /** Written keys count as read, because another transaction's write lock would block this one. */
   #footprint(): Footprint {
     const { mutations, checks, rangeLocks } = this.#content;
-    const nameOf = ({ key }: { readonly key: Buffer }): string => this.#port.encodedKey(key).toString('latin1');
-    const writes = new Set(mutations.map(nameOf));
+    const toMapKey = ({ key }: { readonly key: Buffer }): string => this.#port.encodedKey(key).toString('latin1');
+    const writes = new Set(mutations.map(toMapKey));
     const ranges = rangeLocks?.spans.map(({ startKey, endKey, prefix }) => ({
       start: startKey.toString('latin1'),
       end: endKey.toString('latin1'),
       prefix: prefix.toString('latin1'),
     }));
-    return { reads: new Set([...writes, ...checks.map(nameOf)]), ranges: ranges ?? [], writes };
+    return { reads: new Set([...writes, ...checks.map(toMapKey)]), ranges: ranges ?? [], writes };
   }
 }

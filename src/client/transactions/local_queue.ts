@@ -3,7 +3,7 @@ import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import { Claim, WaitQueue } from '../../base/wait_queue.js';
 import { Signals } from '../abort_signals.js';
 import { SkerryError } from '../errors.js';
-import { localQueueCheckMs, localTurnMs, waitingTransactionsMax } from '../limits.js';
+import { localQueueCheckMs, localHoldMsMax, waitingTransactionsMax } from '../limits.js';
 import type { BatchContext } from '../router/batch.js';
 
 interface Waiter {
@@ -16,7 +16,7 @@ interface Waiter {
 /**
  * Makes the conflicting transactions of one client take turns, so that they do not invalidate each other.
  *
- * A turn lapses after localTurnMs if others are waiting, unless it is extended. A callback that waits for
+ * A turn lapses after localHoldMsMax if others are waiting, unless it is extended. A callback that waits for
  * another transaction on the same key therefore causes a conflict, not a deadlock.
  */
 export class LocalQueue {
@@ -24,7 +24,7 @@ export class LocalQueue {
   readonly #queue = new WaitQueue();
   readonly #waiters = new Set<Waiter>();
   /** The time at which each turn lapses. */
-  readonly #turns = new Map<Claim, number>();
+  readonly #holdDeadlines = new Map<Claim, number>();
   readonly #signals = new Signals<Waiter>((waiter, cause) => this.#fail(waiter, abortedError(cause)));
   /** Runs only while there are waiters. */
   #timer: TimerHandle | null = null;
@@ -38,7 +38,7 @@ export class LocalQueue {
     if (this.#queue.blocks(footprint)) return null;
     const claim = new Claim(footprint, () => undefined);
     this.#queue.add(claim);
-    this.#turns.set(claim, this.#runtime.nowMs() + localTurnMs);
+    this.#holdDeadlines.set(claim, this.#runtime.nowMs() + localHoldMsMax);
     return claim;
   }
 
@@ -52,7 +52,7 @@ export class LocalQueue {
       }
       const begin = (): void => {
         this.#forget(waiter);
-        this.#turns.set(waiter.claim, this.#runtime.nowMs() + localTurnMs);
+        this.#holdDeadlines.set(waiter.claim, this.#runtime.nowMs() + localHoldMsMax);
         resolve(waiter.claim);
       };
       const waiter: Waiter = { claim: new Claim(footprint, begin), deadlineMs, reject, detach: null };
@@ -64,11 +64,11 @@ export class LocalQueue {
   }
 
   extend(turn: Claim, untilMs: number): void {
-    if (this.#turns.has(turn)) this.#turns.set(turn, untilMs);
+    if (this.#holdDeadlines.has(turn)) this.#holdDeadlines.set(turn, untilMs);
   }
 
   leave(turn: Claim): void {
-    this.#turns.delete(turn);
+    this.#holdDeadlines.delete(turn);
     this.#queue.release(turn);
   }
 
@@ -85,7 +85,7 @@ export class LocalQueue {
   #checkTimes(): void {
     const nowMs = this.#runtime.nowMs();
     for (const waiter of this.#waiters) if (waiter.deadlineMs <= nowMs) this.#fail(waiter, contentionError());
-    for (const [turn, lapsesMs] of this.#turns) if (lapsesMs <= nowMs) this.leave(turn);
+    for (const [turn, lapsesMs] of this.#holdDeadlines) if (lapsesMs <= nowMs) this.leave(turn);
   }
 
   #fail(waiter: Waiter, error: SkerryError): void {

@@ -3,17 +3,17 @@ import type { EncodedRange, Settlement, TransactionId } from '../../gen/skerry/v
 import {
   forgetDelayMs,
   largePreparesMax,
-  settledKeysMax,
-  settleTimeoutMs,
-  settleWaitMs,
+  resolveBatchKeysMax,
+  resolveTimeoutMs,
+  resolveWaitMs,
   validatedRangesMax,
 } from '../limits.js';
-import { releaseRange, settle, type TransactionPort } from './steps.js';
+import { releaseRange, sendResolveLocks, type TransactionPort } from './steps.js';
 import { forEachBounded } from '../bounded.js';
 
-interface Wanted {
+interface PendingResolution {
   readonly settlements: readonly Settlement[];
-  readonly done: (settled: boolean) => void;
+  readonly done: (isResolved: boolean) => void;
 }
 
 /**
@@ -22,7 +22,7 @@ interface Wanted {
  */
 export class LockReleaser {
   readonly #port: TransactionPort;
-  #wanted: Wanted[] = [];
+  #pending: PendingResolution[] = [];
   /** The records of resolved transactions. Deleting them is not urgent, so it is batched. */
   #forgotten: Settlement[] = [];
   /** Transactions in progress and their pending cleanup. */
@@ -33,62 +33,62 @@ export class LockReleaser {
   }
 
   /** Resolves the locks on these keys, a few groups at a time. Returns false if that failed. */
-  settle(id: TransactionId, groups: readonly (readonly Buffer[])[], revision: number): Promise<boolean> {
-    const settleGroup = (keys: readonly Buffer[]): Promise<boolean> =>
+  resolveLocks(id: TransactionId, groups: readonly (readonly Buffer[])[], revision: number): Promise<boolean> {
+    const resolveGroup = (keys: readonly Buffer[]): Promise<boolean> =>
       new Promise((done) => {
-        if (this.#wanted.length === 0) this.#port.runtime.nextTurn(() => this.#settleWanted());
-        this.#wanted.push({ settlements: keys.map((key) => ({ id, key, revision })), done });
+        if (this.#pending.length === 0) this.#port.runtime.nextTurn(() => this.#flushPending());
+        this.#pending.push({ settlements: keys.map((key) => ({ id, key, revision })), done });
       });
     const [first, second] = groups;
     if (first === undefined) return Promise.resolve(true);
-    return this.track(second === undefined ? settleGroup(first) : allSucceed(groups, largePreparesMax, settleGroup));
+    return this.track(second === undefined ? resolveGroup(first) : allSucceed(groups, largePreparesMax, resolveGroup));
   }
 
   /** Releases range locks. See ReleaseStep in kv.proto for `revision` and `clock`. */
   releaseRanges(id: TransactionId, ranges: readonly EncodedRange[], revision: number, clock: number): Promise<boolean> {
     if (ranges.length === 0) return Promise.resolve(true);
     const release = (range: EncodedRange): Promise<boolean> =>
-      releaseRange(this.#port, { id, range, revision, clock }, this.#port.runtime.nowMs() + settleTimeoutMs).then(
+      releaseRange(this.#port, { id, range, revision, clock }, this.#port.runtime.nowMs() + resolveTimeoutMs).then(
         () => true,
         () => false,
       );
     return this.track(allSucceed(ranges, validatedRangesMax, release));
   }
 
-  #settleWanted(): void {
-    const wanted = this.#wanted;
-    this.#wanted = [];
-    for (let from = 0; from < wanted.length;) {
+  #flushPending(): void {
+    const pending = this.#pending;
+    this.#pending = [];
+    for (let from = 0; from < pending.length;) {
       let keys = 0;
       let to = from;
-      for (; to < wanted.length; to++) {
-        keys += wanted[to]?.settlements.length ?? 0;
-        if (to > from && keys > settledKeysMax) break;
+      for (; to < pending.length; to++) {
+        keys += pending[to]?.settlements.length ?? 0;
+        if (to > from && keys > resolveBatchKeysMax) break;
       }
-      const together = wanted.slice(from, to);
-      const tell = (settled: boolean): void => together.forEach(({ done }) => done(settled));
-      this.#settleNow(together.flatMap(({ settlements }) => settlements)).then(
-        () => tell(true),
-        () => tell(false),
+      const batch = pending.slice(from, to);
+      const notify = (isResolved: boolean): void => batch.forEach(({ done }) => done(isResolved));
+      this.#resolveNow(batch.flatMap(({ settlements }) => settlements)).then(
+        () => notify(true),
+        () => notify(false),
       );
       from = to;
     }
   }
 
-  #settleNow(settlements: readonly Settlement[]): Promise<void> {
-    return settle(this.#port, settlements, this.#port.runtime.nowMs() + settleTimeoutMs);
+  #resolveNow(settlements: readonly Settlement[]): Promise<void> {
+    return sendResolveLocks(this.#port, settlements, this.#port.runtime.nowMs() + resolveTimeoutMs);
   }
 
-  /** Waits until this client's transactions have left no locks or records, for at most settleWaitMs. */
-  async settled(): Promise<void> {
+  /** Waits until this client's transactions have left no locks or records, for at most resolveWaitMs. */
+  async waitUntilResolved(): Promise<void> {
     const finish = async (): Promise<void> => {
       // A transaction that finishes can add cleanup work.
       while (this.#unfinished.size > 0) await Promise.allSettled(this.#unfinished);
     };
-    await within(this.#port.runtime, settleWaitMs, finish());
+    await within(this.#port.runtime, resolveWaitMs, finish());
   }
 
-  /** Makes settled() wait for `work`. */
+  /** Makes isResolved() wait for `work`. */
   async track<T>(work: Promise<T>): Promise<T> {
     this.#unfinished.add(work);
     try {
@@ -109,13 +109,13 @@ export class LockReleaser {
     keys: readonly (readonly Buffer[])[],
     revision: number,
   ): Promise<void> {
-    if (!(await this.settle(id, keys, revision))) return;
+    if (!(await this.resolveLocks(id, keys, revision))) return;
     this.#forgotten.push({ id, key: primaryKey, revision: 0 });
     if (this.#forgotten.length > 1) return;
     await sleep(this.#port.runtime, forgetDelayMs);
     while (this.#forgotten.length > 0) {
-      const records = this.#forgotten.splice(0, settledKeysMax);
-      await this.#settleNow(records).catch(() => undefined);
+      const records = this.#forgotten.splice(0, resolveBatchKeysMax);
+      await this.#resolveNow(records).catch(() => undefined);
     }
   }
 }

@@ -7,7 +7,7 @@ import type { CountOptions, KeyLike, ScanOptions, UserKeyRange } from '../argume
 import * as check from '../arguments.js';
 import { invalidArgument, type SkerryError } from '../errors.js';
 import { scanPageRowsDefault } from '../limits.js';
-import { type ClientMutation, wireMutation } from '../mutations.js';
+import { type ClientMutation, toWireMutation } from '../mutations.js';
 import type { BatchContext } from '../router/batch.js';
 import { encodedRange, rangeAfterKey } from '../router/range_scan.js';
 import type { PrefixedSpan } from './commit_plan.js';
@@ -80,7 +80,7 @@ export class TransactionAttempt {
   /** Fetches keys in one round trip. They join the read set only when the transaction reads them. */
   async prefetch(keys: readonly KeyLike[]): Promise<void> {
     this.#checkOpen();
-    await this.reads.prefetch(keys.map((key) => check.keyOf(key)));
+    await this.reads.prefetch(keys.map((key) => check.validateKey(key)));
   }
 
   async getEntry(key: KeyLike, options?: TransactionReadOptions): Promise<DecodedRow | null> {
@@ -93,8 +93,8 @@ export class TransactionAttempt {
   ): Promise<(DecodedRow | null)[]> {
     this.#checkOpen();
     const wanted = keys.map((one) => {
-      const key = check.keyOf(one);
-      const name = this.reads.nameOf(key);
+      const key = check.validateKey(one);
+      const name = this.reads.toMapKey(key);
       return { key, name, buffered: this.#writes.keys.get(name) };
     });
     const stored = wanted.filter(({ buffered }) => needsStoredRow(buffered));
@@ -117,7 +117,7 @@ export class TransactionAttempt {
     const { reverse = false, keysOnly = false, validate = true } = options;
     let left = options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit');
     const pageSize = check.validatePositiveInteger(options.pageSize ?? scanPageRowsDefault, 'pageSize', scanRowsMax);
-    const span = this.#spanOf(options);
+    const span = this.#toSpan(options);
     if (span === null) return;
     const buffered = reverse ? this.#bufferedIn(span) : this.#bufferedIn(span).reverse();
     const pages = { reverse, keysOnly, pageSize: Math.min(pageSize, left + buffered.length) };
@@ -148,7 +148,7 @@ export class TransactionAttempt {
         // A view would keep the whole page in memory.
         const found = { key: Buffer.from(view.key), row: Buffer.from(view.row) };
         if (validate) range.add(found);
-        const name = buffered.length === 0 ? '' : this.reads.nameOf(found.key);
+        const name = buffered.length === 0 ? '' : this.reads.toMapKey(found.key);
         let own = buffered.at(-1);
         for (; own !== undefined && own.name !== name && own.name < name !== options.reverse; own = buffered.at(-1)) {
           yield [own.key, null, buffered.pop()];
@@ -170,8 +170,8 @@ export class TransactionAttempt {
   /** Counts like SkerryClient.count(). */
   async count(options: UserKeyRange & Pick<CountOptions, 'below'> = {}): Promise<number> {
     this.#checkOpen();
-    const below = check.keyBytesOf(options.below ?? '', 'below');
-    const span = this.#spanOf(options);
+    const below = check.toKeyBytes(options.below ?? '', 'below');
+    const span = this.#toSpan(options);
     if (span === null) return 0;
     const buffered = this.#bufferedIn(span).filter(({ key }) => below.length === 0 || key.compare(below) < 0);
     const [range] = await Promise.all([
@@ -189,12 +189,12 @@ export class TransactionAttempt {
   /** Buffers a mutation. Do not modify its buffers until the transaction has ended. */
   add(mutation: ClientMutation): void {
     this.#checkOpen();
-    const wire = wireMutation(mutation);
+    const wire = toWireMutation(mutation);
     if (wire.kind === 'swap' || wire.kind === 'deleteRange') {
       const message = 'a transaction does not support compareAndSwap: read the key, and then set it';
       throw invalidArgument('mutations', 'UNKNOWN_VALUE', message);
     }
-    this.#writes.add(this.reads.nameOf(wire.key), wire);
+    this.#writes.add(this.reads.toMapKey(wire.key), wire);
   }
 
   /**
@@ -202,7 +202,7 @@ export class TransactionAttempt {
    */
   require(key: KeyLike, revision: number, error: () => SkerryError): void {
     this.#checkOpen();
-    this.requirements.push({ key: check.keyOf(key), revision: check.validateRevision(revision), error });
+    this.requirements.push({ key: check.validateKey(key), revision: check.validateRevision(revision), error });
   }
 
   /** Returns a point to which rollBackTo() can undo the writes. Reads stay in the read set. */
@@ -256,13 +256,13 @@ export class TransactionAttempt {
     return { reads: new Set(this.reads.keys.keys()), ranges, writes: new Set(this.#writes.keys.keys()) };
   }
 
-  #spanOf(options: TransactionScanOptions): PrefixedSpan | null {
+  #toSpan(options: TransactionScanOptions): PrefixedSpan | null {
     const { core } = this.#context;
     const { partitioning } = core.keyspace;
     const bounds = { ...check.parseBounds(options), fullScan: options.fullScan ?? true };
     let span = encodedRange(partitioning, bounds);
     if (span !== null && options.after !== undefined) {
-      span = rangeAfterKey(span, core.encodedKey(check.keyBytesOf(options.after, 'after')), options.reverse ?? false);
+      span = rangeAfterKey(span, core.encodedKey(check.toKeyBytes(options.after, 'after')), options.reverse ?? false);
     }
     return span === null ? null : prefixedSpan(partitioning, span, bounds.prefix);
   }

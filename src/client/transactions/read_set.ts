@@ -4,7 +4,7 @@ import type { Check } from '../../wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../wire/row_codec.js';
 import { invalidArgument, type SkerryError } from '../errors.js';
 import { transactionKeysMax, transactionRangesMax, transactionReadBytesMax } from '../limits.js';
-import { type BatchContext, batchGet, itemOf } from '../router/batch.js';
+import { type BatchContext, batchGet, toBatchItem } from '../router/batch.js';
 import { getOperation } from '../router/repeatable_operations.js';
 import type { PrefixedSpan } from './commit_plan.js';
 import type { RangeRead } from './range_reads.js';
@@ -32,24 +32,24 @@ export class ReadSet {
     this.#context = context;
   }
 
-  nameOf(key: Buffer): string {
+  toMapKey(key: Buffer): string {
     return this.#context.core.encodedKey(key).toString('latin1');
   }
 
   /** Supplies a row that the client already knows. It may be out of date, so it is always validated. */
   assume(key: Buffer, row: DecodedRow | null): void {
-    this.#fetched.set(this.nameOf(key), { key, row });
+    this.#fetched.set(this.toMapKey(key), { key, row });
     this.responses = Infinity;
     this.hasAssumedRows = true;
   }
 
   async prefetch(keys: readonly Buffer[]): Promise<void> {
-    const missing = keys.filter((key) => !this.#fetched.has(this.nameOf(key)));
+    const missing = keys.filter((key) => !this.#fetched.has(this.toMapKey(key)));
     if (missing.length === 0) return;
     if (this.#fetched.size + missing.length > transactionKeysMax) throw tooManyReads(`${transactionKeysMax} keys`);
     const rows = await this.fetch(missing);
     for (const [at, key] of missing.entries()) {
-      const name = this.nameOf(key);
+      const name = this.toMapKey(key);
       // If two reads of a key overlap, the first result stands, so that reads are repeatable.
       if (this.#fetched.has(name)) continue;
       const row = rows[at] ?? null;
@@ -117,7 +117,7 @@ export class ReadSet {
   }
 
   #commonShard(keys: readonly Buffer[]): CachedShard | null {
-    const [first = null, ...others] = keys.map((key) => this.#context.core.shardOf(key));
+    const [first = null, ...others] = keys.map((key) => this.#context.core.findShard(key));
     return others.every((shard) => shard === first) ? first : null;
   }
 }
@@ -134,7 +134,7 @@ async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promis
       );
     });
   }
-  const distinct = new Map(keys.map((key) => [key.toString('latin1'), itemOf(core, key, key)]));
+  const distinct = new Map(keys.map((key) => [key.toString('latin1'), toBatchItem(core, key, key)]));
   const found = new Map<string, DecodedRow>();
   for (const { key, row } of await batchGet(context, [...distinct.values()])) {
     found.set(key.toString('latin1'), decodeRow(Buffer.from(row)));

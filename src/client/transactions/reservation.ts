@@ -37,7 +37,7 @@ export class Reservation {
   readonly #port: TransactionPort;
   readonly #id: TransactionId;
   /** The routing keys of the shards that were asked. */
-  readonly #asked: Buffer[] = [];
+  readonly #contactedKeys: Buffer[] = [];
   /** True if the footprint is a single key. */
   readonly isForOneKey: boolean;
   #row: { readonly encodedKey: Buffer; readonly row: DecodedRow } | undefined;
@@ -86,13 +86,13 @@ export class Reservation {
 
   /** Ends a reservation that its leaders no longer have. */
   forget(): void {
-    this.#asked.length = 0;
+    this.#contactedKeys.length = 0;
     this.release();
   }
 
   release(): void {
     this.#timer?.cancel();
-    for (const routingKey of this.#asked.splice(0)) this.#notify(routingKey, 'release');
+    for (const routingKey of this.#contactedKeys.splice(0)) this.#notify(routingKey, 'release');
   }
 
   async #reserve({ routingKey, footprint }: ShardFootprint, options: ReservationOptions): Promise<void> {
@@ -109,7 +109,7 @@ export class Reservation {
         prefix: toBytes(prefix),
       })),
     });
-    this.#asked.push(routingKey);
+    this.#contactedKeys.push(routingKey);
     const { current } = await sendStep(this.#port, routingKey, { $case: 'reserve', value }, deadlineMs, signal);
     if (current !== null) this.#row = { encodedKey: routingKey, row: decodeRow(Buffer.from(current)) };
     this.#granted++;
@@ -117,7 +117,7 @@ export class Reservation {
     const { runtime } = this.#port;
     this.#timer ??= runtime.every(reservationRenewalMs, () => {
       if (runtime.nowMs() >= deadlineMs) this.release();
-      for (const key of this.#asked.slice(0, this.#granted)) this.#notify(key, 'renew');
+      for (const key of this.#contactedKeys.slice(0, this.#granted)) this.#notify(key, 'renew');
     });
   }
 
@@ -134,7 +134,7 @@ function splitByShard(port: TransactionPort, { reads, ranges, writes }: Footprin
   const parts = new Map<string, ShardFootprint>();
   const partAt = (name: string): ShardFootprint['footprint'] => {
     const routingKey = toBytes(name);
-    const shardStart = port.shardStartOf(routingKey).toString('latin1');
+    const shardStart = port.findShardStart(routingKey).toString('latin1');
     const part = parts.get(shardStart) ?? {
       routingKey,
       footprint: { reads: new Set(), ranges: [], writes: new Set() },

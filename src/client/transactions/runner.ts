@@ -4,7 +4,7 @@ import { coarsenFootprint, coversReads, type Footprint, footprintSize, mergeFoot
 import { reservedKeysMax } from '../../base/limits.js';
 import { sleep } from '../../base/runtime.js';
 import type { Claim } from '../../base/wait_queue.js';
-import type { Finding } from '../../wire/kv_codec.js';
+import type { MutationResult } from '../../wire/kv_codec.js';
 import type { DecodedRow } from '../../wire/row_codec.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../errors.js';
@@ -23,7 +23,7 @@ export interface Committed<T> {
   /** The revision of the writes, or 0 if there were none. */
   readonly revision: number;
   /** With `report`, the result for each written key, in the order of their first mutations. */
-  readonly findings: readonly Finding[];
+  readonly findings: readonly MutationResult[];
 }
 
 export interface TransactionRequest<T> extends Pick<CommitRequest, 'report' | 'after' | 'allowUnlockedRanges'> {
@@ -39,7 +39,7 @@ export interface TransactionRequest<T> extends Pick<CommitRequest, 'report' | 'a
 interface Progress {
   /** What the earlier attempts read and wrote, or null if nothing is known yet. */
   footprint: Footprint | null;
-  turn: Claim | null;
+  claim: Claim | null;
   reservation: Reservation | null;
   /** The number of attempts that failed although they had a local turn from their start. */
   remoteConflicts: number;
@@ -71,18 +71,18 @@ export class TransactionRunner {
     const { runtime } = this.core;
     const names = new Set(request.keys.map((key) => this.core.encodedKey(key).toString('latin1')));
     const footprint = names.size === 0 ? null : { reads: names, ranges: [], writes: names };
-    const progress: Progress = { footprint, turn: null, reservation: null, remoteConflicts: 0 };
+    const progress: Progress = { footprint, claim: null, reservation: null, remoteConflicts: 0 };
     try {
       for (;;) {
         await this.#waitForKeys(progress, request.context);
-        const hadTurn = progress.turn !== null;
+        const hadClaim = progress.claim !== null;
         const { core } = request.context;
         const context = { ...request.context, core: progress.reservation === null ? core : bypassQueues(core) };
         const transaction = new TransactionAttempt(withRequestTimeout(context, request.requestTimeoutMs));
         const committed = await this.#attempt(transaction, progress, { ...request, context });
         if (committed !== null) return committed;
         if (runtime.nowMs() >= context.deadlineMs) throw contentionError();
-        this.#learnFromConflict(transaction, progress, hadTurn);
+        this.#learnFromConflict(transaction, progress, hadClaim);
         const pauses = progress.remoteConflicts - limits.conflictsWithoutBackoffMax;
         if (pauses > 0) await sleep(runtime, backoffMs(pauses - 1, limits.lockDelays, runtime.random()));
       }
@@ -99,12 +99,12 @@ export class TransactionRunner {
     const { footprint } = progress;
     if (footprint === null) return;
     const { deadlineMs, signal } = context;
-    progress.turn ??= await this.#local.enter(coarsenFootprint(footprint, reservedKeysMax), context);
+    progress.claim ??= await this.#local.enter(coarsenFootprint(footprint, reservedKeysMax), context);
     if (progress.reservation !== null || (progress.remoteConflicts === 0 && !this.#isContended(footprint))) return;
     // Before its first conflict a transaction keeps others waiting only briefly, because its callback may be
     // waiting for one of them.
     const isRenewed = progress.remoteConflicts > 0;
-    if (isRenewed) this.#local.extend(progress.turn, deadlineMs);
+    if (isRenewed) this.#local.extend(progress.claim, deadlineMs);
     // Written keys count as read, because the write locks of others would keep the commit out.
     const exclusive = { ...footprint, reads: new Set([...footprint.reads, ...footprint.writes]) };
     progress.reservation = await Reservation.acquire(this.core, exclusive, {
@@ -144,7 +144,7 @@ export class TransactionRunner {
     } catch (error) {
       transaction.end();
       // The exception may be the result of reads that were never true together.
-      if (endsTheCall(error) || (await validate())) throw error;
+      if (isFatal(error) || (await validate())) throw error;
       return null;
     }
     if (mutations.length + requirements.length === 0) {
@@ -194,14 +194,14 @@ export class TransactionRunner {
     const footprint = transaction.footprint(false);
     const isBlind = footprint.reads.size + footprint.ranges.length === 0;
     if (isBlind || footprintSize(footprint) > reservedKeysMax) return true;
-    progress.turn = this.#isContended(footprint) ? null : this.#local.tryEnter(footprint);
-    return progress.turn !== null;
+    progress.claim = this.#isContended(footprint) ? null : this.#local.tryEnter(footprint);
+    return progress.claim !== null;
   }
 
-  #learnFromConflict(transaction: TransactionAttempt, progress: Progress, hadTurn: boolean): void {
+  #learnFromConflict(transaction: TransactionAttempt, progress: Progress, hadClaim: boolean): void {
     // If the end of a scan keeps moving, the rest of its range is reserved too.
     const used = transaction.footprint(progress.remoteConflicts >= limits.conflictsWithoutBackoffMax);
-    if (hadTurn) {
+    if (hadClaim) {
       progress.remoteConflicts++;
       this.#markContended(used);
     }
@@ -220,14 +220,14 @@ export class TransactionRunner {
   }
 
   #release(progress: Progress): void {
-    const { reservation, turn } = progress;
+    const { reservation, claim } = progress;
     progress.reservation = null;
-    progress.turn = null;
+    progress.claim = null;
     reservation?.release();
-    if (turn === null) return;
-    this.#local.leave(turn);
+    if (claim === null) return;
+    this.#local.leave(claim);
     if (this.#handedOver.size === 0) return;
-    for (const name of turn.footprint.reads) if (this.#local.readers(name) === 0) this.#handedOver.delete(name);
+    for (const name of claim.footprint.reads) if (this.#local.readers(name) === 0) this.#handedOver.delete(name);
   }
 
   /** Keeps the written rows that a waiting transaction will read. Returns whether there are any. */
@@ -237,7 +237,7 @@ export class TransactionRunner {
     for (const mutation of mutations) {
       if (mutation.kind !== 'set') continue;
       const { key, value, tag = 0, expireInMs, expiresAtMs = 0, keepExpiry } = mutation;
-      const name = reads.nameOf(key);
+      const name = reads.toMapKey(key);
       // Only the store knows the resulting expiry.
       if (expireInMs || expiresAtMs > 0 || keepExpiry || !reads.keys.has(name) || this.#local.readers(name) < 2)
         continue;
@@ -287,6 +287,6 @@ function isSameKey(one?: { readonly key: Buffer }, other?: { readonly key: Buffe
 }
 
 /** Whether an error of the client makes validation pointless, because it would fail in the same way. */
-function endsTheCall(error: unknown): boolean {
+function isFatal(error: unknown): boolean {
   return error instanceof SkerryError && ['DEADLINE_EXCEEDED', 'ABORTED', 'CLIENT_CLOSED'].includes(error.code);
 }

@@ -24,16 +24,16 @@ export interface TransactionPort {
   readonly sessionId: number;
   encodedKey(userKey: Buffer): Buffer;
   /** Returns the encoded start key of the cached shard of an encoded key, or that key if none is cached. */
-  shardStartOf(key: Buffer): Buffer;
+  findShardStart(key: Buffer): Buffer;
   /** Returns the encoded start keys of the cached shards that begin inside a span. */
   shardStarts(span: KeySpan): Buffer[];
   newTransactionId(): TransactionId;
   /** Submits an operation that bypasses the admission queue and the per-key queues. */
   submitStep(step: Operation, signal?: AbortSignal): void;
   /** Retries the write after its transaction was rolled back. */
-  goOn(write: WriteOperation): void;
+  retryWrite(write: WriteOperation): void;
   /** Finishes the write. `error` goes to the caller, unless it already has a result. */
-  concluded(write: WriteOperation, error?: SkerryError): void;
+  finishWrite(write: WriteOperation, error?: SkerryError): void;
 }
 
 export type ProtocolStep = NonNullable<TransactionStep['step']>;
@@ -45,7 +45,7 @@ export function encodeStep(step: ProtocolStep): Buffer {
 /** A prepare or commit step. Like every write, it is deduplicated by the session. */
 export class LockingStep extends WriteOperation {
   /** The parent write already heads the per-key queues. */
-  override readonly takesTurns = false;
+  override readonly usesKeyQueues = false;
   override failsOnLockConflict = true;
 }
 
@@ -61,19 +61,23 @@ function repeatable(
 ): RepeatableOperation {
   const command = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations: [] };
   const body = encodeWriteCommand({ ...command, transaction: encodeStep(step) });
-  return new RepeatableOperation(init, OpKind.write, body, ResultKind.write, (answer) =>
-    resolve(decodeWriteResult(answer)),
+  return new RepeatableOperation(init, OpKind.write, body, ResultKind.write, (response) =>
+    resolve(decodeWriteResult(response)),
   );
 }
 
 /** Resolves the locks on some keys, which may be in any number of shards. */
-export function settle(port: TransactionPort, settlements: readonly Settlement[], deadlineMs: number): Promise<void> {
+export function sendResolveLocks(
+  port: TransactionPort,
+  settlements: readonly Settlement[],
+  deadlineMs: number,
+): Promise<void> {
   return new Promise((resolve, reject) => {
-    port.submitStep(settleStep(port, settlements, deadlineMs, resolve, reject));
+    port.submitStep(createResolveStep(port, settlements, deadlineMs, resolve, reject));
   });
 }
 
-function settleStep(
+function createResolveStep(
   port: TransactionPort,
   settlements: readonly Settlement[],
   deadlineMs: number,
@@ -91,7 +95,7 @@ function settleStep(
     };
     return groups.map((group) => {
       const part = group.flatMap((at) => settlements[at] ?? []);
-      return settleStep(port, part, deadlineMs, partDone, reject);
+      return createResolveStep(port, part, deadlineMs, partDone, reject);
     });
   };
   return step;

@@ -3,7 +3,7 @@ import { counterBytes, counterTag, type FoldMutation, foldCounter, type Mutation
 import type { DecodedRow } from '../../wire/row_codec.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 import { sortedInsertionsMax, transactionBytesMax, transactionKeysMax } from '../limits.js';
-import { bytesOfMutation } from '../mutations.js';
+import { mutationBytes } from '../mutations.js';
 
 export type BufferedMutation = Exclude<Mutation, { kind: 'swap' | 'deleteRange' }>;
 
@@ -35,7 +35,7 @@ export class WriteBuffer {
   add(name: string, mutation: BufferedMutation): void {
     const before = this.keys.get(name);
     const after = { name, key: mutation.key, mutations: append(before?.mutations ?? [], mutation) };
-    checkTransactionSize(this.keys.size + (before ? 0 : 1), this.#bytes - bytesOf(before) + bytesOf(after));
+    checkTransactionSize(this.keys.size + (before ? 0 : 1), this.#bytes - bufferedBytes(before) + bufferedBytes(after));
     this.#undo?.push({ name, before });
     this.#replace(name, after);
   }
@@ -74,7 +74,7 @@ export class WriteBuffer {
   }
 
   #replace(name: string, by: BufferedKey | undefined): void {
-    this.#bytes += bytesOf(by) - bytesOf(this.keys.get(name));
+    this.#bytes += bufferedBytes(by) - bufferedBytes(this.keys.get(name));
     if (this.#sorted !== null) this.#unsorted.add(name);
     if (by === undefined) this.keys.delete(name);
     else this.keys.set(name, by);
@@ -93,8 +93,8 @@ function lowerBound(sorted: readonly BufferedKey[], name: string): number {
   return firstIndex(sorted.length, (at) => (sorted[at]?.name ?? name) >= name);
 }
 
-function bytesOf(buffered: BufferedKey | undefined): number {
-  return buffered?.mutations.reduce((sum, mutation) => sum + bytesOfMutation(mutation), 0) ?? 0;
+function bufferedBytes(buffered: BufferedKey | undefined): number {
+  return buffered?.mutations.reduce((sum, mutation) => sum + mutationBytes(mutation), 0) ?? 0;
 }
 
 /** Combines mutations where that needs no read, so that repeated writes of a key stay blind and small. */

@@ -1,13 +1,13 @@
 import { inMicrotask } from '../../base/microtask.js';
 import type { KeySpan } from '../../base/encoded_key.js';
-import { parseBounds, checkRange, type KeyLike, keyOf, type UserKeyRange } from '../arguments.js';
+import { parseBounds, checkRange, type KeyLike, validateKey, type UserKeyRange } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import type { Signals } from '../abort_signals.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 import { watchKeysMax, watchReadsMax } from '../limits.js';
 import { encodedRange } from '../router/range_scan.js';
 import type { WatchFeed } from './watch_feed.js';
-import { type KeyChange, nameOf, type PartHost, WatchPart } from './watch_part.js';
+import { type KeyChange, toMapKey, type PartHost, WatchPart } from './watch_part.js';
 
 /** What to watch. */
 type WatchSubject =
@@ -22,7 +22,7 @@ type WatchSubject =
 type Next = IteratorResult<readonly KeyChange[], undefined>;
 
 const noPrefix: Buffer = Buffer.alloc(0);
-const over: Next = Object.freeze({ done: true, value: undefined });
+const doneResult: Next = Object.freeze({ done: true, value: undefined });
 
 /**
  * A watch on keys or a range, which may span any number of shards:
@@ -41,22 +41,22 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   detach: (() => void) | null = null;
   #listen: (() => void) | null = null;
   readonly #subject: WatchSubject;
-  readonly #over = new AbortController();
-  #begun = false;
+  readonly #abortController = new AbortController();
+  #hasStarted = false;
   readonly #parts = new Set<WatchPart>();
   #changes: KeyChange[] = [];
   /** Called when the consumer takes the changes. */
-  #putters: (() => void)[] = [];
+  #blockedProducers: (() => void)[] = [];
   #feeds: WatchFeed[] = [];
   /** The number of parts that have not yet delivered their initial state. */
-  #unready = 0;
+  #pendingParts = 0;
   /** The state of the empty list that marks the end of the initial state: delivered, due, or not yet due. */
   #end: 'given' | 'due' | 'later' = 'later';
-  #isOver = false;
+  #isClosed = false;
   #failure: SkerryError | null = null;
   /** The pending calls of next(). */
   readonly #calls: { readonly resolve: (result: Next) => void; readonly reject: (error: Error) => void }[] = [];
-  #servesSoon = false;
+  #isDeliveryScheduled = false;
   #reading = 0;
   readonly #readers: (() => void)[] = [];
 
@@ -68,7 +68,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   }
 
   get signal(): AbortSignal {
-    return this.#over.signal;
+    return this.#abortController.signal;
   }
 
   [Symbol.asyncIterator](): this {
@@ -88,7 +88,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   }
 
   next(): Promise<Next> {
-    if (!this.#begun) this.#begin();
+    if (!this.#hasStarted) this.#begin();
     return new Promise((resolve, reject) => {
       this.#calls.push({ resolve, reject });
       this.#serve();
@@ -102,20 +102,20 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   }
 
   put(changes: readonly KeyChange[]): Promise<void> {
-    if (changes.length === 0 || this.#isOver) return Promise.resolve();
+    if (changes.length === 0 || this.#isClosed) return Promise.resolve();
     this.#add(changes);
-    return new Promise((resolve) => this.#putters.push(resolve));
+    return new Promise((resolve) => this.#blockedProducers.push(resolve));
   }
 
   deliver(changes: readonly KeyChange[], feed: WatchFeed): void {
     if (changes.length === 0) feed.taken();
-    else if (!this.#isOver) {
+    else if (!this.#isClosed) {
       this.#feeds.push(feed);
       this.#add(changes);
     }
   }
 
-  async inTurn<Result>(read: () => Promise<Result>): Promise<Result> {
+  async withScanPermit<Result>(read: () => Promise<Result>): Promise<Result> {
     if (this.#reading >= watchReadsMax) await new Promise<void>((resolve) => this.#readers.push(resolve));
     else this.#reading++;
     try {
@@ -128,14 +128,14 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   }
 
   ready(): void {
-    this.#unready--;
-    if (this.#unready > 0 || this.#end !== 'later' || 'keys' in this.#subject) return;
+    this.#pendingParts--;
+    if (this.#pendingParts > 0 || this.#end !== 'later' || 'keys' in this.#subject) return;
     this.#end = 'due';
     this.#serve();
   }
 
   divide(part: WatchPart): void {
-    this.#unready++;
+    this.#pendingParts++;
     this.#parts.add(part);
     void part.run();
   }
@@ -151,7 +151,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   }
 
   fail(error: unknown): void {
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
     this.#failure =
       error instanceof SkerryError
         ? error
@@ -160,9 +160,9 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   }
 
   #begin(): void {
-    this.#begun = true;
-    if (!this.#isOver) this.#listen?.();
-    if (this.#isOver) return;
+    this.#hasStarted = true;
+    if (!this.#isClosed) this.#listen?.();
+    if (this.#isClosed) return;
     for (const part of this.#firstParts()) this.divide(part);
   }
 
@@ -173,7 +173,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
         const startKey = this.core.encodedKey(key);
         const span = { startKey, endKey: Buffer.concat([startKey, Buffer.alloc(1)]) };
         // Pretend that an entry was already reported, so that a missing key produces an event too.
-        return new WatchPart(this, span, key, new Map([[nameOf(key), subject.sinceRevision ?? 0]]));
+        return new WatchPart(this, span, key, new Map([[toMapKey(key), subject.sinceRevision ?? 0]]));
       });
     }
     const { startKey, endKey } = subject.span;
@@ -185,24 +185,24 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   }
 
   #stop(): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.detach?.();
     this.#changes = [];
-    this.#over.abort();
+    this.#abortController.abort();
     for (const part of this.#parts) part.stop();
     this.#parts.clear();
-    this.#taken();
+    this.#resumeProducers();
     this.#serve();
   }
 
   #add(changes: readonly KeyChange[]): void {
     for (const change of changes) this.#changes.push(change);
-    if (this.#calls.length === 0 || this.#servesSoon) return;
-    this.#servesSoon = true;
+    if (this.#calls.length === 0 || this.#isDeliveryScheduled) return;
+    this.#isDeliveryScheduled = true;
     // Deferred, so that the changes from one frame are delivered together.
     inMicrotask(() => {
-      this.#servesSoon = false;
+      this.#isDeliveryScheduled = false;
       this.#serve();
     });
   }
@@ -211,7 +211,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   #serve(): void {
     for (let call = this.#calls[0]; call !== undefined; call = this.#calls[0]) {
       const failure = this.#failure;
-      const result = this.#isOver ? over : this.#take();
+      const result = this.#isClosed ? doneResult : this.#take();
       if (result === null) return;
       this.#failure = null;
       this.#calls.shift();
@@ -227,17 +227,17 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
       this.#end = 'given';
     }
     this.#changes = [];
-    this.#taken();
+    this.#resumeProducers();
     return { done: false, value };
   }
 
-  #taken(): void {
-    const putters = this.#putters;
+  #resumeProducers(): void {
+    const blockedProducers = this.#blockedProducers;
     const feeds = this.#feeds;
-    this.#putters = [];
+    this.#blockedProducers = [];
     this.#feeds = [];
     for (const feed of feeds) feed.taken();
-    for (const resolve of putters) resolve();
+    for (const resolve of blockedProducers) resolve();
   }
 }
 
@@ -248,7 +248,7 @@ export function parseSubject(
   partitioning: number,
 ): WatchSubject {
   if (typeof what === 'string' || what instanceof Uint8Array) {
-    return { keys: [keyOf(what)], sinceRevision: sinceRevision ?? null };
+    return { keys: [validateKey(what)], sinceRevision: sinceRevision ?? null };
   }
   if (sinceRevision !== undefined) {
     const message = 'revisions of different keys cannot be compared: watch each key separately, or omit sinceRevision';
@@ -258,7 +258,7 @@ export function parseSubject(
     if (what.length > watchKeysMax) {
       throw invalidArgument('keys', 'BATCH_TOO_LARGE', `${what.length} keys; at most ${watchKeysMax} are allowed`);
     }
-    const distinct = new Map(what.map((one) => keyOf(one)).map((key) => [nameOf(key), key]));
+    const distinct = new Map(what.map((one) => validateKey(one)).map((key) => [toMapKey(key), key]));
     return { keys: [...distinct.values()], sinceRevision: null };
   }
   checkRange(what);

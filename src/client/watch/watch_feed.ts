@@ -18,7 +18,7 @@ export class WatchFeed {
   readonly #results: WatchResult[] = [];
   #taken = 0;
   /** True once the store will send no more results. */
-  isOver = false;
+  isClosed = false;
   #follower: { readonly deliver: (result: WatchResult) => void; readonly end: (since: number | null) => void } | null =
     null;
 
@@ -30,19 +30,19 @@ export class WatchFeed {
   /** @throws WireError */
   onEvents(body: Buffer): void {
     const { changes, sinceRevision } = decodeWatchResult(body);
-    this.#results.push({ changes: changes.map(copyOf), sinceRevision });
+    this.#results.push({ changes: changes.map(copyRow), sinceRevision });
     this.#deliver();
   }
 
   /** Ends the feed because the store ended the watch or the connection was lost. */
   end(): void {
-    this.isOver = true;
+    this.isClosed = true;
     this.#deliver();
   }
 
   /** Cancels the watch from the client's side. */
   close(): void {
-    if (!this.isOver) this.#connection.close();
+    if (!this.isClosed) this.#connection.close();
     this.end();
   }
 
@@ -54,7 +54,7 @@ export class WatchFeed {
   /** Records that the consumer has taken a result. Credit is returned to the store in batches. */
   taken(): void {
     this.#taken++;
-    if (this.isOver || this.#taken * 2 < watchWindow) return;
+    if (this.isClosed || this.#taken * 2 < watchWindow) return;
     this.#connection.allow(this.#taken);
     this.#taken = 0;
   }
@@ -74,7 +74,7 @@ export class WatchFeed {
     while (this.#follower !== null) {
       const { deliver, end } = this.#follower;
       const result = this.shift();
-      if (result === null && !this.isOver) return;
+      if (result === null && !this.isClosed) return;
       if (result !== null) deliver(result);
       if (result !== null && result.sinceRevision === 0) continue;
       this.#follower = null;
@@ -84,6 +84,6 @@ export class WatchFeed {
 }
 
 /** Copies a row, because a view would keep its whole frame in memory. */
-export function copyOf({ key, row }: KeyRow): KeyRow {
+export function copyRow({ key, row }: KeyRow): KeyRow {
   return { key: Buffer.from(key), row: Buffer.from(row) };
 }

@@ -2,16 +2,16 @@ import { sleep } from '../../base/runtime.js';
 import { backoffMs } from '../../base/backoff.js';
 import { inRange, type KeySpan } from '../../base/encoded_key.js';
 import type { KeyRow } from '../../wire/kv_codec.js';
-import { type Cause, readTombstoneCause, decodeRow, type DecodedRow, revisionOf } from '../../wire/row_codec.js';
+import { type Cause, readTombstoneCause, decodeRow, type DecodedRow, readRevision } from '../../wire/row_codec.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../errors.js';
 import { retryDelays, watchPageRows } from '../limits.js';
-import { batchGet, itemOf } from '../router/batch.js';
+import { batchGet, toBatchItem } from '../router/batch.js';
 import { consistencyLinearizable } from '../router/consistency.js';
 import type { OperationInit } from '../router/operation.js';
 import { getOperation } from '../router/repeatable_operations.js';
 import { fetchPage, rangeAfter } from '../router/range_scan.js';
-import { copyOf, type WatchFeed } from './watch_feed.js';
+import { copyRow, type WatchFeed } from './watch_feed.js';
 import { type OpenedWatch, WatchOperation } from './watch_operation.js';
 
 /** One change of a key. */
@@ -34,7 +34,7 @@ export interface PartHost {
   /** Like put(), but notifies the feed when the consumer has taken the changes. */
   deliver(changes: readonly KeyChange[], feed: WatchFeed): void;
   /** Runs `read` within the limit on concurrent scans. */
-  inTurn<Result>(read: () => Promise<Result>): Promise<Result>;
+  withScanPermit<Result>(read: () => Promise<Result>): Promise<Result>;
   /** Reports that a part has delivered its initial state. */
   ready(): void;
   /** Adds and starts a part, for the remainder of a range that belongs to another shard. */
@@ -87,18 +87,18 @@ export class WatchPart {
   async run(): Promise<void> {
     const { core, waitTimeoutMs } = this.#host;
     let failures = 0;
-    while (!this.#isOver()) {
+    while (!this.#isClosed()) {
       try {
         const opened = await this.#open();
         failures = 0;
         this.#feed = opened.feed;
         try {
-          if (this.#fitInto(opened.shard.endKey)) await this.#follow(opened);
+          if (this.#alignToShard(opened.shard.endKey)) await this.#follow(opened);
         } finally {
           opened.feed.close();
         }
       } catch (error) {
-        if (this.#isOver()) return;
+        if (this.#isClosed()) return;
         const mayRetry = error instanceof SkerryError && error.retryable;
         if (!mayRetry || core.runtime.nowMs() - this.#reachedMs >= waitTimeoutMs) {
           this.#host.fail(error);
@@ -114,7 +114,7 @@ export class WatchPart {
     this.#feed?.close();
   }
 
-  #isOver(): boolean {
+  #isClosed(): boolean {
     return this.#isStopped || this.#host.signal.aborted;
   }
 
@@ -141,9 +141,9 @@ export class WatchPart {
    * Fits the part to a shard that ends at `end`. Returns false if the opened watch no longer matches the
    * part.
    */
-  #fitInto(end: Buffer): boolean {
-    if (this.#isStopped || this.#takeOver(end)) return false;
-    this.#cutAt(end);
+  #alignToShard(end: Buffer): boolean {
+    if (this.#isStopped || this.#absorbParts(end)) return false;
+    this.#splitAt(end);
     return true;
   }
 
@@ -151,7 +151,7 @@ export class WatchPart {
    * Absorbs the following parts that end within the shard. It inherits their reported revisions and rescans
    * all rows, as each of them would after a lost connection.
    */
-  #takeOver(end: Buffer): boolean {
+  #absorbParts(end: Buffer): boolean {
     const { endKey } = this.#span;
     if (this.#key !== null || endKey.length === 0) return false;
     // The next part is in another shard, so there is no need to search for it.
@@ -164,12 +164,12 @@ export class WatchPart {
     for (const [name, revision] of next.#known) this.#known.set(name, revision);
     this.#unready += next.#unready;
     this.#span = { startKey: this.#span.startKey, endKey: nextEnd };
-    this.#takeOver(end);
+    this.#absorbParts(end);
     return true;
   }
 
   /** Moves the keys from `end` onwards, which are in another shard, into a new part. */
-  #cutAt(end: Buffer): void {
+  #splitAt(end: Buffer): void {
     const { startKey, endKey } = this.#span;
     if (end.length === 0 || (endKey.length > 0 && end.compare(endKey) >= 0)) return;
     const behind = { startKey: end, endKey };
@@ -188,8 +188,8 @@ export class WatchPart {
     for (;;) {
       while (since !== null) {
         const readTo: number = since;
-        since = await this.#host.inTurn(() => this.#read(feed, readTo));
-        if (feed.isOver) return;
+        since = await this.#host.withScanPermit(() => this.#read(feed, readTo));
+        if (feed.isClosed) return;
         for (; this.#unready > 0; this.#unready--) this.#host.ready();
       }
       since = await feed.follow(({ changes }) => {
@@ -215,11 +215,11 @@ export class WatchPart {
     const unseen = new Set(this.#known.keys());
     let again: number | null = null;
     for await (const rows of this.#pages()) {
-      if (feed.isOver) return null;
-      for (const { key } of rows) unseen.delete(nameOf(key));
+      if (feed.isClosed) return null;
+      for (const { key } of rows) unseen.delete(toMapKey(key));
       const changes = this.#findChanges(rows);
       for (let result = feed.shift(); result !== null; result = feed.shift()) {
-        for (const { key } of result.changes) unseen.delete(nameOf(key));
+        for (const { key } of result.changes) unseen.delete(toMapKey(key));
         changes.push(...this.#findChanges(result.changes));
         if (result.sinceRevision > 0) again = result.sinceRevision;
         feed.taken();
@@ -228,14 +228,14 @@ export class WatchPart {
     }
     // The part that absorbed this one reports the deletions.
     if (this.#isStopped) return null;
-    const gone: KeyChange[] = [];
+    const deleted: KeyChange[] = [];
     for (const name of unseen) {
       // The exact revision of the deletion is unknown, but it is higher than that of the entry's last write.
       const revision = Math.max(since, (this.#known.get(name) ?? 0) + 1);
       this.#known.delete(name);
-      gone.push({ type: 'delete', key: Buffer.from(name, 'latin1'), revision });
+      deleted.push({ type: 'delete', key: Buffer.from(name, 'latin1'), revision });
     }
-    await this.#host.put(gone);
+    await this.#host.put(deleted);
     return again;
   }
 
@@ -264,7 +264,7 @@ export class WatchPart {
     for (let span: KeySpan | null = this.#span; span !== null;) {
       const page = await fetchPage(core, request, span, Infinity);
       span = rangeAfter(page, span, false);
-      yield (keysOnly ? await this.#withValues(page.rows) : page.rows).map(copyOf);
+      yield (keysOnly ? await this.#withValues(page.rows) : page.rows).map(copyRow);
     }
   }
 
@@ -273,12 +273,12 @@ export class WatchPart {
    */
   async #withValues(heads: readonly KeyRow[]): Promise<readonly KeyRow[]> {
     const { core, signal } = this.#host;
-    const isNewer = ({ key, row }: KeyRow): boolean => revisionOf(row) > (this.#known.get(nameOf(key)) ?? 0);
+    const isNewer = ({ key, row }: KeyRow): boolean => readRevision(row) > (this.#known.get(toMapKey(key)) ?? 0);
     const changed = heads.filter(isNewer);
     if (changed.length === 0) return heads;
     const deadlineMs = core.runtime.nowMs() + core.timeoutMs;
     const context = { core, consistency: consistencyLinearizable, deadlineMs, signal };
-    const items = changed.map(({ key }) => itemOf(core, key, key));
+    const items = changed.map(({ key }) => toBatchItem(core, key, key));
     return [...heads.filter((head) => !isNewer(head)), ...(await batchGet(context, items))];
   }
 
@@ -286,9 +286,9 @@ export class WatchPart {
   #findChanges(rows: readonly KeyRow[]): KeyChange[] {
     const changed: KeyChange[] = [];
     for (const { key, row } of rows) {
-      const name = nameOf(key);
+      const name = toMapKey(key);
       const known = this.#known.get(name);
-      const revision = revisionOf(row);
+      const revision = readRevision(row);
       if (known !== undefined && revision <= known) continue;
       const cause = readTombstoneCause(row);
       if (cause === null) {
@@ -301,6 +301,6 @@ export class WatchPart {
 }
 
 /** Converts a key for use in a Map. latin1 maps each byte string to a distinct JavaScript string. */
-export function nameOf(key: Buffer): string {
+export function toMapKey(key: Buffer): string {
   return key.toString('latin1');
 }

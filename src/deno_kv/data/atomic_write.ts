@@ -1,9 +1,9 @@
 import { type ClientMutation, type OperationOptions, type RawTransaction, SkerryError } from '../../client/index.js';
 import type { Enqueue } from '../../gen/skerry/deno/v1/kv_connect.js';
-import { changed, type DenoMutation, type DenoRow } from './mutations.js';
+import { applyMutation, type DenoMutation, type DenoRow } from './mutations.js';
 import { enqueued, nowhere } from './queue_rows.js';
-import { meet, type Source } from './snapshot_read.js';
-import { DenoKvError, numberOf } from './values.js';
+import { observeRevisions, type Source } from './snapshot_read.js';
+import { DenoKvError, decodeU64 } from './values.js';
 
 /** An atomic write: either all of it is applied or none of it. */
 export interface DenoWrite {
@@ -38,17 +38,17 @@ export async function atomicWrite(
   { checks, mutations, messages }: DenoWrite,
   options?: OperationOptions,
 ): Promise<DenoWriteResult> {
-  const hopeless = placesOf(checks, ({ revision }) => revision < 0);
+  const hopeless = indexesWhere(checks, ({ revision }) => revision < 0);
   if (hopeless.length > 0) return { ok: false, failedChecks: hopeless };
-  const changes = changesOf(mutations);
+  const changes = groupByKey(mutations);
   const others: ClientMutation[] = messages.flatMap(enqueued);
   // An empty write still needs a versionstamp of its own.
   if (changes.length + others.length + checks.length === 0) others.push({ type: 'delete', key: nowhere });
   const write = { checks, changes, others };
-  const needsRead = changes.some((change) => readsEntry(change) && addendOf(change) === null);
+  const needsRead = changes.some((change) => readsEntry(change) && atomicAddend(change) === null);
   const result =
-    (needsRead ? null : await writeBlindly(source, write, options)) ?? (await readAndWrite(source, write, options));
-  if (result.ok) meet(source, [[result]]);
+    (needsRead ? null : await writeWithoutRead(source, write, options)) ?? (await readAndWrite(source, write, options));
+  if (result.ok) observeRevisions(source, [[result]]);
   return result;
 }
 
@@ -59,17 +59,17 @@ interface PlannedWrite {
 }
 
 /** Returns null if the entries must be read, because the store cannot apply a change by itself. */
-async function writeBlindly(
+async function writeWithoutRead(
   { client, latest }: Source,
   { checks, changes, others }: PlannedWrite,
   options?: OperationOptions,
 ): Promise<DenoWriteResult | null> {
   try {
-    const mutations = [...changes.map((change) => mutationOf(change, undefined)), ...others];
-    const answer = await client.write({ checks, mutations, after: latest }, options);
-    if (answer.ok) return { ok: true, revision: answer.revision };
-    const names = new Set(answer.conflicts.map(nameOf));
-    return { ok: false, failedChecks: placesOf(checks, ({ key }) => names.has(nameOf(key))) };
+    const mutations = [...changes.map((change) => toClientMutation(change, undefined)), ...others];
+    const response = await client.write({ checks, mutations, after: latest }, options);
+    if (response.ok) return { ok: true, revision: response.revision };
+    const names = new Set(response.conflicts.map(toMapKey));
+    return { ok: false, failedChecks: indexesWhere(checks, ({ key }) => names.has(toMapKey(key))) };
   } catch (error) {
     // The value is not a counter, or the sum overflows a signed integer. An invalid change is reported by the
     // transaction too, because failed checks take precedence over it.
@@ -88,11 +88,14 @@ async function readAndWrite(
   const body = async (tx: RawTransaction): Promise<number[]> => {
     const read = [...checks.map(({ key }) => key), ...keys];
     const found = await tx.getEntries(read);
-    meet(source, [found.filter((entry) => entry !== null)]);
+    observeRevisions(source, [found.filter((entry) => entry !== null)]);
     const failedChecks = checks.flatMap(({ revision }, at) => ((found[at]?.revision ?? 0) === revision ? [] : [at]));
     if (failedChecks.length > 0) return failedChecks;
-    const seen = new Map(read.map((key, at) => [nameOf(key), found[at] ?? null]));
-    for (const mutation of [...changes.map((change) => mutationOf(change, seen.get(change.name))), ...others]) {
+    const current = new Map(read.map((key, at) => [toMapKey(key), found[at] ?? null]));
+    for (const mutation of [
+      ...changes.map((change) => toClientMutation(change, current.get(change.name))),
+      ...others,
+    ]) {
       tx.add(mutation);
     }
     return [];
@@ -105,10 +108,10 @@ async function readAndWrite(
   return failedChecks.length > 0 ? { ok: false, failedChecks } : { ok: true, revision };
 }
 
-function changesOf(mutations: readonly DenoMutation[]): Change[] {
+function groupByKey(mutations: readonly DenoMutation[]): Change[] {
   const changes = new Map<string, Change>();
   for (const mutation of mutations) {
-    const name = nameOf(mutation.key);
+    const name = toMapKey(mutation.key);
     const change = changes.get(name);
     if (change === undefined) changes.set(name, { name, key: mutation.key, mutations: [mutation] });
     else change.mutations.push(mutation);
@@ -122,25 +125,25 @@ function readsEntry({ mutations: [first] }: Change): boolean {
 }
 
 /** Returns the operand if the store can perform the change as an atomic sum, and otherwise null. */
-function addendOf({ mutations: [first, ...more] }: Change): bigint | null {
-  return first?.type === 'sum' && first.bounds === null && more.length === 0 ? numberOf(first.value) : null;
+function atomicAddend({ mutations: [first, ...more] }: Change): bigint | null {
+  return first?.type === 'sum' && first.bounds === null && more.length === 0 ? decodeU64(first.value) : null;
 }
 
-/** `seen` is the current entry, or undefined if it was not read. */
-function mutationOf(change: Change, seen: DenoRow | null | undefined): ClientMutation {
+/** `current` is the current entry, or undefined if it was not read. */
+function toClientMutation(change: Change, current: DenoRow | null | undefined): ClientMutation {
   const { key, mutations } = change;
-  const operand = seen === undefined ? addendOf(change) : null;
+  const operand = current === undefined ? atomicAddend(change) : null;
   if (operand !== null) return { type: 'fold', by: 'sum', key, operand: BigInt.asIntN(64, operand) };
-  const row = mutations.reduce<DenoRow | null>(changed, seen ?? null);
+  const row = mutations.reduce<DenoRow | null>(applyMutation, current ?? null);
   if (row === null) return { type: 'delete', key };
   const { tag, value, expiresAtMs } = row;
   return { type: 'set', key, tag, value, expiresAtMs };
 }
 
-function placesOf<T>(items: readonly T[], test: (item: T) => boolean): number[] {
+function indexesWhere<T>(items: readonly T[], test: (item: T) => boolean): number[] {
   return items.flatMap((item, at) => (test(item) ? [at] : []));
 }
 
-function nameOf(key: Buffer): string {
+function toMapKey(key: Buffer): string {
   return key.toString('latin1');
 }

@@ -1,4 +1,4 @@
-import { DenoKvError, numberOf, storedSummand, type StoredValue, type Summand, toSummand } from './values.js';
+import { DenoKvError, decodeU64, encodeSummand, type StoredValue, type Summand, toSummand } from './values.js';
 
 /** The semantics of Deno KV mutations. */
 export type DenoMutation =
@@ -30,42 +30,42 @@ export interface DenoRow extends StoredValue {
  * Returns the entry after a mutation, or null if it is deleted. sum, min and max keep the expiry.
  * @throws DenoKvError
  */
-export function changed(row: DenoRow | null, mutation: DenoMutation): DenoRow | null {
+export function applyMutation(row: DenoRow | null, mutation: DenoMutation): DenoRow | null {
   switch (mutation.type) {
     case 'set':
       return { ...mutation.value, expiresAtMs: mutation.expiresAtMs };
     case 'delete':
       return null;
     case 'sum':
-      return { ...sumOf(row, mutation.value, mutation.bounds), expiresAtMs: row?.expiresAtMs ?? 0 };
+      return { ...applySum(row, mutation.value, mutation.bounds), expiresAtMs: row?.expiresAtMs ?? 0 };
     case 'min':
     case 'max':
-      return { ...chosenOf(row, mutation.value, mutation.type), expiresAtMs: row?.expiresAtMs ?? 0 };
+      return { ...applyMinMax(row, mutation.value, mutation.type), expiresAtMs: row?.expiresAtMs ?? 0 };
   }
 }
 
-function chosenOf(row: DenoRow | null, value: StoredValue, by: 'min' | 'max'): StoredValue {
-  const operand = numberOf(value);
+function applyMinMax(row: DenoRow | null, value: StoredValue, by: 'min' | 'max'): StoredValue {
+  const operand = decodeU64(value);
   if (operand === null) throw new DenoKvError(`Failed to perform '${by}' mutation on a non-U64 operand`);
   if (row === null) return value;
-  const present = numberOf(row);
-  if (present === null) throw notANumber(by);
+  const present = decodeU64(row);
+  if (present === null) throw notANumberError(by);
   return (by === 'min' ? operand < present : operand > present) ? value : row;
 }
 
-function notANumber(by: string): DenoKvError {
+function notANumberError(by: string): DenoKvError {
   return new DenoKvError(`Failed to perform '${by}' mutation on a non-U64 value in the database`);
 }
 
-function sumOf(row: DenoRow | null, value: StoredValue, bounds: SumBounds | null): StoredValue {
+function applySum(row: DenoRow | null, value: StoredValue, bounds: SumBounds | null): StoredValue {
   let operand = toSummand(value);
-  const boundOf = (bound: StoredValue | null = null): Summand | null => (bound === null ? null : toSummand(bound));
-  const [min, max] = [boundOf(bounds?.min), boundOf(bounds?.max)];
+  const parseBound = (bound: StoredValue | null = null): Summand | null => (bound === null ? null : toSummand(bound));
+  const [min, max] = [parseBound(bounds?.min), parseBound(bounds?.max)];
   if ([min, max].some((bound) => bound !== null && (bound.kind !== operand.kind || bound.kind === 'u64'))) {
     throw new DenoKvError('the bounds of a sum must have the same type as its operand, number or bigint');
   }
   if (row === null) return value;
-  if (operand.kind === 'u64' && numberOf(row) === null) throw notANumber('sum');
+  if (operand.kind === 'u64' && decodeU64(row) === null) throw notANumberError('sum');
   const present = toSummand(row);
   // A bigint may be added to a KvU64, because bigint operands meant KvU64 before Deno had bigint sums.
   if (
@@ -78,7 +78,7 @@ function sumOf(row: DenoRow | null, value: StoredValue, bounds: SumBounds | null
   }
   const sum = added(present, operand);
   if (sum === null) throw new DenoKvError(`Cannot sum ${names[present.kind]} with ${names[operand.kind]}`);
-  return storedSummand(within(sum, min, max, bounds?.clamp ?? false));
+  return encodeSummand(applyBounds(sum, min, max, bounds?.clamp ?? false));
 }
 
 /** Returns null if the types differ. */
@@ -89,7 +89,7 @@ function added(one: Summand, other: Summand): Summand | null {
 
 const names = { u64: 'KvU64', bigint: 'BigInt', number: 'Number' } as const;
 
-function within(sum: Summand, min: Summand | null, max: Summand | null, clamp: boolean): Summand {
+function applyBounds(sum: Summand, min: Summand | null, max: Summand | null, clamp: boolean): Summand {
   const bound = min !== null && sum.n < min.n ? min : max !== null && sum.n > max.n ? max : null;
   if (bound === null) return sum;
   if (clamp) return bound;

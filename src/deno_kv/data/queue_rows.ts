@@ -2,7 +2,7 @@ import { type ClientMutation, codecs } from '../../client/index.js';
 import type { MessageFormat } from '../../client/queue/queue_consumer.js';
 import { newMessageId, QueueLayout } from '../../client/queue/queue_layout.js';
 import { Enqueue } from '../../gen/skerry/deno/v1/kv_connect.js';
-import { encodeRare } from '../../wire/rare_messages.js';
+import { encodeGenerated } from '../../wire/generated_messages.js';
 import { denoNotificationKeys } from '../limits.js';
 
 /**
@@ -30,7 +30,7 @@ export const denoMessageFormat: MessageFormat<Enqueue> = {
     const message = Enqueue.decode(value);
     return { message, isLeased: message.deadlineMs === 1 };
   },
-  encode: (message, isLeased) => encodeRare(Enqueue, { ...message, deadlineMs: isLeased ? 1 : 0 }),
+  encode: (message, isLeased) => encodeGenerated(Enqueue, { ...message, deadlineMs: isLeased ? 1 : 0 }),
   retry: (message) => {
     const [delayMs, ...backoffSchedule] = message.backoffSchedule;
     return delayMs === undefined ? null : { message: { ...message, backoffSchedule }, delayMs };

@@ -13,7 +13,7 @@ export interface Source {
   latest: number;
 }
 
-export function meet(source: Source, found: readonly (readonly { readonly revision: number }[])[]): void {
+export function observeRevisions(source: Source, found: readonly (readonly { readonly revision: number }[])[]): void {
   for (const { revision } of found.flat()) source.latest = Math.max(source.latest, revision);
 }
 
@@ -26,7 +26,7 @@ export interface ReadRange {
 }
 
 /** Returns the range that contains only this key. */
-export function rangeOfKey(key: Buffer): ReadRange {
+export function singleKeyRange(key: Buffer): ReadRange {
   return { start: key, end: Buffer.concat([key, Buffer.alloc(1)]), limit: 1, reverse: false };
 }
 
@@ -49,30 +49,30 @@ export async function readSnapshot(
     consistency === 'stale'
       ? await readAll(staleReader, ranges)
       : (await client.transaction((tx) => readAll(tx, ranges), { ...options, allowUnlockedRanges: true })).value;
-  meet(source, found);
+  observeRevisions(source, found);
   return found;
 }
 
 type Reader = Pick<RawTransaction, 'getEntries' | 'scan'>;
 
 async function readAll(reader: Reader, ranges: readonly ReadRange[]): Promise<KeyEntry[][]> {
-  const keys = ranges.flatMap((range) => keyOf(range) ?? []);
+  const keys = ranges.flatMap((range) => findSingleKey(range) ?? []);
   const entries = keys.length === 0 ? [] : reader.getEntries(keys);
-  const scans = ranges.map((range) => (keyOf(range) === null ? scan(reader, range) : null));
+  const scans = ranges.map((range) => (findSingleKey(range) === null ? scan(reader, range) : null));
   const [points, ...scanned] = await Promise.all([entries, ...scans]);
   let at = 0;
   return scanned.map((rows) => {
     if (rows !== null) return rows;
-    return rowsOf(keys[at] ?? entriesEnd, points[at++]);
+    return toRows(keys[at] ?? entriesEnd, points[at++]);
   });
 }
 
-function rowsOf(key: Buffer, entry: Omit<KeyEntry, 'key'> | null = null): KeyEntry[] {
+function toRows(key: Buffer, entry: Omit<KeyEntry, 'key'> | null = null): KeyEntry[] {
   return entry === null ? [] : [{ key, ...entry }];
 }
 
 /** Returns the key if the range can contain only one, and otherwise null. */
-function keyOf({ start, end }: ReadRange): Buffer | null {
+function findSingleKey({ start, end }: ReadRange): Buffer | null {
   const isOne = start.length > 0 && end.length === start.length + 1 && end.at(-1) === 0;
   return isOne && end.compare(start, 0, start.length, 0, start.length) === 0 ? start : null;
 }

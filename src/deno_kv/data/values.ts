@@ -1,6 +1,6 @@
 import { codecs } from '../../client/index.js';
 import { anyRevision } from '../../wire/kv_codec.js';
-import { revisionOfText, revisionText } from '../../wire/row_codec.js';
+import { parseRevision, revisionText } from '../../wire/row_codec.js';
 
 /**
  * A value as a store holds it. Deno KV has three kinds: V8-serialized values, bytes and unsigned 64-bit
@@ -17,28 +17,28 @@ export class DenoKvError extends TypeError {
   override readonly name = 'TypeError';
 }
 
-export function storedNumber(number: bigint): StoredValue {
+export function encodeU64(number: bigint): StoredValue {
   return { tag: codecs.counter.tag, value: Buffer.from(codecs.counter.encode(BigInt.asIntN(64, number))) };
 }
 
 /** Returns the value of a KvU64, or null for any other type. */
-export function numberOf({ tag, value }: StoredValue): bigint | null {
+export function decodeU64({ tag, value }: StoredValue): bigint | null {
   return tag === codecs.counter.tag ? BigInt.asUintN(64, codecs.counter.decode(value)) : null;
 }
 
 /** V8's type tags for integers, doubles and bigints. The tag follows a two-byte version header. */
-const numberMarks = 'IUNZ';
-const markAt = 2;
+const numberTags = 'IUNZ';
+const tagOffset = 2;
 
 /**
  * Decodes an operand of a sum.
  * @throws DenoKvError if it is not numeric
  */
 export function toSummand(stored: StoredValue): Summand {
-  const u64 = numberOf(stored);
+  const u64 = decodeU64(stored);
   if (u64 !== null) return { kind: 'u64', n: u64 };
   const { tag, value } = stored;
-  if (tag === codecs.v8.tag && numberMarks.includes(String.fromCharCode(value[markAt] ?? 0))) {
+  if (tag === codecs.v8.tag && numberTags.includes(String.fromCharCode(value[tagOffset] ?? 0))) {
     const n = numberFrom(value);
     if (typeof n === 'bigint') return { kind: 'bigint', n };
     if (typeof n === 'number') return { kind: 'number', n };
@@ -58,15 +58,15 @@ function numberFrom(value: Buffer): unknown {
 export type Summand =
   { readonly kind: 'u64' | 'bigint'; readonly n: bigint } | { readonly kind: 'number'; readonly n: number };
 
-export function storedSummand({ kind, n }: Summand): StoredValue {
-  if (kind === 'u64') return storedNumber(n);
+export function encodeSummand({ kind, n }: Summand): StoredValue {
+  if (kind === 'u64') return encodeU64(n);
   return { tag: codecs.v8.tag, value: Buffer.from(codecs.v8.encode(n)) };
 }
 
 /** A versionstamp is a revision, encoded as 10 bytes or 20 hex digits. */
 export const versionstampText: (revision: number) => string = revisionText;
 
-export function versionstampOf(revision: number): Buffer {
+export function encodeVersionstamp(revision: number): Buffer {
   return Buffer.from(revisionText(revision), 'hex');
 }
 
@@ -74,7 +74,7 @@ export function versionstampOf(revision: number): Buffer {
  * Returns 0 for an empty versionstamp, which stands for a missing entry. Returns -1, which matches no entry,
  * for a versionstamp that Skerry cannot have issued.
  */
-export function revisionOfVersionstamp(text: string): number {
-  const revision = text === '' ? 0 : (revisionOfText(text) ?? anyRevision);
+export function parseVersionstamp(text: string): number {
+  const revision = text === '' ? 0 : (parseRevision(text) ?? anyRevision);
   return revision === anyRevision ? -1 : revision;
 }

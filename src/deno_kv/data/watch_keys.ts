@@ -1,5 +1,5 @@
 import type { KeyEntry } from '../../client/index.js';
-import { rangeOfKey, readSnapshot, type Source } from './snapshot_read.js';
+import { singleKeyRange, readSnapshot, type Source } from './snapshot_read.js';
 
 /**
  * Yields a consistent snapshot of the keys, and another whenever one of them changes. A missing entry is
@@ -10,7 +10,7 @@ export async function* watchKeys(
   keys: readonly Buffer[],
   signal: AbortSignal,
 ): AsyncGenerator<readonly (KeyEntry | null)[], void, undefined> {
-  const ranges = keys.map(rangeOfKey);
+  const ranges = keys.map(singleKeyRange);
   let lastSent: readonly number[] | null = null;
   for await (const changes of source.client.watch(keys, { signal })) {
     // An empty batch only marks the end of the initial state.

@@ -1,7 +1,7 @@
 import type { Enqueue } from '../../gen/skerry/deno/v1/kv_connect.js';
 import type { DenoWrite, DenoWriteResult } from '../data/atomic_write.js';
 import type { DenoMutation } from '../data/mutations.js';
-import { DenoKvError, revisionOfVersionstamp, versionstampText } from '../data/values.js';
+import { DenoKvError, parseVersionstamp, versionstampText } from '../data/values.js';
 import { backoffsDefault } from '../limits.js';
 import { encodeKey, type KvKey } from './key_codec.js';
 import type {
@@ -31,7 +31,7 @@ export class AtomicOperation {
   /** Makes the commit conditional on these versionstamps. You can pass the entries that get() returned. */
   check(...checks: readonly AtomicCheck[]): this {
     for (const { key, versionstamp } of checks) {
-      this.#checks.push({ key: encodeKey(key), revision: revisionOfVersionstamp(versionstamp ?? '') });
+      this.#checks.push({ key: encodeKey(key), revision: parseVersionstamp(versionstamp ?? '') });
     }
     return this;
   }

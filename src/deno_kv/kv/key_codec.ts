@@ -34,7 +34,7 @@ export function encodeKey(key: KvKey): Buffer {
 function encodePart(part: KvKeyPart): Buffer {
   switch (typeof part) {
     case 'string':
-      return escaped(codes.string, Buffer.from(part, 'utf8'));
+      return escapeBytes(codes.string, Buffer.from(part, 'utf8'));
     case 'number':
       return encodeNumber(part);
     case 'bigint':
@@ -42,12 +42,12 @@ function encodePart(part: KvKeyPart): Buffer {
     case 'boolean':
       return Buffer.of(part ? codes.yes : codes.no);
     default:
-      if ((part as unknown) instanceof Uint8Array) return escaped(codes.bytes, part);
+      if ((part as unknown) instanceof Uint8Array) return escapeBytes(codes.bytes, part);
       throw new DenoKvError('a key part must be a Uint8Array, a string, a number, a bigint or a boolean');
   }
 }
 
-function escaped(code: number, bytes: Uint8Array): Buffer {
+function escapeBytes(code: number, bytes: Uint8Array): Buffer {
   const out = [code];
   for (const byte of bytes) {
     out.push(byte);
@@ -98,11 +98,11 @@ function decodePart(bytes: Buffer, at: number): [KvKeyPart, number] {
   switch (code) {
     case codes.bytes:
     case codes.string: {
-      const [content, next] = unescaped(bytes, at + 1);
+      const [content, next] = unescapeBytes(bytes, at + 1);
       return [code === codes.string ? content.toString('utf8') : new Uint8Array(content), next];
     }
     case codes.number: {
-      const number = taken(bytes, at + 1, 8);
+      const number = copyBytes(bytes, at + 1, 8);
       if (((number[0] ?? 0) & 0x80) === 0) invert(number);
       else number[0] = (number[0] ?? 0) ^ 0x80;
       return [number.readDoubleBE(), at + 9];
@@ -112,7 +112,7 @@ function decodePart(bytes: Buffer, at: number): [KvKeyPart, number] {
       return [code === codes.yes, at + 1];
     default:
       if (code >= codes.largeNegative && code <= codes.large) return decodeBigint(bytes, at);
-      throw unreadable();
+      throw undecodableKeyError();
   }
 }
 
@@ -123,19 +123,19 @@ function decodeBigint(bytes: Buffer, at: number): [bigint, number] {
   const start = isLarge ? at + 2 : at + 1;
   const named = bytes[at + 1] ?? 0;
   const length = isLarge ? (isNegative ? 0xff - named : named) : Math.abs(code - codes.zero);
-  const digits = taken(bytes, start, length);
+  const digits = copyBytes(bytes, start, length);
   if (isNegative) invert(digits);
   const value = length === 0 ? 0n : BigInt(`0x${digits.toString('hex')}`);
   return [isNegative ? -value : value, start + length];
 }
 
 /** Returns a copy of the bytes. */
-function taken(bytes: Buffer, at: number, length: number): Buffer {
-  if (at + length > bytes.length) throw unreadable();
+function copyBytes(bytes: Buffer, at: number, length: number): Buffer {
+  if (at + length > bytes.length) throw undecodableKeyError();
   return Buffer.from(bytes.subarray(at, at + length));
 }
 
-function unescaped(bytes: Buffer, start: number): [Buffer, number] {
+function unescapeBytes(bytes: Buffer, start: number): [Buffer, number] {
   const out: number[] = [];
   for (let at = start; at < bytes.length; at++) {
     const byte = bytes[at] ?? 0;
@@ -143,9 +143,9 @@ function unescaped(bytes: Buffer, start: number): [Buffer, number] {
     out.push(byte);
     if (byte === 0) at++;
   }
-  throw unreadable();
+  throw undecodableKeyError();
 }
 
-function unreadable(): DenoKvError {
+function undecodableKeyError(): DenoKvError {
   return new DenoKvError('this keyspace contains a key that is not a valid Deno KV key');
 }

@@ -4,7 +4,7 @@ import type { ConnectOptions, KeyEntry, SkerryClient } from '../../client/index.
 import { openKeyspace } from '../../client/open_keyspace.js';
 import { atomicWrite } from '../data/atomic_write.js';
 import { checkRanges, checkWatchedKeys, checkWrite } from '../data/request_limits.js';
-import { rangeOfKey, readSnapshot, type Source } from '../data/snapshot_read.js';
+import { singleKeyRange, readSnapshot, type Source } from '../data/snapshot_read.js';
 import { DenoKvError, versionstampText } from '../data/values.js';
 import { watchKeys } from '../data/watch_keys.js';
 import { denoKeyspace } from '../limits.js';
@@ -45,7 +45,7 @@ export async function openKv(where: ConnectOptions['placement'] | ConnectOptions
  */
 export class Kv implements Disposable {
   readonly #source: Source;
-  readonly #over = new AbortController();
+  readonly #abortController = new AbortController();
   #queue: { abort(): void } | null = null;
 
   /** Use openKv(). */
@@ -63,10 +63,10 @@ export class Kv implements Disposable {
     keys: readonly [...{ [K in keyof T]: KvKey }],
     options: KvReadOptions = {},
   ): Promise<{ [K in keyof T]: KvEntryMaybe<T[K]> }> {
-    const ranges = keys.map((key) => rangeOfKey(this.#keyOf(key)));
+    const ranges = keys.map((key) => singleKeyRange(this.#encodeCheckedKey(key)));
     checkRanges(ranges);
     const found = ranges.length === 0 ? [] : await readSnapshot(this.#source, ranges, toReadOptions(options));
-    return keys.map((key, at) => entryOr(key, found[at]?.[0])) as { [K in keyof T]: KvEntryMaybe<T[K]> };
+    return keys.map((key, at) => toMaybeEntry(key, found[at]?.[0])) as { [K in keyof T]: KvEntryMaybe<T[K]> };
   }
 
   async set(key: KvKey, value: unknown, options: KvSetOptions = {}): Promise<KvCommitResult> {
@@ -79,7 +79,7 @@ export class Kv implements Disposable {
 
   list<T = unknown>(selector: KvListSelector, options: KvListOptions = {}): KvListIterator<T> {
     this.#checkOpen();
-    return new KvList<T>(this.#source, selector, options, (row) => entryOf<T>(decodeKey(row.key), row));
+    return new KvList<T>(this.#source, selector, options, (row) => toEntry<T>(decodeKey(row.key), row));
   }
 
   atomic(): AtomicOperation {
@@ -97,10 +97,10 @@ export class Kv implements Disposable {
   watch<T extends readonly unknown[]>(
     keys: readonly [...{ [K in keyof T]: KvKey }],
   ): ReadableStream<{ [K in keyof T]: KvEntryMaybe<T[K]> }> {
-    const encoded = keys.map((key) => this.#keyOf(key));
+    const encoded = keys.map((key) => this.#encodeCheckedKey(key));
     checkWatchedKeys(encoded);
-    const gone = new AbortController();
-    const states = watchKeys(this.#source, encoded, AbortSignal.any([gone.signal, this.#over.signal]));
+    const aborted = new AbortController();
+    const states = watchKeys(this.#source, encoded, AbortSignal.any([aborted.signal, this.#abortController.signal]));
     return new ReadableStream<{ [K in keyof T]: KvEntryMaybe<T[K]> }>(
       {
         pull: async (stream) => {
@@ -108,16 +108,16 @@ export class Kv implements Disposable {
             const next = await states.next();
             if (next.done === true) stream.close();
             else {
-              const entries = next.value.map((row, at) => entryOr(keys[at] ?? [], row ?? undefined));
+              const entries = next.value.map((row, at) => toMaybeEntry(keys[at] ?? [], row ?? undefined));
               stream.enqueue(entries as { [K in keyof T]: KvEntryMaybe<T[K]> });
             }
           } catch (error) {
-            if (gone.signal.aborted) return;
-            if (!this.#over.signal.aborted) throw error;
+            if (aborted.signal.aborted) return;
+            if (!this.#abortController.signal.aborted) throw error;
             stream.close();
           }
         },
-        cancel: () => gone.abort(),
+        cancel: () => aborted.abort(),
       },
       { highWaterMark: 0 },
     );
@@ -149,20 +149,20 @@ export class Kv implements Disposable {
   /** Closes the database and aborts all operations. Messages that are being handled will be redelivered. */
   close(): void {
     this.#checkOpen();
-    this.#over.abort();
+    this.#abortController.abort();
     this.#queue?.abort();
     this.#source.client.close();
   }
 
   [Symbol.dispose](): void {
-    if (!this.#over.signal.aborted) this.close();
+    if (!this.#abortController.signal.aborted) this.close();
   }
 
   #checkOpen(): void {
-    if (this.#over.signal.aborted) throw new DenoKvError('this Kv is closed');
+    if (this.#abortController.signal.aborted) throw new DenoKvError('this Kv is closed');
   }
 
-  #keyOf(key: KvKey): Buffer {
+  #encodeCheckedKey(key: KvKey): Buffer {
     this.#checkOpen();
     if (key.length === 0) throw new DenoKvError('a key must have at least one part');
     return encodeKey(key);
@@ -176,10 +176,10 @@ export class Kv implements Disposable {
   }
 }
 
-function entryOf<T>(key: KvKey, row: KeyEntry): KvEntry<T> {
+function toEntry<T>(key: KvKey, row: KeyEntry): KvEntry<T> {
   return { key, value: decodeValue(row) as T, versionstamp: versionstampText(row.revision) };
 }
 
-function entryOr(key: KvKey, row: KeyEntry | undefined): KvEntryMaybe<unknown> {
-  return row === undefined ? { key, value: null, versionstamp: null } : entryOf<unknown>(key, row);
+function toMaybeEntry(key: KvKey, row: KeyEntry | undefined): KvEntryMaybe<unknown> {
+  return row === undefined ? { key, value: null, versionstamp: null } : toEntry<unknown>(key, row);
 }

@@ -53,7 +53,7 @@ function resolveBounds({ prefix, start, end }: { readonly [name in 'prefix' | 's
  */
 export class KvList<T> implements KvListIterator<T> {
   readonly #rows: AsyncGenerator<KeyEntry, boolean, undefined>;
-  readonly #entryOf: (row: KeyEntry) => KvEntry<T>;
+  readonly #toEntry: (row: KeyEntry) => KvEntry<T>;
   /** The key of the last entry returned. It is null before the first read and empty at the end. */
   #last: Buffer | null;
   /** The remaining limit. */
@@ -63,7 +63,7 @@ export class KvList<T> implements KvListIterator<T> {
     source: Source,
     selector: KvListSelector,
     options: KvListOptions,
-    entryOf: (row: KeyEntry) => KvEntry<T>,
+    toEntry: (row: KeyEntry) => KvEntry<T>,
   ) {
     const { limit = Infinity, batchSize = Math.min(limit, listBatchDefault) } = options;
     if (limit !== Infinity && !isCount(limit, Infinity)) throw new DenoKvError('limit must be a positive integer');
@@ -72,7 +72,7 @@ export class KvList<T> implements KvListIterator<T> {
     this.#last = options.cursor ? Buffer.from(options.cursor, 'base64url') : null;
     this.#left = limit;
     this.#rows = readRows(source, resolveBounds(selector), this.#last, { ...options, limit, batchSize });
-    this.#entryOf = entryOf;
+    this.#toEntry = toEntry;
   }
 
   get cursor(): string {
@@ -92,7 +92,7 @@ export class KvList<T> implements KvListIterator<T> {
     }
     this.#left--;
     this.#last = next.value.key;
-    return { done: false, value: this.#entryOf(next.value) };
+    return { done: false, value: this.#toEntry(next.value) };
   }
 }
 

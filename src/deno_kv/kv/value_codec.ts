@@ -1,7 +1,7 @@
 import { Serializer } from 'node:v8';
 import { sharedClass } from '../../base/shared_class.js';
 import { codecs } from '../../client/index.js';
-import { DenoKvError, numberOf, storedNumber, type StoredValue } from '../data/values.js';
+import { DenoKvError, decodeU64, encodeU64, type StoredValue } from '../data/values.js';
 
 const u64Max = 2n ** 64n - 1n;
 
@@ -32,13 +32,13 @@ export class KvU64 {
 KvU64 = sharedClass('KvU64', KvU64);
 
 export function encodeValue(value: unknown): StoredValue {
-  if (value instanceof KvU64) return storedNumber(value.value);
+  if (value instanceof KvU64) return encodeU64(value.value);
   if (value instanceof Uint8Array) return { tag: codecs.bytes.tag, value: Buffer.from(value) };
   return { tag: codecs.v8.tag, value: serialized(value) };
 }
 
 export function decodeValue(stored: StoredValue): unknown {
-  const number = numberOf(stored);
+  const number = decodeU64(stored);
   if (number !== null) return new KvU64(number);
   if (stored.tag === codecs.v8.tag) return codecs.v8.decode(stored.value);
   return new Uint8Array(stored.value);

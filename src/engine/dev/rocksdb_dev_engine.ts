@@ -1,8 +1,8 @@
 import { mkdirSync } from 'node:fs';
 import { assert } from '../../base/assert.js';
 import { inRange } from '../../base/encoded_key.js';
-import { messageOf } from '../../base/thrown.js';
-import { called, directoryBytes } from '../rocksdb/rocksdb_binding.js';
+import { errorMessage } from '../../base/thrown.js';
+import { callAsync, directoryBytes } from '../rocksdb/rocksdb_binding.js';
 import {
   type Engine,
   type EngineBatch,
@@ -24,7 +24,7 @@ import {
 } from '../limits.js';
 import { LocalEngine } from '../uncached_engine.js';
 import { deleteRangeOp, OpBatch, putOp, visitAll } from '../op_batch.js';
-import { firstKey, pastEveryKey, redoKey, rowBounds, type RowRange } from '../keys.js';
+import { firstKey, afterAllKeys, redoKey, rowBounds, type RowRange } from '../keys.js';
 import type { RocksdbEngineOptions } from '../rocksdb/rocksdb_engine.js';
 import { assertScan, PageRows, checkTotalSize } from '../scan_options.js';
 
@@ -77,7 +77,7 @@ export async function loadDevBinding(name = packageName): Promise<DevModule> {
     throw new EngineError(
       'unsupported',
       `the development engine cannot run on this ${platform} system: the optional package "${name}" could not be ` +
-        `loaded (${messageOf(error)}); install it, or use the default engine ("kind: rocksdb") where that has a binary`,
+        `loaded (${errorMessage(error)}); install it, or use the default engine ("kind: rocksdb") where that has a binary`,
       { cause: error },
     );
   }
@@ -100,7 +100,7 @@ export async function openRocksdbDevEngine(options: RocksdbEngineOptions): Promi
       cacheSize: options.cacheBytes ?? 64 * 1024 * 1024,
       writeBufferSize: options.writeBufferBytes ?? 64 * 1024 * 1024,
     };
-    await called((done) => db.open(settings, done));
+    await callAsync((done) => db.open(settings, done));
   } catch (cause) {
     const failure = classifyFailure(cause);
     throw new EngineError(failure.code, `cannot open the engine at ${options.path}: ${failure.message}`, { cause });
@@ -111,7 +111,7 @@ export async function openRocksdbDevEngine(options: RocksdbEngineOptions): Promi
 /** The package has no error codes, but RocksDB's messages begin with the kind of failure. */
 export function classifyFailure(error: unknown): { code: EngineErrorCode; message: string } {
   if (error instanceof EngineError) return error;
-  const message = messageOf(error);
+  const message = errorMessage(error);
   if (/corruption/i.test(message)) return { code: 'corruption', message };
   if (/^IO error: (while )?lock\b|failed to create lock file/i.test(message)) return { code: 'locked', message };
   return { code: 'io', message };
@@ -157,7 +157,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
     assert(keys.length <= getManyKeysMax, 'a getMany has at most getManyKeysMax keys');
     const own = keys.map((key) => Buffer.from(key));
     return this.read(async () => {
-      const values = await called<(Buffer | undefined)[]>((done) => this.#db.getMany(own, { asBuffer: true }, done));
+      const values = await callAsync<(Buffer | undefined)[]>((done) => this.#db.getMany(own, { asBuffer: true }, done));
       checkTotalSize(values, bytesMax);
       return values.map((value) => value ?? null);
     });
@@ -184,13 +184,13 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
   async reclaimSpace(scarce: boolean): Promise<void> {
     if (!scarce || !this.#mayReclaim) return;
     this.#mayReclaim = false;
-    await this.queued(() => called((done) => this.#db.compactRange(firstKey, pastEveryKey, done)));
+    await this.queued(() => callAsync((done) => this.#db.compactRange(firstKey, afterAllKeys, done)));
   }
 
   protected async finish(): Promise<void> {
     await this.#last;
     for (const iterator of this.views) await this.endView(iterator);
-    const closed = called((done) => this.#db.close(done));
+    const closed = callAsync((done) => this.#db.close(done));
     await (this.failure === null ? closed : closed.catch(() => undefined));
   }
 
@@ -200,7 +200,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
 
   protected override endView(iterator: DevIterator): Promise<void> {
     super.endView(iterator);
-    return called((done) => iterator.end(done));
+    return callAsync((done) => iterator.end(done));
   }
 
   protected page(view: DevIterator | null, options: RangeScan): Promise<RangePage> {
@@ -219,8 +219,8 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
   }
 
   protected queued<T>(work: () => T | Promise<T>): Promise<T> {
-    const refusal = this.unavailableError();
-    if (refusal !== null) return Promise.reject(refusal);
+    const rejection = this.unavailableError();
+    if (rejection !== null) return Promise.reject(rejection);
     const done = this.#last.then(async () => {
       if (this.failure !== null) throw this.failure;
       try {
@@ -241,7 +241,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
     return this.queued(async () => {
       try {
         const operations = await find();
-        await called((done) => this.#db.batch(operations, { sync }, done));
+        await callAsync((done) => this.#db.batch(operations, { sync }, done));
       } catch (cause) {
         const { code, message } = classifyFailure(cause);
         const error = new EngineError(code, `a write to the engine failed: ${message}`, { fatal: true, cause });
@@ -252,13 +252,13 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
   }
 }
 
-const none = Buffer.alloc(0);
+const emptyBuffer = Buffer.alloc(0);
 
 function nextRow(iterator: DevIterator): Promise<Row | null> {
   return new Promise((resolve, reject) => {
     iterator.next((error, key, value) => {
       if (error instanceof Error) reject(error);
-      else resolve(key === undefined ? null : { key, value: value ?? none });
+      else resolve(key === undefined ? null : { key, value: value ?? emptyBuffer });
     });
   });
 }
@@ -274,7 +274,7 @@ async function withIterator<T>(
   try {
     return await work(iterator);
   } finally {
-    await called((done) => iterator.end(done));
+    await callAsync((done) => iterator.end(done));
   }
 }
 

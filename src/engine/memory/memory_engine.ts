@@ -10,7 +10,7 @@ import {
   type RangeSize,
 } from '../engine.js';
 import { engineKeyBytesMax, getManyBytesMax, getManyKeysMax, memorySlabBytes, unsyncedBatchesMax } from '../limits.js';
-import { firstKey, pastEveryKey } from '../keys.js';
+import { firstKey, afterAllKeys } from '../keys.js';
 import { LocalEngine } from '../uncached_engine.js';
 import { deleteOp, deleteRangeOp, OpBatch, putOp, visitOps } from '../op_batch.js';
 import { assertScan, measure, PageRows, checkTotalSize } from '../scan_options.js';
@@ -43,7 +43,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   #durable: SortedMap;
   readonly #unsynced: WrittenBatch[] = [];
   #failNext: EngineError | null = null;
-  readonly #damaged: Buffer[] = [];
+  readonly #corruptKeys: Buffer[] = [];
   #dead = false;
 
   constructor(options: MemoryEngineOptions = {}, rows: SortedMap = new SortedMap()) {
@@ -77,8 +77,8 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   }
 
   /** Makes later reads of this key, or of a range that contains it, fail with `corruption`. */
-  damage(key: Buffer): void {
-    this.#damaged.push(Buffer.from(key));
+  corrupt(key: Buffer): void {
+    this.#corruptKeys.push(Buffer.from(key));
   }
 
   /** Makes the next write or sync fail with a fatal I/O error. */
@@ -89,22 +89,22 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   write(batch: EngineBatch): Promise<void> {
     assert(batch instanceof OpBatch, 'the batch belongs to this engine');
     batch.seal();
-    const error = this.unavailableError() ?? this.#brokenDisk();
+    const error = this.unavailableError() ?? this.#takeInjectedFailure();
     if (error !== null) return this.#reject(error);
     const written = copyBatch(batch);
     applyTo(this.contents, written);
     this.#unsynced.push(written);
     if (this.#unsynced.length > unsyncedBatchesMax) applyTo(this.#durable, must(this.#unsynced.shift(), 'a batch'));
     this.writeBacklogBytes += written.bytes;
-    return this.#answer(() => void (this.writeBacklogBytes -= written.bytes));
+    return this.#respond(() => void (this.writeBacklogBytes -= written.bytes));
   }
 
   sync(): Promise<void> {
-    const error = this.unavailableError() ?? this.#brokenDisk();
+    const error = this.unavailableError() ?? this.#takeInjectedFailure();
     if (error !== null) return this.#reject(error);
     const state = this.contents.copy();
     const newest = this.#unsynced.at(-1);
-    return this.#answer(() => {
+    return this.#respond(() => {
       const count = newest === undefined ? 0 : this.#unsynced.indexOf(newest) + 1;
       if (count === 0) return;
       this.#unsynced.splice(0, count);
@@ -115,7 +115,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   getMany(keys: readonly Buffer[], bytesMax = getManyBytesMax): Promise<(Buffer | null)[]> {
     assert(keys.length <= getManyKeysMax, 'a getMany has at most getManyKeysMax keys');
     return this.read(() => {
-      this.#checkDamage((damaged) => keys.some((key) => key.equals(damaged)));
+      this.#checkCorruption((corruptKeys) => keys.some((key) => key.equals(corruptKeys)));
       const values = keys.map((key) => this.contents.get(key));
       checkTotalSize(values, bytesMax);
       return values;
@@ -128,16 +128,16 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   }
 
   diskBytes(): Promise<number> {
-    return this.read(() => this.contents.measure(firstKey, pastEveryKey).bytes);
+    return this.read(() => this.contents.measure(firstKey, afterAllKeys).bytes);
   }
 
   /** Nothing to do: deleted rows take no space here. */
   reclaimSpace(): Promise<void> {
-    return this.#answer(() => undefined);
+    return this.#respond(() => undefined);
   }
 
   protected finish(): Promise<void> {
-    return this.#answer(() => undefined);
+    return this.#respond(() => undefined);
   }
 
   protected newView(): SortedMap {
@@ -147,33 +147,33 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   protected page(view: SortedMap | null, options: RangeScan): Promise<RangePage> {
     assertScan(options);
     return this.read(() => {
-      this.#checkDamage((key) => inRange(key, options.start, options.end));
+      this.#checkCorruption((key) => inRange(key, options.start, options.end));
       return (view ?? this.contents).page(options);
     });
   }
 
   protected queued<T>(work: () => T | Promise<T>): Promise<T> {
-    const refusal = this.unavailableError();
-    if (refusal !== null) return this.#reject(refusal);
+    const rejection = this.unavailableError();
+    if (rejection !== null) return this.#reject(rejection);
     try {
       const result = work();
-      return this.#answer(() => result);
+      return this.#respond(() => result);
     } catch (error) {
       if (!(error instanceof EngineError)) throw error;
       return this.#reject(error);
     }
   }
 
-  #checkDamage(isRead: (key: Buffer) => boolean): void {
-    if (this.#damaged.some(isRead)) throw new EngineError('corruption', 'block checksum mismatch');
+  #checkCorruption(isRead: (key: Buffer) => boolean): void {
+    if (this.#corruptKeys.some(isRead)) throw new EngineError('corruption', 'block checksum mismatch');
   }
 
-  #brokenDisk(): EngineError | null {
+  #takeInjectedFailure(): EngineError | null {
     if (this.#failNext !== null) this.latch(this.#failNext);
     return this.#failNext;
   }
 
-  #answer<T>(result: () => T | Promise<T>): Promise<T> {
+  #respond<T>(result: () => T | Promise<T>): Promise<T> {
     return new Promise((resolve) => this.#settle(() => resolve(result())));
   }
 

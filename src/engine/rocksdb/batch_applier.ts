@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.js';
 import { inRange } from '../../base/encoded_key.js';
-import { codeOf, type Database, type RawBatch, type RocksdbBinding } from './rocksdb_binding.js';
+import { toErrorCode, type Database, type RawBatch, type RocksdbBinding } from './rocksdb_binding.js';
 import type { EmptySpans } from '../empty_spans.js';
 import { deleteRangePointsMax, mergedBatchBytesMax } from '../limits.js';
 import { deleteRangeOp, putOp, visitAll, visitNewest } from '../op_batch.js';
@@ -148,7 +148,7 @@ export class BatchApplier {
       const { rows, next } = this.#reader.read({ start, end, ...limits, reverse: false, valueBytesMax: 0 });
       return next === null ? rows.map(({ key }) => key) : null;
     } catch (error) {
-      if (codeOf(error) !== 'corruption') throw error;
+      if (toErrorCode(error) !== 'corruption') throw error;
       return null;
     }
   }

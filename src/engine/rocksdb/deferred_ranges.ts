@@ -32,7 +32,7 @@ const isBefore = (a: Buffer, b: Buffer): boolean => Buffer.compare(a, b) < 0;
  * So deleting a range only records it, readers skip recorded ranges, and step() removes their rows in slices
  * between other requests.
  *
- * The invariant is that no live row lies in a recorded range. Before a write puts rows there, makeRoom()
+ * The invariant is that no live row lies in a recorded range. Before a write puts rows there, prepareForWrites()
  * deletes the span of those rows and takes it out of the range. Only add() changes what readers see, so a
  * crash after any commit leaves a correct state.
  */
@@ -74,7 +74,7 @@ export class DeferredRanges {
   }
 
   /** Must precede the commit of these writes. */
-  makeRoom(writes: readonly RowWrite[]): void {
+  prepareForWrites(writes: readonly RowWrite[]): void {
     if (this.#ranges.length === 0) return;
     const spans = new Map<number, { first: Buffer; last: Buffer }>();
     for (const [key, value] of writes) {
@@ -88,7 +88,7 @@ export class DeferredRanges {
     for (const { first, last } of spans.values()) {
       const span: RowRange = { start: Buffer.from(first), end: keyAfter(last) };
       for (let { start } = span; isBefore(start, span.end);) {
-        const { deletes, next } = this.#sliceOf({ start, end: span.end });
+        const { deletes, next } = this.#nextSlice({ start, end: span.end });
         this.#rows.commit(deletes);
         start = next;
       }
@@ -105,7 +105,7 @@ export class DeferredRanges {
     if (this.#ranges.length === 0) return;
     const at = this.#steps++ % this.#ranges.length;
     const range = rangeAt(this.#ranges, at);
-    const { deletes, next } = this.#sliceOf(range);
+    const { deletes, next } = this.#nextSlice(range);
     this.#replace(at, at + 1, [{ start: next, end: range.end }], deletes);
   }
 
@@ -114,7 +114,7 @@ export class DeferredRanges {
   }
 
   /** The deletions of the first keys of a range, and where its remainder starts. */
-  #sliceOf(range: RowRange): { deletes: RowWrite[]; next: Buffer } {
+  #nextSlice(range: RowRange): { deletes: RowWrite[]; next: Buffer } {
     const rows = this.#rows.read(range, this.#limits.sliceKeys, false);
     const last = rows[this.#limits.sliceKeys - 1];
     return { deletes: rows.map(({ key }) => [key, null]), next: last === undefined ? range.end : keyAfter(last.key) };

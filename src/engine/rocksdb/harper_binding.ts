@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import { must } from '../../base/assert.js';
-import { hasCode, messageOf, toError } from '../../base/thrown.js';
+import { hasCode, errorMessage, toError } from '../../base/thrown.js';
 import type { Row } from '../engine.js';
-import { pastEveryKey, type RowRange } from '../keys.js';
+import { afterAllKeys, type RowRange } from '../keys.js';
 import { harperDeferredRangesMax, harperDeleteSliceKeys, harperGetSliceKeys, harperInfoLogBytes } from '../limits.js';
 import { keyAfter } from '../scan_options.js';
 import { DeferredRanges, type RowWrite, type StoredRows, visibleParts } from './deferred_ranges.js';
@@ -39,35 +39,35 @@ import type {
 export function harperBinding(harper: HarperModule): RocksdbBinding {
   return {
     db_init: (path) => new Connection(harper, path) as unknown as Database,
-    db_open: (db, options, done) => callBack(() => connectionOf(db).open(options), done),
-    db_close: (db, done) => callBack(() => connectionOf(db).close(), done),
+    db_open: (db, options, done) => callBack(() => asConnection(db).open(options), done),
+    db_close: (db, done) => callBack(() => asConnection(db).close(), done),
     db_get_many_sync: (db, keys, options) =>
-      translating(() => connectionOf(db).getMany(keys, options?.highWaterMarkBytes ?? Infinity)),
+      translateErrors(() => asConnection(db).getMany(keys, options?.highWaterMarkBytes ?? Infinity)),
     db_clear: (db, { gte, lt, onTombstone }) =>
-      translating(() => connectionOf(db).deleteRange({ start: gte, end: lt }, onTombstone)),
-    db_get_property: (db, name) => connectionOf(db).property(name),
+      translateErrors(() => asConnection(db).deleteRange({ start: gte, end: lt }, onTombstone)),
+    db_get_property: (db, name) => asConnection(db).property(name),
     batch_init: () => [] as unknown as RawBatch,
     // Callers reuse their buffers before the batch is written.
-    batch_put: (batch, key, value) => void operationsOf(batch).push([Buffer.from(key), Buffer.from(value)]),
-    batch_del: (batch, key) => void operationsOf(batch).push([Buffer.from(key), null]),
-    batch_clear: (batch) => void (operationsOf(batch).length = 0),
+    batch_put: (batch, key, value) => void asOperations(batch).push([Buffer.from(key), Buffer.from(value)]),
+    batch_del: (batch, key) => void asOperations(batch).push([Buffer.from(key), null]),
+    batch_clear: (batch) => void (asOperations(batch).length = 0),
     batch_write: (db, batch, options) =>
-      translating(() => connectionOf(db).write(operationsOf(batch), options?.sync === true)),
-    iterator_init: (db, options) => translating(() => connectionOf(db).iterate(options)) as unknown as RawIterator,
-    iterator_seek: (iterator, target, end) => iteratorOf(iterator).seek(target, end),
+      translateErrors(() => asConnection(db).write(asOperations(batch), options?.sync === true)),
+    iterator_init: (db, options) => translateErrors(() => asConnection(db).iterate(options)) as unknown as RawIterator,
+    iterator_seek: (iterator, target, end) => asIterator(iterator).seek(target, end),
     iterator_nextv: (iterator, count, done) =>
       callBack(
-        () => iteratorOf(iterator).read(count),
+        () => asIterator(iterator).read(count),
         (error, result = { rows: [], finished: true }) => done(error, result),
       ),
-    iterator_nextv_sync: (iterator, count) => translating(() => iteratorOf(iterator).read(count)),
-    iterator_close: (iterator) => iteratorOf(iterator).close(),
+    iterator_nextv_sync: (iterator, count) => translateErrors(() => asIterator(iterator).read(count)),
+    iterator_close: (iterator) => asIterator(iterator).close(),
   };
 }
 
-const connectionOf = (db: Database): Connection => db as unknown as Connection;
-const operationsOf = (batch: RawBatch): RowWrite[] => batch as unknown as RowWrite[];
-const iteratorOf = (iterator: RawIterator): RowIterator => iterator as unknown as RowIterator;
+const asConnection = (db: Database): Connection => db as unknown as Connection;
+const asOperations = (batch: RawBatch): RowWrite[] => batch as unknown as RowWrite[];
+const asIterator = (iterator: RawIterator): RowIterator => iterator as unknown as RowIterator;
 
 /** The longest key that the package's multi-get accepts. */
 const multiGetKeyBytesMax = 4_096;
@@ -170,7 +170,7 @@ class Connection {
 
   write(operations: readonly RowWrite[], sync: boolean): void {
     this.#writing(() => {
-      this.#deferred.makeRoom(operations);
+      this.#deferred.prepareForWrites(operations);
       this.#commit(this.#database, operations);
       if (sync) this.#database.syncWalSync();
     });
@@ -190,7 +190,7 @@ class Connection {
     const snapshot = new this.#harper.Transaction(database.store);
     try {
       // A transaction takes its snapshot at its first read. This range has no row to read.
-      openCursor(snapshot, { start: pastEveryKey, end: keyAfter(pastEveryKey) }, forKeys).return();
+      openCursor(snapshot, { start: afterAllKeys, end: keyAfter(afterAllKeys) }, forKeys).return();
     } catch (error) {
       snapshot.abort();
       throw error;
@@ -281,16 +281,16 @@ class Connection {
  * copy rows into Node.js's buffer pool, which is cheaper than two native allocations per row.
  */
 function useOwnBuffers({ store }: HarperDatabase): void {
-  const keyBuffer = Buffer.allocUnsafeSlow(2 * (pastEveryKey.length + 1));
+  const keyBuffer = Buffer.allocUnsafeSlow(2 * (afterAllKeys.length + 1));
   store.keyBuffer = keyBuffer;
   store.db.setDefaultKeyBuffer(keyBuffer);
-  store.readKey = (_source, start, end) => copyOf(keyBuffer, start, end);
+  store.readKey = (_source, start, end) => copyBytes(keyBuffer, start, end);
   store.decodeKey = (key) => key;
   store.decoderCopies = true;
-  store.decodeValue = (value) => (value.end === undefined ? value : copyOf(value, 0, value.end));
+  store.decodeValue = (value) => (value.end === undefined ? value : copyBytes(value, 0, value.end));
 }
 
-function copyOf(source: Buffer, start: number, end: number): Buffer {
+function copyBytes(source: Buffer, start: number, end: number): Buffer {
   const copy = Buffer.allocUnsafe(end - start);
   source.copy(copy, 0, start, end);
   return copy;
@@ -316,7 +316,7 @@ class RowIterator {
     this.#snapshot = snapshot;
     this.#deferred = deferred;
     this.#options = options;
-    this.seek(options.gte ?? lowestKey, options.lt ?? pastEveryKey);
+    this.seek(options.gte ?? lowestKey, options.lt ?? afterAllKeys);
   }
 
   seek(start: Buffer, end: Buffer): void {
@@ -367,13 +367,13 @@ function openCursor(reader: HarperReader, range: RowRange, options: CursorOption
 }
 
 /** Gives corruption the code that RocksdbBinding specifies. Not all of the package's errors have a code. */
-function translating<T>(call: () => T): T {
+function translateErrors<T>(call: () => T): T {
   try {
     return call();
   } catch (error) {
-    const isCorruption = hasCode(error, 'ERR_CORRUPTION') || /(^|: )Corruption: /.test(messageOf(error));
+    const isCorruption = hasCode(error, 'ERR_CORRUPTION') || /(^|: )Corruption: /.test(errorMessage(error));
     if (!isCorruption) throw error;
-    throw Object.assign(new Error(messageOf(error), { cause: error }), { code: 'LEVEL_CORRUPTION' });
+    throw Object.assign(new Error(errorMessage(error), { cause: error }), { code: 'LEVEL_CORRUPTION' });
   }
 }
 
@@ -382,7 +382,7 @@ function callBack<T>(call: () => T, done: (error: Error | null, result?: T) => v
   setImmediate(() => {
     let result: T;
     try {
-      result = translating(call);
+      result = translateErrors(call);
     } catch (error) {
       done(toError(error));
       return;

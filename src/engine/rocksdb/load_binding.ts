@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { hasCode, messageOf } from '../../base/thrown.js';
+import { hasCode, errorMessage } from '../../base/thrown.js';
 import { EngineError } from '../engine.js';
 import { harperBinding } from './harper_binding.js';
 import { harperPackage, requireHarper } from './harper_module.js';
@@ -77,7 +77,7 @@ export async function loadBinding(names: readonly BindingName[] = bindingNames):
 
 export function describeLoadFailure(error: unknown): string {
   if (hasCode(error, 'ERR_MODULE_NOT_FOUND') || hasCode(error, 'MODULE_NOT_FOUND')) return 'is not installed';
-  const message = messageOf(error);
+  const message = errorMessage(error);
   const symbolVersion = /version .((?:GLIBC|GLIBCXX|CXXABI)_[\d.]+). not found/.exec(message)?.[1];
   if (symbolVersion !== undefined) return `needs newer system libraries (${symbolVersion} was not found)`;
   if (/No native build was found|Unable to locate/.test(message)) return 'has no binary installed for this system';

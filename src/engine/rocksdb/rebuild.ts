@@ -2,15 +2,15 @@ import { closeSync, existsSync, fsyncSync, openSync, readFileSync, renameSync, r
 import { dirname } from 'node:path';
 import {
   allRows,
-  called,
-  codeOf,
+  callAsync,
+  toErrorCode,
   type Database,
   directoryBytes,
   freeBytes,
   type RocksdbBinding,
 } from './rocksdb_binding.js';
 import { mergedBatchBytesMax } from '../limits.js';
-import { pastEveryKey, type RowRange } from '../keys.js';
+import { afterAllKeys, type RowRange } from '../keys.js';
 import { keyAfter } from '../scan_options.js';
 
 /**
@@ -27,16 +27,16 @@ import { keyAfter } from '../scan_options.js';
  * The rows in between are lost. Their range is recorded in a file until the store has ensured that no replica
  * keeps running without them. A crash at any point leaves either the old or the new database intact.
  */
-const markName = 'DAMAGED';
+const markerName = 'DAMAGED';
 const lostName = 'LOST';
-const firstOfAll = Buffer.from([0]);
+const lowestKey = Buffer.from([0]);
 
 /** The range [start, end) of lost rows. */
 export type LostRows = RowRange;
 
 /** Makes the next start rebuild the database. */
-export function markDamaged(directory: string): void {
-  writeFileSync(`${directory}/${markName}`, '');
+export function markCorrupt(directory: string): void {
+  writeFileSync(`${directory}/${markerName}`, '');
 }
 
 /** Returns the recorded range of lost rows, or null. The record remains until forgetLostRows(). */
@@ -52,29 +52,29 @@ export function forgetLostRows(directory: string): void {
 }
 
 /** Rebuilds the database if it is marked as corrupt. It must not be open. */
-export async function rebuildIfDamaged(
+export async function rebuildIfCorrupt(
   binding: RocksdbBinding,
   directory: string,
   open: (path: string) => Promise<Database>,
-  freeBytesOf = freeBytes,
+  getFreeBytes = freeBytes,
 ): Promise<void> {
   const [fresh, old] = [`${directory}.new`, `${directory}.old`];
   // After a crash between the two renames, the new database is complete.
   if (existsSync(old) && !existsSync(directory)) renameSync(fresh, directory);
   rmSync(old, { recursive: true, force: true });
   rmSync(fresh, { recursive: true, force: true });
-  if (!existsSync(`${directory}/${markName}`) || freeBytesOf(directory) < directoryBytes(directory)) return;
+  if (!existsSync(`${directory}/${markerName}`) || getFreeBytes(directory) < directoryBytes(directory)) return;
   const from = await open(directory);
   const to = await open(fresh);
-  const start = copyRows(binding, from, to, firstOfAll, false);
+  const start = copyRows(binding, from, to, lowestKey, false);
   // `start` is null if the corruption did not reappear, in which case all rows were copied.
   const end = start === null ? null : copyRows(binding, from, to, start, true);
-  for (const db of [from, to]) await called((done) => binding.db_close(db, done));
+  for (const db of [from, to]) await callAsync((done) => binding.db_close(db, done));
   // Keep the range from an earlier rebuild if forgetLostRows() has not cleared it.
   const before = readLostRows(directory);
   const lost = [before, start === null || end === null ? null : { start, end }].filter((range) => range !== null);
   if (lost.length > 0) {
-    writeFileSync(`${fresh}/${lostName}`, textOf(lost));
+    writeFileSync(`${fresh}/${lostName}`, encodeLostRows(lost));
     syncPath(`${fresh}/${lostName}`);
     // If the file's name were lost, replicas would keep running without their lost rows.
     syncPath(fresh);
@@ -86,7 +86,7 @@ export async function rebuildIfDamaged(
 }
 
 /** Encodes the smallest range that covers all of the given ranges. */
-function textOf(ranges: readonly LostRows[]): string {
+function encodeLostRows(ranges: readonly LostRows[]): string {
   const starts = ranges.map(({ start }) => start).sort((a, b) => Buffer.compare(a, b));
   const ends = ranges.map(({ end }) => end).sort((a, b) => Buffer.compare(a, b));
   return `${starts[0]?.toString('hex') ?? ''}\n${ends.at(-1)?.toString('hex') ?? ''}`;
@@ -108,8 +108,8 @@ function copyRows(
     binding.batch_clear(batch);
   };
   let bytes = 0;
-  let edge = reverse ? pastEveryKey : start;
-  const iterator = binding.iterator_init(from, { ...allRows, gte: start, lt: pastEveryKey, reverse });
+  let edge = reverse ? afterAllKeys : start;
+  const iterator = binding.iterator_init(from, { ...allRows, gte: start, lt: afterAllKeys, reverse });
   try {
     for (;;) {
       // Read one row at a time, because a call that hits corruption returns none of its rows.
@@ -123,7 +123,7 @@ function copyRows(
       bytes = 0;
     }
   } catch (error) {
-    if (codeOf(error) !== 'corruption') throw error;
+    if (toErrorCode(error) !== 'corruption') throw error;
     return edge;
   } finally {
     binding.iterator_close(iterator);

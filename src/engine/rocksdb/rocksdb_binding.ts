@@ -113,19 +113,19 @@ export async function openDatabase(binding: RocksdbBinding, settings: StorageSet
     parallelism: settings.backgroundJobs ?? 2,
     ...(compression ? ({ compaction: 'level', memtableMemoryBudget: writeBufferBytes } as const) : {}),
   };
-  await called((done) => binding.db_open(db, options, done));
+  await callAsync((done) => binding.db_open(db, options, done));
   return db;
 }
 
 /** Wraps a callback-style call to a binding in a promise. */
-export function called<T = void>(call: (done: (error?: Error | null, result?: T) => void) => void): Promise<T> {
+export function callAsync<T = void>(call: (done: (error?: Error | null, result?: T) => void) => void): Promise<T> {
   return new Promise((resolve, reject) =>
     call((error, result) => (error === null || error === undefined ? resolve(result as T) : reject(error))),
   );
 }
 
 /** Maps a binding error, whose `code` comes from the RocksDB status, to an EngineErrorCode. */
-export function codeOf(error: unknown): EngineErrorCode {
+export function toErrorCode(error: unknown): EngineErrorCode {
   if (error instanceof EngineError) return error.code;
   if (hasCode(error, 'LEVEL_LOCKED')) return 'locked';
   return hasCode(error, 'LEVEL_CORRUPTION') ? 'corruption' : 'io';

@@ -28,13 +28,13 @@ import { UncachedEngine } from '../uncached_engine.js';
 import type { BindingName } from './load_binding.js';
 import type { StorageSettings } from './rocksdb_binding.js';
 import {
-  type Ask,
-  handedOver,
+  type StorageCall,
+  transferList,
   packBuffers,
   type Replies,
   type StorageReply,
   type StorageRequest,
-  type StorageRefusal,
+  type StorageOpenError,
   unpackBuffers,
   unpackPage,
 } from './rocksdb_protocol.js';
@@ -72,10 +72,11 @@ function opened(worker: Worker, path: string): Promise<void> {
     worker.once('error', (cause: Error) => {
       failure = new EngineError('died', `the storage thread of ${path} failed: ${cause.message}`, { cause });
     });
-    worker.once('message', (refusal: StorageRefusal | null) => {
-      const remedy = refusal?.code === 'corruption' ? corruptionRemedy : '';
-      if (refusal === null) resolve();
-      else failure = new EngineError(refusal.code, `cannot open the engine at ${path}: ${refusal.message}${remedy}`);
+    worker.once('message', (rejection: StorageOpenError | null) => {
+      const remedy = rejection?.code === 'corruption' ? corruptionRemedy : '';
+      if (rejection === null) resolve();
+      else
+        failure = new EngineError(rejection.code, `cannot open the engine at ${path}: ${rejection.message}${remedy}`);
     });
   });
 }
@@ -84,12 +85,12 @@ interface Pending {
   /** The request's contribution to the write and read backlogs. */
   readonly writeBytes: number;
   readonly isRead: boolean;
-  answer: (reply: StorageReply) => void;
+  onReply: (reply: StorageReply) => void;
   fail: (error: EngineError) => void;
 }
 
-const nothing = (): void => undefined;
-const none = Buffer.alloc(0);
+const noop = (): void => undefined;
+const emptyBuffer = Buffer.alloc(0);
 
 /**
  * The main thread's side of the RocksDB engine. Each call packs its request immediately, so callers may reuse
@@ -104,9 +105,9 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   #lastId = 0;
   #inFlight = 0;
   #flushPlanned = false;
-  #sentThisTurn = false;
+  #sentThisTick = false;
   #readBacklog = 0;
-  #idle: () => void = nothing;
+  #idle: () => void = noop;
   #hasDied = false;
 
   constructor(worker: Worker, options: RocksdbEngineOptions) {
@@ -136,17 +137,17 @@ class RocksdbEngine extends UncachedEngine implements Engine {
       this.latch(new EngineError('stalled', message, { fatal: true }));
     }
     const parts = batch.parts.map(({ slab, start, end }) => ({ memory: slab.bytes.buffer, start, end }));
-    const ask = { kind: 'write', hasRanges: batch.hasRanges, parts } as const;
-    return this.#ask(ask, null, () => batch.release(), { writeBytes: batch.bytes, isRead: false });
+    const call = { kind: 'write', hasRanges: batch.hasRanges, parts } as const;
+    return this.#request(call, null, () => batch.release(), { writeBytes: batch.bytes, isRead: false });
   }
 
   sync(): Promise<void> {
-    return this.#ask({ kind: 'sync' }, null, nothing, { writeBytes: 0, isRead: false });
+    return this.#request({ kind: 'sync' }, null, noop, { writeBytes: 0, isRead: false });
   }
 
   getMany(keys: readonly Buffer[], bytesMax = getManyBytesMax): Promise<(Buffer | null)[]> {
     assert(keys.length <= getManyKeysMax, 'a getMany has at most getManyKeysMax keys');
-    return this.#ask({ kind: 'getMany', bytesMax }, keys, ({ packed }) => unpackBuffers(packed));
+    return this.#request({ kind: 'getMany', bytesMax }, keys, ({ packed }) => unpackBuffers(packed));
   }
 
   scan(options: RangeScan): Promise<RangePage> {
@@ -154,32 +155,32 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   }
 
   async openView(): Promise<EngineView> {
-    const view = await this.#ask({ kind: 'openView' }, null, ({ id }) => id);
+    const view = await this.#request({ kind: 'openView' }, null, ({ id }) => id);
     return {
       scan: (options) => this.#scanView(view, { ...options, reverse: false }),
       pack: ({ start, end, chunkBytes, ...limits }) => {
         assertScan({ start, end, ...limits, reverse: false });
-        return this.#ask({ kind: 'pack', view, limits }, [start, end], (reply) => unpackPage(reply, chunkBytes));
+        return this.#request({ kind: 'pack', view, limits }, [start, end], (reply) => unpackPage(reply, chunkBytes));
       },
       close: () => this.#release({ kind: 'closeView', view }),
     };
   }
 
   async openLoader(targets: readonly LoadTarget[]): Promise<EngineLoader> {
-    const ask = { kind: 'openLoader', targets: targets.map(({ tag, keyBytes }) => ({ tag, keyBytes })) } as const;
+    const call = { kind: 'openLoader', targets: targets.map(({ tag, keyBytes }) => ({ tag, keyBytes })) } as const;
     const bounds = targets.flatMap(({ prefix, start, end }) => [prefix, start, end]);
-    const loader = await this.#ask(ask, bounds, ({ id }) => id);
+    const loader = await this.#request(call, bounds, ({ id }) => id);
     return {
       write: (chunk) =>
-        this.#ask({ kind: 'load', loader }, [chunk], nothing, { writeBytes: chunk.length, isRead: false }),
-      finish: () => this.#ask({ kind: 'finishLoader', loader }, null, ({ numbers }) => numbers?.[0] ?? 0),
+        this.#request({ kind: 'load', loader }, [chunk], noop, { writeBytes: chunk.length, isRead: false }),
+      finish: () => this.#request({ kind: 'finishLoader', loader }, null, ({ numbers }) => numbers?.[0] ?? 0),
       close: () => this.#release({ kind: 'closeLoader', loader }),
     };
   }
 
   approximateSize(start: Buffer, end: Buffer): Promise<RangeSize> {
     assert(start.length <= engineKeyBytesMax && end.length <= engineKeyBytesMax, 'range bounds are engine keys');
-    return this.#ask({ kind: 'size' }, [start, end], ({ numbers: [bytes = 0, keys = 0, complete] = [] }) => ({
+    return this.#request({ kind: 'size' }, [start, end], ({ numbers: [bytes = 0, keys = 0, complete] = [] }) => ({
       bytes,
       keys,
       complete: complete === 1,
@@ -187,11 +188,11 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   }
 
   diskBytes(): Promise<number> {
-    return this.#ask({ kind: 'diskBytes' }, null, ({ numbers }) => numbers?.[0] ?? 0);
+    return this.#request({ kind: 'diskBytes' }, null, ({ numbers }) => numbers?.[0] ?? 0);
   }
 
   async reclaimSpace(scarce: boolean): Promise<void> {
-    while (await this.#ask({ kind: 'reclaim', scarce }, null, ({ numbers }) => numbers?.[0] === 1));
+    while (await this.#request({ kind: 'reclaim', scarce }, null, ({ numbers }) => numbers?.[0] === 1));
   }
 
   /** Waits for all pending requests, so that nothing uses the database while it is being closed. */
@@ -200,7 +201,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     if (this.#hasDied) return;
     const exited = new Promise<void>((resolve) => this.#worker.once('exit', () => resolve()));
     const closed = new Promise<void>((resolve, reject) => {
-      const pending = { writeBytes: 0, isRead: false, answer: () => resolve(), fail: reject };
+      const pending = { writeBytes: 0, isRead: false, onReply: () => resolve(), fail: reject };
       this.#register({ kind: 'close' }, null, pending);
     });
     await Promise.race([closed, exited]);
@@ -210,30 +211,31 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   #scanView(view: number, options: RangeScan): Promise<RangePage> {
     assertScan(options);
     const { start, end, ...limits } = options;
-    return this.#ask({ kind: 'scan', view, limits }, [start, end], ({ numbers, packed }) => {
+    return this.#request({ kind: 'scan', view, limits }, [start, end], ({ numbers, packed }) => {
       const buffers = unpackBuffers(packed);
       const rows: Row[] = [];
-      for (let i = 0; i < buffers.length; i += 2) rows.push({ key: buffers[i] ?? none, value: buffers[i + 1] ?? none });
+      for (let i = 0; i < buffers.length; i += 2)
+        rows.push({ key: buffers[i] ?? emptyBuffer, value: buffers[i + 1] ?? emptyBuffer });
       return { rows, more: numbers?.[0] === 1 };
     });
   }
 
   /** Closes a view or loader. After a failure or close(), the storage thread closes all of them itself. */
-  #release(ask: Ask): Promise<void> {
+  #release(call: StorageCall): Promise<void> {
     if (!this.usable) return Promise.resolve();
-    return this.#ask(ask, null, nothing, { writeBytes: 0, isRead: false });
+    return this.#request(call, null, noop, { writeBytes: 0, isRead: false });
   }
 
-  #ask<T>(
-    ask: Ask,
+  #request<T>(
+    call: StorageCall,
     buffers: readonly Buffer[] | null,
-    answer: (reply: StorageReply) => T,
+    onReply: (reply: StorageReply) => T,
     cost: Pick<Pending, 'writeBytes' | 'isRead'> = { writeBytes: 0, isRead: true },
   ): Promise<T> {
-    const refusal = this.unavailableError() ?? (cost.isRead ? this.#overload() : null);
-    if (refusal !== null) return Promise.reject(refusal);
+    const rejection = this.unavailableError() ?? (cost.isRead ? this.#overload() : null);
+    if (rejection !== null) return Promise.reject(rejection);
     return new Promise<T>((resolve, reject) => {
-      this.#register(ask, buffers, { ...cost, answer: (reply) => resolve(answer(reply)), fail: reject });
+      this.#register(call, buffers, { ...cost, onReply: (reply) => resolve(onReply(reply)), fail: reject });
     });
   }
 
@@ -242,7 +244,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     return new EngineError('busy', `${this.#readBacklog} reads are queued for the storage thread`);
   }
 
-  #register(ask: Ask, buffers: readonly Buffer[] | null, pending: Pending): void {
+  #register(call: StorageCall, buffers: readonly Buffer[] | null, pending: Pending): void {
     // 0 is never used as an id, because view 0 means a scan without a view.
     const id = this.#lastId === 0xffffffff ? 1 : this.#lastId + 1;
     assert(!this.#pending.has(id), 'the id of a pending request is not reused');
@@ -250,7 +252,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     this.#pending.set(id, pending);
     this.writeBacklogBytes += pending.writeBytes;
     if (pending.isRead) this.#readBacklog++;
-    const request: StorageRequest = buffers === null ? { id, ask } : { id, ask, packed: packBuffers(buffers) };
+    const request: StorageRequest = buffers === null ? { id, call } : { id, call, packed: packBuffers(buffers) };
     this.#out.push({ request, bytes: pending.writeBytes + (request.packed?.byteLength ?? 0) });
     this.#planFlush();
   }
@@ -260,7 +262,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
    * end.
    */
   #planFlush(): void {
-    if (this.#flushPlanned || this.#sentThisTurn) return;
+    if (this.#flushPlanned || this.#sentThisTick) return;
     this.#flushPlanned = true;
     queueMicrotask(() => {
       this.#flushPlanned = false;
@@ -269,16 +271,16 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   }
 
   #flush(): void {
-    if (this.#out.length === 0 || this.#sentThisTurn || this.#inFlight >= messagesInFlightMax) return;
+    if (this.#out.length === 0 || this.#sentThisTick || this.#inFlight >= messagesInFlightMax) return;
     let count = 0;
     for (let bytes = 0; count < this.#out.length && bytes < messageBytesMax; count++)
       bytes += this.#out[count]?.bytes ?? 0;
     const requests = this.#out.splice(0, count).map(({ request }) => request);
-    this.#worker.postMessage(requests, handedOver(requests));
+    this.#worker.postMessage(requests, transferList(requests));
     this.#inFlight++;
-    this.#sentThisTurn = true;
+    this.#sentThisTick = true;
     setImmediate(() => {
-      this.#sentThisTurn = false;
+      this.#sentThisTick = false;
       this.#flush();
     });
   }
@@ -290,7 +292,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     this.writeBacklogBytes -= pending.writeBytes;
     if (pending.isRead) this.#readBacklog--;
     if (reply.error === undefined) {
-      pending.answer(reply);
+      pending.onReply(reply);
     } else {
       const { fatal, code, message } = reply.error;
       const error = new EngineError(code, message, { fatal });
@@ -299,7 +301,7 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     }
     // Release the callbacks, because stale Map tables may retain this object (see "Garbage" in
     // src/multiraft/index.ts).
-    pending.answer = pending.fail = nothing;
+    pending.onReply = pending.fail = noop;
     if (this.#pending.size === 0) this.#idle();
   }
 

@@ -9,12 +9,12 @@ import { cutChunks, nextStart, packedBytes, packRows } from '../packed_rows.js';
  */
 export interface StorageRequest {
   readonly id: number;
-  readonly ask: Ask;
+  readonly call: StorageCall;
   /** The request's buffers, packed by packBuffers(). Ask documents them for each kind. */
   readonly packed?: ArrayBufferLike;
 }
 
-export type Ask =
+export type StorageCall =
   /** Refers to the operations in the slabs where their batch packed them (op_batch.ts). */
   | {
       readonly kind: 'write';
@@ -58,7 +58,7 @@ export interface Replies {
 }
 
 /** The storage thread's first message is this error if it cannot open the database, and null otherwise. */
-export type StorageRefusal = Pick<EngineError, 'code' | 'message'>;
+export type StorageOpenError = Pick<EngineError, 'code' | 'message'>;
 
 /** The length that stands for "no value". */
 const absent = 0xffffffff;
@@ -111,12 +111,12 @@ export function unpackPage({ numbers = [], packed }: Omit<StorageReply, 'id'>, c
 }
 
 /** Returns the transfer list for these requests or replies. All other memory is shared. */
-export function handedOver(messages: readonly (StorageRequest | StorageReply)[]): ArrayBuffer[] {
+export function transferList(messages: readonly (StorageRequest | StorageReply)[]): ArrayBuffer[] {
   const all: ArrayBuffer[] = [];
   for (const message of messages) {
     if (message.packed instanceof ArrayBuffer) all.push(message.packed);
-    if (!('ask' in message) || message.ask.kind !== 'write') continue;
-    for (const { memory } of message.ask.parts) if (memory instanceof ArrayBuffer) all.push(memory);
+    if (!('call' in message) || message.call.kind !== 'write') continue;
+    for (const { memory } of message.call.parts) if (memory instanceof ArrayBuffer) all.push(memory);
   }
   return all;
 }

@@ -14,15 +14,15 @@ import { keyAfter, measure, PageRows } from '../scan_options.js';
 import type { CountedSlice } from '../size_map.js';
 import {
   allRows,
-  called,
+  callAsync,
   type Database,
   type IteratorRows,
   type RawIterator,
   type RocksdbBinding,
 } from './rocksdb_binding.js';
 
-const none = Buffer.alloc(0);
-const nothing = (): void => undefined;
+const emptyBuffer = Buffer.alloc(0);
+const noop = (): void => undefined;
 /** The assumed minimum read throughput for values, so that large values are not mistaken for tombstones. */
 const valueBytesPerMs = 256 * 1024;
 
@@ -72,11 +72,11 @@ export class RangeReader {
     for (;;) {
       if (reverse) end = this.#emptySpans.skipDown(end);
       else start = this.#emptySpans.skipUp(start);
-      const isOver = Buffer.compare(start, end) >= 0;
-      if (isOver || (isWide && lostMs + nowMs - fromMs >= scanHoldMs)) {
+      const isDone = Buffer.compare(start, end) >= 0;
+      if (isDone || (isWide && lostMs + nowMs - fromMs >= scanHoldMs)) {
         const edge = reverse ? end : start;
         foundNone(edge, 0);
-        return { rows: page.rows, next: isOver ? null : edge };
+        return { rows: page.rows, next: isDone ? null : edge };
       }
       const low = reverse ? this.#emptySpans.stopDown(start, end) : start;
       const high = reverse ? end : this.#emptySpans.stopUp(start, end);
@@ -84,7 +84,7 @@ export class RangeReader {
       const iterator = this.#binding.iterator_init(this.#db, { ...allRows, gte: low, lt: high, reverse, values });
       try {
         for (;;) {
-          const [key, value = none] = this.#binding.iterator_nextv_sync(iterator, 1).rows;
+          const [key, value = emptyBuffer] = this.#binding.iterator_nextv_sync(iterator, 1).rows;
           nowMs = this.#nowMs();
           if (key === undefined) break;
           foundNone(reverse ? keyAfter(key) : key, value.length);
@@ -133,7 +133,7 @@ export class RocksdbView {
   /** The empty spans as of the view's creation. */
   readonly #emptySpans: EmptySpans;
   /** Rows that were read beyond the last page. The next page usually begins with them. */
-  #rest: Slice | null = null;
+  #leftover: Slice | null = null;
   #last: Promise<unknown> = Promise.resolve();
 
   constructor(binding: RocksdbBinding, db: Database, emptySpans: EmptySpans) {
@@ -145,7 +145,7 @@ export class RocksdbView {
   scan(options: RangeScan): Promise<RangePage> {
     const page = this.#last.then(() => this.#page(options));
     // The next page waits for this one, but a failure rejects only its own call.
-    this.#last = page.then(nothing, nothing);
+    this.#last = page.then(noop, noop);
     return page;
   }
 
@@ -159,21 +159,21 @@ export class RocksdbView {
     const { start, end } = rowBounds(options.start, options.end);
     const page = new PageRows(options);
     const { rows } = page;
-    let slice = this.#rest?.start.equals(start) === true && this.#rest.end.equals(end) ? this.#rest : null;
-    this.#rest = null;
+    let slice = this.#leftover?.start.equals(start) === true && this.#leftover.end.equals(end) ? this.#leftover : null;
+    this.#leftover = null;
     if (slice === null) this.#binding.iterator_seek(this.#iterator, this.#emptySpans.skipUp(start), end);
     for (;;) {
       const count = Math.min(limit - rows.length + 1, viewSliceRows);
       const { rows: flat, finished } =
-        slice ?? (await called<IteratorRows>((done) => this.#binding.iterator_nextv(this.#iterator, count, done)));
+        slice ?? (await callAsync<IteratorRows>((done) => this.#binding.iterator_nextv(this.#iterator, count, done)));
       for (let i = slice?.from ?? 0; i < flat.length; i += 2) {
-        const key = flat[i] ?? none;
+        const key = flat[i] ?? emptyBuffer;
         if (Buffer.compare(key, end) >= 0) return { rows, more: false };
         if (page.isFull) {
-          this.#rest = { rows: flat, from: i, finished, start: keyAfter(rows.at(-1)?.key ?? none), end };
+          this.#leftover = { rows: flat, from: i, finished, start: keyAfter(rows.at(-1)?.key ?? emptyBuffer), end };
           return { rows, more: true };
         }
-        page.add(key, flat[i + 1] ?? none);
+        page.add(key, flat[i + 1] ?? emptyBuffer);
       }
       if (finished) return { rows, more: false };
       slice = null;

@@ -1,8 +1,8 @@
 import { mkdirSync } from 'node:fs';
 import { parentPort, workerData } from 'node:worker_threads';
 import { AssertionError, must } from '../../base/assert.js';
-import { messageOf } from '../../base/thrown.js';
-import { EmptySpans, type Passage } from '../empty_spans.js';
+import { errorMessage } from '../../base/thrown.js';
+import { EmptySpans, type ScanProgress } from '../empty_spans.js';
 import { EngineError, type RangePage, type RangeScan } from '../engine.js';
 import { rowBounds } from '../keys.js';
 import { getManyKeysMax, openLoadersMax, openViewsMax } from '../limits.js';
@@ -12,9 +12,9 @@ import { SizeMap } from '../size_map.js';
 import { SpaceReclaimer } from '../space_reclaimer.js';
 import { BatchApplier } from './batch_applier.js';
 import { type BindingName, bindingNames, loadBinding } from './load_binding.js';
-import { markDamaged, rebuildIfDamaged } from './rebuild.js';
+import { markCorrupt, rebuildIfCorrupt } from './rebuild.js';
 import {
-  codeOf,
+  toErrorCode,
   type Database,
   directoryBytes,
   freeBytes,
@@ -23,14 +23,14 @@ import {
   type StorageSettings,
 } from './rocksdb_binding.js';
 import {
-  type Ask,
-  handedOver,
+  type StorageCall,
+  transferList,
   packBuffers,
   packPage,
   type Replies,
   type StorageReply,
   type StorageRequest,
-  type StorageRefusal,
+  type StorageOpenError,
   unpackBuffers,
 } from './rocksdb_protocol.js';
 import { countSlice, RangeReader, RocksdbView } from './rocksdb_reader.js';
@@ -47,14 +47,14 @@ interface GetMany {
 interface Scan {
   readonly id: number;
   readonly options: RangeScan;
-  readonly passage: Passage;
+  readonly progress: ScanProgress;
 }
 
-type Answer = Omit<StorageReply, 'id'>;
+type ReplyBody = Omit<StorageReply, 'id'>;
 
-const done: Answer = Object.freeze({});
+const done: ReplyBody = Object.freeze({});
 
-const none = Buffer.alloc(0);
+const emptyBuffer = Buffer.alloc(0);
 
 /**
  * The storage thread receives batches of requests, handles them in order, and sends replies.
@@ -98,7 +98,7 @@ class Storage {
       this.#applier.redo();
     } catch (error) {
       // With harper, writing into a deleted range reads it, so redo may be the first to detect corruption.
-      this.#noteDamage(error);
+      this.#recordCorruption(error);
       throw error;
     }
   }
@@ -111,49 +111,49 @@ class Storage {
     this.#sendReplies(true);
   }
 
-  #handleRequest({ id, ask, packed }: StorageRequest): void {
+  #handleRequest({ id, call, packed }: StorageRequest): void {
     // Requests never contain null buffers.
     const buffers = unpackBuffers(packed) as readonly Buffer[];
-    const [start = none, end = none] = buffers;
-    switch (ask.kind) {
+    const [start = emptyBuffer, end = emptyBuffer] = buffers;
+    switch (call.kind) {
       case 'write':
-        this.#handleWrite(id, ask);
+        this.#handleWrite(id, call);
         return;
       case 'getMany':
         this.#flushWrites();
-        this.#reads.push({ id, keys: buffers, bytesMax: ask.bytesMax });
+        this.#reads.push({ id, keys: buffers, bytesMax: call.bytesMax });
         this.#readKeys += buffers.length;
         if (this.#readKeys >= getManyKeysMax) this.#flushReads();
         return;
       case 'scan': {
-        const options = { ...ask.limits, start, end };
-        if (ask.view === 0) this.#handleScan(id, options);
-        else this.#readView(id, ask.view, options, pageAnswer);
+        const options = { ...call.limits, start, end };
+        if (call.view === 0) this.#handleScan(id, options);
+        else this.#readView(id, call.view, options, toPageReply);
         return;
       }
       case 'pack':
-        this.#readView(id, ask.view, { ...ask.limits, start, end, reverse: false }, (page) =>
-          packPage(page, ask.limits),
+        this.#readView(id, call.view, { ...call.limits, start, end, reverse: false }, (page) =>
+          packPage(page, call.limits),
         );
         return;
       case 'openLoader':
-        this.#read(id, () => this.#openLoader(id, ask, buffers));
+        this.#read(id, () => this.#openLoader(id, call, buffers));
         return;
       case 'load':
-        this.#handleLoad(id, ask.loader, start);
+        this.#handleLoad(id, call.loader, start);
         return;
       case 'finishLoader':
-        this.#read(id, () => this.#finishLoader(ask.loader));
+        this.#read(id, () => this.#finishLoader(call.loader));
         return;
       case 'closeLoader':
-        this.#loaders.delete(ask.loader);
-        this.#answer(id, done);
+        this.#loaders.delete(call.loader);
+        this.#reply(id, done);
         return;
       case 'openView':
         this.#read(id, () => this.#openView(id));
         return;
       case 'closeView':
-        this.#handleCloseView(id, ask.view);
+        this.#handleCloseView(id, call.view);
         return;
       case 'size':
         this.#read(id, () => {
@@ -165,7 +165,7 @@ class Storage {
         this.#read(id, () => ({ numbers: [directoryBytes(this.#directory)] }));
         return;
       case 'reclaim':
-        this.#handleReclaim(id, ask.scarce);
+        this.#handleReclaim(id, call.scarce);
         return;
       case 'sync':
         this.#syncs.push(id);
@@ -176,7 +176,7 @@ class Storage {
     }
   }
 
-  #handleWrite(id: number, { hasRanges, parts }: Ask & { readonly kind: 'write' }): void {
+  #handleWrite(id: number, { hasRanges, parts }: StorageCall & { readonly kind: 'write' }): void {
     this.#flushReads();
     if (hasRanges) this.#flushWrites();
     this.#writes.push(id);
@@ -189,17 +189,17 @@ class Storage {
     if (hasRanges || this.#applier.full) this.#flushWrites();
   }
 
-  #openLoader(id: number, ask: Ask & { readonly kind: 'openLoader' }, bounds: readonly Buffer[]): Answer {
+  #openLoader(id: number, call: StorageCall & { readonly kind: 'openLoader' }, bounds: readonly Buffer[]): ReplyBody {
     if (this.#loaders.size >= openLoadersMax) throw new EngineError('busy', `${openLoadersMax} loaders are open`);
-    const targets = ask.targets.map((target, i) => {
-      const [prefix = none, start = none, end = none] = bounds.slice(3 * i);
+    const targets = call.targets.map((target, i) => {
+      const [prefix = emptyBuffer, start = emptyBuffer, end = emptyBuffer] = bounds.slice(3 * i);
       return { ...target, prefix, start, end };
     });
     this.#loaders.set(id, rowLoader(targets, this.#applier.put));
     return done;
   }
 
-  #loaderOf(loaderId: number): RowUnpacker {
+  #getLoader(loaderId: number): RowUnpacker {
     const loader = this.#loaders.get(loaderId);
     if (loader === undefined) throw new EngineError('closed', 'the loader is closed');
     return loader;
@@ -209,12 +209,12 @@ class Storage {
   #handleLoad(id: number, loaderId: number, chunk: Buffer): void {
     this.#flushReads();
     try {
-      if (this.#failure === null) this.#loaderOf(loaderId).push(chunk);
+      if (this.#failure === null) this.#getLoader(loaderId).push(chunk);
     } catch (error) {
       if (error instanceof EngineError) {
         // Malformed data closes the loader.
         this.#loaders.delete(loaderId);
-        this.#refuse(id, error);
+        this.#replyWithError(id, error);
         return;
       }
       this.#fail(error);
@@ -223,8 +223,8 @@ class Storage {
     if (this.#applier.full) this.#flushWrites();
   }
 
-  #finishLoader(loaderId: number): Answer {
-    const loader = this.#loaderOf(loaderId);
+  #finishLoader(loaderId: number): ReplyBody {
+    const loader = this.#getLoader(loaderId);
     this.#loaders.delete(loaderId);
     return { numbers: [loader.finish()] };
   }
@@ -261,8 +261,12 @@ class Storage {
 
   #fail(error: unknown): void {
     if (error instanceof AssertionError) throw error;
-    this.#noteDamage(error);
-    this.#failure = { fatal: true, code: codeOf(error), message: `a write to the engine failed: ${messageOf(error)}` };
+    this.#recordCorruption(error);
+    this.#failure = {
+      fatal: true,
+      code: toErrorCode(error),
+      message: `a write to the engine failed: ${errorMessage(error)}`,
+    };
   }
 
   #flushReads(): void {
@@ -270,7 +274,7 @@ class Storage {
     const reads = this.#reads;
     this.#reads = [];
     this.#readKeys = 0;
-    if (this.#failure === null && reads.length > 1 && this.#readTogether(reads)) return;
+    if (this.#failure === null && reads.length > 1 && this.#readBatch(reads)) return;
     for (const { id, keys, bytesMax } of reads) {
       this.#read(id, () => ({ packed: packBuffers(this.#multiGet(keys, bytesMax)) }));
     }
@@ -279,7 +283,7 @@ class Storage {
   /**
    * Serves all calls with one multi-get. Returns false on failure, and each call must then run separately.
    */
-  #readTogether(reads: readonly GetMany[]): boolean {
+  #readBatch(reads: readonly GetMany[]): boolean {
     let values: (Buffer | undefined)[];
     try {
       const keys = reads.flatMap((read) => read.keys);
@@ -290,7 +294,7 @@ class Storage {
     }
     let from = 0;
     for (const { id, keys } of reads) {
-      this.#answer(id, { packed: packBuffers(values.slice(from, from + keys.length)) });
+      this.#reply(id, { packed: packBuffers(values.slice(from, from + keys.length)) });
       from += keys.length;
     }
     return true;
@@ -306,20 +310,20 @@ class Storage {
   #handleScan(id: number, options: RangeScan): void {
     const { start, end } = rowBounds(options.start, options.end);
     const from = options.reverse ? end : start;
-    const scan = { id, options, passage: { reverse: options.reverse, from, next: from } };
-    this.#read(id, () => (this.#slowScans.length === 0 ? this.#scanOn(scan) : this.#postpone(scan)));
+    const scan = { id, options, progress: { reverse: options.reverse, from, next: from } };
+    this.#read(id, () => (this.#slowScans.length === 0 ? this.#continueScan(scan) : this.#postpone(scan)));
   }
 
   /** Returns the scan's result, or postpones it behind other requests and returns null. */
-  #scanOn({ id, options, passage }: Scan): Answer | null {
-    const rest = options.reverse ? { ...options, end: passage.next } : { ...options, start: passage.next };
+  #continueScan({ id, options, progress }: Scan): ReplyBody | null {
+    const rest = options.reverse ? { ...options, end: progress.next } : { ...options, start: progress.next };
     const { rows, next } = this.#reader.read(rest);
-    if (rows.length > 0 || next === null) return pageAnswer({ rows, more: next !== null });
-    return this.#postpone({ id, options, passage: { ...passage, next } });
+    if (rows.length > 0 || next === null) return toPageReply({ rows, more: next !== null });
+    return this.#postpone({ id, options, progress: { ...progress, next } });
   }
 
   #postpone(scan: Scan): null {
-    this.#emptySpans.passages.add(scan.passage);
+    this.#emptySpans.pausedScans.add(scan.progress);
     if (this.#slowScans.push(scan) === 1) setImmediate(() => this.#resumeScans());
     return null;
   }
@@ -330,12 +334,12 @@ class Storage {
   #resumeScans(): void {
     const scan = must(this.#slowScans.shift(), 'a paused scan');
     if (this.#slowScans.length > 0) setImmediate(() => this.#resumeScans());
-    this.#emptySpans.passages.delete(scan.passage);
-    this.#read(scan.id, () => this.#scanOn(scan));
+    this.#emptySpans.pausedScans.delete(scan.progress);
+    this.#read(scan.id, () => this.#continueScan(scan));
     this.#sendReplies();
   }
 
-  #openView(id: number): Answer {
+  #openView(id: number): ReplyBody {
     if (this.#views.size >= openViewsMax) {
       throw new EngineError('tooManyViews', `${openViewsMax} views are open; close one first`);
     }
@@ -344,24 +348,24 @@ class Storage {
   }
 
   /** Reads a page of a view concurrently with other requests. */
-  #readView(id: number, viewId: number, options: RangeScan, answerOf: (page: RangePage) => Answer): void {
+  #readView(id: number, viewId: number, options: RangeScan, toReply: (page: RangePage) => ReplyBody): void {
     const view = this.#views.get(viewId);
     if (this.#failure !== null) this.#finish(id);
-    else if (view === undefined) this.#refuse(id, new EngineError('closed', 'the view is closed'));
-    else this.#answerLater(id, view.scan(options).then(answerOf));
+    else if (view === undefined) this.#replyWithError(id, new EngineError('closed', 'the view is closed'));
+    else this.#replyAsync(id, view.scan(options).then(toReply));
   }
 
   #handleCloseView(id: number, viewId: number): void {
     const closed = Promise.resolve(this.#views.get(viewId)?.close()).then(() => done);
     this.#views.delete(viewId);
-    this.#answerLater(id, closed);
+    this.#replyAsync(id, closed);
   }
 
-  #answerLater(id: number, answer: Promise<Answer>): void {
-    void answer
+  #replyAsync(id: number, body: Promise<ReplyBody>): void {
+    void body
       .then(
-        (found) => this.#answer(id, found),
-        (error: unknown) => this.#refuse(id, error),
+        (found) => this.#reply(id, found),
+        (error: unknown) => this.#replyWithError(id, error),
       )
       .then(() => this.#sendReplies());
   }
@@ -370,7 +374,7 @@ class Storage {
    * Runs a read after all earlier requests. An error fails only this read. If `step` returns null, the reply
    * is sent later.
    */
-  #read(id: number, step: () => Answer | null): void {
+  #read(id: number, step: () => ReplyBody | null): void {
     this.#flushReads();
     this.#flushWrites();
     if (this.#failure !== null) {
@@ -378,56 +382,56 @@ class Storage {
       return;
     }
     try {
-      const answer = step();
-      if (answer !== null) this.#answer(id, answer);
+      const body = step();
+      if (body !== null) this.#reply(id, body);
     } catch (error) {
       if (error instanceof AssertionError) throw error;
-      this.#refuse(id, error);
+      this.#replyWithError(id, error);
     }
   }
 
   /** On a corruption error, marks the database so that the next start rebuilds it (rebuild.ts). */
-  #noteDamage(error: unknown): void {
-    if (this.#isMarked || error instanceof EngineError || codeOf(error) !== 'corruption') return;
+  #recordCorruption(error: unknown): void {
+    if (this.#isMarked || error instanceof EngineError || toErrorCode(error) !== 'corruption') return;
     this.#isMarked = true;
-    markDamaged(this.#directory);
+    markCorrupt(this.#directory);
   }
 
   /** Closes the database. This request arrives only after all others have completed. */
   async #handleClose(id: number): Promise<void> {
     await Promise.all(Array.from(this.#views.values(), (view) => view.close()));
     this.#binding.db_close(this.#db, (error) => {
-      if (error === null || this.#failure !== null) this.#answer(id, done);
-      else this.#refuse(id, error);
+      if (error === null || this.#failure !== null) this.#reply(id, done);
+      else this.#replyWithError(id, error);
       this.#sendReplies();
       port.close();
     });
   }
 
   /** Replies to a request with its result, or with the engine's fatal error if there is one. */
-  #finish(id: number, answer = done): void {
-    if (this.#failure === null) this.#answer(id, answer);
+  #finish(id: number, body = done): void {
+    if (this.#failure === null) this.#reply(id, body);
     else this.#replies.push({ id, error: this.#failure });
   }
 
-  #answer(id: number, answer: Answer): void {
-    this.#replies.push({ id, ...answer });
+  #reply(id: number, body: ReplyBody): void {
+    this.#replies.push({ id, ...body });
   }
 
-  #refuse(id: number, error: unknown): void {
-    this.#noteDamage(error);
-    this.#replies.push({ id, error: { fatal: false, code: codeOf(error), message: messageOf(error) } });
+  #replyWithError(id: number, error: unknown): void {
+    this.#recordCorruption(error);
+    this.#replies.push({ id, error: { fatal: false, code: toErrorCode(error), message: errorMessage(error) } });
   }
 
   #sendReplies(isHandled = false): void {
     const replies = this.#replies;
     this.#replies = [];
     if (replies.length === 0 && !isHandled) return;
-    port.postMessage({ replies, isHandled } satisfies Replies, handedOver(replies));
+    port.postMessage({ replies, isHandled } satisfies Replies, transferList(replies));
   }
 }
 
-function pageAnswer({ rows, more }: RangePage): Answer {
+function toPageReply({ rows, more }: RangePage): ReplyBody {
   const buffers: Buffer[] = [];
   for (const { key, value } of rows) buffers.push(key, value);
   return { numbers: [Number(more)], packed: packBuffers(buffers) };
@@ -436,7 +440,7 @@ function pageAnswer({ rows, more }: RangePage): Answer {
 async function open(): Promise<Storage> {
   const settings = workerData as StorageSettings & { readonly binding: BindingName | undefined };
   const { binding } = await loadBinding(settings.binding === undefined ? bindingNames : [settings.binding]);
-  await rebuildIfDamaged(binding, settings.path, (path) => openDatabase(binding, { ...settings, path }));
+  await rebuildIfCorrupt(binding, settings.path, (path) => openDatabase(binding, { ...settings, path }));
   mkdirSync(settings.path, { recursive: true });
   return new Storage(binding, await openDatabase(binding, settings), settings.path);
 }
@@ -447,7 +451,7 @@ open().then(
     port.postMessage(null);
   },
   (error: unknown) => {
-    port.postMessage({ code: codeOf(error), message: messageOf(error) } satisfies StorageRefusal);
+    port.postMessage({ code: toErrorCode(error), message: errorMessage(error) } satisfies StorageOpenError);
     port.close();
   },
 );

@@ -78,38 +78,38 @@ export class EarlyCampaigns {
   /** Called when a host fails or becomes suspect. */
   hostLost(hostId: number): void {
     const affected = [...this.#peers.values()].filter((peer) => peer.hibernation.isAffectedBy(hostId));
-    this.#wakeSoon(hostId, affected);
+    this.#scheduleWake(hostId, affected);
   }
 
   /** Called when a host recovers. Groups that are still queued because of its failure stay queued. */
-  hostBack(hostId: number): void {
+  hostRecovered(hostId: number): void {
     const affected = new Set(this.#waking.get(hostId)?.peers);
     for (const peer of this.#peers.values()) if (peer.hibernation.sleepsWithMemberOn(hostId)) affected.add(peer);
-    this.#wakeSoon(hostId, [...affected]);
+    this.#scheduleWake(hostId, [...affected]);
   }
 
-  #wakeSoon(hostId: number, affected: Peer[]): void {
+  #scheduleWake(hostId: number, affected: Peer[]): void {
     if (affected.length === 0) return;
     affected.sort((a, b) => a.usedTick - b.usedTick);
     const { wakesPerTick, earlyCampaignsPerTick } = this.#host.options.limits;
     const slices = Math.ceil(affected.length / Math.min(wakesPerTick, earlyCampaignsPerTick));
-    this.#waking.set(hostId, { peers: affected, loss: this.#lossOf(slices) });
+    this.#waking.set(hostId, { peers: affected, loss: this.#createHostLoss(slices) });
   }
 
   /** Called when a group's leader was stopped although its host is still alive. */
   leaderStopped(peer: Peer): void {
     peer.hibernation.wake(false);
-    this.#succeed(peer, 0, this.#lossOf(1));
+    this.#succeed(peer, 0, this.#createHostLoss(1));
   }
 
   /**
    * Called when a member requests a vote. If the leader's host has failed, this replica forgets that leader
    * immediately so that it can vote. If the candidate can win, this replica postpones its own campaign.
    */
-  candidateHeard(peer: Peer, { index, logTerm }: Message): void {
-    const leaderHost = peer.leaderId() === 0 ? 0 : peer.hostOf(peer.leaderId());
+  onVoteRequest(peer: Peer, { index, logTerm }: Message): void {
+    const leaderHost = peer.leaderId() === 0 ? 0 : peer.findHost(peer.leaderId());
     if (leaderHost !== 0 && !peer.isLeader()) {
-      this.#wake(peer, leaderHost, this.#waking.get(leaderHost)?.loss ?? this.#lossOf(1));
+      this.#wake(peer, leaderHost, this.#waking.get(leaderHost)?.loss ?? this.#createHostLoss(1));
     }
     const plan = this.#planned.get(peer);
     if (plan === undefined || !peer.core.isUpToDate(index, logTerm)) return;
@@ -147,7 +147,7 @@ export class EarlyCampaigns {
   #succeed(peer: Peer, lostHost: number, loss: HostLoss): void {
     const host = this.#host;
     const voters = this.#votersLeft(peer);
-    const rank = rankOf(peer, voters);
+    const rank = findRank(peer, voters);
     peer.forgetLeader();
     if (rank < 0) return;
     // Compute the ticks until this replica's promise expires. The other promises expire at about the same
@@ -171,13 +171,13 @@ export class EarlyCampaigns {
   #votersLeft(peer: Peer): number[] {
     const leaderId = peer.leaderId();
     const isThere = (id: number): boolean => {
-      const hostId = peer.hostOf(id);
+      const hostId = peer.findHost(id);
       return id === peer.replicaId || hostId === 0 || !this.#isLost(hostId);
     };
     return peer.confState.voters.filter((id) => id !== leaderId && isThere(id));
   }
 
-  #lossOf(slices: number): HostLoss {
+  #createHostLoss(slices: number): HostLoss {
     // Cap the delay, because the group's own election timer would have fired by then.
     return { tick: this.#host.tick, slices: Math.min(slices, 2 * this.#host.options.electionTicks) };
   }
@@ -215,7 +215,7 @@ export class EarlyCampaigns {
 }
 
 /** Returns this replica's rank among `voters`, or -1. Ranks rotate by group to spread the new leaders. */
-function rankOf(peer: Peer, voters: readonly number[]): number {
+function findRank(peer: Peer, voters: readonly number[]): number {
   const position = voters.indexOf(peer.replicaId);
   if (position < 0) return -1;
   return (position + (peer.groupId % voters.length)) % voters.length;

@@ -37,7 +37,7 @@ export class Hibernation {
   readonly #peer: Replica;
   readonly #parts: PeerParts;
   /** The latest heartbeat since the last turn, if it requests hibernation. */
-  #asked: Message | null = null;
+  #sleepRequest: Message | null = null;
   /** On a leader, the members that have confirmed its hibernation request, or null if none has. */
   #sleepers: number[] | null = null;
 
@@ -50,31 +50,31 @@ export class Hibernation {
    * Handles a heartbeat or a heartbeat response. This replica wakes unless the message has the sleep flag.
    * Returns false if the core does not need to see the message.
    */
-  heard(message: Message, sleep: BeatSleep): boolean {
-    const asks = sleep === BeatSleep.sleep;
+  onHeartbeat(message: Message, sleep: BeatSleep): boolean {
+    const requestsSleep = sleep === BeatSleep.sleep;
     const { core } = this.#peer;
     if (message.type === MsgType.MsgHeartbeatResp) {
       // A hibernating leader already has this confirmation.
-      if (asks && this.asleep) return false;
-      if (message.term === core.term) this.#answered(message.from, asks);
+      if (requestsSleep && this.asleep) return false;
+      if (message.term === core.term) this.#onResponse(message.from, requestsSleep);
     } else {
-      this.#asked = asks ? message : null;
+      this.#sleepRequest = requestsSleep ? message : null;
     }
-    if (!asks) this.wake(message.from !== core.leaderId);
+    if (!requestsSleep) this.wake(message.from !== core.leaderId);
     return true;
   }
 
   /** True if this replica is awake and no hibernation request or confirmation is pending. */
   get isAwake(): boolean {
-    return !this.asleep && this.#asked === null && this.#sleepers === null;
+    return !this.asleep && this.#sleepRequest === null && this.#sleepers === null;
   }
 
   /** True if a heartbeat requested hibernation. The next turn handles the request. */
-  get isAsked(): boolean {
-    return this.#asked !== null;
+  get isSleepRequested(): boolean {
+    return this.#sleepRequest !== null;
   }
 
-  #answered(from: number, asleep: boolean): void {
+  #onResponse(from: number, asleep: boolean): void {
     if (!asleep && this.#sleepers === null) return;
     const sleepers = (this.#sleepers ?? []).filter((id) => id !== from);
     if (asleep) sleepers.push(from);
@@ -84,7 +84,7 @@ export class Hibernation {
   /** Wakes this replica and cancels any hibernation in progress, because the group is in use. */
   interrupt(notifyLeader: boolean): void {
     this.wake(notifyLeader);
-    this.#asked = null;
+    this.#sleepRequest = null;
     this.#sleepers = null;
   }
 
@@ -94,7 +94,7 @@ export class Hibernation {
     const parts = this.#parts;
     if (!this.asleep || peer.stopped) return;
     this.asleep = false;
-    this.#asked = null;
+    this.#sleepRequest = null;
     this.#sleepers = null;
     parts.host.counters.wakes++;
     parts.awake.add(peer);
@@ -104,7 +104,7 @@ export class Hibernation {
 
   #sleep(): void {
     this.asleep = true;
-    this.#asked = null;
+    this.#sleepRequest = null;
     this.#sleepers = null;
     this.#peer.trim();
     this.#parts.host.counters.hibernations++;
@@ -117,21 +117,24 @@ export class Hibernation {
   }
 
   /** Called during the turn. A follower hibernates if its leader requested it and it has no work left. */
-  sleepIfAsked(): void {
-    const asked = this.#asked;
+  sleepIfRequested(): void {
+    const sleepRequest = this.#sleepRequest;
     const peer = this.#peer;
-    if (asked === null) return;
-    this.#asked = null;
+    if (sleepRequest === null) return;
+    this.#sleepRequest = null;
     const { role, leaderId, term, lastIndex } = peer.core;
     const isCurrent =
-      role === 'follower' && leaderId === asked.from && term === asked.term && lastIndex === asked.commit;
+      role === 'follower' &&
+      leaderId === sleepRequest.from &&
+      term === sleepRequest.term &&
+      lastIndex === sleepRequest.commit;
     // A follower's decision does not depend on the other members, so none is treated as away.
     if (!isCurrent || !peer.isIdle(() => false)) this.wake(true);
     else if (!this.asleep) this.#sleep();
   }
 
   /** Returns the sleep flag for an outgoing heartbeat or heartbeat response. */
-  markOf(message: Message): BeatSleep {
+  sleepFlagFor(message: Message): BeatSleep {
     const sleeps = message.type === MsgType.MsgHeartbeatResp ? this.asleep : this.#isUnused() && this.#mayLeadAsleep();
     return sleeps ? BeatSleep.sleep : BeatSleep.none;
   }
@@ -139,14 +142,14 @@ export class Hibernation {
   /** Returns true if the failed host had the leader, or if this leader hibernates without a live quorum. */
   isAffectedBy(lostHostId: number): boolean {
     const { leaderId } = this.#peer.core;
-    if (!this.#peer.isLeader()) return leaderId !== 0 && this.#peer.hostOf(leaderId) === lostHostId;
+    if (!this.#peer.isLeader()) return leaderId !== 0 && this.#peer.findHost(leaderId) === lostHostId;
     return this.asleep && !this.#isQuorumAlive();
   }
 
   /** Returns true for a hibernating leader with a member on that host. */
   sleepsWithMemberOn(hostId: number): boolean {
     if (!this.asleep || !this.#peer.isLeader()) return false;
-    return memberIds(this.#peer.confState).some((id) => this.#peer.hostOf(id) === hostId);
+    return memberIds(this.#peer.confState).some((id) => this.#peer.findHost(id) === hostId);
   }
 
   #isUnused(): boolean {
@@ -185,7 +188,7 @@ export class Hibernation {
    * recovery could not be detected.
    */
   isDisconnected(id: number): boolean {
-    const hostId = this.#peer.hostOf(id);
+    const hostId = this.#peer.findHost(id);
     return id !== this.#peer.replicaId && hostId !== 0 && !this.#parts.liveness.isAlive(hostId);
   }
 }

@@ -1,5 +1,5 @@
 import { majoritySize } from '../../raft/quorum/majority.js';
-import type { Beat } from '../../wire/beat_codec.js';
+import type { HeartbeatBatch } from '../../wire/beat_codec.js';
 import type { HostContext } from '../host_context.js';
 import type { Replica } from '../replica/replica.js';
 
@@ -23,14 +23,14 @@ const suspicionElections = 6;
  */
 export class HostLiveness {
   /** Hosts whose disks are stalled. */
-  readonly behind = new Set<number>();
+  readonly stalled = new Set<number>();
   /** Hosts whose disks are too full for client writes. */
-  readonly full = new Set<number>();
+  readonly diskFull = new Set<number>();
   readonly #host: HostContext;
   readonly #lost: (hostId: number) => void;
-  readonly #back: (hostId: number) => void;
+  readonly #onRecovered: (hostId: number) => void;
   /** The connected hosts, with the tick of the last beat from each. */
-  readonly #heardTick = new Map<number, number>();
+  readonly #lastHeartbeatTick = new Map<number, number>();
   /** Connected hosts that have stopped sending beats. */
   readonly #silent = new Set<number>();
   readonly #incarnations = new Map<number, number>();
@@ -39,57 +39,57 @@ export class HostLiveness {
   /** The tick at which each suspect host became suspect. */
   readonly #suspectTick = new Map<number, number>();
 
-  /** `lost` is called once per failure, and `back` when a host first connects or recovers. */
-  constructor(host: HostContext, lost: (hostId: number) => void, back: (hostId: number) => void) {
+  /** `lost` is called once per failure, and `onRecovered` when a host first connects or recovers. */
+  constructor(host: HostContext, lost: (hostId: number) => void, onRecovered: (hostId: number) => void) {
     this.#host = host;
     this.#lost = lost;
-    this.#back = back;
+    this.#onRecovered = onRecovered;
   }
 
   peerUp(hostId: number, incarnation: number): void {
-    const replaced = this.#heardTick.has(hostId) && this.#incarnations.get(hostId) !== incarnation;
+    const replaced = this.#lastHeartbeatTick.has(hostId) && this.#incarnations.get(hostId) !== incarnation;
     this.#incarnations.set(hostId, incarnation);
-    this.#heardTick.set(hostId, this.#host.tick);
+    this.#lastHeartbeatTick.set(hostId, this.#host.tick);
     this.#silent.delete(hostId);
     // The host restarted, so none of its replicas is still a leader.
     if (replaced) this.#lost(hostId);
-    this.#back(hostId);
+    this.#onRecovered(hostId);
   }
 
   peerDown(hostId: number): void {
-    for (const hosts of [this.behind, this.full, this.#suspectTick, this.#silent]) hosts.delete(hostId);
-    if (!this.#heardTick.delete(hostId)) return;
+    for (const hosts of [this.stalled, this.diskFull, this.#suspectTick, this.#silent]) hosts.delete(hostId);
+    if (!this.#lastHeartbeatTick.delete(hostId)) return;
     this.#lostAtMs.set(hostId, this.#host.runtime.nowMs());
     this.#lost(hostId);
   }
 
   get connected(): IterableIterator<number> {
-    return this.#heardTick.keys();
+    return this.#lastHeartbeatTick.keys();
   }
 
   /** Returns true while the host is connected, and for `graceMs` afterwards. */
   wasUpWithin(hostId: number, graceMs: number): boolean {
-    if (this.#heardTick.has(hostId)) return true;
+    if (this.#lastHeartbeatTick.has(hostId)) return true;
     const lostAtMs = this.#lostAtMs.get(hostId);
     return lostAtMs !== undefined && this.#host.runtime.nowMs() - lostAtMs < graceMs;
   }
 
   /** Records a beat. Returns true if it makes its sender suspect. */
-  heard(hostId: number, { syncAgeMs, diskFull }: Pick<Beat, 'syncAgeMs' | 'diskFull'>): boolean {
+  recordHeartbeat(hostId: number, { syncAgeMs, diskFull }: Pick<HeartbeatBatch, 'syncAgeMs' | 'diskFull'>): boolean {
     const { tick, logger, options } = this.#host;
-    if (this.#heardTick.has(hostId)) this.#heardTick.set(hostId, tick);
+    if (this.#lastHeartbeatTick.has(hostId)) this.#lastHeartbeatTick.set(hostId, tick);
     if (this.#silent.delete(hostId)) {
       logger.info({ hostId }, 'a connected host resumed sending heartbeats');
-      this.#back(hostId);
+      this.#onRecovered(hostId);
     }
-    if (diskFull) this.full.add(hostId);
-    else this.full.delete(hostId);
+    if (diskFull) this.diskFull.add(hostId);
+    else this.diskFull.delete(hostId);
     if (syncAgeMs < options.diskStallMs) {
-      this.behind.delete(hostId);
+      this.stalled.delete(hostId);
       this.#suspectTick.delete(hostId);
       return false;
     }
-    this.behind.add(hostId);
+    this.stalled.add(hostId);
     const suspectMs = options.diskStallMs + options.electionTicks * options.tickMs;
     if (syncAgeMs < suspectMs || this.#suspectTick.has(hostId)) return false;
     this.#suspectTick.set(hostId, tick);
@@ -98,20 +98,20 @@ export class HostLiveness {
   }
 
   /** See Group.needsFullDisk(). */
-  needsFullDisk(peer: Pick<Replica, 'confState' | 'hostOf'>): boolean {
+  needsFullDisk(peer: Pick<Replica, 'confState' | 'findHost'>): boolean {
     const isOwnFull = this.#host.diskSpaceLevel !== 'enough';
-    if (this.full.size === 0 && !isOwnFull) return false;
+    if (this.diskFull.size === 0 && !isOwnFull) return false;
     const isOwn = (hostId: number): boolean => hostId === this.#host.hostId;
-    const isFull = (hostId: number): boolean => (isOwn(hostId) ? isOwnFull : this.full.has(hostId));
+    const isFull = (hostId: number): boolean => (isOwn(hostId) ? isOwnFull : this.diskFull.has(hostId));
     const hasSpace = (hostId: number): boolean => !isFull(hostId) && (isOwn(hostId) || this.isAlive(hostId));
     return [peer.confState.voters, peer.confState.votersOutgoing].some((voters) => {
-      const hostIds = voters.map((replicaId) => peer.hostOf(replicaId));
+      const hostIds = voters.map((replicaId) => peer.findHost(replicaId));
       return hostIds.some(isFull) && hostIds.filter(hasSpace).length < majoritySize(voters.length);
     });
   }
 
   isAlive(hostId: number): boolean {
-    return this.#heardTick.has(hostId) && !this.#silent.has(hostId);
+    return this.#lastHeartbeatTick.has(hostId) && !this.#silent.has(hostId);
   }
 
   /**
@@ -125,8 +125,8 @@ export class HostLiveness {
 
   tick(): void {
     const { tick, options } = this.#host;
-    for (const [hostId, heardTick] of this.#heardTick) {
-      if (tick - heardTick < options.electionTicks || this.#silent.has(hostId)) continue;
+    for (const [hostId, lastHeartbeatTick] of this.#lastHeartbeatTick) {
+      if (tick - lastHeartbeatTick < options.electionTicks || this.#silent.has(hostId)) continue;
       this.#silent.add(hostId);
       this.#host.logger.warn({ hostId }, 'a connected host stopped sending heartbeats');
       this.#lost(hostId);

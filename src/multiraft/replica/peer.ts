@@ -43,8 +43,8 @@ export class Peer implements Group, Replica {
   readonly log: GroupLog;
   readonly pins = new SnapshotPins();
   /** The applied index that the compactor last saw, and when it first saw that value. */
-  seenApplied = -1;
-  seenAppliedMs = 0;
+  observedApplied = -1;
+  observedAppliedMs = 0;
   readonly hibernation: Hibernation;
   readonly storage: ReplicaStorage;
   usedTick: number;
@@ -57,7 +57,7 @@ export class Peer implements Group, Replica {
   /**
    * The last log index at the time the latest membership change was applied, or 0 if none was since startup.
    */
-  #changeMark = 0;
+  #confChangeLastIndex = 0;
   inPass = false;
   inOpenBatch = false;
   applyJobs = 0;
@@ -74,9 +74,9 @@ export class Peer implements Group, Replica {
    * allocated on demand, because a map for each of ten thousand groups would waste memory.
    */
   #learnedHosts: Map<number, number> | null = null;
-  #seenRole: Role = 'follower';
-  #seenLeaderId = 0;
-  #seenTerm = 0;
+  #lastRole: Role = 'follower';
+  #lastLeaderId = 0;
+  #lastTerm = 0;
 
   constructor(parts: PeerParts, spec: GroupSpec, log: GroupLog, isNew: boolean) {
     this.#parts = parts;
@@ -99,7 +99,7 @@ export class Peer implements Group, Replica {
       electionPriority: spec.bootstrap !== undefined && spec.campaign !== true ? 1 : 0,
     };
     this.core = new RawNode(parts.settings, start, this.storage);
-    this.#seenTerm = this.core.term;
+    this.#lastTerm = this.core.term;
     this.usedTick = this.#host.tick;
     this.hibernation = new Hibernation(this, parts);
     parts.awake.add(this);
@@ -129,8 +129,8 @@ export class Peer implements Group, Replica {
     this.#proposalsFor(done)?.add(command, done);
   }
 
-  proposeTogether(commands: readonly Command[], done: ProposalDone): void {
-    this.#proposalsFor(done)?.addTogether(commands, done);
+  proposeAtomically(commands: readonly Command[], done: ProposalDone): void {
+    this.#proposalsFor(done)?.addAtomically(commands, done);
   }
 
   proposeConfChange(change: ConfChange, done: ProposalDone): void {
@@ -144,7 +144,7 @@ export class Peer implements Group, Replica {
       this.#use();
       return this.#proposals;
     }
-    this.#proposals.refuseLater(done, 'stopped');
+    this.#proposals.rejectAsync(done, 'stopped');
     return null;
   }
 
@@ -164,7 +164,7 @@ export class Peer implements Group, Replica {
     // A hibernating group must wake first, which readIndex() does.
     if (!this.#isOpen() || this.hibernation.asleep) return false;
     // Compare the applied index first and check the lease last (INV-10).
-    if (this.appliedIndex < this.core.commit || !this.core.answersReadsAlone()) return false;
+    if (this.appliedIndex < this.core.commit || !this.core.canServeLeaseReads()) return false;
     this.#stayAwake();
     this.#host.counters.reads++;
     this.#host.counters.readsByLease++;
@@ -181,12 +181,12 @@ export class Peer implements Group, Replica {
   /** Aborts a leadership transfer to a failed host, so that writes can resume. */
   hostLost(hostId: number): void {
     const { transferee } = this.core;
-    if (transferee !== 0 && this.hostOf(transferee) === hostId) this.unreachable(transferee);
+    if (transferee !== 0 && this.findHost(transferee) === hostId) this.unreachable(transferee);
   }
 
-  membershipSettled(): boolean {
-    if (this.core.commit > this.#changeMark) return true;
-    if (this.#isOpen() && this.core.lastIndex <= this.#changeMark) {
+  isMembershipCommitted(): boolean {
+    if (this.core.commit > this.#confChangeLastIndex) return true;
+    if (this.#isOpen() && this.core.lastIndex <= this.#confChangeLastIndex) {
       this.core.propose(emptyBuffer);
       this.#use();
     }
@@ -199,8 +199,8 @@ export class Peer implements Group, Replica {
     this.core.campaign();
   }
 
-  voidLease(): void {
-    this.core.voidLease();
+  invalidateLease(): void {
+    this.core.invalidateLease();
   }
 
   learnCommit(index: number, term: number): void {
@@ -231,19 +231,19 @@ export class Peer implements Group, Replica {
 
   /**
    * The fast path for a heartbeat or response with no new information. If it returns false, the caller must
-   * use deliverBeat().
+   * use deliverHeartbeat().
    */
-  takeUsual(type: MsgType, { from, term, commit, context, sleep }: GroupHeartbeat): boolean {
-    const isUsual =
+  tryHeartbeatFastPath(type: MsgType, { from, term, commit, context, sleep }: GroupHeartbeat): boolean {
+    const isRoutine =
       sleep === BeatSleep.none && !this.stopped && this.#learnedHosts === null && this.hibernation.isAwake;
-    if (!isUsual) return false;
+    if (!isRoutine) return false;
     if (type === MsgType.MsgHeartbeat) return this.core.repeatHeartbeat(from, term, commit);
-    return this.core.answeredAgain(from, term, context);
+    return this.core.tryHeartbeatResponseFastPath(from, term, context);
   }
 
   /** Handles a heartbeat or a heartbeat response. */
-  deliverBeat(fromHost: number, message: Message, sleep: BeatSleep): void {
-    if (this.stopped || !this.hibernation.heard(message, sleep)) return;
+  deliverHeartbeat(fromHost: number, message: Message, sleep: BeatSleep): void {
+    if (this.stopped || !this.hibernation.onHeartbeat(message, sleep)) return;
     this.#step(fromHost, message);
   }
 
@@ -252,7 +252,7 @@ export class Peer implements Group, Replica {
     this.#learnHost(message.from, fromHost);
     this.core.step(message);
     // The response must say whether this replica hibernates, which is decided during the turn.
-    if (this.hibernation.isAsked) this.#markDirty();
+    if (this.hibernation.isSleepRequested) this.#markDirty();
     else this.#sendOrMarkDirty();
   }
 
@@ -277,7 +277,7 @@ export class Peer implements Group, Replica {
   }
 
   /** Returns true if the replica is a member of the locally applied configuration. */
-  knows(replicaId: number): boolean {
+  hasMember(replicaId: number): boolean {
     return isMember(this.confState, replicaId);
   }
 
@@ -291,7 +291,7 @@ export class Peer implements Group, Replica {
     if (this.core.tick() && !this.dirty) this.#sendOrMarkDirty();
     if (this.core.role === 'leader') this.hibernation.tickLeader();
     // Otherwise a replica that never learned of its removal would follow its old leader forever.
-    if (this.core.isDeaf()) this.forgetLeader();
+    if (this.core.isOrphaned()) this.forgetLeader();
     this.#proposals?.expire();
     this.#reads?.tick();
   }
@@ -307,15 +307,16 @@ export class Peer implements Group, Replica {
     this.hibernation.interrupt(notifyLeader);
   }
 
-  get isAwaited(): boolean {
-    return this.isLeader() || this.#reads?.isEmpty === false || (this.#proposals?.awaited ?? 0) > 0;
+  get hasWaiters(): boolean {
+    return this.isLeader() || this.#reads?.isEmpty === false || (this.#proposals?.pendingCount ?? 0) > 0;
   }
 
-  isIdle(isAway: (replicaId: number) => boolean): boolean {
+  isIdle(isDisconnected: (replicaId: number) => boolean): boolean {
     if (this.stopped || this.removed || !this.isInitialized) return false;
     if (this.applyJobs > 0 || this.unsyncedWrites > 0 || this.#host.diskStalled) return false;
-    if (this.storage.hasSnapshot || (this.#proposals?.awaited ?? 0) > 0 || this.#reads?.isEmpty === false) return false;
-    return this.appliedIndex === this.core.commit && this.core.isSettled(isAway);
+    if (this.storage.hasSnapshot || (this.#proposals?.pendingCount ?? 0) > 0 || this.#reads?.isEmpty === false)
+      return false;
+    return this.appliedIndex === this.core.commit && this.core.isQuiescent(isDisconnected);
   }
 
   trim(): void {
@@ -341,12 +342,12 @@ export class Peer implements Group, Replica {
     this.#markDirty();
   }
 
-  damaged(): void {
+  reportCorruption(): void {
     if (!this.stopped) this.#host.quarantine(this.groupId);
   }
 
-  hostOf(replicaId: number): number {
-    const known = this.stateMachine.hostOf(replicaId);
+  findHost(replicaId: number): number {
+    const known = this.stateMachine.findHost(replicaId);
     return known !== 0 ? known : (this.#learnedHosts?.get(replicaId) ?? 0);
   }
 
@@ -356,19 +357,19 @@ export class Peer implements Group, Replica {
     this.dirty = false;
     if (this.stopped) return;
     const offered = this.storage.offerStaged();
-    this.#noticeLeadership();
+    this.#checkLeadershipChange();
     this.#proposals?.flush();
     this.#reads?.startRound();
-    this.hibernation.sleepIfAsked();
+    this.hibernation.sleepIfRequested();
     if (this.core.hasReady()) this.#handle(this.core.ready());
-    this.storage.settleOffer(offered);
-    this.#noticeLeadership();
+    this.storage.discardIfUnaccepted(offered);
+    this.#checkLeadershipChange();
     if (this.core.hasReady() || this.#reads?.canStart === true) this.#markDirty();
   }
 
   #handle(ready: Ready): void {
     const { hardState, mark, messagesAfterSync, committedEntries, readStates } = ready;
-    for (const state of readStates) this.#reads?.answered(state);
+    for (const state of readStates) this.#reads?.onReadState(state);
     for (const message of ready.messages) this.#send(message);
     if (hardState !== null || mark !== null || messagesAfterSync.length > 0) this.storage.append(ready);
     if (committedEntries.length > 0) this.#parts.apply.add(this, committedEntries);
@@ -405,7 +406,7 @@ export class Peer implements Group, Replica {
   // Methods called by the apply loop.
 
   proposedCommands(index: number, term: number): readonly Command[] | null {
-    return this.#proposals?.commandsOf(index, term) ?? null;
+    return this.#proposals?.findCommands(index, term) ?? null;
   }
 
   applyEntry(entry: LogEntry, commands: readonly Command[], pass: ApplyPass): void {
@@ -420,7 +421,7 @@ export class Peer implements Group, Replica {
       entry.type === EntryType.EntryNormal
         ? this.stateMachine.apply(entry.index, entry.term, commands, pass)
         : this.#applyChange(entry, pass);
-    this.#proposals?.settleEntry(entry, results, pass.settlements);
+    this.#proposals?.completeEntry(entry, results, pass.completions);
   }
 
   appliedAdvanced(): void {
@@ -442,9 +443,9 @@ export class Peer implements Group, Replica {
       return null;
     }
     this.confState = this.core.applyConfChange(change);
-    // Only entries after this index prove to the members that the change is committed (membershipSettled).
-    this.#changeMark = this.core.lastIndex;
-    this.core.voidLease();
+    // Only entries after this index prove to the members that the change is committed (isMembershipCommitted).
+    this.#confChangeLastIndex = this.core.lastIndex;
+    this.core.invalidateLease();
     const result = this.stateMachine.applyConfChange(index, term, change, this.confState, pass);
     this.removed = !isMember(this.confState, this.replicaId);
     this.#markDirty();
@@ -452,17 +453,17 @@ export class Peer implements Group, Replica {
   }
 
   /** Notifies the pending requests and the state machine if leadership has changed since the last call. */
-  #noticeLeadership(): void {
+  #checkLeadershipChange(): void {
     const { role, leaderId, term } = this.core;
-    if (role === this.#seenRole && leaderId === this.#seenLeaderId && term === this.#seenTerm) return;
-    const led = this.#seenRole === 'leader';
+    if (role === this.#lastRole && leaderId === this.#lastLeaderId && term === this.#lastTerm) return;
+    const led = this.#lastRole === 'leader';
     const leads = role === 'leader';
-    const sameLeadership = term === this.#seenTerm && leaderId === this.#seenLeaderId;
-    if (isCandidate(role) && !isCandidate(this.#seenRole)) this.#host.counters.electionsStarted++;
-    const report = leads !== led || leaderId !== this.#seenLeaderId || (leads && term !== this.#seenTerm);
-    this.#seenRole = role;
-    this.#seenLeaderId = leaderId;
-    this.#seenTerm = term;
+    const sameLeadership = term === this.#lastTerm && leaderId === this.#lastLeaderId;
+    if (isCandidate(role) && !isCandidate(this.#lastRole)) this.#host.counters.electionsStarted++;
+    const report = leads !== led || leaderId !== this.#lastLeaderId || (leads && term !== this.#lastTerm);
+    this.#lastRole = role;
+    this.#lastLeaderId = leaderId;
+    this.#lastTerm = term;
     if (leaderId !== 0) this.core.dropElectionPriority();
     if (led && !(leads && sameLeadership)) this.#proposals?.leadershipLost();
     if (!sameLeadership) this.#reads?.leadershipLost();
@@ -492,7 +493,7 @@ export class Peer implements Group, Replica {
 
   /** Remembers a replica's host if the state machine does not know it. */
   #learnHost(replicaId: number, hostId: number): void {
-    if (this.stateMachine.hostOf(replicaId) === hostId) return;
+    if (this.stateMachine.findHost(replicaId) === hostId) return;
     const hosts = (this.#learnedHosts ??= new Map<number, number>());
     if (!hosts.has(replicaId) && hosts.size >= learnedHostsMax) hosts.clear();
     hosts.set(replicaId, hostId);

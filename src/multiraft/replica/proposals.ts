@@ -1,5 +1,5 @@
 import { firstIndex } from '../../base/first_index.js';
-import { added } from '../../base/short_list.js';
+import { appendCompact } from '../../base/short_list.js';
 import { encodeEntryPayload, plainStamp, type Command } from '../../wire/entry_codec.js';
 import type { ConfChange } from '../../raft/confchange/conf_change.js';
 import type { RawNode } from '../../raft/raw_node.js';
@@ -11,13 +11,13 @@ import type { DropReason, ProposalOutcome, StateMachine } from '../host.js';
 export type ProposalDone = (outcome: ProposalOutcome) => void;
 
 /** An entry that this host proposed and whose outcome is not known yet. */
-export interface AwaitedEntry {
+export interface PendingEntry {
   readonly index: number;
   readonly term: number;
   /** The commands encoded in the entry, or null for a membership change. */
   readonly commands: readonly Command[] | null;
   /** One callback per command, or a single one for a membership change. */
-  readonly dones: readonly ProposalDone[];
+  readonly callbacks: readonly ProposalDone[];
   readonly bytes: number;
   /** The tick at which the outcome becomes `undetermined`, or 0 while this replica is still the leader. */
   deadlineTick: number;
@@ -32,7 +32,7 @@ export interface AwaitedEntry {
  */
 export class ProposalWaiters {
   /** Sorted by index, then by proposal order. See "Garbage" in ../index.ts for why this is not a Map. */
-  #entries: AwaitedEntry[] = [];
+  #entries: PendingEntry[] = [];
   /** The earliest deadline of any entry, or 0. */
   #earliestDeadlineTick = 0;
 
@@ -40,14 +40,14 @@ export class ProposalWaiters {
     return this.#entries.length;
   }
 
-  add(entry: AwaitedEntry): void {
+  add(entry: PendingEntry): void {
     const last = this.#entries.at(-1);
     if (last === undefined || last.index < entry.index) this.#entries.push(entry);
     else this.#entries.splice(this.#findIndex(entry.index + 1), 0, entry);
   }
 
   /** The entry that was proposed at this index in this term, or null. */
-  find(index: number, term: number): AwaitedEntry | null {
+  find(index: number, term: number): PendingEntry | null {
     for (let at = this.#findIndex(index); this.#entries[at]?.index === index; at++) {
       const entry = this.#entries[at];
       if (entry?.term === term) return entry;
@@ -56,19 +56,19 @@ export class ProposalWaiters {
   }
 
   /** Removes and returns the oldest entry waiting at `index`, or null if none is left (INV-62). */
-  take(index: number): AwaitedEntry | null {
+  take(index: number): PendingEntry | null {
     const at = this.#findIndex(index);
     if (this.#entries[at]?.index !== index) return null;
     return (at === 0 ? this.#entries.shift() : this.#entries.splice(at, 1)[0]) ?? null;
   }
 
   /** Removes and returns all entries up to and including `index`. */
-  takeThrough(index: number): AwaitedEntry[] {
+  takeThrough(index: number): PendingEntry[] {
     return this.#entries.splice(0, this.#findIndex(index + 1));
   }
 
   /** Removes and returns all entries, so that each is settled only once (INV-62). */
-  takeAll(): AwaitedEntry[] {
+  takeAll(): PendingEntry[] {
     return this.#entries.splice(0);
   }
 
@@ -79,9 +79,9 @@ export class ProposalWaiters {
   }
 
   /** Removes and returns the expired entries. It does not scan unless a deadline has passed. */
-  takeExpired(tick: number): readonly AwaitedEntry[] {
+  takeExpired(tick: number): readonly PendingEntry[] {
     if (this.#earliestDeadlineTick === 0 || tick < this.#earliestDeadlineTick) return [];
-    const isExpired = ({ deadlineTick }: AwaitedEntry): boolean => deadlineTick !== 0 && deadlineTick <= tick;
+    const isExpired = ({ deadlineTick }: PendingEntry): boolean => deadlineTick !== 0 && deadlineTick <= tick;
     const expired = this.#entries.filter(isExpired);
     this.#entries = this.#entries.filter((entry) => !isExpired(entry));
     const deadlines = this.#entries.flatMap(({ deadlineTick }) => (deadlineTick === 0 ? [] : [deadlineTick]));
@@ -98,9 +98,9 @@ export class ProposalWaiters {
 }
 
 /** The outcome of a proposed entry. It is delivered after the batch is submitted to the engine. */
-export interface Settlement {
+export interface ProposalCompletion {
   readonly proposals: Proposals;
-  readonly entry: AwaitedEntry;
+  readonly entry: PendingEntry;
   /** One result per command, or the reason why the entry had no effect. */
   readonly outcome: readonly unknown[] | DropReason;
 }
@@ -121,7 +121,7 @@ export class Proposals {
   readonly #stateMachine: Pick<StateMachine, 'stamp'>;
   readonly #waiters = new ProposalWaiters();
   #commands: Command[] = [];
-  #dones: ProposalDone[] = [];
+  #callbacks: ProposalDone[] = [];
   #queuedBytes = 0;
   #queuedWeight = 0;
   #changes: { readonly change: ConfChange; readonly done: ProposalDone }[] = [];
@@ -137,21 +137,21 @@ export class Proposals {
   }
 
   /** The number of commands and membership changes whose outcome is not yet known. */
-  get awaited(): number {
+  get pendingCount(): number {
     return this.#accepted.count;
   }
 
   /** Queues a command for this turn's entry, or asynchronously rejects it as `busy`. */
   add(command: Command, done: ProposalDone): void {
     if (this.#hasCapacityFor(command.bytes.length, 1)) this.#queue(command, done);
-    else this.refuseLater(done, 'busy');
+    else this.rejectAsync(done, 'busy');
   }
 
   /** Queues all of the commands for one entry, or rejects all of them. */
-  addTogether(commands: readonly Command[], done: ProposalDone): void {
+  addAtomically(commands: readonly Command[], done: ProposalDone): void {
     const size = commands.reduce((sum, { bytes }) => sum + bytes.length, 0);
     if (!this.#hasCapacityFor(size, commands.length)) {
-      this.refuseLater(done, 'busy');
+      this.rejectAsync(done, 'busy');
       return;
     }
     const results: unknown[] = [];
@@ -172,15 +172,15 @@ export class Proposals {
     const size = command.bytes.length;
     this.#accepted.take(size);
     this.#host.budget.take(size);
-    this.#commands = added(this.#commands, command);
-    this.#dones = added(this.#dones, done);
+    this.#commands = appendCompact(this.#commands, command);
+    this.#callbacks = appendCompact(this.#callbacks, done);
     this.#queuedBytes += size;
-    this.#queuedWeight += weightOf(command);
+    this.#queuedWeight += commandWeight(command);
   }
 
   addChange(change: ConfChange, done: ProposalDone): void {
     if (!this.#accepted.fits(0) || !this.#host.budget.fits(0)) {
-      this.refuseLater(done, 'busy');
+      this.rejectAsync(done, 'busy');
       return;
     }
     this.#accepted.take(0);
@@ -189,7 +189,7 @@ export class Proposals {
   }
 
   /** Rejects a proposal that was never queued. `done` is called asynchronously. */
-  refuseLater(done: ProposalDone, reason: DropReason): void {
+  rejectAsync(done: ProposalDone, reason: DropReason): void {
     const leaderId = this.#core.leaderId;
     this.#host.runtime.nextTurn(() => done({ status: 'dropped', reason, leaderId }));
   }
@@ -198,15 +198,15 @@ export class Proposals {
   flush(): void {
     if (this.#commands.length > 0) {
       const commands = this.#commands;
-      const dones = this.#dones;
+      const callbacks = this.#callbacks;
       const bytes = this.#queuedBytes;
       const weight = this.#queuedWeight;
       this.#commands = [];
-      this.#dones = [];
+      this.#callbacks = [];
       this.#queuedBytes = 0;
       this.#queuedWeight = 0;
-      if (weight <= this.#host.options.limits.entryBytes) this.#propose(commands, dones, bytes);
-      else this.#proposeInParts(commands, dones);
+      if (weight <= this.#host.options.limits.entryBytes) this.#propose(commands, callbacks, bytes);
+      else this.#proposeInParts(commands, callbacks);
     }
     if (this.#changes.length > 0) {
       const changes = this.#changes;
@@ -215,33 +215,33 @@ export class Proposals {
     }
   }
 
-  #proposeInParts(commands: readonly Command[], dones: readonly ProposalDone[]): void {
+  #proposeInParts(commands: readonly Command[], callbacks: readonly ProposalDone[]): void {
     const entryBytesMax = this.#host.options.limits.entryBytes;
     let start = 0;
     let bytes = 0;
     let weight = 0;
     for (const [i, command] of commands.entries()) {
-      if (i > start && command.isJoined !== true && weight + weightOf(command) > entryBytesMax) {
-        this.#propose(commands.slice(start, i), dones.slice(start, i), bytes);
+      if (i > start && command.isJoined !== true && weight + commandWeight(command) > entryBytesMax) {
+        this.#propose(commands.slice(start, i), callbacks.slice(start, i), bytes);
         start = i;
         bytes = 0;
         weight = 0;
       }
       bytes += command.bytes.length;
-      weight += weightOf(command);
+      weight += commandWeight(command);
     }
-    this.#propose(commands.slice(start), dones.slice(start), bytes);
+    this.#propose(commands.slice(start), callbacks.slice(start), bytes);
   }
 
-  #propose(commands: readonly Command[], dones: readonly ProposalDone[], bytes: number): void {
+  #propose(commands: readonly Command[], callbacks: readonly ProposalDone[], bytes: number): void {
     const stamp = this.#stateMachine.stamp?.() ?? plainStamp(Math.floor(this.#host.runtime.wallMs()));
     const payload = encodeEntryPayload(commands, stamp);
-    this.#follow(this.#core.propose(payload), commands, dones, bytes);
+    this.#follow(this.#core.propose(payload), commands, callbacks, bytes);
   }
 
   #proposeChange(change: ConfChange, done: ProposalDone): void {
-    const refusal = this.#core.role === 'leader' ? this.#core.confChangeRefusal(change) : null;
-    if (refusal !== null) this.#drop([done], 0, refusal === 'notJoint' ? 'rejected' : 'confChangePending');
+    const rejection = this.#core.role === 'leader' ? this.#core.checkConfChange(change) : null;
+    if (rejection !== null) this.#drop([done], 0, rejection === 'notJoint' ? 'rejected' : 'confChangePending');
     else this.#follow(this.#core.proposeConfChange(change), null, [done], 0);
   }
 
@@ -249,21 +249,21 @@ export class Proposals {
   #follow(
     proposed: ProposeResult,
     commands: readonly Command[] | null,
-    dones: readonly ProposalDone[],
+    callbacks: readonly ProposalDone[],
     bytes: number,
   ): void {
     if (!proposed.ok) {
-      this.#drop(dones, bytes, proposed.reason === 'notMember' ? 'notLeader' : proposed.reason);
+      this.#drop(callbacks, bytes, proposed.reason === 'notMember' ? 'notLeader' : proposed.reason);
       return;
     }
     this.#host.counters.proposals += commands?.length ?? 0;
     this.#host.counters.entriesProposed++;
     const { index, term } = proposed;
-    this.#waiters.add({ index, term, commands, dones, bytes, deadlineTick: 0 });
+    this.#waiters.add({ index, term, commands, callbacks, bytes, deadlineTick: 0 });
   }
 
   /** Returns the commands of a locally proposed entry, or null for other entries and membership changes. */
-  commandsOf(index: number, term: number): readonly Command[] | null {
+  findCommands(index: number, term: number): readonly Command[] | null {
     return this.#waiters.find(index, term)?.commands ?? null;
   }
 
@@ -271,23 +271,27 @@ export class Proposals {
    * Records the outcomes of all proposals waiting at the index of an applied entry. `results` has one result
    * per command, or is null if the state machine rejected the entry.
    */
-  settleEntry({ index, term, type }: LogEntry, results: readonly unknown[] | null, settlements: Settlement[]): void {
+  completeEntry(
+    { index, term, type }: LogEntry,
+    results: readonly unknown[] | null,
+    completions: ProposalCompletion[],
+  ): void {
     for (let entry = this.#waiters.take(index); entry !== null; entry = this.#waiters.take(index)) {
-      let outcome: Settlement['outcome'] = 'rejected';
+      let outcome: ProposalCompletion['outcome'] = 'rejected';
       // The core replaces a membership change with an empty entry while another change is pending.
       const isReplaced = entry.commands === null && type === EntryType.EntryNormal;
       if (entry.term === term && results !== null) outcome = isReplaced ? 'confChangePending' : results;
-      settlements.push({ proposals: this, entry, outcome });
+      completions.push({ proposals: this, entry, outcome });
     }
   }
 
-  settle({ dones, bytes, index }: AwaitedEntry, outcome: Settlement['outcome']): void {
+  complete({ callbacks, bytes, index }: PendingEntry, outcome: ProposalCompletion['outcome']): void {
     if (typeof outcome === 'string') {
-      this.#drop(dones, bytes, outcome);
+      this.#drop(callbacks, bytes, outcome);
       return;
     }
-    this.#release(dones.length, bytes);
-    for (let i = 0; i < dones.length; i++) dones[i]?.({ status: 'applied', index, result: outcome[i] });
+    this.#release(callbacks.length, bytes);
+    for (let i = 0; i < callbacks.length; i++) callbacks[i]?.({ status: 'applied', index, result: outcome[i] });
   }
 
   /** Called when a snapshot replaces the entries up to `index`, whose results are therefore unknown. */
@@ -312,32 +316,32 @@ export class Proposals {
 
   /** Fails all pending proposals when the group stops on this host. */
   stop(): void {
-    const dones = this.#dones;
+    const callbacks = this.#callbacks;
     const queuedBytes = this.#queuedBytes;
     const changes = this.#changes;
     this.#commands = [];
-    this.#dones = [];
+    this.#callbacks = [];
     this.#queuedBytes = 0;
     this.#changes = [];
     const proposed = this.#waiters.takeAll();
-    this.#drop(dones, queuedBytes, 'stopped');
+    this.#drop(callbacks, queuedBytes, 'stopped');
     for (const { done } of changes) this.#drop([done], 0, 'stopped');
     this.#undetermined(proposed);
   }
 
-  #undetermined(entries: readonly AwaitedEntry[]): void {
+  #undetermined(entries: readonly PendingEntry[]): void {
     const outcome: ProposalOutcome = { status: 'undetermined', leaderId: this.#core.leaderId };
     for (const entry of entries) {
-      this.#release(entry.dones.length, entry.bytes);
-      for (const done of entry.dones) done(outcome);
+      this.#release(entry.callbacks.length, entry.bytes);
+      for (const done of entry.callbacks) done(outcome);
     }
   }
 
-  #drop(dones: readonly ProposalDone[], bytes: number, reason: DropReason): void {
-    if (dones.length === 0) return;
-    this.#release(dones.length, bytes);
+  #drop(callbacks: readonly ProposalDone[], bytes: number, reason: DropReason): void {
+    if (callbacks.length === 0) return;
+    this.#release(callbacks.length, bytes);
     const outcome: ProposalOutcome = { status: 'dropped', reason, leaderId: this.#core.leaderId };
-    for (const done of dones) done(outcome);
+    for (const done of callbacks) done(outcome);
   }
 
   #release(count: number, bytes: number): void {
@@ -346,6 +350,6 @@ export class Proposals {
   }
 }
 
-function weightOf({ bytes, weight = 0 }: Command): number {
+function commandWeight({ bytes, weight = 0 }: Command): number {
   return Math.max(bytes.length, weight);
 }

@@ -8,7 +8,7 @@ export type ReadDone = (failure: ReadFailure | null) => void;
 /** A batch of reads that share one read index. */
 interface Round {
   readonly context: number;
-  readonly dones: readonly ReadDone[];
+  readonly callbacks: readonly ReadDone[];
   readonly deadlineTick: number;
 }
 
@@ -35,9 +35,9 @@ export class Reads {
   readonly #peer: ReadingPeer;
   readonly #host: ReadingHost;
   readonly #nextContext: () => number;
-  #gathering: ReadDone[] = [];
+  #collecting: ReadDone[] = [];
   /** A short list, sorted by deadline. See "Garbage" in ../index.ts for why this is not a Map. */
-  readonly #asked: Round[] = [];
+  readonly #inFlight: Round[] = [];
   #indexed: IndexedRound[] = [];
   /** The number of pending reads. */
   #count = 0;
@@ -59,11 +59,11 @@ export class Reads {
 
   /** True if reads are queued and another round may start. */
   get canStart(): boolean {
-    return this.#gathering.length > 0 && this.#asked.length < this.#host.options.limits.groupReadRounds;
+    return this.#collecting.length > 0 && this.#inFlight.length < this.#host.options.limits.groupReadRounds;
   }
 
   add(done: ReadDone): void {
-    this.#gathering.push(done);
+    this.#collecting.push(done);
     this.#count++;
     this.#host.counters.reads++;
   }
@@ -72,73 +72,73 @@ export class Reads {
   startRound(): void {
     if (!this.canStart) return;
     const { counters, tick, options } = this.#host;
-    const dones = this.#gathering;
-    this.#gathering = [];
+    const callbacks = this.#collecting;
+    this.#collecting = [];
     const context = this.#nextContext();
-    this.#asked.push({ context, dones, deadlineTick: tick + options.readTimeoutTicks });
+    this.#inFlight.push({ context, callbacks, deadlineTick: tick + options.readTimeoutTicks });
     if (this.#peer.core.readIndex(context)) {
-      counters.readsByLease += dones.length;
+      counters.readsByLease += callbacks.length;
       return;
     }
     counters.readRounds++;
-    counters.readsByRound += dones.length;
+    counters.readsByRound += callbacks.length;
   }
 
   /**
    * Handles the core's result for a round. Unless it failed, its reads complete once the index is applied.
    */
-  answered({ index, context }: ReadState): void {
-    const at = this.#asked.findIndex((round) => round.context === context);
-    const round = this.#asked[at];
+  onReadState({ index, context }: ReadState): void {
+    const at = this.#inFlight.findIndex((round) => round.context === context);
+    const round = this.#inFlight[at];
     if (round === undefined) return;
-    this.#asked.splice(at, 1);
-    if (index === readFailedIndex) this.#settle(round.dones, this.#failure('notLeader'));
-    else if (index <= this.#peer.appliedIndex) this.#settle(round.dones, null);
+    this.#inFlight.splice(at, 1);
+    if (index === readFailedIndex) this.#complete(round.callbacks, this.#failure('notLeader'));
+    else if (index <= this.#peer.appliedIndex) this.#complete(round.callbacks, null);
     else this.#indexed.push({ ...round, index });
   }
 
   appliedTo(applied: number): void {
-    if (this.#indexed.length > 0) this.#settleIndexed((reads) => reads.index <= applied, null);
+    if (this.#indexed.length > 0) this.#completeIndexed((reads) => reads.index <= applied, null);
   }
 
   tick(): void {
     if (this.#count === 0) return;
     const { tick } = this.#host;
     const failure = this.#failure('timeout');
-    const due = this.#asked.filter(({ deadlineTick }) => deadlineTick <= tick).length;
-    for (const { dones } of this.#asked.splice(0, due)) this.#settle(dones, failure);
-    this.#settleIndexed((reads) => reads.deadlineTick <= tick, failure);
+    const due = this.#inFlight.filter(({ deadlineTick }) => deadlineTick <= tick).length;
+    for (const { callbacks } of this.#inFlight.splice(0, due)) this.#complete(callbacks, failure);
+    this.#completeIndexed((reads) => reads.deadlineTick <= tick, failure);
   }
 
   /** Fails the rounds in flight. Reads that already have an index remain valid under any leader. */
   leadershipLost(): void {
-    this.#failAsked(this.#failure('notLeader'));
+    this.#failInFlight(this.#failure('notLeader'));
   }
 
   stop(): void {
     const failure = this.#failure('stopped');
-    const gathering = this.#gathering;
-    this.#gathering = [];
-    this.#failAsked(failure);
-    this.#settle(gathering, failure);
-    this.#settleIndexed(() => true, failure);
+    const collecting = this.#collecting;
+    this.#collecting = [];
+    this.#failInFlight(failure);
+    this.#complete(collecting, failure);
+    this.#completeIndexed(() => true, failure);
   }
 
-  #failAsked(failure: ReadFailure): void {
-    for (const { dones } of this.#asked.splice(0)) this.#settle(dones, failure);
+  #failInFlight(failure: ReadFailure): void {
+    for (const { callbacks } of this.#inFlight.splice(0)) this.#complete(callbacks, failure);
   }
 
-  #settleIndexed(isDue: (reads: IndexedRound) => boolean, failure: ReadFailure | null): void {
+  #completeIndexed(isDue: (reads: IndexedRound) => boolean, failure: ReadFailure | null): void {
     const before = this.#indexed;
     this.#indexed = [];
     const due: IndexedRound[] = [];
     for (const reads of before) (isDue(reads) ? due : this.#indexed).push(reads);
-    for (const { dones } of due) this.#settle(dones, failure);
+    for (const { callbacks } of due) this.#complete(callbacks, failure);
   }
 
-  #settle(dones: readonly ReadDone[], failure: ReadFailure | null): void {
-    this.#count -= dones.length;
-    for (const done of dones) done(failure);
+  #complete(callbacks: readonly ReadDone[], failure: ReadFailure | null): void {
+    this.#count -= callbacks.length;
+    for (const done of callbacks) done(failure);
   }
 
   #failure(reason: ReadFailure['reason']): ReadFailure {

@@ -12,7 +12,7 @@ export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMac
   readonly core: RawNode;
   /** The log entries that followers still need after a snapshot. */
   readonly pins: SnapshotPins;
-  readonly hibernation: { markOf(message: Message): BeatSleep };
+  readonly hibernation: { sleepFlagFor(message: Message): BeatSleep };
   readonly storage: { readonly hasSnapshot: boolean };
   /** The membership at appliedIndex. */
   readonly confState: GroupSpec['confState'];
@@ -31,14 +31,14 @@ export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMac
   /** True if the open engine batch has entries of this group and finishBatch() is still to be called. */
   inOpenBatch: boolean;
   /** True if a caller may be waiting for this replica to apply entries. */
-  readonly isAwaited: boolean;
+  readonly hasWaiters: boolean;
   /** The number of apply jobs that are queued but not yet evaluated. */
   applyJobs: number;
   /** The number of log writes that are not synced yet. */
   unsyncedWrites: number;
 
   /** Returns the host of a replica, or 0 if it is unknown. */
-  hostOf(replicaId: number): number;
+  findHost(replicaId: number): number;
   tick(): void;
   /** Proposes the queued commands and dispatches the core's Ready. */
   run(): void;
@@ -60,7 +60,7 @@ export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMac
   snapshotReported(replicaId: number, ok: boolean): void;
   unreachable(replicaId: number): void;
   /** Reports that this replica's data or log is corrupt. */
-  damaged(): void;
+  reportCorruption(): void;
   /** Returns true if the replica has no work that needs ticks (INV-64), ignoring members that are away. */
   isIdle(isDisconnected: (replicaId: number) => boolean): boolean;
   /** Called on hibernation to release the memory that only an active group needs. */

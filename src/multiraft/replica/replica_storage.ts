@@ -1,5 +1,5 @@
 import { assert } from '../../base/assert.js';
-import { added } from '../../base/short_list.js';
+import { appendCompact } from '../../base/short_list.js';
 import type { ConfState, LogEntry, HardState, SnapshotMeta } from '../../raft/message.js';
 import type { Ready } from '../../raft/ready.js';
 import type { EntriesUnavailable, RaftStorage } from '../../raft/storage.js';
@@ -83,7 +83,7 @@ export class ReplicaStorage implements RaftStorage {
         const code = error instanceof RaftLogError ? error.code : null;
         // The entries were compacted or replaced during the read. The core finds that out when it retries.
         if (code === 'entriesGone') this.#loaded(lo);
-        else if (code === 'entryDamaged') this.#peer.damaged();
+        else if (code === 'entryDamaged') this.#peer.reportCorruption();
         else if (!this.#peer.stopped) this.#parts.host.fail(error);
       },
     );
@@ -112,7 +112,7 @@ export class ReplicaStorage implements RaftStorage {
 
   /**
    * Offers the staged snapshot to the core once all delivered entries are applied, so that the state machine
-   * can install it immediately. Returns the offered snapshot for settleOffer().
+   * can install it immediately. Returns the offered snapshot for discardIfUnaccepted().
    */
   offerStaged(): StagedForInstall | null {
     const staged = this.#staged;
@@ -123,7 +123,7 @@ export class ReplicaStorage implements RaftStorage {
   }
 
   /** Discards an offered snapshot that the core did not accept. Called after handling the core's Ready. */
-  settleOffer(offered: StagedForInstall | null): void {
+  discardIfUnaccepted(offered: StagedForInstall | null): void {
     if (offered !== null && this.#staged === offered) this.#discardStaged();
   }
 
@@ -177,7 +177,7 @@ export class ReplicaStorage implements RaftStorage {
     const promised = term !== before.term || vote !== before.vote;
     if (ready.entries.length > 0 || (promised && restored === null)) {
       const hardState = this.#commitUnwritten ? this.#hardState : null;
-      records = added(records, { kind: 'append', groupId, hardState, entries: ready.entries });
+      records = appendCompact(records, { kind: 'append', groupId, hardState, entries: ready.entries });
       this.#commitUnwritten = false;
     }
     this.#parts.writer.add(this.#peer, records, ready);

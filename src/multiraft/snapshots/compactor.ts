@@ -83,20 +83,20 @@ export class Compactor {
     const applied = Math.min(peer.appliedIndex, peer.log.lastIndex());
     if (log.underPressure) return applied;
     const first = peer.log.firstIndex();
-    if (applied !== peer.seenApplied) {
-      peer.seenApplied = applied;
-      peer.seenAppliedMs = nowMs;
+    if (applied !== peer.observedApplied) {
+      peer.observedApplied = applied;
+      peer.observedAppliedMs = nowMs;
     }
     const kept = applied - first + 1;
     if (kept <= options.idleTailEntries) return 0;
     const bytes = peer.log.bytes();
     const isBig = kept >= options.tailEntries + options.entriesMin || bytes >= options.bytesMin;
     const isLogBig = log.liveBytes >= options.logBytesMax;
-    const isWanted = isBig || isLogBig || this.#host.diskSpaceLevel !== 'enough';
-    if (!isWanted && nowMs - peer.seenAppliedMs < options.idleMs) return 0;
+    const isNeeded = isBig || isLogBig || this.#host.diskSpaceLevel !== 'enough';
+    if (!isNeeded && nowMs - peer.observedAppliedMs < options.idleMs) return 0;
     const bytesPerEntry = Math.max(1, bytes / (peer.log.lastIndex() - first + 1));
-    const tailOfBytes = Math.floor(options.bytesMin / 2 / bytesPerEntry);
-    const tail = isBig ? Math.min(options.tailEntries, tailOfBytes) : options.idleTailEntries;
+    const tailByBytes = Math.floor(options.bytesMin / 2 / bytesPerEntry);
+    const tail = isBig ? Math.min(options.tailEntries, tailByBytes) : options.idleTailEntries;
     const index = applied - tail;
     // Above these sizes, nothing is retained for followers. A lagging follower gets a snapshot instead.
     if (isLogBig || bytes >= options.groupBytesMax) return index;
@@ -112,7 +112,7 @@ export class Compactor {
     for (const member of progress.values()) {
       if (member.replicaId === peer.replicaId || member.match === 0) continue;
       if (peer.appliedIndex - member.match > followerEntriesMax) continue;
-      if (!this.#liveness.wasUpWithin(peer.hostOf(member.replicaId), followerGraceMs)) continue;
+      if (!this.#liveness.wasUpWithin(peer.findHost(member.replicaId), followerGraceMs)) continue;
       needed = Math.min(needed, member.match);
     }
     return needed;

@@ -31,8 +31,8 @@ export class SnapshotPins {
     let lowest = Infinity;
     if (this.#pins === null) return lowest;
     for (const [replicaId, pin] of this.#pins) {
-      const over = pin.untilMs <= nowMs || (pin.untilMs !== Infinity && hasCaughtUp(replicaId, pin.index));
-      if (over) this.#pins.delete(replicaId);
+      const expired = pin.untilMs <= nowMs || (pin.untilMs !== Infinity && hasCaughtUp(replicaId, pin.index));
+      if (expired) this.#pins.delete(replicaId);
       else lowest = Math.min(lowest, pin.index);
     }
     return lowest;

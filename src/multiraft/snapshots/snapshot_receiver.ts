@@ -45,7 +45,7 @@ export class SnapshotReceiver {
     if (this.#receiving.size >= this.#host.options.limits.snapshotsReceiving) {
       throw new SnapshotRefusedError('too many snapshots are being received');
     }
-    this.#checkWanted(fromHost, head);
+    this.#checkAcceptable(fromHost, head);
     this.#receiving.add(groupId);
     try {
       this.#count++;
@@ -63,12 +63,12 @@ export class SnapshotReceiver {
     return {
       write: async (chunk, crc32) => {
         this.#stagedBytes.set(groupId, (this.#stagedBytes.get(groupId) ?? 0) + chunk.length);
-        this.#checkWanted(fromHost, head);
+        this.#checkAcceptable(fromHost, head);
         await writer.write(chunk, crc32);
       },
       finish: async () => {
         const staged = await writer.finish();
-        this.#checkWanted(fromHost, head).deliverSnapshot(fromHost, { head, staged });
+        this.#checkAcceptable(fromHost, head).deliverSnapshot(fromHost, { head, staged });
         this.#receiving.delete(groupId);
       },
       abort: async () => {
@@ -79,7 +79,7 @@ export class SnapshotReceiver {
     };
   }
 
-  #checkWanted(fromHost: number, head: SnapshotHeadInfo): Replica {
+  #checkAcceptable(fromHost: number, head: SnapshotHeadInfo): Replica {
     if (!isRunning(this.#host)) throw new SnapshotRefusedError('the host is closing');
     const peer = this.#replicaFor(fromHost, head.groupId, head.message);
     if (peer === null) throw new SnapshotRefusedError('this host has no replica of the group');

@@ -89,7 +89,7 @@ export class SnapshotSender {
   }
 
   async #send({ peer, message }: SendJob): Promise<boolean> {
-    const hostId = peer.hostOf(message.to);
+    const hostId = peer.findHost(message.to);
     if (peer.stopped || !peer.isLeader() || hostId === 0 || !this.#host.transport.isConnected(hostId)) return false;
     const snapshot = await peer.stateMachine.openSnapshot();
     const { meta, descriptor, formatVersion } = snapshot;
@@ -98,7 +98,7 @@ export class SnapshotSender {
       next: () => {
         if (peer.stopped || !isRunning(this.#host)) return Promise.reject(new Error('the group was stopped'));
         return snapshot.next().catch((error: unknown) => {
-          if (isCorruptionError(error)) peer.damaged();
+          if (isCorruptionError(error)) peer.reportCorruption();
           throw error;
         });
       },

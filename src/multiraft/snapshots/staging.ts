@@ -2,7 +2,7 @@ import { crc32 } from 'node:zlib';
 import type { Disk, DiskFile } from '../../base/disk.js';
 import { hasCode } from '../../base/thrown.js';
 import type { StagedSnapshot } from '../host.js';
-import { stagedBehindBytesMax, stagedChunkBytesMax, stagedReadBytes } from '../limits.js';
+import { stagedUnwrittenBytesMax, stagedChunkBytesMax, stagedReadBytes } from '../limits.js';
 
 /*
  * A snapshot staged on disk before it is installed. Layout, little endian:
@@ -14,7 +14,7 @@ import { stagedBehindBytesMax, stagedChunkBytesMax, stagedReadBytes } from '../l
  */
 const chunkPrefixBytes = 8;
 const trailerBytes = 16;
-const trailerMark = 0xffff_ffff;
+const trailerMagic = 0xffff_ffff;
 
 /** A staged file is incomplete, corrupt, or not a staged snapshot. */
 export class StagedFileError extends Error {
@@ -33,7 +33,7 @@ export class StagedFileWriter {
   #position = 0;
   #waiting: Buffer[] = [];
   /** Bytes received and not yet written. */
-  #behindBytes = 0;
+  #unwrittenBytes = 0;
   #writing: Promise<void> | null = null;
   #failure: { readonly error: unknown } | null = null;
   #chunks = 0;
@@ -54,7 +54,7 @@ export class StagedFileWriter {
 
   /**
    * Queues a chunk with its checksum. Applies backpressure by resolving only when at most
-   * stagedBehindBytesMax bytes are queued. Rejects with the first disk error, which may belong to an earlier
+   * stagedUnwrittenBytesMax bytes are queued. Rejects with the first disk error, which may belong to an earlier
    * chunk.
    */
   async write(chunk: Buffer, checksum = crc32(chunk)): Promise<void> {
@@ -64,14 +64,14 @@ export class StagedFileWriter {
     prefix.writeUInt32LE(checksum, 4);
     this.#put([prefix, chunk]);
     this.#chunks++;
-    while (this.#behindBytes > stagedBehindBytesMax && this.#writing !== null) await this.#writing;
+    while (this.#unwrittenBytes > stagedUnwrittenBytesMax && this.#writing !== null) await this.#writing;
     this.#checkDisk();
   }
 
   /** Completes the file. Resolves once its content and name are on disk. */
   async finish(): Promise<StagedSnapshot> {
     const trailer = Buffer.allocUnsafe(trailerBytes);
-    trailer.writeUInt32LE(trailerMark, 0);
+    trailer.writeUInt32LE(trailerMagic, 0);
     trailer.writeDoubleLE(this.#chunks, 4);
     trailer.writeUInt32LE(crc32(trailer.subarray(0, 12)), 12);
     this.#put([trailer]);
@@ -102,7 +102,7 @@ export class StagedFileWriter {
     if (this.#failure !== null) return;
     for (const buffer of buffers) {
       this.#waiting.push(buffer);
-      this.#behindBytes += buffer.length;
+      this.#unwrittenBytes += buffer.length;
     }
     this.#writing ??= this.#writeWaiting();
   }
@@ -120,7 +120,7 @@ export class StagedFileWriter {
         await this.#file.write(buffers, this.#position);
         for (const { length } of buffers) {
           this.#position += length;
-          this.#behindBytes -= length;
+          this.#unwrittenBytes -= length;
         }
       }
     } catch (error) {
@@ -142,7 +142,7 @@ export async function openStagedSnapshot(disk: Disk, path: string): Promise<Stag
   try {
     const size = await file.size();
     const trailer = await file.read(Math.max(0, size - trailerBytes), trailerBytes);
-    if (trailer.length !== trailerBytes || trailer.readUInt32LE(0) !== trailerMark) {
+    if (trailer.length !== trailerBytes || trailer.readUInt32LE(0) !== trailerMagic) {
       throw new StagedFileError(`${path} has no trailer`);
     }
     if (trailer.readUInt32LE(12) !== crc32(trailer.subarray(0, 12))) {
@@ -168,7 +168,7 @@ async function* readChunks(disk: Disk, path: string, chunks: number): AsyncItera
     let length = stagedReadBytes;
     while (left > 0) {
       const block: Buffer = await (ahead ?? file.read(position, length));
-      const { found, used, wanted } = wholeChunks(block, left, path);
+      const { found, used, wanted } = parseCompleteChunks(block, left, path);
       if (found.length === 0 && block.length < length) throw new StagedFileError(`${path} is truncated`);
       left -= found.length;
       position += used;
@@ -185,7 +185,11 @@ async function* readChunks(disk: Disk, path: string, chunks: number): AsyncItera
 }
 
 /** Returns the verified complete chunks in a block, and the block size needed for the next chunk. */
-function wholeChunks(block: Buffer, limit: number, path: string): { found: Buffer[]; used: number; wanted: number } {
+function parseCompleteChunks(
+  block: Buffer,
+  limit: number,
+  path: string,
+): { found: Buffer[]; used: number; wanted: number } {
   const found: Buffer[] = [];
   let used = 0;
   while (found.length < limit && used + chunkPrefixBytes <= block.length) {

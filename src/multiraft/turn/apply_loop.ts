@@ -1,5 +1,5 @@
 import { assert, must } from '../../base/assert.js';
-import { added } from '../../base/short_list.js';
+import { appendCompact } from '../../base/short_list.js';
 import { isCorruptionError } from '../../engine/engine.js';
 import { entriesBytes, type LogEntry, EntryType } from '../../raft/message.js';
 import {
@@ -24,7 +24,7 @@ interface ApplyJob {
   /** The commands of each entry, parallel to `entries`. Filled in when the job is dequeued. */
   commands: (readonly Command[])[];
   /** True if the job's only entry needs its own pass. */
-  isAlone: boolean;
+  needsOwnPass: boolean;
 }
 
 /** The keys that a group's state machine wants to read. */
@@ -83,10 +83,10 @@ export class ApplyLoop {
   add(peer: Replica, entries: readonly LogEntry[]): void {
     peer.applyJobs++;
     this.#host.counters.entriesCommitted += entries.length;
-    const job: ApplyJob = { peer, entries, commands: [], isAlone: false };
+    const job: ApplyJob = { peer, entries, commands: [], needsOwnPass: false };
     const waiting = this.#blocked.get(peer);
     if (waiting !== undefined) waiting.push(job);
-    else if (!peer.isAwaited && entries.every(hasOnlyClientCommands)) this.#defer(job);
+    else if (!peer.hasWaiters && entries.every(hasOnlyClientCommands)) this.#defer(job);
     else {
       this.expedite(peer);
       this.#queue.push(job);
@@ -165,7 +165,7 @@ export class ApplyLoop {
       if (taken.length > 0 && (bytes >= applyBatchBytes || entries >= applyBatchEntries)) break;
       const count = this.#decode(job, taken.length === 0);
       if (count === blocked) continue;
-      const ends = count < job.entries.length || job.isAlone;
+      const ends = count < job.entries.length || job.needsOwnPass;
       if (count < job.entries.length) this.#splitJob(job, taken.length, count);
       if (count > 0) taken.push(must(this.#queue[taken.length], 'the job, or its first part after a split'));
       if (ends) break;
@@ -185,18 +185,18 @@ export class ApplyLoop {
   #decode(job: ApplyJob, first: boolean): number {
     const { peer, entries } = job;
     job.commands = [];
-    job.isAlone = false;
+    job.needsOwnPass = false;
     for (let at = 0; at < entries.length; at++) {
-      const commands = this.#commandsOf(peer, must(entries[at], 'an entry'));
-      const readiness = peer.stopped ? 'any' : readinessOf(peer, commands);
+      const commands = this.#decodeCommands(peer, must(entries[at], 'an entry'));
+      const readiness = peer.stopped ? 'any' : checkReadiness(peer, commands);
       if (readiness !== 'any' && (at > 0 || !first)) return at;
       if (readiness === 'later' || readiness === 'never') {
         this.#block(peer, readiness);
         return blocked;
       }
-      job.commands = added(job.commands, commands);
+      job.commands = appendCompact(job.commands, commands);
       if (readiness !== 'alone') continue;
-      job.isAlone = true;
+      job.needsOwnPass = true;
       return 1;
     }
     return entries.length;
@@ -209,15 +209,15 @@ export class ApplyLoop {
     const jobs = this.#queue.filter((job) => job.peer === peer);
     this.#queue = this.#queue.filter((job) => job.peer !== peer);
     if (until === 'later') this.#blocked.set(peer, jobs);
-    else peer.damaged();
+    else peer.reportCorruption();
   }
 
   #splitJob(job: ApplyJob, at: number, end: number): void {
     if (end === 0) return;
-    const { peer, entries, commands, isAlone } = job;
-    const behind: ApplyJob = { peer, entries: entries.slice(end), commands: [], isAlone: false };
+    const { peer, entries, commands, needsOwnPass } = job;
+    const behind: ApplyJob = { peer, entries: entries.slice(end), commands: [], needsOwnPass: false };
     peer.applyJobs++;
-    const ahead = { peer, entries: entries.slice(0, end), commands: commands.slice(0, end), isAlone };
+    const ahead = { peer, entries: entries.slice(0, end), commands: commands.slice(0, end), needsOwnPass };
     this.#queue.splice(at, 1, ahead, behind);
   }
 
@@ -242,7 +242,7 @@ export class ApplyLoop {
     return this.#prepare(half, this.#collectKeysToRead(half));
   }
 
-  #commandsOf(peer: Replica, entry: LogEntry): readonly Command[] {
+  #decodeCommands(peer: Replica, entry: LogEntry): readonly Command[] {
     if (entry.type !== EntryType.EntryNormal || entry.data.length === 0) return noCommands;
     // The proposer still has the original commands, so it does not need to decode them.
     return peer.proposedCommands(entry.index, entry.term) ?? decodeEntryPayload(entry.data);
@@ -278,7 +278,7 @@ export class ApplyLoop {
         for (const [name, value] of found) overlay.set(name, value);
       } catch (error) {
         if (!isCorruptionError(error)) throw error;
-        one.peer.damaged();
+        one.peer.reportCorruption();
       }
     }
     return overlay;
@@ -315,7 +315,7 @@ export class ApplyLoop {
       if (!peer.stopped) peer.core.appliedTo(must(entries.at(-1), 'an entry').index, entriesBytes(entries));
     }
     // Notify the proposers in entry order, now that the batch has been submitted to the engine.
-    for (const { proposals, entry, outcome } of pass.settlements) proposals.settle(entry, outcome);
+    for (const { proposals, entry, outcome } of pass.completions) proposals.complete(entry, outcome);
     for (const peer of touched) peer.appliedAdvanced();
     pass.runEffects();
     this.#stage = 'idle';
@@ -368,7 +368,7 @@ function hasOnlyNormal({ entries }: ApplyJob): boolean {
   return true;
 }
 
-function readinessOf(peer: Replica, commands: readonly Command[]): Readiness {
+function checkReadiness(peer: Replica, commands: readonly Command[]): Readiness {
   if (areClientCommands(commands)) return 'any';
   return peer.stateMachine.readiness?.(commands) ?? 'any';
 }

@@ -3,8 +3,8 @@ import { sleep } from '../../base/runtime.js';
 import { type EngineBatch, EngineError } from '../../engine/engine.js';
 import type { ApplyContext } from '../host.js';
 import type { HostContext } from '../host_context.js';
-import { prefetchKeysMax, prefetchRetryMs, valueHeadBytes } from '../limits.js';
-import type { Settlement } from '../replica/proposals.js';
+import { prefetchKeysMax, prefetchRetryMs, valueHeaderBytes } from '../limits.js';
+import type { ProposalCompletion } from '../replica/proposals.js';
 import { noStamp } from '../../wire/entry_codec.js';
 
 /** The values of the keys that the state machines declared, updated by the entries evaluated so far. */
@@ -14,7 +14,7 @@ export type Overlay = Map<string, Buffer | null>;
 export class ApplyPass implements ApplyContext {
   readonly batch: EngineBatch;
   stamp = noStamp;
-  readonly settlements: Settlement[] = [];
+  readonly completions: ProposalCompletion[] = [];
   readonly #overlay: Overlay | null;
   readonly #effects: (() => void)[] = [];
 
@@ -110,7 +110,7 @@ export async function readKeys(from: Source, keys: readonly Buffer[], bytesMax: 
 }
 
 /**
- * Reads any number of values, at most `bytesMax` at a time. It keeps only the first valueHeadBytes of each
+ * Reads any number of values, at most `bytesMax` at a time. It keeps only the first valueHeaderBytes of each
  * value, except for the keys in `whole`.
  */
 export async function readHeads(
@@ -130,7 +130,7 @@ export async function readHeads(
     const name = overlayKey(key);
     const value = values[at] ?? null;
     // Copy the value, because it is a view that would keep the whole response buffer alive.
-    return [name, value && Buffer.from(whole.has(name) ? value : value.subarray(0, valueHeadBytes))];
+    return [name, value && Buffer.from(whole.has(name) ? value : value.subarray(0, valueHeaderBytes))];
   });
   return new Map(heads);
 }

@@ -53,10 +53,10 @@ export class Forwarding {
     }
     this.#serving++;
     this.#host.callbacks.forwarded(fromHost, payload).then(
-      (answer) => {
+      (response) => {
         this.#serving--;
         if (this.#host.failed || this.#host.closed) return;
-        this.#host.transport.sendForwardResponse(fromHost, id, answer);
+        this.#host.transport.sendForwardResponse(fromHost, id, response);
         this.#host.wake();
       },
       (error: unknown) => {
@@ -67,7 +67,7 @@ export class Forwarding {
     );
   }
 
-  answered(fromHost: number, id: number, payload: Buffer): void {
+  onResponse(fromHost: number, id: number, payload: Buffer): void {
     const request = this.#outstanding.get(id);
     if (request === undefined || request.hostId !== fromHost) return;
     this.#outstanding.delete(id);

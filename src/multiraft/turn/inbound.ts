@@ -1,7 +1,13 @@
 import { entriesBytes, isVoteRequest, MsgType, newMessage, type Message } from '../../raft/message.js';
 import { BeatSleep, type GroupHeartbeat } from '../../wire/beat_codec.js';
 import type { GroupMessage } from '../../wire/raft_message_codec.js';
-import type { Beat, GoneNotice, SnapshotHeadInfo, SnapshotSink, TransportHandlers } from '../../transport/transport.js';
+import type {
+  HeartbeatBatch,
+  RemovalNotice,
+  SnapshotHeadInfo,
+  SnapshotSink,
+  TransportHandlers,
+} from '../../transport/transport.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import type { EarlyCampaigns } from '../liveness/early_campaigns.js';
 import type { Forwarding } from './forwarding.js';
@@ -12,7 +18,7 @@ import type { PeerParts } from '../replica/peer_parts.js';
  * The types accepted as ordinary messages. Heartbeats arrive in beats and snapshots on streams, and the
  * remaining types are local.
  */
-const travelling: ReadonlySet<MsgType> = new Set([
+const networkMessageTypes: ReadonlySet<MsgType> = new Set([
   MsgType.MsgApp,
   MsgType.MsgAppResp,
   MsgType.MsgVote,
@@ -60,7 +66,7 @@ export class Inbound implements TransportHandlers {
       for (const { groupId, message } of messages) {
         if (message.entries.length > 0 && !(hasCapacity && this.#fitsOnDisk(groupId, message)))
           this.#host.counters.messagesDropped++;
-        else if (travelling.has(message.type)) this.#take(fromHost, groupId, message);
+        else if (networkMessageTypes.has(message.type)) this.#take(fromHost, groupId, message);
       }
     } catch (error) {
       this.#host.fail(error);
@@ -72,40 +78,40 @@ export class Inbound implements TransportHandlers {
     const peer = this.#parts.peerFor(fromHost, groupId, message);
     if (isVoteRequest(message)) {
       this.#checkUnknownSender(fromHost, groupId, message, peer);
-      if (peer?.knows(message.from) === true) this.#parts.campaigns.candidateHeard(peer, message);
+      if (peer?.hasMember(message.from) === true) this.#parts.campaigns.onVoteRequest(peer, message);
     }
     peer?.deliver(fromHost, message);
   }
 
   /** Handles a beat. Most groups only need to respond to a heartbeat, which happens here without a turn. */
-  beat(fromHost: number, beat: Beat): void {
+  beat(fromHost: number, beat: HeartbeatBatch): void {
     if (!isRunning(this.#host)) return;
     try {
       this.#host.leaseClock.stampNow();
-      this.#takeBeat(fromHost, beat);
+      this.#handleHeartbeats(fromHost, beat);
     } catch (error) {
       this.#host.fail(error);
     }
   }
 
-  #takeBeat(fromHost: number, beat: Beat): void {
+  #handleHeartbeats(fromHost: number, beat: HeartbeatBatch): void {
     this.#host.callbacks.clock?.receive(fromHost, beat.clock);
-    if (this.#parts.liveness.heard(fromHost, beat)) this.#parts.campaigns.hostLost(fromHost);
+    if (this.#parts.liveness.recordHeartbeat(fromHost, beat)) this.#parts.campaigns.hostLost(fromHost);
     const heartbeats = this.#parts.liveness.isSuspect(fromHost) ? [] : beat.heartbeats;
     for (const column of heartbeats) {
       const known = this.#parts.peers.get(column.groupId);
-      if (known?.replicaId === column.to && known.takeUsual(MsgType.MsgHeartbeat, column)) {
-        this.#parts.outbox.answer(fromHost, column);
+      if (known?.replicaId === column.to && known.tryHeartbeatFastPath(MsgType.MsgHeartbeat, column)) {
+        this.#parts.outbox.respond(fromHost, column);
         continue;
       }
       const message = heartbeatMessage(MsgType.MsgHeartbeat, column);
       if (column.sleep === BeatSleep.leaderStopped) this.#leaderStopped(column.groupId, message);
-      else this.#parts.peerFor(fromHost, column.groupId, message)?.deliverBeat(fromHost, message, column.sleep);
+      else this.#parts.peerFor(fromHost, column.groupId, message)?.deliverHeartbeat(fromHost, message, column.sleep);
     }
     for (const column of beat.responses) {
       const peer = this.#parts.peers.get(column.groupId);
-      if (peer?.replicaId !== column.to || peer.takeUsual(MsgType.MsgHeartbeatResp, column)) continue;
-      peer.deliverBeat(fromHost, heartbeatMessage(MsgType.MsgHeartbeatResp, column), column.sleep);
+      if (peer?.replicaId !== column.to || peer.tryHeartbeatFastPath(MsgType.MsgHeartbeatResp, column)) continue;
+      peer.deliverHeartbeat(fromHost, heartbeatMessage(MsgType.MsgHeartbeatResp, column), column.sleep);
     }
     if (heartbeats.length > 0) this.#host.wake();
   }
@@ -115,12 +121,12 @@ export class Inbound implements TransportHandlers {
   }
 
   forwardResponse(fromHost: number, id: number, payload: Buffer): void {
-    this.#parts.forwarding.answered(fromHost, id, payload);
+    this.#parts.forwarding.onResponse(fromHost, id, payload);
   }
 
-  gone(_fromHost: number, gone: GoneNotice): void {
+  onRemoved(_fromHost: number, onRemoved: RemovalNotice): void {
     if (!isRunning(this.#host)) return;
-    this.#host.callbacks.gone(gone.groupId, gone.replicaId, gone.confVer, gone.version);
+    this.#host.callbacks.onRemoved(onRemoved.groupId, onRemoved.replicaId, onRemoved.confVer, onRemoved.version);
   }
 
   snapshot(fromHost: number, head: SnapshotHeadInfo): Promise<SnapshotSink> {
@@ -164,11 +170,11 @@ export class Inbound implements TransportHandlers {
 
   /** An unknown candidate may have been removed while it was disconnected. If the store confirms, tell it. */
   #checkUnknownSender(fromHost: number, groupId: number, message: Message, peer: Peer | null): void {
-    if (peer !== null && (!peer.isInitialized || peer.knows(message.from))) return;
+    if (peer !== null && (!peer.isInitialized || peer.hasMember(message.from))) return;
     const epoch = this.#host.callbacks.onUnknownSender?.(groupId, message) ?? null;
     if (epoch === null) return;
     const { confVer, version } = epoch;
-    this.#host.transport.sendGone(fromHost, { groupId, replicaId: message.from, confVer, version });
+    this.#host.transport.sendRemovalNotice(fromHost, { groupId, replicaId: message.from, confVer, version });
     this.#host.wake();
   }
 }

@@ -6,7 +6,7 @@ import type { HostLiveness } from '../liveness/host_liveness.js';
 import type { Replica } from '../replica/replica.js';
 
 /** The heartbeats and responses queued for the next beat to a host. */
-interface HostBeat {
+interface HostHeartbeats {
   readonly hostId: number;
   heartbeats: GroupHeartbeat[];
   responses: GroupHeartbeat[];
@@ -24,9 +24,9 @@ export class Outbox {
   readonly #host: HostContext;
   readonly #liveness: HostLiveness;
   /** Entries are never deleted from this map (see "Garbage" in ../index.ts). */
-  readonly #byHost = new Map<number, HostBeat>();
+  readonly #byHost = new Map<number, HostHeartbeats>();
   /** The beats to send in this turn, because they carry a read round, a response or a notice. */
-  #urgent = new Set<HostBeat>();
+  #urgent = new Set<HostHeartbeats>();
   #sequence = 0;
   #due = false;
 
@@ -36,19 +36,19 @@ export class Outbox {
   }
 
   send(peer: Replica, message: Message): void {
-    const hostId = peer.hostOf(message.to);
+    const hostId = peer.findHost(message.to);
     if (hostId === 0 || hostId === this.#host.hostId) {
       this.#host.counters.messagesDropped++;
       return;
     }
     if (message.type === MsgType.MsgHeartbeat || message.type === MsgType.MsgHeartbeatResp) {
-      const beat = this.#beatFor(hostId);
+      const beat = this.#heartbeatsFor(hostId);
       const { from, to, term, commit, context } = message;
-      const sleep = peer.hibernation.markOf(message);
-      const isAnswer = message.type === MsgType.MsgHeartbeatResp;
-      const rows = isAnswer ? beat.responses : beat.heartbeats;
+      const sleep = peer.hibernation.sleepFlagFor(message);
+      const isResponse = message.type === MsgType.MsgHeartbeatResp;
+      const rows = isResponse ? beat.responses : beat.heartbeats;
       rows.push({ groupId: peer.groupId, from, to, term, commit, context, sleep });
-      if (isAnswer || (context !== 0 && peer.core.readsWait)) this.#urgent.add(beat);
+      if (isResponse || (context !== 0 && peer.core.hasWaitingReads)) this.#urgent.add(beat);
       return;
     }
     if (this.#host.transport.sendMessage(hostId, peer.groupId, message)) return;
@@ -65,9 +65,9 @@ export class Outbox {
     const { groupId, replicaId: from } = peer;
     const term = peer.term();
     for (const to of memberIds(peer.confState)) {
-      const hostId = peer.hostOf(to);
+      const hostId = peer.findHost(to);
       if (hostId === 0 || hostId === this.#host.hostId) continue;
-      const beat = this.#beatFor(hostId);
+      const beat = this.#heartbeatsFor(hostId);
       beat.heartbeats.push({ groupId, from, to, term, commit: 0, context: 0, sleep: BeatSleep.leaderStopped });
       this.#urgent.add(beat);
     }
@@ -75,13 +75,13 @@ export class Outbox {
   }
 
   /** Responds to a heartbeat that took the fast path (Peer.takeUsual). */
-  answer(hostId: number, { groupId, from, to, term, context, sleep }: GroupHeartbeat): void {
-    const beat = this.#beatFor(hostId);
+  respond(hostId: number, { groupId, from, to, term, context, sleep }: GroupHeartbeat): void {
+    const beat = this.#heartbeatsFor(hostId);
     beat.responses.push({ groupId, from: to, to: from, term, commit: 0, context, sleep });
     this.#urgent.add(beat);
   }
 
-  #beatFor(hostId: number): HostBeat {
+  #heartbeatsFor(hostId: number): HostHeartbeats {
     let beat = this.#byHost.get(hostId);
     if (beat === undefined) {
       beat = { hostId, heartbeats: [], responses: [] };
@@ -101,7 +101,7 @@ export class Outbox {
   flush(): void {
     if (this.#due) {
       this.#due = false;
-      for (const hostId of this.#liveness.connected) this.#sendBeat(this.#beatFor(hostId));
+      for (const hostId of this.#liveness.connected) this.#sendBeat(this.#heartbeatsFor(hostId));
       // Drop anything queued for disconnected hosts.
       for (const beat of this.#byHost.values()) takeRows(beat);
     } else {
@@ -110,7 +110,7 @@ export class Outbox {
     if (this.#urgent.size > 0) this.#urgent = new Set();
   }
 
-  #sendBeat(beat: HostBeat): void {
+  #sendBeat(beat: HostHeartbeats): void {
     this.#sequence++;
     this.#host.counters.beatsSent++;
     this.#host.transport.sendBeat(beat.hostId, {
@@ -123,7 +123,7 @@ export class Outbox {
   }
 }
 
-function takeRows(beat: HostBeat): Pick<HostBeat, 'heartbeats' | 'responses'> {
+function takeRows(beat: HostHeartbeats): Pick<HostHeartbeats, 'heartbeats' | 'responses'> {
   const { heartbeats, responses } = beat;
   beat.heartbeats = [];
   beat.responses = [];

@@ -31,7 +31,7 @@ interface TurnWrite {
  * A full log accepts no entries. Proposals and entries from other leaders are rejected well before that
  * point. Entries that are already in flight are held here, in order, and retried every turn until compaction
  * frees space. Reads, heartbeats and compaction continue in the meantime. A host that holds entries for too
- * long is treated as having a stalled disk (unfit_disk.ts) and transfers its leaderships.
+ * long is treated as having a stalled disk (disk_health_monitor.ts) and transfers its leaderships.
  */
 export class TurnWriter implements LogWatcher {
   /** The bytes of entries that are written or held, but not yet synced. */
@@ -118,7 +118,7 @@ export class TurnWriter implements LogWatcher {
     if (this.#done.length > 0) this.#host.wake();
   }
 
-  damaged(groupId: number): void {
+  reportCorruption(groupId: number): void {
     this.#host.quarantine(groupId);
   }
 

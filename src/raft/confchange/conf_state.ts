@@ -91,7 +91,7 @@ export type ChangeOutcome =
   | { readonly ok: false; readonly error: ChangeError };
 
 /** A mutable configuration, used while changes are applied to its incoming half. */
-interface Draft {
+interface MutableConf {
   readonly voters: Set<number>;
   readonly outgoing: readonly number[];
   readonly learners: Set<number>;
@@ -102,33 +102,33 @@ interface Draft {
 /** Changes at most one voter, without a joint configuration (INV-9). */
 export function simpleChange(conf: ConfState, changes: readonly ConfChangeSingle[]): ChangeOutcome {
   if (isJoint(conf)) return { ok: false, error: 'simpleWhileJoint' };
-  const draft = toDraft(conf, conf.votersOutgoing);
-  for (const change of changes) applyOne(draft, change);
-  if (draft.voters.size === 0) return { ok: false, error: 'removedAllVoters' };
-  if (differences(conf.voters, draft.voters) > 1) return { ok: false, error: 'moreThanOneVoter' };
-  return finish(draft, false);
+  const next = toMutableConf(conf, conf.votersOutgoing);
+  for (const change of changes) applyOne(next, change);
+  if (next.voters.size === 0) return { ok: false, error: 'removedAllVoters' };
+  if (differences(conf.voters, next.voters) > 1) return { ok: false, error: 'moreThanOneVoter' };
+  return finish(next, false);
 }
 
 /** Makes the current voters the outgoing half and applies the changes to the incoming one (INV-9). */
 export function enterJoint(conf: ConfState, autoLeave: boolean, changes: readonly ConfChangeSingle[]): ChangeOutcome {
   if (isJoint(conf)) return { ok: false, error: 'alreadyJoint' };
   if (conf.voters.length === 0) return { ok: false, error: 'noVoters' };
-  const draft = toDraft(conf, conf.voters);
-  for (const change of changes) applyOne(draft, change);
-  if (draft.voters.size === 0) return { ok: false, error: 'removedAllVoters' };
-  return finish(draft, autoLeave);
+  const next = toMutableConf(conf, conf.voters);
+  for (const change of changes) applyOne(next, change);
+  if (next.voters.size === 0) return { ok: false, error: 'removedAllVoters' };
+  return finish(next, autoLeave);
 }
 
 /** Drops the outgoing half (INV-9). */
 export function leaveJointChange(conf: ConfState): ChangeOutcome {
   if (!isJoint(conf)) return { ok: false, error: 'notJoint' };
-  const draft = toDraft(conf, []);
-  for (const id of draft.learnersNext) draft.learners.add(id);
-  draft.learnersNext.clear();
-  return finish(draft, false);
+  const next = toMutableConf(conf, []);
+  for (const id of next.learnersNext) next.learners.add(id);
+  next.learnersNext.clear();
+  return finish(next, false);
 }
 
-function toDraft(conf: ConfState, outgoing: readonly number[]): Draft {
+function toMutableConf(conf: ConfState, outgoing: readonly number[]): MutableConf {
   return {
     voters: new Set(conf.voters),
     outgoing,
@@ -138,16 +138,16 @@ function toDraft(conf: ConfState, outgoing: readonly number[]): Draft {
   };
 }
 
-function applyOne(draft: Draft, { type, replicaId: id }: ConfChangeSingle): void {
+function applyOne(next: MutableConf, { type, replicaId: id }: ConfChangeSingle): void {
   if (id === 0 || type === ConfChangeType.UpdateNode) return;
-  const isOutgoing = draft.outgoing.includes(id);
-  draft.voters.delete(id);
-  draft.learners.delete(id);
-  draft.learnersNext.delete(id);
-  if (type === ConfChangeType.RemoveNode && !isOutgoing) draft.kept.delete(id);
-  if (type === ConfChangeType.AddNode) draft.voters.add(id);
+  const isOutgoing = next.outgoing.includes(id);
+  next.voters.delete(id);
+  next.learners.delete(id);
+  next.learnersNext.delete(id);
+  if (type === ConfChangeType.RemoveNode && !isOutgoing) next.kept.delete(id);
+  if (type === ConfChangeType.AddNode) next.voters.add(id);
   // An outgoing voter becomes a learner only when the joint configuration is left.
-  if (type === ConfChangeType.AddLearnerNode) (isOutgoing ? draft.learnersNext : draft.learners).add(id);
+  if (type === ConfChangeType.AddLearnerNode) (isOutgoing ? next.learnersNext : next.learners).add(id);
 }
 
 function differences(before: readonly number[], after: ReadonlySet<number>): number {
@@ -156,13 +156,13 @@ function differences(before: readonly number[], after: ReadonlySet<number>): num
   return removed + added;
 }
 
-function finish(draft: Draft, autoLeave: boolean): ChangeOutcome {
+function finish(next: MutableConf, autoLeave: boolean): ChangeOutcome {
   const conf = normalConfState({
-    voters: [...draft.voters],
-    votersOutgoing: draft.outgoing,
-    learners: [...draft.learners],
-    learnersNext: [...draft.learnersNext],
+    voters: [...next.voters],
+    votersOutgoing: next.outgoing,
+    learners: [...next.learners],
+    learnersNext: [...next.learnersNext],
     autoLeave,
   });
-  return { ok: true, conf, kept: new Set(memberIds(conf).filter((id) => draft.kept.has(id))) };
+  return { ok: true, conf, kept: new Set(memberIds(conf).filter((id) => next.kept.has(id))) };
 }

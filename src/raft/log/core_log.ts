@@ -1,5 +1,5 @@
 import { assert } from '../../base/assert.js';
-import { added } from '../../base/short_list.js';
+import { appendCompact } from '../../base/short_list.js';
 import { entryOverheadBytes } from '../limits.js';
 import { entriesBytes, noEntries, type LogEntry, type SnapshotMeta } from '../message.js';
 import type { RaftStorage } from '../storage.js';
@@ -106,7 +106,7 @@ export class CoreLog {
   /** Appends an entry on the leader, whose log is append-only (INV-2). */
   append(entry: LogEntry): void {
     assert(entry.index === this.lastIndex() + 1, 'raft: a leader appends at the end');
-    this.#unstable = added(this.#unstable, entry);
+    this.#unstable = appendCompact(this.#unstable, entry);
   }
 
   /**
@@ -136,7 +136,7 @@ export class CoreLog {
       this.#unstable.length = start - this.#offset;
     }
     this.#handedOut = Math.min(this.#handedOut, start);
-    for (const entry of entries) if (entry.index >= start) this.#unstable = added(this.#unstable, entry);
+    for (const entry of entries) if (entry.index >= start) this.#unstable = appendCompact(this.#unstable, entry);
   }
 
   /**

@@ -30,7 +30,7 @@ export class ReadRounds {
   /** A ring buffer of the send times of the latest rounds, in lease time. */
   readonly #sentAt: number[] = [];
   /** Rounds up to this one grant no lease. */
-  #voidTo = 0;
+  #invalidUpTo = 0;
 
   get hasWaiting(): boolean {
     return this.#waiting.length > 0;
@@ -54,7 +54,7 @@ export class ReadRounds {
    * Assigns all fresh reads to the round that just started (INV-10) and raises their index to `commit`. Call
    * it only once the commit index is known to be current.
    */
-  enlist(commit: number): void {
+  assignRound(commit: number): void {
     if (!this.hasFresh) return;
     this.hasFresh = false;
     for (const read of this.#waiting) {
@@ -77,13 +77,13 @@ export class ReadRounds {
   }
 
   /** Invalidates the lease from all rounds so far (INV-15). The next round can grant a lease again. */
-  voidLease(): void {
-    this.#voidTo = this.round;
+  invalidateLease(): void {
+    this.#invalidUpTo = this.round;
   }
 
   /** Returns a round's send time in lease time, or null if the round is invalidated (INV-15) or too old. */
   leaseStart(round: number): number | null {
-    if (round <= this.#voidTo || round <= this.round - roundTimesKept) return null;
+    if (round <= this.#invalidUpTo || round <= this.round - roundTimesKept) return null;
     return this.#sentAt[round % roundTimesKept] ?? null;
   }
 }

@@ -19,7 +19,7 @@ import { broadcastHeartbeat } from '../replication.js';
 
 /** Starts a read on a replica in any role. Returns true if it was served immediately under a lease. */
 export function readIndex(core: Core, context: number): boolean {
-  if (core.leadership !== null) return takeRead(core, core.leadership, core.id, context);
+  if (core.leadership !== null) return acceptRead(core, core.leadership, core.id, context);
   const full = (core.forwardedReads?.length ?? 0) >= pendingReadsMax;
   if (core.role !== 'follower' || core.leaderId === none || full) {
     core.readStates.push({ index: readFailedIndex, context });
@@ -34,18 +34,18 @@ export function readIndex(core: Core, context: number): boolean {
 }
 
 /** Records the commit index before checking the lease (INV-10). Returns true if the lease served the read. */
-export function takeRead(core: Core, leadership: Leadership, from: number, context: number): boolean {
+export function acceptRead(core: Core, leadership: Leadership, from: number, context: number): boolean {
   const read: WaitingRead = { from, context, index: core.log.commit, round: 0 };
-  if (answersAlone(core, leadership)) {
-    answerRead(core, read, read.index);
+  if (canServeFromLease(core, leadership)) {
+    completeRead(core, read, read.index);
     return true;
   }
-  if (!leadership.reads.add(read)) answerRead(core, read, readFailedIndex);
+  if (!leadership.reads.add(read)) completeRead(core, read, readFailedIndex);
   return false;
 }
 
 /** Returns true if this leader's commit index is current and it holds a lease (INV-10, INV-15). */
-export function answersAlone(core: Core, leadership: Leadership): boolean {
+export function canServeFromLease(core: Core, leadership: Leadership): boolean {
   return leadership.ownTermCommitted && hasLease(core, leadership);
 }
 
@@ -57,14 +57,14 @@ export function readsDue(leadership: Leadership): boolean {
 /** Starts one round for all reads that arrived since the previous round. */
 export function startReadRound(core: Core, leadership: Leadership): void {
   leadership.reads.start(core.leaseStamp());
-  leadership.reads.enlist(core.log.commit);
+  leadership.reads.assignRound(core.log.commit);
   // If there are no other voters, the round is confirmed immediately.
   serveReads(core, leadership);
   if (leadership.reads.hasWaiting) broadcastHeartbeat(core, leadership);
 }
 
 /** Records a member's response to a heartbeat of this round (INV-10, INV-12). */
-export function roundAnswered(core: Core, leadership: Leadership, from: number, round: number): void {
+export function recordRoundAck(core: Core, leadership: Leadership, from: number, round: number): void {
   const peer = leadership.peers.find(from);
   // A response to a round that predates this member comes from an earlier member with the same id.
   if (peer === null || round <= peer.roundFloor || round > leadership.reads.round) return;
@@ -76,7 +76,7 @@ export function roundAnswered(core: Core, leadership: Leadership, from: number, 
 /** Serves the reads that a quorum has confirmed. The leader confirms its own rounds immediately. */
 function serveReads(core: Core, leadership: Leadership): void {
   const round = confirmedRound(core, leadership);
-  for (const read of leadership.reads.confirm(round)) answerRead(core, read, read.index);
+  for (const read of leadership.reads.confirm(round)) completeRead(core, read, read.index);
 }
 
 function confirmedRound(core: Core, leadership: Leadership): number {
@@ -100,7 +100,7 @@ function hasLease(core: Core, leadership: Leadership): boolean {
 }
 
 /** Delivers the result of a read to its requester. `index` is readFailedIndex if the read failed. */
-export function answerRead(core: Core, read: Pick<WaitingRead, 'from' | 'context'>, index: number): void {
+export function completeRead(core: Core, read: Pick<WaitingRead, 'from' | 'context'>, index: number): void {
   if (read.from === core.id) {
     core.readStates.push({ index, context: read.context });
     return;
@@ -119,24 +119,24 @@ export function answerRead(core: Core, read: Pick<WaitingRead, 'from' | 'context
 
 /** Fails all reads when the leader steps down, since it can no longer confirm its commit index (INV-11). */
 export function failLeaderReads(core: Core, leadership: Leadership): void {
-  for (const read of leadership.reads.drain()) answerRead(core, read, readFailedIndex);
+  for (const read of leadership.reads.drain()) completeRead(core, read, readFailedIndex);
 }
 
 /**
  * Fails the forwarded reads requested up to the given tick (INV-11). The default fails all of them, which is
  * needed when the leader changes or becomes unknown. Returns true if any read failed.
  */
-export function failForwardedReads(core: Core, askedUpTo = core.ticks): boolean {
+export function failForwardedReads(core: Core, requestedUpTo = core.ticks): boolean {
   const { forwardedReads } = core;
   if (forwardedReads === null) return false;
-  const failed = forwardedReads.filter((read) => read.askedAt <= askedUpTo);
+  const failed = forwardedReads.filter((read) => read.askedAt <= requestedUpTo);
   for (const { context } of failed) core.readStates.push({ index: readFailedIndex, context });
   core.forwardedReads = failed.length < forwardedReads.length ? forwardedReads.slice(failed.length) : null;
   return failed.length > 0;
 }
 
 /** Handles the leader's response (INV-11). It is ignored if the read has already failed. */
-export function takeForwardedAnswer(core: Core, context: number, index: number): void {
+export function handleForwardedResponse(core: Core, context: number, index: number): void {
   const { forwardedReads } = core;
   const at = forwardedReads?.findIndex((read) => read.context === context) ?? -1;
   if (forwardedReads === null || at === -1) return;

@@ -4,14 +4,14 @@ import { maybeCampaign } from '../election.js';
 import { isMember, normalConfState } from '../confchange/conf_state.js';
 import { MsgType, none, type Message, type SnapshotMeta } from '../message.js';
 import { readFailedIndex } from '../ready.js';
-import { answerRead, failForwardedReads, takeForwardedAnswer } from '../reads/reads.js';
+import { completeRead, failForwardedReads, handleForwardedResponse } from '../reads/reads.js';
 
 /* The message handlers of a follower. Voting is in election.ts. */
 
 /** Records a message from the current leader and restarts the election timer. */
 export function recordLeaderContact(core: Core, from: number): void {
   core.electionElapsed = 0;
-  core.leaderHeardAt = core.leaseStamp();
+  core.leaderContactAt = core.leaseStamp();
   core.leaderId = from;
 }
 
@@ -36,7 +36,7 @@ export const handleAppend: Handler = (core, m) => {
   }
   const last = log.appendFromLeader(m.index, m.logTerm, m.entries);
   if (last === null) {
-    refuseAppend(core, m);
+    rejectAppend(core, m);
     return stepOk;
   }
   // Commit only entries that this message proves to match the leader's log.
@@ -55,20 +55,20 @@ function isContiguous(m: Message): boolean {
  * Rejects an append with a hint of where the logs may match, so that each round trip skips a whole term
  * instead of one entry. See handleRejection (leader.ts) for an example.
  */
-function refuseAppend(core: Core, m: Message): void {
+function rejectAppend(core: Core, m: Message): void {
   const hint = core.log.findConflictByTerm(Math.min(m.index, core.log.lastIndex()), m.logTerm);
-  const answer = core.message(MsgType.MsgAppResp, m.from, m.context);
-  answer.index = m.index;
-  answer.reject = true;
-  answer.rejectHint = hint.index;
-  answer.logTerm = hint.term;
-  core.sendWhenDurable(answer);
+  const response = core.message(MsgType.MsgAppResp, m.from, m.context);
+  response.index = m.index;
+  response.reject = true;
+  response.rejectHint = hint.index;
+  response.logTerm = hint.term;
+  core.sendWhenDurable(response);
 }
 
 export const handleHeartbeat: Handler = (core, m) => {
   assertOneLeader(core, m);
   recordLeaderContact(core, m.from);
-  takeLeaderCommit(core, m.commit);
+  applyLeaderCommit(core, m.commit);
   core.send(core.message(MsgType.MsgHeartbeatResp, m.from, m.context));
   return stepOk;
 };
@@ -79,7 +79,7 @@ export const handleHeartbeat: Handler = (core, m) => {
  * log matches the leader's (log matching, Raft §5.3). A message meant for an earlier replica with the same
  * id, whose log was deleted, therefore commits nothing.
  */
-function takeLeaderCommit(core: Core, commit: number): void {
+function applyLeaderCommit(core: Core, commit: number): void {
   const { log } = core;
   if (commit > log.commit && log.lastTerm() === core.term) log.commitTo(Math.min(commit, log.lastIndex()));
 }
@@ -141,15 +141,15 @@ export function forgetLeader(core: Core): void {
 }
 
 /** Rejects a read that was forwarded to this replica although it is not the leader (INV-11). */
-export const refuseRead: Handler = (core, m) => {
-  answerRead(core, m, readFailedIndex);
+export const rejectRead: Handler = (core, m) => {
+  completeRead(core, m, readFailedIndex);
   return stepOk;
 };
 
-export const handleReadAnswer: Handler = (core, m) => {
+export const handleReadResponse: Handler = (core, m) => {
   // Only a response from the current leader counts.
   if (m.from !== core.leaderId) return stepOk;
-  if (!m.reject) takeLeaderCommit(core, m.commit);
-  takeForwardedAnswer(core, m.context, m.reject ? readFailedIndex : m.index);
+  if (!m.reject) applyLeaderCommit(core, m.commit);
+  handleForwardedResponse(core, m.context, m.reject ? readFailedIndex : m.index);
   return stepOk;
 };

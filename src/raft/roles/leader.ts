@@ -4,7 +4,7 @@ import { isVoter } from '../confchange/conf_state.js';
 import { onApplied } from '../confchange/apply_conf_change.js';
 import { MsgType, none, type Message } from '../message.js';
 import { proposeAsLeader } from '../propose.js';
-import { roundAnswered, takeRead } from '../reads/reads.js';
+import { recordRoundAck, acceptRead } from '../reads/reads.js';
 import { fillWindow, maybeCommit, maybeSendAppend } from '../replication.js';
 import type { Progress } from '../tracker/progress.js';
 
@@ -17,7 +17,7 @@ export const handleProposal: Handler = (core, m) => {
 };
 
 /** Handles MsgAppResp. Only responses from the current replication session count (INV-12). */
-export const handleAppendAnswer: Handler = (core, m) => {
+export const handleAppendResponse: Handler = (core, m) => {
   const leadership = core.leading();
   const peer = leadership.peers.find(m.from);
   if (peer === null) return stepOk;
@@ -64,13 +64,13 @@ function handleAcknowledgement(core: Core, leadership: Leadership, peer: Progres
   const committed = maybeCommit(core, leadership);
   if (peer.id === core.id) return;
   if (core.config.eager) {
-    if (!committed && peer.wantsCommit(core.log.commit)) maybeSendAppend(core, peer, true);
+    if (!committed && peer.needsCommitUpdate(core.log.commit)) maybeSendAppend(core, peer, true);
     fillWindow(core, peer);
   } else if (peer.next <= core.log.lastIndex()) leadership.appendsDue = true;
   if (peer.id === leadership.transferee && peer.match === core.log.lastIndex()) sendTimeoutNow(core, leadership);
 }
 
-export const handleHeartbeatAnswer: Handler = (core, m) => {
+export const handleHeartbeatResponse: Handler = (core, m) => {
   const leadership = core.leading();
   const peer = leadership.peers.find(m.from);
   if (peer === null) return stepOk;
@@ -78,11 +78,11 @@ export const handleHeartbeatAnswer: Handler = (core, m) => {
   // An append may have been lost, so send one even if the window is full. Its response reveals any gap.
   peer.flowPaused = false;
   if (peer.match < core.log.lastIndex() || peer.state === 'probe') maybeSendAppend(core, peer, true);
-  if (m.context !== 0) roundAnswered(core, leadership, m.from, m.context);
+  if (m.context !== 0) recordRoundAck(core, leadership, m.from, m.context);
   return stepOk;
 };
 
-export function snapshotEnded(leadership: Leadership, id: number, ok: boolean): void {
+export function snapshotFinished(leadership: Leadership, id: number, ok: boolean): void {
   const peer = leadership.peers.find(id);
   if (peer?.state !== 'snapshot') return;
   if (!ok) peer.pendingSnapshot = 0;
@@ -130,7 +130,7 @@ export function abortTransfer(core: Core, leadership: Leadership): void {
 }
 
 export const handleReadRequest: Handler = (core, m) => {
-  takeRead(core, core.leading(), m.from, m.context);
+  acceptRead(core, core.leading(), m.from, m.context);
   return stepOk;
 };
 

@@ -64,18 +64,18 @@ export class PeerTable {
   #arrange(conf: ConfState, members: readonly Progress[]): void {
     this.#members = members;
     for (const peer of members) peer.learner = conf.learners.includes(peer.id);
-    const progressOf = (id: number): Progress => must(this.find(id), 'progress of a voter');
-    this.#incoming = conf.voters.map(progressOf);
-    this.#outgoing = conf.votersOutgoing.map(progressOf);
+    const getProgress = (id: number): Progress => must(this.find(id), 'progress of a voter');
+    this.#incoming = conf.voters.map(getProgress);
+    this.#outgoing = conf.votersOutgoing.map(getProgress);
   }
 
   /** Returns the highest index that a quorum has on disk. */
   quorumMatch(): number {
-    const incoming = this.#matchOf(this.#incoming);
-    return this.#outgoing.length === 0 ? incoming : jointIndex(incoming, this.#matchOf(this.#outgoing));
+    const incoming = this.#majorityMatch(this.#incoming);
+    return this.#outgoing.length === 0 ? incoming : jointIndex(incoming, this.#majorityMatch(this.#outgoing));
   }
 
-  #matchOf(half: readonly Progress[]): number {
+  #majorityMatch(half: readonly Progress[]): number {
     const values = this.#matchScratch;
     if (values.length !== half.length) values.length = half.length;
     for (let i = 0; i < half.length; i++) values[i] = half[i]?.match ?? 0;
@@ -84,11 +84,11 @@ export class PeerTable {
 
   /** Returns the latest read round that a quorum has acknowledged. */
   quorumRound(): number {
-    const incoming = this.#roundOf(this.#incoming);
-    return this.#outgoing.length === 0 ? incoming : jointIndex(incoming, this.#roundOf(this.#outgoing));
+    const incoming = this.#majorityRound(this.#incoming);
+    return this.#outgoing.length === 0 ? incoming : jointIndex(incoming, this.#majorityRound(this.#outgoing));
   }
 
-  #roundOf(half: readonly Progress[]): number {
+  #majorityRound(half: readonly Progress[]): number {
     const values = this.#roundScratch;
     if (values.length !== half.length) values.length = half.length;
     for (let i = 0; i < half.length; i++) values[i] = half[i]?.ackedRound ?? 0;

@@ -96,7 +96,7 @@ export class Progress {
   }
 
   /** Returns true if the member has entries, on disk or in flight, that it does not know to be committed. */
-  wantsCommit(commit: number): boolean {
+  needsCommitUpdate(commit: number): boolean {
     return commit > this.sentCommit && this.sentCommit < this.next - 1;
   }
 

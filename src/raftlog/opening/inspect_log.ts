@@ -1,6 +1,6 @@
 import { must } from '../../base/assert.js';
 import { silentLogger } from '../../base/logger.js';
-import { messageOf } from '../../base/thrown.js';
+import { errorMessage } from '../../base/thrown.js';
 import { AdminCommand } from '../../gen/skerry/v1/kv.js';
 import { ConfChangeType, decodeConfChange } from '../../raft/confchange/conf_change.js';
 import { type LogEntry, EntryType } from '../../raft/message.js';
@@ -9,10 +9,10 @@ import { decodeWriteCommand } from '../../wire/write_codec.js';
 import { formatVersion, identityName, parseSegmentName, segmentName } from '../format.js';
 import { inspectEntriesMax } from '../limits.js';
 import { RaftLogError } from '../log_error.js';
-import type { FoundEntry, SegmentedGroup, WantedEntry } from '../segmented_group.js';
+import type { FoundEntry, SegmentedGroup, EntryLocation } from '../segmented_group.js';
 import { EntryAccess, planReads, readRun } from '../segmented_group.js';
 import type { Segment, SegmentTable } from '../segments/segment.js';
-import { type LogSource, openSegments, scanLog, type ScannedLog, whatIsMissing } from './log_scan.js';
+import { type LogSource, openSegments, scanLog, type ScannedLog, describeMissing } from './log_scan.js';
 
 /** Scans the log of a stopped store as recovery would, and reports the result without changing anything. */
 
@@ -57,7 +57,7 @@ export async function inspectRaftLog(source: LogSource, directory: string) {
     damagedStretches: scanned?.replay.lossCount ?? 0,
     /** Why the log cannot be opened, or null. */
     missing:
-      scanned === null ? 'the directory held a Raft log, but none of its segments exists' : whatIsMissing(scanned),
+      scanned === null ? 'the directory held a Raft log, but none of its segments exists' : describeMissing(scanned),
   };
   return {
     report,
@@ -87,17 +87,17 @@ async function otherFiles(source: LogSource, directory: string, names: readonly 
 async function* readPages(groupId: number, group: SegmentedGroup | undefined, table: SegmentTable) {
   if (group === undefined) throw new RaftLogError('entriesGone', `the log has no record of group ${groupId}`);
   for (let index = group.firstIndex(); index <= group.lastIndex(); index += inspectEntriesMax) {
-    const wanted: WantedEntry[] = [];
+    const wanted: EntryLocation[] = [];
     const end = Math.min(index + inspectEntriesMax, group.lastIndex() + 1);
     for (let i = index; i < end; i++) {
-      const address = must(group.addressOf(i), 'address of an entry');
-      wanted.push({ group, index: i, address, length: group.dataLengthOf(i) });
+      const address = must(group.entryAddress(i), 'address of an entry');
+      wanted.push({ group, index: i, address, length: group.dataLength(i) });
     }
     for (const run of planReads(wanted, table)) yield await readRun(run, table);
   }
 }
 
-function stateOf(segment: Segment, { tail, replay }: ScannedLog): InspectedState {
+function classifySegment(segment: Segment, { tail, replay }: ScannedLog): InspectedState {
   if (segment === tail.segment) return 'current';
   if (segment.sequence > tail.segment.sequence) return 'ahead';
   return segment.sequence < replay.firstSegment && !segment.needed ? 'givenUp' : 'sealed';
@@ -105,7 +105,7 @@ function stateOf(segment: Segment, { tail, replay }: ScannedLog): InspectedState
 
 function segmentReports(scanned: ScannedLog) {
   return scanned.scans.map(({ segment, batches, firstBatch, lastBatch, end }) => {
-    const state = stateOf(segment, scanned);
+    const state = classifySegment(segment, scanned);
     return {
       name: segmentName(segment.sequence, 'log'),
       bytes: segment.sizeBytes,
@@ -168,7 +168,7 @@ function describeContent(entry: LogEntry) {
     const stampMs = decodeEntryStamp(entry.data).timeMs;
     return { kind: 'commands', stampMs, commands } as const;
   } catch (error) {
-    return { kind: 'malformed', reason: messageOf(error) } as const;
+    return { kind: 'malformed', reason: errorMessage(error) } as const;
   }
 }
 
@@ -176,9 +176,9 @@ function describeContent(entry: LogEntry) {
 function describeConfChange(entry: LogEntry) {
   const change = decodeConfChange(entry.data);
   if (change === null) return { kind: 'malformed', reason: 'not a membership change' } as const;
-  const nameOf = (type: ConfChangeType): string =>
+  const enumName = (type: ConfChangeType): string =>
     Object.entries(ConfChangeType).find(([, value]) => value === type)?.[0] ?? String(type);
-  return { kind: 'confChange', changes: change.changes.map((c) => `${nameOf(c.type)} ${c.replicaId}`) } as const;
+  return { kind: 'confChange', changes: change.changes.map((c) => `${enumName(c.type)} ${c.replicaId}`) } as const;
 }
 
 /** Describes a command. The result is `malformed` if the state machine would also reject the bytes. */
@@ -186,7 +186,7 @@ function describeCommand(kind: Command['kind'], bytes: Buffer) {
   try {
     return kind === 'write' ? describeWrite(bytes) : describeAdminCommand(bytes);
   } catch (error) {
-    return { kind: 'malformed', bytes: bytes.length, reason: messageOf(error) } as const;
+    return { kind: 'malformed', bytes: bytes.length, reason: errorMessage(error) } as const;
   }
 }
 

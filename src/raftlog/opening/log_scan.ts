@@ -137,7 +137,7 @@ export async function scanLog(segments: readonly Segment[], host: EntryAccess, l
     if (next !== undefined) reading = read(next);
     const previous = segments[i - 1];
     if (previous !== undefined && segment.sequence !== previous.sequence + 1) {
-      // Allowed only when the log needs nothing before the gap; whatIsMissing checks that.
+      // Allowed only when the log needs nothing before the gap; describeMissing checks that.
       firstAfterGap = segment.sequence;
       replay.forgetAll();
     }
@@ -149,7 +149,7 @@ export async function scanLog(segments: readonly Segment[], host: EntryAccess, l
 }
 
 /** Describes the missing segments, or returns null if the log is complete. */
-export function whatIsMissing({ replay, tail, firstAfterGap }: ScannedLog): string | null {
+export function describeMissing({ replay, tail, firstAfterGap }: ScannedLog): string | null {
   if (replay.firstSegment < firstAfterGap) {
     return `segments ${replay.firstSegment} to ${firstAfterGap - 1} are needed, but not all of them exist`;
   }
@@ -170,18 +170,18 @@ export function scanSegment(segment: Segment, bytes: Buffer, replay: Replay) {
   let lastBatch = 0;
   let kind: LogFrameKind = LogFrameKind.batch;
   while (kind !== LogFrameKind.seal) {
-    const header = goodFrame(segment, bytes, at, replay.nextSequence);
+    const header = readValidFrame(segment, bytes, at, replay.nextSequence);
     if (header === null) {
       const next = findFrame(segment, bytes, at + frameAlignBytes, replay.nextSequence);
       if (next === -1) break;
-      loseBetween(segment, bytes, at, next, replay);
+      recordLossBetween(segment, bytes, at, next, replay);
       at = next;
       continue;
     }
     if (replay.nextSequence !== 0 && header.sequence > replay.nextSequence) replay.lose(null, segment, at);
-    takeFrame(segment, bytes, at, header, replay);
+    replayFrame(segment, bytes, at, header, replay);
     kind = header.kind;
-    at += lengthOf(header);
+    at += frameLength(header);
     if (kind !== LogFrameKind.batch) continue;
     batches++;
     lastBatch = header.sequence;
@@ -201,19 +201,19 @@ export function scanSegment(segment: Segment, bytes: Buffer, replay: Replay) {
     /** Whether the last valid frame is a close mark. */
     closed: kind === LogFrameKind.close,
     /** The declared length of an invalid batch at `end`, or 0 if there is no frame header there. */
-    tornBytes: torn === null ? 0 : lengthOf(torn),
+    tornBytes: torn === null ? 0 : frameLength(torn),
   };
 }
 
-function lengthOf({ recordsBytes, tableBytes }: FrameHeader): number {
+function frameLength({ recordsBytes, tableBytes }: FrameHeader): number {
   return frameBytes(recordsBytes, tableBytes);
 }
 
-function takeFrame(segment: Segment, bytes: Buffer, at: number, header: FrameHeader, replay: Replay): void {
+function replayFrame(segment: Segment, bytes: Buffer, at: number, header: FrameHeader, replay: Replay): void {
   replay.firstSegment = header.firstSegment;
   replay.nextSequence = header.sequence;
   if (header.kind !== LogFrameKind.batch) return;
-  const total = lengthOf(header);
+  const total = frameLength(header);
   replay.nextSequence = header.sequence + 1;
   replay.lastBatch = { segment, offset: at, bytes: total };
   const start = at + frameHeaderBytes;
@@ -225,7 +225,7 @@ function takeFrame(segment: Segment, bytes: Buffer, at: number, header: FrameHea
 }
 
 /** Returns the header of the frame at `at` if its records are intact and its number is not stale. */
-function goodFrame(segment: Segment, bytes: Buffer, at: number, nextSequence: number): FrameHeader | null {
+function readValidFrame(segment: Segment, bytes: Buffer, at: number, nextSequence: number): FrameHeader | null {
   const header = headerAt(segment, bytes, at, nextSequence);
   if (header === null) return null;
   const start = at + frameHeaderBytes;
@@ -236,13 +236,13 @@ function goodFrame(segment: Segment, bytes: Buffer, at: number, nextSequence: nu
 function headerAt(segment: Segment, bytes: Buffer, at: number, nextSequence: number): FrameHeader | null {
   const header = decodeFrameHeader(bytes, at, segment.seed);
   if (header === null || header.sequence < nextSequence) return null;
-  return at + lengthOf(header) <= bytes.length ? header : null;
+  return at + frameLength(header) <= bytes.length ? header : null;
 }
 
 /** Returns the offset of the first valid frame at or after `from`, or -1. */
 function findFrame(segment: Segment, bytes: Buffer, from: number, nextSequence: number): number {
   let at = bytes.indexOf(frameMagicBytes, from);
-  while (at !== -1 && (at % frameAlignBytes !== 0 || goodFrame(segment, bytes, at, nextSequence) === null)) {
+  while (at !== -1 && (at % frameAlignBytes !== 0 || readValidFrame(segment, bytes, at, nextSequence) === null)) {
     at = bytes.indexOf(frameMagicBytes, at + 1);
   }
   return at;
@@ -252,7 +252,7 @@ function findFrame(segment: Segment, bytes: Buffer, from: number, nextSequence: 
  * Reports the loss of the corrupt region before the valid frame at `next`. Finds the affected groups by
  * walking backwards through the footers.
  */
-function loseBetween(segment: Segment, bytes: Buffer, from: number, next: number, replay: Replay): void {
+function recordLossBetween(segment: Segment, bytes: Buffer, from: number, next: number, replay: Replay): void {
   const expected = replay.nextSequence;
   const found = must(headerAt(segment, bytes, next, expected), 'header of a good frame').sequence;
   if (found === expected) return; // Only a close mark was corrupt, so no group lost data.

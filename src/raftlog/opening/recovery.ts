@@ -6,7 +6,7 @@ import { spareSegmentsMax } from '../limits.js';
 import { RaftLogError } from '../log_error.js';
 import type { EntryAccess, SegmentedGroup } from '../segmented_group.js';
 import { type Segment, SegmentFiles } from '../segments/segment.js';
-import { openSegments, scanLog, type SegmentScan, whatIsMissing } from './log_scan.js';
+import { openSegments, scanLog, type SegmentScan, describeMissing } from './log_scan.js';
 import type { Replay } from './replay.js';
 
 /** The result of recovery. The segments are added to the table that the caller passed. */
@@ -92,7 +92,7 @@ async function collectSpares(o: RecoveryOptions, names: readonly string[], files
 async function replayAll(o: RecoveryOptions, segments: readonly Segment[], files: SegmentFiles): Promise<Recovered> {
   const scanned = await scanLog(segments, o.host, o.logger);
   const { replay, tail } = scanned;
-  const gap = whatIsMissing(scanned);
+  const gap = describeMissing(scanned);
   if (gap !== null) throw new RaftLogError('segmentMissing', gap);
   await repairTail(tail, replay, o.logger);
   const { table } = o.host;

@@ -6,7 +6,7 @@ import { type EntryAccess, SegmentedGroup } from '../segmented_group.js';
 import type { Segment } from '../segments/segment.js';
 
 /** The size of the direct-mapped group cache, a power of two. */
-const nearGroups = 1 << 14;
+const groupCacheSize = 1 << 14;
 
 /**
  * Rebuilds the groups from the log's batches, oldest first. Garbage collection deletes old segments after
@@ -20,7 +20,7 @@ const nearGroups = 1 << 14;
 export class Replay implements RecordSink {
   readonly groups = new Map<number, SegmentedGroup>();
   /** A cache of `groups` indexed by the low bits of the id. For dense ids it is faster than the map. */
-  readonly #near = new Array<SegmentedGroup | undefined>(nearGroups).fill(undefined);
+  readonly #groupCache = new Array<SegmentedGroup | undefined>(groupCacheSize).fill(undefined);
   /** The oldest segment that is needed according to the newest batch. */
   firstSegment = 1;
   /** The expected number of the next batch, or 0 if it is unknown because older segments were deleted. */
@@ -54,7 +54,7 @@ export class Replay implements RecordSink {
     group.reset(0, 0);
     group.moveAnchor(0);
     this.groups.delete(groupId);
-    this.#near[groupId % nearGroups] = undefined;
+    this.#groupCache[groupId % groupCacheSize] = undefined;
   }
 
   state(record: DecodedState, position: number): void {
@@ -73,7 +73,7 @@ export class Replay implements RecordSink {
   entry(index: number, term: number, length: number, position: number): void {
     const group = must(this.#group, 'group of an entry');
     if (index > group.lastIndex()) group.push(this.#address + position, length, term);
-    else group.place(index, this.#address + position, length, term);
+    else group.setLocation(index, this.#address + position, length, term);
   }
 
   /** Records the loss of a batch with records of these groups. Null means that the groups are unknown. */
@@ -110,14 +110,14 @@ export class Replay implements RecordSink {
   }
 
   #groupFor(groupId: number): SegmentedGroup {
-    const near = this.#near[groupId % nearGroups];
-    if (near?.groupId === groupId) return near;
+    const groupCache = this.#groupCache[groupId % groupCacheSize];
+    if (groupCache?.groupId === groupId) return groupCache;
     let group = this.groups.get(groupId);
     if (group === undefined) {
       group = new SegmentedGroup(groupId, this.#host);
       this.groups.set(groupId, group);
     }
-    this.#near[groupId % nearGroups] = group;
+    this.#groupCache[groupId % groupCacheSize] = group;
     return group;
   }
 }

@@ -2,10 +2,10 @@ import type { Logger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
 import type { LogEntry } from '../../raft/message.js';
 import { framesOffset } from '../format.js';
-import { collectorGroupsPerTurn, collectorSlotsPerTurn, collectorWindowBytes, idleRecordBytes } from '../limits.js';
+import { collectorGroupsPerYield, collectorSlotsPerYield, collectorWindowBytes, idleRecordBytes } from '../limits.js';
 import type { LogWriter } from '../log_writer.js';
 import { entryHeaderBytes } from '../record_codec.js';
-import type { EntryAccess, FoundEntry, SegmentedGroup, WantedEntry } from '../segmented_group.js';
+import type { EntryAccess, FoundEntry, SegmentedGroup, EntryLocation } from '../segmented_group.js';
 import { planReads, readRun } from '../segmented_group.js';
 import type { Segment, SegmentFiles } from './segment.js';
 
@@ -51,7 +51,7 @@ export class Collector {
 
   /** Starts a collection if one is needed and none is running. The check is cheap. */
   maybeStart(): void {
-    if (this.#running !== null || this.#stopped || !this.#wanted()) return;
+    if (this.#running !== null || this.#stopped || !this.#shouldCollect()) return;
     this.#running = this.#run()
       .catch(this.#log.writer.fail)
       .finally(() => (this.#running = null));
@@ -63,7 +63,7 @@ export class Collector {
     await this.#running;
   }
 
-  #wanted(): boolean {
+  #shouldCollect(): boolean {
     const first = this.#log.table.first;
     if (first.sequence >= this.#log.writer.writtenSegment.sequence) return false;
     if (!first.needed) return true;
@@ -74,17 +74,17 @@ export class Collector {
     const cost = first.liveBytes + first.anchors * idleRecordBytes;
     // A mostly dead segment that a few groups pin is cheap to free, but not worth it in a small log.
     const pinned = sealed * 2 > this.#log.logBytesMax && cost * 4 <= first.sizeBytes;
-    const worthIt = pinned || (sealed - needed) * (above ? 8 : 2) >= sealed;
+    const isWorthwhile = pinned || (sealed - needed) * (above ? 8 : 2) >= sealed;
     // The bytes of entries that groups have discarded. Each one adds eight bytes of credit, which is meant to
     // cover the whole log when an eighth of it is garbage.
     const released = addedBytes - needed - this.#movedBytes;
     const earned = this.#log.writer.batchBytes.sum + released * 8 + first.sizeBytes;
     const credit = earned - (this.#movedBytes + this.#idleBytes) * 2;
-    return worthIt && cost <= credit;
+    return isWorthwhile && cost <= credit;
   }
 
   async #run(): Promise<void> {
-    while (!this.#stopped && !this.#log.writer.hasFailed() && this.#wanted()) {
+    while (!this.#stopped && !this.#log.writer.hasFailed() && this.#shouldCollect()) {
       const segment = this.#log.table.first;
       if (segment.needed) await this.#empty(segment);
       if (this.#log.writer.hasFailed()) return;
@@ -98,13 +98,13 @@ export class Collector {
 
   async #empty(segment: Segment): Promise<void> {
     // Group the entries by address, so that each window of the segment is read only once.
-    const windows: WantedEntry[][] = [];
+    const windows: EntryLocation[][] = [];
     const idle: SegmentedGroup[] = [];
     let groupsSeen = 0;
     let slotsSeen = 0;
     for (const group of this.#log.groups.values()) {
       slotsSeen += group.lastIndex() - group.baseIndex;
-      if (++groupsSeen >= collectorGroupsPerTurn || slotsSeen >= collectorSlotsPerTurn) {
+      if (++groupsSeen >= collectorGroupsPerYield || slotsSeen >= collectorSlotsPerYield) {
         groupsSeen = slotsSeen = 0;
         await new Promise<void>((resolve) => this.#log.runtime.nextTurn(resolve));
       }
@@ -112,7 +112,7 @@ export class Collector {
       if (group.anchor >= segment.base && group.anchor < segment.end) idle.push(group);
       group.eachEntryIn(segment.base + framesOffset, segment.end, (index, address) => {
         const window = Math.floor((address - segment.base) / collectorWindowBytes);
-        (windows[window] ??= []).push({ group, index, address, length: group.dataLengthOf(index) });
+        (windows[window] ??= []).push({ group, index, address, length: group.dataLength(index) });
       });
     }
     for (const window of windows.filter((w) => w.length > 0)) {
@@ -142,7 +142,7 @@ export class Collector {
       entries = [];
     };
     for (const f of found) {
-      if (this.#log.groups.get(f.group.groupId) !== f.group || f.group.addressOf(f.index) !== f.address) continue;
+      if (this.#log.groups.get(f.group.groupId) !== f.group || f.group.entryAddress(f.index) !== f.address) continue;
       if (f.entry === null) {
         this.#log.onDamagedEntry(f.group, f.index);
         if (group === f.group) entries = [];

@@ -64,9 +64,9 @@ export class LogBuffer {
   /** The piece that holds `address`, or null. */
   find(address: number): Piece | null {
     const hit = this.#hit;
-    if (hit !== null && address >= hit.start && address < this.#endOf(hit)) return hit;
+    if (hit !== null && address >= hit.start && address < this.#pieceEnd(hit)) return hit;
     const piece = this.#search(address);
-    if (piece === undefined || address >= this.#endOf(piece)) return null;
+    if (piece === undefined || address >= this.#pieceEnd(piece)) return null;
     this.#hit = piece;
     return piece;
   }
@@ -91,7 +91,7 @@ export class LogBuffer {
     this.#hit = null;
   }
 
-  #endOf(piece: Piece): number {
+  #pieceEnd(piece: Piece): number {
     return piece === this.#pieces.at(-1) ? this.address : piece.end;
   }
 

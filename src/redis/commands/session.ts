@@ -1,4 +1,4 @@
-import { hashOfToken } from '../../access/token.js';
+import { hashToken } from '../../access/token.js';
 import { redactSecrets } from '../../base/redact.js';
 import type { RedisSession, SessionCommand, SessionCommands } from '../front.js';
 import { ok, Pairs, RedisError, Status, syntaxError, type Reply } from '../protocol/reply.js';
@@ -15,7 +15,7 @@ import { transactionCommands } from './transactions.js';
 
 function authenticate(session: RedisSession, token: string): void {
   const before = session.credentials;
-  session.credentials = { ...before, tokenHash: hashOfToken(token) };
+  session.credentials = { ...before, tokenHash: hashToken(token) };
   const { error } = session.front.admit(session.credentials);
   if (error === undefined) return;
   session.credentials = before;

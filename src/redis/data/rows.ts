@@ -1,4 +1,4 @@
-import { tokenOf } from '../../base/slot.js';
+import { computeHashToken } from '../../base/slot.js';
 
 /**
  * The layout of Redis data in its ordered keyspace. Integers are big-endian.
@@ -34,7 +34,7 @@ const areaBytes = 4;
 export const generationBytes = 8;
 
 export function slotOf(key: Buffer): number {
-  return tokenOf(key) >>> 2;
+  return computeHashToken(key) >>> 2;
 }
 
 /** Returns the distinct slots of the keys. A command without keys runs on slot 0. */

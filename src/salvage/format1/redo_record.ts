@@ -1,8 +1,8 @@
 import { EngineError } from '../../engine/engine.js';
 import { redoKey } from '../../engine/keys.js';
 import { loadBinding } from '../../engine/rocksdb/load_binding.js';
-import { called, codeOf, openDatabase } from '../../engine/rocksdb/rocksdb_binding.js';
-import { messageOf } from '../../base/thrown.js';
+import { callAsync, toErrorCode, openDatabase } from '../../engine/rocksdb/rocksdb_binding.js';
+import { errorMessage } from '../../base/thrown.js';
 import { engineCacheBytes } from '../limits.js';
 
 /** In format 1, the operations of a redo record follow their count, a u32. */
@@ -24,9 +24,9 @@ export async function convertRedoRecord(path: string): Promise<void> {
       binding.batch_put(batch, redoKey, record.subarray(countBytes), null);
       binding.batch_write(db, batch, { sync: true });
     } finally {
-      await called((done) => binding.db_close(db, done));
+      await callAsync((done) => binding.db_close(db, done));
     }
   } catch (cause) {
-    throw new EngineError(codeOf(cause), `cannot open the engine: ${messageOf(cause)}`, { cause });
+    throw new EngineError(toErrorCode(cause), `cannot open the engine: ${errorMessage(cause)}`, { cause });
   }
 }

@@ -2,7 +2,7 @@ import { format1PartEntries, format1SequencesMax, format1SessionsMax } from '../
 import { emptyFormat1Session, type Format1Session, type Format1SessionPart, type Format1Write } from './codec.js';
 
 /** The row whose `ackedBelow` is the highest evicted session id. */
-const evictionMarkId = 0;
+const evictionWatermarkId = 0;
 
 /**
  * The deduplication of retried writes in directory format 1. The log contains every attempt of a write, so
@@ -14,8 +14,8 @@ export class Format1Sessions {
 
   constructor(rows: Iterable<readonly [sessionId: number, session: Format1Session]>, droppedUpTo = 0) {
     this.#sessions = new Map(rows);
-    this.#droppedUpTo = this.#sessions.get(evictionMarkId)?.ackedBelow ?? droppedUpTo;
-    this.#sessions.delete(evictionMarkId);
+    this.#droppedUpTo = this.#sessions.get(evictionWatermarkId)?.ackedBelow ?? droppedUpTo;
+    this.#sessions.delete(evictionWatermarkId);
   }
 
   /** `refused` means that the compare-and-swap of an earlier attempt failed, so this one must not succeed. */

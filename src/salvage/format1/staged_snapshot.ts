@@ -13,7 +13,7 @@ import { openReadOnly } from '../../raftlog/node_disk.js';
  */
 const headerBytes = 16;
 const chunkPrefixBytes = 8;
-const trailerMark = 0xffff_ffff;
+const trailerMagic = 0xffff_ffff;
 
 export function format1StagedSnapshot(path: string): StagedSnapshot {
   return { path, read: () => readChunks(path) };
@@ -33,7 +33,7 @@ async function* readChunks(path: string): AsyncIterable<Buffer> {
     await read((await read(headerBytes)).readUInt32LE(8));
     for (;;) {
       const prefix = await read(chunkPrefixBytes);
-      if (prefix.readUInt32LE(0) === trailerMark) return;
+      if (prefix.readUInt32LE(0) === trailerMagic) return;
       const chunk = await read(prefix.readUInt32LE(0));
       if (crc32(chunk) !== prefix.readUInt32LE(4)) throw new StagedFileError(`${path} has a corrupt chunk`);
       yield chunk;

@@ -6,11 +6,11 @@ import { rowsIn } from '../../../store/snapshots/shard_snapshot.js';
 import { must } from '../../base/assert.js';
 import { isLeftNeighbour } from '../../base/shard_rules.js';
 import type { Engine } from '../../engine/engine.js';
-import { encodedKeyOf, sessionIdOfKey, sessionRange } from '../../engine/keys.js';
+import { toEncodedKey, readSessionId, sessionRange } from '../../engine/keys.js';
 import type { ApplyContext, StagedSnapshot } from '../../multiraft/host.js';
 import type { LogEntry } from '../../raft/message.js';
 import { type Command, noStamp } from '../../wire/entry_codec.js';
-import { rowHead } from '../../wire/row_codec.js';
+import { encodeRowHeader } from '../../wire/row_codec.js';
 import type { DecodedPayload, StoreFormat } from '../store_format.js';
 import { decodeFormat1Entry, decodeFormat1Session, decodeFormat1Write, type Format1Write } from './codec.js';
 import { Format1Sessions } from './sessions.js';
@@ -32,7 +32,7 @@ export class Format1Store implements StoreFormat {
   async loadSessions(engine: Engine, shardId: number): Promise<SessionTable> {
     const rows = [];
     for await (const { key, value } of rowsIn(engine, sessionRange(shardId)))
-      rows.push([sessionIdOfKey(key), decodeFormat1Session(value)] as const);
+      rows.push([readSessionId(key), decodeFormat1Session(value)] as const);
     this.#sessions.set(shardId, new Format1Sessions(rows));
     return new SessionTable();
   }
@@ -62,15 +62,15 @@ export class Format1Store implements StoreFormat {
   }
 
   toRow(value: Buffer): Buffer {
-    return Buffer.concat([rowHead(bytesTag, firstRevision, 0), value]);
+    return Buffer.concat([encodeRowHeader(bytesTag, firstRevision, 0), value]);
   }
 
   #applyWrite(machine: ShardStateMachine, write: Format1Write, ctx: ApplyContext): void {
     const { shardKeys, applied } = machine;
     const mutations = write.mutations.map((mutation) => ({ ...mutation, key: shardKeys.engineKey(mutation.key) }));
     if (mutations.some(({ key }) => machine.isMerging || !shardKeys.contains(key))) return;
-    const sessions = this.#sessionsOf(machine.shardId);
-    const keys = mutations.map(({ key }) => encodedKeyOf(key));
+    const sessions = this.#getSessions(machine.shardId);
+    const keys = mutations.map(({ key }) => toEncodedKey(key));
     const verdict = sessions.check(write, keys);
     if (verdict === 'skip') return;
     if (mutations.some(({ key, expected }) => expected !== undefined && !isEqual(ctx.read(key), expected))) {
@@ -88,7 +88,7 @@ export class Format1Store implements StoreFormat {
   #applyAdmin(machine: ShardStateMachine, command: Command, ctx: ApplyContext): void {
     const { shard: before, applied } = machine;
     const [outcome] = machine.apply(applied.index, applied.term, [command], ctx);
-    const sessions = this.#sessionsOf(before.shardId);
+    const sessions = this.#getSessions(before.shardId);
     if (outcome?.kind === 'split' && !this.#sessions.has(outcome.right.shardId))
       this.#sessions.set(outcome.right.shardId, sessions.copyFor(initialPosition.index));
     const admin = decodeAdmin(command.bytes);
@@ -96,11 +96,11 @@ export class Format1Store implements StoreFormat {
     const source = must(admin.value.source, 'the source of a merge');
     const isSourceAbove = !isLeftNeighbour(source, before);
     const boundary = Buffer.from(isSourceAbove ? source.startKey : before.startKey);
-    const merged = sessions.mergedWith(this.#sessionsOf(source.shardId), boundary, isSourceAbove, applied.index);
+    const merged = sessions.mergedWith(this.#getSessions(source.shardId), boundary, isSourceAbove, applied.index);
     this.#sessions.set(before.shardId, merged);
   }
 
-  #sessionsOf(shardId: number): Format1Sessions {
+  #getSessions(shardId: number): Format1Sessions {
     return must(this.#sessions.get(shardId), 'the sessions of a replica that is replayed');
   }
 }

@@ -15,7 +15,7 @@ export interface MachineEnvironment {
   /** The addresses of the initial placement members. */
   readonly placementAddresses: readonly string[];
   /** The placement addresses to configure for a process that starts now. */
-  placementToAsk(): readonly string[];
+  placementSeeds(): readonly string[];
   readonly clockDrift: number;
   readonly syncMs: number;
   /** The disk size of each machine. The default is small, so that faults can fill the disk. */
@@ -23,7 +23,7 @@ export interface MachineEnvironment {
   /** The token of all clients, if the cluster requires authentication. */
   token?: string;
   /** Records an event in the trace. */
-  note(event: string): void;
+  log(event: string): void;
   /** Reports that a process exited although no injected fault explains it. */
   unexpected(error: Error): void;
 }
@@ -47,14 +47,14 @@ const operationMs = 0.05;
  */
 export abstract class Machine {
   readonly name: Name;
-  protected readonly around: MachineEnvironment;
+  protected readonly environment: MachineEnvironment;
   protected readonly prng: Prng;
   disk: MemoryDisk;
   engine: MemoryEngine;
   runtime: VirtualRuntime | null = null;
   state: 'down' | 'booting' | 'running' = 'down';
   /** The injected faults that allow the process to exit. */
-  readonly excuses = new Set<'failedSync' | 'fullDisk' | 'damage' | 'joining'>();
+  readonly expectedFaults = new Set<'failedSync' | 'fullDisk' | 'damage' | 'joining'>();
   /** The minimum duration of each sync, in ms. */
   slowSyncMs = 0;
   /**
@@ -66,9 +66,9 @@ export abstract class Machine {
   /** Callbacks for when the process starts serving or exits. */
   readonly #waiting: (() => void)[] = [];
 
-  constructor(name: Name, around: MachineEnvironment, seed: number) {
+  constructor(name: Name, environment: MachineEnvironment, seed: number) {
     this.name = name;
-    this.around = around;
+    this.environment = environment;
     this.prng = new Prng(seed);
     this.disk = this.#newDisk();
     this.engine = this.newEngine();
@@ -78,19 +78,19 @@ export abstract class Machine {
   boot(): void {
     if (this.state !== 'down') return;
     this.state = 'booting';
-    const { clockDrift, clock } = this.around;
+    const { clockDrift, clock } = this.environment;
     const rate = 1 + clockDrift * (2 * this.prng.random() - 1);
     const runtime = new VirtualRuntime(clock, this.prng.nextU32(), { rate, offsetMs: this.prng.int(1, 1_000_000) });
     runtime.stepWall(this.#clockErrorMs);
     this.runtime = runtime;
-    this.around.note(`${this.name} boots`);
+    this.environment.log(`${this.name} boots`);
     this.startProcess(runtime).then(
       () => {
         if (this.runtime !== runtime) return;
         this.#is('running');
-        this.around.note(`${this.name} runs`);
+        this.environment.log(`${this.name} runs`);
       },
-      (error: unknown) => this.#ended(runtime, toError(error)),
+      (error: unknown) => this.#onExit(runtime, toError(error)),
     );
   }
 
@@ -102,7 +102,7 @@ export abstract class Machine {
   /** Cuts the power. Data that was not synced may be lost. */
   powerCut(): void {
     if (this.state === 'down') return;
-    this.#die('loses its power');
+    this.#crash('loses its power');
     this.disk.powerCut();
     this.engine = this.engine.crash(() => this.prng.random());
   }
@@ -110,7 +110,7 @@ export abstract class Machine {
   /** Kills the process. The machine stays up, so no written data is lost. */
   kill(): void {
     if (this.state === 'down') return;
-    this.#die('is killed');
+    this.#crash('is killed');
     this.disk.killProcess();
     this.engine = this.engine.crash(() => 1 - Number.EPSILON);
   }
@@ -127,7 +127,7 @@ export abstract class Machine {
 
   resume(): void {
     if (this.runtime?.isPaused !== true) return;
-    this.around.note(`${this.name} goes on`);
+    this.environment.log(`${this.name} goes on`);
     this.runtime.resume();
   }
 
@@ -135,13 +135,13 @@ export abstract class Machine {
   setClockError(errorMs: number): void {
     this.runtime?.stepWall(errorMs - this.#clockErrorMs);
     this.#clockErrorMs = errorMs;
-    this.around.note(`the clock of ${this.name} is off by ${errorMs} ms`);
+    this.environment.log(`the clock of ${this.name} is off by ${errorMs} ms`);
   }
 
   /** Makes the next sync fail. The process must then exit. */
   failNextSync(): void {
     this.#failSyncs = true;
-    this.excuses.add('failedSync');
+    this.expectedFaults.add('failedSync');
   }
 
   /** Replaces the disk with an empty one. */
@@ -149,8 +149,8 @@ export abstract class Machine {
     if (this.state !== 'down') this.powerCut();
     this.disk = this.#newDisk();
     this.engine = this.newEngine();
-    this.excuses.clear();
-    this.around.note(`${this.name} loses its disk`);
+    this.expectedFaults.clear();
+    this.environment.log(`${this.name} loses its disk`);
   }
 
   /** Creates what a process needs to run Raft: a mounted disk, a log, and a transport on `network`. */
@@ -162,7 +162,7 @@ export abstract class Machine {
     const common = { runtime, logger: silentLogger };
     const { disk, log } = await this.openLog(runtime, this.logPath);
     const transport = new MemoryTransport({ ...common, ...host, network, address: this.name });
-    this.around.net.join(this.name, network, host.hostId, runtime);
+    this.environment.net.join(this.name, network, host.hostId, runtime);
     return { disk, log, transport, stagingDirectory: '/staging' };
   }
 
@@ -181,8 +181,8 @@ export abstract class Machine {
     const { runtime } = this;
     if (runtime === null || runtime.isPaused) return;
     stop(runtime);
-    this.around.note(`${this.name} ${how}`);
-    this.around.net.stalled(this.name, runtime);
+    this.environment.log(`${this.name} ${how}`);
+    this.environment.net.stalled(this.name, runtime);
   }
 
   /** Starts the process and resolves when it serves requests. */
@@ -195,36 +195,36 @@ export abstract class Machine {
     (runtime: VirtualRuntime) =>
     (error: Error): void => {
       // The teardown must not run in the middle of the failing call.
-      runtime.nextTurn(() => this.#ended(runtime, error));
+      runtime.nextTurn(() => this.#onExit(runtime, error));
     };
 
-  #ended(runtime: VirtualRuntime, error: Error): void {
+  #onExit(runtime: VirtualRuntime, error: Error): void {
     if (this.runtime !== runtime) return;
-    this.around.note(`${this.name} ends itself: ${error.message}`);
-    if (this.excuses.size === 0) this.around.unexpected(error);
+    this.environment.log(`${this.name} ends itself: ${error.message}`);
+    if (this.expectedFaults.size === 0) this.environment.unexpected(error);
     const booting = this.state === 'booting';
     this.kill();
-    this.excuses.delete('failedSync');
+    this.expectedFaults.delete('failedSync');
     // If the process rejects a corrupt data directory at startup, an operator would replace the disk.
-    if (booting && this.excuses.has('damage')) this.loseDisk();
-    this.around.clock.addTimer(restartAfterMs, () => this.boot());
+    if (booting && this.expectedFaults.has('damage')) this.loseDisk();
+    this.environment.clock.addTimer(restartAfterMs, () => this.boot());
   }
 
-  #die(how: string): void {
-    this.around.note(`${this.name} ${how}`);
+  #crash(how: string): void {
+    this.environment.log(`${this.name} ${how}`);
     const runtime = must(this.runtime, 'a running process');
     this.#is('down');
     this.runtime = null;
     this.#failSyncs = false;
     runtime.kill();
-    this.around.net.leave(this.name);
+    this.environment.net.leave(this.name);
     this.forgetProcess();
   }
 
   #newDisk(): MemoryDisk {
     const disk = new MemoryDisk({
       prng: new Prng(this.prng.nextU32()),
-      totalBytes: this.around.diskBytes ?? diskBytes,
+      totalBytes: this.environment.diskBytes ?? diskBytes,
       latencyMs: (operation) => this.#latencyMs(operation),
     });
     disk.intercept = (operation) => {
@@ -241,6 +241,6 @@ export abstract class Machine {
 
   #latencyMs(operation: DiskOperation): number {
     if (operation !== 'datasync' && operation !== 'syncDirectory') return operationMs;
-    return this.slowSyncMs + this.around.syncMs * this.prng.random();
+    return this.slowSyncMs + this.environment.syncMs * this.prng.random();
   }
 }

@@ -22,7 +22,7 @@ interface ClusterShape {
 export class MachineCluster {
   readonly clock: VirtualClock;
   readonly net: SimNet;
-  readonly around: MachineEnvironment;
+  readonly environment: MachineEnvironment;
   readonly stores: readonly StoreMachine[];
   /** Includes the members that were removed. */
   readonly placements: PlacementMachine[];
@@ -33,26 +33,28 @@ export class MachineCluster {
     clock: VirtualClock,
     { stores, placements, clockDrift, syncMs, diskBytes }: ClusterShape,
     seed: number,
-    hooks: Pick<MachineEnvironment, 'note' | 'unexpected'>,
+    hooks: Pick<MachineEnvironment, 'log' | 'unexpected'>,
   ) {
     this.prng = new Prng(seed);
     this.clock = clock;
     this.net = new SimNet(clock, this.prng.nextU32());
     const named = (kind: string, count: number): string[] =>
       Array.from({ length: count }, (_, i) => `${kind}-${i + 1}:1`);
-    this.around = {
+    this.environment = {
       clock,
       net: this.net,
       placementAddresses: named('placement', placements),
-      placementToAsk: () => this.placementToAsk(),
+      placementSeeds: () => this.placementSeeds(),
       clockDrift,
       syncMs,
       diskBytes,
       ...hooks,
     };
-    const { around } = this;
-    this.placements = around.placementAddresses.map((n) => new PlacementMachine(n, around, this.prng.nextU32()));
-    this.stores = named('store', stores).map((n) => new StoreMachine(n, around, this.prng.nextU32()));
+    const { environment } = this;
+    this.placements = environment.placementAddresses.map(
+      (n) => new PlacementMachine(n, environment, this.prng.nextU32()),
+    );
+    this.stores = named('store', stores).map((n) => new StoreMachine(n, environment, this.prng.nextU32()));
     this.adminRuntime = new VirtualRuntime(clock, this.prng.nextU32());
   }
 
@@ -62,7 +64,7 @@ export class MachineCluster {
   }
 
   /** Returns the placement addresses that an operator would configure for a process that starts now. */
-  protected placementToAsk(): string[] {
+  protected placementSeeds(): string[] {
     return this.placementMachines().map((machine) => machine.name);
   }
 
@@ -84,9 +86,9 @@ export class MachineCluster {
     }
   }
 
-  admin(token = this.around.token): Promise<AdminClient> {
+  admin(token = this.environment.token): Promise<AdminClient> {
     const dial = this.net.rpc.dial('admin', this.adminRuntime);
-    return AdminClient.connect({ placement: this.placementToAsk(), runtime: this.adminRuntime, dial, token });
+    return AdminClient.connect({ placement: this.placementSeeds(), runtime: this.adminRuntime, dial, token });
   }
 
   running(): { readonly machine: StoreMachine; readonly store: Store }[] {

@@ -6,7 +6,7 @@ import { type VirtualClock, VirtualRuntime } from '../simulated/virtual_runtime.
 /** The network name of a machine or client. The name of a server is also its address. */
 export type Name = string;
 
-const calmWeather = { delayMs: 0.5, loss: 0, leastMs: 0.1 };
+const normalConditions = { delayMs: 0.5, loss: 0, leastMs: 0.1 };
 /** A connection to a paused process breaks after this time. */
 const stallBreaksAfterMs = 1_000;
 
@@ -25,7 +25,7 @@ export class SimNet {
   readonly #prng: Prng;
   /** The network's own clock. */
   readonly runtime: VirtualRuntime;
-  #weather = calmWeather;
+  #conditions = normalConditions;
 
   constructor(clock: VirtualClock, seed: number) {
     this.#prng = new Prng(seed);
@@ -35,7 +35,7 @@ export class SimNet {
     this.rpc = new MemoryRpc({
       runtime: this.runtime,
       isCut: (from, to) => this.#cuts.has(`${from}>${to}`),
-      delayMs: () => this.#weather.leastMs + this.#weather.delayMs * this.#prng.random(),
+      delayMs: () => this.#conditions.leastMs + this.#conditions.delayMs * this.#prng.random(),
     });
   }
 
@@ -84,11 +84,11 @@ export class SimNet {
    * A packet takes `leastMs` plus up to `delayMs`. `loss` is the fraction of frames that are dropped, and
    * also of those that are duplicated or reordered.
    */
-  setWeather(delayMs: number, loss: number, leastMs = calmWeather.leastMs): void {
-    this.#weather = { delayMs, loss, leastMs };
+  setConditions(delayMs: number, loss: number, minDelayMs = normalConditions.leastMs): void {
+    this.#conditions = { delayMs, loss, leastMs: minDelayMs };
     const policy: LinkPolicy = {
-      delayMinMs: leastMs,
-      delayMaxMs: leastMs + delayMs,
+      delayMinMs: minDelayMs,
+      delayMaxMs: minDelayMs + delayMs,
       dropRate: loss,
       duplicateRate: loss,
       reorderRate: loss,
@@ -97,8 +97,8 @@ export class SimNet {
     this.placementRaft.setDefaultPolicy(policy);
   }
 
-  calm(): void {
-    this.setWeather(calmWeather.delayMs, calmWeather.loss);
+  resetConditions(): void {
+    this.setConditions(normalConditions.delayMs, normalConditions.loss);
   }
 
   #network(): MemoryNetwork {

@@ -14,7 +14,7 @@ import type { AuditEntry } from '../../../placement/audit_log.js';
 import type { LeaderWorkSettings } from '../../../placement/leader/leader_work.js';
 import { moveLimitsDefault, shardSizesDefault } from '../../../placement/planning/planning_settings.js';
 import { PlacementMember } from '../../../placement/group/placement_member.js';
-import { readSurvivor, type Survivor, writeGroupOfOne } from '../../../placement/rebuild/member_storage.js';
+import { readSurvivor, type Survivor, writeSingleVoterGroup } from '../../../placement/rebuild/member_storage.js';
 import type { RecoveredGroup } from '../../../placement/rebuild/rebuild_placement.js';
 import { dashboardService } from '../../../placement/dashboard/dashboard_service.js';
 import { accessService } from '../../../placement/services/access_service.js';
@@ -53,9 +53,9 @@ export class PlacementMachine extends Machine {
   #incarnation = 0;
 
   /** 0 until a member that joins a running group has learned its id. */
-  memberId = this.around.placementAddresses.indexOf(this.name) + 1;
+  memberId = this.environment.placementAddresses.indexOf(this.name) + 1;
   /** The addresses at which a joining member looks for the group. */
-  joinAddresses: () => readonly string[] = () => this.around.placementAddresses;
+  joinAddresses: () => readonly string[] = () => this.environment.placementAddresses;
   /** True once the group has removed this member. */
   wasRemoved = false;
   /** True if a recovery has replaced, or is replacing, this member's group. */
@@ -79,7 +79,7 @@ export class PlacementMachine extends Machine {
 
   protected async startProcess(runtime: VirtualRuntime): Promise<void> {
     if (this.recovery !== null) await this.#recover(runtime, this.recovery);
-    const { net, placementAddresses } = this.around;
+    const { net, placementAddresses } = this.environment;
     let members: readonly MemberAddress[] = placementAddresses.map((address, at) => ({ memberId: at + 1, address }));
     if (this.#isRecovered) members = [{ memberId: this.memberId, address: this.name }];
     else if (!placementAddresses.includes(this.name)) members = await this.#join(runtime);
@@ -114,7 +114,7 @@ export class PlacementMachine extends Machine {
       { definition: RecoverService, implementation: recoverService(member) },
     ]);
     member.start();
-    this.excuses.delete('joining');
+    this.expectedFaults.delete('joining');
     this.raftLog = parts.log;
     this.member = member;
   }
@@ -128,7 +128,7 @@ export class PlacementMachine extends Machine {
     const logPath = `${logDirectory}-${state.generation}`;
     const { log } = await this.openLog(runtime, logPath);
     const engine = this.newEngine();
-    await writeGroupOfOne({ engine, log }, state, memberId);
+    await writeSingleVoterGroup({ engine, log }, state, memberId);
     await log.close();
     this.engine = engine;
     this.logPath = logPath;
@@ -141,7 +141,7 @@ export class PlacementMachine extends Machine {
 
   /** Learns the member's identity on the first start. Returns the member list that the group reports. */
   async #join(runtime: VirtualRuntime): Promise<readonly MemberAddress[]> {
-    const dial = this.around.net.rpc.dial(this.name, runtime);
+    const dial = this.environment.net.rpc.dial(this.name, runtime);
     const cluster = await findCluster(dial, this.joinAddresses(), this.name, runtime);
     if (this.#joined === null) {
       if (cluster === null || cluster.memberId === 0)

@@ -7,7 +7,7 @@ import { kvGrpcService } from '../../../store/kv/kv_grpc.js';
 import { PlacementCalls, RpcPlacementConnector } from '../../../store/placement/placement_calls.js';
 import { placementRecoveryService } from '../../../store/placement/placement_recovery_service.js';
 import { RecordedVersion } from '../../../store/placement/recorded_version.js';
-import { type PlacementRefusal, Registration, type StoreDescription } from '../../../store/placement/registration.js';
+import { type PlacementRejection, Registration, type StoreDescription } from '../../../store/placement/registration.js';
 import { Store } from '../../../store/store.js';
 import type { VirtualRuntime } from '../simulated/virtual_runtime.js';
 import { diskReserveBytes, Machine } from './machine.js';
@@ -31,17 +31,17 @@ export class StoreMachine extends Machine {
   }
 
   protected async startProcess(runtime: VirtualRuntime): Promise<void> {
-    const { net } = this.around;
+    const { net } = this.environment;
     const incarnation = ++this.#incarnation;
     const connector = new RpcPlacementConnector(net.rpc.dial(this.name, runtime));
-    const members = new PlacementCalls(this.around.placementToAsk(), runtime);
+    const members = new PlacementCalls(this.environment.placementSeeds(), runtime);
     const registration = new Registration({
       runtime,
       logger: silentLogger,
       members,
       connector,
       store: () => this.#asRegistered(),
-      refused: (refusal) => this.#refused(runtime, refusal),
+      onRejected: (rejection) => this.#onRejected(runtime, rejection),
     });
     if (this.storeId === 0) Object.assign(this, await registration.waitForIds());
     const { clusterId, storeId } = this;
@@ -92,13 +92,13 @@ export class StoreMachine extends Machine {
   /**
    * An operator would reuse the machine of a removed store with an empty disk. Any other rejection is fatal.
    */
-  #refused(runtime: VirtualRuntime, error: PlacementRefusal): void {
+  #onRejected(runtime: VirtualRuntime, error: PlacementRejection): void {
     if (error.typed.detail?.$case !== 'failedPrecondition') {
       this.fatal(runtime)(error);
       return;
     }
     if (this.runtime !== runtime) return;
-    this.around.note(`${this.name} is refused: ${error.message}`);
+    this.environment.log(`${this.name} is refused: ${error.message}`);
     this.retire();
   }
 

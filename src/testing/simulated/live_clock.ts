@@ -60,8 +60,8 @@ export class LiveClock extends VirtualClock {
     return timer;
   }
 
-  override addTurn(fn: () => void): void {
-    super.addTurn(fn);
+  override addImmediate(fn: () => void): void {
+    super.addImmediate(fn);
     this.#arm();
   }
 
@@ -99,7 +99,7 @@ export class LiveClock extends VirtualClock {
 
   #arm(): void {
     if (this.#originMs === null || this.#pass !== null) return;
-    const atMs = this.turns.length > 0 ? -Infinity : (this.timers.minKey()?.atMs ?? Infinity);
+    const atMs = this.immediates.length > 0 ? -Infinity : (this.timers.minKey()?.atMs ?? Infinity);
     if (atMs >= this.#wakeAtMs) return;
     this.#disarm();
     this.#wakeAtMs = atMs;

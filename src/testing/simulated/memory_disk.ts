@@ -54,7 +54,7 @@ function applyName(names: Map<string, Inode>, change: NameChange): void {
   }
 }
 
-function directoryOf(path: string): string {
+function parentDirectory(path: string): string {
   return path.slice(0, Math.max(0, path.lastIndexOf('/')));
 }
 
@@ -183,7 +183,7 @@ export class MemoryDisk implements Disk {
 
   async list(directory: string): Promise<string[]> {
     await this.#begin('list', directory, false);
-    const found = [...this.#names.keys()].filter((path) => directoryOf(path) === directory);
+    const found = [...this.#names.keys()].filter((path) => parentDirectory(path) === directory);
     return found.map((path) => path.slice(directory.length + 1)).sort();
   }
 
@@ -209,7 +209,7 @@ export class MemoryDisk implements Disk {
     const rest: NameChange[] = [];
     for (const change of this.#nameChanges) {
       const path = change.kind === 'rename' ? change.to : change.path;
-      if (directoryOf(path) === directory) applyName(this.#durableNames, change);
+      if (parentDirectory(path) === directory) applyName(this.#durableNames, change);
       else rest.push(change);
     }
     this.#nameChanges = rest;
@@ -304,12 +304,12 @@ export class MemoryDisk implements Disk {
    */
   #begin(operation: DiskOperation, path: string, changes: boolean): Promise<void> | null {
     if (this.intercept !== null || this.#options.latencyMs !== undefined)
-      return this.#beginLater(operation, path, changes);
+      return this.#beginAfterLatency(operation, path, changes);
     this.#take(operation, changes);
     return null;
   }
 
-  async #beginLater(operation: DiskOperation, path: string, changes: boolean): Promise<void> {
+  async #beginAfterLatency(operation: DiskOperation, path: string, changes: boolean): Promise<void> {
     const generation = this.#generation;
     const runtime = this.#runtime;
     const { latencyMs } = this.#options;

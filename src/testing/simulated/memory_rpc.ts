@@ -106,11 +106,11 @@ class Connection {
   readonly from: string;
   readonly to: string;
   readonly host: Host;
-  broken: string | null = null;
+  breakReason: string | null = null;
   readonly #net: MemoryRpcOptions;
   readonly #runtime: VirtualRuntime;
-  readonly #forth: Direction;
-  readonly #back: Direction;
+  readonly #outbound: Direction;
+  readonly #inbound: Direction;
   readonly #onBreak: () => void;
   readonly #watchers = new Set<{ client(reason: string): void; server(): void }>();
   #missed = 0;
@@ -131,20 +131,20 @@ class Connection {
     this.#onBreak = onBreak;
     const direction = (a: string, b: string): Direction =>
       new Direction({ runtime: net.runtime, isCut: () => net.isCut(a, b), delayMs: () => net.delayMs(a, b) });
-    this.#forth = direction(from, to);
-    this.#back = direction(to, from);
+    this.#outbound = direction(from, to);
+    this.#inbound = direction(to, from);
     this.#watchContact();
   }
 
   toServer(arrive: () => void): void {
-    this.#forth.send(() => {
-      if (this.broken === null) this.host.runtime.run(arrive);
+    this.#outbound.send(() => {
+      if (this.breakReason === null) this.host.runtime.run(arrive);
     });
   }
 
   toClient(arrive: () => void): void {
-    this.#back.send(() => {
-      if (this.broken === null) this.#runtime.run(arrive);
+    this.#inbound.send(() => {
+      if (this.breakReason === null) this.#runtime.run(arrive);
     });
   }
 
@@ -155,13 +155,13 @@ class Connection {
   }
 
   healed(): void {
-    this.#forth.heal();
-    this.#back.heal();
+    this.#outbound.heal();
+    this.#inbound.heal();
   }
 
   break(reason: string): void {
-    if (this.broken !== null) return;
-    this.broken = reason;
+    if (this.breakReason !== null) return;
+    this.breakReason = reason;
     this.#onBreak();
     for (const watcher of [...this.#watchers]) {
       this.#net.runtime.nextTurn(() => {
@@ -174,7 +174,7 @@ class Connection {
 
   #watchContact(): void {
     this.#net.runtime.after(keepaliveCheckMs, () => {
-      if (this.broken !== null) return;
+      if (this.breakReason !== null) return;
       const silent =
         this.#net.isCut(this.from, this.to) ||
         this.#net.isCut(this.to, this.from) ||
@@ -202,17 +202,17 @@ class MemoryChannel implements RpcChannel {
 
   async connected(timeoutMs: number): Promise<string | null> {
     if (this.#closed) return 'the channel was closed';
-    if (this.#connection !== null && this.#connection.broken === null) return null;
+    if (this.#connection !== null && this.#connection.breakReason === null) return null;
     const late = `no connection within ${Math.round(timeoutMs)} ms`;
     const found = (await within(this.#runtime, timeoutMs, this.#connect())) ?? late;
     if (typeof found === 'string') return found;
     // The connection may have broken while this process was paused.
-    if (found.broken !== null) return found.broken;
+    if (found.breakReason !== null) return found.breakReason;
     if (this.#isClosed()) {
       found.break('the channel was closed');
       return 'the channel was closed';
     }
-    if (this.#connection === null || this.#connection.broken !== null) this.#connection = found;
+    if (this.#connection === null || this.#connection.breakReason !== null) this.#connection = found;
     return null;
   }
 
@@ -238,7 +238,7 @@ class MemoryChannel implements RpcChannel {
       const timer = this.#runtime.after(leftMs, () => failed(`no answer within ${options.timeoutMs} ms`, 'deadline'));
       const call = new ServerCall(line, { ...this.#headers, ...options.headers }, leftMs, {
         frame: (reply) => over(() => resolve(method.responseDeserialize(reply))),
-        ended: failed,
+        onEnd: failed,
       });
       const unwatch = line.watch({ client: failed, server: () => call.cancel() });
       line.toServer(() => call.open(method.path, bytes));
@@ -276,7 +276,7 @@ class MemoryChannel implements RpcChannel {
   ): RpcStream<Request> {
     const stream = new ClientStream(method, handlers);
     const begin = (connection: Connection): void => stream.begin(connection, { ...this.#headers, ...headers }, request);
-    if (this.#connection !== null && this.#connection.broken === null) begin(this.#connection);
+    if (this.#connection !== null && this.#connection.breakReason === null) begin(this.#connection);
     else {
       // As with gRPC, a stream can be opened before the connection is established.
       void this.connected(keepaliveCheckMs * keepaliveChecksMax).then((problem) => {
@@ -293,9 +293,9 @@ class ClientStream<Request, Reply> implements RpcStream<Request> {
   readonly #handlers: StreamHandlers<Reply>;
   #connection: Connection | null = null;
   #call: ServerCall | null = null;
-  #over = false;
+  #isClosed = false;
   #unwatch: () => void = () => undefined;
-  #early: Buffer[] = [];
+  #earlyFrames: Buffer[] = [];
   #inFlightBytes = 0;
   #blocked = false;
 
@@ -305,31 +305,31 @@ class ClientStream<Request, Reply> implements RpcStream<Request> {
   }
 
   begin(connection: Connection, headers: Headers, request: Buffer | null): void {
-    if (this.#over) return;
+    if (this.#isClosed) return;
     this.#connection = connection;
     const call = new ServerCall(connection, headers, Infinity, {
       frame: (bytes) => {
-        if (!this.#over) this.#handlers.frame(this.#method.responseDeserialize(bytes));
+        if (!this.#isClosed) this.#handlers.frame(this.#method.responseDeserialize(bytes));
       },
-      ended: (reason) => this.end(reason),
+      onEnd: (reason) => this.end(reason),
     });
     this.#call = call;
     this.#unwatch = connection.watch({ client: (reason) => this.end(reason), server: () => call.cancel() });
     connection.toServer(() => call.open(this.#method.path, request));
-    for (const bytes of this.#early.splice(0)) this.#send(connection, call, bytes);
+    for (const bytes of this.#earlyFrames.splice(0)) this.#send(connection, call, bytes);
   }
 
   write(request: Request): boolean {
-    if (this.#over) return true;
+    if (this.#isClosed) return true;
     const bytes = this.#method.requestSerialize(request);
-    if (this.#connection === null || this.#call === null) this.#early.push(bytes);
+    if (this.#connection === null || this.#call === null) this.#earlyFrames.push(bytes);
     else this.#send(this.#connection, this.#call, bytes);
     return !this.#blocked;
   }
 
   cancel(): void {
-    if (this.#over) return;
-    this.#over = true;
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.#unwatch();
     const line = this.#connection;
     const call = this.#call;
@@ -337,8 +337,8 @@ class ClientStream<Request, Reply> implements RpcStream<Request> {
   }
 
   end(reason: string): void {
-    if (this.#over) return;
-    this.#over = true;
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.#unwatch();
     this.#handlers.closed(reason);
   }
@@ -348,13 +348,13 @@ class ClientStream<Request, Reply> implements RpcStream<Request> {
     this.#blocked = this.#inFlightBytes > streamBytesMax;
     connection.toServer(() => {
       call.receive(bytes);
-      connection.toClient(() => this.#taken(bytes.length));
+      connection.toClient(() => this.#releaseBytes(bytes.length));
     });
   }
 
-  #taken(bytes: number): void {
+  #releaseBytes(bytes: number): void {
     this.#inFlightBytes -= bytes;
-    if (!this.#blocked || this.#over || this.#inFlightBytes > streamBytesMax) return;
+    if (!this.#blocked || this.#isClosed || this.#inFlightBytes > streamBytesMax) return;
     this.#blocked = false;
     this.#handlers.drained?.();
   }
@@ -362,7 +362,7 @@ class ClientStream<Request, Reply> implements RpcStream<Request> {
 
 interface ReplySink {
   frame(bytes: Buffer): void;
-  ended(reason: string, failure?: RpcFailure): void;
+  onEnd(reason: string, failure?: RpcFailure): void;
 }
 
 interface HandlerError {
@@ -464,7 +464,7 @@ class ServerCall extends EventEmitter {
   #finish(reason: string, failure?: RpcFailure): void {
     if (this.destroyed) return;
     this.destroyed = true;
-    this.#connection.toClient(() => this.#sink.ended(reason, failure));
+    this.#connection.toClient(() => this.#sink.onEnd(reason, failure));
     this.emit('close');
   }
 }

@@ -28,7 +28,7 @@ export class VirtualClock {
   protected readonly timers: Timers = new BTree([], (a: Timer, b: Timer) => {
     return a.atMs - b.atMs || a.sequence - b.sequence;
   });
-  protected turns: (() => void)[] = [];
+  protected immediates: (() => void)[] = [];
   /** The wall time at virtual time 0, in ms since the Unix epoch. */
   wallOriginMs = 1_700_000_000_000;
 
@@ -42,17 +42,17 @@ export class VirtualClock {
     return timer;
   }
 
-  addTurn(fn: () => void): void {
-    this.turns.push(fn);
+  addImmediate(fn: () => void): void {
+    this.immediates.push(fn);
   }
 
   /** Runs event-loop tasks and promise callbacks until none are left. */
   async settle(): Promise<void> {
     for (;;) {
       await this.drainMicrotasks();
-      if (this.turns.length === 0) return;
-      const due = this.turns;
-      this.turns = [];
+      if (this.immediates.length === 0) return;
+      const due = this.immediates;
+      this.immediates = [];
       for (const fn of due) {
         fn();
         await this.drainMicrotasks();
@@ -150,7 +150,7 @@ export class VirtualRuntime implements Runtime {
     this.isPaused = false;
     const backlog = this.#backlog;
     this.#backlog = [];
-    for (const fn of backlog) this.#clock.addTurn(() => this.run(fn));
+    for (const fn of backlog) this.#clock.addImmediate(() => this.run(fn));
   }
 
   nowMs(): number {
@@ -173,7 +173,7 @@ export class VirtualRuntime implements Runtime {
   }
 
   nextTurn(fn: () => void): void {
-    this.#clock.addTurn(() => this.run(fn));
+    this.#clock.addImmediate(() => this.run(fn));
   }
 
   after(delayMs: number, fn: () => void): TimerHandle {

@@ -2,7 +2,7 @@ import { assert } from '../../base/assert.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import type { StreamDial, StreamHandlers } from '../../rpc/channel.js';
 import type { TlsDialler } from '../../tls/tls_dialler.js';
-import { storePace } from '../limits.js';
+import { storeKeepalive } from '../limits.js';
 import { dial } from '../port/host_port.js';
 import { TcpStream } from './tcp_stream.js';
 
@@ -48,16 +48,16 @@ class Connection {
   readonly stream: TcpStream;
   #handlers: StreamHandlers<Buffer> | null = null;
   /** The reason why the connection closed, or null if it has not closed. */
-  #over: string | null = null;
-  #answer: ((failure: string | null) => void) | null = null;
+  #closeReason: string | null = null;
+  #onHandshake: ((failure: string | null) => void) | null = null;
   #timer: TimerHandle | null = null;
 
   constructor(address: string, runtime: Runtime, tls: TlsDialler | null) {
     this.#address = address;
     this.#runtime = runtime;
-    this.stream = new TcpStream(dial(address, tls), 'client', runtime, storePace);
+    this.stream = new TcpStream(dial(address, tls), 'client', runtime, storeKeepalive);
     this.stream.listen({
-      opened: () => this.#settle(null),
+      opened: () => this.#finishHandshake(null),
       frame: (bytes) => this.#handlers?.frame(bytes),
       drained: () => this.#handlers?.drained?.(),
       closed: ({ reason }) => this.#handleClosed(reason),
@@ -70,7 +70,7 @@ class Connection {
    */
   opened(timeoutMs: number): Promise<string | null> {
     return new Promise((resolve) => {
-      this.#answer = resolve;
+      this.#onHandshake = resolve;
       this.#timer = this.#runtime.after(timeoutMs, () => {
         this.stream.destroy();
         this.#handleClosed(`no connection to ${this.#address} within ${Math.round(timeoutMs)} ms`);
@@ -80,8 +80,8 @@ class Connection {
 
   use(handlers: StreamHandlers<Buffer>): void {
     this.#handlers = handlers;
-    const over = this.#over;
-    if (over !== null) this.#runtime.nextTurn(() => this.#handlers?.closed(over));
+    const closeReason = this.#closeReason;
+    if (closeReason !== null) this.#runtime.nextTurn(() => this.#handlers?.closed(closeReason));
   }
 
   cancel(): void {
@@ -91,15 +91,15 @@ class Connection {
   }
 
   #handleClosed(reason: string): void {
-    if (this.#over !== null) return;
-    this.#over = reason;
-    this.#settle(`no connection to ${this.#address}: ${reason}`);
+    if (this.#closeReason !== null) return;
+    this.#closeReason = reason;
+    this.#finishHandshake(`no connection to ${this.#address}: ${reason}`);
     this.#handlers?.closed(reason);
   }
 
-  #settle(failure: string | null): void {
+  #finishHandshake(failure: string | null): void {
     this.#timer?.cancel();
-    this.#answer?.(failure);
-    this.#answer = null;
+    this.#onHandshake?.(failure);
+    this.#onHandshake = null;
   }
 }

@@ -11,7 +11,7 @@
 /** Distinguishes frames from HTTP/2, which shares the port and starts with 'PRI'. */
 const magic: Buffer = Buffer.from('SKERRY', 'latin1');
 export const preambleBytes = magic.length + 2;
-export const frameHeadBytes = 5;
+export const frameHeaderBytes = 5;
 /** Incremented when the framing changes. */
 export const framingVersion = 1;
 
@@ -55,7 +55,7 @@ export function isHostStream(bytes: Buffer): boolean {
 }
 
 /** Returns the stream kind in a preamble, or null if the version or the kind is unknown. */
-export function streamKindOf(preamble: Buffer): StreamKind | null {
+export function parseStreamKind(preamble: Buffer): StreamKind | null {
   const [version, kind = 0] = preamble.subarray(magic.length);
   return version === framingVersion ? (streamKinds[kind] ?? null) : null;
 }
@@ -68,19 +68,19 @@ export function decodePreamble(bytes: Buffer): StreamKind {
     const message = `the other side uses framing version ${String(version)}, this host version ${framingVersion}`;
     throw new FramingError(message, true);
   }
-  const kind = streamKindOf(bytes);
+  const kind = parseStreamKind(bytes);
   if (kind === null) throw new FramingError(`unknown kind of stream: ${String(number)}`);
   return kind;
 }
 
-export function encodeFrameHead(kind: FrameKind, lengthBytes: number): Buffer {
-  const head = Buffer.allocUnsafe(frameHeadBytes);
+export function encodeFrameHeader(kind: FrameKind, lengthBytes: number): Buffer {
+  const head = Buffer.allocUnsafe(frameHeaderBytes);
   head[0] = frameKinds.indexOf(kind);
   head.writeUInt32BE(lengthBytes, 1);
   return head;
 }
 
-export interface FrameTaker {
+export interface FrameHandler {
   preamble(stream: StreamKind): void;
   frame(kind: FrameKind, payload: Buffer): void;
 }
@@ -92,7 +92,7 @@ export interface FrameTaker {
  * the basis of the announced length alone.
  */
 export class FrameParser {
-  readonly #taker: FrameTaker;
+  readonly #handler: FrameHandler;
   #expected: 'preamble' | 'head' | FrameKind = 'preamble';
   /** The size of the next expected unit: the preamble, a frame header or a payload. */
   #neededBytes = preambleBytes;
@@ -103,8 +103,8 @@ export class FrameParser {
   lengthBytesMax: number;
   readonly #unfinished: UnfinishedBytes | null;
 
-  constructor(taker: FrameTaker, lengthBytesMax: number, unfinished: UnfinishedBytes | null = null) {
-    this.#taker = taker;
+  constructor(handler: FrameHandler, lengthBytesMax: number, unfinished: UnfinishedBytes | null = null) {
+    this.#handler = handler;
     this.#unfinished = unfinished;
     this.lengthBytesMax = lengthBytesMax;
   }
@@ -152,9 +152,9 @@ export class FrameParser {
       return;
     }
     this.#expected = 'head';
-    this.#neededBytes = frameHeadBytes;
-    if (expected === 'preamble') this.#taker.preamble(decodePreamble(unit));
-    else this.#taker.frame(expected, unit);
+    this.#neededBytes = frameHeaderBytes;
+    if (expected === 'preamble') this.#handler.preamble(decodePreamble(unit));
+    else this.#handler.frame(expected, unit);
   }
 
   #expectFrame(head: Buffer): void {
@@ -183,12 +183,12 @@ export class UnfinishedBytes {
   }
 
   /**
-   * Adds `bytes` for a connection, which then holds `ofConnection` in total. A negative value releases bytes.
+   * Adds `bytes` for a connection, which then holds `connectionTotal` in total. A negative value releases bytes.
    * @throws FramingError if the connection exceeds its share
    */
-  add(bytes: number, ofConnection: number): void {
+  add(bytes: number, connectionTotal: number): void {
     this.#total += bytes;
-    if (bytes <= 0 || ofConnection <= this.#max - this.#total) return;
+    if (bytes <= 0 || connectionTotal <= this.#max - this.#total) return;
     throw new FramingError('too many clients are sending large frames concurrently: try again');
   }
 }

@@ -18,10 +18,10 @@ export interface FrameStream {
   /** Closes the sending side. Frames that were already written are still delivered. */
   end(): void;
   /**
-   * Aborts the stream without calling its listener. If `refusal` is given, the peer receives it as the
+   * Aborts the stream without calling its listener. If `rejection` is given, the peer receives it as the
    * reason.
    */
-  destroy(refusal?: string): void;
+  destroy(rejection?: string): void;
 }
 
 /** A listener is never called synchronously from a method of the stream. */

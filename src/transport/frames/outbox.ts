@@ -1,9 +1,9 @@
 import { frameBytesMax } from '../../base/limits.js';
-import { beatBytesMax } from '../../wire/beat_codec.js';
+import { heartbeatBatchBytesMax } from '../../wire/beat_codec.js';
 import { encodeEnvelope, forwardSize, type Forwarded } from '../../wire/raft_codec.js';
 import { raftMessageSize, type GroupMessage } from '../../wire/raft_message_codec.js';
 import { envelopeBytesMax, outboxBytesMax, outboxMessagesMax } from '../limits.js';
-import type { Beat, GoneNotice } from '../transport.js';
+import type { HeartbeatBatch, RemovalNotice } from '../transport.js';
 
 /** An upper bound for the encoded tag and length of an item. */
 const itemOverheadBytes = 16;
@@ -14,10 +14,10 @@ const itemBytesMax = frameBytesMax - 1024;
 
 interface OpenEnvelope {
   messages: GroupMessage[];
-  beat: Beat | null;
+  beat: HeartbeatBatch | null;
   forwards: Forwarded[];
   forwardResponses: Forwarded[];
-  gone: GoneNotice[];
+  gone: RemovalNotice[];
   items: number;
   /** Upper bound of the encoded size. */
   bytes: number;
@@ -47,9 +47,9 @@ export class FrameQueue {
    * Adds a coalesced heartbeat. If one is already queued, their rows are concatenated and the other fields
    * are taken from the newer one.
    */
-  addBeat(beat: Beat): boolean {
+  addBeat(beat: HeartbeatBatch): boolean {
     const rows = beat.heartbeats.length + beat.responses.length;
-    if (!this.#reserve(1 + rows, beatBytesMax(beat))) return false;
+    if (!this.#reserve(1 + rows, heartbeatBatchBytesMax(beat))) return false;
     const waiting = this.#open.beat;
     this.#open.beat =
       waiting === null
@@ -68,9 +68,9 @@ export class FrameQueue {
     return true;
   }
 
-  addGone(gone: GoneNotice): boolean {
+  addRemovalNotice(notice: RemovalNotice): boolean {
     if (!this.#reserve(1, noticeBytesMax)) return false;
-    this.#open.gone.push(gone);
+    this.#open.gone.push(notice);
     return true;
   }
 

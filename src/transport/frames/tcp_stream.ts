@@ -1,28 +1,28 @@
 import type { Socket } from 'node:net';
 import { frameBytesMax } from '../../base/limits.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
-import { reasonOfError } from '../../tls/tls_dialler.js';
+import { describeError } from '../../tls/tls_dialler.js';
 import {
-  encodeFrameHead,
+  encodeFrameHeader,
   encodePreamble,
   FrameParser,
   FramingError,
   type FrameKind,
-  type FrameTaker,
+  type FrameHandler,
   type StreamKind,
   type UnfinishedBytes,
 } from './frame_format.js';
 import type { FrameListener, FrameStream, StreamClose } from './frame_stream.js';
 import {
   failureTextMax,
-  hostPace,
+  hostKeepalive,
   lingerMs,
-  type Pace,
-  unauthenticatedPace,
+  type KeepaliveSettings,
+  unauthenticatedKeepalive,
   streamBytesInFlightMax,
 } from '../limits.js';
 
-const aliveFrame = encodeFrameHead('alive', 0);
+const keepaliveFrame = encodeFrameHeader('alive', 0);
 
 /**
  * One end of a frame stream on a dedicated TCP connection.
@@ -38,59 +38,59 @@ const aliveFrame = encodeFrameHead('alive', 0);
  */
 export class TcpStream implements FrameStream {
   readonly #socket: Socket;
-  readonly #pace: Pace;
+  readonly #keepalive: KeepaliveSettings;
   readonly #runtime: Runtime;
   readonly #parser: FrameParser;
   readonly #ticker: TimerHandle;
   #linger: TimerHandle | null = null;
   #listener: FrameListener | null = null;
-  #over = false;
+  #isClosed = false;
   #ended = false;
   #blocked = false;
-  /** `wrote` and `heard` record whether data was sent and received since the last tick. */
+  /** `wrote` and `receivedThisInterval` record whether data was sent and received since the last tick. */
   #wrote = true;
-  #heard = false;
+  #receivedThisInterval = false;
   #silentIntervals = 0;
-  #wasHeard = false;
+  #hasReceived = false;
   /** How many of the written bytes the kernel had accepted at the last tick. */
-  #takenBytes = 0;
+  #flushedBytes = 0;
 
   /** Takes ownership of a connected or connecting socket. Any bytes already read must have been put back. */
   constructor(
     socket: Socket,
     kind: StreamKind,
     runtime: Runtime,
-    pace = hostPace,
+    keepalive = hostKeepalive,
     unfinished: UnfinishedBytes | null = null,
   ) {
     this.#socket = socket;
     this.#runtime = runtime;
-    this.#pace = pace;
-    const taker: FrameTaker = {
+    this.#keepalive = keepalive;
+    const handler: FrameHandler = {
       preamble: (stream) => {
         if (stream !== kind) throw new FramingError(`expected a stream of kind ${kind}, but received ${stream}`);
         this.#listener?.opened?.();
       },
       frame: (frameKind, payload) => this.#handleFrame(frameKind, payload),
     };
-    this.#parser = new FrameParser(taker, pace.firstFrameBytesMax, unfinished);
+    this.#parser = new FrameParser(handler, keepalive.firstFrameBytesMax, unfinished);
     socket.on('data', (chunk: Buffer) => this.#handleData(chunk));
     socket.on('drain', () => this.#handleDrain());
     socket.on('end', () => this.#handleEnd());
-    socket.on('error', (error) => this.#handleClose({ kind: 'failed', reason: reasonOfError(error) }));
+    socket.on('error', (error) => this.#handleClose({ kind: 'failed', reason: describeError(error) }));
     socket.on('close', () => this.#handleSocketClose());
     socket.write(encodePreamble(kind));
     socket.resume();
-    this.#ticker = runtime.every(pace.intervalMs, () => this.#tick());
+    this.#ticker = runtime.every(keepalive.intervalMs, () => this.#tick());
   }
 
   listen(listener: FrameListener): void {
-    if (!this.#over) this.#listener = listener;
+    if (!this.#isClosed) this.#listener = listener;
   }
 
   /** `tail` contains further buffers that are appended to the frame. */
   write(frame: Buffer, tail: readonly Buffer[] = []): boolean {
-    if (this.#over || this.#ended) return true;
+    if (this.#isClosed || this.#ended) return true;
     this.#send('data', frame, tail);
     this.#blocked = this.#socket.writableLength > streamBytesInFlightMax;
     return !this.#blocked;
@@ -100,7 +100,7 @@ export class TcpStream implements FrameStream {
    * Raises the frame size limit to frameBytesMax. The owner must call this when an anonymous client has
    * authenticated. For all other peers it happens on the first data frame.
    */
-  trust(): void {
+  allowLargeFrames(): void {
     this.#parser.lengthBytesMax = frameBytesMax;
   }
 
@@ -114,18 +114,18 @@ export class TcpStream implements FrameStream {
   }
 
   end(): void {
-    if (this.#over || this.#ended) return;
+    if (this.#isClosed || this.#ended) return;
     this.#ended = true;
     this.#socket.end();
   }
 
-  destroy(refusal?: string): void {
-    if (this.#over) return;
-    this.#over = true;
+  destroy(rejection?: string): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.#listener = null;
-    if (refusal === undefined) this.#socket.destroy();
+    if (rejection === undefined) this.#socket.destroy();
     else {
-      this.#send('refusal', Buffer.from(refusal.slice(0, failureTextMax)));
+      this.#send('refusal', Buffer.from(rejection.slice(0, failureTextMax)));
       this.#finish();
     }
   }
@@ -140,7 +140,7 @@ export class TcpStream implements FrameStream {
     const socket = this.#socket;
     const bytes = tail.reduce((sum, piece) => sum + piece.length, payload.length);
     socket.cork();
-    socket.write(encodeFrameHead(kind, bytes));
+    socket.write(encodeFrameHeader(kind, bytes));
     socket.write(payload);
     for (const piece of tail) socket.write(piece);
     socket.uncork();
@@ -148,15 +148,15 @@ export class TcpStream implements FrameStream {
   }
 
   #handleData(chunk: Buffer): void {
-    this.#heard = true;
+    this.#receivedThisInterval = true;
     // A closed stream keeps reading, so that a TCP reset does not discard the last bytes that it sent.
-    if (this.#over) return;
+    if (this.#isClosed) return;
     try {
       this.#parser.push(chunk);
     } catch (error) {
       if (!(error instanceof FramingError)) throw error;
       // The client's token may have expired or been revoked, so explain why the frame limit is so low.
-      if (this.#pace === unauthenticatedPace)
+      if (this.#keepalive === unauthenticatedKeepalive)
         this.#send('refusal', Buffer.from(`${error.message}: the client has not presented a valid token`));
       this.#handleClose({ kind: error.otherVersion ? 'refused' : 'failed', reason: error.message });
       this.#finish();
@@ -165,7 +165,7 @@ export class TcpStream implements FrameStream {
 
   #handleFrame(kind: FrameKind, payload: Buffer): void {
     if (kind === 'data') {
-      if (this.#pace !== unauthenticatedPace) this.trust();
+      if (this.#keepalive !== unauthenticatedKeepalive) this.allowLargeFrames();
       this.#listener?.frame(payload);
     } else if (kind === 'refusal') {
       this.#handleClose({ kind: 'refused', reason: payload.subarray(0, failureTextMax).toString() });
@@ -180,14 +180,14 @@ export class TcpStream implements FrameStream {
   }
 
   #handleDrain(): void {
-    if (!this.#blocked || this.#over) return;
+    if (!this.#blocked || this.#isClosed) return;
     this.#blocked = false;
     this.#listener?.drained();
   }
 
   #handleClose(close: StreamClose): void {
-    if (this.#over) return;
-    this.#over = true;
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     const listener = this.#listener;
     this.#listener = null;
     listener?.closed(close);
@@ -209,18 +209,18 @@ export class TcpStream implements FrameStream {
   #tick(): void {
     const socket = this.#socket;
     if (socket.connecting) return;
-    if (!this.#wrote && !this.#over && !this.#ended && socket.writableLength === 0) socket.write(aliveFrame);
+    if (!this.#wrote && !this.#isClosed && !this.#ended && socket.writableLength === 0) socket.write(keepaliveFrame);
     this.#wrote = false;
-    this.#wasHeard ||= this.#heard;
-    const takenBytes = socket.bytesWritten - socket.writableLength;
-    const isAlive = this.#heard || (socket.isPaused() && takenBytes !== this.#takenBytes);
-    this.#takenBytes = takenBytes;
+    this.#hasReceived ||= this.#receivedThisInterval;
+    const flushedBytes = socket.bytesWritten - socket.writableLength;
+    const isAlive = this.#receivedThisInterval || (socket.isPaused() && flushedBytes !== this.#flushedBytes);
+    this.#flushedBytes = flushedBytes;
     this.#silentIntervals = isAlive ? 0 : this.#silentIntervals + 1;
-    this.#heard = false;
-    const { silentIntervalsMax, intervalMs } = this.#pace;
+    this.#receivedThisInterval = false;
+    const { silentIntervalsMax, intervalMs } = this.#keepalive;
     // Until the peer first responds, the owner's timeout applies instead. After end(), the owner has no
     // timeout.
-    if ((this.#wasHeard || this.#ended) && this.#silentIntervals >= silentIntervalsMax) {
+    if ((this.#hasReceived || this.#ended) && this.#silentIntervals >= silentIntervalsMax) {
       this.cut(`received no data for ${silentIntervalsMax * intervalMs} ms`);
     }
   }

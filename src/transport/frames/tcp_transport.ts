@@ -1,11 +1,11 @@
 import { TLSSocket } from 'node:tls';
 import type { Identity } from '../../base/identity.js';
 import type { TlsDialler } from '../../tls/tls_dialler.js';
-import { clientPace, unauthenticatedPace, unfinishedBytesMax } from '../limits.js';
+import { clientKeepalive, unauthenticatedKeepalive, unfinishedBytesMax } from '../limits.js';
 import { dial } from '../port/host_port.js';
 import type { FramesAcceptor } from '../port/port_listener.js';
 import { StreamTransport, type StreamTransportOptions } from '../stream_transport.js';
-import { streamKindOf, UnfinishedBytes } from './frame_format.js';
+import { parseStreamKind, UnfinishedBytes } from './frame_format.js';
 import { TcpStream } from './tcp_stream.js';
 
 /**
@@ -23,13 +23,19 @@ export class TcpTransport extends StreamTransport {
   /** Returns the connection handler for this host's port. Without `acceptClient`, it rejects clients. */
   acceptor(acceptClient?: (stream: TcpStream, identity: Identity) => void): FramesAcceptor {
     return (socket, preamble, identity) => {
-      const kind = streamKindOf(preamble);
+      const kind = parseStreamKind(preamble);
       // The stream itself rejects an unknown preamble and replies with its own version. Clients are treated
       // as unauthenticated only with TLS, because a plain connection carries no identity.
       const isAnonymous = socket instanceof TLSSocket && identity.kind === 'anonymous';
       const stream =
         kind === 'client'
-          ? new TcpStream(socket, kind, this.runtime, isAnonymous ? unauthenticatedPace : clientPace, this.#unfinished)
+          ? new TcpStream(
+              socket,
+              kind,
+              this.runtime,
+              isAnonymous ? unauthenticatedKeepalive : clientKeepalive,
+              this.#unfinished,
+            )
           : new TcpStream(socket, kind ?? 'exchange', this.runtime);
       if (kind === 'exchange') this.acceptExchange(stream);
       else if (kind === 'snapshot') this.acceptSnapshot(stream);

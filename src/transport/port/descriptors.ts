@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import { descriptorsKeptMin, descriptorsKeptShare } from '../limits.js';
+import { descriptorsReservedMin, descriptorsReservedShare } from '../limits.js';
 
 /**
  * Reserves file descriptors for storage. A process that cannot open a file must exit, whereas a rejected
@@ -14,7 +14,7 @@ import { descriptorsKeptMin, descriptorsKeptShare } from '../limits.js';
  */
 export function descriptorBounds(openFilesMax: number): { readonly clients: number; readonly hosts: number } {
   if (openFilesMax === Infinity) return { clients: Infinity, hosts: Infinity };
-  const kept = Math.max(descriptorsKeptMin, Math.floor(openFilesMax * descriptorsKeptShare));
+  const kept = Math.max(descriptorsReservedMin, Math.floor(openFilesMax * descriptorsReservedShare));
   return { clients: openFilesMax - kept, hosts: openFilesMax - Math.floor(kept / 2) };
 }
 
@@ -34,7 +34,7 @@ export function openFilesMax(): number {
 /**
  * Returns the socket's file descriptor, or -1 if it has none. Node.js exposes it only on the internal handle.
  */
-export function descriptorOf(socket: Socket): number {
+export function getDescriptor(socket: Socket): number {
   const handle: unknown = Reflect.get(socket, '_handle');
   const fd: unknown = typeof handle === 'object' && handle !== null ? Reflect.get(handle, 'fd') : undefined;
   return typeof fd === 'number' ? fd : -1;

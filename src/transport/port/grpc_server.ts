@@ -31,7 +31,7 @@ import {
 import { tuneSessions } from './http2_sessions.js';
 import { type FramesAcceptor, PortListener, type PortListenerOptions } from './port_listener.js';
 import { boundLibraries, boundOpenCalls, boundRequests } from './request_bounds.js';
-import { identityOfCall } from './tls_acceptor.js';
+import { getCallIdentity } from './tls_acceptor.js';
 
 export interface GrpcService {
   readonly definition: ServiceDefinition;
@@ -46,7 +46,7 @@ export interface GrpcServerOptions extends Partial<PortListenerOptions> {
   /**
    * The paths of server-only methods. Without TLS, servers cannot be identified, so any caller may use them.
    */
-  readonly callsOfServers?: readonly string[];
+  readonly serverOnlyMethods?: readonly string[];
   /** Handles frame protocol connections on the same port. By default they are closed. */
   readonly acceptFrames?: FramesAcceptor;
   /** The time in milliseconds that close() allows for calls in progress. */
@@ -77,13 +77,13 @@ const serverOptions: ChannelOptions = {
  * @throws AddressInUseError, BindError
  */
 export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcServer> {
-  const { address, services, callsOfServers = [], tls = null } = options;
+  const { address, services, serverOnlyMethods = [], tls = null } = options;
   const { runtime = nodeRuntime(), logger = silentLogger, closeGraceMs = serverCloseGraceMs } = options;
   // Health and reflection use fully qualified names, such as `skerry.v1.Kv`.
   const serviceNames = services.flatMap(({ definition }) => Object.values(definition)[0]?.path.split('/')[1] ?? []);
   const healthNames = ['', ...serviceNames];
   const interceptors = [boundOpenCalls(), boundLibraries(healthNames)];
-  if (tls !== null) interceptors.push(refuseOthers(new Set(callsOfServers)));
+  if (tls !== null) interceptors.push(denyNonServers(new Set(serverOnlyMethods)));
   const server = new Server({ ...serverOptions, interceptors });
   for (const { definition, implementation } of services) server.addService(boundRequests(definition), implementation);
   const health = new HealthImplementation();
@@ -131,12 +131,13 @@ function destroyWhenSilent(socket: Socket, runtime: Runtime): void {
 }
 
 /** Denies server-only methods to callers that do not have a server certificate. */
-function refuseOthers(callsOfServers: ReadonlySet<string>): ServerInterceptor {
+function denyNonServers(serverOnlyMethods: ReadonlySet<string>): ServerInterceptor {
   return ({ path }, call) => {
-    if (!callsOfServers.has(path) || identityOfCall(call).kind === 'server') return new ServerInterceptingCall(call);
+    if (!serverOnlyMethods.has(path) || getCallIdentity(call).kind === 'server')
+      return new ServerInterceptingCall(call);
     const details = 'only servers may do this; their certificates name their role (skerry://store)';
-    const refuse = (): void => call.sendStatus({ code: status.PERMISSION_DENIED, details, metadata: new Metadata() });
-    return new ServerInterceptingCall(call, { start: (next) => next({ onReceiveMetadata: refuse }) });
+    const reject = (): void => call.sendStatus({ code: status.PERMISSION_DENIED, details, metadata: new Metadata() });
+    return new ServerInterceptingCall(call, { start: (next) => next({ onReceiveMetadata: reject }) });
   };
 }
 

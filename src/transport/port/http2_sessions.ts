@@ -36,17 +36,17 @@ export function tuneSessions(server: Server): boolean {
 }
 
 /** A gRPC message starts with a flags byte and the length of its content. */
-const headBytes = 5;
+const headerBytes = 5;
 
 /**
  * Counts the bytes of incomplete gRPC messages across all calls of a connection, because grpc-js buffers a
  * message until it is complete. A call that exceeds the limit fails with RESOURCE_EXHAUSTED.
  */
 export function boundCalls(session: ServerHttp2Session, unfinished: UnfinishedBytes): void {
-  let ofConnection = 0;
+  let connectionTotal = 0;
   const count = (bytes: number): void => {
-    ofConnection += bytes;
-    unfinished.add(bytes, ofConnection);
+    connectionTotal += bytes;
+    unfinished.add(bytes, connectionTotal);
   };
   session.on('stream', (stream: ServerHttp2Stream) => {
     const message = new MessageBytes();
@@ -67,23 +67,23 @@ export function boundCalls(session: ServerHttp2Session, unfinished: UnfinishedBy
 class MessageBytes {
   /** The bytes of the message that have arrived so far. */
   held = 0;
-  readonly #head = Buffer.alloc(headBytes);
+  readonly #header = Buffer.alloc(headerBytes);
 
   /** Consumes a chunk and returns the change in `held`. */
   push(chunk: Buffer): number {
     const before = this.held;
     for (let at = 0; at < chunk.length;) {
-      const isHead = this.held < headBytes;
-      const bytes = Math.min((isHead ? headBytes : this.#wholeBytes()) - this.held, chunk.length - at);
-      if (isHead) chunk.copy(this.#head, this.held, at, at + bytes);
+      const isHead = this.held < headerBytes;
+      const bytes = Math.min((isHead ? headerBytes : this.#messageBytes()) - this.held, chunk.length - at);
+      if (isHead) chunk.copy(this.#header, this.held, at, at + bytes);
       this.held += bytes;
       at += bytes;
-      if (this.held >= headBytes && this.held === this.#wholeBytes()) this.held = 0;
+      if (this.held >= headerBytes && this.held === this.#messageBytes()) this.held = 0;
     }
     return this.held - before;
   }
 
-  #wholeBytes(): number {
-    return headBytes + this.#head.readUInt32BE(1);
+  #messageBytes(): number {
+    return headerBytes + this.#header.readUInt32BE(1);
   }
 }

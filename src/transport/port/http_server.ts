@@ -14,12 +14,12 @@ import {
   httpStreamsMax,
 } from '../limits.js';
 import { readBeginning, SocketServer, type SocketServerOptions } from './socket_server.js';
-import { refusalOn } from './tls_acceptor.js';
+import { checkPeerCertificate } from './tls_acceptor.js';
 
 export interface HttpServerOptions extends Omit<SocketServerOptions, 'accept' | 'protocols'> {
   readonly answer: RequestListener;
   /**
-   * If true, `answer` must check certificates itself with refusalOn(). Otherwise, TLS connections without a
+   * If true, `answer` must check certificates itself with checkPeerCertificate(). Otherwise, TLS connections without a
    * valid certificate are closed.
    */
   readonly verifiesCertificates?: boolean;
@@ -33,7 +33,8 @@ export function startHttpServer(options: HttpServerOptions): Promise<SocketServe
     ...options,
     protocols: ['http/1.1'],
     accept: (socket) => {
-      const isGood = !(socket instanceof TLSSocket) || (socket.authorized && refusalOn(socket, tls) === null);
+      const isGood =
+        !(socket instanceof TLSSocket) || (socket.authorized && checkPeerCertificate(socket, tls) === null);
       if (isGood || verifiesCertificates) http.emit('connection', socket);
       else socket.destroy();
     },
@@ -41,14 +42,14 @@ export function startHttpServer(options: HttpServerOptions): Promise<SocketServe
 }
 
 /** Creates an HTTP/1.1 server for sockets that are accepted elsewhere. Emit 'connection' for each socket. */
-export function httpOverSockets(answer: RequestListener): Server {
+export function httpOverSockets(response: RequestListener): Server {
   const server = createServer(
     {
       headersTimeout: httpRequestMsMax,
       requestTimeout: httpRequestMsMax,
       connectionsCheckingInterval: httpRequestMsMax / 5,
     },
-    answer,
+    response,
   );
   // Node.js enforces the request timeouts only after this event, and this server never calls listen().
   server.emit('listening');
@@ -63,7 +64,7 @@ export interface HttpExchange {
   readonly headers: IncomingHttpHeaders;
   readonly socket: Socket;
   readonly body: Readable;
-  readonly hasAnswer: () => boolean;
+  readonly hasResponded: () => boolean;
   /** Resolves when the response has been sent or the client has disconnected. */
   readonly closed: Promise<void>;
   answer(status: number, type: string): Writable;
@@ -83,8 +84,8 @@ export function startHttpExchanges(
   const http1 = httpOverSockets((request, response) => {
     const { method = '', url = '', headers, socket } = request;
     handle({
-      ...{ method, url, headers, socket, body: request, closed: closeOf(response) },
-      hasAnswer: () => response.headersSent,
+      ...{ method, url, headers, socket, body: request, closed: waitForClose(response) },
+      hasResponded: () => response.headersSent,
       answer: (status, type) => response.writeHead(status, { 'content-type': type }),
       cut: () => void response.destroy(),
     });
@@ -102,8 +103,8 @@ export function startHttpExchanges(
     // The client's cancellation can arrive together with its request.
     if (session === undefined || session.destroyed || stream.closed) return;
     handle({
-      ...{ method, url, headers, socket: session.socket, body: stream, closed: closeOf(stream) },
-      hasAnswer: () => stream.headersSent,
+      ...{ method, url, headers, socket: session.socket, body: stream, closed: waitForClose(stream) },
+      hasResponded: () => stream.headersSent,
       answer: (status, type) => {
         if (!stream.closed) stream.respond({ ':status': status, 'content-type': type });
         return stream;
@@ -113,7 +114,7 @@ export function startHttpExchanges(
   });
   const accept = (socket: Socket): void => {
     socket.setTimeout(httpRequestMsMax, () => socket.destroy());
-    readBeginning(socket, versionOf, (version) => {
+    readBeginning(socket, detectHttpVersion, (version) => {
       socket.setTimeout(0);
       if (version === 2) {
         // The server creates the session within emit(), unless it rejects the connection.
@@ -149,14 +150,14 @@ export function superviseSession(socket: Socket, session: Http2Session, runtime:
   socket.once('close', () => timer.cancel());
 }
 
-function closeOf(answer: Writable): Promise<void> {
-  return new Promise((resolve) => answer.once('close', resolve));
+function waitForClose(response: Writable): Promise<void> {
+  return new Promise((resolve) => response.once('close', resolve));
 }
 
 /** The start of the HTTP/2 connection preface (RFC 9113 §3.4). No HTTP/1.1 request starts this way. */
 const preface = 'PRI * HTTP/2.0';
 
-function versionOf(firstBytes: Buffer): 1 | 2 | null {
+function detectHttpVersion(firstBytes: Buffer): 1 | 2 | null {
   const text = firstBytes.toString('latin1', 0, preface.length);
   if (!preface.startsWith(text)) return 1;
   return text.length === preface.length ? 2 : null;

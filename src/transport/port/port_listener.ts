@@ -4,13 +4,13 @@ import { status } from '@grpc/grpc-js';
 import type { Identity } from '../../base/identity.js';
 import type { Logger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
-import { isHostStream, preambleBytes, recognize, streamKindOf } from '../frames/frame_format.js';
+import { isHostStream, preambleBytes, recognize, parseStreamKind } from '../frames/frame_format.js';
 import { TcpStream } from '../frames/tcp_stream.js';
-import { handshakeTimeoutMs, lingerMs, refusalLogMs, unknownConnectionsMax } from '../limits.js';
-import { descriptorBounds, descriptorOf, openFilesMax } from './descriptors.js';
+import { handshakeTimeoutMs, lingerMs, rejectionLogMs, unknownConnectionsMax } from '../limits.js';
+import { descriptorBounds, getDescriptor, openFilesMax } from './descriptors.js';
 import { listenAt } from './host_port.js';
 import { readBeginning } from './socket_server.js';
-import { identityOfSocket, refusalOn, TlsAcceptor, type ServerTls } from './tls_acceptor.js';
+import { getSocketIdentity, checkPeerCertificate, TlsAcceptor, type ServerTls } from './tls_acceptor.js';
 
 /** Takes ownership of a frame protocol connection. The preamble is still unread in the socket. */
 export type FramesAcceptor = (socket: Socket, preamble: Buffer, identity: Identity) => void;
@@ -50,7 +50,7 @@ export class PortListener {
   /** The connections whose protocol is not yet known, oldest first. */
   readonly #unknown = new Set<Socket>();
   readonly #bounds = descriptorBounds(openFilesMax());
-  #refusalLoggedMs = -Infinity;
+  #rejectionLoggedMs = -Infinity;
   readonly #tls: TlsAcceptor | null;
 
   constructor(options: PortListenerOptions) {
@@ -87,11 +87,11 @@ export class PortListener {
     for (const socket of this.#sockets) socket.destroy();
   }
 
-  #refuse(socket: Socket): void {
+  #reject(socket: Socket): void {
     socket.destroy();
     const { runtime, logger } = this.#options;
-    if (runtime.nowMs() - this.#refusalLoggedMs < refusalLogMs) return;
-    this.#refusalLoggedMs = runtime.nowMs();
+    if (runtime.nowMs() - this.#rejectionLoggedMs < rejectionLogMs) return;
+    this.#rejectionLoggedMs = runtime.nowMs();
     logger.warn(
       { connections: this.#sockets.size },
       'connections are refused: the remaining file descriptors are kept for the disk; raise the limit (ulimit -n)',
@@ -103,9 +103,9 @@ export class PortListener {
       socket.destroy();
       return;
     }
-    const descriptor = descriptorOf(socket);
+    const descriptor = getDescriptor(socket);
     if (descriptor >= this.#bounds.hosts) {
-      this.#refuse(socket);
+      this.#reject(socket);
       return;
     }
     this.#sockets.add(socket);
@@ -122,8 +122,8 @@ export class PortListener {
       known();
     });
     const tls = this.#tls;
-    const readKind = (safe: Socket, refusal: () => string | null): void =>
-      this.#readKind(safe, descriptor, known, refusal);
+    const readKind = (safe: Socket, rejection: () => string | null): void =>
+      this.#readKind(safe, descriptor, known, rejection);
     if (tls === null) readKind(socket, () => null);
     else {
       readBeginning(
@@ -131,7 +131,7 @@ export class PortListener {
         ([byte]) => byte ?? null,
         (byte) => {
           if (byte !== tlsHandshake) readKind(socket, () => 'this port requires TLS: connect with `tls`');
-          else tls.accept(socket, (safe) => readKind(safe, () => refusalOn(safe, tls.settings)));
+          else tls.accept(socket, (safe) => readKind(safe, () => checkPeerCertificate(safe, tls.settings)));
         },
       );
     }
@@ -140,17 +140,17 @@ export class PortListener {
   /**
    * Detects the protocol, calls `known`, and hands the connection to an acceptor unless it must be rejected.
    */
-  #readKind(socket: Socket, descriptor: number, known: () => void, refusal: () => string | null): void {
+  #readKind(socket: Socket, descriptor: number, known: () => void, rejection: () => string | null): void {
     readBeginning(socket, recognize, (who, firstBytes) => {
       known();
       const isHost = isHostStream(firstBytes);
       if (descriptor >= this.#bounds.clients && !isHost) {
-        this.#refuse(socket);
+        this.#reject(socket);
         return;
       }
       const preamble = firstBytes.subarray(0, preambleBytes);
-      const identity = identityOfSocket(socket);
-      const reason = refusal() ?? (isHost ? this.#checkHost(identity) : null);
+      const identity = getSocketIdentity(socket);
+      const reason = rejection() ?? (isHost ? this.#checkHost(identity) : null);
       if (reason === null) {
         if (who === 'frames') this.#acceptors?.acceptFrames(socket, preamble, identity);
         else this.#acceptors?.acceptOther(socket);
@@ -158,8 +158,8 @@ export class PortListener {
       }
       const { runtime, logger } = this.#options;
       logger.debug({ from: socket.remoteAddress, reason }, 'a connection was refused');
-      if (who === 'frames') new TcpStream(socket, streamKindOf(preamble) ?? 'client', runtime).destroy(reason);
-      else refuseCalls(socket, reason, runtime);
+      if (who === 'frames') new TcpStream(socket, parseStreamKind(preamble) ?? 'client', runtime).destroy(reason);
+      else rejectCalls(socket, reason, runtime);
     });
   }
 
@@ -179,14 +179,14 @@ const tlsHandshake = 0x16;
  * Fails every call on a gRPC connection with the rejection reason, so that clients in any language can
  * display it. The connection is closed after lingerMs.
  */
-function refuseCalls(socket: Socket, reason: string, runtime: Runtime): void {
+function rejectCalls(socket: Socket, reason: string, runtime: Runtime): void {
   const server = createHttp2Server();
   server.on('stream', (stream) => {
     stream.on('error', () => undefined);
     // The client's cancellation can arrive together with its request.
     if (stream.closed) return;
-    const answer = { 'grpc-status': String(status.UNAUTHENTICATED), 'grpc-message': encodeURI(reason) };
-    stream.respond({ ':status': 200, 'content-type': 'application/grpc', ...answer }, { endStream: true });
+    const response = { 'grpc-status': String(status.UNAUTHENTICATED), 'grpc-message': encodeURI(reason) };
+    stream.respond({ ':status': 200, 'content-type': 'application/grpc', ...response }, { endStream: true });
   });
   server.on('sessionError', () => undefined);
   server.emit('connection', socket);

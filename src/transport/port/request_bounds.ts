@@ -12,12 +12,12 @@ export function boundRequests(definition: ServiceDefinition): ServiceDefinition 
       // bytes are decoded elsewhere.
       const request = Reflect.apply(method.requestDeserialize, method, [reader]) as object;
       if (request === reader) return bytes;
-      memoryOf.set(request, bytes.length + (numbersMax - reader.left) * bytesPerNumber);
+      memoryEstimates.set(request, bytes.length + (numbersMax - reader.left) * bytesPerNumber);
       return request;
     };
-    const responseSerialize = (answer: object): Buffer => {
-      const bytes = method.responseSerialize(answer);
-      memoryOf.set(answer, bytes.length);
+    const responseSerialize = (response: object): Buffer => {
+      const bytes = method.responseSerialize(response);
+      memoryEstimates.set(response, bytes.length);
       return bytes;
     };
     return [name, { ...method, requestDeserialize, responseSerialize }] as const;
@@ -26,7 +26,7 @@ export function boundRequests(definition: ServiceDefinition): ServiceDefinition 
 }
 
 /** The approximate memory in bytes of each decoded request and each encoded response. */
-const memoryOf = new WeakMap<object, number>();
+const memoryEstimates = new WeakMap<object, number>();
 const bytesPerNumber = 128;
 
 class BoundedReader extends BinaryReader {
@@ -58,22 +58,22 @@ class BoundedReader extends BinaryReader {
  */
 export function boundOpenCalls(bytesMax = openRequestsBytesMax): ServerInterceptor {
   let openBytes = 0;
-  let answerBytes = 0;
+  let responseBytes = 0;
   class CountedCall extends ServerInterceptingCall {
-    readonly #hasOneAnswer: boolean;
+    readonly #isUnary: boolean;
     #waiting = 0;
 
-    constructor(call: ConstructorParameters<typeof ServerInterceptingCall>[0], hasOneAnswer: boolean) {
+    constructor(call: ConstructorParameters<typeof ServerInterceptingCall>[0], isUnary: boolean) {
       super(call);
-      this.#hasOneAnswer = hasOneAnswer;
+      this.#isUnary = isUnary;
     }
 
-    override sendMessage(answer: object, sent: () => void): void {
-      if (!this.#hasOneAnswer) {
-        super.sendMessage(answer, sent);
+    override sendMessage(response: object, sent: () => void): void {
+      if (!this.#isUnary) {
+        super.sendMessage(response, sent);
         return;
       }
-      if (answerBytes > bytesMax) {
+      if (responseBytes > bytesMax) {
         // UNKNOWN instead of RESOURCE_EXHAUSTED, because the request may already have been applied.
         this.sendStatus({
           code: status.UNKNOWN,
@@ -81,16 +81,16 @@ export function boundOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
         });
         return;
       }
-      super.sendMessage(answer, () => {
+      super.sendMessage(response, () => {
         this.#free();
         sent();
       });
-      this.#waiting = memoryOf.get(answer) ?? 0;
-      answerBytes += this.#waiting;
+      this.#waiting = memoryEstimates.get(response) ?? 0;
+      responseBytes += this.#waiting;
     }
 
     #free(): void {
-      answerBytes -= this.#waiting;
+      responseBytes -= this.#waiting;
       this.#waiting = 0;
     }
 
@@ -102,7 +102,7 @@ export function boundOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
       super.start({
         onReceiveMetadata: (metadata) => handler?.onReceiveMetadata(metadata),
         onReceiveMessage: (request: object) => {
-          const bytes = memoryOf.get(request) ?? 0;
+          const bytes = memoryEstimates.get(request) ?? 0;
           own += bytes;
           openBytes += bytes;
           // A request must leave as much memory free as it uses, so large requests are rejected before small
@@ -143,14 +143,14 @@ export function boundLibraries(services: readonly string[]): ServerInterceptor {
  * Reads the next request only after the previous response was sent. Reflection has no backpressure itself.
  */
 class PacedCall extends ServerInterceptingCall {
-  #taken = Promise.resolve();
+  #responseSent = Promise.resolve();
 
   override startRead(): void {
-    void this.#taken.then(() => super.startRead());
+    void this.#responseSent.then(() => super.startRead());
   }
 
   override sendMessage(message: unknown, sent: () => void): void {
-    this.#taken = new Promise((resolve) => {
+    this.#responseSent = new Promise((resolve) => {
       super.sendMessage(message, () => {
         sent();
         resolve();

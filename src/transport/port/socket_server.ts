@@ -1,7 +1,7 @@
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import type { Logger } from '../../base/logger.js';
 import { clientKeepaliveMs, httpRequestMsMax } from '../limits.js';
-import { descriptorBounds, descriptorOf, openFilesMax } from './descriptors.js';
+import { descriptorBounds, getDescriptor, openFilesMax } from './descriptors.js';
 import { listenAt, withPort } from './host_port.js';
 import { newTlsServer, type ServerTls } from './tls_acceptor.js';
 
@@ -14,7 +14,7 @@ export interface SocketServerOptions {
   readonly protocols?: readonly string[];
   /** Connections above this limit are rejected. By default, only the file descriptor limit applies. */
   readonly connectionsMax?: number | undefined;
-  /** Takes ownership of a connection. It must check the client certificate with refusalOn(). */
+  /** Takes ownership of a connection. It must check the client certificate with checkPeerCertificate(). */
   readonly accept: (socket: Socket) => void;
 }
 
@@ -38,11 +38,11 @@ export class SocketServer {
       socket.on('error', () => undefined);
       accept(socket);
     };
-    const ofSockets = { noDelay: true, keepAlive: true, keepAliveInitialDelay: clientKeepaliveMs };
-    if (tls === null) this.#server = createServer(ofSockets, take);
+    const socketCount = { noDelay: true, keepAlive: true, keepAliveInitialDelay: clientKeepaliveMs };
+    if (tls === null) this.#server = createServer(socketCount, take);
     else {
-      const ofTls = { handshakeTimeout: httpRequestMsMax, ALPNProtocols: protocols && [...protocols] };
-      this.#server = newTlsServer(tls, { ...ofSockets, ...ofTls }).on('secureConnection', take);
+      const tlsCount = { handshakeTimeout: httpRequestMsMax, ALPNProtocols: protocols && [...protocols] };
+      this.#server = newTlsServer(tls, { ...socketCount, ...tlsCount }).on('secureConnection', take);
     }
     if (connectionsMax !== undefined) this.#server.maxConnections = connectionsMax;
     const { clients } = descriptorBounds(openFilesMax());
@@ -50,7 +50,7 @@ export class SocketServer {
     this.#server.on('connection', (socket) => {
       this.#sockets.add(socket);
       socket.once('close', () => this.#sockets.delete(socket));
-      if (descriptorOf(socket) >= clients) socket.destroy();
+      if (getDescriptor(socket) >= clients) socket.destroy();
     });
   }
 
@@ -64,12 +64,12 @@ export class SocketServer {
   }
 
   /** Stops accepting connections. Resolves once the owners of all open connections have closed them. */
-  refuse(): Promise<void> {
+  reject(): Promise<void> {
     return new Promise((resolve) => void this.#server.close(() => resolve()));
   }
 
   async close(): Promise<void> {
-    const closed = this.refuse();
+    const closed = this.reject();
     for (const socket of this.#sockets) socket.destroy();
     await closed;
   }
@@ -79,18 +79,18 @@ export class SocketServer {
 export function readBeginning<T>(
   socket: Socket,
   classify: (firstBytes: Buffer) => T | null,
-  decided: (answer: T, firstBytes: Buffer) => void,
+  decided: (response: T, firstBytes: Buffer) => void,
 ): void {
   let firstBytes: Buffer = Buffer.alloc(0);
   const handleData = (chunk: Buffer): void => {
     firstBytes = firstBytes.length === 0 ? chunk : Buffer.concat([firstBytes, chunk]);
-    const answer = classify(firstBytes);
-    if (answer === null) return;
+    const response = classify(firstBytes);
+    if (response === null) return;
     socket.off('data', handleData);
     socket.off('end', handleEnd);
     socket.pause();
     socket.unshift(firstBytes);
-    decided(answer, firstBytes);
+    decided(response, firstBytes);
   };
   const handleEnd = (): void => void socket.destroy();
   socket.on('data', handleData);

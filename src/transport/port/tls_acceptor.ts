@@ -2,10 +2,10 @@ import { constants, type X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { createServer, type Server, TLSSocket, type TlsOptions } from 'node:tls';
 import type { Metadata, ServerUnaryCall } from '@grpc/grpc-js';
-import { authorizationKey, parseBearerToken, hashOfToken } from '../../access/token.js';
+import { authorizationKey, parseBearerToken, hashToken } from '../../access/token.js';
 import { anonymous, parseIdentity, type Identity, type ServerRole } from '../../base/identity.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
-import { certificatesIn } from '../../tls/revoked_keys.js';
+import { parseCertificates } from '../../tls/revoked_keys.js';
 import type { TlsFiles, TlsMaterial } from '../../tls/tls_files.js';
 import { certificateChainMax, handshakeWaitMsMax, revocationCheckMs } from '../limits.js';
 
@@ -35,25 +35,25 @@ function tlsOptions({ files, clients }: ServerTls): TlsOptions {
 }
 
 /** Returns the peer's identity, which is anonymous unless a trusted CA issued its certificate. */
-export function identityOfSocket(socket: Socket): Identity {
+export function getSocketIdentity(socket: Socket): Identity {
   if (!(socket instanceof TLSSocket) || !socket.authorized) return anonymous;
   return parseIdentity(socket.getPeerX509Certificate()?.subjectAltName);
 }
 
 /** Returns the identity of the caller of a unary or streaming gRPC call. */
-export function identityOfCall(call: Pick<ServerUnaryCall<unknown, unknown>, 'getAuthContext'>): Identity {
+export function getCallIdentity(call: Pick<ServerUnaryCall<unknown, unknown>, 'getAuthContext'>): Identity {
   return parseIdentity(call.getAuthContext().sslPeerCertificate?.subjectaltname);
 }
 
 /** Returns the SHA-256 hash of a gRPC call's bearer token, or null if the call has none. */
-export function tokenHashOf(metadata: Metadata): Buffer | null {
+export function hashCallToken(metadata: Metadata): Buffer | null {
   const [authorization] = metadata.get(authorizationKey);
   const token = authorization === undefined ? null : parseBearerToken(authorization.toString());
-  return token === null ? null : hashOfToken(token);
+  return token === null ? null : hashToken(token);
 }
 
 /** Returns why the peer fails certificate authentication, or null if it passes or TLS is not in use. */
-export function refusalOn(socket: Socket, tls: ServerTls | null): string | null {
+export function checkPeerCertificate(socket: Socket, tls: ServerTls | null): string | null {
   if (tls === null || !(socket instanceof TLSSocket)) return null;
   const { files, clients, certificateRequired } = tls;
   const certificate = socket.getPeerX509Certificate();
@@ -62,10 +62,10 @@ export function refusalOn(socket: Socket, tls: ServerTls | null): string | null 
   }
   if (files.revoked.has(certificate)) return 'the key of this certificate was revoked';
   if (!socket.authorized) {
-    const why = String(socket.authorizationError);
-    return `this server does not accept the certificate (${why}): it has expired or was issued by an untrusted CA`;
+    const reason = String(socket.authorizationError);
+    return `this server does not accept the certificate (${reason}): it has expired or was issued by an untrusted CA`;
   }
-  if (clients === null || identityOfSocket(socket).kind !== 'server') return null;
+  if (clients === null || getSocketIdentity(socket).kind !== 'server') return null;
   return isIssuedBy(certificate, files.current()) ? null : 'a server certificate cannot be issued by the client CA';
 }
 
@@ -74,7 +74,7 @@ export function refusalOn(socket: Socket, tls: ServerTls | null): string | null 
  * claimed issuers, so each signature is verified.
  */
 function isIssuedBy(certificate: X509Certificate, { options }: TlsMaterial): boolean {
-  const authorities = certificatesIn(String(options.ca));
+  const authorities = parseCertificates(String(options.ca));
   const signed = (by: X509Certificate): boolean => certificate.checkIssued(by) && certificate.verify(by.publicKey);
   for (let length = 0; length < certificateChainMax; length++) {
     if (authorities.some(signed)) return true;
@@ -118,18 +118,18 @@ export class TlsAcceptor {
   readonly #runtime: Runtime;
   /** The connections whose handshake has not started, with their arrival times, oldest first. */
   readonly #queue = new Map<Socket, number>();
-  /** The callback to run after each handshake, keyed by nameOf(). */
+  /** The callback to run after each handshake, keyed by connectionKey(). */
   readonly #waiting = new Map<string, (socket: TLSSocket) => void>();
-  readonly #looking: TimerHandle;
+  readonly #revocationTimer: TimerHandle;
 
   constructor(tls: ServerTls, runtime: Runtime) {
     this.settings = tls;
     this.#runtime = runtime;
     // Poll the files so that a revocation closes connections even when no new ones arrive.
-    this.#looking = runtime.every(revocationCheckMs, () => tls.files.current());
+    this.#revocationTimer = runtime.every(revocationCheckMs, () => tls.files.current());
     this.#server = newTlsServer(tls, { ALPNProtocols: ['h2'] });
     this.#server.on('secureConnection', (socket) => {
-      const name = nameOf(socket);
+      const name = connectionKey(socket);
       const secured = this.#waiting.get(name);
       this.#waiting.delete(name);
       if (secured === undefined) socket.destroy();
@@ -138,11 +138,11 @@ export class TlsAcceptor {
   }
 
   close(): void {
-    this.#looking.cancel();
+    this.#revocationTimer.cancel();
   }
 
   accept(socket: Socket, secured: (socket: TLSSocket) => void): void {
-    const name = nameOf(socket);
+    const name = connectionKey(socket);
     this.#waiting.set(name, secured);
     // The TLS socket that wraps this one reports connection errors.
     socket.on('error', () => undefined);
@@ -150,10 +150,10 @@ export class TlsAcceptor {
       if (this.#waiting.get(name) === secured) this.#waiting.delete(name);
     });
     this.#queue.set(socket, this.#runtime.nowMs());
-    if (this.#queue.size === 1) this.#runtime.nextTurn(() => this.#beginOne());
+    if (this.#queue.size === 1) this.#runtime.nextTurn(() => this.#startNextHandshake());
   }
 
-  #beginOne(): void {
+  #startNextHandshake(): void {
     for (const [socket, sinceMs] of this.#queue) {
       this.#queue.delete(socket);
       if (socket.destroyed) continue;
@@ -164,11 +164,11 @@ export class TlsAcceptor {
       this.#server.emit('connection', socket);
       break;
     }
-    if (this.#queue.size > 0) this.#runtime.nextTurn(() => this.#beginOne());
+    if (this.#queue.size > 0) this.#runtime.nextTurn(() => this.#startNextHandshake());
   }
 }
 
 /** Returns a key that is unique among the connections to one port. */
-function nameOf({ remoteAddress, remotePort, localAddress }: Socket): string {
+function connectionKey({ remoteAddress, remotePort, localAddress }: Socket): string {
   return [remoteAddress, remotePort, localAddress].join(' ');
 }

@@ -38,7 +38,7 @@ export class SnapshotInterruptedError extends SnapshotError {
 const receivedBytesMax = snapshotWindowBytes + snapshotChunkBytesMax + 64 * 1024;
 
 /** What a caller is waiting for: a frame, capacity to write, or the end of a delay. */
-type Awaited = 'frame' | 'room' | 'time';
+type WaitReason = 'frame' | 'room' | 'time';
 
 /**
  * A promise-based wrapper for a snapshot stream. All pending waits reject when the stream fails or times out.
@@ -51,7 +51,7 @@ export class SnapshotChannel {
   #blocked = false;
   #failure: SnapshotError | null = null;
   #ended = false;
-  readonly #waiting = new Map<Awaited, { resolve: () => void; reject: (error: SnapshotError) => void }>();
+  readonly #waiting = new Map<WaitReason, { resolve: () => void; reject: (error: SnapshotError) => void }>();
 
   constructor(stream: FrameStream, runtime: Runtime) {
     this.#stream = stream;
@@ -121,7 +121,7 @@ export class SnapshotChannel {
   }
 
   /** Rejects the stream and sends the reason to the peer. */
-  refuse(reason: string): void {
+  reject(reason: string): void {
     this.#stream.destroy(reason);
     this.#fail(new SnapshotError('refused', reason));
   }
@@ -158,14 +158,14 @@ export class SnapshotChannel {
     for (const { reject } of this.#waiting.values()) reject(error);
   }
 
-  #waitAtMost(awaited: Awaited, limitMs: number, what: string): Promise<void> {
+  #waitAtMost(awaited: WaitReason, limitMs: number, what: string): Promise<void> {
     return this.#wait(awaited, limitMs, () => this.destroy(new SnapshotError('timeout', `${what} for ${limitMs} ms`)));
   }
 
-  /** Waits for the event or for a failure. Calls `over` if neither occurs within `limitMs`. */
-  async #wait(awaited: Awaited, limitMs: number, over: () => void): Promise<void> {
+  /** Waits for the event or for a failure. Calls `isClosed` if neither occurs within `limitMs`. */
+  async #wait(awaited: WaitReason, limitMs: number, isClosed: () => void): Promise<void> {
     this.check();
-    const timer = this.#runtime.after(limitMs, over);
+    const timer = this.#runtime.after(limitMs, isClosed);
     try {
       await new Promise<void>((resolve, reject) => this.#waiting.set(awaited, { resolve, reject }));
     } finally {

@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib';
 import { sleep, type TimerHandle } from '../../base/runtime.js';
-import { messageOf } from '../../base/thrown.js';
+import { errorMessage } from '../../base/thrown.js';
 import type { FrameStream } from '../frames/frame_stream.js';
 import { checkHello, helloTo } from '../handshake.js';
 import {
@@ -51,7 +51,7 @@ export class Snapshots {
     const sent = this.#sendResuming(peer, new OutgoingSnapshot(++this.#lastSnapshotId, source, this.#limiter));
     const close = (): Promise<void> =>
       source.close().catch((error: unknown) => {
-        this.#context.logger.error({ error: messageOf(error) }, 'closing a snapshot failed');
+        this.#context.logger.error({ error: errorMessage(error) }, 'closing a snapshot failed');
       });
     return this.#track(sent.finally(close));
   }
@@ -95,7 +95,7 @@ export class Snapshots {
   /** Handles a snapshot stream that another host has opened. */
   accept(stream: FrameStream, handlers: TransportHandlers): void {
     const served = this.#run(stream, (channel) => this.#serve(channel, handlers)).catch((error: unknown) => {
-      this.#context.logger.warn({ error: messageOf(error) }, 'incoming snapshot failed');
+      this.#context.logger.warn({ error: errorMessage(error) }, 'incoming snapshot failed');
     });
     void this.#track(served);
   }
@@ -127,13 +127,13 @@ export class Snapshots {
   async #serve(channel: SnapshotChannel, handlers: TransportHandlers): Promise<void> {
     const frame = await channel.next(handshakeTimeoutMs);
     const hello = frame.kind === 'head' ? frame.hello : null;
-    const refusal = checkHello(this.#context.self, hello);
-    if (frame.kind !== 'head' || hello === null || refusal !== null) {
+    const rejection = checkHello(this.#context.self, hello);
+    if (frame.kind !== 'head' || hello === null || rejection !== null) {
       this.#context.logger.warn(
-        { reason: refusal?.reason, detail: refusal?.message },
+        { reason: rejection?.reason, detail: rejection?.message },
         'rejected an incoming snapshot stream',
       );
-      channel.refuse(refusal?.message ?? '');
+      channel.reject(rejection?.message ?? '');
       return;
     }
     const { snapshotId, head } = frame;
@@ -163,7 +163,7 @@ export class Snapshots {
       incoming = (await this.#unpark(key, groupId)) ?? { key, groupId, sink: await open(), chunks: 0, bytes: 0 };
     } catch (error) {
       this.#context.logger.info({ groupId, error: String(error) }, 'snapshot refused');
-      channel.leave(0, `refused: ${messageOf(error)}`);
+      channel.leave(0, `refused: ${errorMessage(error)}`);
       return;
     }
     try {
@@ -174,7 +174,7 @@ export class Snapshots {
         this.#park(incoming);
       } else {
         await incoming.sink.abort();
-        channel.leave(0, `failed: ${messageOf(error)}`);
+        channel.leave(0, `failed: ${errorMessage(error)}`);
       }
       throw error;
     }

@@ -118,7 +118,7 @@ await world.test(
       batch.deleteRange(own.start, own.end);
       await replicas.engine.write(batch);
       t.not((await admin.verifyShard(shardId)).outcome, VerifyOutcome.CONSISTENT, 'a missing log row is detected');
-      replicas.damaged(shardId, replicaId);
+      replicas.reportCorruption(shardId, replicaId);
       const isRebuilt = (): boolean =>
         replicas.machine(shardId)?.phase === 'normal' && replicas.machine(shardId)?.replicaId !== replicaId;
       await until(world, () => isRebuilt() && world.cluster.disorder() === null, 120_000);

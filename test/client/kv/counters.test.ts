@@ -19,9 +19,9 @@ function upTo(count: number): bigint[] {
 /** Runs `work`, and returns its result with the numbers of Raft entries and of writes that it took. */
 async function measured<T>(work: () => Promise<T>): Promise<{ result: T; entries: number; writes: number }> {
   const machine = must(world.leaderOf(shardId).store?.replicas.machine(shardId), 'the shard');
-  const before = { index: machine.applied.index, writes: machine.writesTaken };
+  const before = { index: machine.applied.index, writes: machine.writeCount };
   const result = await work();
-  return { result, entries: machine.applied.index - before.index, writes: machine.writesTaken - before.writes };
+  return { result, entries: machine.applied.index - before.index, writes: machine.writeCount - before.writes };
 }
 
 /** One call of each kind on one key, among them some that fail. */

@@ -63,7 +63,7 @@ await world.test(t, 'waiters acquire a lock in FIFO order', async (t, kv) => {
 
 await world.test(t, 'a waiter that loses its queue entry rejoins at the end', async (t, kv) => {
   const lock = await kv.lock('places');
-  const place = KeyCodec.whole.placesFor('places').encode('another');
+  const place = KeyCodec.whole.waitQueue('places').encode('another');
   await kv.raw.set(place, '');
   const waiting = kv.lock('places');
   await world.pass(1_000);
@@ -146,7 +146,7 @@ await world.test(t, 'the waiters of a lock and the entries of a lease are limite
   lease.begin(keys);
   t.throws(() => lease.begin([Buffer.from('more')]), { message: /which is the limit: use several/ });
   await lease.release();
-  const places = KeyCodec.whole.placesFor('crowded');
+  const places = KeyCodec.whole.waitQueue('crowded');
   const line = Array.from(
     { length: lockWaitersMax },
     (_, i) => ({ type: 'set', key: places.encode([i]), value: '' }) as const,

@@ -205,14 +205,14 @@ await world.test(t, 'many consumers handle each message once, and lose few claim
   await fill(kv, 'shared', count);
   const shardId = must(world.shardIds().at(-1), 'the shard of the queues');
   const machine = must(world.leaderOf(shardId).store?.replicas.machine(shardId), 'the shard');
-  const before = machine.writesTaken;
+  const before = machine.writeCount;
   const seen: unknown[] = [];
   const clients = await Promise.all(Array.from({ length: 12 }, () => connect(world.options())));
   for (const client of clients) client.queue('shared').consume(({ value }) => seen.push(value));
   await drained(kv.queue('shared'));
   t.same([seen.length, new Set(seen).size], [count, count]);
   // A message takes two writes. It would take 13 if all consumers claimed the first one.
-  const writes = (machine.writesTaken - before) / count;
+  const writes = (machine.writeCount - before) / count;
   t.ok(writes < 3, `${writes} writes per message`);
   await Promise.all(clients.map((client) => client.close()));
 });

@@ -5,7 +5,7 @@ import type { BatchRequest, BatchResponse, BatchResult } from '../../../src/gen/
 import { KvService } from '../../../src/gen/skerry/v1/kv.js';
 import { startGrpcServer, type GrpcServer } from '../../../src/transport/port/grpc_server.js';
 import { TcpStream } from '../../../src/transport/frames/tcp_stream.js';
-import { clientPace } from '../../../src/transport/limits.js';
+import { clientKeepalive } from '../../../src/transport/limits.js';
 
 /** A client's batch stream, over either TCP or gRPC. */
 export interface FakeStream {
@@ -34,7 +34,7 @@ export class FakePort {
     const server = await startGrpcServer({
       address: `127.0.0.1:${port}`,
       services: [{ definition: { batch: KvService.batch }, implementation: { batch } }],
-      acceptFrames: (socket) => serveFrames(new TcpStream(socket, 'client', runtime, clientPace), streams, handle),
+      acceptFrames: (socket) => serveFrames(new TcpStream(socket, 'client', runtime, clientKeepalive), streams, handle),
       closeGraceMs: 0,
     });
     return new FakePort(server, streams);

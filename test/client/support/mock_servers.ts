@@ -1,5 +1,5 @@
 import type { sendUnaryData, ServerUnaryCall, ServerWritableStream, UntypedServiceImplementation } from '@grpc/grpc-js';
-import { rowHead } from '../../../src/wire/row_codec.js';
+import { encodeRowHeader } from '../../../src/wire/row_codec.js';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
 import { must } from '../../../src/base/assert.js';
 import { encodeKey, hashSplitKeys, inRange, lastKeyBelow } from '../../../src/base/encoded_key.js';
@@ -454,7 +454,7 @@ export class MockServers {
 
 /** All entries here have revision 1. */
 function rowOf(value: Buffer | undefined): Buffer | undefined {
-  return value === undefined ? undefined : Buffer.concat([rowHead(0, 1, 0), value]);
+  return value === undefined ? undefined : Buffer.concat([encodeRowHeader(0, 1, 0), value]);
 }
 
 const written = {

@@ -27,7 +27,7 @@ export class SimWorld {
   private constructor() {
     const shape = { stores: 3, placements: 1, clockDrift: 0, syncMs: 1 };
     this.cluster = new SimCluster(this.clock, shape, 1, {
-      note: () => undefined,
+      log: () => undefined,
       unexpected: (error) => {
         throw error;
       },
@@ -40,7 +40,7 @@ export class SimWorld {
 
   /** Returns the options for a client in a simulated process. `name` is its name on the network. */
   options(runtime = this.newProcess(), name = `client-${this.#clients}`): ConnectOptions & { keyspace: string } {
-    const { net, placementAddresses: placement } = this.cluster.around;
+    const { net, placementAddresses: placement } = this.cluster.environment;
     return { placement, keyspace: keyspaceName, runtime, dial: net.rpc.dial(name, runtime) };
   }
 

@@ -18,7 +18,7 @@ t.test('a commit with a lost response is not retried after a lock resolver has r
   const answer = (step: Operation): void => {
     if (step instanceof WriteOperation) {
       session.number(step.sessionEntry);
-      session.placeIn(step.sessionEntry, step.shardId);
+      session.assignToShard(step.sessionEntry, step.shardId);
     }
     step.encode(session);
     const content = TransactionStep.decode(decodeWriteCommand(step.body).transaction ?? Buffer.alloc(0)).step;
@@ -31,12 +31,12 @@ t.test('a commit with a lost response is not retried after a lock resolver has r
       runtime: nodeRuntime(),
       sessionId: session.id,
       encodedKey: (key) => key,
-      shardStartOf: (key) => key,
+      findShardStart: (key) => key,
       shardStarts: () => [],
       newTransactionId: () => ({ sessionId: session.id, number: 1 }),
       submitStep: answer,
-      goOn: () => resolve('again'),
-      concluded: (_write, error) => resolve(error?.code ?? 'written'),
+      retryWrite: () => resolve('again'),
+      finishWrite: (_write, error) => resolve(error?.code ?? 'written'),
     };
     const init = { key: Buffer.from('a'), consistency: 0, deadlineMs: Infinity, bytes: 0, reject: () => undefined };
     const mutations = [set('a'), set('b')];

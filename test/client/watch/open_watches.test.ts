@@ -7,8 +7,8 @@ t.test('control messages for many watches are split across frames', async (t) =>
   const watches = new OpenWatches(() => undefined);
   // These watch ids are unknown, so each one must be canceled.
   for (let id = 1; id <= batchOpsMax + 1; id++) watches.dispatch(id, ResultKind.watch, Buffer.alloc(0));
-  t.equal(watches.takeWords().length, batchOpsMax);
-  t.ok(watches.hasWords);
-  t.match(watches.takeWords(), [{ id: batchOpsMax + 1 }]);
-  t.notOk(watches.hasWords);
+  t.equal(watches.takeControlOps().length, batchOpsMax);
+  t.ok(watches.hasControlOps);
+  t.match(watches.takeControlOps(), [{ id: batchOpsMax + 1 }]);
+  t.notOk(watches.hasControlOps);
 });

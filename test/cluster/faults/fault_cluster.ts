@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { filesOf, writeCertificates } from '../../../src/local_cluster/certificates.js';
+import { certificatePaths, writeCertificates } from '../../../src/local_cluster/certificates.js';
 import { packageRoot } from '../../../src/base/package_root.js';
 import type { Endpoint, FaultyNetwork, Host } from './network.js';
 import { openSockets } from './open_sockets.js';
@@ -52,7 +52,7 @@ export class FaultCluster {
   /** The certificate files of a client, or undefined without TLS. */
   get tls(): ClientSettings['tls'] {
     return this.#hasTls
-      ? { ca: filesOf(this.#directory, 'ca').cert, ...filesOf(this.#directory, 'user-admin') }
+      ? { ca: certificatePaths(this.#directory, 'ca').cert, ...certificatePaths(this.#directory, 'user-admin') }
       : undefined;
   }
 
@@ -175,7 +175,7 @@ export class FaultCluster {
   }
 
   #launch({ name, host, main, flags }: Server, role: 'placement' | 'store', more: string[]): TestProcess {
-    const { cert, key } = filesOf(this.#directory, role);
+    const { cert, key } = certificatePaths(this.#directory, role);
     const security = this.tls ? ['--tls-cert', cert, '--tls-key', key, '--tls-ca', this.tls.ca] : ['--insecure'];
     const common = ['--address', main.listen, '--data-dir', join(this.#directory, name), '--exit-on-stdin-end'];
     const args = [join(root, `bin/skerry-${role}.js`), ...common, ...flags, ...more, ...security];

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { Redis } from 'ioredis';
 import type * as DenoAdapter from '../../../src/adapters/deno_kv.js';
 import { must } from '../../../src/base/assert.js';
-import { filesOf } from '../../../src/local_cluster/certificates.js';
+import { certificatePaths } from '../../../src/local_cluster/certificates.js';
 import type { LocalCluster } from '../../../src/local_cluster/local_cluster.js';
 import type * as Skerry from '../../../src/client/index.js';
 import { SkerryCommand } from './command.js';
@@ -25,7 +25,7 @@ export class ClusterUser {
     this.cluster = cluster;
     this.library = library;
     this.root = root;
-    this.caFile = filesOf(cluster.certificates, 'ca').cert;
+    this.caFile = certificatePaths(cluster.certificates, 'ca').cert;
     this.options = { placement: cluster.placementAddresses, token, tls: { ca: this.caFile }, timeoutMs: 60_000 };
     const environment = { SKERRY_PLACEMENT: cluster.placement, SKERRY_TLS_CA: this.caFile };
     this.command = new SkerryCommand(root, token === undefined ? environment : { ...environment, SKERRY_TOKEN: token });

@@ -21,7 +21,7 @@ const page = { type: 'text/html; charset=utf-8', content: Buffer.from('<p>') };
 const address = '127.0.0.1:0';
 const assets = new Map([['/', page]]);
 const memberAddress = 'placement-1:4000';
-const { net } = guarded.world.cluster.around;
+const { net } = guarded.world.cluster.environment;
 const handlers = dashboardService(member, net.rpc.dial(memberAddress, must(placement?.runtime, 'a clock')));
 const server = await startDashboardServer({ address, tls: null, member, memberAddress, assets, handlers });
 t.teardown(() => server.close());

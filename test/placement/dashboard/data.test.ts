@@ -19,7 +19,7 @@ async function browser(keyspace?: CreateKeyspaceOptions): Promise<{
   const guarded = await GuardedWorld.start(keyspace);
   const { clock, cluster } = guarded.world;
   const [placement] = cluster.placements;
-  const dial = cluster.around.net.rpc.dial('browser', new VirtualRuntime(clock, 7));
+  const dial = cluster.environment.net.rpc.dial('browser', new VirtualRuntime(clock, 7));
   const channel = dial(must(placement, 'a placement member').name);
   const clusterId = must(placement?.member, 'a member').state.clusterId;
   const look = async (about: Record<string, string>, token = guarded.adminToken): Promise<Data | string> => {

@@ -3,7 +3,7 @@ import t from 'tap';
 import type { MembersMeetRequest, MembersMeetResponse } from '../../../src/gen/skerry/v1/members.js';
 import { RpcError } from '../../../src/rpc/channel.js';
 import type { Introduced } from '../../../placement/group/member_directories.js';
-import { MemberDirectories, answerIntroduction, introduce } from '../../../placement/group/member_directories.js';
+import { MemberDirectories, handleIntroduction, introduce } from '../../../placement/group/member_directories.js';
 import type { MemberIdentity } from '../../../placement/group/member_directory.js';
 import { MemberDirectoryError } from '../../../placement/group/member_directory.js';
 
@@ -69,9 +69,10 @@ class Group {
     const lastIndex = this.lastIndex.get(memberId) ?? 0;
     const others = Array.from({ length: this.#size }, (_, at) => at + 1).filter((id) => id !== memberId);
     try {
-      const ask = (id: number, request: MembersMeetRequest): Promise<MembersMeetResponse> => this.#ask(id, request);
+      const sendIntroduction = (id: number, request: MembersMeetRequest): Promise<MembersMeetResponse> =>
+        this.#ask(id, request);
       const stranger = (id: number): void => void this.strangers.push(id);
-      const takesPart = await introduce({ ...self, lastIndex, others, ask, onUnknownMember: stranger });
+      const takesPart = await introduce({ ...self, lastIndex, others, sendIntroduction, onUnknownMember: stranger });
       return takesPart ? 'takes part' : 'waits';
     } catch (error) {
       if (!(error instanceof MemberDirectoryError)) throw error;
@@ -83,7 +84,7 @@ class Group {
   #ask(memberId: number, request: MembersMeetRequest): Promise<MembersMeetResponse> {
     const other = this.#running.get(memberId);
     if (other === undefined || !this.up.has(memberId)) return Promise.reject(new RpcError('failed', 'nobody listens'));
-    return answerIntroduction(other, request, this.acknowledged.get(request.memberId) ?? 0);
+    return handleIntroduction(other, request, this.acknowledged.get(request.memberId) ?? 0);
   }
 }
 

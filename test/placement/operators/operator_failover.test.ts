@@ -33,7 +33,7 @@ class Stage {
       throw error;
     };
     const plan = { ...planOf(3), stores: 4, placements: 3, clockDrift: 0, syncMs: 1 };
-    const cluster = new SimCluster(clock, plan, 3, { note: () => undefined, unexpected });
+    const cluster = new SimCluster(clock, plan, 3, { log: () => undefined, unexpected });
     await cluster.begin({ shards: 1 });
     return new Stage(clock, cluster, await clock.resolve(cluster.admin()));
   }

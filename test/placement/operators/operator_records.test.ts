@@ -207,10 +207,10 @@ function by(
 t.test('records the progress of admin and data-copying operators, and only the end of the others', async (t) => {
   const { journal, commands, answer } = journaled();
   const transfer: Step[] = [{ kind: 'transferLeader', storeId: 2 }];
-  journal.note(by('admin', 1, transfer));
-  journal.note(by('scheduler', 2, transfer));
-  journal.note(by('checker', 3, move));
-  journal.note(by('scheduler', 4, transfer, { state: 'success', finishedAtMs: 4_000 }));
+  journal.append(by('admin', 1, transfer));
+  journal.append(by('scheduler', 2, transfer));
+  journal.append(by('checker', 3, move));
+  journal.append(by('scheduler', 4, transfer, { state: 'success', finishedAtMs: 4_000 }));
   journal.flush();
   t.same(
     commands.map((records) => records.map((r) => r.operatorId)),
@@ -226,11 +226,11 @@ t.test(
   async (t) => {
     const { journal, commands, answer } = journaled();
     const operator = by('admin', 1, move);
-    journal.note(operator);
+    journal.append(operator);
     journal.flush();
     operator.currentStep = 1;
-    journal.note(operator);
-    for (let id = 2; id <= recordsPerCommandMax + 1; id++) journal.note(by('admin', id, move));
+    journal.append(operator);
+    for (let id = 2; id <= recordsPerCommandMax + 1; id++) journal.append(by('admin', id, move));
     journal.flush();
     t.equal(commands.length, 1, 'one at a time');
     await answer();
@@ -247,9 +247,9 @@ t.test(
 
 t.test('with a full backlog the journal drops the records that only the history needs', (t) => {
   const { journal, commands } = journaled();
-  journal.note(by('admin', 1, move));
+  journal.append(by('admin', 1, move));
   const ended = { state: 'success', finishedAtMs: 4_000 } as const;
-  for (let id = 2; id <= journalBacklogMax + 5; id++) journal.note(by('scheduler', id, [], ended));
+  for (let id = 2; id <= journalBacklogMax + 5; id++) journal.append(by('scheduler', id, [], ended));
   t.equal(journal.size, journalBacklogMax);
   journal.flush();
   t.same(

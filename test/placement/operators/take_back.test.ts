@@ -126,7 +126,7 @@ t.test('the next leader continues the rollback of a merge', (t) => {
   const record = decoded.kind === 'recordOperators' ? decoded.operators[0] : undefined;
   const next = driveNeighbours();
   const resumed = must(fromRecord(must(record, 'a record'), clocks), 'an operator');
-  t.same(resumed.takingBack, { to: 'canceled', why: 'enough' });
+  t.same(resumed.rollback, { to: 'canceled', why: 'enough' });
   next.controller.resume(resumed);
   next.controller.tick();
   t.same(next.sentKinds, ['cancelMerge'], 'and does not begin it once more');

@@ -113,7 +113,9 @@ for (const busyFirst of [true, false]) {
     t.not(cluster.runUntilQuiet(5_000), -1, 'the cluster comes to rest');
     t.ok(spread(cluster.leadersPerStore()) <= 1, [...cluster.leadersPerStore().values()].join(' '));
     t.ok(cluster.transfers <= 30, `${cluster.transfers} transfers`);
-    const busy = [...cluster.view.leaders.ledBy(1)].filter((shardId) => cluster.view.workOf(shardId) > 0).length;
+    const busy = [...cluster.view.leaders.ledBy(1)].filter(
+      (shardId) => cluster.view.shardOpsPerSecond(shardId) > 0,
+    ).length;
     t.ok(Math.abs(busy - 15) <= 2, `${busy} of 30 busy leaders stayed`);
   });
 }

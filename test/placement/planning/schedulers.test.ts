@@ -7,7 +7,7 @@ import { balanceLeaders } from '../../../placement/planning/schedulers/balance_l
 import { balanceReplicas } from '../../../placement/planning/schedulers/balance_replicas.js';
 import { SchedulerCursors } from '../../../placement/planning/schedulers/cursors.js';
 import type { Scheduler } from '../../../placement/planning/schedulers/scheduler.js';
-import { evenEnough, planRound } from '../../../placement/planning/schedulers/scheduler.js';
+import { balanceTolerance, planRound } from '../../../placement/planning/schedulers/scheduler.js';
 import type { ShardSpec } from '../support/fixed_view.js';
 import { fixedView } from '../support/fixed_view.js';
 
@@ -53,7 +53,7 @@ t.test('a scheduler round is bounded, and each plan sees the shards planned befo
 });
 
 t.test('the tolerance is one shard or one percent', async (t) => {
-  t.same([0, 10, 150, 1_000].map(evenEnough), [1, 1, 1, 10]);
+  t.same([0, 10, 150, 1_000].map(balanceTolerance), [1, 1, 1, 10]);
 });
 
 t.test('a round continues where the last one stopped, and visits each shard once', async (t) => {
@@ -70,7 +70,7 @@ t.test('a round stays within its budget, and the next round visits the rest', as
   const cursors = new SchedulerCursors();
   const set = new Set(Array.from({ length: candidatesPerRoundMax + 10 }, (_, i) => i));
   t.equal([...cursors.through('x', set)].length, candidatesPerRoundMax);
-  t.equal(cursors.isSpent, true);
+  t.equal(cursors.isExhausted, true);
   t.same([...cursors.through('x', set)], []);
   cursors.refill();
   t.equal(cursors.through('x', set).next().value, candidatesPerRoundMax);

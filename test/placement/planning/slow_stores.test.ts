@@ -11,7 +11,7 @@ function hear(slow: SlowStores, slowIds: readonly number[], stores: number, from
   const untilMs = fromMs + Math.max(slowAfterMs, healthyAfterMs);
   for (const nowMs of [fromMs, untilMs]) {
     for (let storeId = 1; storeId <= stores; storeId++)
-      slow.heard(storeId, slowIds.includes(storeId) ? slowSyncUs : 0, nowMs);
+      slow.record(storeId, slowIds.includes(storeId) ? slowSyncUs : 0, nowMs);
   }
   return untilMs;
 }
@@ -66,7 +66,7 @@ t.test('a slow store that was removed does not keep the next one from counting a
   saysSlow(1);
   t.ok(view.isSlow(1));
   t.ok(state.apply({ kind: 'removeStore', storeId: 1 }).ok);
-  view.noticeStore(1);
+  view.trackStore(1);
   saysSlow(2);
   t.ok(view.isSlow(2));
   t.end();

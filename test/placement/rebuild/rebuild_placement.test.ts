@@ -51,7 +51,7 @@ function isolate({ cluster }: WholeCluster, name: string): void {
 }
 
 function meta({ cluster, clock, runtime, dial }: WholeCluster): Promise<MetaClient> {
-  return clock.resolve(MetaClient.connect({ placement: cluster.around.placementToAsk(), runtime, dial }));
+  return clock.resolve(MetaClient.connect({ placement: cluster.environment.placementSeeds(), runtime, dial }));
 }
 
 t.test('stores that meet a new, empty cluster keep serving, and it is rebuilt from them', async (t) => {

@@ -185,7 +185,7 @@ function addShard(state: ClusterState, view: ClusterView, shardId: number, spec:
     shardId,
     keyspaceId: keyspace,
     partitioning: Partitioning.RANGE,
-    startKey: state.shards.countOf(keyspace) === 0 ? Buffer.alloc(0) : keyOf(shardId),
+    startKey: state.shards.countShards(keyspace) === 0 ? Buffer.alloc(0) : keyOf(shardId),
     endKey: next === -1 ? Buffer.alloc(0) : keyOf(next + 1),
     epoch,
     replicas,

@@ -24,7 +24,7 @@ export class PlacementGroup {
 
   constructor(members: number, settings: Partial<LeaderWorkSettings> = {}) {
     const shape = { stores: 0, placements: members, clockDrift: 0, syncMs: 1 };
-    const hooks = { note: () => undefined, unexpected: (error: Error) => this.onUnexpected(error) };
+    const hooks = { log: () => undefined, unexpected: (error: Error) => this.onUnexpected(error) };
     this.#cluster = new MachineCluster(this.clock, shape, 7, hooks);
     for (const machine of this.machines) machine.settings = { ...machine.settings, ...settings };
   }
@@ -65,7 +65,7 @@ export class PlacementGroup {
   /** Creates a machine for a joining member, without starting it. */
   newMachine(): PlacementMachine {
     const number = this.machines.length + 1;
-    const machine = new PlacementMachine(`placement-${number}:1`, this.#cluster.around, number);
+    const machine = new PlacementMachine(`placement-${number}:1`, this.#cluster.environment, number);
     machine.joinAddresses = () => this.machines.filter((m) => m !== machine).map((m) => m.name);
     this.machines.push(machine);
     return machine;
@@ -96,7 +96,7 @@ export class PlacementGroup {
   }
 
   clientOptions(machine?: PlacementMachine) {
-    const placement = machine === undefined ? this.#cluster.around.placementAddresses : [machine.name];
+    const placement = machine === undefined ? this.#cluster.environment.placementAddresses : [machine.name];
     return { placement, timeoutMs: 5_000, runtime: this.#callers, dial: this.net.rpc.dial('caller', this.#callers) };
   }
 

@@ -12,7 +12,7 @@ export async function startWholeCluster(
   keyspace: CreateKeyspaceOptions = { splitKeys: ['m'] },
 ) {
   const clock = new VirtualClock();
-  const hooks = { note: () => undefined, unexpected: (error: Error) => void t.error(error, 'no process exits') };
+  const hooks = { log: () => undefined, unexpected: (error: Error) => void t.error(error, 'no process exits') };
   const cluster = new SimCluster(clock, { ...shape, clockDrift: 0, syncMs: 1 }, 1, hooks);
   await cluster.begin(keyspace);
   const runtime = new VirtualRuntime(clock, 2);
@@ -26,7 +26,7 @@ export async function startWholeCluster(
     member: (at: number) => must(cluster.placements[at], 'a placement member'),
     connect: (name = keyspaceName) =>
       clock.resolve(
-        SkerryClient.connect({ placement: cluster.around.placementToAsk(), keyspace: name, runtime, dial }),
+        SkerryClient.connect({ placement: cluster.environment.placementSeeds(), keyspace: name, runtime, dial }),
       ),
     admin: async <T>(use: (admin: AdminClient) => Promise<T>): Promise<T> => {
       const admin = await clock.resolve(cluster.admin());

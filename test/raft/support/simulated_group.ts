@@ -241,7 +241,7 @@ export class SimulatedGroup {
 
   /** Uses the fast path for heartbeats and responses with no new information, as a host does. */
   #takeUsual(node: LetteredNode, { type, from, to, term, commit, context }: Message): boolean {
-    if (type === MsgType.MsgHeartbeatResp) return node.answeredAgain(from, term, context);
+    if (type === MsgType.MsgHeartbeatResp) return node.tryHeartbeatResponseFastPath(from, term, context);
     if (type !== MsgType.MsgHeartbeat || !node.repeatHeartbeat(from, term, commit)) return false;
     this.#counts.shortWays++;
     this.#send({ ...newMessage(MsgType.MsgHeartbeatResp, to, from), term, context });

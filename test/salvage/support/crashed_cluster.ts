@@ -33,7 +33,7 @@ export class CrashableCluster extends MachineCluster {
     const unexpected = (error: Error): never => {
       throw error;
     };
-    const cluster = new CrashableCluster(new VirtualClock(), shape, seed, { note: () => undefined, unexpected });
+    const cluster = new CrashableCluster(new VirtualClock(), shape, seed, { log: () => undefined, unexpected });
     for (const machine of [...cluster.placements, ...cluster.stores]) {
       machine.boot();
       await cluster.clock.resolve(machine.booted());
@@ -47,7 +47,7 @@ export class CrashableCluster extends MachineCluster {
   connection() {
     const runtime = new VirtualRuntime(this.clock, this.prng.nextU32());
     const dial = this.net.rpc.dial(`client-${++this.#clients}`, runtime);
-    return { placement: this.around.placementAddresses, runtime, dial };
+    return { placement: this.environment.placementAddresses, runtime, dial };
   }
 
   client(keyspace: string): Promise<SkerryClient> {

@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { anonymous } from '../../../src/base/identity.js';
 import { HistoryOp, HistoryResult } from '../../../src/gen/skerry/v1/history.js';
 import { decodeErrorResult, OpKind, ResultKind } from '../../../src/wire/kv_codec.js';
-import { encodeRare } from '../../../src/wire/rare_messages.js';
+import { encodeGenerated } from '../../../src/wire/generated_messages.js';
 import { set } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
 
@@ -14,16 +14,16 @@ const noKey = Buffer.alloc(0);
 function call(world: StoreWorld, request: HistoryOp['request'] | Buffer): Promise<HistoryResult | string> {
   const body = Buffer.isBuffer(request)
     ? request
-    : encodeRare(HistoryOp, { startKey: noKey, endKey: noKey, prefix: noKey, request });
+    : encodeGenerated(HistoryOp, { startKey: noKey, endKey: noKey, prefix: noKey, request });
   const op = { id: 1, shardId: 1, confVer: 0, version: 0, timeoutMs: 5_000, consistency: 0, allowForward: false };
   const { kv } = world.store(1).store;
   const result = new Promise<HistoryResult | string>((resolve) => {
-    const answer = (_op: unknown, kind: ResultKind, reply: Buffer): void => {
+    const respond = (_op: unknown, kind: ResultKind, reply: Buffer): void => {
       if (kind === ResultKind.history) return void resolve(HistoryResult.decode(reply));
       const { detail } = decodeErrorResult(reply);
       resolve(detail !== undefined && 'reason' in detail.value ? detail.value.reason : `${detail?.$case}`);
     };
-    kv.execute({ ...op, kind: OpKind.history, body }, { identity: anonymous, load: null, answer });
+    kv.execute({ ...op, kind: OpKind.history, body }, { identity: anonymous, load: null, respond });
     kv.flush();
   });
   return world.clock.resolve(result);

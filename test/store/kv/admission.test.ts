@@ -28,7 +28,7 @@ t.test('each limit rejects operations under its own name, and released capacity 
     let taken = 0;
     while (admission.admit(stream, shardOf(taken), bodyBytes) === null) taken++;
     t.equal(taken, count);
-    t.equal(admission.refusals[limit], 1, 'counted for its limit');
+    t.equal(admission.rejections[limit], 1, 'counted for its limit');
     admission.release(stream, shardOf(0), bodyBytes);
     t.equal(admission.admit(stream, shardOf(0), bodyBytes), null, 'after a release');
   }

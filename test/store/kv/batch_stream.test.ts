@@ -48,8 +48,8 @@ class Harness {
       flush: () => {
         this.flushes++;
       },
-      holdAnswers: (load, bytes) => {
-        load.answerBytes += bytes;
+      trackResponseBytes: (load, bytes) => {
+        load.responseBytes += bytes;
         this.held += bytes;
       },
       deadlines: new DeadlineWheel(new VirtualRuntime(this.clock, 1)),
@@ -74,7 +74,7 @@ class Harness {
   answer(count: number, body = encodeExistsResult(true), kind: ResultKind = ResultKind.exists): void {
     for (const { op, caller } of this.pending.splice(0, count)) {
       caller.load?.remove(1);
-      caller.answer(op, kind, body);
+      caller.respond(op, kind, body);
     }
   }
 

@@ -6,7 +6,7 @@ import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import type { Runtime } from '../../../src/base/runtime.js';
 import { encodePreamble } from '../../../src/transport/frames/frame_format.js';
 import { startGrpcServer } from '../../../src/transport/port/grpc_server.js';
-import { clientPace, firstFrameBytesMax } from '../../../src/transport/limits.js';
+import { clientKeepalive, firstFrameBytesMax } from '../../../src/transport/limits.js';
 import { TcpTransport } from '../../../src/transport/frames/tcp_transport.js';
 import type { WireOp } from '../../../src/wire/kv_codec.js';
 import {
@@ -44,9 +44,9 @@ class Port {
       execute: (op, caller) => {
         const port = must(answering.port, 'the port is open');
         port.executed++;
-        runtime.nextTurn(() => caller.answer(op, ResultKind.get, encodeValueResult(Buffer.alloc(port.answerBytes))));
+        runtime.nextTurn(() => caller.respond(op, ResultKind.get, encodeValueResult(Buffer.alloc(port.answerBytes))));
       },
-      holdAnswers: () => undefined,
+      trackResponseBytes: () => undefined,
       flush: () => undefined,
       deadlines: new DeadlineWheel(runtime),
     };
@@ -72,7 +72,7 @@ class Port {
 /** Captures the keepalive timers of client connections, so that a test can fire them. */
 function tickedBy(ticks: (() => void)[]): Runtime['every'] {
   return (periodMs, tick) => {
-    if (periodMs === clientPace.intervalMs) ticks.push(tick);
+    if (periodMs === clientKeepalive.intervalMs) ticks.push(tick);
     return { cancel: () => undefined };
   };
 }
@@ -167,7 +167,7 @@ t.test('a silent client is disconnected after the keepalive timeout', async (t) 
   const closed = once(socket, 'close');
   const tick = must(ticks[0], 'the connection ticks');
   // The first interval does not count as silent, because it had traffic.
-  for (let i = 0; i < clientPace.silentIntervalsMax; i++) tick();
+  for (let i = 0; i < clientKeepalive.silentIntervalsMax; i++) tick();
   socket.write(frame(request(2)));
   let heard = 0;
   await new Promise<void>((resolve) => {
@@ -177,7 +177,7 @@ t.test('a silent client is disconnected after the keepalive timeout', async (t) 
     });
   });
   t.ok(heard > 0, 'it is not given up one interval before');
-  for (let i = 0; i <= clientPace.silentIntervalsMax; i++) tick();
+  for (let i = 0; i <= clientKeepalive.silentIntervalsMax; i++) tick();
   await closed;
 });
 

@@ -7,7 +7,7 @@ import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/vir
 t.test('a client in the store process reads directly from the shards that the store leads', async (t) => {
   const clock = new VirtualClock();
   const cluster = new MachineCluster(clock, { stores: 1, placements: 1, clockDrift: 0, syncMs: 1 }, 1, {
-    note: () => undefined,
+    log: () => undefined,
     unexpected: (error) => t.fail(error),
   });
   for (const machine of [...cluster.placements, ...cluster.stores]) {
@@ -19,7 +19,7 @@ t.test('a client in the store process reads directly from the shards that the st
   const { store } = must(cluster.running()[0], 'the store runs');
   const client = await clock.resolve(
     SkerryClient.connect({
-      placement: cluster.around.placementAddresses,
+      placement: cluster.environment.placementAddresses,
       runtime,
       dial: cluster.net.rpc.dial('client', runtime),
       ownStore: store.kv,

@@ -2,7 +2,7 @@ import t from 'tap';
 import type { TypedError } from '../../../src/base/wire_errors.js';
 import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import type { Mutation, WriteCommand } from '../../../src/wire/kv_codec.js';
-import { keyBytesMax, wholeEntriesMax } from '../../../src/base/limits.js';
+import { keyBytesMax, fullEntryReadsMax } from '../../../src/base/limits.js';
 import { checkWrite } from '../../../store/kv/kv_checks.js';
 import { deletedRangesMax } from '../../../store/limits.js';
 import { ShardKeys } from '../../../store/shard/shard_keys.js';
@@ -40,7 +40,7 @@ t.test('a commit may list only valid keys, because others could never be resolve
 });
 
 t.test('a write may touch a limited number of entries, each only once', async (t) => {
-  const touches = Array.from({ length: wholeEntriesMax - 1 }, (_, at) => touch(`k${at}`));
+  const touches = Array.from({ length: fullEntryReadsMax - 1 }, (_, at) => touch(`k${at}`));
   t.equal(judge([...touches, set('a', '1')]), null);
   t.match(judge([...touches, touch('a'), touch('b')]), { detail: { value: { reason: 'BATCH_TOO_LARGE' } } });
   t.match(judge([...touches, set('k7', '1')]), { detail: { value: { reason: 'KEY_TWICE' } } });

@@ -14,8 +14,8 @@ import {
 import { hostLimits } from '../../../src/multiraft/limits.js';
 import { Load } from '../../../store/kv/store_admission.js';
 import type { KvService } from '../../../store/kv/kv_service.js';
-import { rowHeadBytesMax } from '../../../src/wire/row_codec.js';
-import { answerBytesMax, fetchBytesMax } from '../../../store/limits.js';
+import { rowHeaderBytesMax } from '../../../src/wire/row_codec.js';
+import { responseBytesMax, fetchBytesMax } from '../../../store/limits.js';
 import { set, swap, write } from '../support/machine_driver.js';
 import type { Caller } from '../../../store/kv/kv_call.js';
 import { StoreWorld } from '../support/store_world.js';
@@ -52,19 +52,19 @@ class SlowClient {
       kind,
       body: typeof key === 'string' ? Buffer.from(key) : key,
     };
-    const answer: Caller['answer'] = (_op, result, body) => {
+    const respond: Caller['respond'] = (_op, result, body) => {
       this.answers.push(result === ResultKind.error ? (decodeErrorResult(body).detail?.$case ?? '') : 'value');
       this.#heldBytes += body.length;
-      this.#kv.holdAnswers(this.load, body.length);
+      this.#kv.trackResponseBytes(this.load, body.length);
     };
-    this.#kv.execute(op, { identity: anonymous, load: this.load, answer });
+    this.#kv.execute(op, { identity: anonymous, load: this.load, respond });
     this.#kv.flush();
   }
 
   take(): void {
     const heldBytes = this.#heldBytes;
     this.#heldBytes = 0;
-    this.#kv.holdAnswers(this.load, -heldBytes);
+    this.#kv.trackResponseBytes(this.load, -heldBytes);
   }
 }
 
@@ -77,7 +77,7 @@ t.test('the unread responses of a slow client are bounded, and other clients are
   for (let i = 0; i < count; i++) slow.ask(OpKind.get, 'large');
   await world.clock.advance(1_000);
   const served = slow.answers.length;
-  t.ok(served > 0 && served * valueBytesMax < answerBytesMax, `${served} of ${count} were answered`);
+  t.ok(served > 0 && served * valueBytesMax < responseBytesMax, `${served} of ${count} were answered`);
 
   const other = new SlowClient(kv);
   other.ask(OpKind.get, 'small');
@@ -108,7 +108,7 @@ t.test('the values returned by failed compareAndSwaps count against the response
   }
   await world.clock.advance(1_000);
   const answered = client.answers.length;
-  t.ok(answered > 0 && answered * valueBytesMax < answerBytesMax, `${answered} of ${count} were answered`);
+  t.ok(answered > 0 && answered * valueBytesMax < responseBytesMax, `${answered} of ${count} were answered`);
   for (let i = 0; i < count; i++) {
     client.take();
     await world.clock.advance(10);
@@ -135,7 +135,10 @@ t.test('the keys returned by a transaction status query count against the respon
   for (let i = 0; i < count; i++) client.ask(OpKind.write, ask);
   await world.clock.advance(1_000);
   const answered = client.answers.length;
-  t.ok(answered > 0 && answered * keys.length * keyBytesMax < answerBytesMax, `${answered} of ${count} were answered`);
+  t.ok(
+    answered > 0 && answered * keys.length * keyBytesMax < responseBytesMax,
+    `${answered} of ${count} were answered`,
+  );
   for (let i = 0; i < count; i++) {
     client.take();
     await world.clock.advance(10);
@@ -161,7 +164,7 @@ t.test('a write within the key and value limits is accepted regardless of framin
 t.test('values that are too large for one response are paginated', async (t) => {
   const world = await oneShard();
   const keys = ['a', 'b', 'c', 'd', 'e'];
-  const value = 'v'.repeat(fetchBytesMax / 2 - rowHeadBytesMax);
+  const value = 'v'.repeat(fetchBytesMax / 2 - rowHeaderBytesMax);
   for (const key of keys) await world.write(1, [set(key, value)]);
   const batchGet = async (wanted: readonly string[]): Promise<[string, boolean, string]> => {
     const result = await world.op(1, OpKind.batchGet, encodeKeyList(wanted.map((key) => Buffer.from(key))));

@@ -4,7 +4,7 @@ import { must } from '../../../src/base/assert.js';
 import type { ServerIsBusy } from '../../../src/gen/skerry/v1/error.js';
 import type { WireOp } from '../../../src/wire/kv_codec.js';
 import { decodeErrorResult, encodeWriteCommand, OpKind, ResultKind } from '../../../src/wire/kv_codec.js';
-import { calmLink } from '../../../src/testing/simulated/memory_network/memory_network.js';
+import { healthyLink } from '../../../src/testing/simulated/memory_network/memory_network.js';
 import { Load } from '../../../store/kv/store_admission.js';
 import type { KvService } from '../../../store/kv/kv_service.js';
 import {
@@ -68,7 +68,7 @@ async function flood(
   let load = new Load();
   for (let i = 0; i < count; i++) {
     if (i % perStream === 0) load = new Load();
-    const answer: Caller['answer'] = (_op, kind, body) => {
+    const respond: Caller['respond'] = (_op, kind, body) => {
       if (kind !== ResultKind.error) {
         served++;
         return;
@@ -77,7 +77,7 @@ async function flood(
       if (detail?.$case !== 'serverIsBusy') throw new Error(`refused with ${detail?.$case ?? 'nothing'}`);
       refusals.push(detail.value);
     };
-    kv.execute(one, { identity: anonymous, load, answer });
+    kv.execute(one, { identity: anonymous, load, respond });
   }
   kv.flush();
   await world.clock.until(() => served + refusals.length === count, 'everything is answered');
@@ -147,7 +147,7 @@ t.test(
     const { writes } = kv.admission;
     const count = 4 * writeWindowOpsMin;
     const slow = writeDelayTargetMs / 2 + 50;
-    world.network.setDefaultPolicy({ ...calmLink, delayMinMs: slow, delayMaxMs: slow });
+    world.network.setDefaultPolicy({ ...healthyLink, delayMinMs: slow, delayMaxMs: slow });
     t.equal((await flood(parts, count, count, writeOp)).refusals.length, 0, 'nobody knows yet');
     t.equal(writes.opsMax, count / 2, 'half of what was under way');
     const { refusals, served } = await flood(parts, count, count, writeOp);
@@ -157,11 +157,11 @@ t.test(
     t.match(first, { limit: 'write_delay' });
     t.ok(must(first, 'a refusal').retryAfterMs >= writeDelayTargetMs);
     t.ok(must(first, 'a refusal').retryAfterMs <= busyRetryAfterMsMax);
-    t.equal(kv.admission.refusals.write_delay, count / 2);
+    t.equal(kv.admission.rejections.write_delay, count / 2);
     t.equal((await flood(parts, count, count)).served, count, 'reads are taken');
     t.equal(writes.ops, 0, 'nothing is left under way');
 
-    world.network.setDefaultPolicy(calmLink);
+    world.network.setDefaultPolicy(healthyLink);
     for (let i = 0; i < 4; i++) {
       await world.clock.advance(writeDelayIntervalMs);
       t.equal((await flood(parts, 1, 1, writeOp)).served, 1);
@@ -173,7 +173,7 @@ t.test(
 
 t.test('a timed-out write counts as in flight until its outcome is known', async (t) => {
   const { world, kv } = await oneShard();
-  world.network.setDefaultPolicy({ ...calmLink, delayMinMs: 100, delayMaxMs: 100 });
+  world.network.setDefaultPolicy({ ...healthyLink, delayMinMs: 100, delayMaxMs: 100 });
   const result = await world.write(await world.leaderOf(1), [set('a', '1')], {}, { timeoutMs: 20 });
   t.match(result, { error: /^undetermined/ });
   t.equal(kv.admission.store.ops, 0);

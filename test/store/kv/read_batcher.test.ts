@@ -18,7 +18,7 @@ t.test('reads that are fetched together complete in the same turn', async (t) =>
   const runtime = new VirtualRuntime(new VirtualClock(), 1);
   const deadlines = new DeadlineWheel(runtime);
   const { engine, machine } = driver;
-  const batcher = new ReadBatcher({ engine, damaged: () => undefined }, (error) => t.fail(String(error)));
+  const batcher = new ReadBatcher({ engine, reportCorruption: () => undefined }, (error) => t.fail(String(error)));
   const counters = { ...noKvCounts };
   const context = {
     admission: new StoreAdmission(),
@@ -38,7 +38,7 @@ t.test('reads that are fetched together complete in the same turn', async (t) =>
         const call = new KvCall(
           context,
           { ...op, kind: OpKind.get, consistency: Consistency.STALE },
-          { identity: anonymous, load: null, answer: () => undefined },
+          { identity: anonymous, load: null, respond: () => undefined },
           machine,
           group,
         );
@@ -63,9 +63,9 @@ t.test('a parked read is not starved under constant load', async (t) => {
     return new Promise((resolve) => (finished = resolve));
   };
   const queue = new FetchQueue({ inFlightMax: 1, keysMax: 1, begin });
-  const call = { settled: false, hasRoom: false };
+  const call = { isDone: false, hasCapacity: false };
   const aside = { call, engineKeys: [] } as unknown as ShardRead;
-  const other = { call: { settled: false, hasRoom: true }, engineKeys: [] } as unknown as ShardRead;
+  const other = { call: { isDone: false, hasCapacity: true }, engineKeys: [] } as unknown as ShardRead;
   queue.add(other);
   await Promise.resolve();
   for (const read of [aside, other, other, other]) queue.add(read);
@@ -73,7 +73,7 @@ t.test('a parked read is not starved under constant load', async (t) => {
   await Promise.resolve();
   await Promise.resolve();
   t.same(begun, [other, other], 'its client has no room: another one goes first');
-  call.hasRoom = true;
+  call.hasCapacity = true;
   for (let i = 0; i < 5; i++) {
     queue.add(other);
     await Promise.resolve();

@@ -11,8 +11,8 @@ function answerNow(world: StoreWorld, storeId: number, kind: OpKind, body: Buffe
   const { kv } = world.store(storeId).store;
   const head = { id: 1, shardId: 1, confVer: 0, version: 0, timeoutMs: 1_000, allowForward: false };
   const answers: ResultKind[] = [];
-  const answer = (_op: WireOp, resultKind: ResultKind): void => void answers.push(resultKind);
-  kv.execute({ ...head, consistency, kind, body }, { identity: anonymous, load: null, answer });
+  const respond = (_op: WireOp, resultKind: ResultKind): void => void answers.push(resultKind);
+  kv.execute({ ...head, consistency, kind, body }, { identity: anonymous, load: null, respond });
   const [atOnce = null] = answers;
   kv.flush();
   return atOnce;

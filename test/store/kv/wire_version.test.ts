@@ -5,7 +5,7 @@ import { clusterMismatch, keyLocked, permissionDenied, shardNotFound } from '../
 import { BatchOp, BatchRequest, BatchResponse, type BatchResult } from '../../../src/gen/skerry/v1/kv.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import * as wire from '../../../src/wire/kv_codec.js';
-import { rowHead } from '../../../src/wire/row_codec.js';
+import { encodeRowHeader } from '../../../src/wire/row_codec.js';
 import { currentWireVersion, version1Alias } from '../../../src/wire/wire_version.js';
 import { BatchStream } from '../../../store/kv/batch_stream.js';
 import { DeadlineWheel } from '../../../store/kv/kv_call.js';
@@ -13,8 +13,8 @@ import { DeadlineWheel } from '../../../store/kv/kv_call.js';
 const clusterId = 2 ** 52 - 1;
 const key = Buffer.from('key');
 const value = Buffer.from('value');
-const row = Buffer.concat([rowHead(1, 5, 0), value]);
-const expiringRow = Buffer.concat([rowHead(1, 5, 9), value]);
+const row = Buffer.concat([encodeRowHeader(1, 5, 0), value]);
+const expiringRow = Buffer.concat([encodeRowHeader(1, 5, 9), value]);
 const span = { startKey: key, endKey: key, limit: 0, reverse: false, keysOnly: false, prefix: key };
 const get = { $case: 'get', value: key } as const;
 const version1 = { clusterId: version1Alias(clusterId) };
@@ -30,9 +30,9 @@ async function exchange(
     const stream = new BatchStream(
       {
         checkTarget: (named) => (named === clusterId ? null : clusterMismatch(named, clusterId)),
-        execute: (op, caller) => caller.answer(op, kind, body),
+        execute: (op, caller) => caller.respond(op, kind, body),
         flush: () => undefined,
-        holdAnswers: () => undefined,
+        trackResponseBytes: () => undefined,
         deadlines: new DeadlineWheel(new VirtualRuntime(new VirtualClock(), 1)),
       },
       {
@@ -77,7 +77,7 @@ t.test('version 1 distinguishes an empty value from a missing key', async (t) =>
   const read = async (found: Buffer | null): Promise<unknown> =>
     (await exchange(version1, get, wire.ResultKind.get, wire.encodeValueResult(found))).result?.value;
   t.strictSame(await read(null), { row: undefined });
-  t.strictSame(await read(Buffer.from(rowHead(0, 5, 0))), { row: Buffer.alloc(0) });
+  t.strictSame(await read(Buffer.from(encodeRowHeader(0, 5, 0))), { row: Buffer.alloc(0) });
 });
 
 t.test('version 1 gets partial results for a scan, and an error for a partial batch read', async (t) => {

@@ -15,7 +15,7 @@ import {
   RegisterStoreRequest,
 } from '../../../src/gen/skerry/v1/placement.js';
 import { PlacementCalls } from '../../../store/placement/placement_calls.js';
-import { PlacementRefusal, Registration } from '../../../store/placement/registration.js';
+import { PlacementRejection, Registration } from '../../../store/placement/registration.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 
 interface World {
@@ -42,7 +42,7 @@ function worldOf(answer: (address: string, at: number) => TypedError | undefined
       registerStore: () => Promise.resolve({ error: undefined, clusterId: 7, storeId: 3 }),
     },
     store: () => RegisterStoreRequest.create(),
-    refused: () => undefined,
+    onRejected: () => undefined,
   });
   return { clock, registration, asked };
 }
@@ -91,6 +91,6 @@ t.test('a shard lookup switches members if one fails or does not know the shard'
   t.same(asked, ['gone:1', 'stranger:1', 'b:1', 'b:1']);
 });
 
-t.test('a permanent error is a PlacementRefusal', async (t) => {
-  await t.rejects(ask([failedPrecondition('STORE_REMOVED')]), PlacementRefusal);
+t.test('a permanent error is a PlacementRejection', async (t) => {
+  await t.rejects(ask([failedPrecondition('STORE_REMOVED')]), PlacementRejection);
 });

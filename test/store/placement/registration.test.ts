@@ -5,7 +5,7 @@ import { MemberList } from '../../../src/gen/skerry/v1/members.js';
 import { RegisterStoreRequest } from '../../../src/gen/skerry/v1/placement.js';
 import { addressTakenRetryMs } from '../../../store/limits.js';
 import { PlacementCalls } from '../../../store/placement/placement_calls.js';
-import { type PlacementRefusal, Registration } from '../../../store/placement/registration.js';
+import { type PlacementRejection, Registration } from '../../../store/placement/registration.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 
 interface World {
@@ -14,7 +14,7 @@ interface World {
   readonly members: PlacementCalls;
   /** The addresses that the store registered. */
   readonly told: readonly string[];
-  readonly refusals: readonly PlacementRefusal[];
+  readonly refusals: readonly PlacementRejection[];
 }
 
 /** A store at s:1 whose registrations fail with these errors and then succeed. */
@@ -23,7 +23,7 @@ function worldOf(errors: readonly TypedError[], clusterVersion = { active: 2, re
   const runtime = new VirtualRuntime(clock, 1);
   const members = new PlacementCalls(['p:1'], runtime);
   const told: string[] = [];
-  const refusals: PlacementRefusal[] = [];
+  const refusals: PlacementRejection[] = [];
   const registration = new Registration({
     runtime,
     logger: silentLogger,
@@ -36,7 +36,7 @@ function worldOf(errors: readonly TypedError[], clusterVersion = { active: 2, re
       },
     },
     store: () => RegisterStoreRequest.create({ address: 's:1' }),
-    refused: (refusal) => void refusals.push(refusal),
+    onRejected: (refusal) => void refusals.push(refusal),
   });
   return { clock, registration, members, told, refusals };
 }

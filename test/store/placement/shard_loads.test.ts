@@ -7,14 +7,14 @@ function world(): {
   run: (seconds: number, readsPerS: number, writesPerS: number) => number;
 } {
   let nowMs = 5;
-  const shard = { shardId: 7, readsTaken: 0, writesTaken: 0 };
+  const shard = { shardId: 7, readCount: 0, writeCount: 0 };
   const loads = new ShardLoads({ nowMs: () => nowMs });
   const run = (seconds: number, readsPerS: number, writesPerS: number): number => {
     let worthTelling = 0;
     for (let second = 0; second < seconds; second++) {
       nowMs += 1_000;
-      shard.readsTaken += readsPerS;
-      shard.writesTaken += writesPerS;
+      shard.readCount += readsPerS;
+      shard.writeCount += writesPerS;
       loads.sample(shard);
       if (!loads.hasChanged(7)) continue;
       worthTelling++;
@@ -47,12 +47,12 @@ t.test('the end of a load is reported', (t) => {
 t.test('operations before the first sample are ignored, and an unused shard takes no memory', (t) => {
   let nowMs = 0;
   const loads = new ShardLoads({ nowMs: () => nowMs });
-  loads.sample({ shardId: 1, readsTaken: 0, writesTaken: 0 });
+  loads.sample({ shardId: 1, readCount: 0, writeCount: 0 });
   t.equal(loads.size, 0);
-  loads.sample({ shardId: 1, readsTaken: 1_000_000, writesTaken: 0 });
+  loads.sample({ shardId: 1, readCount: 1_000_000, writeCount: 0 });
   t.same(loads.report(1), { readsPerS: 0, writesPerS: 0 });
   nowMs += 1_000;
-  loads.sample({ shardId: 1, readsTaken: 1_000_000, writesTaken: 0 });
+  loads.sample({ shardId: 1, readCount: 1_000_000, writeCount: 0 });
   t.same(loads.report(1), { readsPerS: 0, writesPerS: 0 });
   t.equal(loads.size, 1);
   loads.forget(1);
@@ -63,11 +63,11 @@ t.test('operations before the first sample are ignored, and an unused shard take
 t.test('samples that are too close together are combined', (t) => {
   let nowMs = 0;
   const loads = new ShardLoads({ nowMs: () => nowMs });
-  const shard = { shardId: 1, readsTaken: 1, writesTaken: 0 };
+  const shard = { shardId: 1, readCount: 1, writeCount: 0 };
   loads.sample(shard);
   for (let i = 0; i < 10_000; i++) {
     nowMs += 10;
-    shard.readsTaken += 5;
+    shard.readCount += 5;
     loads.sample(shard);
   }
   const { readsPerS } = loads.report(1);

@@ -24,13 +24,13 @@ class LedShards {
       replicaId: 1,
       phase: 'normal',
       shard: { shardId, epoch: { confVer: 2, version: 1 } },
-      readsTaken: 0,
-      writesTaken: 0,
+      readCount: 0,
+      writeCount: 0,
     });
     const ids = [...this.learnerMatch.keys()];
     const group = (shardId: number): unknown => ({
       isLeader: () => true,
-      membershipSettled: () => true,
+      isMembershipCommitted: () => true,
       status: () => ({ groupId: shardId, replicaId: 1, term: 1, lastIndex: 9, progress: this.#progress(shardId) }),
     });
     return { machine, group, quarantined: () => [].values(), machines: () => ids.map(machine).values() } as never;

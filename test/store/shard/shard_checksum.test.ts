@@ -32,7 +32,7 @@ class Replica {
     engine: this.driver.engine,
     runtime: new VirtualRuntime(this.clock, 1),
     logger: silentLogger,
-    damaged: () => undefined,
+    onCorruption: () => undefined,
     report: (report) => void this.reports.push(report),
   });
 
@@ -161,7 +161,7 @@ t.test('a checksum fails if the replica’s record is at an unexpected index', a
     engine: new MemoryEngine(),
     runtime: new VirtualRuntime(replica.clock, 1),
     logger: silentLogger,
-    damaged: () => undefined,
+    onCorruption: () => undefined,
     report: (report) => void replica.reports.push(report),
   });
   replica.driver.host.onChecksum = (request) => elsewhere.take(request);
@@ -212,7 +212,7 @@ t.test('unsent checksums are queued up to a limit, and the oldest are dropped', 
     ...{ checkId, shardId: 1, replicaId: 11, index: 9 },
     ...{ checksum: 0, rows: 0, bytes: 0, failure: '' },
   });
-  for (let checkId = 1; checkId <= checksumReportsMax + 2; checkId++) session.checksumTaken(report(checkId));
+  for (let checkId = 1; checkId <= checksumReportsMax + 2; checkId++) session.checksumComputed(report(checkId));
   t.notOk(opened);
   session.start();
   await clock.settle();

@@ -8,7 +8,7 @@ import type { ConfChange } from '../../../src/raft/confchange/conf_change.js';
 import { ConfChangeTransition, ConfChangeType } from '../../../src/raft/confchange/conf_change.js';
 import type { ConfState } from '../../../src/raft/message.js';
 import { revisionLeadUsMax, clockLeadUsMax } from '../../../store/limits.js';
-import { confStateOf } from '../../../store/shard/descriptor.js';
+import { toConfState } from '../../../store/shard/descriptor.js';
 import {
   del,
   delRange,
@@ -285,7 +285,7 @@ t.test('adding a learner and swapping a voter by joint consensus update the role
   });
   await driver.confChange(add, confState([11, 12, 13], { learners: [14] }));
   t.match(driver.machine.shard, { epoch: { confVer: 2, version: 1 } });
-  t.equal(driver.machine.hostOf(14), 4);
+  t.equal(driver.machine.findHost(14), 4);
   const enter = change(
     { confVer: 2, version: 1 },
     [
@@ -305,7 +305,7 @@ t.test('adding a learner and swapping a voter by joint consensus update the role
       [14, ReplicaRole.INCOMING_VOTER],
     ],
   );
-  t.same(confStateOf(driver.machine.shard), joint, 'the descriptor alone restores the configuration');
+  t.same(toConfState(driver.machine.shard), joint, 'the descriptor alone restores the configuration');
   t.same(await driver.entry(split({ ...splitAtM, epoch: { confVer: 3, version: 1 } })), [
     { kind: 'refused', reason: 'joint' },
   ]);

@@ -7,11 +7,11 @@ import { delRange, set, testShard, write } from '../support/machine_driver.js';
 t.test('a command is decoded once, and malformed bytes are not skipped', async (t) => {
   const keys = new ShardKeys(testShard());
   const good: Command = write([set('a', '1'), delRange('b', 'c')]);
-  const decoded = ShardWrite.of(good, keys);
+  const decoded = ShardWrite.fromCommand(good, keys);
   t.same(decoded?.keys, [keys.engineKey(Buffer.from('a')), keys.engineKey(Buffer.from('b'))]);
-  t.equal(ShardWrite.of(good, keys), decoded);
+  t.equal(ShardWrite.fromCommand(good, keys), decoded);
   const bad: Command = { kind: 'write', bytes: Buffer.from([0xff]) };
-  t.throws(() => ShardWrite.of(bad, keys), { name: 'UnknownCommandError' });
+  t.throws(() => ShardWrite.fromCommand(bad, keys), { name: 'UnknownCommandError' });
 });
 
 t.test('a shard contains the keys from its start up to its end, in the order of their bytes', async (t) => {
@@ -21,7 +21,7 @@ t.test('a shard contains the keys from its start up to its end, in the order of 
   for (const startKey of bounds) {
     for (const endKey of bounds) {
       const keys = new ShardKeys(testShard({ startKey, endKey }));
-      const found = bounds.filter((key) => keys.contains(keys.ofEncoded(key)));
+      const found = bounds.filter((key) => keys.contains(keys.fromEncoded(key)));
       const isIn = (key: Buffer): boolean =>
         Buffer.compare(key, startKey) >= 0 && (endKey.length === 0 || Buffer.compare(key, endKey) < 0);
       t.same(found, bounds.filter(isIn), `${startKey.toString()} to ${endKey.toString()}`);

@@ -7,7 +7,7 @@ import { MemoryEngine } from '../../../src/engine/memory/memory_engine.js';
 import { ReplicaState, TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import type { StagedSnapshot, StateSnapshot } from '../../../src/multiraft/host.js';
 import { decodeRow } from '../../../src/wire/row_codec.js';
-import { confStateOf } from '../../../store/shard/descriptor.js';
+import { toConfState } from '../../../store/shard/descriptor.js';
 import { snapshotChunkBytesMax } from '../../../store/limits.js';
 import { installShardSnapshot, RowTag, SnapshotFormatError } from '../../../store/snapshots/shard_snapshot.js';
 import {
@@ -57,7 +57,7 @@ async function makeSnapshot(): Promise<{ snapshot: StateSnapshot; chunks: Buffer
 
 t.test('a snapshot carries rows, sessions, descriptor and position to another store', async (t) => {
   const { snapshot, chunks } = await makeSnapshot();
-  t.match(snapshot.meta, { index: 7, term: 6, confState: confStateOf(testShard()) });
+  t.match(snapshot.meta, { index: 7, term: 6, confState: toConfState(testShard()) });
   const follower = new MachineDriver(new MemoryEngine(), testShard());
   await follower.entry(write([set('b', 'old-b'), set('x', 'old-x')], { sessionId: 9, sequence: 1 }));
   await follower.machine.installSnapshot(snapshot.meta, snapshot.descriptor, staged(chunks));
@@ -116,7 +116,7 @@ t.test('a snapshot can carry the commit record of the largest transaction', asyn
   const snapshot = await leader.machine.openSnapshot();
   const follower = new MachineDriver(new MemoryEngine());
   await follower.machine.installSnapshot(snapshot.meta, snapshot.descriptor, staged(await chunksOf(snapshot)));
-  t.equal((await locksOf(follower.engine)).recordOf(dataKey(1, value.primaryKey), id)?.keys.length, keys.length);
+  t.equal((await locksOf(follower.engine)).findRecord(dataKey(1, value.primaryKey), id)?.keys.length, keys.length);
 });
 
 class PowerLoss extends Error {}

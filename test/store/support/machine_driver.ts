@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { decodeRow } from '../../../src/wire/row_codec.js';
 import { partitioningRange } from '../../../src/base/encoded_key.js';
 import type { Engine } from '../../../src/engine/engine.js';
-import { locksRange, replicaKey, sessionIdOfKey, sessionRange } from '../../../src/engine/keys.js';
+import { locksRange, replicaKey, readSessionId, sessionRange } from '../../../src/engine/keys.js';
 import { AdminCommand, SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
 import type { ReplicaRecord, SplitCommand } from '../../../src/gen/skerry/v1/kv.js';
 import { ReplicaRole, Shard } from '../../../src/gen/skerry/v1/meta.js';
@@ -41,7 +41,7 @@ export function testShard(change: Partial<Shard> = {}): Shard {
 export class TestShardHost implements ShardHost<ShardStateMachine> {
   readonly storeId = 1;
   readonly engine: Engine;
-  readonly hints = new TtlIndex();
+  readonly ttlIndex = new TtlIndex();
   readonly loading = pLimit(1);
   readonly children: SplitChild[] = [];
   readonly merges = new TestMergeHost();
@@ -239,5 +239,5 @@ export async function locksOf(engine: Engine): Promise<LockTable> {
 export async function sessionsOf(engine: Engine, shardId: number): Promise<SessionTable> {
   const { start, end } = sessionRange(shardId);
   const page = await engine.scan({ start, end, limit: 10_000, maxBytes: 1 << 20, reverse: false });
-  return SessionTable.load(page.rows.map(({ key, value }) => [sessionIdOfKey(key), SessionRecord.decode(value)]));
+  return SessionTable.load(page.rows.map(({ key, value }) => [readSessionId(key), SessionRecord.decode(value)]));
 }

@@ -62,7 +62,7 @@ export class PlannerDriver {
       bytesPerSecond,
       send,
       newCheckId: () => ++nextCheckId,
-      ended: () => undefined,
+      onFinished: () => undefined,
     });
     const keyspace = { partitioning: Partitioning.RANGE, replicaCount, initialShards: 1, phase: 'ready' } as const;
     this.state.keyspaces.put({ ...keyspace, keyspaceId: 1, name: 'ks' });
@@ -99,7 +99,7 @@ export class PlannerDriver {
   #forgetGone(): void {
     for (const shardId of this.state.takeChanges().shards) {
       if (this.state.shards.get(shardId) !== undefined) continue;
-      this.#planner.shardGone(shardId);
+      this.#planner.shardRemoved(shardId);
       this.#planner.controller.shardChanged(shardId);
       this.view.forgetShard(shardId);
     }
@@ -110,7 +110,7 @@ export class PlannerDriver {
     if (this.state.stores.get(storeId) === undefined) {
       const record = { storeId, address: `store-${storeId}`, labels: [], version: '', engine: '' };
       this.state.stores.put({ ...record, state: 'up', directoryId: String(storeId) });
-      this.view.noticeStore(storeId);
+      this.view.trackStore(storeId);
     }
     for (const shardId of store === undefined ? [] : this.view.storeHeartbeat(storeId, store)) {
       this.#planner.shardChanged(shardId);

@@ -188,7 +188,7 @@ class ScriptedStoreMachine extends Machine {
   protected async startProcess(runtime: VirtualRuntime): Promise<void> {
     const storeId = this.#storeId;
     const { disk, engine, name: address } = this;
-    const { net } = this.around;
+    const { net } = this.environment;
     const { clusterVersion: version = supportedVersions.max, raftLogCacheBytes: cacheBytesMax } = this.#options;
     // Tests inspect fatal errors, so the process is not restarted after one.
     const fatals: Error[] = [];
@@ -254,7 +254,7 @@ export class StoreWorld {
     this.#prng = new Prng(seed);
     const shape = { stores: 0, placements: 0, clockDrift: 0, syncMs: 0, diskBytes: 2 ** 40 };
     this.#cluster = new MachineCluster(this.clock, shape, this.#prng.nextU32(), {
-      note: () => undefined,
+      log: () => undefined,
       unexpected: (error) => (this.#startFailure = error),
     });
     this.network = this.#cluster.net.storeRaft;
@@ -282,7 +282,7 @@ export class StoreWorld {
     this.placement.addStore(storeId);
     const machine =
       this.#machines.get(storeId) ??
-      new ScriptedStoreMachine(storeId, this.#cluster.around, this.placement, this.#prng.nextU32(), this.#options);
+      new ScriptedStoreMachine(storeId, this.#cluster.environment, this.placement, this.#prng.nextU32(), this.#options);
     this.#machines.set(storeId, machine);
     machine.lostRows = lostRows;
     machine.boot();
@@ -386,9 +386,9 @@ export class StoreWorld {
     };
     const { kv } = this.store(storeId).store;
     return new Promise<OpResult>((resolve) => {
-      const answer: Caller['answer'] = (_op, resultKind, resultBody, tail = []) =>
+      const respond: Caller['respond'] = (_op, resultKind, resultBody, tail = []) =>
         resolve(readResult(resultKind, Buffer.concat([resultBody, ...tail])));
-      kv.execute(op, { identity: anonymous, load: null, answer });
+      kv.execute(op, { identity: anonymous, load: null, respond });
       kv.flush();
     });
   }

@@ -12,7 +12,7 @@ import {
   type WireOp,
   type WireResult,
 } from '../../../src/wire/kv_codec.js';
-import { readTombstoneCause, decodeRow, revisionOf } from '../../../src/wire/row_codec.js';
+import { readTombstoneCause, decodeRow, readRevision } from '../../../src/wire/row_codec.js';
 import { BatchStream } from '../../../store/kv/batch_stream.js';
 import type { KvService } from '../../../store/kv/kv_service.js';
 
@@ -86,7 +86,7 @@ export class WatchingClient {
       heard?.push(
         cause === null ? `${key.toString()}=${decodeRow(row).value.toString()}` : `${key.toString()} ${cause}`,
       );
-      this.revisions.push(revisionOf(row));
+      this.revisions.push(readRevision(row));
     }
     const allowed = this.#allowLater.get(id) ?? 0;
     this.#allowLater.delete(id);

@@ -3,15 +3,15 @@ import { connect, createServer, type AddressInfo, type Socket } from 'node:net';
 import { frameBytesMax } from '../../../src/base/limits.js';
 import {
   decodePreamble,
-  encodeFrameHead,
+  encodeFrameHeader,
   encodePreamble,
   FrameParser,
   preambleBytes,
   type FrameKind,
-  type FrameTaker,
+  type FrameHandler,
   type StreamKind,
 } from '../../../src/transport/frames/frame_format.js';
-import { hostPace } from '../../../src/transport/limits.js';
+import { hostKeepalive } from '../../../src/transport/limits.js';
 import { parseHostPort } from '../../../src/transport/port/host_port.js';
 import { decodeEnvelope, encodeEnvelope, type Envelope, type Hello } from '../../../src/wire/index.js';
 
@@ -21,7 +21,7 @@ export interface RawEnd {
 }
 
 export function frame(payload: Buffer, kind: FrameKind = 'data'): Buffer {
-  return Buffer.concat([encodeFrameHead(kind, payload.length), payload]);
+  return Buffer.concat([encodeFrameHeader(kind, payload.length), payload]);
 }
 
 /** Connects to an address without sending anything. */
@@ -47,7 +47,7 @@ export class RawStream extends EventEmitter {
   constructor(socket: Socket) {
     super();
     this.socket = socket;
-    const taker: FrameTaker = {
+    const taker: FrameHandler = {
       preamble: () => undefined,
       frame: (frameKind, payload) => {
         if (frameKind === 'refusal') this.#refusal = payload.toString();
@@ -60,8 +60,8 @@ export class RawStream extends EventEmitter {
     socket.on('data', (chunk: Buffer) => parser.push(chunk));
     socket.on('error', () => undefined);
     const alive = setInterval(() => {
-      if (socket.writable) socket.write(encodeFrameHead('alive', 0));
-    }, hostPace.intervalMs);
+      if (socket.writable) socket.write(encodeFrameHeader('alive', 0));
+    }, hostKeepalive.intervalMs);
     this.over = new Promise((resolve) => {
       socket.once('close', () => clearInterval(alive));
       socket.once('close', () =>

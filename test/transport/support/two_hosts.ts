@@ -6,8 +6,8 @@ import { MsgType, newMessage, type Message } from '../../../src/raft/message.js'
 import { startGrpcServer, type GrpcServer } from '../../../src/transport/port/grpc_server.js';
 import { TcpTransport } from '../../../src/transport/frames/tcp_transport.js';
 import type {
-  Beat,
-  GoneNotice,
+  HeartbeatBatch,
+  RemovalNotice,
   SnapshotHeadInfo,
   SnapshotSink,
   SnapshotSource,
@@ -19,14 +19,14 @@ export type Event =
   | { readonly type: 'peerUp'; readonly hostId: number; readonly incarnation: number }
   | { readonly type: 'peerDown'; readonly hostId: number }
   | { readonly type: 'message'; readonly from: number; readonly groupId: number; readonly message: Message }
-  | { readonly type: 'beat'; readonly from: number; readonly beat: Beat }
+  | { readonly type: 'beat'; readonly from: number; readonly beat: HeartbeatBatch }
   | {
       readonly type: 'forward' | 'forwardResponse';
       readonly from: number;
       readonly id: number;
       readonly payload: Buffer;
     }
-  | { readonly type: 'gone'; readonly from: number; readonly gone: GoneNotice };
+  | { readonly type: 'gone'; readonly from: number; readonly gone: RemovalNotice };
 
 /** Handlers that record events and let a test wait for them. */
 export class Recorder implements TransportHandlers {
@@ -46,7 +46,7 @@ export class Recorder implements TransportHandlers {
     for (const { groupId, message } of messages) this.#record({ type: 'message', from, groupId, message });
   }
 
-  beat(from: number, beat: Beat): void {
+  beat(from: number, beat: HeartbeatBatch): void {
     this.#record({ type: 'beat', from, beat });
   }
 
@@ -58,7 +58,7 @@ export class Recorder implements TransportHandlers {
     this.#record({ type: 'forwardResponse', from, id, payload });
   }
 
-  gone(from: number, gone: GoneNotice): void {
+  onRemoved(from: number, gone: RemovalNotice): void {
     this.#record({ type: 'gone', from, gone });
   }
 

@@ -1,6 +1,6 @@
 import { silentLogger } from '../../../src/base/logger.js';
 import {
-  calmLink,
+  healthyLink,
   MemoryNetwork,
   MemoryTransport,
   type LinkPolicy,
@@ -20,7 +20,7 @@ export class World {
   readonly network: MemoryNetwork;
   readonly members = new Map<number, Member>();
 
-  constructor(seed: number, policy: LinkPolicy = calmLink) {
+  constructor(seed: number, policy: LinkPolicy = healthyLink) {
     this.runtime = new VirtualRuntime(this.clock, seed);
     this.network = new MemoryNetwork({ runtime: this.runtime, policy });
   }

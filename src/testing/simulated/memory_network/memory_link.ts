@@ -21,7 +21,7 @@ export interface LinkPolicy {
 }
 
 /** A fast link without faults. */
-export const calmLink: LinkPolicy = Object.freeze({
+export const healthyLink: LinkPolicy = Object.freeze({
   delayMinMs: 0.1,
   delayMaxMs: 0.5,
   dropRate: 0,
@@ -82,7 +82,7 @@ export class MemoryLink {
     const { runtime } = this.#world;
     const policy = this.#world.policy();
     if (runtime.random() < policy.dropRate) {
-      runtime.after(policy.delayMaxMs, () => this.#from?.taken(packet.bytes.length));
+      runtime.after(policy.delayMaxMs, () => this.#from?.releaseBytes(packet.bytes.length));
       return;
     }
     if (runtime.random() < policy.reorderRate) {
@@ -110,7 +110,7 @@ export class MemoryLink {
 
   #arrive(packet: Packet): void {
     this.#deliver(packet);
-    if (packet.kind === 'frame') this.#from?.taken(packet.bytes.length);
+    if (packet.kind === 'frame') this.#from?.releaseBytes(packet.bytes.length);
   }
 }
 
@@ -118,7 +118,7 @@ export class MemoryLink {
 export class MemoryStream implements FrameStream {
   readonly #link: MemoryLink;
   #listener: FrameListener | null = null;
-  #over = false;
+  #isClosed = false;
   #inFlightBytes = 0;
   #blocked = false;
 
@@ -131,7 +131,7 @@ export class MemoryStream implements FrameStream {
   }
 
   write(frame: Buffer): boolean {
-    if (this.#over) return true;
+    if (this.#isClosed) return true;
     this.#inFlightBytes += frame.length;
     this.#blocked = this.#inFlightBytes > streamBytesInFlightMax;
     this.#link.send({ kind: 'frame', bytes: frame });
@@ -139,37 +139,40 @@ export class MemoryStream implements FrameStream {
   }
 
   end(): void {
-    if (this.#over) return;
+    if (this.#isClosed) return;
     this.#link.send({ kind: 'close', close: { kind: 'ended', reason: 'the other side ended it' } });
   }
 
-  destroy(refusal?: string): void {
-    if (this.#over) return;
-    this.#over = true;
+  destroy(rejection?: string): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.#listener = null;
-    const givenUp: StreamClose = { kind: 'failed', reason: 'the stream was given up' };
-    this.#link.send({ kind: 'close', close: refusal === undefined ? givenUp : { kind: 'refused', reason: refusal } });
+    const timedOut: StreamClose = { kind: 'failed', reason: 'the stream was given up' };
+    this.#link.send({
+      kind: 'close',
+      close: rejection === undefined ? timedOut : { kind: 'refused', reason: rejection },
+    });
   }
 
   /** Handles a packet from the other end. */
   receive(packet: Packet): void {
-    if (this.#over) return;
+    if (this.#isClosed) return;
     if (packet.kind === 'frame') this.#listener?.frame(packet.bytes);
     else if (packet.kind === 'close') this.fail(packet.close);
   }
 
   /** Called when bytes that this end wrote have arrived or were dropped. */
-  taken(bytes: number): void {
+  releaseBytes(bytes: number): void {
     this.#inFlightBytes -= bytes;
-    if (this.#over || !this.#blocked || this.#inFlightBytes > streamBytesInFlightMax) return;
+    if (this.#isClosed || !this.#blocked || this.#inFlightBytes > streamBytesInFlightMax) return;
     this.#blocked = false;
     this.#listener?.drained();
   }
 
   /** Breaks this end without notifying the other one. */
   fail(close: StreamClose): void {
-    if (this.#over) return;
-    this.#over = true;
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     const listener = this.#listener;
     this.#listener = null;
     listener?.closed(close);

@@ -2,10 +2,10 @@ import { assert } from '../../../base/assert.js';
 import type { Runtime } from '../../../base/runtime.js';
 import type { FrameStream, HostStreamKind, StreamClose } from '../../../transport/frames/frame_stream.js';
 import { silenceNoticedMs } from '../../../transport/limits.js';
-import { calmLink, MemoryLink, MemoryStream, type LinkPolicy } from './memory_link.js';
+import { healthyLink, MemoryLink, MemoryStream, type LinkPolicy } from './memory_link.js';
 import { StreamTransport, type StreamTransportOptions } from '../../../transport/stream_transport.js';
 
-export { calmLink, type LinkPolicy };
+export { healthyLink, type LinkPolicy };
 
 /** The callbacks through which a host accepts incoming streams. */
 interface Acceptor {
@@ -51,7 +51,7 @@ export class MemoryNetwork {
   constructor(options: MemoryNetworkOptions) {
     this.#runtime = options.runtime;
     this.#deliver = options.deliver ?? ((_hostId, receive): void => receive());
-    this.#policy = options.policy ?? calmLink;
+    this.#policy = options.policy ?? healthyLink;
   }
 
   /** Sets the behaviour of every direction without a policy of its own. */

@@ -1,7 +1,7 @@
 import { randomInt } from '../../base/runtime.js';
 import type { HostContext } from '../host_context.js';
 import { chooseTransferTarget } from '../host.js';
-import { handoversPerTickMax } from '../limits.js';
+import { transfersPerTickMax } from '../limits.js';
 import type { TurnWriter } from '../turn/turn_writer.js';
 import type { Peer } from '../replica/peer.js';
 import type { HostLiveness } from './host_liveness.js';
@@ -27,14 +27,14 @@ const neverTicks = 2 ** 30 - 1;
  * this disk has. Other hosts then see the stall in its beats and ignore its leaders (host_liveness.ts), which
  * step down for lack of a quorum (thesis §6.2).
  */
-export class UnfitDisk {
+export class DiskHealthMonitor {
   readonly #host: HostContext;
   readonly #writer: TurnWriter;
   readonly #peers: ReadonlyMap<number, Peer>;
   readonly #liveness: HostLiveness;
   /** When the oldest pending write started waiting, and the tick in which it was first observed. */
   #pendingSinceMs: number | null = null;
-  #seenTick = 0;
+  #lastCheckTick = 0;
   #lastStalledTick = 0;
   /** The tick of the next transfer attempt, by group. */
   readonly #dueTick = new Map<number, number>();
@@ -68,7 +68,7 @@ export class UnfitDisk {
       // Prevent the local replicas from campaigning.
       for (const peer of this.#peers.values()) if (!peer.isLeader()) peer.core.overrideElectionTimeout(neverTicks);
     }
-    if (host.diskStalled || host.diskSpaceLevel !== 'enough') this.#handOver();
+    if (host.diskStalled || host.diskSpaceLevel !== 'enough') this.#transferLeaderships();
     else {
       this.#dueTick.clear();
       this.#round = [];
@@ -87,9 +87,9 @@ export class UnfitDisk {
     }
     if (pendingSinceMs !== this.#pendingSinceMs) {
       this.#pendingSinceMs = pendingSinceMs;
-      this.#seenTick = tick;
+      this.#lastCheckTick = tick;
     }
-    return Math.min(runtime.nowMs() - pendingSinceMs, (tick - this.#seenTick + 1) * options.tickMs);
+    return Math.min(runtime.nowMs() - pendingSinceMs, (tick - this.#lastCheckTick + 1) * options.tickMs);
   }
 
   #end(): void {
@@ -103,11 +103,11 @@ export class UnfitDisk {
     }
   }
 
-  #handOver(): void {
+  #transferLeaderships(): void {
     const { tick, options, counters } = this.#host;
     const isDue = (peer: Peer): boolean => peer.isLeader() && tick >= (this.#dueTick.get(peer.groupId) ?? 0);
     if (this.#round.length === 0) this.#round = [...this.#peers.values()].filter(isDue);
-    for (const peer of this.#round.splice(0, handoversPerTickMax)) {
+    for (const peer of this.#round.splice(0, transfersPerTickMax)) {
       if (peer.stopped || !peer.isLeader()) continue;
       const successor = this.#bestSuccessor(peer);
       // The core aborts a transfer after an election timeout. If there is no target, the next heartbeats may
@@ -122,11 +122,13 @@ export class UnfitDisk {
     const liveness = this.#liveness;
     const host = this.#host;
     const status = peer.status();
-    const isBehind = (replicaId: number): boolean => liveness.behind.has(peer.hostOf(replicaId));
-    const isFull = (replicaId: number): boolean => liveness.full.has(peer.hostOf(replicaId));
+    const isStalled = (replicaId: number): boolean => liveness.stalled.has(peer.findHost(replicaId));
+    const isFull = (replicaId: number): boolean => liveness.diskFull.has(peer.findHost(replicaId));
     const follows = (replicaId: number): boolean =>
       status.progress.some((p) => p.replicaId === replicaId && p.state === 'replicate');
-    const isUnfit = (id: number): boolean => isBehind(id) || isFull(id) || (!host.diskStalled && !follows(id));
-    return chooseTransferTarget(status, isUnfit) ?? (host.diskStalled ? chooseTransferTarget(status, isBehind) : null);
+    const isUnhealthy = (id: number): boolean => isStalled(id) || isFull(id) || (!host.diskStalled && !follows(id));
+    return (
+      chooseTransferTarget(status, isUnhealthy) ?? (host.diskStalled ? chooseTransferTarget(status, isStalled) : null)
+    );
   }
 }

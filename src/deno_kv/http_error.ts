@@ -18,9 +18,9 @@ export class HttpError extends Error {
   }
 }
 
-export const later = 503;
+export const serviceUnavailable = 503;
 /** The transient errors. */
-const passing: ReadonlySet<SkerryErrorCode> = new Set([
+const transientCodes: ReadonlySet<SkerryErrorCode> = new Set([
   'DEADLINE_EXCEEDED',
   'ABORTED',
   'CLIENT_CLOSED',
@@ -46,5 +46,7 @@ export function toHttpError(error: unknown): HttpError {
     const remedy = 'read the entries before you retry';
     return new HttpError(unknownOutcome, `the outcome of this write is unknown: ${remedy} (${message})`);
   }
-  return passing.has(code) ? new HttpError(later, `${message}; nothing was written`) : new HttpError(400, message);
+  return transientCodes.has(code)
+    ? new HttpError(serviceUnavailable, `${message}; nothing was written`)
+    : new HttpError(400, message);
 }

@@ -3,8 +3,8 @@ import { ReplicaCheckState, VerifyOutcome } from '../../src/gen/skerry/v1/admin.
 import { describeBlockingReason, type BlockingReason } from '../planning/blocking_reason.js';
 import { patrolPerTickMax } from '../limits.js';
 import type { Decision } from '../planning/explain.js';
-import { type LeaderContext, notInTime } from './unary.js';
-import { refuseState, TypedFailure } from '../typed_failure.js';
+import { type LeaderContext, timeoutError } from './unary.js';
+import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { storeToWire } from './convert.js';
 import { serverIsBusy } from '../../src/base/wire_errors.js';
 import type { ReplicaVerdict, ScrubVerdict } from '../scrub/verdict.js';
@@ -42,7 +42,7 @@ export function drainStatus({ member, work }: LeaderContext, storeId: number): O
   const progress = work.drains.progress(storeId);
   if (progress === null) {
     const message = `store ${storeId} is ${store.state}: it is neither being drained nor in maintenance`;
-    refuseState('NOT_DRAINING', message);
+    rejectPrecondition('NOT_DRAINING', message);
   }
   const { left, perSecond, remainingMs } = progress;
   return {
@@ -76,7 +76,7 @@ export async function verifyShard(ctx: LeaderContext, shardId: number): Promise<
   if (check === null) throw new TypedFailure(serverIsBusy('placement.scrub_requests', 1_000));
   await ctx.until(() => check.verdict !== null);
   const { verdict } = check;
-  if (verdict === null) throw notInTime(ctx);
+  if (verdict === null) throw timeoutError(ctx);
   const replicas = verdict.replicas.map((replica) => ({ ...replica, state: states[replica.state] }));
   return { shardId, outcome: outcomes[verdict.outcome], index: verdict.index, replicas };
 }

@@ -1,6 +1,6 @@
 import { type TypedError, permissionDenied, requirements } from '../base/wire_errors.js';
 import { Permission } from '../gen/skerry/v1/access.js';
-import type { Admission } from './authenticator.js';
+import type { AuthResult } from './authenticator.js';
 
 /**
  * The authorization that a gRPC method requires. A method that is missing from the table below is denied, and
@@ -15,7 +15,7 @@ import type { Admission } from './authenticator.js';
  *   admin            the admin role
  *   others           the grant with that name
  */
-export type Need =
+export type AccessRequirement =
   | 'server'
   | 'serverOrUser'
   | 'user'
@@ -30,7 +30,7 @@ export type Need =
   | 'metadata-read';
 
 /** The methods of each service, grouped by the authorization that they require. */
-const services: Readonly<Record<string, Readonly<Partial<Record<Need, string>>>>> = {
+const services: Readonly<Record<string, Readonly<Partial<Record<AccessRequirement, string>>>>> = {
   Access: { admin: 'Get Change' },
   Admin: {
     'cluster-read':
@@ -60,18 +60,25 @@ const services: Readonly<Record<string, Readonly<Partial<Record<Need, string>>>>
 };
 
 /** The requirement of each method by gRPC path, such as `/skerry.v1.Admin/SplitShard`. */
-export const callNeeds: ReadonlyMap<string, Need> = new Map(
+export const callRequirements: ReadonlyMap<string, AccessRequirement> = new Map(
   Object.entries(services).flatMap(([service, needs]) =>
-    (Object.keys(needs) as Need[]).flatMap((need) =>
-      (needs[need] ?? '').split(' ').map((call): [string, Need] => [`/skerry.v1.${service}/${call}`, need]),
+    (Object.keys(needs) as AccessRequirement[]).flatMap((requirement) =>
+      (needs[requirement] ?? '')
+        .split(' ')
+        .map((call): [string, AccessRequirement] => [`/skerry.v1.${service}/${call}`, requirement]),
     ),
   ),
 );
 
 /** Calls with these requirements are administrative and are written to the audit log. */
-export const auditedNeeds: ReadonlySet<Need> = new Set<Need>(['keyspaceAdmin', 'admin', 'cluster', 'recover']);
+export const auditedRequirements: ReadonlySet<AccessRequirement> = new Set<AccessRequirement>([
+  'keyspaceAdmin',
+  'admin',
+  'cluster',
+  'recover',
+]);
 
-const permissions = {
+const permissionByRequirement = {
   cluster: Permission.CLUSTER,
   'cluster-read': Permission.CLUSTER_READ,
   recover: Permission.RECOVER,
@@ -87,33 +94,33 @@ const permissions = {
  * server-only methods are open to every caller.
  */
 export function authorizeCall(
-  need: Need | undefined,
-  admission: Admission,
+  requirement: AccessRequirement | undefined,
+  admission: AuthResult,
   keyspaceId: number,
   serversAreKnown: boolean,
 ): TypedError | null {
-  const isForServers = need === 'server' || need === 'serverOrUser';
+  const isForServers = requirement === 'server' || requirement === 'serverOrUser';
   if (isForServers && !serversAreKnown) return null;
   if (admission.error !== undefined) return admission.error;
-  const { rights } = admission;
-  if (rights === null) return null;
-  const { user } = rights;
-  const there = rights.in(keyspaceId);
-  switch (need) {
+  const { permissions } = admission;
+  if (permissions === null) return null;
+  const { user } = permissions;
+  const inKeyspace = permissions.forKeyspace(keyspaceId);
+  switch (requirement) {
     case 'serverOrUser':
     case 'user':
     case 'keys':
       return null;
     case 'keyspace':
-      return there.any ? null : permissionDenied(user, 'read', keyspaceId);
+      return inKeyspace.hasAnyAccess ? null : permissionDenied(user, 'read', keyspaceId);
     case 'keyspaceAdmin':
-      return there.admin ? null : permissionDenied(user, 'admin', keyspaceId);
+      return inKeyspace.admin ? null : permissionDenied(user, 'admin', keyspaceId);
     case 'admin':
-      return rights.isAdmin ? null : permissionDenied(user, requirements.adminRole, 0);
+      return permissions.isAdmin ? null : permissionDenied(user, requirements.adminRole, 0);
     case 'server':
     case undefined:
       return permissionDenied(user, requirements.server, 0);
     default:
-      return rights.has(permissions[need]) ? null : permissionDenied(user, need, 0);
+      return permissions.has(permissionByRequirement[requirement]) ? null : permissionDenied(user, requirement, 0);
   }
 }

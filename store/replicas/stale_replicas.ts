@@ -1,11 +1,11 @@
 import { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { droppedKeyspacesMax, staleQuestionsMax, staleReplicaMs } from '../limits.js';
-import { epochOf } from '../shard/descriptor.js';
+import { droppedKeyspacesMax, staleQueriesMax, staleReplicaMs } from '../limits.js';
+import { getEpoch } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 import type { Replicas } from './replicas.js';
 
-interface UnwantedReplicasOptions extends Pick<StoreParts, 'clusterId' | 'members' | 'connector' | 'logger'> {
+interface StaleReplicasOptions extends Pick<StoreParts, 'clusterId' | 'members' | 'connector' | 'logger'> {
   readonly replicas: Replicas;
   readonly fatal: (error: unknown) => void;
 }
@@ -33,43 +33,43 @@ interface UnwantedReplicasOptions extends Pick<StoreParts, 'clusterId' | 'member
  * The list of dropped keyspaces does not survive a restart. Placement repeats the command when such a replica
  * is reported.
  */
-export class UnwantedReplicas {
-  readonly #options: UnwantedReplicasOptions;
+export class StaleReplicas {
+  readonly #options: StaleReplicasOptions;
   /** Shards with a query to placement in flight. */
-  readonly #asking = new Set<number>();
+  readonly #querying = new Set<number>();
   /** The ids of the shards of each dropped keyspace. */
   readonly #dropped = new Map<number, ReadonlySet<number>>();
-  #ending: Promise<void> = Promise.resolve();
+  #destroying: Promise<void> = Promise.resolve();
 
-  constructor(options: UnwantedReplicasOptions) {
+  constructor(options: StaleReplicasOptions) {
     this.#options = options;
   }
 
   /** Queries placement about leaderless replicas. Called periodically. */
   check(): void {
     for (const { shardId, replicaId } of this.#options.replicas.leaderless(staleReplicaMs))
-      this.ask(shardId, replicaId);
+      this.queryPlacement(shardId, replicaId);
   }
 
   /** Destroys any remaining replicas of dropped keyspaces. Called periodically. */
   checkDroppedKeyspaces(): void {
-    if (this.#dropped.size > 0) this.#endDropped().catch(this.#options.fatal);
+    if (this.#dropped.size > 0) this.#destroyDropped().catch(this.#options.fatal);
   }
 
   /** Asks placement whether a replica is still a member. With too many queries in flight, it does nothing. */
-  ask(shardId: number, replicaId: number): void {
-    if (this.#asking.has(shardId) || this.#asking.size >= staleQuestionsMax) return;
-    this.#asking.add(shardId);
+  queryPlacement(shardId: number, replicaId: number): void {
+    if (this.#querying.has(shardId) || this.#querying.size >= staleQueriesMax) return;
+    this.#querying.add(shardId);
     this.#check(shardId, replicaId)
       .catch(this.#options.fatal)
-      .finally(() => this.#asking.delete(shardId));
+      .finally(() => this.#querying.delete(shardId));
   }
 
   dropKeyspace(keyspaceId: number, shardIds: readonly number[]): Promise<void> {
     this.#dropped.set(keyspaceId, new Set([...(this.#dropped.get(keyspaceId) ?? []), ...shardIds]));
     const [oldest] = this.#dropped.keys();
     if (this.#dropped.size > droppedKeyspacesMax && oldest !== undefined) this.#dropped.delete(oldest);
-    return this.#endDropped();
+    return this.#destroyDropped();
   }
 
   async #check(shardId: number, replicaId: number): Promise<void> {
@@ -88,21 +88,21 @@ export class UnwantedReplicas {
     }
     const own = replicas.machineHeld(shardId, replicaId)?.shard;
     if (own === undefined) return;
-    if (wasDropped || (shard !== undefined && this.#isGone(own, replicaId, shard))) {
+    if (wasDropped || (shard !== undefined && this.#isObsolete(own, replicaId, shard))) {
       await replicas.destroy(shardId, replicaId);
     }
   }
 
   /** Whether a replica is obsolete, given the shard that placement has on record for its keys. */
-  #isGone(own: Shard, replicaId: number, known: Shard): boolean {
+  #isObsolete(own: Shard, replicaId: number, known: Shard): boolean {
     const isMemberOf = ({ replicas }: Shard): boolean => replicas.some((r) => r.replicaId === replicaId);
     if (isMemberOf(known)) return false;
     if (known.shardId !== own.shardId) return this.#wasMerged(own, known);
     // Placement learns of a configuration only when it is durable on a majority of its voters, so this
     // replica's vote is no longer needed.
     const knowsItself = own.replicas.length > 0 && !isMemberOf(own);
-    const { confVer } = epochOf(known);
-    return confVer > epochOf(own).confVer || (confVer === epochOf(own).confVer && knowsItself);
+    const { confVer } = getEpoch(known);
+    return confVer > getEpoch(own).confVer || (confVer === getEpoch(own).confVer && knowsItself);
   }
 
   /**
@@ -111,21 +111,21 @@ export class UnwantedReplicas {
    */
   #wasMerged(own: Shard, holder: Shard): boolean {
     const { replicas } = this.#options;
-    if (epochOf(holder).version <= epochOf(own).version || replicas.merges.awaitsTarget(own.shardId)) return false;
+    if (getEpoch(holder).version <= getEpoch(own).version || replicas.merges.awaitsTarget(own.shardId)) return false;
     const here = replicas.machine(holder.shardId);
-    return here === undefined || epochOf(here.shard).version >= epochOf(holder).version;
+    return here === undefined || getEpoch(here.shard).version >= getEpoch(holder).version;
   }
 
   /** Runs after the previous one has ended, so that no replica is destroyed twice. */
-  #endDropped(): Promise<void> {
-    this.#ending = this.#ending.then(async () => {
+  #destroyDropped(): Promise<void> {
+    this.#destroying = this.#destroying.then(async () => {
       const { replicas, logger } = this.#options;
       const gone = [...replicas.machines(), ...replicas.quarantined()].filter((machine) => this.#wasDropped(machine));
       if (gone.length === 0) return;
       logger.info({ replicas: gone.length }, 'destroying replicas of a keyspace that was dropped');
       await replicas.end(gone);
     });
-    return this.#ending;
+    return this.#destroying;
   }
 
   #wasDropped({ phase, shard }: ShardStateMachine): boolean {

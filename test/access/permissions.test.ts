@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { Reach, Rights } from '../../src/access/rights.js';
+import { KeyCoverage, Permissions } from '../../src/access/permissions.js';
 import { Permission } from '../../src/gen/skerry/v1/access.js';
 
 const { ADMIN, CLUSTER, CLUSTER_READ, METADATA_READ, READ, WRITE } = Permission;
@@ -12,7 +12,7 @@ t.test('a key is covered if it starts with one of the prefixes', async (t) => {
   fc.assert(
     fc.property(prefixes, key, (granted, one) => {
       t.equal(
-        new Reach(granted).has(one),
+        new KeyCoverage(granted).has(one),
         granted.some((prefix) => begins(one, prefix)),
         '',
         { bail: true },
@@ -24,14 +24,14 @@ t.test('a key is covered if it starts with one of the prefixes', async (t) => {
 t.test('a range is covered only if all of its keys are', async (t) => {
   fc.assert(
     fc.property(prefixes, key, key, key, (granted, start, end, one) => {
-      const reach = new Reach(granted);
+      const reach = new KeyCoverage(granted);
       if (!reach.hasRange(start, end)) return;
       const isInRange = one.compare(start) >= 0 && (end.length === 0 || one.compare(end) < 0);
       if (isInRange && !reach.has(one)) t.fail(`${one.toString('hex')} is in the range`);
     }),
     { numRuns: 2_000 },
   );
-  const reach = new Reach([Buffer.from('a'), Buffer.from([0xff])]);
+  const reach = new KeyCoverage([Buffer.from('a'), Buffer.from([0xff])]);
   t.ok(reach.hasRange(Buffer.from('a'), Buffer.from('b')));
   t.notOk(reach.hasRange(Buffer.from('a'), Buffer.from('b\0')));
   t.notOk(reach.hasRange(Buffer.from('a'), Buffer.alloc(0)));
@@ -44,7 +44,7 @@ t.test('a keyspace grant applies only to that keyspace, and a global grant appli
     keyspaceId,
     prefix: Buffer.from(prefix),
   });
-  const rights = new Rights({ name: 'ada', number: 1 }, [
+  const permissions = new Permissions({ name: 'ada', number: 1 }, [
     grant(READ),
     grant(WRITE, 2, 'a'),
     grant(ADMIN, 3),
@@ -54,23 +54,23 @@ t.test('a keyspace grant applies only to that keyspace, and a global grant appli
   const a = Buffer.from('a');
   const b = Buffer.from('b');
   t.same(
-    [1, 2, 3, 4].map((id) => rights.in(id).read.has(b)),
+    [1, 2, 3, 4].map((id) => permissions.forKeyspace(id).read.has(b)),
     [true, true, true, true],
   );
   t.same(
-    [1, 2, 3, 4].map((id) => rights.in(id).write.has(a)),
+    [1, 2, 3, 4].map((id) => permissions.forKeyspace(id).write.has(a)),
     [false, true, true, true],
   );
   t.same(
-    [1, 2, 3, 4].map((id) => rights.in(id).write.has(b)),
+    [1, 2, 3, 4].map((id) => permissions.forKeyspace(id).write.has(b)),
     [false, false, true, false],
   );
   t.same(
-    [1, 2, 3, 4].map((id) => rights.in(id).admin),
+    [1, 2, 3, 4].map((id) => permissions.forKeyspace(id).admin),
     [false, false, true, false],
   );
   t.same(
-    [CLUSTER, CLUSTER_READ, METADATA_READ].map((one) => rights.has(one)),
+    [CLUSTER, CLUSTER_READ, METADATA_READ].map((one) => permissions.has(one)),
     [true, true, false],
   );
 });

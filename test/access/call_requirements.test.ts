@@ -2,7 +2,7 @@ import { readdirSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 import { join, resolve } from 'node:path';
 import t from 'tap';
-import { callNeeds } from '../../src/access/call_needs.js';
+import { callRequirements } from '../../src/access/call_requirements.js';
 
 t.test('the authorization table lists exactly the methods of all services', async (t) => {
   const folder = 'dist/src/gen/skerry/v1';
@@ -15,5 +15,5 @@ t.test('the authorization table lists exactly the methods of all services', asyn
     }
   }
   t.ok(paths.length > 50, 'the services are found');
-  t.same([...callNeeds.keys()].sort(), paths.sort());
+  t.same([...callRequirements.keys()].sort(), paths.sort());
 });

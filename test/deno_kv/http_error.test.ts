@@ -1,7 +1,7 @@
 import t from 'tap';
 import { SkerryError, type SkerryErrorCode } from '../../src/client/index.js';
 import { DenoKvError } from '../../src/deno_kv/data/values.js';
-import { toHttpError } from '../../src/deno_kv/http_refusal.js';
+import { toHttpError } from '../../src/deno_kv/http_error.js';
 
 /** Clients retry after a 5xx, including writes, so a 5xx must mean that nothing was applied. */
 t.test('returns a 5xx only for transient errors that applied nothing', async (t) => {

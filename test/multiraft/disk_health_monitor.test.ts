@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
-import { handoversPerTickMax } from '../../src/multiraft/limits.js';
+import { transfersPerTickMax } from '../../src/multiraft/limits.js';
 import { Cluster } from './cluster.js';
 
 const groups = [1, 2, 3, 4, 5, 6];
@@ -180,7 +180,7 @@ t.test('if all disks are full, leaders stay in place and failover still works', 
 t.test('groups without a transfer target do not starve the transfers of other groups', async (t) => {
   const cluster = await Cluster.start({ hosts: 4, options: { heartbeatTicks: 1 } });
   // Use more groups than can be checked before the first one is due again.
-  const last = 2 * handoversPerTickMax + 1;
+  const last = 2 * transfersPerTickMax + 1;
   for (let groupId = 1; groupId < last; groupId++) await cluster.addGroup(groupId, [1, 2, 3], 1);
   await cluster.addGroup(last, [1, 2, 4], 1);
   await cluster.clock.until(() => cluster.host(1).multiRaft.leaderCount === last, 'host 1 leads everything');

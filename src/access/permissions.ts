@@ -7,55 +7,55 @@ import { Permission, type Grant, type User } from '../gen/skerry/v1/access.js';
  * The permissions of one user. They are compiled once from the grants of the user's roles and checked on
  * every operation. With a grant on a whole keyspace, a check costs one map lookup and one comparison.
  */
-export class Rights {
+export class Permissions {
   /** The user name, for errors and the audit log. */
   readonly user: string;
   /** The number from which the owner tag in the user's session ids is derived (session_owner.ts). */
   readonly userNumber: number;
   /** True if the user has the `admin` role, which allows everything. */
   readonly isAdmin: boolean;
-  readonly #general = new Set<Permission>();
-  readonly #inAll: KeyspaceRights;
-  readonly #byKeyspace = new Map<number, KeyspaceRights>();
+  readonly #clusterPermissions = new Set<Permission>();
+  readonly #defaultPermissions: KeyspacePermissions;
+  readonly #byKeyspace = new Map<number, KeyspacePermissions>();
 
   constructor({ name, number }: Pick<User, 'name' | 'number'>, grants: readonly Grant[], isAdmin = false) {
     this.user = name;
     this.userNumber = number;
     this.isAdmin = isAdmin;
     for (const { permission } of grants) {
-      this.#general.add(permission);
-      const weaker = implied.get(permission);
-      if (weaker !== undefined) this.#general.add(weaker);
+      this.#clusterPermissions.add(permission);
+      const weaker = impliedPermissions.get(permission);
+      if (weaker !== undefined) this.#clusterPermissions.add(weaker);
     }
-    const everywhere = grants.filter(({ keyspaceId }) => keyspaceId === 0);
-    this.#inAll = new KeyspaceRights(isAdmin ? [everything] : everywhere);
+    const globalGrants = grants.filter(({ keyspaceId }) => keyspaceId === 0);
+    this.#defaultPermissions = new KeyspacePermissions(isAdmin ? [adminGrant] : globalGrants);
     for (const id of new Set(grants.map(({ keyspaceId }) => keyspaceId))) {
       if (id === 0 || isAdmin) continue;
-      const grantsThere = grants.filter(({ keyspaceId }) => keyspaceId === id);
-      this.#byKeyspace.set(id, new KeyspaceRights([...everywhere, ...grantsThere]));
+      const keyspaceGrants = grants.filter(({ keyspaceId }) => keyspaceId === id);
+      this.#byKeyspace.set(id, new KeyspacePermissions([...globalGrants, ...keyspaceGrants]));
     }
   }
 
   /** Checks a permission that is not tied to a keyspace. */
   has(permission: Permission): boolean {
-    return this.isAdmin || this.#general.has(permission);
+    return this.isAdmin || this.#clusterPermissions.has(permission);
   }
 
-  in(keyspaceId: number): KeyspaceRights {
-    return this.#byKeyspace.get(keyspaceId) ?? this.#inAll;
+  forKeyspace(keyspaceId: number): KeyspacePermissions {
+    return this.#byKeyspace.get(keyspaceId) ?? this.#defaultPermissions;
   }
 }
 
-const implied: ReadonlyMap<Permission, Permission> = new Map<Permission, Permission>([
+const impliedPermissions: ReadonlyMap<Permission, Permission> = new Map<Permission, Permission>([
   [Permission.CLUSTER, Permission.CLUSTER_READ],
   [Permission.METADATA, Permission.METADATA_READ],
 ]);
-const everything: Grant = { permission: Permission.ADMIN, keyspaceId: 0, prefix: Buffer.alloc(0) };
+const adminGrant: Grant = { permission: Permission.ADMIN, keyspaceId: 0, prefix: Buffer.alloc(0) };
 
 /** The permissions of a user in one keyspace. */
-export class KeyspaceRights {
-  readonly read: Reach;
-  readonly write: Reach;
+export class KeyspacePermissions {
+  readonly read: KeyCoverage;
+  readonly write: KeyCoverage;
   /** True if the user may reconfigure and drop the keyspace. */
   readonly admin: boolean;
 
@@ -64,31 +64,31 @@ export class KeyspaceRights {
       grants
         .filter((grant) => grant.permission === permission || grant.permission === Permission.ADMIN)
         .map(({ prefix }) => Buffer.from(prefix));
-    this.read = new Reach(prefixes(Permission.READ));
-    this.write = new Reach(prefixes(Permission.WRITE));
+    this.read = new KeyCoverage(prefixes(Permission.READ));
+    this.write = new KeyCoverage(prefixes(Permission.WRITE));
     this.admin = grants.some(({ permission, prefix }) => permission === Permission.ADMIN && prefix.length === 0);
   }
 
   /** True if the user may read or write at least one key in the keyspace. */
-  get any(): boolean {
+  get hasAnyAccess(): boolean {
     return !this.read.isEmpty || !this.write.isEmpty;
   }
 }
 
 /** The set of user keys that a permission covers: either all keys, or the keys with certain prefixes. */
-export class Reach {
+export class KeyCoverage {
   readonly isAll: boolean;
   /** The prefixes in sorted order. None is a prefix of another. */
   readonly #prefixes: readonly Buffer[];
 
   constructor(prefixes: readonly Buffer[]) {
     this.isAll = prefixes.some(({ length }) => length === 0);
-    const kept: Buffer[] = [];
+    const minimal: Buffer[] = [];
     for (const prefix of [...prefixes].sort((a, b) => a.compare(b))) {
-      const last = kept.at(-1);
-      if (last === undefined || !hasPrefix(prefix, last)) kept.push(prefix);
+      const last = minimal.at(-1);
+      if (last === undefined || !hasPrefix(prefix, last)) minimal.push(prefix);
     }
-    this.#prefixes = this.isAll ? [] : kept;
+    this.#prefixes = this.isAll ? [] : minimal;
   }
 
   get isEmpty(): boolean {
@@ -97,20 +97,20 @@ export class Reach {
 
   /** Returns whether the key is covered. If it is, so are all keys that start with it. */
   has(userKey: Buffer): boolean {
-    return this.isAll || this.#prefixOf(userKey) !== null;
+    return this.isAll || this.#findCoveringPrefix(userKey) !== null;
   }
 
   /** Returns whether a single prefix covers all of [start, end). An empty `end` means unbounded. */
   hasRange(start: Buffer, end: Buffer): boolean {
     if (this.isAll) return true;
-    const prefix = this.#prefixOf(start);
+    const prefix = this.#findCoveringPrefix(start);
     if (prefix === null) return false;
-    const past = endOfPrefix(prefix);
-    return past.length === 0 || (end.length > 0 && end.compare(past) <= 0);
+    const prefixEnd = endOfPrefix(prefix);
+    return prefixEnd.length === 0 || (end.length > 0 && end.compare(prefixEnd) <= 0);
   }
 
   /** Returns the prefix that covers a key. The only candidate is the greatest prefix at or before the key. */
-  #prefixOf(key: Buffer): Buffer | null {
+  #findCoveringPrefix(key: Buffer): Buffer | null {
     const after = firstIndex(this.#prefixes.length, (at) => must(this.#prefixes[at], 'a prefix').compare(key) > 0);
     const candidate = this.#prefixes[after - 1];
     return candidate !== undefined && hasPrefix(key, candidate) ? candidate : null;

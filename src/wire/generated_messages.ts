@@ -1,4 +1,4 @@
-import { rareBytesMax } from './limits.js';
+import { generatedBytesMax } from './limits.js';
 import { WireError } from './wire_error.js';
 
 /** Rare messages use the generated code. Its decoders can throw any error and do not limit list lengths. */
@@ -8,13 +8,14 @@ interface Codec<T> {
   decode(bytes: Uint8Array): T;
 }
 
-export function encodeRare<T>(codec: Codec<T>, message: T): Buffer {
-  return viewOf(codec.encode(message).finish());
+export function encodeGenerated<T>(codec: Codec<T>, message: T): Buffer {
+  return asBuffer(codec.encode(message).finish());
 }
 
 /** @throws WireError */
-export function decodeRare<T>(codec: Codec<T>, bytes: Buffer): T {
-  if (bytes.length > rareBytesMax) throw new WireError(`a message of ${bytes.length} bytes exceeds the size limit`);
+export function decodeGenerated<T>(codec: Codec<T>, bytes: Buffer): T {
+  if (bytes.length > generatedBytesMax)
+    throw new WireError(`a message of ${bytes.length} bytes exceeds the size limit`);
   return decoded(codec, bytes);
 }
 
@@ -27,6 +28,6 @@ export function decoded<T>(codec: Pick<Codec<T>, 'decode'>, bytes: Buffer): T {
   }
 }
 
-export function viewOf(bytes: Uint8Array): Buffer {
+export function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }
