@@ -186,6 +186,7 @@ export class KvCall implements Due {
     };
     const timeout = { ...notInWheel, expire };
     context.deadlines.add(timeout, lockWaitMs);
-    machine.locks.addWaiter(recheck);
+    // A scan reports the locks that existed when it began. If this one is gone, no release would wake it.
+    recheck();
   }
 }
