@@ -228,15 +228,18 @@ export class Connection extends RedisSession {
       return;
     }
     const isSingle = command.readRow !== undefined || command.put !== undefined;
-    this.front.queues.submit({
-      keys: command.access === 'write' || command.isBlind === true ? [] : keys,
-      slots,
-      database: this.database,
-      isReadOnly: command.access === 'read',
-      run: (found) => command.run(found, args, this),
-      single: isSingle ? { command, args } : undefined,
-      settle: (reply) => this.#settle(answer, reply),
-    });
+    const submit = (settle: (reply: Reply) => void): void =>
+      this.front.queues.submit({
+        keys: command.access === 'write' || command.isBlind === true ? [] : keys,
+        slots,
+        database: this.database,
+        isReadOnly: command.access === 'read',
+        run: (found) => command.run(found, args, this),
+        single: isSingle ? { command, args } : undefined,
+        settle,
+      });
+    if (command.readsOtherKeys?.(args) === true) this.#alone(answer, () => new Promise(submit));
+    else submit((reply) => this.#settle(answer, reply));
   }
 
   /**

@@ -17,6 +17,8 @@
  * - protocol/: parses requests and encodes replies in RESP2 and RESP3.
  * - data/: the row layout (rows.ts) and the data types that commands use.
  * - commands/: one file per type, with functions on Keys. session.ts lists the commands that are not on keys.
+ * - dump/: the serialization format of DUMP and RESTORE.
+ * - algorithms/: computations without I/O, for bitmaps, HyperLogLog, geo commands, LCS and SORT.
  * - scripts/: runs Lua in worker threads. Scripts call the same commands.
  * - channels.ts, peers.ts: Pub/Sub, and the forwarding of messages to other stores.
  * - waiters.ts: clients that are blocked until a collection has elements.

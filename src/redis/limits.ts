@@ -34,8 +34,18 @@ export const patternBytesMax = 2 * 1024;
  * takes up to 65 KiB.
  */
 export const subscriptionsMax = { channel: 10_000, pattern: 1_000, shard: 10_000 };
-/** How long a transaction's commands run before they yield to the event loop. */
+/** How long a transaction's commands or one computation run before they yield to the event loop. */
 export const transactionTurnMs = 20;
+/** The bytes that a checksum or hash covers between two checks of that time. */
+export const pacedBytes = 256 * 1024;
+/** The payload of RESTORE, which holds a whole collection. The rest of a request is for the other arguments. */
+export const payloadBytesMax: number = requestBytesMax - 64 * 1024;
+/** One compressed string in a payload. It is a value, or a node of a collection with a value in it. */
+export const decompressedBytesMax: number = 2 * valueBytesMax;
+/** The product of the two string lengths in LCS. Each unit takes one bit. Redis has about the same limit. */
+export const lcsCellsMax: number = 2 ** 27;
+/** The rows of the two databases in SWAPDB. Each can be a delete and a write in one transaction. */
+export const swappedRowsMax = 65_536;
 /** The keys that one connection can WATCH. EXEC reads all of them. */
 export const watchedKeysMax = 4_096;
 /** The keys that one client can block on (BLPOP). Each needs a watch in the cluster. */

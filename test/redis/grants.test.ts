@@ -109,3 +109,14 @@ t.test('a grant for a prefix of Redis keys gives no access to rows over the KV p
   // This byte never occurs in UTF-8.
   t.same(new Set([...rows, ...splitKeys].map(([first]) => first)), new Set([0xff]));
 });
+
+t.test('SORT reads only permitted keys through its patterns, and SWAPDB needs the whole keyspace', async (t) => {
+  const { admin, signIn } = await guarded(t);
+  const client = await signIn();
+  await admin.mset({ 'app:name:1': 'own', 'secret:1': 'hidden' });
+  await client.rpush('app:ids', 1);
+  t.same(await client.sort('app:ids', 'GET', 'app:name:*'), ['own']);
+  await t.rejects(client.sort('app:ids', 'GET', 'secret:*'), { message: /^NOPERM/ });
+  await t.rejects(client.sort('app:ids', 'BY', 'secret:*', 'ALPHA'), { message: /^NOPERM/ });
+  await t.rejects(client.swapdb(0, 1), { message: /^NOPERM/ });
+});

@@ -1,6 +1,12 @@
+import { bitmapCommands } from './bitmaps.js';
 import type { Commands } from './command.js';
+import { dumpCommands } from './dumping.js';
 import { genericCommands } from './generic.js';
+import { geoCommands } from './geo.js';
+import { geoSearchCommands } from './geo_search.js';
 import { hashCommands } from './hashes.js';
+import { hyperLogLogCommands } from './hyperloglogs.js';
+import { lcsCommands } from './lcs.js';
 import { listCommands } from './lists.js';
 import { setCommands } from './sets.js';
 import { sortCommands } from './sort.js';
@@ -12,8 +18,14 @@ import { stringCommands } from './strings.js';
 
 /** All commands on keys, by name. */
 export const commands: Commands = {
+  ...bitmapCommands,
+  ...dumpCommands,
   ...genericCommands,
+  ...geoCommands,
+  ...geoSearchCommands,
   ...hashCommands,
+  ...hyperLogLogCommands,
+  ...lcsCommands,
   ...listCommands,
   ...setCommands,
   ...sortCommands,

@@ -2,14 +2,15 @@ import type { RedisRow, RedisRowRange } from '../data/row_transaction.js';
 import { MemoryBudget } from '../data/memory_budget.js';
 import { typeOf } from '../data/keys.js';
 import { allDatabaseRows, areaOf, databaseOfRow, databaseRows, keyOfRow, slotOfRow, slots } from '../data/rows.js';
+import { swapDatabases } from '../data/swap_databases.js';
 import { Pattern } from '../glob.js';
 import type { Front, RedisSession, SessionCommand, SessionCommands } from '../front.js';
 import { keyPageRowsMin, scannedRowsMax } from '../limits.js';
 import { ok, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Commands, noKeys, type RedisCommand, wordOf } from './command.js';
+import { argument, type Commands, noKeys, none, type RedisCommand, wordOf } from './command.js';
 import { scanOptions, type Wanted } from './elements.js';
-import { parseDatabase } from './numbers.js';
+import { parseDatabase, parseInt64Argument } from './numbers.js';
 import { serverInfo } from './server.js';
 
 /** A database, as a client or as a transaction sees it. */
@@ -107,6 +108,18 @@ function flushing(rowsOf: (session: RedisSession) => typeof allDatabaseRows): Se
   return { isExclusive: true, access: 'write', arity: -1, run };
 }
 
+function swap(session: RedisSession, [first = none, second = none]: Request): Reply | Promise<Reply> {
+  session.judgeAll('read');
+  parseInt64Argument(first, 'ERR invalid first DB index');
+  parseInt64Argument(second, 'ERR invalid second DB index');
+  const [one, other] = [parseDatabase(first), parseDatabase(second)];
+  if (one === other) return ok;
+  return session.onKeys([], async (keys) => {
+    await swapDatabases(keys.inDatabase(one), keys.inDatabase(other));
+    return ok;
+  });
+}
+
 interface KeyspaceRead {
   readonly arity: number;
   readonly run: (view: DatabaseView, args: Request) => Promise<Reply>;
@@ -131,6 +144,7 @@ export const keyspaceCommands: SessionCommands = {
   })),
   FLUSHDB: flushing(({ database }) => databaseRows(database)),
   FLUSHALL: flushing(() => allDatabaseRows),
+  SWAPDB: { arity: 3, isExclusive: true, access: 'write', run: swap },
 };
 
 /**

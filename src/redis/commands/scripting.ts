@@ -1,8 +1,16 @@
+import { MemoryBudget } from '../data/memory_budget.js';
+import { openPayload, rdbTypes, rdbVersions, sealPayload } from '../dump/payload.js';
+import { RdbWriter } from '../dump/rdb_encoding.js';
 import type { RedisSession, SessionCommands } from '../front.js';
 import { Pattern } from '../glob.js';
 import { Members, ok, Pairs, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { wordOf } from './command.js';
+import { argument, wordOf } from './command.js';
+
+/** A script never makes the store busy, and the store terminates one that runs too long. */
+function notBusy(): RedisError {
+  return new RedisError('NOTBUSY No scripts in execution right now.');
+}
 
 async function script(session: RedisSession, [verb, ...args]: Request): Promise<Reply> {
   const { scripts } = session.front;
@@ -18,8 +26,7 @@ async function script(session: RedisSession, [verb, ...args]: Request): Promise<
     await scripts.flush();
     return ok;
   }
-  // SCRIPT KILL is not needed, because the store terminates a script that runs too long.
-  if (word === 'KILL') throw new RedisError('NOTBUSY No scripts in execution right now.');
+  if (word === 'KILL') throw notBusy();
   if (word === 'LOAD' || word === 'EXISTS') throw syntaxError();
   throw new RedisError(`ERR unknown subcommand '${word.slice(0, 128)}'. Try LOAD, EXISTS or FLUSH.`);
 }
@@ -29,14 +36,66 @@ async function functionCommand(session: RedisSession, [verb, ...args]: Request):
   const word = wordOf(verb);
   const [first = '', ...more] = args.map((arg) => arg.toString('latin1'));
   if (word === 'LIST') return listOf(session, [first, ...more]);
+  if (word === 'STATS' && args.length === 0) return describeEngine(session);
+  if (word === 'DUMP' && args.length === 0) return dumpLibraries(session);
+  if (word === 'KILL' && args.length === 0) throw notBusy();
   session.judgeAll('write');
+  if (word === 'RESTORE' && args.length >= 1 && args.length <= 2) return restoreLibraries(session, args);
   const replaces = first.toUpperCase() === 'REPLACE';
   if (word === 'LOAD' && args.length === (replaces ? 2 : 1)) {
-    return functions.load(replaces ? (more[0] ?? '') : first, replaces);
+    const [name = null] = await functions.load(replaces ? more : [first], replaces ? 'REPLACE' : 'APPEND');
+    return name;
   }
   if (word === 'DELETE' && args.length === 1) await functions.delete(first);
   else if (word === 'FLUSH' && /^(a?sync)?$/i.test([first, ...more].join(' '))) await functions.flush();
   else throw new RedisError(`ERR unknown subcommand or wrong number of arguments for '${word.slice(0, 128)}'`);
+  return ok;
+}
+
+/** `running_script` names the function that blocks the server, which never happens here. */
+async function describeEngine(session: RedisSession): Promise<Reply> {
+  session.judgeAll('read');
+  const libraries = await session.front.scripts.functions.all();
+  const counts = new Pairs([
+    ['libraries_count', libraries.length],
+    ['functions_count', libraries.reduce((sum, { functions }) => sum + functions.length, 0)],
+  ]);
+  return new Pairs([
+    ['running_script', null],
+    ['engines', new Pairs([['LUA', counts]])],
+  ]);
+}
+
+function yieldTurn({ front }: RedisSession): Promise<void> {
+  return new Promise((resolve) => front.runtime.nextTurn(resolve));
+}
+
+async function dumpLibraries(session: RedisSession): Promise<Reply> {
+  session.judgeAll('read');
+  const body = new RdbWriter();
+  for (const { source } of await session.front.scripts.functions.all()) {
+    body.writeByte(rdbTypes.functionLibrary);
+    body.writeString(Buffer.from(source, 'latin1'));
+  }
+  return sealPayload(body, rdbVersions.redis7, () => yieldTurn(session));
+}
+
+/** FUNCTION RESTORE payload [FLUSH | APPEND | REPLACE] */
+async function restoreLibraries(session: RedisSession, args: Request): Promise<Reply> {
+  const policy = args[1] === undefined ? 'APPEND' : wordOf(args[1]);
+  if (policy !== 'APPEND' && policy !== 'REPLACE' && policy !== 'FLUSH') {
+    throw new RedisError('ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.');
+  }
+  const body = await openPayload(argument(args, 0), () => yieldTurn(session));
+  if (body === null) throw new RedisError('ERR DUMP payload version or checksum are wrong');
+  const sources: string[] = [];
+  const memory = new MemoryBudget();
+  while (!body.isAtEnd) {
+    if (body.readByte() !== rdbTypes.functionLibrary) throw new RedisError('ERR given type is not a function');
+    sources.push(memory.add(body.readString()).toString('latin1'));
+    await yieldTurn(session);
+  }
+  await session.front.scripts.functions.load(sources, policy);
   return ok;
 }
 

@@ -56,7 +56,7 @@ function newScore(words: ReadonlySet<string>, given: number, old: number | null)
   return (words.has('LT') && score >= old) || (words.has('GT') && score <= old) ? null : score;
 }
 
-async function addElements(keys: Keys, key: Buffer, { words, elements }: AddOptions): Promise<Reply> {
+export async function addElements(keys: Keys, key: Buffer, { words, elements }: AddOptions): Promise<Reply> {
   const set = await SortedSet.open(keys, key);
   const scores = await set.scores(elements.map(({ name }) => name));
   /** Tracks the current scores, because the arguments may repeat an element. */

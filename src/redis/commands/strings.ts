@@ -85,7 +85,8 @@ function setFor(option: 'EX' | 'PX', name: string): RedisCommand {
   });
 }
 
-function checkSize(bytes: number): void {
+/** @throws RedisError if a string of this length cannot be stored */
+export function checkStringSize(bytes: number): void {
   if (bytes <= argumentBytesMax) return;
   throw new RedisError(`ERR string exceeds maximum allowed size (${argumentBytesMax} bytes)`);
 }
@@ -94,7 +95,7 @@ function checkSize(bytes: number): void {
 async function change(keys: Keys, key: Buffer, next: (old: RedisRow | null) => Buffer): Promise<Buffer> {
   const old = await keys.string(key);
   const value = next(old);
-  checkSize(value.length);
+  checkStringSize(value.length);
   keys.setString(key, value, old?.expiresAtMs ?? 0);
   return value;
 }
@@ -127,7 +128,7 @@ async function setRange(keys: Keys, [key = none, offset = none, value = none]: R
   if (at < 0) throw new RedisError('ERR offset is out of range');
   const old = (await keys.string(key))?.value ?? none;
   if (value.length === 0) return old.length;
-  checkSize(at + value.length);
+  checkStringSize(at + value.length);
   const made = Buffer.alloc(Math.max(old.length, at + value.length));
   old.copy(made);
   value.copy(made, at);

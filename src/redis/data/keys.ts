@@ -1,5 +1,5 @@
 import type { Runtime } from '../../base/runtime.js';
-import { redisKeyBytesMax } from '../limits.js';
+import { redisKeyBytesMax, transactionTurnMs } from '../limits.js';
 import { RedisError, wrongType } from '../protocol/reply.js';
 import type { RowTransaction, RedisRow } from './row_transaction.js';
 import {
@@ -42,6 +42,19 @@ export class Keys {
   /** Returns a random number in [0, 1). */
   random(): number {
     return this.#runtime.random();
+  }
+
+  /** Yields to the event loop if the batch has run for too long. A long computation calls it regularly. */
+  async pace(): Promise<void> {
+    if (this.#isYieldDue()) await this.#yield();
+  }
+
+  /** Visits many items without blocking the event loop. */
+  async forEachPaced<T>(items: Iterable<T>, visit: (item: T) => void): Promise<void> {
+    for (const item of items) {
+      visit(item);
+      if (this.#isYieldDue()) await this.#yield();
+    }
   }
 
   /** Prefetches keys in one read. */
@@ -114,6 +127,16 @@ export class Keys {
     const row = await this.row(key);
     if (expiresAtMs !== 0 && expiresAtMs <= this.nowMs) await this.delete(key);
     else if (row !== null) this.tx.set(this.#rowKey(key), { ...row, expiresAtMs });
+  }
+
+  #isYieldDue(): boolean {
+    const nowMs = this.#runtime.nowMs();
+    return nowMs - (this.tx.resumedAtMs ??= nowMs) > transactionTurnMs;
+  }
+
+  async #yield(): Promise<void> {
+    await new Promise<void>((resolve) => this.#runtime.nextTurn(resolve));
+    this.tx.resumedAtMs = this.#runtime.nowMs();
   }
 
   #rowKey(key: Buffer): Buffer {

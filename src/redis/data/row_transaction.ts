@@ -65,6 +65,8 @@ export class RowTransaction {
   memory = new MemoryBudget();
   /** The active cluster version. It never falls, but another store may already know a later one. */
   readonly clusterVersion: number;
+  /** When the batch last resumed after Keys.pace(), on the monotonic clock. */
+  resumedAtMs: number | null = null;
   readonly #transaction: RawTransaction;
   readonly #discard: RowTransactionOptions['discard'];
   readonly #buildIndex: RowTransactionOptions['buildIndex'];
@@ -270,6 +272,12 @@ export class RowTransaction {
       yield row;
     }
     if (isFirst) empty?.add(whole, version);
+  }
+
+  /** Scans rows in order. The transaction conflicts with any change to the scanned range. */
+  scanValidated(range: RedisRowRange): AsyncGenerator<RedisRow & { readonly key: Buffer }, void, undefined> {
+    this.#needsValidation = true;
+    return this.#transaction.scan(range);
   }
 
   /**

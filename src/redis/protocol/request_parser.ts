@@ -3,6 +3,7 @@ import {
   argumentOverheadBytes,
   argumentsMax,
   inlineBytesMax,
+  payloadBytesMax,
   requestBytesMax,
   unauthenticatedArgumentBytesMax,
   unauthenticatedArgumentsMax,
@@ -105,8 +106,10 @@ export class RequestParser {
       const found = lineEnd > begin ? this.#bytes.toString('latin1', begin, begin + 1) : ' ';
       throw new RedisError(`ERR Protocol error: expected '$', got '${found}'`);
     }
-    const length = this.#count(begin + 1, lineEnd, argumentBytesMax, 'invalid bulk length');
-    if (length < 0) throw new RedisError('ERR Protocol error: invalid bulk length');
+    const length = this.#count(begin + 1, lineEnd, payloadBytesMax, 'invalid bulk length');
+    if (length < 0 || (length > argumentBytesMax && !this.#isAtPayload())) {
+      throw new RedisError('ERR Protocol error: invalid bulk length');
+    }
     if (length > unauthenticatedArgumentBytesMax) this.#judgeLarge();
     if (this.#openBytes + length > requestBytesMax) throw new RedisError('ERR Protocol error: request is too large');
     const end = this.#at + length;
@@ -119,6 +122,11 @@ export class RequestParser {
     this.#at = end + 2;
     this.#openBytes += length;
     return argument;
+  }
+
+  /** Returns whether the next argument is the payload of RESTORE, which may be larger than a value. */
+  #isAtPayload(): boolean {
+    return this.#open.length === 3 && /^restore(-asking)?$/i.test(this.#open[0]?.toString('latin1', 0, 16) ?? '');
   }
 
   /** Consumes a line. Returns its end, excluding the terminator, or -1 if it is incomplete. */

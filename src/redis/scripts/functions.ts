@@ -1,4 +1,4 @@
-import type { KeyEntry, SkerryClient } from '../../client/index.js';
+import type { RawTransaction, SkerryClient } from '../../client/index.js';
 import { functionRow, functionRows, libraryRow, libraryRows } from '../data/rows.js';
 import { libraryFunctionsMax } from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
@@ -16,6 +16,12 @@ interface LibraryFunction {
   readonly name: string;
   readonly flags: readonly string[];
 }
+
+/** What happens to existing libraries: a name conflict is an error, it replaces one, or all are removed. */
+export type LoadPolicy = 'APPEND' | 'REPLACE' | 'FLUSH';
+
+/** FUNCTION RESTORE also works before the cluster version has range locks. */
+const transactionOptions = { allowUnlockedRanges: true } as const;
 
 /** Lua code that collects what a library registers. It is one line, to keep the line numbers in errors. */
 const registering =
@@ -62,52 +68,39 @@ export class Functions {
     return `#!lua flags=${found.flags.join(',')}\n${registering}${code}\nreturn functions['${name}'](KEYS, ARGV)`;
   }
 
-  /** Returns the library's name. @throws RedisError */
-  async load(text: string, replaces: boolean): Promise<string> {
-    const [, name, source] = /^#!lua[ \t]+name=(\w+)[ \t]*\n([^]*)$/i.exec(text) ?? [];
-    if (name === undefined || source === undefined) throw new RedisError('ERR Missing library metadata');
-    const functions = await this.#functionsOf(source);
-    const library = await this.#client.getEntry(libraryRow(name));
-    if (library !== null && !replaces) throw new RedisError(`ERR Library '${name}' already exists`);
-    const before = library === null ? [] : libraryOf(library.value).functions.map((one) => one.name);
-    const others = functions.filter((one) => !before.includes(one.name));
-    const gone = before.filter((one) => !functions.some((other) => other.name === one));
-    const answer = await this.#client.write({
-      checks: [
-        { key: libraryRow(name), revision: library?.revision ?? 0 },
-        ...others.map((one) => ({ key: functionRow(one.name), revision: 0 })),
-      ],
-      mutations: [
-        { type: 'set', key: libraryRow(name), value: JSON.stringify({ name, source: text, functions }) },
-        ...others.map((one) => ({ type: 'set', key: functionRow(one.name), value: name }) as const),
-        ...gone.map((one) => ({ type: 'delete', key: functionRow(one) }) as const),
-      ],
-    });
-    if (answer.ok) return name;
-    const taken = others.find((one) => answer.conflicts.some((key) => key.equals(functionRow(one.name))));
-    throw new RedisError(
-      taken === undefined ? 'TRYAGAIN the library has changed' : `ERR Function ${taken.name} already exists`,
-    );
+  /**
+   * Loads libraries atomically and returns their names.
+   * @throws RedisError
+   */
+  async load(sources: readonly string[], policy: LoadPolicy): Promise<string[]> {
+    const libraries: FunctionLibrary[] = [];
+    for (const source of sources) {
+      const [, name, code] = /^#!lua[ \t]+name=(\w+)[ \t]*\n([^]*)$/i.exec(source) ?? [];
+      if (name === undefined || code === undefined) throw new RedisError('ERR Missing library metadata');
+      libraries.push({ name, source, functions: await this.#functionsOf(code) });
+    }
+    await this.#client.transaction(async (transaction) => {
+      if (policy === 'FLUSH') for (const old of await readLibraries(transaction)) removeLibrary(transaction, old);
+      for (const { name } of policy === 'REPLACE' ? libraries : []) {
+        const old = await transaction.getEntry(libraryRow(name));
+        if (old !== null) removeLibrary(transaction, libraryOf(old.value));
+      }
+      for (const library of libraries) await addLibrary(transaction, library);
+    }, transactionOptions);
+    return libraries.map(({ name }) => name);
   }
 
   /** @throws RedisError */
   async delete(name: string): Promise<void> {
-    const library = await this.#client.getEntry(libraryRow(name));
-    if (library === null) throw new RedisError('ERR Library not found');
-    const { functions } = libraryOf(library.value);
-    const { ok } = await this.#client.write({
-      checks: [{ key: libraryRow(name), revision: library.revision }],
-      mutations: [libraryRow(name), ...functions.map((one) => functionRow(one.name))].map(
-        (key) => ({ type: 'delete', key }) as const,
-      ),
+    await this.#client.transaction(async (transaction) => {
+      const library = await transaction.getEntry(libraryRow(name));
+      if (library === null) throw new RedisError('ERR Library not found');
+      removeLibrary(transaction, libraryOf(library.value));
     });
-    if (!ok) throw new RedisError('TRYAGAIN the library has changed');
   }
 
-  async all(): Promise<FunctionLibrary[]> {
-    const found: KeyEntry[] = [];
-    for await (const entry of this.#client.scan({ prefix: libraryRows })) found.push(entry);
-    return found.map(({ value }) => libraryOf(value));
+  all(): Promise<FunctionLibrary[]> {
+    return readLibraries(this.#client);
   }
 
   async flush(): Promise<void> {
@@ -143,6 +136,32 @@ export class Functions {
     if (wrong !== undefined)
       throw new RedisError(`ERR Function names must be unique and contain only letters, digits and _: '${wrong.name}'`);
     return found;
+  }
+}
+
+async function readLibraries(rows: SkerryClient | RawTransaction): Promise<FunctionLibrary[]> {
+  const found: FunctionLibrary[] = [];
+  for await (const { value } of rows.scan({ prefix: libraryRows })) found.push(libraryOf(value));
+  return found;
+}
+
+/** @throws RedisError if the name of the library or of one of its functions is taken */
+async function addLibrary(transaction: RawTransaction, library: FunctionLibrary): Promise<void> {
+  const { name, functions } = library;
+  const key = libraryRow(name);
+  await transaction.prefetch([key, ...functions.map((one) => functionRow(one.name))]);
+  if ((await transaction.getEntry(key)) !== null) throw new RedisError(`ERR Library '${name}' already exists`);
+  transaction.add({ type: 'set', key, value: JSON.stringify(library) });
+  for (const one of functions) {
+    const row = functionRow(one.name);
+    if ((await transaction.getEntry(row)) !== null) throw new RedisError(`ERR Function ${one.name} already exists`);
+    transaction.add({ type: 'set', key: row, value: name });
+  }
+}
+
+function removeLibrary(transaction: RawTransaction, { name, functions }: FunctionLibrary): void {
+  for (const key of [libraryRow(name), ...functions.map((one) => functionRow(one.name))]) {
+    transaction.add({ type: 'delete', key });
   }
 }
 

@@ -200,6 +200,7 @@ export class LuaMachine {
     try {
       const args = Array.from({ length: lua._lua_gettop(L) }, (_, at) => this.#read(L, at + 1, 0));
       results = run?.(args) ?? [];
+      if (lua._lua_checkstack(L, results.length) === 0) throw new LuaError('stack overflow (too many results)');
     } catch (error) {
       if (!(error instanceof LuaError)) throw error;
       if (error.hasPlace) lua._luaL_where(L, 1);
@@ -207,7 +208,6 @@ export class LuaMachine {
       if (error.hasPlace) lua._lua_concat(L, 2);
       return lua._lua_error(L);
     }
-    lua._lua_checkstack(L, results.length);
     for (const result of results) this.#push(L, result);
     return results.length;
   }

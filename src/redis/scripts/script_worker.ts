@@ -8,6 +8,7 @@ import { listOf } from './lua_value.js';
 import { messagePackLibrary } from './message_pack_library.js';
 import type { FromScript, ScriptAnswer, ScriptRun, ThreadSettings } from './messages.js';
 import { type Outside, redisLibrary } from './redis_library.js';
+import { structLibrary } from './struct_library.js';
 
 /**
  * A worker thread that runs one script at a time. When a script calls a command, the thread blocks until the
@@ -55,6 +56,7 @@ const libraries = {
   cjson: jsonLibrary,
   cmsgpack: messagePackLibrary,
   bit: bitLibrary,
+  struct: structLibrary,
 };
 const machine = await LuaMachine.create(libraries, limits);
 
