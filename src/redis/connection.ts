@@ -14,7 +14,7 @@ import {
   unreadBytesMax,
   unreadRepliesMax,
 } from './limits.js';
-import { queued, RedisError, type Reply, Shaped } from './protocol/reply.js';
+import { CommandFormError, queued, RedisError, type Reply, Shaped } from './protocol/reply.js';
 import { ReplyWriter } from './protocol/reply_writer.js';
 import { bytesOf, type Request, RequestParser } from './protocol/request_parser.js';
 import { errorOf } from './slot_queues.js';
@@ -396,7 +396,7 @@ function deferArgumentError(command: RedisCommand, args: Request): RedisCommand 
     keysOf(command, args);
     return command;
   } catch (error) {
-    if (!(error instanceof RedisError)) throw error;
+    if (!(error instanceof RedisError) || error instanceof CommandFormError) throw error;
     return { ...command, keys: noKeys, run: () => Promise.reject(error) };
   }
 }

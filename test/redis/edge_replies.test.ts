@@ -41,6 +41,13 @@ t.test('invalid arguments that hide the keys of a command do not abort its trans
   t.equal(await call('EXEC'), '*3 +OK -ERR numkeys should be greater than 0 :2');
 });
 
+t.test('an unknown subcommand, or one with a wrong arity, aborts its transaction', async (t) => {
+  for (const invalid of ['XGROUP DESTROY k', 'XGROUP UNKNOWN k']) {
+    for (const line of ['MULTI', invalid]) await call(line);
+    t.match(await call('EXEC'), /^-EXECABORT/);
+  }
+});
+
 t.test('a script without declared keys keeps its place in a pipeline', async (t) => {
   const replies = await Promise.all([
     call('RPUSH order a'),

@@ -1,7 +1,7 @@
 import type { CollectionType } from '../data/head.js';
 import type { RedisRow } from '../data/row_transaction.js';
 import type { Keys } from '../data/keys.js';
-import { type noArray, RedisError, type Reply } from '../protocol/reply.js';
+import { CommandFormError, type noArray, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { integerWithin } from './numbers.js';
 
@@ -143,5 +143,5 @@ export function wordOf(text = none): string {
 export function checkArity(name: string, { arity }: Pick<RedisCommand, 'arity'>, args: Request): void {
   const given = args.length + 1;
   if (arity < 0 ? given >= -arity : given === arity) return;
-  throw new RedisError(`ERR wrong number of arguments for '${name.toLowerCase()}' command`);
+  throw new CommandFormError(`ERR wrong number of arguments for '${name.toLowerCase()}' command`);
 }

@@ -2,7 +2,7 @@ import type { RedisRow } from '../data/row_transaction.js';
 import { decodeHead, type Head } from '../data/head.js';
 import { type Keys, type KeyType, typeOf } from '../data/keys.js';
 import { scannedRowsMax } from '../limits.js';
-import { RedisError, type Reply, syntaxError } from '../protocol/reply.js';
+import { CommandFormError, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, none, wordOf } from './command.js';
 import { parseInt64Argument, parseIntegerArgument } from './numbers.js';
@@ -47,7 +47,7 @@ export const object: RedisCommand = {
   keys: (args) => {
     if (args.length === 2) return args.slice(1);
     const verb = argument(args, 0).toString('latin1').toLowerCase();
-    throw new RedisError(`ERR wrong number of arguments for 'object|${verb}' command`);
+    throw new CommandFormError(`ERR wrong number of arguments for 'object|${verb}' command`);
   },
   access: 'read',
   run: async (keys, [verb = none, key = none]) => {

@@ -1,4 +1,4 @@
-import { RedisError, type Reply, Status } from '../protocol/reply.js';
+import { CommandFormError, RedisError, type Reply, Status } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, checkArity, type RedisCommand, wordOf } from './command.js';
 
@@ -21,7 +21,9 @@ export type Subcommands<Run> = Readonly<Record<string, Subcommand<Run>>>;
 export function findSubcommand<Run>(name: string, subcommands: Subcommands<Run>, args: Request): Run | (() => Reply) {
   const word = wordOf(args[0]);
   const found = word === 'HELP' ? { arity: 2, run: () => listUsage(name, subcommands) } : subcommands[word];
-  if (found === undefined) throw new RedisError(`ERR unknown subcommand '${shownName(args)}'. Try ${name} HELP.`);
+  if (found === undefined) {
+    throw new CommandFormError(`ERR unknown subcommand '${shownName(args)}'. Try ${name} HELP.`);
+  }
   checkArity(`${name}|${word}`, found, args);
   return found.run;
 }

@@ -35,6 +35,9 @@ export class RedisError extends Error {
   override readonly name = 'RedisError';
 }
 
+/** The error for an unknown subcommand or a wrong arity. Inside MULTI, it aborts the transaction. */
+export class CommandFormError extends RedisError {}
+
 export const syntaxError = (): RedisError => new RedisError('ERR syntax error');
 export const wrongType = (): RedisError =>
   new RedisError('WRONGTYPE Operation against a key holding the wrong kind of value');
