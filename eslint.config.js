@@ -231,8 +231,9 @@ export default tseslint.config(
   ),
   wall('src/local_cluster', [...native, ...up('raft', 'raftlog', 'engine', 'multiraft', 'cli', 'store', 'placement')]),
   wall('src/testing', [...native, ...up('cli')]),
-  // Browsers load the dashboard without bundling, so it may import only its own files and vendor/.
-  wall('src/dashboard', ['^[^.]', '^\\.\\.'], ['src/dashboard/**/*.{ts,tsx}']),
+  // Browsers load the dashboard without bundling, so it may import only its own files, vendor/ and the text form.
+  wall('src/dashboard', ['^[^.]', '^\\.\\.(?!/base/text_form/)'], ['src/dashboard/**/*.{ts,tsx}']),
+  wall('src/base/text_form', ['^[^.]', '^\\.\\.']),
   {
     files: ['src/dashboard/**/*.{ts,tsx}'],
     rules: {

@@ -19,7 +19,7 @@ const types: Readonly<Record<string, string>> = {
 export type Assets = ReadonlyMap<string, Asset>;
 
 /**
- * Reads the dashboard's static files, keyed by URL path: the pages of src/dashboard and the two libraries
+ * Reads the dashboard's static files, keyed by URL path: the pages of src/dashboard and the modules
  * that they import. The files are read once, so a request can never reach any other file on the disk.
  * @throws Error if the package is incomplete
  */
@@ -35,6 +35,9 @@ export function readAssets(): Assets {
   add('/', join(sources, 'index.html'));
   for (const name of ['style.css', 'icon.svg']) add(`/${name}`, join(sources, name));
   for (const name of readdirSync(compiled)) if (name.endsWith('.js')) add(`/${name}`, join(compiled, name));
+  const textForm = join(packageRoot, 'dist', 'src', 'base', 'text_form');
+  for (const name of readdirSync(textForm))
+    if (name.endsWith('.js')) add(`/base/text_form/${name}`, join(textForm, name));
   // The pages import these libraries from vendor/. In src/dashboard, that directory has only their types.
   const { resolve } = createRequire(import.meta.url);
   add('/vendor/preact.js', resolve('preact'));

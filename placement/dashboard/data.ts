@@ -1,9 +1,11 @@
 import { encodeKey, endOfPrefix, tokenBytes } from '../../src/base/encoded_key.js';
+import { keyBytesMax } from '../../src/base/limits.js';
 import { deadlineExceeded, failedPrecondition, permissionDenied } from '../../src/base/wire_errors.js';
 import type { Data, EntryRow } from '../../src/dashboard/answers.js';
 import { KvService, RequestHeader, type ScanRequest, type ScanResponse } from '../../src/gen/skerry/v1/kv.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { type Dial, RpcError } from '../../src/rpc/channel.js';
+import { revisionText } from '../../src/wire/row_codec.js';
 import { rowsShownMax, shardsReadMax, valueBytesShownMax } from '../limits.js';
 import type { LeaderContext } from '../services/unary.js';
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
@@ -52,10 +54,10 @@ export async function readDataPage(context: LeaderContext, query: PageQuery, dia
     const storeIds = candidateStores(context, shard);
     for (const { key, value, tag: codec, revision, expiresAtMs } of rows) {
       entries.push({
-        key: toKeyText(Buffer.from(key)),
+        key: toKeyText(Buffer.from(key), keyBytesMax),
         value: withValues ? toKeyText(Buffer.from(value), valueBytesShownMax) : null,
         codec,
-        revision,
+        revision: revisionText(revision),
         expiresAtMs,
         shardId: shard.shardId,
         storeIds,

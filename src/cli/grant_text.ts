@@ -1,12 +1,14 @@
 import { Permission, type Grant } from '../gen/skerry/v1/access.js';
 import type { Keyspace } from '../gen/skerry/v1/meta.js';
+import { formatKey, isTupleText } from '../base/text_form/keys.js';
 import { KeyCodec, type KeyPart } from '../client/kv/key_codec.js';
 import { CommandError, exitCodes } from './command_errors.js';
-import { nameOfValue, printable } from './output.js';
+import { parseKeyArgument } from './key_arguments.js';
+import { nameOfValue } from './output.js';
 
 /**
  * The text syntax of grants: `cluster`, `read:orders`, `write:orders:user/`, `write:orders:["user",7]`,
- * `admin:*`. A prefix is either a string prefix, or a JSON array for a tuple prefix.
+ * `admin:*`. A prefix is a string or a tuple, in the text form of keys.
  */
 const everyKeyspace = '*';
 
@@ -45,22 +47,27 @@ export function textOfGrant({ permission, keyspaceId, prefix }: Grant, keyspaces
 }
 
 function keyOf(prefix: Buffer): string | null {
+  let key;
   try {
-    const key = KeyCodec.prefixOf(prefix);
-    return Array.isArray(key) ? JSON.stringify(key) : key === null ? null : String(key);
+    key = KeyCodec.prefixOf(prefix);
   } catch {
     // Another client created this grant with a different key encoding.
-    return printable(prefix);
+    return formatKey(prefix);
   }
+  if (key === null) return null;
+  const isJsonPart = (part: KeyPart): boolean => ['string', 'boolean'].includes(typeof part) || Number.isFinite(part);
+  // Scripts compare this text, so it stays compact where JSON can express the tuple.
+  if (Array.isArray(key) && key.every(isJsonPart)) return JSON.stringify(key);
+  return formatKey(KeyCodec.whole.encode(key));
 }
 
 function prefixOf(text: string): string | readonly KeyPart[] {
-  if (!text.startsWith('[')) return text;
-  try {
-    return JSON.parse(text) as readonly KeyPart[];
-  } catch {
-    throw wrong(text, 'a tuple prefix must be a JSON array');
-  }
+  // An empty tuple covers all tuples.
+  if (/^\[\s*\]$/.test(text)) return [];
+  if (text.startsWith('[') && !isTupleText(text)) throw wrong(text, 'a tuple prefix must be a JSON array');
+  const key = KeyCodec.whole.decode(parseKeyArgument(text));
+  if (key instanceof Uint8Array) throw wrong(text, 'a prefix must be a string or a tuple');
+  return key;
 }
 
 function nameOf(permission: number): string {

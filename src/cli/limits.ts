@@ -2,6 +2,16 @@
 
 /** The operations that an import keeps in flight, which is enough to send full frames to every store. */
 export const transferInFlightMax = 2_048;
+/** The value bytes that an import keeps in flight. The client rejects writes when 256 MiB are waiting. */
+export const importBytesInFlightMax = 32 * 1024 * 1024;
+/** The memory for the keys among which an import looks for duplicates. It holds about a million short keys. */
+export const importKeyBytesTrackedMax = 64 * 1024 * 1024;
+/** The line numbers or field names that one line of an import's report lists. */
+export const importReportItemsMax = 10;
+/** The lines that may precede the header of a CSV file. */
+export const csvTitleLinesMax = 50;
+/** The characters at the start of a CSV file in which its header is searched. */
+export const csvHeadCharactersMax = 256 * 1024;
 /** The longest line of an import: the largest key and value in base64, plus the field names. */
 export const importLineBytesMax = 12 * 1024 * 1024;
 /** The page size of an export, in rows. */

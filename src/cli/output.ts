@@ -66,20 +66,6 @@ export function table<Row>(rows: readonly Row[], columns: readonly Column<Row>[]
   return `${lines.join('\n')}\n`;
 }
 
-/** Formats bytes for display: printable text unchanged, and other bytes as \xNN. */
-export function printable(bytes: Uint8Array): string {
-  const text = Buffer.from(bytes).toString('utf8');
-  const isText = Buffer.from(text, 'utf8').equals(bytes) && !/[\u0000-\u001f\u007f-\u009f]/.test(text);
-  if (isText) return text;
-  return [...bytes]
-    .map((byte) => (byte >= 0x20 && byte < 0x7f && byte !== 0x5c ? String.fromCharCode(byte) : `\\x${hex(byte)}`))
-    .join('');
-}
-
-function hex(byte: number): string {
-  return byte.toString(16).padStart(2, '0');
-}
-
 export function bytesForPeople(bytes: number): string {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
   let value = bytes;
@@ -106,13 +92,14 @@ export function formatDuration(ms: number): string {
 }
 
 const redrawMs = 100;
+const logLineMs = 10_000;
 const barWidth = 20;
 /** Below this share of the work, the startup time would dominate the estimate. */
 const estimateShareMin = 0.01;
 
 /**
- * Shows progress on standard error: a live bar with the estimated time left on a terminal, and otherwise only
- * the final line.
+ * Shows progress on standard error: a live bar with the estimated time left on a terminal, and otherwise a
+ * line every ten seconds.
  */
 export class ProgressBar {
   readonly #what: string;
@@ -120,7 +107,7 @@ export class ProgressBar {
   readonly #startMs = performance.now();
   readonly #live = process.stderr.isTTY;
   #done = 0;
-  #drawnMs = 0;
+  #drawnMs = this.#live ? 0 : this.#startMs;
 
   constructor(what: string, total: number) {
     this.#what = what;
@@ -130,11 +117,11 @@ export class ProgressBar {
   /** `fraction` is the completed share of the work, if the caller knows it better than the count implies. */
   add(count: number, fraction?: number): void {
     this.#done += count;
-    if (!this.#live) return;
     const nowMs = performance.now();
-    if (nowMs - this.#drawnMs < redrawMs) return;
+    if (nowMs - this.#drawnMs < (this.#live ? redrawMs : logLineMs)) return;
     this.#drawnMs = nowMs;
     const line = this.#line(fraction ?? (this.#total > 0 ? this.#done / this.#total : null));
+    if (!this.#live) return message(line);
     // A line that wraps cannot be overwritten. A terminal of unknown size reports 0 columns.
     const { columns } = process.stderr;
     process.stderr.write(`\r${columns > 0 ? line.slice(0, columns - 1) : line}\u001b[K`);

@@ -201,7 +201,8 @@ export interface EntryRow {
   readonly value: KeyText | null;
   /** The tag of the codec that wrote the value. */
   readonly codec: number;
-  readonly revision: number;
+  /** In the form that the client and the command line use. */
+  readonly revision: string;
   /** Milliseconds since the Unix epoch, or 0 if the entry does not expire. */
   readonly expiresAtMs: number;
   readonly shardId: number;

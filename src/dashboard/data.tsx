@@ -1,6 +1,6 @@
 import type { Data, EntryRow } from './answers.js';
 import { prefixOf } from './key_input.js';
-import { bytesOf, keyText, printable } from './key_text.js';
+import { keyText, valueText } from './key_text.js';
 import { KeyspaceSelect, ShardLink, StoreLink, Table } from './parts.js';
 import { Fragment, h, type VNode } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
@@ -21,17 +21,17 @@ export const data: View<'data'> = {
           keyOf={({ key }) => key.hex}
           none={answer.next === '' ? 'No keys match.' : 'No entries on this page.'}
           columns={[
-            { title: 'Key', cell: ({ key }) => <bdi>{keyText(key, false)}</bdi> },
+            { title: 'Key', cell: ({ key }) => <bdi class="literal">{keyText(key, false)}</bdi> },
             { title: 'Codec', cell: ({ codec }) => codecs[codec] ?? `custom (${codec})` },
             { title: 'Expires', cell: ({ expiresAtMs }) => (expiresAtMs === 0 ? 'never' : dateOf(expiresAtMs)) },
-            { title: 'Revision', isNumber: true, cell: ({ revision }) => String(revision) },
+            { title: 'Revision', cell: ({ revision }) => revision },
             { title: 'Shard', cell: ({ shardId }) => <ShardLink id={shardId} /> },
             {
               title: 'Stores',
               cell: ({ storeIds }) => storeIds.map((id, at) => [at > 0 && ', ', <StoreLink key={id} id={id} />]),
             },
             // The widest column comes last, because the table scrolls.
-            ...(withValues ? [{ title: 'Value', cell: (row: EntryRow) => <bdi>{valueText(row)}</bdi> }] : []),
+            ...(withValues ? [{ title: 'Value', cell: showValue }] : []),
           ]}
         />
         {answer.next !== '' && (
@@ -63,7 +63,7 @@ function Search({ answer, asked }: { answer: Data; asked: Readonly<Record<string
       <KeyspaceSelect choice={answer} choose={(wanted) => (location.hash = linkTo('data', { keyspace: wanted }))} />
       <label>
         {isHash ? 'Key ' : 'Key or prefix '}
-        <input type="search" name="find" defaultValue={asked['find'] ?? ''} placeholder={'user/7, ["user", 7], 0xf8'} />
+        <input type="search" name="find" defaultValue={asked['find'] ?? ''} placeholder={'user/7, ["user", 7]'} />
       </label>
       <button type="submit">Find</button>
       <a href={linkTo('data', { ...asked, keyspace, values: withValues ? 'no' : 'yes' })}>
@@ -76,13 +76,8 @@ function Search({ answer, asked }: { answer: Data; asked: Readonly<Record<string
 /** Indexed by codec tag, as in src/client/kv/codecs.ts. */
 const codecs = ['bytes', 'JSON', 'text', 'V8', 'counter'];
 
-/** Formats the start of a value as readable text, as far as its codec allows. */
-function valueText({ value, codec }: EntryRow): string {
-  if (value === null) return '';
-  const found = bytesOf(value);
-  // Check the length, because a raw client can write any bytes with any tag.
-  if (codecs[codec] === 'counter' && found.length === 8) return String(new DataView(found.buffer).getBigInt64(0));
-  return printable(found, value.isCut) + (value.isCut ? '…' : '');
+function showValue({ value, codec }: EntryRow): VNode {
+  return <bdi class="literal">{value === null ? '' : valueText(value, codec)}</bdi>;
 }
 
 function dateOf(ms: number): string {

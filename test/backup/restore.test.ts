@@ -1,12 +1,10 @@
-import { Readable } from 'node:stream';
 import t from 'tap';
 import type { BackupTarget } from '../../src/backup/backup_target.js';
 import { createBackup } from '../../src/backup/create_backup.js';
 import { backupNames, chunkFolder, writeManifest } from '../../src/backup/manifest.js';
 import { restoreKeyspace } from '../../src/backup/restore_backup.js';
 import { planBackup } from '../../src/backup/restore_plan.js';
-import { keyBytesMax, valueBytesMax } from '../../src/base/limits.js';
-import { readLines, parseRecord } from '../../src/cli/commands/kv_transfer.js';
+import { readLines } from '../../src/cli/commands/kv_export.js';
 import type { KeyEntry, SkerryClient } from '../../src/client/index.js';
 import { clusterFor, fullBackup, memoryTarget } from './support/backup_rig.js';
 
@@ -51,13 +49,6 @@ t.test('all keys are restored except locks and their wait queues', async (t) => 
   );
   kv.raw.close();
   await waiting;
-});
-
-t.test('import accepts every line of an export', async (t) => {
-  // JSON escapes a zero byte as six characters.
-  const value = Buffer.alloc(valueBytesMax);
-  const entry = { key: Buffer.alloc(keyBytesMax, 'k'), value, tag: 0, expiresAtMs: 0, revision: 1 };
-  for await (const line of readLines(Readable.from([entry]))) t.ok(parseRecord(line, 1, false).value.equals(value));
 });
 
 t.test('only one of two simultaneous backups runs', async (t) => {

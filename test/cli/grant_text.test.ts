@@ -6,7 +6,7 @@ const keyspaces = [{ ...Keyspace.create(), keyspaceId: 4, name: 'orders' }];
 
 t.test('a grant round-trips through text, and covers the locks of its prefix', async (t) => {
   const texts = ['cluster', 'metadata-read', 'read:*', 'write:orders', 'admin:orders:web/', 'read:orders:["web",7]'];
-  for (const text of texts) {
+  for (const text of [...texts, 'read:orders:["web", 7n, 0x01]', 'read:orders:text("[a")']) {
     const grants = grantsOf(text, keyspaces);
     t.same(
       grants.flatMap((grant) => textOfGrant(grant, keyspaces) ?? []),

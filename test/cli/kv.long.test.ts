@@ -87,7 +87,6 @@ t.test('skerry kv', async (t) => {
     for (const [line, words] of [
       ['{"key": "a"', /line 2 is not JSON/],
       ['{"key": "a"}', /line 2: expected/],
-      ['{"key": "a", "value": "b", "more": 1}', /line 2: expected/],
       ['{"key": "YQ==", "value": "not base64 !!", "encoding": "base64"}', /line 2: "not base64 !!" is not base64/],
     ] as const) {
       const run = await kv(['import'], `{"key": "k", "value": "v"}\n${line}\n`);
@@ -152,7 +151,7 @@ t.test('skerry kv', async (t) => {
       .trimEnd()
       .split('\n')
       .sort();
-    t.same(table, ['scan/a\tone', 'scan/b\ttab\\x09here']);
+    t.same(table, ['scan/a\tone', 'scan/b\ttext("tab\\there")']);
     const json = (
       await kv(['scan', '--prefix', 'scan/', '--full-scan', '--output', 'json', '--limit', '1'])
     ).stdout.toString();
@@ -164,7 +163,7 @@ t.test('skerry kv', async (t) => {
     cluster.fault = () => 'ignore';
     // The timeout must let the process connect on a busy machine, because only a sent write can be
     // undetermined.
-    const run = await kv(['set', 'a', 'b', '--timeout', '6000']);
+    const run = await kv(['set', 'a', 'b', '--codec', 'bytes', '--timeout', '6000']);
     t.equal(run.code, exitCodes.undetermined);
     t.match(run.stderr, /may or may not take effect.*UNDETERMINED/);
     const read = await kv(['get', 'a', '--timeout', '1500']);

@@ -1,11 +1,9 @@
 import { readFileSync } from 'node:fs';
-import { Readable } from 'node:stream';
 import t from 'tap';
 import { bytesOfText, jsonOfBytes, jsonOfEntry } from '../../src/cli/byte_text.js';
 import { clusterView } from '../../src/cli/commands/cluster_command.js';
 import { CommandError, errorJson, chooseExitCode, exitCodes } from '../../src/cli/command_errors.js';
-import { numberedLines, parseRecord } from '../../src/cli/commands/kv_transfer.js';
-import { bytesForPeople, nameOfValue, printable, table } from '../../src/cli/output.js';
+import { bytesForPeople, nameOfValue, table } from '../../src/cli/output.js';
 import { rangeText, shardView } from '../../src/cli/commands/shard_view.js';
 import { SkerryError } from '../../src/client/index.js';
 import { verifyColumns, verifyView } from '../../src/cli/commands/shard_verify.js';
@@ -26,8 +24,8 @@ t.test('a range is shown as slots, keys or bytes, as appropriate', async (t) => 
   t.equal(text('hash', none, none), 'slots 0-16383');
   t.equal(text('hash', token(1024), token(2048)), 'slots 1024-2047');
   t.equal(text('hash', token(1024), Buffer.from([1, 2, 3])), '0x1000 to 0x010203');
-  t.equal(text('range', none, Buffer.from('m')), 'start to "m"');
-  t.equal(text('range', Buffer.from([0]), none), '"\\\\x00" to end');
+  t.equal(text('range', none, Buffer.from('m')), 'start to m');
+  t.equal(text('range', Buffer.from([0]), none), 'text("\\u0000") to end');
 });
 
 t.test('cluster health is healthy ("sound"), unhealthy ("unsound") or not known yet', async (t) => {
@@ -98,10 +96,7 @@ t.test('a consistency check lists every replica that does not agree', async (t) 
   );
 });
 
-t.test('bytes are displayed as text if possible, and escaped otherwise', async (t) => {
-  t.equal(printable(Buffer.from('grüße')), 'grüße');
-  t.equal(printable(Buffer.from([0, 65, 255])), '\\x00A\\xff');
-  t.equal(printable(Buffer.from('a\nb')), 'a\\x0ab');
+t.test('sizes and unknown enum values are readable', async (t) => {
   t.equal(bytesForPeople(512), '512 B');
   t.equal(bytesForPeople(1536), '1.5 KiB');
   t.equal(bytesForPeople(3 * 1024 ** 4), '3.0 TiB');
@@ -123,13 +118,7 @@ t.test('columns line up', async (t) => {
 t.test('an exported record is text if both key and value are, and base64 otherwise', async (t) => {
   const plain = { key: Buffer.from('k'), value: Buffer.from('v'), tag: 0, expiresAtMs: 0, revision: 255 };
   t.strictSame(jsonOfEntry(plain), { key: 'k', value: 'v', revision: '000000000000000000ff' });
-  const full = { ...plain, tag: 4, expiresAtMs: 1_700_000_000_000 };
-  for (const entry of [plain, full, { ...full, key: Buffer.from([255]) }, { ...plain, value: Buffer.from([0, 255]) }]) {
-    const { key, value, tag, expiresAtMs } = entry;
-    const expiresAt = expiresAtMs === 0 ? undefined : expiresAtMs;
-    t.strictSame(parseRecord(JSON.stringify(jsonOfEntry(entry)), 1, false), { key, value, tag, expiresAt });
-  }
-  t.throws(() => parseRecord('[]', 3, false), { name: 'CommandError', message: /line 3/ });
+  t.has(jsonOfEntry({ ...plain, key: Buffer.from([255]) }), { key: '/w==', value: 'dg==', encoding: 'base64' });
 });
 
 t.test('every kind of failure has its exit code', async (t) => {
@@ -153,8 +142,6 @@ t.test('text that is invalid in its encoding is rejected, not partly decoded', a
   ] as const) {
     t.throws(() => bytesOfText(text, encoding), { name: 'CommandError', exitCode: exitCodes.usage }, text);
   }
-  const garbage = JSON.stringify({ key: 'YQ==', value: 'not base64 !!', encoding: 'base64' });
-  t.throws(() => parseRecord(garbage, 7, false), { message: /^line 7: "not base64 !!" is not base64$/ });
 });
 
 t.test('keys and values in JSON are text or marked as base64, and are unambiguous', async (t) => {
@@ -180,28 +167,4 @@ t.test('the documented exit codes match the code', async (t) => {
     documented,
     Object.entries(exitCodes).map(([name, code]) => [words(name), code]),
   );
-});
-
-t.test('an import is read line by line, and only a newline ends a line', async (t) => {
-  const linesOf = async (chunks: Iterable<Buffer>): Promise<[number, string][]> => {
-    const lines: [number, string][] = [];
-    for await (const { line, number } of numberedLines(Readable.from(chunks, { objectMode: false })))
-      lines.push([number, line]);
-    return lines;
-  };
-  const value = Buffer.from('one\u2028two\u2029three\r\nfour');
-  const text = Buffer.from(`${JSON.stringify({ key: 'k', value: String(value) })}\n\r\n{"key":"l",\r\n"ä`);
-  const [first, ...others] = await linesOf(Array.from(text, (byte) => Buffer.of(byte)));
-  t.same(parseRecord(first?.[1] ?? '', 1, false).value, value);
-  t.same(others, [
-    [3, '{"key":"l",\r'],
-    [4, '"ä'],
-  ]);
-  let chunksRead = 0;
-  const endless = function* (): Generator<Buffer> {
-    for (; chunksRead < 100; chunksRead++) yield Buffer.alloc(2 ** 20, 'x');
-  };
-  const [long] = await linesOf(endless());
-  t.throws(() => parseRecord(long?.[1] ?? '', 1, false), { name: 'CommandError', message: /^line 1 is longer/ });
-  t.ok(chunksRead < 50, 'the rest of a line that is too long is not read');
 });

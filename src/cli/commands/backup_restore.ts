@@ -14,10 +14,11 @@ import {
   type RestorePoint,
 } from '../../backup/restore_plan.js';
 import { restoreAccess, restoreMetadata } from '../../backup/saved_settings.js';
-import { KeyCodec, type KeyPart } from '../../client/kv/key_codec.js';
+import { isTupleText } from '../../base/text_form/keys.js';
 import { parseRevision, revisionText } from '../../wire/row_codec.js';
 import { withCluster } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
+import { parsePrefixArgument } from '../key_arguments.js';
 import { message, ProgressBar } from '../output.js';
 import { describeTime, formatTime, localZone, parseTime } from '../time_text.js';
 import { locationCommand, noBackup, readBackup, type SourceFlags } from './backup_location.js';
@@ -41,16 +42,13 @@ interface Selection {
   readonly plans: readonly RestorePlan[];
 }
 
-/** Encodes a string prefix, or a tuple prefix that is written as a JSON array, as in grants. */
+/** Encodes a prefix in the text form. A mistyped tuple is rejected, because it would restore nothing. */
 function parsePrefix(text: string): Buffer {
-  if (!text.startsWith('[')) return KeyCodec.whole.encodeRange({ prefix: text }).prefix;
-  let parts: readonly KeyPart[];
-  try {
-    parts = JSON.parse(text) as readonly KeyPart[];
-  } catch {
-    throw new CommandError(exitCodes.usage, `a tuple prefix must be a JSON array, such as '["order",7]'`);
-  }
-  return KeyCodec.whole.encodeRange({ prefix: parts }).prefix;
+  if (text === '') throw new CommandError(exitCodes.usage, 'the prefix must not be empty: omit it to restore all keys');
+  // An empty tuple selects all tuples.
+  if (text === '[]') return parsePrefixArgument('[...]');
+  if (!text.startsWith('[') || isTupleText(text)) return parsePrefixArgument(text);
+  throw new CommandError(exitCodes.usage, `a tuple prefix must be a JSON array, such as '["order",7]'`);
 }
 
 async function parsePoint(text: string): Promise<{ point: RestorePoint; zone: string | number }> {

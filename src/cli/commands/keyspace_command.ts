@@ -6,6 +6,7 @@ import type { PlacementPolicy } from '../../gen/skerry/v1/admin.js';
 import { type Keyspace, KeyspaceState, Partitioning } from '../../gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber, withAdmin } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
+import { parseKeyArgument } from '../key_arguments.js';
 import { type Column, message, nameOfValue, print, printRows } from '../output.js';
 import { historyCommand } from './history_command.js';
 
@@ -60,7 +61,7 @@ export function keyspaceCommand(): Command {
         shards: flags.shards,
         hash: flags.hash,
         range: flags.range,
-        splitKeys: flags.splitKey.length > 0 ? flags.splitKey : undefined,
+        splitKeys: flags.splitKey.length > 0 ? flags.splitKey.map((key) => parseKeyArgument(key)) : undefined,
         replicas: flags.replicas,
         policy: flags.policy === undefined ? undefined : await readPolicy(flags.policy),
         wait: flags.wait,

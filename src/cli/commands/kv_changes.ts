@@ -3,24 +3,24 @@ import { decodeKey, partitioningHash, partitioningRange } from '../../base/encod
 import type { LoggedChange, SkerryClient } from '../../client/index.js';
 import { KeyCodec } from '../../client/kv/key_codec.js';
 import { decodeRow, revisionText } from '../../wire/row_codec.js';
-import { bytesOfText, jsonOfBytes, jsonOfEntry } from '../byte_text.js';
+import { jsonOfBytes, jsonOfEntry } from '../byte_text.js';
 import { keysCommand, wholeNumber } from '../command_context.js';
+import { parsePrefixArgument, type SyntaxFlags, withLiteralOption } from '../key_arguments.js';
 import { write } from '../output.js';
 
-interface ChangesFlags {
+interface ChangesFlags extends SyntaxFlags {
   readonly prefix?: string;
   readonly after?: string;
   readonly snapshot?: boolean;
   readonly transactions?: boolean;
   readonly limit?: number;
-  readonly base64?: boolean;
 }
 
 const noKey: Buffer = Buffer.alloc(0);
 
 /** Prints one line per change, and a line with the cursor after each batch. */
 async function printChanges(client: SkerryClient, flags: ChangesFlags): Promise<void> {
-  const prefix = bytesOfText(flags.prefix ?? '', flags.base64 === true ? 'base64' : 'utf8');
+  const prefix = parsePrefixArgument(flags.prefix ?? '', flags);
   const partitioning = client.isOrdered ? partitioningRange : partitioningHash;
   const feed = client.history.openFeed({
     selection: { ...client.history.spanFor({ start: noKey, end: noKey, prefix, fullScan: true }), prefix },
@@ -58,7 +58,7 @@ function jsonOfChange(change: LoggedChange, partitioning: number, base64?: boole
 }
 
 export function changesCommand(): Command {
-  return keysCommand('changes')
+  return withLiteralOption(keysCommand('changes'))
     .description('print every change as JSON Lines; the keyspace must keep a history')
     .option('--prefix <prefix>', 'only keys that begin with this')
     .option('--after <cursor>', 'continue after a cursor that was printed earlier, or after a revision; default: now')

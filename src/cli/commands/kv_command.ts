@@ -1,6 +1,8 @@
 import { type Command, Option } from 'commander';
 import { plural } from '../../base/plural.js';
 import { must } from '../../base/assert.js';
+import { formatKey } from '../../base/text_form/keys.js';
+import { forEachBounded } from '../../client/bounded.js';
 import {
   codecs,
   type ConsistencyName,
@@ -9,20 +11,27 @@ import {
   type SkerryClient,
 } from '../../client/index.js';
 import { KeyCodec } from '../../client/kv/key_codec.js';
-import { bytesOfText, jsonOfBytes, jsonOfEntry } from '../byte_text.js';
+import { jsonOfBytes, jsonOfEntry } from '../byte_text.js';
 import { type ClientCommand, keysCommand, noun, wholeNumber, withClient } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { changesCommand } from './kv_changes.js';
 import { type ConditionFlags, withConditions, writeIf } from './kv_conditions.js';
-import { exportCommand, importCommand } from './kv_transfer.js';
-import { message, print, printable, printJson, wantsJson, write, writeValue } from '../output.js';
-import { standardInput } from '../standard_input.js';
+import { exportCommand } from './kv_export.js';
+import { importCommand } from './kv_import.js';
+import { resolveValue, type ValueFlags } from './kv_value.js';
+import {
+  parseKeyArgument,
+  parsePrefixArgument,
+  resolveKey,
+  type SyntaxFlags,
+  withLiteralOption,
+} from '../key_arguments.js';
+import { transferInFlightMax } from '../limits.js';
+import { message, print, printJson, wantsJson, write, writeValue } from '../output.js';
+import { standardInputLines } from '../standard_input.js';
+import { formatStoredValue, type TaggedValue, withCodecOptions } from '../value_codecs.js';
 
-interface EncodingOptions {
-  readonly base64?: boolean;
-}
-
-interface KvReadFlags extends EncodingOptions {
+interface KvReadFlags extends SyntaxFlags {
   readonly consistency: ConsistencyName;
 }
 
@@ -32,12 +41,16 @@ function consistencyOption(): Option {
     .default('linearizable');
 }
 
-function bytesOf(text: string, options: EncodingOptions): Buffer {
-  return bytesOfText(text, options.base64 === true ? 'base64' : 'utf8');
+function showKey(key: Buffer, { base64 }: SyntaxFlags): string {
+  return base64 === true ? key.toString('base64') : formatKey(key);
 }
 
-function missing(key: string): CommandError {
-  return new CommandError(exitCodes.notFound, `no value at key ${key}`);
+function showValue(entry: TaggedValue, { base64 }: SyntaxFlags): string {
+  return base64 === true ? entry.value.toString('base64') : formatStoredValue(entry);
+}
+
+function missing(key: Buffer, flags: SyntaxFlags): CommandError {
+  return new CommandError(exitCodes.notFound, `no value at key ${showKey(key, flags)}`);
 }
 
 function noKeyNamed(): CommandError {
@@ -46,64 +59,92 @@ function noKeyNamed(): CommandError {
 
 /** Creates a subcommand of `skerry kv` with the shared options. */
 function verb(name: string, description: string): ClientCommand<SkerryClient> {
-  return keysCommand(name)
+  return withLiteralOption(keysCommand(name))
     .description(description)
     .option('--base64', 'keys and values on the command line and in results are base64');
 }
 
-async function get(client: SkerryClient, key: string, flags: KvReadFlags): Promise<void> {
-  const entry = await client.getEntry(bytesOf(key, flags), { consistency: flags.consistency });
-  if (entry === null) throw missing(key);
-  const { tag, value } = entry;
-  if (wantsJson()) {
-    await printJson(jsonOfEntry({ key: bytesOf(key, flags), ...entry }, flags.base64));
-  } else if (flags.base64 === true) await write(`${value.toString('base64')}\n`);
-  else await writeValue(tag === codecs.counter.tag ? Buffer.from(`${codecs.counter.decode(value)}`) : value);
+async function get(client: SkerryClient, text: string, flags: KvReadFlags): Promise<void> {
+  const key = await resolveKey(client, text, flags);
+  const entry = await client.getEntry(key, { consistency: flags.consistency });
+  if (entry === null) throw missing(key, flags);
+  if (wantsJson()) await printJson(jsonOfEntry({ key, ...entry }, flags.base64));
+  else if (flags.base64 === true) await write(`${entry.value.toString('base64')}\n`);
+  else {
+    // A pipe gets the exact bytes, but those of the V8 codec would only garble a terminal.
+    const isFormatted = entry.tag === codecs.counter.tag || (entry.tag === codecs.v8.tag && process.stdout.isTTY);
+    await writeValue(isFormatted ? Buffer.from(formatStoredValue(entry)) : entry.value);
+  }
 }
 
-interface ScanFlags extends KvReadFlags {
+interface RangeFlags extends KvReadFlags {
   readonly prefix?: string;
   readonly fullScan?: boolean;
   readonly start?: string;
   readonly end?: string;
+}
+
+function withRangeOptions<C extends Command>(command: C): C {
+  return command
+    .option('--prefix <prefix>', 'only keys that begin with this; in a hash keyspace all keys are read to find them')
+    .option('--start <key>', 'first key (ordered keyspaces)')
+    .option('--end <key>', 'end of the range, not included (ordered keyspaces)')
+    .addOption(consistencyOption());
+}
+
+function parseRange(flags: RangeFlags): UserKeyRange {
+  const { prefix, start, end, fullScan } = flags;
+  return {
+    prefix: prefix === undefined ? undefined : parsePrefixArgument(prefix, flags),
+    start: start === undefined ? undefined : parseKeyArgument(start, flags),
+    end: end === undefined ? undefined : parseKeyArgument(end, flags),
+    fullScan,
+  };
+}
+
+/** Locks and other internal keys are hidden unless the range has a prefix or an end. */
+function hidesInternalKeys({ prefix = '', end }: RangeFlags): boolean {
+  return prefix === '' && end === undefined;
+}
+
+interface ScanFlags extends RangeFlags {
   readonly limit?: number;
   readonly reverse?: boolean;
   readonly keysOnly?: boolean;
 }
 
 async function scan(client: SkerryClient, flags: ScanFlags): Promise<void> {
-  const bound = (text: string | undefined): Buffer | undefined =>
-    text === undefined ? undefined : bytesOf(text, flags);
-  // Locks and other internal keys are hidden unless the scan has a prefix or an end.
-  const isOpen = (flags.prefix ?? '') === '' && flags.end === undefined;
+  const isOpen = hidesInternalKeys(flags);
   const { limit = Infinity } = flags;
   const rows = client.scan({
-    prefix: bound(flags.prefix),
-    fullScan: flags.fullScan,
-    start: bound(flags.start),
-    end: bound(flags.end),
+    ...parseRange(flags),
     ...(isOpen ? {} : { limit: flags.limit }),
     reverse: flags.reverse,
     keysOnly: flags.keysOnly,
     consistency: flags.consistency,
   });
   const asJson = wantsJson();
-  const textOf = (bytes: Buffer): string => (flags.base64 === true ? bytes.toString('base64') : printable(bytes));
   let count = 0;
   for await (const entry of rows) {
-    const { key, value } = entry;
+    const { key } = entry;
     if (isOpen && !KeyCodec.whole.has(key)) continue;
     // One object per line, because the result may not fit into memory.
     if (asJson) {
       const row = flags.keysOnly === true ? jsonOfBytes({ key }, flags.base64) : jsonOfEntry(entry, flags.base64);
       await write(`${JSON.stringify(row)}\n`);
-    } else await write(`${(flags.keysOnly === true ? [key] : [key, value]).map(textOf).join('\t')}\n`);
+    } else await write(`${showKey(key, flags)}${flags.keysOnly === true ? '' : `\t${showValue(entry, flags)}`}\n`);
     if (++count === limit) break;
   }
   message(plural(count, 'row'));
 }
 
-interface WriteFlags extends EncodingOptions, ConditionFlags {
+async function count(client: SkerryClient, flags: RangeFlags): Promise<void> {
+  const below = hidesInternalKeys(flags) ? KeyCodec.whole.ownKeysEnd : undefined;
+  const keys = await client.count({ ...parseRange(flags), below, consistency: flags.consistency });
+  await print({ keys }, `${keys}\n`);
+}
+
+interface WriteFlags extends SyntaxFlags, ConditionFlags {
   readonly ttl?: number;
 }
 
@@ -115,7 +156,7 @@ function parseExpiry({ ttl }: WriteFlags): { readonly expireInMs?: number } {
   return ttl === undefined ? {} : { expireInMs: ttl };
 }
 
-interface WatchFlags extends EncodingOptions {
+interface WatchFlags extends SyntaxFlags {
   readonly prefix?: string;
   readonly fullScan?: boolean;
   readonly limit?: number;
@@ -123,31 +164,41 @@ interface WatchFlags extends EncodingOptions {
 
 /** Prints one line per change, until it is interrupted or reaches the limit. */
 async function watch(client: SkerryClient, key: string | undefined, flags: WatchFlags): Promise<void> {
-  const textOf = (bytes: Buffer): string => (flags.base64 === true ? bytes.toString('base64') : printable(bytes));
   const asText = (change: KeyChange): string =>
-    [change.type, textOf(change.key), ...(change.type === 'set' ? [textOf(change.value)] : [])].join('\t');
+    [change.type, showKey(change.key, flags), ...(change.type === 'set' ? [showValue(change, flags)] : [])].join('\t');
   const asJson = (change: KeyChange): string => {
     const { type, key } = change;
     const entry = type === 'set' ? jsonOfEntry(change, flags.base64) : jsonOfBytes({ key }, flags.base64);
     return JSON.stringify({ type, ...entry });
   };
   const formatLine = wantsJson() ? asJson : asText;
-  const range = { prefix: bytesOf(flags.prefix ?? '', flags), fullScan: flags.fullScan };
+  const range = { prefix: parsePrefixArgument(flags.prefix ?? '', flags), fullScan: flags.fullScan };
   let left = flags.limit ?? Infinity;
-  for await (const changes of client.watch(key === undefined ? range : bytesOf(key, flags))) {
+  for await (const changes of client.watch(key === undefined ? range : await resolveKey(client, key, flags))) {
     for (const change of changes.slice(0, left)) await write(`${formatLine(change)}\n`);
     left -= changes.length;
     if (left <= 0) return;
   }
 }
 
-interface DeleteFlags extends EncodingOptions, ConditionFlags {
+interface DeleteFlags extends SyntaxFlags, ConditionFlags {
   readonly prefix?: string;
   readonly fullScan?: boolean;
   readonly dryRun?: boolean;
+  readonly stdin?: boolean;
 }
 
-async function count(client: SkerryClient, range: UserKeyRange): Promise<void> {
+async function deleteListed(client: SkerryClient, flags: DeleteFlags): Promise<void> {
+  let keys = 0;
+  await forEachBounded(standardInputLines('keys'), transferInFlightMax, async (line) => {
+    // The text form has no tabs, so one can only be the start of the value that `kv scan` prints.
+    await client.delete(parseKeyArgument(flags.literal === true ? line : line.replace(/\t.*/s, ''), flags));
+    keys++;
+  });
+  message(`${plural(keys, 'key')} deleted`);
+}
+
+async function countDeletions(client: SkerryClient, range: UserKeyRange): Promise<void> {
   // A dry run fails wherever the deletion would.
   const rows = client.scan({ ...range, fullScan: range.fullScan ?? false, keysOnly: true });
   let keys = 0;
@@ -157,13 +208,15 @@ async function count(client: SkerryClient, range: UserKeyRange): Promise<void> {
 }
 
 export function kvCommand(): Command {
-  const set = withConditions(verb('set', 'write a value'))
+  const set = withCodecOptions(withConditions(verb('set', 'write a value')), "the entry's codec, or else bytes")
     .argument('<key>')
-    .argument('[value]', 'default: read from standard input')
+    .argument('[value]', 'default: the bytes of standard input')
+    .option('--stdin', 'read the value from standard input in the form of an argument, as kv scan prints it')
     .addOption(ttlOption())
-    .run(async (client, key: string, value: string | undefined, flags: WriteFlags) => {
-      const bytes = value === undefined ? await standardInput() : bytesOf(value, flags);
-      await writeIf(client, { type: 'set', key: bytesOf(key, flags), value: bytes, ...parseExpiry(flags) }, flags);
+    .run(async (client, text: string, argument: string | undefined, flags: WriteFlags & ValueFlags) => {
+      const key = await resolveKey(client, text, flags);
+      const value = await resolveValue(client, key, argument, flags);
+      await writeIf(client, { type: 'set', key, ...value, ...parseExpiry(flags) }, flags);
     });
   const increment = withConditions(verb('increment', 'add to a counter, and print it'))
     .argument('<key>')
@@ -174,7 +227,7 @@ export function kvCommand(): Command {
       const sum = {
         type: 'fold',
         by: 'sum',
-        key: bytesOf(key, flags),
+        key: await resolveKey(client, key, flags),
         operand: BigInt(by),
         ...parseExpiry(flags),
       } as const;
@@ -189,28 +242,37 @@ export function kvCommand(): Command {
     .argument('<key>')
     .addOption(ttlOption())
     .run(async (client, key: string, flags: WriteFlags) => {
-      const change = { type: 'touch', key: bytesOf(key, flags), expireInMs: flags.ttl ?? null } as const;
+      const change = {
+        type: 'touch',
+        key: await resolveKey(client, key, flags),
+        expireInMs: flags.ttl ?? null,
+      } as const;
       const { findings } = await writeIf(client, change, flags);
-      if (findings[0]?.found !== true) throw missing(key);
+      if (findings[0]?.found !== true) throw missing(change.key, flags);
     });
   const remove = withConditions(verb('delete', 'delete a key, or all keys with a prefix'))
     .argument('[key]')
     .option('--prefix <prefix>', 'delete all keys that begin with this')
     .option('--full-scan', 'scan a whole hash keyspace to find the keys with the prefix')
     .option('--dry-run', 'with --prefix: only count the keys')
+    .option('--stdin', 'delete the keys on the lines of standard input, as kv scan --keys-only prints them')
     .action((key: string | undefined, flags: DeleteFlags, command: Command) => {
-      const { prefix = '' } = flags;
-      if ((key === undefined) === (prefix === '')) throw noKeyNamed();
-      if (flags.dryRun === true && key !== undefined) {
+      const { prefix = '', stdin = false } = flags;
+      if ([key !== undefined, prefix !== '', stdin].filter(Boolean).length !== 1) {
+        throw new CommandError(exitCodes.usage, 'specify either a key or --prefix or --stdin');
+      }
+      if (flags.dryRun === true && prefix === '') {
         throw new CommandError(exitCodes.usage, '--dry-run requires --prefix');
       }
       if (key === undefined && (flags.ifRevision !== undefined || flags.holding === true)) {
         throw new CommandError(exitCodes.usage, 'conditions can only be used with a single key');
       }
       return withClient(command, async (client) => {
-        const range = { prefix: bytesOf(prefix, flags), fullScan: flags.fullScan };
-        if (key !== undefined) await writeIf(client, { type: 'delete', key: bytesOf(key, flags) }, flags);
-        else if (flags.dryRun === true) await count(client, range);
+        const range = { prefix: parsePrefixArgument(prefix, flags), fullScan: flags.fullScan };
+        if (key !== undefined)
+          await writeIf(client, { type: 'delete', key: await resolveKey(client, key, flags) }, flags);
+        else if (stdin) await deleteListed(client, flags);
+        else if (flags.dryRun === true) await countDeletions(client, range);
         else await client.deleteRange(range);
       });
     });
@@ -218,20 +280,17 @@ export function kvCommand(): Command {
     .argument('<key>')
     .addOption(consistencyOption())
     .run(async (client, key: string, flags: KvReadFlags) => {
-      const bytes = bytesOf(key, flags);
+      const bytes = await resolveKey(client, key, flags);
       const there = await client.exists(bytes, { consistency: flags.consistency });
       await print({ ...jsonOfBytes({ key: bytes }, flags.base64), exists: there }, `${there}\n`);
       if (!there) process.exitCode = exitCodes.notFound;
     });
-  const scan_ = verb('scan', 'list keys and values, in the order of their shards')
-    .option('--prefix <prefix>', 'only keys that begin with this; in a hash keyspace all keys are read to find them')
+  const count_ = withRangeOptions(verb('count', 'count keys, without transferring them')).run(count);
+  const scan_ = withRangeOptions(verb('scan', 'list keys and values, in the order of their shards'))
     .option('--full-scan', 'has no effect: a scan may always read all of a hash keyspace')
-    .option('--start <key>', 'first key (ordered keyspaces)')
-    .option('--end <key>', 'end of the range, not included (ordered keyspaces)')
     .option('--limit <rows>', 'maximum number of rows', wholeNumber(1))
     .option('--reverse', 'scan in descending order')
     .option('--keys-only', 'do not print values')
-    .addOption(consistencyOption())
     .run(scan);
   const watch_ = verb('watch', 'print the current state of a key, or of all keys with a prefix, then every change')
     .argument('[key]')
@@ -249,6 +308,7 @@ export function kvCommand(): Command {
     touch,
     remove,
     exists,
+    count_,
     scan_,
     watch_,
     changesCommand(),

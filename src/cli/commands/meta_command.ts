@@ -1,9 +1,10 @@
 import type { Command } from 'commander';
+import { codecTags, formatValue, parseValue } from '../../base/text_form/values.js';
 import type { MetaClient, MetaEntry } from '../../client/index.js';
 import { jsonOfBytes } from '../byte_text.js';
 import { type ClientCommand, metadataCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
-import { message, print, printable, printJson, table, wantsJson, writeValue } from '../output.js';
+import { message, print, printJson, table, wantsJson, writeValue } from '../output.js';
 import { standardInput } from '../standard_input.js';
 
 interface MetaReadFlags {
@@ -34,7 +35,7 @@ function writing(name: string, description: string): ClientCommand<MetaClient> {
 const entryColumns = [
   { title: 'KEY', value: (entry: MetaEntry) => entry.key },
   { title: 'VERSION', value: (entry: MetaEntry) => entry.version },
-  { title: 'VALUE', value: (entry: MetaEntry) => printable(entry.value) },
+  { title: 'VALUE', value: (entry: MetaEntry) => formatValue(entry.value, codecTags.bytes) },
 ];
 
 /** `skerry meta`: small values for configuration and service discovery, stored by the placement members. */
@@ -50,7 +51,7 @@ export function metaCommand(): Command {
   const set = writing('set', 'write a value')
     .argument('[value]', 'default: read from standard input')
     .run(async (meta, key: string, value: string | undefined, flags: WriteFlags) => {
-      const version = await meta.set(key, value ?? (await standardInput()), flags);
+      const version = await meta.set(key, value === undefined ? await standardInput() : parseValue(value).bytes, flags);
       if (wantsJson()) await printJson({ key, version });
       else message(`${key} has version ${version}`);
     });

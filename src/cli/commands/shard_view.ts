@@ -1,7 +1,8 @@
+import { formatKey } from '../../base/text_form/keys.js';
 import type { ShardStatus } from '../../gen/skerry/v1/admin.js';
 import { Partitioning, ReplicaRole } from '../../gen/skerry/v1/meta.js';
 import { operatorView } from './operator_command.js';
-import { bytesForPeople, type Column, nameOfValue, printable } from '../output.js';
+import { bytesForPeople, type Column, nameOfValue } from '../output.js';
 
 export type ShardView = ReturnType<typeof shardView>;
 
@@ -48,8 +49,7 @@ export function rangeText(view: Pick<ShardView, 'partitioning' | 'startKey' | 'e
     const last = end.length === 0 ? 16_383 : (end.readUInt16BE(0) >> 2) - 1;
     return `slots ${first}-${last}`;
   }
-  const text = (key: Buffer): string =>
-    view.partitioning === 'hash' ? `0x${key.toString('hex')}` : JSON.stringify(printable(key));
+  const text = (key: Buffer): string => (view.partitioning === 'hash' ? `0x${key.toString('hex')}` : formatKey(key));
   return `${start.length === 0 ? 'start' : text(start)} to ${end.length === 0 ? 'end' : text(end)}`;
 }
 

@@ -9,11 +9,12 @@ import type { DecodedEntry, InspectedCommand, InspectedGroup } from '../../raftl
 import type { InspectedSegment, LogInspection, LogReport } from '../../raftlog/opening/inspect_log.js';
 import { decodeInspected, inspectRaftLog } from '../../raftlog/opening/inspect_log.js';
 import { RaftLogError } from '../../raftlog/log_error.js';
+import { formatKey } from '../../base/text_form/keys.js';
 import { jsonOfBytes } from '../byte_text.js';
 import { wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { keyPreviewBytesMax, losingShardsShownMax } from '../limits.js';
-import { bytesForPeople, printable, printJson, table, wantsJson, write, type Column } from '../output.js';
+import { bytesForPeople, printJson, table, wantsJson, write, type Column } from '../output.js';
 import { plural } from '../../base/plural.js';
 
 /** `skerry store inspect DIR` shows a stopped store's data directory without modifying it. */
@@ -79,7 +80,7 @@ function commandText(command: InspectedCommand): string {
 
 function preview(key: Buffer): string {
   const cut = key.length > keyPreviewBytesMax;
-  return cut ? `${printable(key.subarray(0, keyPreviewBytesMax))}...` : printable(key);
+  return cut ? `${formatKey(key.subarray(0, keyPreviewBytesMax))}...` : formatKey(key);
 }
 
 function contentLines({ content }: DecodedEntry): string[] {

@@ -1,6 +1,7 @@
+import { formatKey } from '../../base/text_form/keys.js';
 import { SkerryError } from '../errors.js';
 import type { ClientMutation } from '../mutations.js';
-import type { Key, KeyCodec } from './key_codec.js';
+import type { KeyCodec } from './key_codec.js';
 
 /**
  * Adds what the store cannot know to the error of a failed counter operation: the key as the caller wrote it.
@@ -19,13 +20,6 @@ export function explainCounterError(error: unknown, keys: KeyCodec, mutations: r
   const suspects = key instanceof Uint8Array ? [key] : counters.map((counter) => counter.key);
   const named = suspects.map((suspect) => keys.decode(Buffer.from(suspect)));
   const details = { ...error.details, key: named.length === 1 ? named[0] : undefined };
-  const message = `cannot update the counter at ${named.map(formatKey).join(' or ')}: ${error.message}`;
+  const message = `cannot update the counter at ${suspects.map((suspect) => formatKey(Buffer.from(suspect))).join(' or ')}: ${error.message}`;
   return new SkerryError(error.code, message, { cause: error.cause, details });
-}
-
-function formatKey(key: Key | number | bigint | boolean): string {
-  if (key instanceof Uint8Array) return `0x${Buffer.from(key).toString('hex')}`;
-  if (typeof key === 'object') return `[${key.map(formatKey).join(', ')}]`;
-  if (typeof key === 'string') return JSON.stringify(key);
-  return typeof key === 'bigint' ? `${key}n` : String(key);
 }

@@ -45,7 +45,7 @@ t.test('counters and expiry combine within a transaction', async (t) => {
   await kv.set('text', 1);
   await t.rejects(
     kv.transaction((tx) => tx.increment('text')),
-    { message: /counter at "text"/ },
+    { message: /counter at text:/ },
   );
 });
 
