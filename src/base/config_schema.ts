@@ -209,7 +209,7 @@ export function resolveConfig<S extends ConfigObject>(schema: S, sources: readon
     for (const part of key.path.slice(0, -1)) section = (section[part] ??= {}) as Record<string, unknown>;
     section[key.path.at(-1) ?? ''] = source.values.get(key.name);
   }
-  const parsed = schema.safeParse(input);
+  const parsed = schema.safeParse(input, { reportInput: true });
   if (parsed.success) return parsed.data;
   throw new ConfigError(
     parsed.error.issues.map((issue) => {
@@ -217,7 +217,7 @@ export function resolveConfig<S extends ConfigObject>(schema: S, sources: readon
       const from = [...origin].find(([key]) => name === key || name.startsWith(`${key}.`))?.[1];
       const missing = from === undefined && issue.code === 'invalid_type' && issue.input === undefined;
       if (missing) return `${name}: is required; ${spellings(keys, name)}`;
-      return `${name}: ${describeIssue(issue)}${from === undefined ? '' : ` (from ${from})`}`;
+      return `${name}: ${describeSchemaIssue(issue)}${from === undefined ? '' : ` (from ${from})`}`;
     }),
   );
 }
@@ -233,9 +233,23 @@ const kinds: Readonly<Record<string, string>> = {
   object: 'a section with keys of its own',
 };
 
-function describeIssue(issue: z.core.$ZodIssue): string {
+/** The issue must come from a parse with `reportInput`. The value is never quoted, because it may be secret. */
+export function describeSchemaIssue(issue: z.core.$ZodIssue): string {
   const kind = issue.code === 'invalid_type' ? kinds[issue.expected] : undefined;
-  return kind === undefined ? issue.message : `must be ${kind}`;
+  if (issue.code !== 'invalid_type' || kind === undefined) return issue.message;
+  const { expected, input } = issue;
+  if (input === null) return `has no value: set it to ${kind}, or remove the key`;
+  const isNumber = expected === 'number' || expected === 'int';
+  if (typeof input === 'string' && (isNumber || expected === 'boolean')) {
+    const isQuoted = typeof parseConfigString(isNumber ? 'number' : 'boolean', input) !== 'string';
+    if (isQuoted) return `must be ${isNumber ? 'a number' : kind}, but is quoted text: remove the quotes`;
+    if (isNumber && /^\d+([\s,._']\d+)+$/.test(input))
+      return 'must be a number without separators, such as 1000 or 0.5';
+  }
+  if (expected === 'string' && (typeof input === 'number' || typeof input === 'boolean')) {
+    return `must be text, but YAML reads it as a ${typeof input}: put it in quotes`;
+  }
+  return expected === 'array' && typeof input === 'string' ? `must be ${kind}, such as [a, b]` : `must be ${kind}`;
 }
 
 function spellings(keys: readonly ConfigKey[], name: string): string {

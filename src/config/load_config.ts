@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { type Command, Option } from 'commander';
-import { LineCounter, parseDocument, type YAMLError } from 'yaml';
+import { LineCounter, parseDocument } from 'yaml';
 import type { z } from 'zod';
 import type { ConfigObject, ConfigSource } from '../base/config_schema.js';
 import {
@@ -12,6 +12,7 @@ import {
   resolveConfig,
 } from '../base/config_schema.js';
 import { errorMessage } from '../base/thrown.js';
+import { decodeYaml, describeYamlError, findGarbledText } from './yaml_text.js';
 
 /**
  * Loads a server's configuration (src/base/config_schema.ts says how keys are spelled) from flags, the
@@ -69,24 +70,24 @@ function readYaml(fileName: string): unknown {
     new ConfigError([`cannot read the configuration file ${fileName}: ${reason}`]);
   let text;
   try {
-    text = readFileSync(fileName, 'utf8');
+    text = decodeYaml(readFileSync(fileName));
   } catch (error) {
     throw unreadable(errorMessage(error));
   }
   const lineCounter = new LineCounter();
   const document = parseDocument(text, { lineCounter, logLevel: 'error' });
-  const remedy = 'quote values that contain punctuation';
-  const describe = ({ code, pos }: YAMLError): string => {
-    const { line, col } = lineCounter.linePos(pos[0]);
-    return `${code.toLowerCase().replaceAll('_', ' ')} at line ${line}, column ${col}; ${remedy}`;
-  };
+  const garbled = findGarbledText(document, lineCounter);
+  if (garbled !== null) throw unreadable(garbled);
   const [problem] = document.errors;
-  if (problem !== undefined) throw unreadable(`invalid YAML: ${describe(problem)}`);
-  for (const warning of document.warnings) process.emitWarning(`${fileName}: ${describe(warning)}`, 'YAMLWarning');
+  if (problem !== undefined) throw unreadable(`invalid YAML: ${describeYamlError(problem, lineCounter)}`);
+  for (const warning of document.warnings)
+    process.emitWarning(`${fileName}: ${describeYamlError(warning, lineCounter)}`, 'YAMLWarning');
   try {
     return document.toJS() as unknown;
   } catch (error) {
     if (!(error instanceof ReferenceError)) throw error;
-    throw unreadable(`a value that starts with * is an alias that cannot be resolved; ${remedy}`);
+    throw unreadable(
+      'a value that starts with * is an alias that cannot be resolved; quote values that contain punctuation',
+    );
   }
 }

@@ -1,7 +1,9 @@
 import { type Document, isNode, LineCounter, parseDocument } from 'yaml';
 import { z } from 'zod';
+import { describeSchemaIssue } from '../base/config_schema.js';
 import { errorMessage } from '../base/thrown.js';
 import type { LabelRule, PlacementPolicy } from '../gen/skerry/v1/admin.js';
+import { describeYamlError, findGarbledText } from './yaml_text.js';
 
 /**
  * The placement policy language, which defines the number and location of a keyspace's replicas.
@@ -13,7 +15,10 @@ import type { LabelRule, PlacementPolicy } from '../gen/skerry/v1/admin.js';
  *     learners:
  *       - { count: 1, on: { zone: c } }
  */
-const labels = z.record(z.string(), z.union([z.string(), z.array(z.string()).min(1)]));
+const labels = z.record(
+  z.string(),
+  z.union([z.string(), z.array(z.string()).min(1)], 'must be text or a list of texts: put a number in quotes'),
+);
 const schema = z.strictObject({
   voters: z.int().min(1).max(7),
   on: labels.default({}),
@@ -31,13 +36,16 @@ export class PolicyError extends Error {
 export function parsePolicy(text: string): PlacementPolicy {
   const lines = new LineCounter();
   const document = parseDocument(text, { lineCounter: lines });
+  const garbled = findGarbledText(document, lines);
+  if (garbled !== null) throw new PolicyError(garbled);
   if (document.errors.length > 0) {
-    throw new PolicyError(document.errors.map((e) => `line ${lines.linePos(e.pos[0]).line}: ${e.code}`).join('\n'));
+    throw new PolicyError(document.errors.map((e) => describeYamlError(e, lines)).join('\n'));
   }
-  const result = schema.safeParse(parseContent(document));
+  const result = schema.safeParse(parseContent(document), { reportInput: true });
   if (!result.success) {
     const problems = result.error.issues.map(
-      ({ path, message }) => `line ${findLine(document, lines, path)}: ${path.join('.') || 'policy'}: ${message}`,
+      (issue) =>
+        `line ${findLine(document, lines, issue.path)}: ${issue.path.join('.') || 'policy'}: ${describeSchemaIssue(issue)}`,
     );
     throw new PolicyError(problems.join('\n'));
   }

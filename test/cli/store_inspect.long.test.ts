@@ -121,7 +121,7 @@ t.test('the entries of a shard are decoded', async (t) => {
   const shown = text.stdout.toString();
   t.match(
     shown,
-    /6 @6 commands \d+ B\n {4}at 1970-01-01T00:00:00\.001Z\n {4}write \[session 4242\/17\] set name \(21 B\) for 5000 ms, delete gone, swap \\x00\\xff \(3 B\)/,
+    /6 @6 commands \d+ B\n {4}at 1970-01-01T00:00:00\.001Z\n {4}write \[session 4242\/17\] set name \(21 B\) for 5000 ms, delete gone, swap raw\(0x00ff\) \(3 B\)/,
   );
   t.match(shown, /7 @6 empty 0 B/);
   t.match(shown, /8 @6 malformed 10 B/);

@@ -163,3 +163,39 @@ t.test('a section that is not a mapping, invalid YAML and a missing file are rej
   writeFileSync(join(dir, 'empty.yaml'), '');
   t.equal(load(['--config', join(dir, 'empty.yaml'), '--data-dir', 'd', '--placement', 'p']).dataDir, 'd');
 });
+
+t.test('a file means the same in every encoding and with any line ends', async (t) => {
+  const file = join(t.testdir(), 'store.yaml');
+  const text = '# Zürich\ndata_dir: /Müller\nplacement:\n  - p\n';
+  const utf16 = (): Buffer => Buffer.from(`\ufeff${text}`, 'utf16le');
+  const latin1Comment = Buffer.concat([Buffer.from('# Zürich\n', 'latin1'), Buffer.from(text)]);
+  const lineEnds = ['\r', '\r\n'].map((end) => text.replaceAll('\n', end));
+  for (const content of [...lineEnds, `\ufeff${text}`, utf16(), utf16().swap16(), latin1Comment]) {
+    writeFileSync(file, content);
+    t.has(load(['--config', file]), { dataDir: '/Müller', placement: ['p'] });
+  }
+});
+
+t.test('the error for a mistake in a file names its cause', async (t) => {
+  const file = join(t.testdir(), 'store.yaml');
+  const cases: [string | Buffer, RegExp][] = [
+    ['raft: { tick_ms: "100" }', /^raft.tick_ms: must be a number, but is quoted text: remove the quotes/],
+    ['raft:\n  tick_ms: 1,000', /^raft.tick_ms: must be a number without separators/],
+    ['raft:\n  tick_ms: 100ms', /^raft.tick_ms: must be a number without a unit/],
+    ['raft:\n  tick_ms:', /^raft.tick_ms: has no value/],
+    ['verbose: "true"', /^verbose: must be true or false, but is quoted text/],
+    ['labels: { rack: 7 }', /^labels.rack: must be text, but YAML reads it as a number: put it in quotes/],
+    ['raft:\n\ttick_ms: 1', /at line 2, column 1; indent with spaces/],
+    ['verbose: true\nverbose: false', /duplicate key at line 2, column 1; remove one/],
+    ['raft:\n\u00a0\u00a0tick_ms: 1', /line 2 has a no-break space/],
+    ['labels: { zone: “a” }', /line 1 has typographic quotes/],
+    [Buffer.from('\nlabels: { zone: Zürich }', 'latin1'), /line 2 is not valid UTF-8/],
+  ];
+  for (const [content, expected] of cases) {
+    writeFileSync(file, content);
+    t.match(
+      problemsOf(() => load(['--config', file, '--data-dir', 'd', '--placement', 'p'])),
+      [expected],
+    );
+  }
+});

@@ -43,6 +43,7 @@ t.test('a problem names its line and its path', async (t) => {
   t.match(problem('voters: many\n'), /^line 1: voters: /);
   t.match(problem('voters: 3\nleaders: { zone: a }\n'), /^line 1: policy: .*leaders/);
   t.match(problem('voters: 3\nlearners:\n  - count: 0\n'), /^line 3: learners\.0\.count: /);
-  t.match(problem('voters: [\n'), /^line \d+: /);
+  t.match(problem('voters: [\n'), / at line \d+, column /);
+  t.match(problem('voters: "3"\n'), /^line 1: voters: .*remove the quotes/);
   t.match(problem('voters: *three\n'), /^Unresolved alias/);
 });

@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { Command } from 'commander';
 import { stringify } from 'yaml';
 import { PolicyError, parsePolicy, policyView } from '../../config/placement_policy.js';
+import { decodeYaml } from '../../config/yaml_text.js';
 import type { PlacementPolicy } from '../../gen/skerry/v1/admin.js';
 import { type Keyspace, KeyspaceState, Partitioning } from '../../gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber, withAdmin } from '../command_context.js';
@@ -121,7 +122,7 @@ function policyCommand(): Command {
 async function readPolicy(path: string): Promise<PlacementPolicy> {
   let text: string;
   try {
-    text = await readFile(path, 'utf8');
+    text = decodeYaml(await readFile(path));
   } catch (error) {
     throw new CommandError(exitCodes.usage, `cannot read ${path}: ${(error as Error).message}`);
   }
