@@ -43,7 +43,7 @@ async function skerry(...words: string[]): Promise<string> {
 }
 
 t.test('each example has at most 80 lines', async (t) => {
-  for (const name of readdirSync('examples')) {
+  for (const name of readdirSync('examples').filter((one) => one.endsWith('.js'))) {
     t.ok(readFileSync(`examples/${name}`, 'utf8').split('\n').length <= 81, name);
   }
 });
