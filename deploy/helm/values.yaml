@@ -3,6 +3,12 @@ image:
   repository: skerry
   tag: ''
   pullPolicy: IfNotPresent
+# For a private registry, such as [{ name: my-registry }].
+imagePullSecrets: []
+
+# A rollout stops the next pod only when all replicas have caught up. If this is false, it waits 30 seconds per
+# store instead.
+waitForHealth: true
 
 placement:
   # 1, 3 or 5. It is fixed at installation; use `skerry placement member` to change the members later.
@@ -11,6 +17,8 @@ placement:
   joined: []
   storage: { size: 2Gi, className: '' }
   resources: { requests: { cpu: 250m, memory: 512Mi } }
+  nodeSelector: {}
+  tolerations: []
   # Settings of deploy/config/placement.yaml, except those that the chart sets: member_id, members, addresses,
   # data_dir and the TLS files.
   config: {}
@@ -20,6 +28,8 @@ store:
   replicas: 3
   storage: { size: 50Gi, className: '' }
   resources: { requests: { cpu: '1', memory: 2Gi } }
+  nodeSelector: {}
+  tolerations: []
   # Settings of deploy/config/store.yaml, except those that the chart sets: addresses, placement, data_dir,
   # labels and the TLS files.
   config: {}
@@ -29,12 +39,36 @@ store:
   # The seconds that a stopping store has to transfer its leaders and close its Raft log.
   terminationGracePeriodSeconds: 120
 
+# A CronJob that takes incremental backups (docs/backup.md).
+backup:
+  enabled: false
+  schedule: '0 3 * * *'
+  # Such as Europe/Berlin. Default: the time zone of the Kubernetes control plane.
+  timeZone: ''
+  # The destination, as s3://bucket/prefix. Alternatively, name a volume claim, which is mounted at /backups.
+  to: ''
+  existingClaim: ''
+  # The number of backups to keep. 0 keeps all of them.
+  keep: 14
+  # More arguments of `skerry backup create`, such as [--parallel, '1'].
+  extraArgs: []
+  # A Secret with environment variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION.
+  environmentSecret: ''
+  # Alternatively, an existing service account that has a role with access to the bucket.
+  serviceAccountName: ''
+  # A Secret whose entry `key` encrypts the backups.
+  encryptionKeySecret: ''
+  resources: { requests: { cpu: 250m, memory: 512Mi } }
+  nodeSelector: {}
+  tolerations: []
+
 tls:
   # The cert-manager issuer of the certificates. It must support URI SANs, as a CA issuer does.
   issuer: { name: '', kind: Issuer }
   # Alternatively, name Secrets with tls.crt, tls.key and ca.crt. docs/security.md lists their requirements.
   # `metrics` is the client certificate of Prometheus, for serviceMonitor. Default: RELEASE-metrics-tls.
-  secrets: { placement: '', store: '', metrics: '' }
+  # `backup` is the client certificate of the backup job.
+  secrets: { placement: '', store: '', metrics: '', backup: '' }
   # Alternatively, disable TLS. Anyone who can reach a port then has full control of the cluster.
   insecure: false
 

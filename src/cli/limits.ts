@@ -38,6 +38,14 @@ export const jobScanMs = 1_000;
 export const backupParallelDefault = 4;
 /** How often a drain's progress is polled, in milliseconds. The placement service sends no notification. */
 export const drainCheckMs = 500;
+/** How long `cluster wait` waits by default, in milliseconds. */
+export const replicationWaitMsDefault = 600_000;
+/** How often `cluster wait` polls, in milliseconds. Stores report to placement at this interval by default. */
+export const replicationPollMs = 1_000;
+/** The consecutive polls that must find no problem. A single one may still show the state before a restart. */
+export const replicationStablePolls = 4;
+/** The log entries that a placement member may lack and still count as caught up, since writes continue. */
+export const memberLagEntriesMax = 100;
 /** How many times `cluster repair-time` attempts the repair while shards are still ahead. */
 export const timeRepairAttemptsMax = 5;
 /** The pause before each repetition, in milliseconds. It allows for an election. */

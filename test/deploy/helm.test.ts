@@ -1,5 +1,7 @@
 import { spawnSync } from 'node:child_process';
+import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
+import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
 import { parseAllDocuments } from 'yaml';
@@ -18,11 +20,18 @@ const chart = `${packageRoot}/deploy/helm`;
  */
 const kubeVersion = ['--kube-version', '1.34.0'];
 
+const components = ['placement', 'store', 'backup'];
+const everyPodSetting = [
+  'tls.issuer.name=ca,backup.enabled=true,backup.to=s3://bucket/skerry,imagePullSecrets[0].name=registry',
+  ...components.map((name) => `${name}.nodeSelector.pool=${name},${name}.tolerations[0].key=${name}`),
+].join(',');
+
 /** The settings of each tested installation, and the number of built-in Kubernetes resources that it has. */
 const installations: readonly (readonly [settings: string, resources: number])[] = [
   // The example in deploy/README.md.
   ['image.repository=registry.example.net/skerry,image.tag=latest,tls.issuer.name=my-ca-issuer', 10],
   ['tls.secrets.placement=a,tls.secrets.store=b,serviceMonitor.enabled=true', 10],
+  [`${everyPodSetting},backup.timeZone=UTC,backup.environmentSecret=s3,backup.encryptionKeySecret=key`, 11],
   [
     'tls.insecure=true,zones=false,placement.replicas=1,store.config.log_level=warn,store.redis=true,store.denoKv=true',
     9,
@@ -45,6 +54,8 @@ interface Resource {
 
 interface Container {
   readonly command: readonly string[];
+  readonly securityContext?: unknown;
+  readonly readinessProbe?: { readonly exec?: { readonly command: readonly string[] } };
   readonly env: readonly {
     readonly name: string;
     readonly value?: string;
@@ -175,4 +186,77 @@ t.test('a store ends its maintenance as soon as placement responds', { skip }, a
   const lines = startPod('store', 0, folder, 'zones=false').stdout.trim().split('\n');
   const cancel = 'bin/skerry.js store drain db-store-0.db-store.default.svc:4100 --cancel --leaders-only';
   t.same(lines.sort(), ['bin/skerry-store.js', cancel, cancel, cancel]);
+});
+
+interface PodSpec {
+  readonly containers: readonly Container[];
+  readonly initContainers?: readonly Container[];
+}
+
+interface WorkloadSpec {
+  readonly template: { readonly spec: PodSpec };
+}
+
+function renderPod(component: string, settings: string): PodSpec | undefined {
+  if (component !== 'backup')
+    return specsOf<WorkloadSpec>('StatefulSet', settings).get(`db-${component}`)?.template.spec;
+  return specsOf<{ jobTemplate: { spec: WorkloadSpec } }>('CronJob', settings).get('db-backup')?.jobTemplate.spec
+    .template.spec;
+}
+
+t.test('every pod is restricted, and has its own scheduling settings', { skip }, async (t) => {
+  for (const name of components) {
+    const pod = renderPod(name, everyPodSetting);
+    t.has(pod, {
+      securityContext: { runAsNonRoot: true, seccompProfile: { type: 'RuntimeDefault' } },
+      imagePullSecrets: [{ name: 'registry' }],
+      nodeSelector: { pool: name },
+      tolerations: [{ key: name }],
+    });
+    for (const { securityContext } of [...(pod?.containers ?? []), ...(pod?.initContainers ?? [])]) {
+      t.same(securityContext, { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } }, name);
+    }
+  }
+});
+
+t.test('the backup job writes to a lasting destination as its own user', { skip }, async (t) => {
+  const enabled = 'tls.issuer.name=ca,backup.enabled=true';
+  const pod = renderPod('backup', `${enabled},backup.existingClaim=nfs,backup.extraArgs={--parallel,1}`);
+  const command = 'node bin/skerry.js backup create --to /backups --incremental --keep 14 --parallel 1';
+  t.strictSame(pod?.containers[0]?.command, command.split(' '));
+  t.has(pod, {
+    volumes: [{ secret: { secretName: 'db-backup-tls' } }, { persistentVolumeClaim: { claimName: 'nfs' } }],
+  });
+  t.same(specsOf<CertificateSpec>('Certificate', everyPodSetting).get('db-backup')?.uris, ['skerry://user/backup']);
+  t.throws(() => renderPod('backup', `${enabled},backup.to=/tmp`), /set backup.to to s3/);
+  t.throws(() => renderPod('backup', `${enabled},backup.to=/tmp,backup.existingClaim=nfs`), /mounted at \/backups/);
+  const ownSecrets = 'tls.secrets.placement=a,tls.secrets.store=b,backup.enabled=true,backup.existingClaim=nfs';
+  t.throws(() => renderPod('backup', ownSecrets), /set tls.secrets.backup/);
+});
+
+t.test('a pod with a new template is ready once the cluster is, and a restarted pod at once', { skip }, async (t) => {
+  const folder = t.testdir();
+  writeFileSync(join(folder, 'node'), '#!/bin/sh\n[ "$2 $3" = "cluster wait" ] && exit "$WAIT_CODE"', { mode: 0o755 });
+  const server = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const port = String((server.address() as AddressInfo).port);
+  const command = renderPod('store', 'tls.insecure=true')?.containers[0]?.readinessProbe?.exec?.command ?? [];
+  const [program = '', ...args] = command.map((word) =>
+    word === '9100' ? port : word.replaceAll('/data/', `${folder}/`),
+  );
+  const isReady = (revision: string, isHealthy: boolean): boolean => {
+    const env = { PATH: `${folder}:${process.env['PATH']}`, POD_REVISION: revision, WAIT_CODE: isHealthy ? '0' : '4' };
+    return spawnSync(program, args, { env }).status === 0;
+  };
+  t.same(
+    [isReady('a', false), isReady('a', true), isReady('a', false), isReady('b', false)],
+    [false, true, true, false],
+  );
+  await once(server.close(), 'close');
+  t.notOk(isReady('a', true), 'the server must be listening');
+  const unchecked = specsOf('StatefulSet', 'tls.insecure=true,waitForHealth=false').get('db-store');
+  t.has(unchecked, {
+    minReadySeconds: 30,
+    template: { spec: { containers: [{ readinessProbe: { tcpSocket: { port: 9100 } } }] } },
+  });
 });

@@ -1,6 +1,8 @@
-{{- define "skerry.image" -}}
+{{/* What every container has. With skerry.podBasics, it meets the "restricted" Pod Security Standard. */}}
+{{- define "skerry.container" -}}
 image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
 {{- end }}
 
 {{- define "skerry.labels" -}}
@@ -44,6 +46,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- define "skerry.environment" -}}
 {{- $prefix := printf "SKERRY_%s" (upper .server) -}}
 - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+- { name: POD_REVISION, valueFrom: { fieldRef: { fieldPath: "metadata.labels['controller-revision-hash']" } } }
 - { name: SKERRY_PLACEMENT, value: "{{ include "skerry.members" .root }}" }
 - { name: {{ $prefix }}_CONFIG, value: /config/{{ .server }}.yaml }
 - { name: {{ $prefix }}_DATA_DIR, value: /data }
@@ -73,11 +76,43 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 {{- end }}
 
-{{/* What both pods have besides their containers: users, places, and new settings restart them. */}}
-{{- define "skerry.pod" -}}
-securityContext: { runAsNonRoot: true, runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000, fsGroupChangePolicy: OnRootMismatch }
+{{/* What every pod has. `values` is the section of its component. */}}
+{{- define "skerry.podBasics" -}}
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
 # The names of services come by DNS.
 enableServiceLinks: false
+{{- with .root.Values.imagePullSecrets }}
+imagePullSecrets: {{ toJson . }}
+{{- end }}
+{{- with .values.nodeSelector }}
+nodeSelector: {{ toJson . }}
+{{- end }}
+{{- with .values.tolerations }}
+tolerations: {{ toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* `port` is open once the server serves. `helm upgrade --reuse-values` may leave waitForHealth unset. */}}
+{{- define "skerry.readiness" -}}
+readinessProbe:
+  periodSeconds: 5
+  {{- if eq (toString .root.Values.waitForHealth) "false" }}
+  tcpSocket: { port: {{ .port }} }
+  {{- else }}
+  timeoutSeconds: 60
+  exec: { command: [bash, -c, {{ .root.Files.Get "files/readiness.sh" | toJson }}, readiness, "{{ .port }}"] }
+  {{- end }}
+{{- end }}
+
+{{/* What the pods of both servers have besides their containers. */}}
+{{- define "skerry.pod" -}}
+{{ include "skerry.podBasics" (dict "root" .root "values" (get .root.Values .server)) }}
 affinity:
   podAntiAffinity:
     preferredDuringSchedulingIgnoredDuringExecution:

@@ -8,8 +8,10 @@ spec:
   serviceName: {{ .Release.Name }}-store
   replicas: {{ .Values.store.replicas }}
   podManagementPolicy: Parallel
-  # During an upgrade the shards of one store catch up before the next one is stopped.
+  {{- if eq (toString .Values.waitForHealth) "false" }}
+  # Without the health check, the shards of one store get a fixed time to catch up before the next one stops.
   minReadySeconds: 30
+  {{- end }}
   selector: { matchLabels: { app.kubernetes.io/instance: {{ .Release.Name }}, app.kubernetes.io/component: store } }
   template:
     metadata:
@@ -24,7 +26,7 @@ spec:
       serviceAccountName: {{ .Release.Name }}-store
       initContainers:
         - name: where
-          {{- include "skerry.image" . | nindent 10 }}
+          {{- include "skerry.container" . | nindent 10 }}
           command: [node, -e, {{ .Files.Get "files/node_labels.cjs" | quote }}]
           env:
             - { name: NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
@@ -33,7 +35,7 @@ spec:
       {{- end }}
       containers:
         - name: store
-          {{- include "skerry.image" . | nindent 10 }}
+          {{- include "skerry.container" . | nindent 10 }}
           # A store that was stopped for maintenance takes leaders again, once placement has a leader to hear it.
           command:
             - sh
@@ -59,7 +61,7 @@ spec:
             - { name: SKERRY_STORE_LABELS, value: "host=$(NODE_NAME)" }
           ports: [{ name: store, containerPort: 4100 }, { name: metrics, containerPort: 9100 }]
           # The port for metrics is open once the store serves, the one for clients before its recovery.
-          readinessProbe: { tcpSocket: { port: metrics }, periodSeconds: 5 }
+          {{- include "skerry.readiness" (dict "root" . "port" 9100) | nindent 10 }}
           # Leaders leave first, so that nobody waits for an election. Some time is left for the log to be closed.
           lifecycle:
             preStop:

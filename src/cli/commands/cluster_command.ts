@@ -6,6 +6,7 @@ import { keyspaceView } from './keyspace_command.js';
 import { type Column, message, print, table } from '../output.js';
 import { storeColumns, storeView } from './store_command.js';
 import { versionCommand, versionSummary, versionView } from './version_command.js';
+import { waitCommand } from './cluster_wait.js';
 import { repairTimeCommand } from './repair_time_command.js';
 import { plural } from '../../base/plural.js';
 
@@ -115,6 +116,7 @@ export function clusterCommand(): Command {
   return noun('cluster', 'show the status, health and version of the cluster, and repair its time', [
     status,
     health,
+    waitCommand(),
     versionCommand(),
     repairTimeCommand(),
   ]);
