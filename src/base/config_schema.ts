@@ -233,7 +233,9 @@ const kinds: Readonly<Record<string, string>> = {
   object: 'a section with keys of its own',
 };
 
-/** The issue must come from a parse with `reportInput`. The value is never quoted, because it may be secret. */
+/**
+ * The issue must come from a parse with `reportInput`. The value is never quoted, because it may be secret.
+ */
 export function describeSchemaIssue(issue: z.core.$ZodIssue): string {
   const kind = issue.code === 'invalid_type' ? kinds[issue.expected] : undefined;
   if (issue.code !== 'invalid_type' || kind === undefined) return issue.message;

@@ -4,7 +4,9 @@
 export const transferInFlightMax = 2_048;
 /** The value bytes that an import keeps in flight. The client rejects writes when 256 MiB are waiting. */
 export const importBytesInFlightMax = 32 * 1024 * 1024;
-/** The memory for the keys among which an import looks for duplicates. It holds about a million short keys. */
+/**
+ * The memory for the keys among which an import looks for duplicates. It holds about a million short keys.
+ */
 export const importKeyBytesTrackedMax = 64 * 1024 * 1024;
 /** The line numbers or field names that one line of an import's report lists. */
 export const importReportItemsMax = 10;
@@ -40,9 +42,13 @@ export const backupParallelDefault = 4;
 export const drainCheckMs = 500;
 /** How long `cluster wait` waits by default, in milliseconds. */
 export const replicationWaitMsDefault = 600_000;
-/** How often `cluster wait` polls, in milliseconds. Stores report to placement at this interval by default. */
+/**
+ * How often `cluster wait` polls, in milliseconds. Stores report to placement at this interval by default.
+ */
 export const replicationPollMs = 1_000;
-/** The consecutive polls that must find no problem. A single one may still show the state before a restart. */
+/**
+ * The consecutive polls that must find no problem. A single one may still show the state before a restart.
+ */
 export const replicationStablePolls = 4;
 /** The log entries that a placement member may lack and still count as caught up, since writes continue. */
 export const memberLagEntriesMax = 100;

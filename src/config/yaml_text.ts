@@ -8,8 +8,8 @@ import { detectEncoding } from '../base/text_encoding.js';
  */
 
 /**
- * YAML allows UTF-16 and CR line ends, but the parser does not. Invalid bytes become U+FFFD, which is harmless
- * in a comment. findGarbledText() finds it elsewhere.
+ * YAML allows UTF-16 and CR line ends, but the parser does not. Invalid bytes become U+FFFD, which is
+ * harmless in a comment. findGarbledText() finds it elsewhere.
  */
 export function decodeYaml(bytes: Uint8Array): string {
   const encoding = detectEncoding(bytes);

@@ -10,7 +10,8 @@ import {
 } from './literals.js';
 
 /**
- * Converts between the parts of a tuple as text and as bytes. src/client/kv/key_codec.ts defines the encoding.
+ * Converts between the parts of a tuple as text and as bytes. src/client/kv/key_codec.ts defines the
+ * encoding.
  *
  * A shard boundary or a prefix can end anywhere within a tuple. Its last part is then `"ab"...` for the start
  * of a string, `...0x03c0` for any other bytes, or `...` if it ends just before a part.

@@ -35,7 +35,8 @@ export function formatValue(value: Uint8Array, tag: number, description: string 
   }
   const text = decodeUtf8(value);
   if (tag === codecTags.json && text !== null && parseJson(text) !== undefined) {
-    // JSON has line breaks and tabs only between its tokens, and other unprintable characters only in strings.
+    // JSON has line breaks and tabs only between its tokens, and other unprintable characters only in
+    // strings.
     return escapeUnprintable(text.replace(/[\t\n\r]+/g, ' '));
   }
   if (tag === codecTags.bytes && text === null) return `bytes(${formatBytes(value)})`;
