@@ -5,7 +5,7 @@ import { promisify } from 'node:util';
 import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import { connect } from '../../src/client/index.js';
-import { filesOf, writeCertificates } from '../../src/local_cluster/certificates.js';
+import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { hosts, users } from '../tls/support/unusual_names.js';
@@ -20,7 +20,7 @@ const root = t.testdir();
 await t.test('Go accepts the certificates of skerry cert', { timeout }, async (t) => {
   const directory = join(root, 'certs');
   await writeCertificates({ directory, hosts: [...hosts.keys()], users, days: 20_000 });
-  const file = (name: string): string => filesOf(directory, name).cert;
+  const file = (name: string): string => certificatePaths(directory, name).cert;
   const servers = [...hosts.values(), 'other.example'].map((host) => `${file('store')}=${host}`);
   const program = join(packageRoot, 'test/interop/verify_certificates.go');
   const { stdout } = await run('go', [

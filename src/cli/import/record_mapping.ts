@@ -3,7 +3,7 @@ import { isTupleText } from '../../base/text_form/keys.js';
 import { formatString } from '../../base/text_form/literals.js';
 import { codecTagMax, codecTags } from '../../base/text_form/values.js';
 import { SkerryError } from '../../client/index.js';
-import { KeyCodec, type KeyPart, partsOf } from '../../client/kv/key_codec.js';
+import { KeyCodec, type KeyPart, toParts } from '../../client/kv/key_codec.js';
 import { bytesOfText } from '../byte_text.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { parseKeyArgument, type SyntaxFlags } from '../key_arguments.js';
@@ -57,7 +57,7 @@ export class RecordMapping {
     this.optionalFields = this.#valueField === undefined ? [] : ['expiresAt', ...exportFields];
     const prefix = keyPrefix === undefined ? null : parseKeyArgument(keyPrefix, flags);
     const isTuple = prefix !== null && flags.literal !== true && isTupleText(keyPrefix ?? '');
-    this.#prefix = isTuple ? partsOf(KeyCodec.whole.decode(prefix)) : prefix;
+    this.#prefix = isTuple ? toParts(KeyCodec.whole.decode(prefix)) : prefix;
     if (prefix !== null && !isTuple && this.#keyFields.length > 1) {
       throw invalid(`several key fields make a tuple, so --key-prefix must be a tuple too, such as '["user"]'`);
     }
