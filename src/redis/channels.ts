@@ -58,6 +58,11 @@ export class Channels {
     return [...this.#subscribers[audience].keys()];
   }
 
+  /** Returns the number of subscribed channels or patterns. */
+  size(audience: Audience): number {
+    return this.#subscribers[audience].size;
+  }
+
   count(audience: Audience, name: string): number {
     return this.#subscribers[audience].get(name)?.size ?? 0;
   }

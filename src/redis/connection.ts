@@ -14,6 +14,7 @@ import {
   unreadBytesMax,
   unreadRepliesMax,
 } from './limits.js';
+import { peerCommand } from './peers.js';
 import { CommandFormError, queued, RedisError, type Reply, Shaped } from './protocol/reply.js';
 import { ReplyWriter } from './protocol/reply_writer.js';
 import { bytesOf, type Request, RequestParser } from './protocol/request_parser.js';
@@ -45,6 +46,16 @@ interface Answer {
   reply: Reply | undefined;
   /** Starts an exclusive request when this entry reaches the front of the queue. */
   begin: (() => void) | null;
+  /** Set for a request with a known command, unless it was rejected. */
+  call: Call | null;
+}
+
+/** What the statistics and the slow log need to know about a request. */
+interface Call {
+  readonly name: string;
+  readonly request: Request;
+  /** When it began to run, on the monotonic clock. It is null for a command that may block. */
+  beganMs: number | null;
 }
 
 /**
@@ -85,7 +96,20 @@ export class Connection extends RedisSession {
     this.localAddress = formatAddress(wire.localAddress, wire.localPort);
   }
 
+  get isClosed(): boolean {
+    return this.#isGone;
+  }
+
+  get isBlocked(): boolean {
+    return this.#leave !== null;
+  }
+
+  get unsentBytes(): number {
+    return this.#wire.writableLength;
+  }
+
   receive(chunk: Buffer): void {
+    this.front.statistics.inputBytes += chunk.length;
     if (this.#isOver || this.#malformed !== null) return;
     // Replies that are available synchronously are flushed before this method returns.
     const isPlanned = this.#willFlush;
@@ -133,15 +157,19 @@ export class Connection extends RedisSession {
       return;
     }
     const next = this.#answers.findIndex(({ reply }) => reply === undefined);
-    const answer: Answer = { protocol: this.protocol, bytes: 0, reply: message, begin: null };
+    const answer: Answer = { protocol: this.protocol, bytes: 0, reply: message, begin: null, call: null };
     this.#answers.splice(next === -1 ? this.#answers.length : next, 0, answer);
     this.#flushSoon();
   }
 
-  #cutOff(message: string): void {
-    this.front.logger.warn({ client: this.id, unread: this.#wire.writableLength }, message);
+  kill(): void {
     this.#wire.destroy();
     this.closed();
+  }
+
+  #cutOff(message: string): void {
+    this.front.logger.warn({ client: this.id, unread: this.#wire.writableLength }, message);
+    this.kill();
   }
 
   /** Handles the held requests and applies backpressure. It is also called when the socket drains. */
@@ -176,6 +204,11 @@ export class Connection extends RedisSession {
     const args = request.slice(1);
     const answer = this.#place(request);
     const name = wordOf(request[0]);
+    this.activeAtMs = this.front.runtime.nowMs();
+    if (this.front.commands[name] !== undefined || (name !== peerCommand && sessionCommands[name] !== undefined)) {
+      this.lastCommand = name;
+      answer.call = { name, request, beganMs: this.activeAtMs };
+    }
     try {
       if (this.isListening && !listenersMay.test(name)) throw notWhileListening(name);
       // Inside MULTI, prefer the variant of a command that can be part of a transaction.
@@ -188,6 +221,8 @@ export class Connection extends RedisSession {
         this.transaction.isBroken = true;
         this.transaction.commands.length = 0;
       }
+      if (answer.call !== null) this.front.statistics.addRejection(name);
+      answer.call = null;
       this.#settle(answer, errorOf(error));
     }
   }
@@ -221,6 +256,7 @@ export class Connection extends RedisSession {
         this.authorize(name, command, keys);
         return waiting.take(...found);
       };
+      if (answer.call !== null) answer.call.beganMs = null;
       const judged = { ...waiting, take };
       this.#alone(answer, () =>
         this.#waitFor((settle) => this.front.waiters.wait(judged, args, keys, settle, this.database)),
@@ -318,6 +354,7 @@ export class Connection extends RedisSession {
     let reply: Reply;
     await Promise.resolve();
     if (this.#isGone) return;
+    if (typeof answer.call?.beganMs === 'number') answer.call.beganMs = this.front.runtime.nowMs();
     try {
       const result = run();
       // Avoid a needless await, so that messages cannot overtake the reply to SUBSCRIBE.
@@ -335,13 +372,31 @@ export class Connection extends RedisSession {
   }
 
   #place(request: Request): Answer {
-    const answer: Answer = { protocol: this.protocol, bytes: bytesOf(request), reply: undefined, begin: null };
+    const answer: Answer = {
+      protocol: this.protocol,
+      bytes: bytesOf(request),
+      reply: undefined,
+      begin: null,
+      call: null,
+    };
     this.#unansweredBytes += answer.bytes;
     this.#answers.push(answer);
     return answer;
   }
 
+  #record({ name, request, beganMs }: Call, hasFailed: boolean): void {
+    const { runtime, statistics, settings, slowLog } = this.front;
+    const nowMs = runtime.nowMs();
+    const durationMs = nowMs - (beganMs ?? nowMs);
+    statistics.addCall(name, durationMs, hasFailed, nowMs);
+    if (durationMs < settings.slowMsMin) return;
+    const command = { atMs: runtime.wallMs(), durationMs, request, clientAddress: this.address, clientName: this.name };
+    slowLog.add(name, command, settings.slowLogLength);
+  }
+
   #settle(answer: Answer, reply: Reply): void {
+    if (answer.call !== null) this.#record(answer.call, reply instanceof RedisError);
+    if (reply instanceof RedisError) this.front.statistics.addError(reply);
     if (this.#isGone) return;
     answer.reply = reply;
     const unreadBytes = this.#wire.writableLength + this.#unansweredBytes;
@@ -377,7 +432,10 @@ export class Connection extends RedisSession {
       sent++;
     }
     if (sent > 0) this.#answers = this.#answers.slice(sent);
-    for (const bytes of this.#writer.take()) this.#wire.write(bytes);
+    for (const bytes of this.#writer.take()) {
+      this.front.statistics.outputBytes += bytes.length;
+      this.#wire.write(bytes);
+    }
     const next = this.#answers[0];
     const begin = next?.begin ?? null;
     if (next !== undefined) next.begin = null;

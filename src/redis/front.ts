@@ -9,11 +9,16 @@ import type { RedisCaller, RedisCommand, Commands } from './commands/command.js'
 import type { Cursors } from './cursors.js';
 import type { Keys } from './data/keys.js';
 import { slotsOf } from './data/rows.js';
+import type { KeyCensus } from './monitoring/key_census.js';
+import type { SlowLog } from './monitoring/slow_log.js';
+import type { Statistics } from './monitoring/statistics.js';
 import type { Nodes } from './nodes.js';
+import type { Notifier } from './notifications/notifier.js';
 import type { Peers } from './peers.js';
 import { RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
 import type { Scripts } from './scripts/scripts.js';
+import type { Settings } from './settings.js';
 import type { SlotQueues } from './slot_queues.js';
 import type { BlockedClients } from './waiters.js';
 
@@ -32,6 +37,13 @@ export interface Front {
   readonly nodes: Nodes;
   readonly channels: Channels;
   readonly peers: Peers;
+  readonly settings: Settings;
+  readonly notifier: Notifier;
+  readonly statistics: Statistics;
+  readonly slowLog: SlowLog;
+  readonly census: KeyCensus;
+  /** Returns the active cluster version. */
+  readonly clusterVersion: () => number;
   readonly connections: ReadonlyMap<RedisSession, unknown>;
   /** Whether clients are redirected to the store that leads a slot, as in Redis Cluster. */
   readonly redirects: boolean;
@@ -63,6 +75,13 @@ export abstract class RedisSession implements RedisCaller {
   /** Milliseconds since the Unix epoch. */
   readonly sinceMs: number;
   name = '';
+  /** The client library, as CLIENT SETINFO names it. */
+  readonly library = { name: '', version: '' };
+  /** The latest known command, and the time of the latest request on the monotonic clock. */
+  lastCommand: string | null = null;
+  activeAtMs: number;
+  /** True if the client is another store. */
+  isPeer = false;
   /** RESP2 or RESP3. */
   protocol = 2;
   database = 0;
@@ -83,6 +102,7 @@ export abstract class RedisSession implements RedisCaller {
     this.front = front;
     this.id = id;
     this.sinceMs = front.runtime.wallMs();
+    this.activeAtMs = front.runtime.nowMs();
     this.#identity = identity;
     this.credentials = { identity, tokenHash: null };
     this.#listensWith = { credentials: this.credentials, rights: null };
@@ -91,6 +111,11 @@ export abstract class RedisSession implements RedisCaller {
   /** The host:port of the client's end of the connection, and of the store's end. */
   abstract readonly address: string;
   abstract readonly localAddress: string;
+  abstract readonly isClosed: boolean;
+  /** True while the client waits in a blocking command. */
+  abstract readonly isBlocked: boolean;
+  /** The size of the output that the client has yet to read. */
+  abstract readonly unsentBytes: number;
 
   /** Sends a Pub/Sub message. A client that does not read its messages is disconnected. */
   abstract push(message: Reply): void;
@@ -98,10 +123,22 @@ export abstract class RedisSession implements RedisCaller {
   /** Stops reading requests and closes the connection after the last reply. */
   abstract finish(): void;
 
+  /** Closes the connection immediately. Writes that are in progress may still be applied. */
+  abstract kill(): void;
+
+  get isSubscribed(): boolean {
+    const { channel, pattern, shard } = this.subscriptions;
+    return channel.size + pattern.size + shard.size > 0;
+  }
+
+  /** The name of the authenticated user, or `default` if there is none. */
+  get user(): string {
+    return this.front.admit(this.credentials).permissions?.user ?? 'default';
+  }
+
   /** True for a subscribed RESP2 client. It may send few commands, because replies look like messages. */
   get isListening(): boolean {
-    const { channel, pattern, shard } = this.subscriptions;
-    return this.protocol === 2 && channel.size + pattern.size + shard.size > 0;
+    return this.protocol === 2 && this.isSubscribed;
   }
 
   /** Restores the state of a new connection. */
@@ -157,6 +194,12 @@ export abstract class RedisSession implements RedisCaller {
     if (rights !== null && !rights[grant].isAll) {
       throw new RedisError(`NOPERM this command requires the ${grant} grant for the whole keyspace`);
     }
+  }
+
+  /** @throws RedisError NOPERM unless the client has the admin grant for the keyspace */
+  requireAdmin(name: string): void {
+    if (this.rights()?.admin === false)
+      throw new RedisError(`NOPERM '${name}' requires the admin grant for the keyspace`);
   }
 
   /** Returns whether the current permissions allow all of the client's subscriptions. */

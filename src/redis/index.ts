@@ -21,6 +21,8 @@
  * - algorithms/: computations without I/O, for bitmaps, HyperLogLog, geo commands, LCS and SORT.
  * - scripts/: runs Lua in worker threads. Scripts call the same commands.
  * - channels.ts, peers.ts: Pub/Sub, and the forwarding of messages to other stores.
+ * - notifications/: keyspace notifications. settings.ts: the settings that CONFIG SET changes.
+ * - monitoring/: the figures of INFO and SLOWLOG.
  * - waiters.ts: clients that are blocked until a collection has elements.
  *
  * Guarantees:

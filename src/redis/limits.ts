@@ -144,6 +144,30 @@ export const nodeLifeMs = 30_000;
 export const nodeRenewalMs = 10_000;
 /** The timeout for forwarding a message to another store, and the backoff after a failure. */
 export const peerTimeoutMs = 3_000;
+/** The client ids of a store begin after its own id times this number, so that they differ between stores. */
+export const clientIdsPerStore = 10 ** 10;
+/** The interval at which a store reads the settings, and how long it waits for them before it serves clients. */
+export const settingsPollMs = 10_000;
+export const settingsWaitMs = 3_000;
+/** The greatest value of `slowlog-max-len`. */
+export const slowLogEntriesMax = 10_000;
+/** The arguments of a command that the slow log keeps, and the size of each. Redis has the same limits. */
+export const slowLogArgumentsMax = 32;
+export const slowLogArgumentBytesMax = 128;
+/** The slow log copies an argument instead of retaining a receive buffer that is larger than this. */
+export const slowLogSharedBytesMax = 8 * 1024;
+/** The kinds of error that INFO counts separately. */
+export const errorKindsMax = 128;
+/** The time over which INFO measures the rate of commands. */
+export const rateWindowMs = 1_000;
+/** The pause between two key counts for INFO: its minimum, and its ratio to the duration of a count. */
+export const censusRestMsMin = 1_000;
+export const censusRestFactor = 50;
+/** How long INFO waits for a new key count before it reports the previous one. */
+export const censusWaitMs = 100;
+/** The interval at which one store looks for expired keys to notify, and the keys of one transaction. */
+export const expiryPollMs = 200;
+export const expiredKeysPerStepMax = 1_000;
 /** The deleted collections that are queued for garbage collection. The sweep finds any excess. */
 export const garbageMax = 10_000;
 /** The interval of the sweep for orphaned elements, and the ratio of its pauses to its work. */

@@ -12,18 +12,23 @@ import { TlsDialler } from '../tls/tls_dialler.js';
 import { Channels } from './channels.js';
 import { commands } from './commands/index.js';
 import { keyspaceCommandsWithin } from './commands/keyspace.js';
-import { publishingWithin } from './commands/publishing.js';
+import { publish, publishingWithin } from './commands/publishing.js';
 import { Connection } from './connection.js';
 import { areaOf, slots } from './data/rows.js';
 import { Cursors } from './cursors.js';
 import type { Front } from './front.js';
 import { Garbage } from './garbage.js';
 import { IndexBuilds } from './index_builds.js';
-import { closeGraceMs, shardsFirst } from './limits.js';
+import { clientIdsPerStore, closeGraceMs, settingsWaitMs, shardsFirst } from './limits.js';
+import { KeyCensus } from './monitoring/key_census.js';
+import { SlowLog } from './monitoring/slow_log.js';
+import { Statistics } from './monitoring/statistics.js';
 import { Nodes } from './nodes.js';
+import { Notifier } from './notifications/notifier.js';
 import { Peers } from './peers.js';
 import { ScriptThreads } from './scripts/script_threads.js';
 import { Scripts } from './scripts/scripts.js';
+import { Settings } from './settings.js';
 import { SlotQueues } from './slot_queues.js';
 import { BlockedClients } from './waiters.js';
 
@@ -118,7 +123,9 @@ export class RedisServer {
     }
     const front = await this.#front;
     if (socket.destroyed) return;
-    const connection = new Connection(front, this.#nextId++, socket, getSocketIdentity(socket));
+    front.statistics.connections++;
+    const id = this.#options.storeId * clientIdsPerStore + this.#nextId++;
+    const connection = new Connection(front, id, socket, getSocketIdentity(socket));
     this.#connections.set(connection, socket);
     socket.allowHalfOpen = true;
     socket.on('data', (chunk: Buffer) => connection.receive(chunk));
@@ -153,13 +160,31 @@ export class RedisServer {
     const channels = new Channels();
     const dialler = tls === null ? null : new TlsDialler(tls.files, 'store');
     const peers = new Peers(nodes, dialler, runtime, logger);
+    const settings = new Settings(client, logger);
+    const census = new KeyCensus(client, runtime, logger);
+    const notifier = new Notifier({
+      client,
+      runtime,
+      logger,
+      settings,
+      publish: (...message) => void publish(channels, peers, 'channel', message),
+      isResponsible: () => nodes.isFirst(),
+    });
+    settings.onLoad = () => notifier.update();
     this.#endings.push(
+      () => settings.stop(),
+      () => census.stop(),
+      () => notifier.stop(),
       () => garbage.stop(),
       () => indexBuilds.stop(),
       () => nodes.stop(),
       () => peers.close(),
     );
-    const known = { ...commands, ...publishingWithin(channels, peers), ...keyspaceCommandsWithin(() => front) };
+    const known = {
+      ...notifier.wrap(commands),
+      ...publishingWithin(channels, peers),
+      ...keyspaceCommandsWithin(() => front),
+    };
     this.#waiters = new BlockedClients(client, queues, runtime);
     const scripts = new Scripts(client, this.#threads, logger, known);
     const front: Front = {
@@ -178,7 +203,15 @@ export class RedisServer {
       sinceMs: runtime.wallMs(),
       admit,
       cursors: new Cursors(),
+      settings,
+      notifier,
+      census,
+      clusterVersion,
+      statistics: new Statistics(),
+      slowLog: new SlowLog(),
     };
+    // A write before the settings are known would miss its notifications.
+    await within(runtime, settingsWaitMs, settings.start(runtime));
     return front;
   }
 }

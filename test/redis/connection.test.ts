@@ -19,6 +19,7 @@ import {
   unreadRepliesMax,
   watchedKeysMax,
 } from '../../src/redis/limits.js';
+import { Statistics } from '../../src/redis/monitoring/statistics.js';
 import type { Task } from '../../src/redis/slot_queues.js';
 import { until } from '../placement/support/running_members.js';
 import { redisFor } from './support.js';
@@ -42,6 +43,8 @@ function heldConnection(
     commands,
     admit,
     redirects: false,
+    statistics: new Statistics(),
+    settings: { slowMsMin: Infinity },
     queues: { submit: (task: Task) => tasks.push(task) },
   } as unknown as Front;
   const nothing = (): void => undefined;
@@ -202,14 +205,14 @@ t.test('a long transaction yields to the event loop', async (t) => {
   const tx = {
     runAtomically: (command: () => unknown) => command(),
     releaseSavepoints: nothing,
-    afterwards: nothing,
+    afterCommit: nothing,
   };
   const keys = { prepare: () => Promise.resolve(), tx };
   const session = {
     transaction: { commands: Array.from({ length: 10 }, () => part), bytes: 0, isBroken: false },
     watched: new Map(),
     front: { runtime: { nowMs: () => nowMs, nextTurn } },
-    judge: () => undefined,
+    authorize: () => undefined,
     onKeys: (_keys: unknown, work: (found: unknown) => unknown) => work(keys),
   } as unknown as RedisSession;
   t.match(await transactionCommands['EXEC']?.run(session, []), { length: 10 });

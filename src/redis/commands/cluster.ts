@@ -5,8 +5,8 @@ import { scannedRowsMax } from '../limits.js';
 import { ok, Pairs, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, wordOf } from './command.js';
+import { linesOf } from './info.js';
 import { parseIntegerArgument } from './numbers.js';
-import { linesOf } from './server.js';
 
 /** Consecutive slots that are on the same stores. */
 interface SlotRange {

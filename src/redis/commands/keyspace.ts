@@ -6,12 +6,14 @@ import { swapDatabases } from '../data/swap_databases.js';
 import { Pattern } from '../glob.js';
 import type { Front, RedisSession, SessionCommand, SessionCommands } from '../front.js';
 import { keyPageRowsMin, scannedRowsMax } from '../limits.js';
+import { isNotified } from '../notifications/event_flags.js';
+import { expiryIndexPrefix } from '../notifications/expiry_index.js';
 import { ok, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type Commands, noKeys, none, type RedisCommand, wordOf } from './command.js';
 import { scanOptions, type Wanted } from './elements.js';
+import { serverInfo } from './info.js';
 import { parseDatabase, parseInt64Argument } from './numbers.js';
-import { serverInfo } from './server.js';
 
 /** A database, as a client or as a transaction sees it. */
 interface DatabaseView {
@@ -99,10 +101,13 @@ async function randomKey(view: DatabaseView): Promise<Reply> {
 }
 
 /** Deletes shard by shard, not atomically. Concurrent writes may survive. */
-function flushing(rowsOf: (session: RedisSession) => typeof allDatabaseRows): SessionCommand {
+function flushing(scope: 'database' | 'all'): SessionCommand {
   const run: SessionCommand['run'] = async (session, args) => {
     if (!['', 'SYNC', 'ASYNC'].includes(args.map(wordOf).join(' '))) throw syntaxError();
-    await session.front.client.deleteRange(rowsOf(session));
+    const { client, settings } = session.front;
+    const database = scope === 'all' ? undefined : session.database;
+    if (isNotified(settings.eventFlags, 'x')) await client.deleteRange({ prefix: expiryIndexPrefix(database) });
+    await client.deleteRange(database === undefined ? allDatabaseRows : databaseRows(database));
     return ok;
   };
   return { isExclusive: true, access: 'write', arity: -1, run };
@@ -114,10 +119,12 @@ function swap(session: RedisSession, [first = none, second = none]: Request): Re
   parseInt64Argument(second, 'ERR invalid second DB index');
   const [one, other] = [parseDatabase(first), parseDatabase(second)];
   if (one === other) return ok;
-  return session.onKeys([], async (keys) => {
-    await swapDatabases(keys.inDatabase(one), keys.inDatabase(other));
-    return ok;
-  });
+  return session.onKeys([], (keys) =>
+    session.front.notifier.withoutEvents(keys, async () => {
+      await swapDatabases(keys.inDatabase(one), keys.inDatabase(other));
+      return ok;
+    }),
+  );
 }
 
 interface KeyspaceRead {
@@ -142,8 +149,8 @@ export const keyspaceCommands: SessionCommands = {
     access: 'read',
     run: ({ front, database }, args) => run({ front, database, rows: front.client }, args),
   })),
-  FLUSHDB: flushing(({ database }) => databaseRows(database)),
-  FLUSHALL: flushing(() => allDatabaseRows),
+  FLUSHDB: flushing('database'),
+  FLUSHALL: flushing('all'),
   SWAPDB: { arity: 3, isExclusive: true, access: 'write', run: swap },
 };
 
@@ -160,7 +167,7 @@ export function keyspaceCommandsWithin(getFront: () => Front): Commands {
       readsAllKeys: true,
       run: ({ database, tx }, args) => run({ front: getFront(), database, rows: tx }, args),
     })),
-    INFO: { ...keyless, arity: -1, run: (_keys, args) => serverInfo(getFront(), args) },
+    INFO: { ...keyless, arity: -1, run: (_keys, args, caller) => serverInfo(getFront(), args, caller) },
     SELECT: {
       ...keyless,
       arity: 2,

@@ -1,9 +1,9 @@
-import { type Audience, audiences, type Channels } from '../channels.js';
+import type { Audience, Channels } from '../channels.js';
 import type { RedisSession, SessionCommand, SessionCommands } from '../front.js';
 import { Pattern } from '../glob.js';
 import { patternBytesMax, subscriptionsMax } from '../limits.js';
-import { peerCommand, type Peers } from '../peers.js';
-import { Push, RedisError, type Reply, Several, Status, syntaxError } from '../protocol/reply.js';
+import type { Peers } from '../peers.js';
+import { Push, RedisError, type Reply, Several } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, none, onKey, wordOf } from './command.js';
 
@@ -16,7 +16,12 @@ function checkNames(names: Request): void {
 }
 
 /** Sends a message to the subscribers on all stores. Returns the number of receivers. */
-async function publish(channels: Channels, peers: Peers, where: Where, [channel = none, message = none]: Request) {
+export async function publish(
+  channels: Channels,
+  peers: Peers,
+  where: Where,
+  [channel = none, message = none]: Request,
+): Promise<number> {
   const here = channels.deliver(where, channel, message);
   const elsewhere = await peers.ask(['PUBLISH', where, channel, message]);
   return elsewhere.reduce((sum: number, count) => sum + Number(count), here);
@@ -132,25 +137,6 @@ async function pubsubCommand(session: RedisSession, [verb, ...args]: Request): P
   }
 }
 
-/** Handles a request from another store. That store checks the permissions of its own client. */
-function answerPeer(session: RedisSession, [verb, where, ...args]: Request): Reply {
-  if (session.rights() !== null) throw new RedisError(`NOPERM ${peerCommand} is reserved for stores`);
-  const { channels } = session.front;
-  const audience = audiences.find((name) => name === where?.toString('latin1'));
-  if (audience === undefined) throw syntaxError();
-  const answer = (value: unknown): Status => new Status(JSON.stringify(value));
-  switch (verb?.toString('latin1')) {
-    case 'PUBLISH':
-      return audience === 'pattern' ? answer(0) : answer(channels.deliver(audience, args[0] ?? none, args[1] ?? none));
-    case 'NAMES':
-      return answer(channels.names(audience));
-    case 'COUNTS':
-      return answer(args.map((name) => channels.count(audience, name.toString('latin1'))));
-    default:
-      throw syntaxError();
-  }
-}
-
 /** Pub/Sub between the clients of all stores. As in Redis, messages are not stored for absent subscribers. */
 export const publishingCommands: SessionCommands = {
   PUBLISH: publishing('channel'),
@@ -162,5 +148,4 @@ export const publishingCommands: SessionCommands = {
   PUNSUBSCRIBE: unsubscribing('punsubscribe', 'pattern'),
   SUNSUBSCRIBE: unsubscribing('sunsubscribe', 'shard'),
   PUBSUB: { arity: -2, isExclusive: true, run: pubsubCommand },
-  [peerCommand]: { arity: -3, run: answerPeer },
 };

@@ -4,13 +4,17 @@ import type { RedisSession, SessionCommand, SessionCommands } from '../front.js'
 import { ok, Pairs, RedisError, Status, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { type PlainCommand, plainCommands } from '../scripts/scripts.js';
+import { clientCommands, parseClientName } from './clients.js';
 import { clusterCommands } from './cluster.js';
 import { argument } from './command.js';
+import { configCommands } from './config.js';
+import { infoCommands, redisVersion } from './info.js';
 import { keyspaceCommands } from './keyspace.js';
 import { parseDatabase } from './numbers.js';
+import { peerCommands } from './peer_requests.js';
 import { publishingCommands } from './publishing.js';
 import { scriptingCommands } from './scripting.js';
-import { redisVersion, serverCommands } from './server.js';
+import { serverCommands } from './server.js';
 import { transactionCommands } from './transactions.js';
 
 function authenticate(session: RedisSession, token: string): void {
@@ -35,7 +39,7 @@ function hello(session: RedisSession, args: Request): Reply {
   for (let at = 0; at < options.length; at++) {
     const word = options[at]?.toUpperCase();
     if (word === 'AUTH' && at + 2 < options.length) authenticate(session, options[(at += 2)] ?? '');
-    else if (word === 'SETNAME' && at + 1 < options.length) session.name = options[++at] ?? '';
+    else if (word === 'SETNAME' && at + 1 < options.length) session.name = parseClientName(argument(args, ++at + 1));
     else throw new RedisError(`ERR Syntax error in HELLO option '${redactSecrets(options[at] ?? '')}'`);
   }
   session.rights();
@@ -57,6 +61,10 @@ function plain(arity: number, run: PlainCommand): SessionCommand {
 
 export const sessionCommands: SessionCommands = {
   ...serverCommands,
+  ...clientCommands,
+  ...configCommands,
+  ...infoCommands,
+  ...peerCommands,
   ...clusterCommands,
   ...keyspaceCommands,
   ...transactionCommands,

@@ -67,6 +67,8 @@ export class RowTransaction {
   readonly clusterVersion: number;
   /** When the batch last resumed after Keys.pace(), on the monotonic clock. */
   resumedAtMs: number | null = null;
+  /** If set, it is called with the key of each row that is about to be written. */
+  beforeWrite: ((key: Buffer) => void) | null = null;
   readonly #transaction: RawTransaction;
   readonly #discard: RowTransactionOptions['discard'];
   readonly #buildIndex: RowTransactionOptions['buildIndex'];
@@ -293,6 +295,7 @@ export class RowTransaction {
         `ERR the operation needs more than ${commandMemoryBytesMax} bytes of memory; split it into parts`,
       );
     }
+    this.beforeWrite?.(key);
     if (this.#cached.size > 0) this.#cached.delete(nameOf(key));
     if (row === null) this.#emptyRanges ??= new EmptyRanges();
     else this.#emptyRanges?.fill(key);

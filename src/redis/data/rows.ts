@@ -127,9 +127,13 @@ export function scriptRow(digest: string): Buffer {
   return Buffer.concat([scriptRows, Buffer.from(digest, 'hex')]);
 }
 
-/** Functions and their libraries come last, keyed by name. */
+/** Functions and their libraries follow, keyed by name. */
 export const functionRows = Buffer.from([firstByte, slots >>> 8, (slots & 0xff) + 2]);
 export const libraryRows = Buffer.from([firstByte, slots >>> 8, (slots & 0xff) + 3]);
+
+/** From cluster version 3 on, the settings (settings.ts) and notifications/expiry_index.ts come last. */
+export const settingRows = Buffer.from([firstByte, slots >>> 8, (slots & 0xff) + 4]);
+export const expiryIndexRows = Buffer.from([firstByte, slots >>> 8, (slots & 0xff) + 5]);
 
 export function functionRow(name: string): Buffer {
   return Buffer.concat([functionRows, Buffer.from(name)]);

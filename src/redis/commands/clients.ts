@@ -1,0 +1,170 @@
+import type { Front, RedisSession, SessionCommand, SessionCommands } from '../front.js';
+import { ok, RedisError, type Reply, syntaxError, Verbatim } from '../protocol/reply.js';
+import type { Request } from '../protocol/request_parser.js';
+import { argument, none, wordOf } from './command.js';
+import { integerWithin, parseInt64Argument } from './numbers.js';
+import { findSubcommand, type Subcommands } from './subcommands.js';
+
+/** CLIENT. Listing and killing cover the connections of all stores, so a filter travels as its arguments. */
+
+type ClientFilter = (session: RedisSession) => boolean;
+
+/** @throws RedisError unless the text fits into a field of CLIENT LIST */
+export function parseClientName(text: Buffer, what = 'Client names'): string {
+  const name = text.toString('latin1');
+  if (/^[\x21-\x7e]*$/.test(name)) return name;
+  throw new RedisError(`ERR ${what} cannot contain spaces, newlines or special characters.`);
+}
+
+/** Returns the connections of a store without those from other stores. */
+export function listClients({ connections }: Front): RedisSession[] {
+  return [...connections.keys()].filter(({ isPeer, isClosed }) => !isPeer && !isClosed);
+}
+
+function ageInSeconds({ front, sinceMs }: RedisSession): number {
+  return Math.floor((front.runtime.wallMs() - sinceMs) / 1000);
+}
+
+function describeClient(session: RedisSession): string {
+  const { front, subscriptions, transaction } = session;
+  const flags = `${session.isSubscribed ? 'P' : ''}${transaction === null ? '' : 'x'}${session.isBlocked ? 'b' : ''}`;
+  const fields = {
+    id: session.id,
+    addr: session.address,
+    laddr: session.localAddress,
+    name: session.name,
+    age: ageInSeconds(session),
+    idle: Math.floor((front.runtime.nowMs() - session.activeAtMs) / 1000),
+    flags: flags || 'N',
+    db: session.database,
+    sub: subscriptions.channel.size,
+    psub: subscriptions.pattern.size,
+    ssub: subscriptions.shard.size,
+    multi: transaction?.commands.length ?? -1,
+    omem: session.unsentBytes,
+    cmd: session.lastCommand?.toLowerCase() ?? 'NULL',
+    user: session.user,
+    resp: session.protocol,
+    'lib-name': session.library.name,
+    'lib-ver': session.library.version,
+  };
+  const pairs = Object.entries(fields).map(([name, value]) => `${name}=${value}`);
+  return `${pairs.join(' ')}\n`;
+}
+
+function parseType(text: Buffer): ClientFilter {
+  const type = wordOf(text);
+  if (type === 'NORMAL' || type === 'PUBSUB') return ({ isSubscribed }) => isSubscribed === (type === 'PUBSUB');
+  if (['MASTER', 'REPLICA', 'SLAVE'].includes(type)) return () => false;
+  throw new RedisError(`ERR Unknown client type '${text.toString('utf8', 0, 128)}'`);
+}
+
+/** `[TYPE type | ID id [id ...]]` */
+function parseListFilter([option, ...values]: Request): ClientFilter {
+  if (option === undefined) return () => true;
+  if (wordOf(option) === 'TYPE' && values.length === 1) return parseType(argument(values, 0));
+  if (wordOf(option) !== 'ID' || values.length === 0) throw syntaxError();
+  const ids = new Set(values.map((text) => Number(parseInt64Argument(text, 'ERR Invalid client ID'))));
+  return ({ id }) => ids.has(id);
+}
+
+/** Describes the matching clients of this store. @throws RedisError */
+export function describeOwnClients(front: Front, filter: Request): string {
+  return listClients(front).filter(parseListFilter(filter)).map(describeClient).join('');
+}
+
+async function describeAllClients(session: RedisSession, [, ...filter]: Request): Promise<Reply> {
+  session.judgeAll('read');
+  const here = describeOwnClients(session.front, filter);
+  const elsewhere = await session.front.peers.ask(['CLIENTS', 'list', ...filter]);
+  return new Verbatim([here, ...elsewhere.filter((text) => typeof text === 'string')].join(''));
+}
+
+function parseKillOption(option: string, value: Buffer): ClientFilter {
+  const text = value.toString();
+  switch (option) {
+    case 'ID': {
+      const wanted = integerWithin(value, 1, 'ERR client-id should be greater than 0');
+      return ({ id }) => id === wanted;
+    }
+    case 'MAXAGE': {
+      const seconds = integerWithin(value, 1, 'ERR maxage should be greater than 0');
+      return (session) => ageInSeconds(session) >= seconds;
+    }
+    case 'TYPE':
+      return parseType(value);
+    case 'ADDR':
+      return ({ address }) => address === text;
+    case 'LADDR':
+      return ({ localAddress }) => localAddress === text;
+    case 'USER':
+      return ({ user }) => user === text;
+    default:
+      throw syntaxError();
+  }
+}
+
+/** Disconnects the clients of this store that match all options, and returns their number. @throws RedisError */
+export function killOwnClients(front: Front, options: Request, caller: RedisSession): number {
+  const filters: ClientFilter[] = [];
+  let skipsCaller = true;
+  for (let at = 0; at < options.length; at += 2) {
+    const [option, value] = [wordOf(options[at]), argument(options, at + 1)];
+    if (option !== 'SKIPME') filters.push(parseKillOption(option, value));
+    else if (wordOf(value) === 'YES' || wordOf(value) === 'NO') skipsCaller = wordOf(value) === 'YES';
+    else throw syntaxError();
+  }
+  const found = listClients(front).filter(
+    (session) => !(skipsCaller && session === caller) && filters.every((matches) => matches(session)),
+  );
+  // The caller still gets its reply.
+  for (const session of found)
+    if (session === caller) session.finish();
+    else session.kill();
+  return found.length;
+}
+
+async function killClients(session: RedisSession, [, ...args]: Request): Promise<Reply> {
+  session.requireAdmin('client|kill');
+  const isAddress = args.length === 1;
+  const options = isAddress ? [Buffer.from('ADDR'), ...args, Buffer.from('SKIPME'), Buffer.from('no')] : args;
+  const here = killOwnClients(session.front, options, session);
+  const elsewhere = await session.front.peers.ask(['CLIENTS', 'kill', ...options]);
+  const count = elsewhere.reduce((sum: number, killed) => sum + Number(killed), here);
+  if (isAddress && count === 0) throw new RedisError('ERR No such client');
+  return isAddress ? ok : count;
+}
+
+function setName(session: RedisSession, [, name = none]: Request): Reply {
+  session.name = parseClientName(name);
+  return ok;
+}
+
+function setLibraryInfo({ library }: RedisSession, [, attribute = none, value = none]: Request): Reply {
+  const shown = attribute.toString('utf8', 0, 128);
+  if (wordOf(attribute) === 'LIB-NAME') library.name = parseClientName(value, shown);
+  else if (wordOf(attribute) === 'LIB-VER') library.version = parseClientName(value, shown);
+  else throw new RedisError(`ERR Unrecognized option '${shown}'`);
+  return ok;
+}
+
+const subcommands: Subcommands<SessionCommand['run']> = {
+  ID: { arity: 2, usage: '', run: ({ id }) => id },
+  GETNAME: { arity: 2, usage: '', run: ({ name }) => (name === '' ? null : name) },
+  SETNAME: { arity: 3, usage: 'name', run: setName },
+  SETINFO: { arity: 4, usage: 'LIB-NAME|LIB-VER value', run: setLibraryInfo },
+  INFO: { arity: 2, usage: '', run: (session) => new Verbatim(describeClient(session)) },
+  LIST: { arity: -2, usage: '[TYPE NORMAL|PUBSUB | ID id [id ...]]', run: describeAllClients },
+  KILL: { arity: -3, usage: 'address | (ID|TYPE|USER|ADDR|LADDR|MAXAGE|SKIPME value) ...', run: killClients },
+  // These are no-ops, because there is no eviction.
+  'NO-EVICT': { arity: 3, usage: 'ON|OFF', run: () => ok },
+  'NO-TOUCH': { arity: 3, usage: 'ON|OFF', run: () => ok },
+};
+
+export const clientCommands: SessionCommands = {
+  CLIENT: {
+    arity: -2,
+    inTransaction: 'queued',
+    run: (session, args) => findSubcommand('CLIENT', subcommands, args)(session, args),
+  },
+};
