@@ -38,7 +38,7 @@ export const subscriptionsMax = { channel: 10_000, pattern: 1_000, shard: 10_000
 export const transactionTurnMs = 20;
 /** The bytes that a checksum or hash covers between two checks of that time. */
 export const pacedBytes = 256 * 1024;
-/** The payload of RESTORE, which holds a whole collection. The rest of a request is for the other arguments. */
+/** The payload of RESTORE, which holds a whole collection. It leaves space for the other arguments. */
 export const payloadBytesMax: number = requestBytesMax - 64 * 1024;
 /** One compressed string in a payload. It is a value, or a node of a collection with a value in it. */
 export const decompressedBytesMax: number = 2 * valueBytesMax;

@@ -6,12 +6,12 @@ const range = <T>(count: number, make: (at: number) => T): T[] => Array.from({ l
 /** The bounds of every integer encoding, and texts that only look like integers. */
 const integers = [0, 12, 13, 127, 128, -1, -4096, 4095, 4096, -32768, 32768, -(2 ** 23), 2 ** 23, -(2 ** 31), 2 ** 31];
 const items = [...integers, '9223372036854775807', '-9223372036854775808', '007', '', 'a', Buffer.of(0, 255)];
-/** The bounds of every length encoding. An item of 16,378 bytes is encoded differently by different servers. */
+/** The bounds of every length encoding. Servers disagree on how to encode an item of 16,378 bytes. */
 const longItems = [63, 64, 253, 254, 4095, 4096, 16_378, 16_384, 70_000].map((length) => 'x'.repeat(length));
 const streamIds = ['1-1', '1-9000', '2-0', '70000-3', '9000000000-1', '18446744073709551615-7'];
 const scores = ['-inf', 'inf', '0', '1.5', '-7', '1e100', '0.1', '3479099956230698'];
 
-/** The commands that create values in every encoding of Redis, by key. The key follows the words of the name. */
+/** The commands that create values in every encoding of Redis, by key. The key follows the command name. */
 export const dumpSamples: Readonly<Record<string, readonly Command[]>> = {
   empty: [['SET', '']],
   int8: [['SET', -5]],

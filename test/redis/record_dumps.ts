@@ -3,8 +3,8 @@ import { Redis } from 'ioredis';
 import { createSample, dumpSamples } from './dump_samples.js';
 
 /**
- * Records the payloads that a real server dumps for the samples, for dump.test.ts. It deletes all keys of that
- * server.
+ * Records the payloads that a real server dumps for the samples, for dump.test.ts. It deletes all keys of
+ * that server.
  *
  *     redis-server --port 7777 --save ''
  *     node dist/test/redis/record_dumps.js 7777 test/redis/dumps/redis-7.0.txt

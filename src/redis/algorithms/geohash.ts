@@ -1,7 +1,7 @@
 /**
  * Positions on the Earth as the scores of a sorted set, with the grid and the constants of Redis. A score
- * interleaves 26 bits of the longitude with 26 bits of the latitude. Every cell of a coarser grid is therefore
- * one range of scores.
+ * interleaves 26 bits of the longitude with 26 bits of the latitude. Every cell of a coarser grid is
+ * therefore one range of scores.
  */
 export interface GeoPoint {
   readonly longitude: number;
@@ -66,7 +66,7 @@ export function decodePoint(score: number): GeoPoint {
   return { longitude: center(column, longitudeMax), latitude: center(row, latitudeMax) };
 }
 
-/** Returns the standard geohash, whose latitudes reach the poles. Redis pads its 10 characters with a zero. */
+/** Returns the standard geohash, whose latitudes reach the poles. Redis appends a zero to it. */
 export function formatGeohash(point: GeoPoint): string {
   const hash = encodePoint(point, 90);
   const digit = (at: number): number => Math.floor(hash / 2 ** (2 * finestLevel - 5 * (at + 1))) % 32;

@@ -63,7 +63,7 @@ function parseRange([start, end, unit, more]: Request): IndexRange {
   return { first, last, unitBits: word === 'BIT' ? 1 : 8 };
 }
 
-/** Returns the first bit of a range and the bit after it. As in GETRANGE, indexes are clamped to the start. */
+/** Returns the first bit of a range and the bit after it. As in GETRANGE, indexes are clamped to 0. */
 function resolveRange({ first, last, unitBits }: IndexRange, value: Buffer): readonly [number, number] {
   const units = (8 * value.length) / unitBits;
   const resolve = (index: number): number => Math.max(index < 0 ? index + units : index, 0);

@@ -17,7 +17,7 @@ export interface RedisCommand {
   readonly readsAllKeys?: boolean;
   /** True if the command may use other keys than those that it names. */
   readonly isScript?: boolean;
-  /** Returns true if the call may read keys that it does not name, so that it must not overlap its pipeline. */
+  /** Returns true if the call may read keys that it does not name. It then runs alone in its pipeline. */
   readonly readsOtherKeys?: (args: Request) => boolean;
   /** True if most calls do not need the current values, so the keys are not prefetched. */
   readonly isBlind?: boolean;

@@ -172,7 +172,7 @@ async function runSearch(keys: Keys, syntax: Syntax, args: Request): Promise<Rep
   return replies;
 }
 
-/** Extracts the keys of GEORADIUS and GEORADIUSBYMEMBER. It leaves the errors in the options to the command. */
+/** Extracts the keys of GEORADIUS and GEORADIUSBYMEMBER. The command itself reports invalid options. */
 function findRadiusKeys(args: Request, optionsAt: number): readonly Buffer[] {
   let target: Request = [];
   for (let at = optionsAt; at < args.length; at++) {

@@ -54,7 +54,7 @@ function readZiplistItem(cursor: PayloadCursor): Buffer {
 const listpackIntegers: Readonly<Record<number, number>> = { 0xf1: 2, 0xf2: 3, 0xf3: 4, 0xf4: 8 };
 const listpackHeaderBytes = 6;
 
-/** A listpack is `bytes u32 ‖ count u16 ‖ items ‖ ff`. Each item ends with its own size, in groups of 7 bits. */
+/** A listpack is `bytes u32 ‖ count u16 ‖ items ‖ ff`. Each item ends with its size, in 7-bit groups. */
 export function* decodeListpack(packed: Buffer): PackedItems {
   const cursor = new PayloadCursor(packed);
   const header = cursor.readBytes(listpackHeaderBytes);

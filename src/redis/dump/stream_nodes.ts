@@ -9,8 +9,8 @@ import { badFormat } from './payload_cursor.js';
  *
  *   live entries ‖ deleted entries ‖ field count ‖ field names ‖ 0 ‖ entries
  *
- * An entry is `flags ‖ ms difference ‖ serial difference ‖ content ‖ item count`. Its content is one value for
- * each field name of the node, or else a field count followed by names and values.
+ * An entry is `flags ‖ ms difference ‖ serial difference ‖ content ‖ item count`. Its content is one value
+ * for each field name of the node, or else a field count followed by names and values.
  */
 const deletedFlag = 1;
 const sameFieldsFlag = 2;
