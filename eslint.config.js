@@ -50,6 +50,7 @@ const fakedSyntax = [
 const ownProcessFiles = [
   'src/cli/*.ts',
   'src/cli/commands/**',
+  'src/cli/import/**',
   'src/config/run_server.ts',
   'src/dashboard/**',
   'src/engine/rocksdb/**',

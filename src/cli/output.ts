@@ -121,7 +121,10 @@ export class ProgressBar {
     if (nowMs - this.#drawnMs < (this.#live ? redrawMs : logLineMs)) return;
     this.#drawnMs = nowMs;
     const line = this.#line(fraction ?? (this.#total > 0 ? this.#done / this.#total : null));
-    if (!this.#live) return message(line);
+    if (!this.#live) {
+      message(line);
+      return;
+    }
     // A line that wraps cannot be overwritten. A terminal of unknown size reports 0 columns.
     const { columns } = process.stderr;
     process.stderr.write(`\r${columns > 0 ? line.slice(0, columns - 1) : line}\u001b[K`);

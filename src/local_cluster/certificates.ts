@@ -4,6 +4,7 @@ import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { identityUri, type Identity } from '../base/identity.js';
+import { realWallMs } from '../base/real_time.js';
 import { hasCode } from '../base/thrown.js';
 import { normalizeHost } from './host_names.js';
 
@@ -139,9 +140,9 @@ async function issueCertificate({ name, days, extensions, key, ca: authority }: 
   certificate.publicKey = pki.publicKeyFromPem(createPublicKey(key).export({ type: 'spki', format: 'pem' }).toString());
   // A leading 1 keeps the number positive and its encoding minimal, as DER requires.
   certificate.serialNumber = `1${randomBytes(16).toString('hex').slice(1)}`;
-  const endMs = Date.now() + days * dayMs;
+  const endMs = realWallMs() + days * dayMs;
   // Backdated by a day to allow for clock skew.
-  certificate.validity.notBefore = new Date(Math.min(Date.now(), endMs) - dayMs);
+  certificate.validity.notBefore = new Date(Math.min(realWallMs(), endMs) - dayMs);
   certificate.validity.notAfter = new Date(endMs);
   // The default string type, PrintableString, has neither _ nor @.
   const subject = [{ name: 'commonName', value: name.slice(0, commonNameLengthMax), valueTagClass: asn1.Type.UTF8 }];

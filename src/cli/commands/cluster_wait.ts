@@ -34,7 +34,8 @@ export async function findReplicationProblem(admin: StatusSource): Promise<strin
 async function waitForReplication(admin: StatusSource, withinMs: number): Promise<void> {
   const deadlineMs = performance.now() + withinMs;
   let reported: string | null = null;
-  for (let healthyPolls = 0; ; await setTimeout(replicationPollMs)) {
+  let healthyPolls = 0;
+  for (;;) {
     const problem = await findReplicationProblem(admin).catch((error: unknown) => {
       // The placement service may itself be restarting.
       if (chooseExitCode(error) !== exitCodes.unavailable) throw error;
@@ -42,12 +43,12 @@ async function waitForReplication(admin: StatusSource, withinMs: number): Promis
     });
     healthyPolls = problem === null ? healthyPolls + 1 : 0;
     if (healthyPolls >= replicationStablePolls) return;
-    if (problem === null) continue;
-    if (performance.now() >= deadlineMs) {
+    if (problem !== null && performance.now() >= deadlineMs) {
       throw new CommandError(exitCodes.unavailable, `after ${withinMs} ms, ${problem}: see \`skerry cluster health\``);
     }
-    if (problem !== reported) message(`waiting: ${problem}`);
+    if (problem !== null && problem !== reported) message(`waiting: ${problem}`);
     reported = problem;
+    await setTimeout(replicationPollMs);
   }
 }
 

@@ -57,7 +57,10 @@ async function writeEntries(
   const nextCompletion = (): Promise<void> => new Promise((resolve) => (wake = resolve));
   const send = async ({ line, key, value, tag, expiresAt }: ImportedEntry): Promise<void> => {
     const expiry = expiresAt === undefined ? {} : { expireInMs: expiresAt - Date.now() };
-    if ((expiry.expireInMs ?? Infinity) <= 0) return report.note('expired', line);
+    if ((expiry.expireInMs ?? Infinity) <= 0) {
+      report.note('expired', line);
+      return;
+    }
     inFlight.writes++;
     inFlight.bytes += value.length;
     await client.set(key, value, { tag, ...expiry }).then(count, (error: unknown) => failures.push(error));
