@@ -11,7 +11,7 @@ const specs = {
   sizes: { kind: 'integers', about: 'elements per collection', default: '1000,10000,100000', max: 10_000_000 },
   families: { kind: 'text', about: 'families of commands', default: familyNames.join(',') },
   calls: { kind: 'integer', about: 'single calls per run', default: 25, min: 1, max: 100_000 },
-  batch: { kind: 'integer', about: 'calls per pipeline or script', default: 100, min: 1, max: 100_000 },
+  batch: { kind: 'integer', about: 'calls per pipeline or script', default: 50, min: 1, max: 100_000 },
   runs: { kind: 'integer', about: 'runs of each case', default: 3, min: 1, max: 1_000 },
 } as const;
 

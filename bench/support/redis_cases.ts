@@ -1,4 +1,4 @@
-/** The commands whose growth `npm run bench -- redis-growth` measures, and test/redis/growth.test.ts counts. */
+/** Commands that `npm run bench -- redis-growth` times, and whose rows test/redis/growth.test.ts counts. */
 
 export type CommandLine = readonly [name: string, ...args: (string | number)[]];
 

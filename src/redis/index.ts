@@ -23,6 +23,7 @@
  * - channels.ts, peers.ts: Pub/Sub, and the forwarding of messages to other stores.
  * - notifications/: keyspace notifications. settings.ts: the settings that CONFIG SET changes.
  * - monitoring/: the figures of INFO and SLOWLOG.
+ * - index_builds.ts: adds rank indexes to the sorted sets of earlier cluster versions.
  * - waiters.ts: clients that are blocked until a collection has elements.
  *
  * Guarantees:

@@ -82,6 +82,9 @@ export const emptyRangesMax = 16;
 export const rankIndexShape = { bucketElementsMax: 128, nodeChildrenMax: 64, buildStepElements: 4_096 };
 /** The sorted sets whose rank index a store builds concurrently. */
 export const indexBuildsMax = 4;
+/** The list elements that repeated pops read ahead, unless the last one was larger than the given size. */
+export const readAheadRowsMax = 16;
+export const readAheadValueBytesMax = 16 * 1024;
 /** The first page of a search in a list. Each further page is larger, up to scannedRowsMax. */
 export const searchPageRowsMin = 32;
 /**

@@ -43,7 +43,7 @@ export interface RedisServerOptions {
   readonly advertiseAddress: string;
   /** Whether to reply MOVED for slots that other stores lead, as Redis Cluster does. */
   readonly redirects: boolean;
-  /** Returns the active cluster version as the store knows it. It decides which row formats may be written. */
+  /** Returns the active cluster version as the store knows it. It decides which formats may be written. */
   readonly clusterVersion: () => number;
   readonly admit: (caller: Credentials) => AuthResult;
   /** Expiry times are computed with its wall clock, which must be the cluster time. */

@@ -4,7 +4,7 @@ import { type SkerryClient, SkerryError, type SkerryErrorCode } from '../client/
 import type { RedisCommand } from './commands/command.js';
 import { checkWritable, RowTransaction, type RedisRow, type RowTransactionOptions } from './data/row_transaction.js';
 import { Keys } from './data/keys.js';
-import { keyRow, keyRowIn } from './data/rows.js';
+import { keyRow, keyRowIn, nameOf } from './data/rows.js';
 import { commandMsMax, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
 import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
@@ -56,7 +56,8 @@ export interface SlotQueuesOptions extends Pick<RowTransactionOptions, 'discard'
  * that a thousand clients increment therefore takes only a few writes.
  *
  * A batch is one transaction of the client. If another store has changed one of its keys, the batch waits for
- * its turn at the leaders of those keys and runs again.
+ * its turn at the leaders of those keys and runs again. Commands for the same keys that arrive during that
+ * wait join the batch, so that one turn serves all clients of this store.
  */
 export class SlotQueues {
   readonly #options: SlotQueuesOptions;
@@ -151,24 +152,49 @@ export class SlotQueues {
     this.#runOn([slot], queue.slice(0, shared === -1 ? queue.length : shared));
   }
 
-  #runOn(slots: readonly number[], tasks: readonly Task[]): void {
+  #runOn(slots: readonly number[], tasks: Task[]): void {
     for (const slot of slots) {
       this.#busy.add(slot);
-      const rest = this.#waiting.get(slot)?.slice(tasks.length) ?? [];
-      if (rest.length === 0) this.#waiting.delete(slot);
-      else this.#waiting.set(slot, rest);
+      this.#dequeue(slot, tasks.length);
     }
-    void this.#run(tasks).then((replies) => {
+    void this.#run(tasks, false, () => this.#extendBatch(tasks)).then((replies) => {
       for (const slot of slots) this.#busy.delete(slot);
       for (const [at, task] of tasks.entries()) task.settle(replies[at] ?? null);
       for (const slot of slots) this.#start(slot);
     });
   }
 
-  /** Never rejects: every task gets a reply. */
-  async #run(tasks: readonly Task[], writesAhead = false): Promise<Reply[]> {
+  #dequeue(slot: number, count: number): Task[] {
+    const queue = this.#waiting.get(slot) ?? [];
+    const tasks = queue.splice(0, count);
+    if (queue.length === 0) this.#waiting.delete(slot);
+    return tasks;
+  }
+
+  /**
+   * Moves the next waiting tasks into a batch, and returns whether there were any. A task for another key
+   * stays, because the batch would have to give up its turn and queue for that key too.
+   */
+  #extendBatch(batch: Task[]): boolean {
+    const first = must(batch[0], 'a batch has a task');
+    const slot = must(first.slots[0], 'a task has a slot');
+    const queue = this.#waiting.get(slot);
+    if (queue === undefined || runsExclusively(first)) return false;
+    const rows = new Set(batch.flatMap(knownRows).map(nameOf));
+    const end = queue.findIndex(
+      (task, at) =>
+        batch.length + at >= sharedCommandsMax ||
+        runsExclusively(task) ||
+        !knownRows(task).every((row) => rows.has(nameOf(row))),
+    );
+    batch.push(...this.#dequeue(slot, end === -1 ? queue.length : end));
+    return end !== 0;
+  }
+
+  /** Never rejects: every task gets a reply. `extend` may append to `tasks` before each attempt. */
+  async #run(tasks: readonly Task[], writesAhead = false, extend?: () => boolean): Promise<Reply[]> {
     try {
-      return await this.#transact(tasks, writesAhead);
+      return await this.#transact(tasks, writesAhead, extend);
     } catch (error) {
       const isClusterError = error instanceof SkerryError && error.code !== 'INVALID_ARGUMENT';
       if (!isClusterError && tasks.length > 1) return this.#runEach(tasks);
@@ -184,7 +210,7 @@ export class SlotQueues {
     return replies;
   }
 
-  async #transact(tasks: readonly Task[], writesAhead: boolean): Promise<Reply[]> {
+  async #transact(tasks: readonly Task[], writesAhead: boolean, extend?: () => boolean): Promise<Reply[]> {
     const { client, runtime, discard, buildIndex } = this.#options;
     const clusterVersion = this.#options.clusterVersion();
     const transactionOptions = {
@@ -194,8 +220,11 @@ export class SlotQueues {
       writeAheadClient: writesAhead ? client : undefined,
     };
     const rows = tasks.flatMap(knownRows);
+    const isReadOnly = tasks.every((task) => task.isReadOnly === true);
     const { value } = await client.transaction(
       async (transaction) => {
+        // The client may have read the keys before the new tasks arrived.
+        if (!isReadOnly && extend?.() === true) transaction.requireValidation();
         const tx = new RowTransaction(transaction, transactionOptions);
         if (rows.length > 0) await tx.load(rows);
         const replies: Reply[] = [];
@@ -210,7 +239,7 @@ export class SlotQueues {
       },
       {
         // A batch that only reads does not queue for its keys unless it has had a conflict.
-        keys: tasks.every(({ isReadOnly }) => isReadOnly === true) ? undefined : rows,
+        keys: isReadOnly ? undefined : rows,
         timeoutMs: commandMsMax,
         requestTimeoutMs: requestMsMax,
       },

@@ -49,7 +49,7 @@ for (const [familyName, { fill, cases }] of Object.entries(growthFamilies)) {
       const grown = (['reads', 'rowsRead', 'rowsWritten'] as const).filter(
         (count) => (large[at]?.[count] ?? NaN) > 2 * (small[at]?.[count] ?? NaN),
       );
-      t.same(grown, [], name, { small: small[at], large: large[at] });
+      t.same(grown, [], name, { counts: [small[at], large[at]] });
     }
   });
 }
@@ -61,6 +61,17 @@ t.test('a small sorted set costs no read or write for a rank index', async (t) =
   t.same(counts, { reads: 1, rowsRead: 1, rowsWritten: 201 });
   await runAll(new RowTransaction(rows.transaction(), options), [['ZPOPMIN', 'key']]);
   t.same(counts, { reads: 3, rowsRead: 3, rowsWritten: 204 });
+});
+
+t.test('repeated pops from a list read ahead, and see the writes in between', async (t) => {
+  const rows = new MemoryRows();
+  await runAll(new RowTransaction(rows.transaction(), options), [['RPUSH', 'key', ...range(100, Number)]]);
+  const pops = (count: number): CommandLine[] => range(count, () => ['LPOP', 'key']);
+  const lines: CommandLine[] = [...pops(2), ['LSET', 'key', 1, 'changed'], ...pops(8)];
+  const before = rows.counts.reads;
+  const replies = await runAll(new RowTransaction(rows.transaction(), options), lines);
+  t.same(replies.slice(3, 6).map(String), ['2', 'changed', '4']);
+  t.equal(rows.counts.reads - before - lines.length, 3, 'three reads of elements besides those of the key');
 });
 
 t.test('the requests of a transaction grow linearly, although its pops leave deleted rows to skip', async (t) => {

@@ -1,6 +1,7 @@
 import t from 'tap';
+import type { SkerryClient } from '../../src/client/index.js';
 import type { Keys } from '../../src/redis/data/keys.js';
-import { slotsOf } from '../../src/redis/data/rows.js';
+import { keyRow, slotsOf } from '../../src/redis/data/rows.js';
 import { argumentBytesMax, redisKeyBytesMax } from '../../src/redis/limits.js';
 import { RedisError, type Reply } from '../../src/redis/protocol/reply.js';
 import type { Task } from '../../src/redis/slot_queues.js';
@@ -54,4 +55,36 @@ t.test('a command that exceeds the size of a transaction does not fail the other
   // The first command runs immediately, and the others are batched behind it.
   const replies = await Promise.all([write(1, small), write(2, small), write(11, large), write(3, small)]);
   t.match(replies, [1, 2, { message: /^ERR a transaction can change at most \d+ bytes/ }, 3]);
+});
+
+t.test('commands that arrive while a batch waits for its turn join it, and do not read the past', async (t) => {
+  const key = Buffer.from('key');
+  const attempts = new Set<unknown>();
+  const late: Promise<Reply>[] = [];
+  let writeElsewhere: (() => Promise<void>) | null = null;
+  const { queues } = await queuesFor(t, (client) => {
+    const transaction: SkerryClient['transaction'] = (body, options) =>
+      client.transaction(async (attempt) => {
+        // This stands for the rows that the client reads before it runs the callback.
+        await attempt.prefetch([keyRow(key, 0)]);
+        await writeElsewhere?.();
+        return body(attempt);
+      }, options);
+    writeElsewhere = async () => {
+      writeElsewhere = null;
+      await client.set(keyRow(key, 0), 'new');
+      late.push(read(), read());
+    };
+    return { transaction } as unknown as SkerryClient;
+  });
+  const run: Task['run'] = async (keys) => {
+    attempts.add(keys.tx);
+    return (await keys.string(key))?.value.toString() ?? null;
+  };
+  const read = (): Promise<Reply> =>
+    new Promise((settle) => queues.submit({ keys: [key], slots: slotsOf([key]), run, settle }));
+  await read();
+  const attemptsOfFirst = attempts.size;
+  t.same(await Promise.all(late), ['new', 'new']);
+  t.equal(attempts.size, attemptsOfFirst, 'the late commands needed no transaction of their own');
 });

@@ -59,6 +59,7 @@ export type RawTransaction = Pick<
   | 'rollBackTo'
   | 'releaseSavepoints'
   | 'declareConsistent'
+  | 'requireValidation'
 >;
 
 /** Implements RawTransaction, and gives the runner access to the read set and the buffered writes. */
@@ -225,6 +226,11 @@ export class TransactionAttempt {
    */
   declareConsistent(): void {
     if (!this.reads.hasAssumedRows) this.reads.responses = Math.min(this.reads.responses, 1);
+  }
+
+  /** @internal Makes a transaction that writes nothing validate even the reads of a single response. */
+  requireValidation(): void {
+    this.reads.responses = Infinity;
   }
 
   /** @internal Rejects further calls. A call that was not awaited would otherwise be lost silently. */

@@ -1,4 +1,4 @@
-import { scannedRowsMax, searchPageRowsMin } from '../limits.js';
+import { readAheadRowsMax, scannedRowsMax, searchPageRowsMin } from '../limits.js';
 import { Collection, type Keys } from './keys.js';
 
 export type Side = 'left' | 'right';
@@ -46,9 +46,17 @@ export class RedisList extends Collection {
   async pop(side: Side, count: number): Promise<Buffer[]> {
     const taken = Math.min(count, this.size);
     const isLeft = side === 'left';
-    const values = await this.slice(isLeft ? 0 : this.size - taken, taken);
+    const values = await (taken === 1 ? this.#outermost(isLeft) : this.slice(isLeft ? 0 : this.size - taken, taken));
     await this.cut(isLeft ? taken : 0, isLeft ? 0 : taken);
     return isLeft ? values : values.reverse();
+  }
+
+  async #outermost(isLeft: boolean): Promise<Buffer[]> {
+    const rowAt = (depth: number): Buffer => this.#rowKey(isLeft ? depth : this.size - 1 - depth);
+    const following = (): Buffer[] =>
+      Array.from({ length: Math.min(this.size - 1, readAheadRowsMax) }, (_, at) => rowAt(at + 1));
+    const row = await this.keys.tx.elementToPop(rowAt(0), following);
+    return row === null ? [] : [row.value];
   }
 
   async slice(from = 0, count = this.size): Promise<Buffer[]> {

@@ -55,7 +55,7 @@ export const lastPosition = '\xff\xff';
  *   2 ‖ id u48 ─▶ node                the root has id 0
  *
  * A rank is the sum of the counts to the left of a path, plus a scan of part of one bucket. With the default
- * shape, the path has one node up to about 6,000 elements and two up to about 300,000.
+ * shape, the path has one node for a few thousand elements, and two for 100,000.
  *
  * A bucket may exceed its limit, which makes it slow but not wrong. A set without an index is therefore
  * indexed in steps: it starts as one bucket, and each update splits some buckets off its front.

@@ -2,7 +2,13 @@ import { initialClusterVersion, redisLayoutVersion } from '../../base/cluster_ve
 import { endOfPrefix } from '../../base/encoded_key.js';
 import { keyBytesMax } from '../../base/limits.js';
 import type { ClientMutation, RawTransaction, SkerryClient } from '../../client/index.js';
-import { argumentOverheadBytes, cachedElementsMax, commandMemoryBytesMax, rowsInPlaceMax } from '../limits.js';
+import {
+  argumentOverheadBytes,
+  cachedElementsMax,
+  commandMemoryBytesMax,
+  readAheadValueBytesMax,
+  rowsInPlaceMax,
+} from '../limits.js';
 import { RedisError, type Reply } from '../protocol/reply.js';
 import { EmptyRanges, type NamedRange } from './empty_ranges.js';
 import { MemoryBudget } from './memory_budget.js';
@@ -73,12 +79,14 @@ export class RowTransaction {
   readonly #discard: RowTransactionOptions['discard'];
   readonly #buildIndex: RowTransactionOptions['buildIndex'];
   readonly #writeAhead: WriteAhead | null;
-  /** The results of cachedElement() for rows that have not been written since. */
+  /** The rows of cachedElement() and those that were read ahead, unless they have been written since. */
   readonly #cached = new Map<string, RedisRow | null>();
   /** By element prefix. `writing` is set while the writes are in progress. */
   readonly #deferred = new Map<string, { readonly writes: DeferredWrites; writing: Promise<void> | null }>();
   /** Created by the first delete. */
   #emptyRanges: EmptyRanges | null = null;
+  /** True if the transaction has popped an element, and the last one was small. */
+  #readsAhead = false;
   /** The undo log of the state that the client's transaction does not hold. */
   readonly #undo: (() => void)[] = [];
   /** Callbacks that run after the commit. */
@@ -213,6 +221,21 @@ export class RowTransaction {
   }
 
   /**
+   * Reads an element that is about to be popped. From the second pop on, the same round trip also reads the
+   * `following` elements, because a batch or script that pops twice usually continues.
+   */
+  async elementToPop(key: Buffer, following: () => readonly Buffer[]): Promise<RedisRow | null> {
+    const known = this.#cached.get(nameOf(key));
+    if (known !== undefined) return known;
+    const ahead = this.#readsAhead ? following() : [];
+    const [row = null, ...rows] = await this.elements([key, ...ahead]);
+    this.#readsAhead = (row?.value.length ?? 0) <= readAheadValueBytesMax;
+    if (ahead.length > 0) this.#cached.clear();
+    for (const [at, next] of ahead.entries()) this.#cached.set(nameOf(next), rows[at] ?? null);
+    return row;
+  }
+
+  /**
    * Reads the row of an element that is addressed by name. If a command reads nothing else and finds the
    * element, the key needs no validation: the element was present for as long as its collection existed. A
    * missing element does need it, because it may have been collected with a deleted collection. So does a
@@ -276,7 +299,10 @@ export class RowTransaction {
     if (isFirst) empty?.add(whole, version);
   }
 
-  /** Scans rows in order. The transaction conflicts with any change to the scanned range. */
+  /**
+   * Scans rows in order. The transaction conflicts with any change to the scanned range. It must precede all
+   * writes, because it does not see those that are deferred or written ahead.
+   */
   scanValidated(range: RedisRowRange): AsyncGenerator<RedisRow & { readonly key: Buffer }, void, undefined> {
     this.#needsValidation = true;
     return this.#transaction.scan(range);
