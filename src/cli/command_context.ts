@@ -141,7 +141,7 @@ async function withClosing<C extends { close(): void | Promise<void> }, T>(
 }
 
 export async function withClient<T>(command: Command, use: (client: SkerryClient) => Promise<T>): Promise<T> {
-  return withClosing(SkerryClient.connect(connectOptions(command)), async (client) => {
+  return withClosing(SkerryClient.connect({ ...connectOptions(command), shedLoad: false }), async (client) => {
     const result = await use(client);
     await client.settled();
     return result;
@@ -161,7 +161,7 @@ function connectOptions(command: Command): ConnectOptions {
 /** For commands that work with several keyspaces, or with the whole cluster. */
 export async function withCluster<T>(command: Command, use: (cluster: BackupCluster) => Promise<T>): Promise<T> {
   const connect = (keyspace: string): Promise<SkerryClient> =>
-    SkerryClient.connect({ ...connectOptions(command), keyspace, pinKeyspace: true });
+    SkerryClient.connect({ ...connectOptions(command), keyspace, pinKeyspace: true, shedLoad: false });
   return withAdmin(command, (admin) =>
     withMeta(command, (meta) => use({ admin, meta, runtime: nodeRuntime(), connect })),
   );

@@ -64,10 +64,17 @@ export interface ConnectOptions extends ClusterOptions {
    */
   readonly waitingBytes?: number | undefined;
   /**
-   * The number of operations that may wait. If it is given, `waitingBytes` has no default limit.
+   * The number of operations that may wait. If it is given, `waitingBytes` has no default limit, and
+   * `shedLoad` defaults to false.
    * @deprecated Use `waitingBytes`, which bounds memory.
    */
   readonly waitingOps?: number | undefined;
+  /**
+   * By default, an operation fails at once with CLIENT_OVERLOADED if those queued before it are expected to
+   * use up its timeout. Set this to false in a batch job that limits its own concurrency. Its operations
+   * then wait until their deadline, so that it is not rejected after a stall such as an election.
+   */
+  readonly shedLoad?: boolean | undefined;
   /**
    * The transport to stores. `tcp` (the default) sends frames over a plain connection. `grpc` sends the same
    * frames in an HTTP/2 stream, for networks that allow nothing else.
@@ -89,6 +96,7 @@ export const connectOptionNames: ReadonlySet<string> = new Set([
   'inFlightBytes',
   'waitingBytes',
   'waitingOps',
+  'shedLoad',
   'storeProtocol',
   'tls',
   'runtime',
@@ -193,6 +201,7 @@ export class SkerryClient {
         inFlightBytes: count(options.inFlightBytes, 'inFlightBytes', limits.inFlightBytesMax),
         waitingBytes: count(options.waitingBytes, 'waitingBytes', waitingBytesDefault),
         waitingOps,
+        shedLoad: options.shedLoad ?? waitingOps === Infinity,
       },
       dialStore: createStoreDial(options, checked.runtime),
       ownStore: options.ownStore,

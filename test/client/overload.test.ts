@@ -43,11 +43,11 @@ class World {
   readonly #gathered: Sent[] = [];
   #submitted = 0;
 
-  constructor(clients = 1) {
-    this.#routers = Array.from({ length: clients }, () => this.#newRouter());
+  constructor(clients = 1, shedLoad = true) {
+    this.#routers = Array.from({ length: clients }, () => this.#newRouter(shedLoad));
   }
 
-  #newRouter(): Router {
+  #newRouter(shedLoad: boolean): Router {
     const port = {
       send: (_storeId: number, operation: Operation): void => void this.#gathered.push({ router, operation }),
       connect: (): void => undefined,
@@ -62,6 +62,7 @@ class World {
       inFlightOps: 4_096,
       inFlightBytes: 1e9,
       waitingBytes: waitingBytesMax,
+      shedLoad,
     });
     const replicas = [{ replicaId: 11, storeId: 1, role: ReplicaRole.VOTER }];
     const epoch = { confVer: 1, version: 1 };
@@ -199,6 +200,20 @@ t.test('consecutive bursts are queued and served within their timeouts, even onc
     while (world.tookMs.length < round * burst && world.outcomes.size <= 1) world.serve(2);
   }
   t.same([...world.outcomes], [['done', rounds * burst]]);
+});
+
+t.test('without load shedding, a caller with bounded concurrency is not rejected after a stall', async (t) => {
+  const countRejections = (shedLoad: boolean): number => {
+    const world = new World(1, shedLoad);
+    let started = 0;
+    for (let ms = 0; ms < 6_000; ms++) {
+      for (; started - world.tookMs.length < 2_048; started++) world.write(10_000);
+      world.serve(ms >= 500 && ms < 5_500 ? 0 : 2);
+    }
+    return world.count('CLIENT_OVERLOADED');
+  };
+  t.ok(countRejections(true) > 0);
+  t.equal(countRejections(false), 0);
 });
 
 t.test('concurrent writes to one key do not each need a round trip', async (t) => {

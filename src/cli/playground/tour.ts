@@ -10,7 +10,7 @@ import { keyOfCity, sampleCities } from './sample_cities.js';
 
 /** The tour imports sample data, reads some of it back, moves a replica, and suggests commands to try. */
 export async function tour(cluster: LocalCluster, aborted: AbortSignal): Promise<void> {
-  const client = await SkerryClient.connect({ ...cluster.connection, timeoutMs: 30_000 });
+  const client = await SkerryClient.connect({ ...cluster.connection, timeoutMs: 30_000, shedLoad: false });
   const giveUp = (): void => client.close();
   aborted.addEventListener('abort', giveUp, { once: true });
   try {

@@ -25,6 +25,7 @@ export class AdmissionControl {
   readonly #router: RouterCallbacks;
   readonly #runtime: Pick<Runtime, 'nowMs'>;
   readonly #load: LoadControl;
+  readonly #shedsLoad: boolean;
   /** Times out each operation at its deadline. */
   readonly #wheel: TimingWheel<Operation>;
   /** Tracks the in-flight slots. The router reports when an operation waits for anything but a response. */
@@ -38,11 +39,12 @@ export class AdmissionControl {
     runtime: Pick<Runtime, 'nowMs'>,
     load: LoadControl,
     wheel: TimingWheel<Operation>,
-    { inFlightBytes, waitingBytes, waitingOps = Infinity }: RouterLimits,
+    { inFlightBytes, waitingBytes, waitingOps = Infinity, shedLoad = true }: RouterLimits,
   ) {
     this.#router = router;
     this.#runtime = runtime;
     this.#load = load;
+    this.#shedsLoad = shedLoad;
     this.#wheel = wheel;
     this.admission = new ClientAdmission(load.window, inFlightBytes, waitingBytes, waitingOps);
   }
@@ -50,7 +52,7 @@ export class AdmissionControl {
   /** Admits or queues an operation. Returns an error if neither is possible. */
   enter(operation: Operation): SkerryError | null {
     const nowMs = this.#runtime.nowMs();
-    const rejection = this.#load.checkQueueDelay(operation, this.admission.waiting, nowMs);
+    const rejection = this.#shedsLoad ? this.#load.checkQueueDelay(operation, this.admission.waiting, nowMs) : null;
     if (rejection !== null) return rejection;
     const entry = this.admission.enter(operation);
     if (entry === 'refused')

@@ -37,4 +37,6 @@ export interface RouterLimits {
   readonly waitingBytes: number;
   /** By default, only `waitingBytes` limits the number of waiting operations. */
   readonly waitingOps?: number;
+  /** See the option of SkerryClient.connect(). Default: true. */
+  readonly shedLoad?: boolean;
 }
