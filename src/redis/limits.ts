@@ -149,7 +149,9 @@ export const nodeRenewalMs = 10_000;
 export const peerTimeoutMs = 3_000;
 /** The client ids of a store begin after its own id times this number, so that they differ between stores. */
 export const clientIdsPerStore = 10 ** 10;
-/** The interval at which a store reads the settings, and how long it waits for them before it serves clients. */
+/**
+ * The interval at which a store reads the settings, and how long it waits for them before it serves clients.
+ */
 export const settingsPollMs = 10_000;
 export const settingsWaitMs = 3_000;
 /** The greatest value of `slowlog-max-len`. */
@@ -168,6 +170,8 @@ export const censusRestMsMin = 1_000;
 export const censusRestFactor = 50;
 /** How long INFO waits for a new key count before it reports the previous one. */
 export const censusWaitMs = 100;
+/** The wait for the first count is longer, because monitors take a missing count for an empty database. */
+export const censusFirstWaitMs = 1_000;
 /** The interval at which one store looks for expired keys to notify, and the keys of one transaction. */
 export const expiryPollMs = 200;
 export const expiredKeysPerStepMax = 1_000;

@@ -195,7 +195,9 @@ export class BlockedClients {
     return rows.flatMap((row) => this.#places.get(nameOf(row)) ?? []);
   }
 
-  /** Retries the clients that the new state of a key may unblock. `head` is null unless it is a collection. */
+  /**
+   * Retries the clients that the new state of a key may unblock. `head` is null unless it is a collection.
+   */
   #wake({ waiters }: Place, head: HeadContent | null): void {
     let elements = head?.size ?? 0;
     for (const waiter of [...waiters]) {

@@ -104,7 +104,10 @@ function parseKillOption(option: string, value: Buffer): ClientFilter {
   }
 }
 
-/** Disconnects the clients of this store that match all options, and returns their number. @throws RedisError */
+/**
+ * Disconnects the clients of this store that match all options, and returns their number.
+ * @throws RedisError
+ */
 export function killOwnClients(front: Front, options: Request, caller: RedisSession): number {
   const filters: ClientFilter[] = [];
   let skipsCaller = true;

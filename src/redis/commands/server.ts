@@ -69,7 +69,8 @@ const slowLogSubcommands: Subcommands<SessionCommand['run']> = {
 /** The commands about the server. */
 export const serverCommands: SessionCommands = {
   COMMAND: { arity: -1, run: command },
-  // Every store accepts writes. Replication is by Raft, so there is no offset and there are no Redis replicas.
+  // Every store accepts writes. Replication is by Raft, so there is no offset and there are no Redis
+  // replicas.
   ROLE: { arity: 1, inTransaction: 'queued', run: () => ['master', 0, []] },
   SLOWLOG: {
     arity: -2,

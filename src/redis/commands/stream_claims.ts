@@ -1,6 +1,6 @@
 import type { Keys } from '../data/keys.js';
 import type { StreamEntry } from '../data/stream.js';
-import type { PendingEntry, StreamGroup } from '../data/stream_group.js';
+import type { PendingDelivery, StreamGroup } from '../data/stream_group.js';
 import { formatStreamId, isLess, type StreamId, streamIdMax, streamIdMin } from '../data/stream_id.js';
 import { scannedRowsMax } from '../limits.js';
 import { RedisError, type Reply, syntaxError } from '../protocol/reply.js';
@@ -29,7 +29,7 @@ class Claims {
   /** The pending ids whose entries no longer exist. */
   readonly deleted: StreamId[] = [];
   /** Keyed by id, because XCLAIM may name an id twice. */
-  readonly claimed = new Map<string, PendingEntry>();
+  readonly claimed = new Map<string, PendingDelivery>();
   readonly #group: StreamGroup;
   readonly #options: ClaimOptions;
   readonly #nowMs: number;
@@ -41,7 +41,7 @@ class Claims {
   }
 
   /** Claims a pending entry if it has been idle for long enough, or drops it if it was deleted. */
-  examine(pending: PendingEntry, entry: StreamEntry | null): void {
+  examine(pending: PendingDelivery, entry: StreamEntry | null): void {
     if (entry === null) this.deleted.push(pending.id);
     else if (Math.max(this.#nowMs - pending.deliveredAtMs, 0) >= this.#options.idleMsMin) {
       this.claim(entry, pending.deliveries);
@@ -134,7 +134,7 @@ async function autoClaim(keys: Keys, args: Request): Promise<Reply> {
   for (let attempts = count * autoClaimAttemptsEach; ;) {
     // Each examined entry may count, so a page never has more than are still wanted.
     const pageSize = Math.min(count - claims.replies.length - claims.deleted.length, attempts, scannedRowsMax);
-    const page: PendingEntry[] = [];
+    const page: PendingDelivery[] = [];
     for (; next !== undefined && page.length < pageSize; next = (await scan.next()).value) page.push(next);
     if (page.length === 0) break;
     attempts -= page.length;

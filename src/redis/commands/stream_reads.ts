@@ -1,6 +1,6 @@
 import type { Keys } from '../data/keys.js';
 import { Stream, type StreamEntry } from '../data/stream.js';
-import type { PendingEntry, StreamGroup } from '../data/stream_group.js';
+import type { PendingDelivery, StreamGroup } from '../data/stream_group.js';
 import { formatStreamId, idAfter, idBefore, isLess, type StreamId, streamIdMax } from '../data/stream_id.js';
 import { consumerSeenPrecisionMs } from '../limits.js';
 import { Entries, noArray, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
@@ -155,7 +155,7 @@ async function redeliver(group: StreamGroup, after: StreamId, options: ReadOptio
   const consumer = await group.touchConsumer(options.consumer, nowMs);
   const pending = await group.readPending(idAfter(after), options.count, consumer);
   const entries = stream.lookUp(pending.map(({ id }) => id));
-  const delivered: PendingEntry[] = [];
+  const delivered: PendingDelivery[] = [];
   const replies: Reply[] = [];
   for (const one of pending) {
     const entry = (await entries.next()).value ?? null;

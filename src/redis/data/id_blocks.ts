@@ -116,8 +116,8 @@ export class IdBlocks {
   }
 
   /**
-   * Returns a function that finds the blocks of ascending ids. It reads ahead as far as the number of ids that
-   * remain suggests, and seeks when an id lies beyond what it has read.
+   * Returns a function that finds the blocks of ascending ids. It reads ahead as far as the number of ids
+   * that remain suggests, and seeks when an id lies beyond what it has read.
    */
   #reader(): (name: string, remaining: number) => Promise<Block> {
     let page: Block[] = [];

@@ -16,8 +16,8 @@ import { elementsOf, generationBytes, keyRow } from './rows.js';
 export type KeyType = 'string' | CollectionType;
 
 /**
- * Typed access to Redis keys. All reads and writes go through the RowTransaction of the command's batch, so nothing is
- * written before its commit.
+ * Typed access to Redis keys. All reads and writes go through the RowTransaction of the command's batch, so
+ * nothing is written before its commit.
  */
 export class Keys {
   readonly tx: RowTransaction;

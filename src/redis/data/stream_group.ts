@@ -18,7 +18,7 @@ import {
 import { countAddedUpTo, hasGapFrom } from './stream_state.js';
 
 /** An entry that was delivered and is not acknowledged yet. Times are milliseconds since the Unix epoch. */
-export interface PendingEntry {
+export interface PendingDelivery {
   readonly id: StreamId;
   readonly consumer: Buffer;
   readonly deliveredAtMs: number;
@@ -196,7 +196,7 @@ export class StreamGroup {
   }
 
   /** Returns the pending entry of each id, or null if it is not pending. */
-  async findPending(ids: readonly StreamId[]): Promise<(PendingEntry | null)[]> {
+  async findPending(ids: readonly StreamId[]): Promise<(PendingDelivery | null)[]> {
     const values = await this.#pending.find(ids);
     return ids.map((id, at) => {
       const value = values[at] ?? null;
@@ -205,21 +205,21 @@ export class StreamGroup {
   }
 
   /**
-   * Scans the pending entries between two ids, inclusive, optionally only those of one consumer. `expected` is
-   * the number that the caller is likely to need.
+   * Scans the pending entries between two ids, inclusive, optionally only those of one consumer. `expected`
+   * is the number that the caller is likely to need.
    */
   async *scanPending(
     from: StreamId,
     to: StreamId,
     expected: number,
     owner?: StreamConsumer,
-  ): AsyncGenerator<PendingEntry, void, undefined> {
+  ): AsyncGenerator<PendingDelivery, void, undefined> {
     if (owner === undefined) {
       for await (const [id, value] of this.#pending.scan(from, to, expected)) yield decodePending(id, value);
       return;
     }
     const ids: StreamId[] = [];
-    const lookUp = async (): Promise<PendingEntry[]> =>
+    const lookUp = async (): Promise<PendingDelivery[]> =>
       (await this.findPending(ids.splice(0))).filter((entry) => entry !== null);
     let pageSize = Math.min(expected, scannedRowsMax);
     for await (const [id] of owner.pending.scan(from, to, expected)) {
@@ -231,8 +231,8 @@ export class StreamGroup {
   }
 
   /** Returns the pending entries between two ids, and counts them against the command's memory limit. */
-  async readPending(from: StreamId, count: number, owner?: StreamConsumer): Promise<PendingEntry[]> {
-    const entries: PendingEntry[] = [];
+  async readPending(from: StreamId, count: number, owner?: StreamConsumer): Promise<PendingDelivery[]> {
+    const entries: PendingDelivery[] = [];
     for await (const entry of this.scanPending(from, streamIdMax, count, owner)) {
       this.stream.keep(entry.consumer);
       if (entries.push(entry) === count) break;
@@ -245,10 +245,10 @@ export class StreamGroup {
   }
 
   /**
-   * Stores pending entries, whose consumers must exist, and removes others. Returns how many of the latter were
-   * pending.
+   * Stores pending entries, whose consumers must exist, and removes others. Returns how many of the latter
+   * were pending.
    */
-  async changePending(stored: readonly PendingEntry[], removed: readonly StreamId[] = []): Promise<number> {
+  async changePending(stored: readonly PendingDelivery[], removed: readonly StreamId[] = []): Promise<number> {
     const changes = [
       ...stored.map((entry): IdItem => [entry.id, encodePending(entry)]),
       ...removed.map((id): IdItem<null> => [id, null]),
@@ -310,11 +310,11 @@ function encodeGroup({ lastId, entriesRead }: GroupPosition, pending: number, co
   return Buffer.concat([encodeStreamId(lastId), encodeNumbers(entriesRead ?? -1, pending, consumers)]);
 }
 
-function encodePending({ consumer, deliveredAtMs, deliveries }: PendingEntry): Buffer {
+function encodePending({ consumer, deliveredAtMs, deliveries }: PendingDelivery): Buffer {
   return Buffer.concat([encodeNumbers(deliveredAtMs, deliveries), consumer]);
 }
 
-function decodePending(id: StreamId, value: Buffer): PendingEntry {
+function decodePending(id: StreamId, value: Buffer): PendingDelivery {
   const [deliveredAtMs, deliveries = 0n] = decodeNumbers(value, 2);
   return { id, consumer: value.subarray(16), deliveredAtMs: Number(deliveredAtMs), deliveries };
 }

@@ -1,7 +1,7 @@
 import type { Keys } from '../data/keys.js';
 import { nameOf } from '../data/rows.js';
 import { Stream } from '../data/stream.js';
-import { type PendingEntry, StreamGroup } from '../data/stream_group.js';
+import { type PendingDelivery, StreamGroup } from '../data/stream_group.js';
 import {
   decodeStreamId,
   encodeStreamId,
@@ -161,13 +161,13 @@ function* decodeNodes(nodes: readonly (readonly [StreamId, Buffer])[]): ReturnTy
 
 async function restoreGroup(body: RdbReader, keys: Keys, group: StreamGroup, revision: number): Promise<void> {
   const readRawId = (): Buffer => body.readBytes(streamIdBytes);
-  const unowned = new Map<string, Omit<PendingEntry, 'consumer'>>();
+  const unowned = new Map<string, Omit<PendingDelivery, 'consumer'>>();
   await keys.forEachPaced(body.readEach(readRawId), (id) => {
     const entry = { id: decodeStreamId(id), deliveredAtMs: body.readTime(), deliveries: body.readBigLength() };
     if (unowned.size === unowned.set(nameOf(group.stream.keep(id)), entry).size) throw badFormat();
   });
   const names = new Set<string>();
-  const pending: PendingEntry[] = [];
+  const pending: PendingDelivery[] = [];
   for (const name of body.readEach(() => body.readString())) {
     if (names.size === names.add(nameOf(group.stream.keep(name))).size) throw badFormat();
     const consumer = group.addConsumer(name, body.readTime());

@@ -3,7 +3,7 @@ import { type Runtime, within } from '../../base/runtime.js';
 import type { SkerryClient } from '../../client/index.js';
 import { readKeyRows } from '../data/key_rows.js';
 import { allDatabaseRows, databaseOfRow } from '../data/rows.js';
-import { censusRestFactor, censusRestMsMin, censusWaitMs } from '../limits.js';
+import { censusFirstWaitMs, censusRestFactor, censusRestMsMin, censusWaitMs } from '../limits.js';
 
 export interface DatabaseCount {
   keys: number;
@@ -45,7 +45,7 @@ export class KeyCensus {
   async refresh(): Promise<void> {
     const nowMs = this.#runtime.nowMs();
     if (this.#running === null && nowMs >= this.#dueMs) {
-      this.#waitUntilMs = nowMs + censusWaitMs;
+      this.#waitUntilMs = nowMs + (this.#dueMs === -Infinity ? censusFirstWaitMs : censusWaitMs);
       this.#running = this.#countInBackground(nowMs);
     }
     if (this.#running !== null && nowMs < this.#waitUntilMs) {

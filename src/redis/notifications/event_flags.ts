@@ -1,6 +1,6 @@
 /**
- * The value of `notify-keyspace-events`. `K` and `E` select the channels, and each other letter selects a class
- * of events.
+ * The value of `notify-keyspace-events`. `K` and `E` select the channels, and each other letter selects a
+ * class of events.
  */
 
 /** The classes that `A` stands for. Skerry has no evictions (`e`) or modules (`d`). */

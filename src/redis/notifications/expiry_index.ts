@@ -38,7 +38,9 @@ function indexRow(keyRow: Buffer, expiresAtMs: number): Buffer {
   return Buffer.concat([indexBound(databaseOfRow(keyRow), expiresAtMs), createHash('sha256').update(keyRow).digest()]);
 }
 
-/** Records that the expiry of a key has changed. 0 stands for a key that does not expire or does not exist. */
+/**
+ * Records that the expiry of a key has changed. 0 stands for a key that does not expire or does not exist.
+ */
 export function updateExpiryIndex(tx: RowTransaction, keyRow: Buffer, beforeMs: number, afterMs: number): void {
   if (beforeMs === afterMs) return;
   if (beforeMs !== 0) tx.delete(indexRow(keyRow, beforeMs));
@@ -72,7 +74,10 @@ export async function takeExpiredKeys(client: SkerryClient, database: number, no
   return value;
 }
 
-/** Adds one page of the keys that were given their expiry before the index existed. Returns false if none remain. */
+/**
+ * Adds one page of the keys that were given their expiry before the index existed. Returns false if none
+ * remain.
+ */
 export async function backfillStep(client: SkerryClient): Promise<boolean> {
   const { value } = await client.transaction(async (transaction) => {
     const position = await transaction.getEntry(backfillRow);
