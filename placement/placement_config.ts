@@ -17,13 +17,13 @@ import { mergedShareMax, moveLimits, shardSizes } from './planning/planning_sett
 const memberEntry = z.union([z.string(), z.object({ id: z.int(), address: z.string() })]);
 const members = z
   .union([z.array(memberEntry), z.record(z.string(), z.string())])
-  .transform((given): MemberAddress[] => (Array.isArray(given) ? given.map(parseMember) : parseMap(given)))
+  .transform((provided): MemberAddress[] => (Array.isArray(provided) ? provided.map(parseMember) : parseMap(provided)))
   .superRefine(refineWith(memberProblems));
 
 const windowEntry = z.union([z.string(), z.object({ start: z.string(), minutes: z.number() })]);
 const windows = z
   .array(windowEntry)
-  .transform((given): BalanceWindow[] => given.map(parseWindow))
+  .transform((provided): BalanceWindow[] => provided.map(parseWindow))
   .superRefine(refineWith((list) => list.map(windowProblem)));
 
 const milliseconds = z.int().min(1);
@@ -190,14 +190,14 @@ function joinProblems(config: PlacementConfig): string[] {
   return problems;
 }
 
-function parseMember(given: z.output<typeof memberEntry>): MemberAddress {
-  if (typeof given !== 'string') return { memberId: given.id, address: given.address };
-  const at = given.indexOf('=');
-  return { memberId: at === -1 ? NaN : Number(given.slice(0, at)), address: given.slice(at + 1) };
+function parseMember(provided: z.output<typeof memberEntry>): MemberAddress {
+  if (typeof provided !== 'string') return { memberId: provided.id, address: provided.address };
+  const at = provided.indexOf('=');
+  return { memberId: at === -1 ? NaN : Number(provided.slice(0, at)), address: provided.slice(at + 1) };
 }
 
-function parseMap(given: Readonly<Record<string, string>>): MemberAddress[] {
-  return Object.entries(given).map(([id, address]) => ({ memberId: Number(id), address }));
+function parseMap(provided: Readonly<Record<string, string>>): MemberAddress[] {
+  return Object.entries(provided).map(([id, address]) => ({ memberId: Number(id), address }));
 }
 
 function memberProblems(list: readonly MemberAddress[]): string[] {
@@ -213,8 +213,8 @@ function memberProblems(list: readonly MemberAddress[]): string[] {
   return problems;
 }
 
-function parseWindow(given: z.output<typeof windowEntry>): BalanceWindow {
-  if (typeof given !== 'string') return given;
-  const match = /^(.*?)\s+for\s+(\d+)$/.exec(given.trim());
-  return { start: match?.[1] ?? given, minutes: Number(match?.[2] ?? NaN) };
+function parseWindow(provided: z.output<typeof windowEntry>): BalanceWindow {
+  if (typeof provided !== 'string') return provided;
+  const match = /^(.*?)\s+for\s+(\d+)$/.exec(provided.trim());
+  return { start: match?.[1] ?? provided, minutes: Number(match?.[2] ?? NaN) };
 }

@@ -154,7 +154,7 @@ export class PlacementServer {
       memberId,
       members,
       transportId,
-      serversAreKnown: this.#tls !== null,
+      serversAreAuthenticated: this.#tls !== null,
       insecure: this.#tls === null && config.insecure,
       certificateExpiresAtMs: () => this.#tls?.accepting.files.overdueMs() ?? 0,
       directories,

@@ -281,7 +281,7 @@ export class Store {
   #refreshSizes(): void {
     this.#sizeCursor ??= this.replicas.machines();
     const queries = Math.max(1, Math.floor(sizeRefreshShardsMax / Math.max(1, this.multi.leaderCount)));
-    for (let asked = 0; asked < sizeRefreshShardsMax;) {
+    for (let queried = 0; queried < sizeRefreshShardsMax;) {
       const next = this.#sizeCursor.next();
       if (next.done === true) {
         this.#sizeCursor = null;
@@ -289,7 +289,7 @@ export class Store {
       }
       const { shardId, replicaId } = next.value;
       if (this.replicas.group(shardId)?.isLeader() !== true) continue;
-      asked++;
+      queried++;
       this.#measure(next.value.shard, queries).catch((error: unknown) => {
         this.#parts.logger.debug({ shardId, err: error }, 'cannot read the size of a shard');
         if (isCorruptionError(error)) this.replicas.reportCorruption(shardId, replicaId);
@@ -303,7 +303,7 @@ export class Store {
    */
   async #measure({ shardId, keyspaceId, startKey, endKey }: Shard, queries: number): Promise<void> {
     const { start, end } = dataRange(keyspaceId, startKey, endKey);
-    for (let asked = 0; asked < queries; asked++) {
+    for (let queried = 0; queried < queries; queried++) {
       const size = await this.#parts.engine.approximateSize(start, end);
       if (!size.complete && size.bytes < partialSizeMin) continue;
       this.#reports.setSize(shardId, size);

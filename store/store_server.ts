@@ -182,7 +182,7 @@ export class StoreServer {
       logger,
       fatal,
       description: () => this.#asRegistered(),
-      serversAreKnown: this.#tls !== null,
+      serversAreAuthenticated: this.#tls !== null,
     };
     const services = [kvGrpcService(store.kv), placementRecoveryService(recovery)];
     this.#grpc = await startGrpcServer({ address: port, services, acceptFrames, runtime, logger });

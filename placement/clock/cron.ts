@@ -10,8 +10,8 @@ export function cronProblem(expression: string): string | null {
   }
   // Checks each field alone, with `*` in all others, so that the error can name it.
   for (const [at, name] of fieldNames.entries()) {
-    const alone = fields.map((field, i) => (i === at ? field : '*'));
-    if (!validate(alone.join(' ')))
+    const singleField = fields.map((field, i) => (i === at ? field : '*'));
+    if (!validate(singleField.join(' ')))
       return `"${expression}" is not a cron expression: its ${name} is "${fields[at] ?? ''}"`;
   }
   return listAlternatives(expression).length > 0 ? null : `"${expression}" is not a valid cron expression`;
@@ -63,7 +63,7 @@ export function nextRunWallMs(expression: string, afterWallMs: number): number |
   const minutes = cronMatcher(expression);
   const first = (Math.floor(afterWallMs / minuteMs) + 1) * minuteMs;
   const day = new Date(first);
-  for (let ahead = 0; ahead < daysAheadMax; ahead++) {
+  for (let dayOffset = 0; dayOffset < daysAheadMax; dayOffset++) {
     const next = new Date(day.getFullYear(), day.getMonth(), day.getDate() + 1);
     // Any time of day would work. Noon exists even on days with a daylight saving transition.
     const noon = new Date(day.getFullYear(), day.getMonth(), day.getDate(), 12);

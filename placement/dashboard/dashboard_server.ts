@@ -46,40 +46,40 @@ export function startDashboardServer(options: DashboardServerOptions): Promise<S
   /** Returns the HTTP status and reason with which to reject the request, or null to serve it. */
   const checkRequest = (
     request: IncomingMessage,
-    isQuestion: boolean,
+    isApiRequest: boolean,
   ): readonly [status: number, why: string] | null => {
-    const certificate = checkPeerCertificate(request.socket, tls && termsFor(member, tls));
-    if (certificate !== null) return [403, certificate];
+    const certificateError = checkPeerCertificate(request.socket, tls && effectiveTls(member, tls));
+    if (certificateError !== null) return [403, certificateError];
     const host = parseHostHeader(request);
     if (tls === null && !isOwnHostName(host, names))
       return [421, `${host} is not a name of this server: open the dashboard by its IP address`];
     if (request.method !== 'GET' && request.method !== 'HEAD')
       return [405, 'the dashboard is read-only: use the skerry command'];
-    return isQuestion && isCrossSite(request) ? [403, 'cross-site requests are not allowed'] : null;
+    return isApiRequest && isCrossSite(request) ? [403, 'cross-site requests are not allowed'] : null;
   };
-  const answer = (request: IncomingMessage, response: ServerResponse): void => {
+  const handleRequest = (request: IncomingMessage, response: ServerResponse): void => {
     for (const [name, value] of Object.entries(headers)) response.setHeader(name, value);
     const reject = (status: number, reason: string): void =>
       void response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify({ error: reason }));
     // A path is prefixed with a dummy host, because a path such as `//` is not a valid URL by itself. The
     // request target may also be an absolute URL or `*`.
     const { url = '/' } = request;
-    const asked = url.startsWith('/') ? `http://dashboard${url}` : url;
-    if (!URL.canParse(asked)) {
+    const absoluteUrl = url.startsWith('/') ? `http://dashboard${url}` : url;
+    if (!URL.canParse(absoluteUrl)) {
       reject(400, 'the request URL is invalid');
       return;
     }
-    const { pathname, searchParams } = new URL(asked);
-    const isQuestion = pathname.startsWith('/api/');
-    const rejection = checkRequest(request, isQuestion);
+    const { pathname, searchParams } = new URL(absoluteUrl);
+    const isApiRequest = pathname.startsWith('/api/');
+    const rejection = checkRequest(request, isApiRequest);
     if (rejection !== null) {
       reject(...rejection);
       return;
     }
-    if (isQuestion) {
+    if (isApiRequest) {
       const { clusterId } = member.state;
-      const question = { clusterId, page: pathname.slice('/api/'.length), about: Object.fromEntries(searchParams) };
-      callService(member, handlers, request, question).then(
+      const apiRequest = { clusterId, page: pathname.slice('/api/'.length), about: Object.fromEntries(searchParams) };
+      callService(member, handlers, request, apiRequest).then(
         ({ status, json }) => response.writeHead(status, { 'content-type': 'application/json' }).end(json),
         (error: unknown) => reject(500, String(error)),
       );
@@ -91,11 +91,11 @@ export function startDashboardServer(options: DashboardServerOptions): Promise<S
   };
   const { logger } = member.options;
   const connectionsMax = browserConnectionsMax;
-  return startHttpServer({ address, tls, logger, answer, verifiesCertificates: true, connectionsMax });
+  return startHttpServer({ address, tls, logger, answer: handleRequest, verifiesCertificates: true, connectionsMax });
 }
 
 /** With authentication enabled, a token is enough, because few browsers have a client certificate. */
-function termsFor({ state }: PlacementMember, tls: ServerTls): ServerTls {
+function effectiveTls({ state }: PlacementMember, tls: ServerTls): ServerTls {
   return { ...tls, certificateRequired: tls.certificateRequired && !state.access.rules.required };
 }
 
@@ -149,12 +149,12 @@ function callService(
   // Any other value cannot be a token, and is not valid in gRPC metadata.
   const isToken = authorization.length <= 2 * tokenBytesMax && /^[\x20-\x7e]+$/.test(authorization);
   if (isToken) metadata.set(authorizationKey, authorization);
-  const isKnown = socket instanceof TLSSocket && socket.authorized;
+  const hasCertificate = socket instanceof TLSSocket && socket.authorized;
   const call = {
     request,
     metadata,
     getDeadline: () => member.options.runtime.wallMs() + dashboardTimeoutMs,
-    getAuthContext: () => (isKnown ? { sslPeerCertificate: socket.getPeerCertificate() } : {}),
+    getAuthContext: () => (hasCertificate ? { sslPeerCertificate: socket.getPeerCertificate() } : {}),
   };
   return new Promise((resolve) => {
     look(call, (failure, response) => {

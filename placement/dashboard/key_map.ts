@@ -18,12 +18,12 @@ type Observed = Pick<LeaderWork, 'view' | 'history'>;
  */
 export function buildKeyMap(
   work: Observed,
-  { keyspace: wanted = '', by = 'writes' }: Readonly<Record<string, string>>,
+  { keyspace: requested = '', by = 'writes' }: Readonly<Record<string, string>>,
 ): KeyMap {
   const { state } = work.view;
   const measure = measures.find((known) => known === by);
   if (measure === undefined) return rejectArgument('by', 'UNKNOWN', `unknown metric: ${by}`);
-  const { shown, ...choice } = chooseKeyspace(state, wanted);
+  const { shown, ...choice } = chooseKeyspace(state, requested);
   return {
     ...choice,
     measure,
@@ -32,13 +32,13 @@ export function buildKeyMap(
 }
 
 /** Selects the keyspace with this name, or the one with the most shards if the name is empty. */
-export function chooseKeyspace(state: ClusterState, wanted: string): KeyspaceChoice & { shown?: KeyspaceRecord } {
+export function chooseKeyspace(state: ClusterState, requested: string): KeyspaceChoice & { shown?: KeyspaceRecord } {
   const keyspaces = [...state.keyspaces.all()]
     .filter(({ phase }) => phase !== 'planning')
     .map((record) => ({ record, name: record.name, shards: state.shards.countShards(record.keyspaceId) }))
     .sort((a, b) => b.shards - a.shards || a.name.localeCompare(b.name));
-  const shown = keyspaces.find(({ name }) => wanted === '' || name === wanted)?.record;
-  if (shown === undefined && wanted !== '') throw new TypedFailure(keyspaceNotFound(wanted, 0));
+  const shown = keyspaces.find(({ name }) => requested === '' || name === requested)?.record;
+  if (shown === undefined && requested !== '') throw new TypedFailure(keyspaceNotFound(requested, 0));
   return {
     keyspaces: keyspaces.slice(0, rowsShownMax).map(({ name, shards }) => ({ name, shards })),
     keyspacesLeftOut: Math.max(0, keyspaces.length - rowsShownMax),

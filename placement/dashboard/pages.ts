@@ -84,9 +84,9 @@ function buildStoreList({ member, work }: PageContext, { find = '' }: PageQuery)
   const rows = presentStores(member.state.stores.all()).map((store) => buildStoreRow(work, store));
   const matches = ({ storeId, address, labels, state }: StoreRow): boolean =>
     [`store ${storeId}`, address, labels, state].some((text) => text.includes(find));
-  const wanted = rows.filter(matches);
-  wanted.sort((a, b) => b.remarks.length - a.remarks.length || a.storeId - b.storeId);
-  return { stores: wanted.slice(0, rowsShownMax), matching: wanted.length };
+  const matching = rows.filter(matches);
+  matching.sort((a, b) => b.remarks.length - a.remarks.length || a.storeId - b.storeId);
+  return { stores: matching.slice(0, rowsShownMax), matching: matching.length };
 }
 
 function buildStoreRow({ view }: PageContext['work'], store: StoreRecord): StoreRow {

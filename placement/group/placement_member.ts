@@ -71,7 +71,7 @@ export interface PlacementMemberOptions {
   /** Receives administrative calls. If it is absent, there is no audit log. */
   readonly audit?: Audit;
   /** True if servers authenticate with certificates. Otherwise, server-only calls are open to any caller. */
-  readonly serversAreKnown?: boolean;
+  readonly serversAreAuthenticated?: boolean;
   /** True if other machines can connect although TLS is off. */
   readonly insecure?: boolean;
   /** Returns the expiry of this server's certificate (Unix time in ms) if its renewal is overdue, or 0. */
@@ -400,14 +400,14 @@ export class PlacementMember {
   /** Updates the transport and the connections after members were added, moved or removed. */
   #followMembers(): void {
     const { transport, connections } = this.options;
-    const wanted = new Map(this.#others().map((m) => [m.memberId, m.address]));
-    for (const [id, address] of wanted) {
+    const addresses = new Map(this.#others().map((m) => [m.memberId, m.address]));
+    for (const [id, address] of addresses) {
       if (this.#moved.has(id) && transport.isConnected(id)) continue;
       this.#moved.delete(id);
       if (this.#peers.get(id) !== address) this.#setPeerAddress(id, address);
     }
     for (const id of [...this.#peers.keys()]) {
-      if (wanted.has(id)) continue;
+      if (addresses.has(id)) continue;
       this.#peers.delete(id);
       this.#moved.delete(id);
       transport.removePeer(id);

@@ -17,7 +17,7 @@ export type MemberChange =
  * Raft thesis §4.1). This function is pure and depends only on the current state, so a new leader continues
  * where its predecessor stopped.
  *
- * For `settled`, see Group.membershipSettled().
+ * For `settled`, see Group.isMembershipCommitted().
  */
 export function nextMemberChange(
   records: readonly MemberRecord[],
@@ -25,18 +25,18 @@ export function nextMemberChange(
   settled: () => boolean,
 ): MemberChange | null {
   const { voters, learners, votersOutgoing, learnersNext } = status.confState;
-  const present = (id: number): boolean => voters.includes(id) || learners.includes(id);
+  const isMember = (id: number): boolean => voters.includes(id) || learners.includes(id);
   if (votersOutgoing.length > 0 || learnersNext.length > 0) {
     return { kind: 'wait', memberId: 0, reason: 'another change of the group is in progress' };
   }
-  const missing = records.find((m) => !m.leaving && !present(m.memberId));
+  const missing = records.find((m) => !m.leaving && !isMember(m.memberId));
   if (missing !== undefined) return { kind: 'addLearner', memberId: missing.memberId };
   const { replicaId } = status;
   const ready = records.find(
     (m) => !m.leaving && learners.includes(m.memberId) && describeLag(status, m.memberId) === null,
   );
   if (ready !== undefined) return { kind: 'promote', memberId: ready.memberId };
-  const removed = records.find((m) => m.leaving && !present(m.memberId));
+  const removed = records.find((m) => m.leaving && !isMember(m.memberId));
   if (removed !== undefined) {
     if (settled()) return { kind: 'forget', memberId: removed.memberId };
     return {

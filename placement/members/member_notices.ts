@@ -54,12 +54,12 @@ export class MemberNotices {
   #notifyMembers(): void {
     const { clusterId, list, ownId, isConnected } = this.#options;
     if (clusterId() === 0) return;
-    const present = list();
+    const current = list();
     const hasMoved = this.#options.moved() !== undefined;
-    for (const { memberId } of present.members) {
+    for (const { memberId } of current.members) {
       if (memberId === ownId || (isConnected(memberId) && !hasMoved) || this.#inFlight.has(memberId)) continue;
       this.#inFlight.add(memberId);
-      void this.#notify(memberId, present).finally(() => this.#inFlight.delete(memberId));
+      void this.#notify(memberId, current).finally(() => this.#inFlight.delete(memberId));
     }
   }
 

@@ -53,10 +53,10 @@ export class OperatorController {
     const busy = lockedShards(plan).some((shardId) => table.onShard(shardId) !== undefined);
     if (busy) return { ok: false, reason: 'OPERATOR_RUNNING' };
     const nameless = plan.steps.reduce((sum, step) => sum + idsFor(step), 0);
-    const rolledBack = ids.take(1 + nameless, highestId(view.state.shards.get(plan.shardId)));
-    if (rolledBack === null) return { ok: false, reason: 'NO_IDS' };
-    const whole = { ...plan, steps: withIds(plan.steps, rolledBack.slice(1)) };
-    const operator: Operator = { ...newOperator(must(rolledBack[0], 'an operator id'), whole, view.nowMs), hold };
+    const allocatedIds = ids.take(1 + nameless, highestId(view.state.shards.get(plan.shardId)));
+    if (allocatedIds === null) return { ok: false, reason: 'NO_IDS' };
+    const fullPlan = { ...plan, steps: withIds(plan.steps, allocatedIds.slice(1)) };
+    const operator: Operator = { ...newOperator(must(allocatedIds[0], 'an operator id'), fullPlan, view.nowMs), hold };
     table.add(operator);
     if (hold === null) this.#options.progressed?.(operator);
     this.#drive(operator);
@@ -144,22 +144,22 @@ export class OperatorController {
   }
 
   /** Drives a rollback until the shard serves requests again, or the merge turns out to have completed. */
-  #driveRollback(operator: Operator, { to, why }: MergeRollback): void {
+  #driveRollback(operator: Operator, { to, why: reason }: MergeRollback): void {
     const { view } = this.#options;
     const shard = view.state.shards.get(operator.plan.shardId);
     const step = operator.plan.steps[operator.currentStep];
     assert(step?.kind === 'mergeShards', 'only merges are rolled back');
     if (shard === undefined) {
       if (this.#hasMerged(step))
-        this.#finish(operator, 'success', `${why}; too late to roll back: the merge had completed`);
-      else this.#finish(operator, to, `${why}; the shard no longer exists`);
+        this.#finish(operator, 'success', `${reason}; too late to roll back: the merge had completed`);
+      else this.#finish(operator, to, `${reason}; the shard no longer exists`);
       return;
     }
     const at = evaluateRollback(step, shard);
-    if (at.state === 'done') this.#finish(operator, to, `${why}; rolled back`);
+    if (at.state === 'done') this.#finish(operator, to, `${reason}; rolled back`);
     else if (view.nowMs - operator.stepStartedAtMs > rollbackTimeoutMs) {
       const rest = 'the stores will complete or roll back the merge when the target shard responds';
-      this.#finish(operator, 'timeout', `${why}; not rolled back within ${rollbackTimeoutMs} ms: ${rest}`);
+      this.#finish(operator, 'timeout', `${reason}; not rolled back within ${rollbackTimeoutMs} ms: ${rest}`);
     } else if (at.state === 'send') this.#send(operator, at.command);
   }
 
@@ -216,10 +216,10 @@ export class OperatorController {
     return (state.shards.get(targetShardId) ?? state.shards.findMergeTarget(targetShardId)) !== undefined;
   }
 
-  #checkTime(operator: Operator, step: Step, why: string): void {
+  #checkTime(operator: Operator, step: Step, reason: string): void {
     const timeoutMs = stepTimeoutMs(step);
     if (this.#options.view.nowMs - operator.stepStartedAtMs <= timeoutMs) return;
-    const late = `${describeStep(step)} took more than ${timeoutMs} ms: ${why}`;
+    const late = `${describeStep(step)} took more than ${timeoutMs} ms: ${reason}`;
     if (this.#mayHaveStartedMerge(operator)) this.#rollBack(operator, { to: 'timeout', why: late });
     else this.#finish(operator, 'timeout', late);
   }

@@ -22,9 +22,9 @@ interface JournalEntry {
 export class OperatorJournal extends LogQueue<JournalEntry> {
   readonly #clocks: () => Clocks;
 
-  constructor(given: Pick<LogQueueOptions<never>, 'propose' | 'failed'>, clocks: () => Clocks) {
+  constructor(provided: Pick<LogQueueOptions<never>, 'propose' | 'failed'>, clocks: () => Clocks) {
     super({
-      ...given,
+      ...provided,
       toCommand: (entry) => ({ kind: 'recordOperators', operators: entry.map(({ record }) => record) }),
       itemsPerCommandMax: recordsPerCommandMax,
       backlogMax: journalBacklogMax,

@@ -101,14 +101,14 @@ export function evaluateStep<K extends StepKind>(step: StepOf<K>, shard: ShardRe
 }
 
 function addLearner({ storeId, replicaId }: StepOf<'addLearner'>, shard: ShardRecord, view: ClusterView): StepState {
-  const present = replicaOn(shard, storeId);
-  if (present !== undefined) {
-    if (replicaId !== 0 && present.replicaId !== replicaId)
+  const existing = replicaOn(shard, storeId);
+  if (existing !== undefined) {
+    if (replicaId !== 0 && existing.replicaId !== replicaId)
       return broken(`store ${storeId} already has another replica`);
-    if (view.isQuarantined(present.replicaId)) return broken('the learner lost data');
-    if (view.isCaughtUp(shard.shardId, present.replicaId)) return done;
+    if (view.isQuarantined(existing.replicaId)) return broken('the learner lost data');
+    if (view.isCaughtUp(shard.shardId, existing.replicaId)) return done;
     // If the operator is abandoned, the learner checker removes the learner.
-    const hasResponded = (view.findProgress(shard.shardId, present.replicaId)?.matchIndex ?? 0) > 0;
+    const hasResponded = (view.findProgress(shard.shardId, existing.replicaId)?.matchIndex ?? 0) > 0;
     const reason = hasResponded ? 'the learner is catching up' : "the learner has not received the shard's data yet";
     return checkStoresPresent([storeId], view) ?? wait(reason);
   }
@@ -128,11 +128,11 @@ function checkStoresPresent(storeIds: readonly number[], view: ClusterView): Ste
 }
 
 function promoteLearner({ storeId }: StepOf<'promoteLearner'>, shard: ShardRecord, view: ClusterView): StepState {
-  const present = replicaOn(shard, storeId);
-  if (present === undefined) return broken(`no replica on store ${storeId}`);
-  if (present.role === ReplicaRole.VOTER) return done;
-  if (present.role !== ReplicaRole.LEARNER) return broken('the shard is in a joint configuration');
-  return checkStoresPresent([storeId], view) ?? changeReplicas(shard, [{ ...present, role: ReplicaRole.VOTER }], false);
+  const existing = replicaOn(shard, storeId);
+  if (existing === undefined) return broken(`no replica on store ${storeId}`);
+  if (existing.role === ReplicaRole.VOTER) return done;
+  if (existing.role !== ReplicaRole.LEARNER) return broken('the shard is in a joint configuration');
+  return checkStoresPresent([storeId], view) ?? changeReplicas(shard, [{ ...existing, role: ReplicaRole.VOTER }], false);
 }
 
 function enterJoint({ promote, remove }: StepOf<'enterJoint'>, shard: ShardRecord, view: ClusterView): StepState {
@@ -158,10 +158,10 @@ function enterJoint({ promote, remove }: StepOf<'enterJoint'>, shard: ShardRecor
 }
 
 function removePeer({ storeId, replicaId }: StepOf<'removePeer'>, shard: ShardRecord, view: ClusterView): StepState {
-  const present = replicaOn(shard, storeId);
-  if (present === undefined || present.replicaId !== replicaId) return done;
+  const existing = replicaOn(shard, storeId);
+  if (existing === undefined || existing.replicaId !== replicaId) return done;
   if (isJointShard(shard)) return broken('the shard is in a joint configuration');
-  const removed = { ...present, role: ReplicaRole.UNSPECIFIED };
+  const removed = { ...existing, role: ReplicaRole.UNSPECIFIED };
   return transferFirst([storeId], shard, view) ?? changeReplicas(shard, [removed], false);
 }
 
@@ -217,10 +217,10 @@ function mergeShards(
   if (target === undefined) return broken(`shard ${targetShardId} no longer exists`);
   const blocker = mergeBlocker(shard, target);
   if (blocker !== null) return broken(blocker);
-  const there = view.findLiveLeader(targetShardId)?.leaderStoreId;
-  const successor = there === undefined ? undefined : replicaOn(shard, there);
+  const targetLeaderStoreId = view.findLiveLeader(targetShardId)?.leaderStoreId;
+  const successor = targetLeaderStoreId === undefined ? undefined : replicaOn(shard, targetLeaderStoreId);
   if (successor === undefined) return wait(`shard ${targetShardId} has no leader`);
-  const combined = view.findLeader(shard.shardId)?.leaderStoreId === there;
+  const combined = view.findLeader(shard.shardId)?.leaderStoreId === targetLeaderStoreId;
   if (!combined) return checkStoresPresent([successor.storeId], view) ?? transferTo(shard, successor);
   return send({ $case: 'mergeShard', value: { shardId: shard.shardId, epoch: shard.epoch, targetShardId } });
 }

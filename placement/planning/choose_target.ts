@@ -46,11 +46,11 @@ export function voterHolders(view: ClusterView, shard: ShardRecord, withoutStore
 function findStoreRecords(
   view: ClusterView,
   shard: ShardRecord,
-  wanted: (replica: ShardRecord['replicas'][number]) => boolean,
+  requested: (replica: ShardRecord['replicas'][number]) => boolean,
 ): StoreRecord[] {
   const stores: StoreRecord[] = [];
   for (const replica of shard.replicas) {
-    const store = wanted(replica) ? view.state.stores.get(replica.storeId) : undefined;
+    const store = requested(replica) ? view.state.stores.get(replica.storeId) : undefined;
     if (store !== undefined) stores.push(store);
   }
   return stores;
@@ -98,7 +98,7 @@ export function findTarget(
   const rules = view.effectiveRules(shard);
   const others = holders(view, shard, withoutStoreId);
   const voters = voterHolders(view, shard, withoutStoreId);
-  const present = new Set(shard.replicas.map((r) => r.storeId));
+  const holderIds = new Set(shard.replicas.map((r) => r.storeId));
   const wantsLeaderLocation =
     role.for === 'voter' && rules.leaderOn.length > 0 && !voters.some((s) => hasLabels(s, rules.leaderOn));
   const labels = role.for === 'voter' ? rules.votersOn : role.on;
@@ -107,7 +107,7 @@ export function findTarget(
   let bestRank = -1;
   for (const load of loads.values()) {
     const { store } = load;
-    const kind = rejectionFor(view, load, present, labels, others);
+    const kind = rejectionFor(view, load, holderIds, labels, others);
     if (kind !== null) {
       if (store.storeId !== withoutStoreId) rejected.push({ storeId: store.storeId, kind });
       continue;
@@ -133,11 +133,11 @@ const leaderLocationRank = 2 * spaceRank;
 function rejectionFor(
   view: ClusterView,
   load: StoreLoad,
-  present: ReadonlySet<number>,
+  holderIds: ReadonlySet<number>,
   labels: PlacementRules['votersOn'],
   others: readonly StoreRecord[],
 ): RejectionKind | null {
-  if (present.has(load.store.storeId)) return 'holdsReplica';
+  if (holderIds.has(load.store.storeId)) return 'holdsReplica';
   if (!hasLabels(load.store, labels)) return 'labels';
   return findRejection(view, load) ?? (isOnSeparateHost(load.store, others) ? null : 'sharesHost');
 }

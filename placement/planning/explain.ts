@@ -14,7 +14,7 @@ import type { BlockingReason, Rejection } from './blocking_reason.js';
 import { checkLimitReached } from './move_limits.js';
 import { describeStep, evaluateStep } from '../operators/step.js';
 import { successorBlocker, leaderPairBlocker, transferBlocker } from './schedulers/balance_leaders.js';
-import { mayRelieve, moveBlocker, pairBlocker, locationRejection } from './schedulers/balance_replicas.js';
+import { mayMoveBetween, moveBlocker, pairBlocker, locationRejection } from './schedulers/balance_replicas.js';
 import { evictionReason } from './schedulers/evict_leaders.js';
 import { fairShare } from './schedulers/scheduler.js';
 import type { ShardRecord, StoreRecord } from '../state/state_records.js';
@@ -84,7 +84,7 @@ function explainReplicas({ planning, balance }: ExplainContext, shard: ShardReco
   let best: StoreLoad | null = null;
   for (const target of stores) {
     const { storeId } = target.store;
-    const kind = mayRelieve(source, target)
+    const kind = mayMoveBetween(source, target)
       ? locationRejection(planning, shard, source, target)
       : (findRejection(planning.view, target) ?? 'diskFilling');
     if (kind !== null) rejected.push({ storeId, kind });

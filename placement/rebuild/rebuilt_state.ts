@@ -56,13 +56,13 @@ export function rebuildState(input: RebuildInput): RebuiltState {
     .filter((s) => s.state !== 'tombstone' && isAbsent(s.storeId))
     .map((s) => s.storeId);
 
-  const held = stores.flatMap(({ storeId, replicas }) =>
+  const surviving = stores.flatMap(({ storeId, replicas }) =>
     replicas.map((shard): ShardEvidence => ({ storeId, shard: must(toShardRecord(shard), 'the epoch of a replica') })),
   );
-  const keyspaces = copyKeyspaces(state, source, held);
+  const keyspaces = copyKeyspaces(state, source, surviving);
   // The log of a survivor that is behind may end with entries that a later leader has replaced.
   const recorded = isSurvivorBehind ? survivor.committedShards : [...(survivor?.state.shards.all() ?? [])];
-  const evidence = [...held, ...recorded.map((shard) => ({ storeId: 0, shard }))];
+  const evidence = [...surviving, ...recorded.map((shard) => ({ storeId: 0, shard }))];
   const shards = reconcileShards(evidence.filter(({ shard }) => state.keyspaces.get(shard.keyspaceId) !== undefined));
   for (const shard of shards.all()) state.shards.put(shard);
 
@@ -131,9 +131,9 @@ function copyStores(state: ClusterState, source: ClusterState, responding: reado
 function copyKeyspaces(
   state: ClusterState,
   source: ClusterState,
-  held: readonly ShardEvidence[],
+  surviving: readonly ShardEvidence[],
 ): Pick<RebuiltState, 'renamedKeyspaceIds' | 'droppedKeyspaceIds'> {
-  const samples = new Map(held.map(({ shard }) => [shard.keyspaceId, shard]));
+  const samples = new Map(surviving.map(({ shard }) => [shard.keyspaceId, shard]));
   for (const keyspace of source.keyspaces.all()) {
     if (keyspace.phase !== 'planning') state.keyspaces.put(keyspace);
     else if (samples.has(keyspace.keyspaceId)) state.keyspaces.put({ ...keyspace, phase: 'creating' });

@@ -49,11 +49,11 @@ export async function surveyStores(
   const limit = pLimit(recoveryCallsMax);
   const stores = new Map<number, SurveyedStore>();
   const failures = new Map<string, string>();
-  const asked = new Set<string>();
+  const queried = new Set<string>();
   let clusterId = survivor?.clusterId ?? 0;
   let catalog: Catalog | null = null;
   for (let addresses = [...new Set([...seeds, ...storeAddresses(survivor)])]; addresses.length > 0;) {
-    for (const address of addresses) asked.add(address);
+    for (const address of addresses) queried.add(address);
     const replies = await Promise.all(
       addresses.map(async (address) => [address, await limit(queryStore, dial, address)] as const),
     );
@@ -74,7 +74,7 @@ export async function surveyStores(
       if (update !== undefined && (catalog === null || comparePositions(update, catalog) > 0))
         catalog = loadCatalog(update);
     }
-    addresses = storeAddresses(catalog?.state ?? null).filter((address) => !asked.has(address));
+    addresses = storeAddresses(catalog?.state ?? null).filter((address) => !queried.has(address));
   }
   if (stores.size === 0) {
     const tried = [...failures].map(([address, problem]) => `${address} (${problem})`).join(', ');

@@ -29,18 +29,18 @@ import {
  * - The shard was being merged, and the other shard would never learn the outcome.
  * - Its range overlaps another shard's for any other reason.
  */
-export interface PlanFacts {
+export interface RecoveryInput {
   readonly state: ClusterState;
   readonly deadStoreIds: ReadonlySet<number>;
-  readonly replicas: readonly HeldReplica[];
+  readonly replicas: readonly SurvivingReplica[];
   /** Whether the shard has a reachable leader. */
-  readonly isLed: (shardId: number) => boolean;
+  readonly hasLiveLeader: (shardId: number) => boolean;
   /** The last term and index that a leader of the shard reported for itself, or 0 if none has reported. */
   readonly lastKnown: (shardId: number) => { readonly term: number; readonly index: number };
 }
 
 /** A replica on a surviving store. */
-export interface HeldReplica {
+export interface SurvivingReplica {
   readonly storeId: number;
   readonly replica: SurveyedReplica;
 }
@@ -69,12 +69,12 @@ export interface RecoveryPlan {
 }
 
 /** Returns the plan in shard id order. It omits shards with a leader, a quorum or a recovery in progress. */
-export function planRecovery(facts: PlanFacts): RecoveryPlan {
+export function planRecovery(facts: RecoveryInput): RecoveryPlan {
   const { state, deadStoreIds } = facts;
-  const held = heldByShard(facts);
-  const ids = new Set(held.keys());
+  const surviving = groupByShard(facts);
+  const ids = new Set(surviving.keys());
   for (const storeId of deadStoreIds) for (const shardId of state.shards.idsOn(storeId)) ids.add(shardId);
-  const found = [...ids].sort((a, b) => a - b).flatMap((id) => planShard(facts, id, held.get(id) ?? []) ?? []);
+  const found = [...ids].sort((a, b) => a - b).flatMap((id) => planShard(facts, id, surviving.get(id) ?? []) ?? []);
   const chosen = new Map(found.flatMap((f) => ('record' in f ? [[f.shard.shardId, f]] : [])));
   const recoveries: ShardRecovery[] = [];
   const unrecoverable: Unrecoverable[] = [];
@@ -84,48 +84,48 @@ export function planRecovery(facts: PlanFacts): RecoveryPlan {
       continue;
     }
     const { shardId, keyspaceId } = outcome.shard;
-    const other = overlapping(state, outcome.shard, chosen);
+    const other = findOverlappingShard(state, outcome.shard, chosen);
     if (other === null) recoveries.push(outcome);
     else unrecoverable.push({ shardId, keyspaceId, reason: `its key range overlaps that of shard ${other}` });
   }
   return { recoveries, unrecoverable: unrecoverable.sort((a, b) => a.shardId - b.shardId) };
 }
 
-function heldByShard({ replicas, deadStoreIds }: PlanFacts): Map<number, HeldReplica[]> {
-  const held = new Map<number, HeldReplica[]>();
+function groupByShard({ replicas, deadStoreIds }: RecoveryInput): Map<number, SurvivingReplica[]> {
+  const surviving = new Map<number, SurvivingReplica[]>();
   for (const one of replicas) {
     const shardId = one.replica.shard?.shardId ?? 0;
     if (shardId === 0 || deadStoreIds.has(one.storeId)) continue;
-    const known = held.get(shardId);
-    if (known === undefined) held.set(shardId, [one]);
+    const known = surviving.get(shardId);
+    if (known === undefined) surviving.set(shardId, [one]);
     else known.push(one);
   }
-  return held;
+  return surviving;
 }
 
 /** Returns null if the shard needs no recovery. */
 function planShard(
-  facts: PlanFacts,
+  facts: RecoveryInput,
   shardId: number,
-  held: readonly HeldReplica[],
+  surviving: readonly SurvivingReplica[],
 ): ShardRecovery | Unrecoverable | null {
   const { state, deadStoreIds } = facts;
   const record = state.shards.get(shardId);
-  if (facts.isLed(shardId) || (record === undefined && state.shards.findMergeTarget(shardId) !== undefined))
+  if (facts.hasLiveLeader(shardId) || (record === undefined && state.shards.findMergeTarget(shardId) !== undefined))
     return null;
   const before = state.recoveries.get(shardId);
   const chosen = before === undefined || deadStoreIds.has(before.storeId) ? null : before;
-  const usable = held.filter(({ replica: { unusable, shard, replicaId } }) => {
+  const usable = surviving.filter(({ replica: { unusable, shard, replicaId } }) => {
     const version = shard?.epoch?.version ?? 0;
     return !unusable && version > 0 && (chosen === null || mayChooseAgain(chosen, replicaId, version));
   });
   if (chosen !== null && usable.length === 0) return null;
   const latest = findLatestDescriptor(record, usable);
   if (latest === null) return null;
-  const unusable = new Set(held.flatMap(({ replica }) => (replica.unusable ? [replica.replicaId] : [])));
-  const isLeft = (r: Shard['replicas'][number]): boolean =>
+  const unusable = new Set(surviving.flatMap(({ replica }) => (replica.unusable ? [replica.replicaId] : [])));
+  const isSurviving = (r: Shard['replicas'][number]): boolean =>
     !deadStoreIds.has(r.storeId) && !unusable.has(r.replicaId) && state.stores.get(r.storeId)?.state !== 'tombstone';
-  if (hasMajority(latest, isLeft)) return null;
+  if (hasMajority(latest, isSurviving)) return null;
   const best = [...usable].sort(newestFirst)[0];
   const unrecoverableShard = (reason: string): Unrecoverable => ({ shardId, keyspaceId: latest.keyspaceId, reason });
   const shard = best?.replica.shard === undefined ? null : toShardRecord(best.replica.shard);
@@ -135,23 +135,23 @@ function planShard(
   }
   if ((shard.merge ?? record?.merge)?.into !== undefined)
     return unrecoverableShard('a merge of the shard was in progress');
-  return buildRecovery(facts, shard, best, latest, isLeft, held);
+  return buildRecovery(facts, shard, best, latest, isSurviving, surviving);
 }
 
 function buildRecovery(
-  { state, lastKnown }: PlanFacts,
+  { state, lastKnown }: RecoveryInput,
   shard: ShardRecord,
-  { storeId, replica }: HeldReplica,
+  { storeId, replica }: SurvivingReplica,
   latest: ShardRecord,
-  isLeft: (r: Shard['replicas'][number]) => boolean,
-  held: readonly HeldReplica[],
+  isSurviving: (r: Shard['replicas'][number]) => boolean,
+  surviving: readonly SurvivingReplica[],
 ): ShardRecovery {
   const { shardId } = shard;
   const { replicaId, lastTerm, lastIndex, appliedIndex } = replica;
   const known = lastKnown(shardId);
   const before = state.recoveries.get(shardId);
   const confVer = Math.max(latest.epoch.confVer, before?.epoch.confVer ?? 0) + recoveryJump;
-  const term = Math.max(known.term, before?.term ?? 0, ...held.map((h) => h.replica.term)) + recoveryJump;
+  const term = Math.max(known.term, before?.term ?? 0, ...surviving.map((h) => h.replica.term)) + recoveryJump;
   const voters = latest.replicas.filter((r) => r.role !== ReplicaRole.LEARNER);
   return {
     record: { shardId, replicaId, storeId, epoch: { confVer, version: shard.epoch.version }, term },
@@ -161,12 +161,12 @@ function buildRecovery(
     appliedIndex,
     missingEntriesMin: Math.max(0, known.index - lastIndex),
     voters: voters.length,
-    votersLeft: voters.filter(isLeft).length,
+    votersLeft: voters.filter(isSurviving).length,
   };
 }
 
 /** The newest descriptor that placement or any of the replicas has. */
-function findLatestDescriptor(record: ShardRecord | undefined, usable: readonly HeldReplica[]): ShardRecord | null {
+function findLatestDescriptor(record: ShardRecord | undefined, usable: readonly SurvivingReplica[]): ShardRecord | null {
   let latest = record ?? null;
   for (const { replica } of usable) {
     const shard = replica.shard === undefined ? null : toShardRecord(replica.shard);
@@ -176,7 +176,7 @@ function findLatestDescriptor(record: ShardRecord | undefined, usable: readonly 
 }
 
 /** In a joint configuration, both halves need a majority. */
-function hasMajority({ replicas }: ShardRecord, isLeft: (r: Shard['replicas'][number]) => boolean): boolean {
+function hasMajority({ replicas }: ShardRecord, isSurviving: (r: Shard['replicas'][number]) => boolean): boolean {
   const { VOTER, INCOMING_VOTER, OUTGOING_VOTER, DEMOTING_VOTER } = ReplicaRole;
   const halves = [
     [VOTER, INCOMING_VOTER],
@@ -184,7 +184,7 @@ function hasMajority({ replicas }: ShardRecord, isLeft: (r: Shard['replicas'][nu
   ] as const;
   return halves.every((roles) => {
     const voters = replicas.filter((r) => roles.some((role) => role === r.role));
-    return voters.length === 0 || 2 * voters.filter(isLeft).length > voters.length;
+    return voters.length === 0 || 2 * voters.filter(isSurviving).length > voters.length;
   });
 }
 
@@ -192,9 +192,9 @@ function hasMajority({ replicas }: ShardRecord, isLeft: (r: Shard['replicas'][nu
  * Sorts by the last log entry, newest first. Ties go to the lowest replica id, except that an outgoing voter
  * comes last: if its log already contains its removal, it cannot restore the shard.
  */
-function newestFirst({ replica: a }: HeldReplica, { replica: b }: HeldReplica): number {
-  const ends = b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex;
-  return ends || Number(isLeaving(a)) - Number(isLeaving(b)) || a.replicaId - b.replicaId;
+function newestFirst({ replica: a }: SurvivingReplica, { replica: b }: SurvivingReplica): number {
+  const byLastEntry = b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex;
+  return byLastEntry || Number(isLeaving(a)) - Number(isLeaving(b)) || a.replicaId - b.replicaId;
 }
 
 function isLeaving({ shard, replicaId }: SurveyedReplica): boolean {
@@ -203,22 +203,22 @@ function isLeaving({ shard, replicaId }: SurveyedReplica): boolean {
 }
 
 /** Returns the id of another shard whose range would overlap this one after the recovery, or null. */
-function overlapping(
+function findOverlappingShard(
   state: ClusterState,
   { shardId, keyspaceId, startKey, endKey }: ShardRecord,
   chosen: ReadonlyMap<number, ShardRecovery>,
 ): number | null {
-  const meets = (other: ShardRecord): boolean =>
+  const overlaps = (other: ShardRecord): boolean =>
     other.shardId !== shardId &&
     other.keyspaceId === keyspaceId &&
     (endKey.length === 0 || Buffer.compare(other.startKey, endKey) < 0) &&
     (other.endKey.length === 0 || Buffer.compare(startKey, other.endKey) < 0);
   for (const known of state.shards.in(keyspaceId, startKey, endKey)) {
-    if (meets(chosen.get(known.shardId)?.shard ?? known)) return known.shardId;
+    if (overlaps(chosen.get(known.shardId)?.shard ?? known)) return known.shardId;
   }
   for (const { shard } of chosen.values()) {
     // Shards that placement knows were checked above.
-    if (state.shards.get(shard.shardId) === undefined && meets(shard)) return shard.shardId;
+    if (state.shards.get(shard.shardId) === undefined && overlaps(shard)) return shard.shardId;
   }
   return null;
 }

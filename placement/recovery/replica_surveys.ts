@@ -1,11 +1,11 @@
 import type { ReplicaSurvey, StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import { surveysMax } from '../limits.js';
-import type { HeldReplica } from './recovery_plan.js';
+import type { SurvivingReplica } from './recovery_plan.js';
 
 /** A request to several stores to report their replicas, and the responses so far. */
 export interface Survey {
   readonly surveyId: number;
-  readonly replicas: HeldReplica[];
+  readonly replicas: SurvivingReplica[];
   /** The stores whose response is not complete yet. */
   readonly missing: Set<number>;
 }

@@ -65,8 +65,8 @@ function replicaVerdict(
 ): ReplicaVerdict {
   const sum = checksumKey(report);
   if (sum === null || report === null) {
-    const why = report === null ? reason : report.failure;
-    return { replicaId, storeId, state: 'unchecked', reason: why, checksum: 0, rows: 0, bytes: 0 };
+    const explanation = report === null ? reason : report.failure;
+    return { replicaId, storeId, state: 'unchecked', reason: explanation, checksum: 0, rows: 0, bytes: 0 };
   }
   const { checksum, rows, bytes } = report;
   return { replicaId, storeId, state: getState(sum), reason: '', checksum, rows, bytes };

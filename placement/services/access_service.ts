@@ -28,12 +28,12 @@ export function accessService(member: PlacementMember): AccessServer {
 
 /** Waits for the connected stores to apply this version of the rules. Returns the stores that have not. */
 async function waitForStores({ member, work, until }: LeaderContext, version: number): Promise<number[]> {
-  const behind = (): number[] =>
+  const laggingStores = (): number[] =>
     [...member.state.stores.all()]
       .filter(
         ({ storeId, state }) => state !== 'tombstone' && (work.view.report(storeId)?.accessVersion ?? 0) < version,
       )
       .map(({ storeId }) => storeId);
-  await until(() => behind().every((storeId) => !work.sessions.has(storeId)), accessWaitMs);
-  return behind();
+  await until(() => laggingStores().every((storeId) => !work.sessions.has(storeId)), accessWaitMs);
+  return laggingStores();
 }

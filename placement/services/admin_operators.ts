@@ -64,24 +64,24 @@ async function awaitOutcome(
   { member, work, until }: LeaderContext,
   operator: Operator,
   wait: boolean,
-  wanted: 'success' | 'canceled',
+  requested: 'success' | 'canceled',
 ): Promise<{ operator: WireOperator; error: TypedError | undefined }> {
   if (wait) await until(() => isFinished(operator));
   return {
     operator: operatorToWire(operator, work.view.nowMs),
-    error: wait ? toOperatorError(operator, wanted, member.leading === work) : undefined,
+    error: wait ? toOperatorError(operator, requested, member.leading === work) : undefined,
   };
 }
 
 /** The error for a waiting caller, or undefined if the operator finished as wanted or is still running. */
 function toOperatorError(
   operator: Operator,
-  wanted: 'success' | 'canceled',
+  requested: 'success' | 'canceled',
   isStillLeader: boolean,
 ): TypedError | undefined {
   const { operatorId, state, reason } = operator;
   if (isFinished(operator)) {
-    return state === wanted ? undefined : failedPrecondition(`OPERATOR_${state.toUpperCase()}`, reason);
+    return state === requested ? undefined : failedPrecondition(`OPERATOR_${state.toUpperCase()}`, reason);
   }
   if (isStillLeader) return undefined;
   const message = `the placement leader changed; the next one continues operator ${operatorId}`;
@@ -149,8 +149,8 @@ async function waitUntilFree({ work, until }: LeaderContext, shardId: number): P
 
 /** Normalizes a target. If it equals the keyspace's default, `voters` is 0, which deletes the target. */
 function normalizeTarget(member: PlacementMember, shard: ShardRecord, target: DesiredReplicas): DesiredReplicas {
-  const usual = member.state.keyspaces.get(shard.keyspaceId)?.replicaCount;
-  const asUsual = target.voters === usual && target.learnerStoreIds.length === 0;
+  const defaultCount = member.state.keyspaces.get(shard.keyspaceId)?.replicaCount;
+  const asUsual = target.voters === defaultCount && target.learnerStoreIds.length === 0;
   return asUsual ? { voters: 0, learnerStoreIds: [] } : target;
 }
 
@@ -191,8 +191,8 @@ function buildAdminPlan(shard: ShardRecord, kind: string, steps: readonly Step[]
 export function addReplica(ctx: LeaderContext, storeId: number, learner: boolean): ChangeFor {
   return (shard) => {
     const learners = targetLearners(ctx, shard);
-    const present = replicaOn(shard, storeId);
-    if (present?.role === ReplicaRole.LEARNER && !learner) return promoteLearner(ctx, storeId)(shard);
+    const existing = replicaOn(shard, storeId);
+    if (existing?.role === ReplicaRole.LEARNER && !learner) return promoteLearner(ctx, storeId)(shard);
     checkNewHolder(ctx, shard, storeId, 0);
     if (shard.replicas.length >= replicaCountMax) {
       rejectPrecondition('TOO_MANY_REPLICAS', `a shard can have at most ${replicaCountMax} replicas`);

@@ -38,14 +38,14 @@ export interface KnownCaller {
 export function identifyCaller({ access, options }: PlacementMember, call: GuardedCall): KnownCaller {
   const tokenHash = hashCallToken(call.metadata);
   const credentials = { identity: callerIdentity(call), tokenHash };
-  const admission = access.authenticate(credentials, options.runtime.wallMs());
+  const authResult = access.authenticate(credentials, options.runtime.wallMs());
   const { identity } = credentials;
   const token = tokenHash === null ? undefined : access.findToken(tokenHash);
   const name = identity.kind === 'user' ? identity.name : '';
   const user = token?.user ?? name;
   const author = { user, tokenId: token?.tokenId ?? 0, isServer: identity.kind === 'server' && tokenHash === null };
   const known = access.rules.users.find((one) => one.name === user);
-  return { userNumber: author.isServer ? serverNumber : (known?.number ?? 0), admission, author };
+  return { userNumber: author.isServer ? serverNumber : (known?.number ?? 0), admission: authResult, author };
 }
 
 /** Returns the error with which to reject the call, or null if it is authorized. */
@@ -53,10 +53,10 @@ export function authorizeRequest(
   { state, options }: PlacementMember,
   path: string,
   request: object,
-  { admission }: KnownCaller,
+  { admission: authResult }: KnownCaller,
 ): TypedError | null {
   const requirement = callRequirements.get(path);
-  return authorizeCall(requirement, admission, findKeyspaceId(request, state), options.serversAreKnown ?? false);
+  return authorizeCall(requirement, authResult, findKeyspaceId(request, state), options.serversAreAuthenticated ?? false);
 }
 
 /**

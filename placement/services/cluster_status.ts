@@ -81,15 +81,15 @@ function leads(work: LeaderWork, shard: ShardRecord): boolean {
 function isUnderReplicated(work: LeaderWork, shard: ShardRecord): boolean {
   const { view } = work;
   const voters = shard.replicas.filter((r) => r.role === ReplicaRole.VOTER || r.role === ReplicaRole.INCOMING_VOTER);
-  const wanted = view.state.keyspaces.get(shard.keyspaceId)?.replicaCount ?? 0;
-  if (voters.length < wanted) return true;
-  const sick = voters.filter(
+  const required = view.state.keyspaces.get(shard.keyspaceId)?.replicaCount ?? 0;
+  if (voters.length < required) return true;
+  const unhealthy = voters.filter(
     (r) =>
       !view.isConnected(r.storeId) ||
       view.isQuarantined(r.replicaId) ||
       view.findProgress(shard.shardId, r.replicaId)?.down === true,
   );
-  return voters.length - sick.length < wanted;
+  return voters.length - unhealthy.length < required;
 }
 
 function findHealthIssues(

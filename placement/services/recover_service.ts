@@ -58,12 +58,12 @@ export function recoverService(member: PlacementMember): RecoverServer {
   };
 }
 
-async function makePlan(ctx: LeaderContext, given: readonly number[]): Promise<{ plan: RecoveryPlan; planId: string }> {
+async function makePlan(ctx: LeaderContext, requestedIds: readonly number[]): Promise<{ plan: RecoveryPlan; planId: string }> {
   const { member, work } = ctx;
   const { view } = work;
-  const deadStoreIds = [...new Set(given)].sort((a, b) => a - b);
-  const living = liveStores(ctx, deadStoreIds);
-  const survey = work.surveys.begin(living, deadStoreIds);
+  const deadStoreIds = [...new Set(requestedIds)].sort((a, b) => a - b);
+  const liveStoreIds = liveStores(ctx, deadStoreIds);
+  const survey = work.surveys.begin(liveStoreIds, deadStoreIds);
   if (survey === null) throw new TypedFailure(serverIsBusy('placement.surveys', 1_000));
   try {
     await ctx.until(() => survey.missing.size === 0);
@@ -75,7 +75,7 @@ async function makePlan(ctx: LeaderContext, given: readonly number[]): Promise<{
     state: member.state,
     deadStoreIds: new Set(deadStoreIds),
     replicas: survey.replicas,
-    isLed: (shardId) => view.findLiveLeader(shardId) !== undefined,
+    hasLiveLeader: (shardId) => view.findLiveLeader(shardId) !== undefined,
     lastKnown: (shardId) => ({
       term: view.leaders.get(shardId)?.term ?? 0,
       index: Math.max(0, ...(view.status(shardId)?.progress.map((p) => p.matchIndex) ?? [])),
@@ -98,16 +98,16 @@ function liveStores({ member, work }: LeaderContext, deadStoreIds: readonly numb
       rejectPrecondition('STORE_ALIVE', `store ${storeId} is not down: stop it permanently first`);
     }
   }
-  const living: number[] = [];
+  const liveStoreIds: number[] = [];
   for (const { storeId, state } of member.state.stores.all()) {
     if (state === 'tombstone' || deadStoreIds.includes(storeId)) continue;
     if (!work.view.isConnected(storeId) || !work.sessions.has(storeId)) {
       const message = `store ${storeId} is not reachable: start it again, or add it to the list of dead stores`;
       rejectPrecondition('STORE_SILENT', message);
     }
-    living.push(storeId);
+    liveStoreIds.push(storeId);
   }
-  return living;
+  return liveStoreIds;
 }
 
 async function applyPlan(
@@ -118,8 +118,8 @@ async function applyPlan(
   // Tombstone the stores first, so that a lost majority cannot return alongside the recovered shard.
   await member.proposer.propose({ kind: 'buryStores', storeIds: [...new Set(deadStoreIds)] });
   const records = plan.recoveries.map((r) => r.record);
-  for (let at = 0; at < records.length; at += recoveriesPerCommandMax) {
-    const shards = records.slice(at, at + recoveriesPerCommandMax);
+  for (let logPosition = 0; logPosition < records.length; logPosition += recoveriesPerCommandMax) {
+    const shards = records.slice(logPosition, logPosition + recoveriesPerCommandMax);
     await member.proposer.propose({ kind: 'recoverShards', shards });
   }
 }
@@ -139,6 +139,6 @@ function recoveryToWire(recovery: ShardRecovery): WireRecovery {
   const { record, shard, lastTerm, lastIndex, appliedIndex, missingEntriesMin, voters, votersLeft } = recovery;
   const { shardId, replicaId, storeId } = record;
   const { keyspaceId, epoch } = shard;
-  const at = { lastTerm, lastIndex, appliedIndex, missingEntriesMin };
-  return { shardId, keyspaceId, replicaId, storeId, ...at, epoch, voters, votersLeft };
+  const logPosition = { lastTerm, lastIndex, appliedIndex, missingEntriesMin };
+  return { shardId, keyspaceId, replicaId, storeId, ...logPosition, epoch, voters, votersLeft };
 }

@@ -187,9 +187,9 @@ export function serve<Q extends object, A extends UnaryReply>(
 
 function createContext(member: PlacementMember, call: UnaryCall<unknown>): UnaryContext {
   const { runtime } = member.options;
-  const given = Number(call.getDeadline());
+  const deadline = Number(call.getDeadline());
   // A deadline is a time on the wall clock. The rest is measured on the monotonic clock.
-  const leftMs = Number.isFinite(given) ? given - runtime.wallMs() : requestTimeoutMsDefault;
+  const leftMs = Number.isFinite(deadline) ? deadline - runtime.wallMs() : requestTimeoutMsDefault;
   const untilMs = runtime.nowMs() + Math.min(leftMs, requestTimeoutMsMax);
   return {
     member,

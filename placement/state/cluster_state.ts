@@ -237,8 +237,8 @@ export class ClusterState {
     }
     const keyspaceId = this.#meta.nextKeyspaceId;
     this.#setMeta({ nextKeyspaceId: keyspaceId + 1 });
-    const wanted = rules === undefined ? {} : { rules };
-    this.#putKeyspace({ keyspaceId, name, partitioning, replicaCount, initialShards, phase: 'planning', ...wanted });
+    const requested = rules === undefined ? {} : { rules };
+    this.#putKeyspace({ keyspaceId, name, partitioning, replicaCount, initialShards, phase: 'planning', ...requested });
     return keyspaceId;
   }
 
@@ -296,8 +296,8 @@ export class ClusterState {
    * Accepts a descriptor if it is newer (INV-40, INV-42), and returns whether it did. Reports may be
    * reordered.
    */
-  #updateShard(given: Shard): boolean {
-    const shard = toShardRecord(given);
+  #updateShard(provided: Shard): boolean {
+    const shard = toShardRecord(provided);
     if (shard === null || this.keyspaces.get(shard.keyspaceId) === undefined) return false;
     const before = this.shards.get(shard.shardId);
     if (before !== undefined && !epochIsNewer(shard.epoch, before.epoch)) return false;
@@ -338,7 +338,7 @@ export class ClusterState {
 
   /** An earlier choice is kept as long as its store is in the cluster (INV-47). */
   #recoverShards(records: readonly RecoveryRecord[]): number {
-    const wanted = records.filter(({ shardId, replicaId, epoch }) => {
+    const requested = records.filter(({ shardId, replicaId, epoch }) => {
       const before = this.recoveries.get(shardId);
       const isChosen =
         before !== undefined &&
@@ -346,11 +346,11 @@ export class ClusterState {
         !mayChooseAgain(before, replicaId, epoch.version);
       return !isChosen && (this.shards.get(shardId)?.epoch.confVer ?? 0) < epoch.confVer;
     });
-    for (const record of wanted) {
+    for (const record of requested) {
       this.recoveries.put(record);
       this.#changes.recoveries.add(record.shardId);
     }
-    return wanted.length;
+    return requested.length;
   }
 
   #putTarget(shardId: number, { voters, learnerStoreIds }: DesiredReplicas): void {

@@ -154,12 +154,12 @@ export class ClusterView {
 
   /** Records a shard report. Returns whether the route changed, and whether the descriptor must be logged. */
   shardReport(storeId: number, report: ShardReport): { leaderChanged: boolean; descriptorNewer: boolean } {
-    const given = report.shard;
-    if (given?.epoch === undefined) return { leaderChanged: false, descriptorNewer: false };
-    const known = this.leaders.get(given.shardId);
+    const reported = report.shard;
+    if (reported?.epoch === undefined) return { leaderChanged: false, descriptorNewer: false };
+    const known = this.leaders.get(reported.shardId);
     if (known !== undefined && report.term < known.term) return { leaderChanged: false, descriptorNewer: false };
-    this.#holdLoad(given.shardId, storeId);
-    const leaderChanged = this.leaders.set(given.shardId, {
+    this.#holdLoad(reported.shardId, storeId);
+    const leaderChanged = this.leaders.set(reported.shardId, {
       leaderReplicaId: report.leaderReplicaId,
       leaderStoreId: storeId,
       term: report.term,
@@ -168,9 +168,9 @@ export class ClusterView {
     // Until a new leader has measured the size, keep the size that the former leader reported.
     const { approximateBytes, approximateKeys, sizeKnown } = report.sizeKnown
       ? report
-      : (this.#statuses.get(given.shardId) ?? report);
-    const { readsPerS, writesPerS } = this.#loadWithHeld(given.shardId, report);
-    this.#statuses.set(given.shardId, {
+      : (this.#statuses.get(reported.shardId) ?? report);
+    const { readsPerS, writesPerS } = this.#loadWithHeld(reported.shardId, report);
+    this.#statuses.set(reported.shardId, {
       progress,
       approximateBytes,
       approximateKeys,
@@ -178,9 +178,9 @@ export class ClusterView {
       readsPerS,
       writesPerS,
     });
-    const record = this.state.shards.get(given.shardId);
-    this.shardChanged(given.shardId);
-    return { leaderChanged, descriptorNewer: record === undefined || epochIsNewer(given.epoch, record.epoch) };
+    const record = this.state.shards.get(reported.shardId);
+    this.shardChanged(reported.shardId);
+    return { leaderChanged, descriptorNewer: record === undefined || epochIsNewer(reported.epoch, record.epoch) };
   }
 
   /** Temporarily keeps the load that the former leader measured. */

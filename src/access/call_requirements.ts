@@ -61,9 +61,9 @@ const services: Readonly<Record<string, Readonly<Partial<Record<AccessRequiremen
 
 /** The requirement of each method by gRPC path, such as `/skerry.v1.Admin/SplitShard`. */
 export const callRequirements: ReadonlyMap<string, AccessRequirement> = new Map(
-  Object.entries(services).flatMap(([service, needs]) =>
-    (Object.keys(needs) as AccessRequirement[]).flatMap((requirement) =>
-      (needs[requirement] ?? '')
+  Object.entries(services).flatMap(([service, methods]) =>
+    (Object.keys(methods) as AccessRequirement[]).flatMap((requirement) =>
+      (methods[requirement] ?? '')
         .split(' ')
         .map((call): [string, AccessRequirement] => [`/skerry.v1.${service}/${call}`, requirement]),
     ),
@@ -90,19 +90,19 @@ const permissionByRequirement = {
  * Returns the error with which to deny a call, or null if the call is allowed.
  *
  * `keyspaceId` is the keyspace that the request names. It is 0 if the request applies to all keyspaces or
- * names one that does not exist. `serversAreKnown` is false without TLS: servers cannot authenticate then, so
+ * names one that does not exist. `serversAreAuthenticated` is false without TLS: servers cannot authenticate then, so
  * server-only methods are open to every caller.
  */
 export function authorizeCall(
   requirement: AccessRequirement | undefined,
-  admission: AuthResult,
+  authResult: AuthResult,
   keyspaceId: number,
-  serversAreKnown: boolean,
+  serversAreAuthenticated: boolean,
 ): TypedError | null {
   const isForServers = requirement === 'server' || requirement === 'serverOrUser';
-  if (isForServers && !serversAreKnown) return null;
-  if (admission.error !== undefined) return admission.error;
-  const { permissions } = admission;
+  if (isForServers && !serversAreAuthenticated) return null;
+  if (authResult.error !== undefined) return authResult.error;
+  const { permissions } = authResult;
   if (permissions === null) return null;
   const { user } = permissions;
   const inKeyspace = permissions.forKeyspace(keyspaceId);

@@ -1,6 +1,6 @@
 import { BTree } from '../base/btree.js';
 import type { KeySpan } from '../base/encoded_key.js';
-import { type KeepChunk, packChunk, type SavedEntry } from './chunk.js';
+import { type StoreChunk, packChunk, type SavedEntry } from './chunk.js';
 import { changeChunkBytesMax } from './limits.js';
 import type { ChangeSet, Chunk } from './manifest.js';
 
@@ -45,9 +45,9 @@ export class ChangeSetWriter {
   readonly #keys: RecordWriter;
   readonly #ranges: RecordWriter;
 
-  constructor(keep: KeepChunk) {
-    this.#keys = new RecordWriter(keep);
-    this.#ranges = new RecordWriter(keep);
+  constructor(storeChunk: StoreChunk) {
+    this.#keys = new RecordWriter(storeChunk);
+    this.#ranges = new RecordWriter(storeChunk);
   }
 
   async add(changes: readonly (SavedChange | ArchivedRangeDeletion)[]): Promise<void> {
@@ -68,12 +68,12 @@ export class ChangeSetWriter {
 
 class RecordWriter {
   readonly chunks: Chunk[] = [];
-  readonly #keep: KeepChunk;
+  readonly #storeChunk: StoreChunk;
   #records: SavedEntry[] = [];
   #bytes = 0;
 
-  constructor(keep: KeepChunk) {
-    this.#keep = keep;
+  constructor(storeChunk: StoreChunk) {
+    this.#storeChunk = storeChunk;
   }
 
   get isFull(): boolean {
@@ -93,7 +93,7 @@ class RecordWriter {
     const { chunk, content } = packChunk(this.#records);
     this.#records = [];
     this.#bytes = 0;
-    await this.#keep(chunk.sha256, content);
+    await this.#storeChunk(chunk.sha256, content);
     this.chunks.push(chunk);
   }
 }

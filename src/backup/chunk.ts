@@ -13,7 +13,7 @@ const compression = {
 };
 
 /** Stores the content of a chunk. */
-export type KeepChunk = (sha256: string, content: Buffer) => Promise<void>;
+export type StoreChunk = (sha256: string, content: Buffer) => Promise<void>;
 
 export async function writeChunk(
   target: BackupTarget,

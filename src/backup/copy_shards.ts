@@ -2,7 +2,7 @@ import { firstIndex } from '../base/first_index.js';
 import { hasReason } from '../client/history/history_calls.js';
 import type { SkerryClient } from '../client/index.js';
 import type { CopyPage } from '../wire/copy_codec.js';
-import type { KeepChunk } from './chunk.js';
+import type { StoreChunk } from './chunk.js';
 import { copyAttemptsMax, requestTimeoutMs } from './limits.js';
 import type { Chunk, SavedKeyspace, SavedShard } from './manifest.js';
 
@@ -14,7 +14,7 @@ export interface CopyOptions {
   /** Whether the backup location already has this chunk, so that its content need not be transferred. */
   readonly has: (sha256: string) => boolean;
   /** Saves a chunk whose content was transferred. */
-  readonly keep: KeepChunk;
+  readonly keep: StoreChunk;
   /** Reports what was read and applies the rate limit, waiting as long as this many bytes require. */
   readonly throttle: (read: Pick<Chunk, 'bytes' | 'entries'>) => Promise<void>;
   /** Whether the backup also saves the concurrent changes. The pages then need not come from one view. */

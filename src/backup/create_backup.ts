@@ -6,7 +6,7 @@ import { RateLimiter } from '../transport/snapshots/rate_limiter.js';
 import { findBaseBackups, pruneArchive } from './archive.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
-import { type KeepChunk, writeChunk } from './chunk.js';
+import { type StoreChunk, writeChunk } from './chunk.js';
 import { copyKeyspace } from './copy_keyspace.js';
 import { type CopyOptions, KnownChunks } from './copy_shards.js';
 import {
@@ -77,15 +77,15 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
     ...(await Promise.all(earlier.map((name) => readManifest(target, name)))),
     ...(await Promise.all(drafts.map((name) => readManifest(target, name, true)))),
   ];
-  const present = new Set(known.length === 0 ? [] : await target.list(chunkFolder));
+  const existingChunks = new Set(known.length === 0 ? [] : await target.list(chunkFolder));
   const now = (): string => new Date(runtime.wallMs()).toISOString();
-  const wanted = await Promise.all(
+  const selected = await Promise.all(
     (await selectKeyspaces(admin, options.keyspaces)).map(async (one) => ({
       keyspaceId: one.keyspaceId,
       keyspace: await readDefinition(admin, one),
     })),
   );
-  let saved = wanted.map((one) => one.keyspace);
+  let saved = selected.map((one) => one.keyspace);
   const settings: Settings = {};
   const started = { clusterId: admin.clusterId, startedAt: now() };
   const manifest = (): Manifest => ({ ...started, ...settings, keyspaces: saved, endedAt: now() });
@@ -102,11 +102,11 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
   // The uncompressed size of the chunks that were written.
   let writtenBytes = 0;
   const limiter = new RateLimiter(runtime, options.bytesPerSecond);
-  const keep: KeepChunk = async (sha256, content) => {
-    if (present.has(chunkName(sha256))) return;
+  const keep: StoreChunk = async (sha256, content) => {
+    if (existingChunks.has(chunkName(sha256))) return;
     writtenBytes += content.length;
     await writeChunk(target, sha256, content);
-    present.add(chunkName(sha256));
+    existingChunks.add(chunkName(sha256));
   };
   try {
     const leftOut = await saveSettings(cluster, settings, keep);
@@ -120,34 +120,34 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
       if (waitMs > 0) await pause(runtime, waitMs, options.signal);
       options.signal?.throwIfAborted();
     };
-    for (const { keyspace, keyspaceId } of wanted) {
+    for (const { keyspace, keyspaceId } of selected) {
       const earlierCopies = known.flatMap(({ keyspaces }) => keyspaces.filter((one) => one.name === keyspace.name));
-      const isThere = await copyKeyspace(cluster, keyspace, {
+      const exists = await copyKeyspace(cluster, keyspace, {
         keyspaceId,
         holdId: `backup-${name}`,
         parallel: options.parallel,
         known: new KnownChunks(earlierCopies),
-        has: (sha256) => present.has(chunkName(sha256)),
+        has: (sha256) => existingChunks.has(chunkName(sha256)),
         keep,
         throttle,
         warn: options.warn,
       });
-      if (isThere) continue;
+      if (exists) continue;
       if (options.keyspaces.length > 0) throw new BackupError('NOT_FOUND', `keyspace ${keyspace.name} was dropped`);
       saved = saved.filter((one) => one !== keyspace);
     }
-    const whole = manifest();
-    await checkChunks(target, whole);
-    await writeManifest(target, name, whole);
+    const finalManifest = manifest();
+    await checkChunks(target, finalManifest);
+    await writeManifest(target, name, finalManifest);
     // If this process was paused for a long time, another backup may have started and may rely on existing
     // chunks.
-    const isAlone = (await backupNames(target, true)).every((one) => one === name || drafts.includes(one));
+    const isOnlyBackup = (await backupNames(target, true)).every((one) => one === name || drafts.includes(one));
     // Prune old backups before removing the draft. While the draft exists, no other backup can start and come
     // to depend on a chunk that is about to be deleted.
-    const removed = isAlone && options.keep !== undefined ? await pruneBackups(admin, target, options.keep) : [];
+    const removed = isOnlyBackup && options.keep !== undefined ? await pruneBackups(admin, target, options.keep) : [];
     await checkpoint.stop();
     for (const old of [...drafts, name]) await removeManifest(target, old, true);
-    return { name, manifest: whole, writtenBytes, leftOut, removed };
+    return { name, manifest: finalManifest, writtenBytes, leftOut, removed };
   } catch (error) {
     // Keep the draft, so that the next backup can resume from it.
     await checkpoint.stop();
@@ -161,9 +161,9 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
  * @throws BackupError DAMAGED
  */
 async function checkChunks(target: BackupTarget, manifest: Manifest): Promise<void> {
-  const there = new Set(await target.list(chunkFolder));
+  const storedChunks = new Set(await target.list(chunkFolder));
   for (const { sha256 } of allChunks(manifest)) {
-    if (there.has(chunkName(sha256))) continue;
+    if (storedChunks.has(chunkName(sha256))) continue;
     throw new BackupError(
       'DAMAGED',
       'another backup at this location removed chunks of this one: run the backup again',
@@ -184,7 +184,7 @@ async function estimateEntries(admin: AdminClient, keyspaces: readonly SavedKeys
  * Saves the access rules and the metadata table. A part that the caller has no permission to read is skipped,
  * because a backup of only the entries is better than none. Returns descriptions of the skipped parts.
  */
-async function saveSettings({ admin, meta }: BackupCluster, settings: Settings, keep: KeepChunk): Promise<string[]> {
+async function saveSettings({ admin, meta }: BackupCluster, settings: Settings, keep: StoreChunk): Promise<string[]> {
   const parts = {
     'users, roles and tokens': async () => {
       settings.access = await saveAccess(admin);

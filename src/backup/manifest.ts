@@ -131,8 +131,8 @@ export function newBackupName(nowMs: number, random: number, last = ''): string 
 export async function backupNames(target: BackupTarget, drafts = false): Promise<string[]> {
   const files = (await target.list(manifestFolder)).map((name) => name.slice(manifestFolder.length + 1));
   const end = drafts ? partialSuffix : completeSuffix;
-  const wanted = files.filter((name) => name.endsWith(end) && name.endsWith(partialSuffix) === drafts);
-  return wanted.map((name) => name.slice(0, -end.length));
+  const matching = files.filter((name) => name.endsWith(end) && name.endsWith(partialSuffix) === drafts);
+  return matching.map((name) => name.slice(0, -end.length));
 }
 
 function manifestName(name: string, draft: boolean): string {

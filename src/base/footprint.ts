@@ -19,8 +19,8 @@ export interface FootprintRange {
   readonly prefix: string;
 }
 
-export const noNames: ReadonlySet<string> = new Set();
-export const emptyFootprint: Footprint = Object.freeze({ reads: noNames, ranges: [], writes: noNames });
+export const emptyKeySet: ReadonlySet<string> = new Set();
+export const emptyFootprint: Footprint = Object.freeze({ reads: emptyKeySet, ranges: [], writes: emptyKeySet });
 
 export function rangeContains({ start, end, prefix }: FootprintRange, key: string): boolean {
   return key >= start && (end === '' || key < end) && (prefix === '' || key.startsWith(prefix, tokenBytes));

@@ -207,9 +207,9 @@ export class ClientCore implements RouterPort, TransactionPort {
     return { sessionId: this.sessionId, number: ++this.#lastTransactionNumber };
   }
 
-  /** Returns the active cluster version. It asks placement only if the known version is below `wanted`. */
-  clusterVersion(wanted: number, deadlineMs: number): Promise<number> {
-    return this.#placement.activeVersion(wanted, deadlineMs);
+  /** Returns the active cluster version. It asks placement only if the known version is below `requested`. */
+  clusterVersion(requested: number, deadlineMs: number): Promise<number> {
+    return this.#placement.activeVersion(requested, deadlineMs);
   }
 
   submitStep(step: Operation, signal?: AbortSignal): void {

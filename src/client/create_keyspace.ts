@@ -83,9 +83,9 @@ async function exists(calls: KeyspaceCalls): Promise<boolean> {
  * Returns null if the state is still unknown, or if an earlier attempt is still being planned, so that the
  * name is taken but not listed.
  */
-async function findOrCreate(calls: KeyspaceCalls, wanted: string): Promise<Keyspace | null> {
+async function findOrCreate(calls: KeyspaceCalls, requested: string): Promise<Keyspace | null> {
   try {
-    return (await calls.list()).find(({ name }) => name === wanted) ?? (await calls.create());
+    return (await calls.list()).find(({ name }) => name === requested) ?? (await calls.create());
   } catch (error) {
     if (wasInterrupted(error) || (error instanceof SkerryError && error.code === 'ALREADY_EXISTS')) return null;
     throw error;

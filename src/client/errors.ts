@@ -81,9 +81,9 @@ export function flattenDetails(reply: ErrorReply): Record<string, unknown> {
   return reply.detail === undefined ? {} : { kind: reply.detail.$case, ...reply.detail.value };
 }
 
-/** Adds the keyspace name to a permission error, if `about` (a keyspace or a request) contains the name. */
-export function withKeyspaceName(reply: ErrorReply, about: object): ErrorReply {
-  const name = 'keyspace' in about ? about.keyspace : 'name' in about ? about.name : undefined;
+/** Adds the keyspace name to a permission error, if `subject` (a keyspace or a request) contains the name. */
+export function withKeyspaceName(reply: ErrorReply, subject: object): ErrorReply {
+  const name = 'keyspace' in subject ? subject.keyspace : 'name' in subject ? subject.name : undefined;
   if (reply.detail?.$case !== 'permissionDenied' || typeof name !== 'string') return reply;
   const { user, grant, keyspaceId } = reply.detail.value;
   return permissionDenied(user, grant, keyspaceId, `keyspace ${name}`);

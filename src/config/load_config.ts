@@ -44,9 +44,9 @@ export function loadConfig<S extends ConfigObject>(options: LoadConfigOptions<S>
   const keys = configKeys(options.schema);
   const flags = new Map<string, unknown>();
   for (const key of keys) {
-    const given = options.flags[new Option(`--${key.flag}`).attributeName()];
-    if (given !== undefined)
-      flags.set(key.name, typeof given === 'string' ? parseConfigString(key.kind, given) : given);
+    const flagValue = options.flags[new Option(`--${key.flag}`).attributeName()];
+    if (flagValue !== undefined)
+      flags.set(key.name, typeof flagValue === 'string' ? parseConfigString(key.kind, flagValue) : flagValue);
   }
   const configVariable = `${options.environmentPrefix}CONFIG`;
   const environment = environmentValues(keys, options.environmentPrefix, options.environment, [configVariable]);

@@ -78,8 +78,8 @@ function findLine(document: Document, lines: LineCounter, path: readonly Propert
   return 1;
 }
 
-function labelRules(given: z.output<typeof labels>): LabelRule[] {
-  return Object.entries(given).map(([key, values]) => ({
+function labelRules(provided: z.output<typeof labels>): LabelRule[] {
+  return Object.entries(provided).map(([key, values]) => ({
     key,
     values: typeof values === 'string' ? [values] : values,
   }));

@@ -49,7 +49,7 @@ export interface ServerProgram<C extends ServerConfig, S extends Server> {
   readonly description: string;
   readonly schema: C;
   /** Throws ConfigError. */
-  readonly create: (given: OwnProcess<z.output<C>>) => S;
+  readonly create: (provided: OwnProcess<z.output<C>>) => S;
   /** Returns the fields of the server's ready line. */
   readonly ready: (server: S) => object;
   /** Returns the exit code for an error that is specific to this server, or null for any other error. */
@@ -129,8 +129,8 @@ function formatErrorLines(error: unknown): readonly string[] {
 }
 
 function chooseExitCode(error: unknown): number {
-  const taken = error instanceof AddressInUseError || (error instanceof EngineError && error.code === 'locked');
-  if (taken) return exitCodes.conflict;
+  const isInUse = error instanceof AddressInUseError || (error instanceof EngineError && error.code === 'locked');
+  if (isInUse) return exitCodes.conflict;
   return error instanceof ConfigError || error instanceof BindError ? exitCodes.usage : exitCodes.failure;
 }
 

@@ -31,7 +31,7 @@ export const serverSettings = {
         .default(true)
         .describe('reject clients without a certificate; disable it for clients that authenticate with a token'),
       minVersion: z
-        .preprocess((given) => (typeof given === 'number' ? String(given) : given), z.enum(tlsVersions))
+        .preprocess((provided) => (typeof provided === 'number' ? String(provided) : provided), z.enum(tlsVersions))
         .default('1.3')
         .describe('minimum TLS version: 1.2 or 1.3'),
     })

@@ -167,14 +167,14 @@ export class CachedEngine implements Engine {
     const loader = await this.#inner.openLoader(targets);
     for (const { start, end } of targets) this.#cache.dropRange(start, end);
     this.#loading.add(targets);
-    const over = (): void => {
+    const onDone = (): void => {
       if (this.#loading.delete(targets)) this.#cache.invalidateFills();
     };
     return {
       write: (chunk) => loader.write(chunk),
-      finish: () => loader.finish().finally(over),
+      finish: () => loader.finish().finally(onDone),
       close: () => {
-        over();
+        onDone();
         return loader.close();
       },
     };

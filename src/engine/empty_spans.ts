@@ -76,10 +76,10 @@ export class EmptySpans {
       return;
     }
     const benefit = span.benefit >> 1;
-    const own = Buffer.from(key);
+    const copied = Buffer.from(key);
     const parts = [
-      { start: span.start, end: own, benefit },
-      { start: keyAfter(own), end: span.end, benefit },
+      { start: span.start, end: copied, benefit },
+      { start: keyAfter(copied), end: span.end, benefit },
     ];
     this.#spans.splice(at, 1, ...parts.filter((part) => this.#isWorthKeeping(part)));
     this.#bound();

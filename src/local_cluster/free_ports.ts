@@ -2,13 +2,13 @@ import { type AddressInfo, createServer, type Server } from 'node:net';
 
 /**
  * Returns distinct loopback ports that were free a moment ago. Another process may take one before the server
- * does, in which case the caller retries with new ports. The first port is `wanted` if that is non-zero and
+ * does, in which case the caller retries with new ports. The first port is `requested` if that is non-zero and
  * free.
  */
-export async function freePorts(count: number, wanted = 0): Promise<number[]> {
+export async function freePorts(count: number, requested = 0): Promise<number[]> {
   const servers: Server[] = [];
   try {
-    for (let i = 0; i < count; i++) servers.push(await listen(i === 0 ? wanted : 0));
+    for (let i = 0; i < count; i++) servers.push(await listen(i === 0 ? requested : 0));
     return servers.map((server) => (server.address() as AddressInfo).port);
   } finally {
     await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));

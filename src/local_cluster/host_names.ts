@@ -19,10 +19,10 @@ export function normalizeHost(text: string): string | null {
   // The URL parser also rewrites a trailing IPv4 address as hexadecimal groups.
   if (isIP(address) === 6) return new URL(`http://[${address}]`).hostname.slice(1, -1);
   const wildcard = text.startsWith('*.') ? '*.' : '';
-  const given = text.slice(wildcard.length);
+  const provided = text.slice(wildcard.length);
   // domainToASCII() would ignore everything after these characters.
-  if (/[/\\?#%\s]/.test(given)) return null;
-  const name = domainToASCII(given).replace(/\.$/, '');
+  if (/[/\\?#%\s]/.test(provided)) return null;
+  const name = domainToASCII(provided).replace(/\.$/, '');
   const isValid = isIP(name) === 0 && name.split('.').every((label) => labelPattern.test(label));
   return isValid && wildcard.length + name.length <= nameLengthMax ? wildcard + name : null;
 }

@@ -184,15 +184,15 @@ export class LocalCluster {
       if (failed === undefined) break;
       await Promise.all(servers.map((server) => server.stop()));
       this.placements.length = 0;
-      const taken = String(failed.reason).includes('in use');
-      if (!mayMove || !taken || attempt === portAttemptsMax) throw failed.reason;
+      const isInUse = String(failed.reason).includes('in use');
+      if (!mayMove || !isInUse || attempt === portAttemptsMax) throw failed.reason;
     }
     for (const server of this.placements)
       this.#reportProgress(`${server.name} serves on ${server.address} (pid ${server.pid})`);
-    const { placementPort: wanted } = this.#options;
-    if (wanted !== undefined && !this.#placementPorts.includes(wanted)) {
+    const { placementPort: requested } = this.#options;
+    if (requested !== undefined && !this.#placementPorts.includes(requested)) {
       this.#reportProgress(
-        `Port ${wanted} is taken: use ${this.placement} where the documentation says 127.0.0.1:${wanted}`,
+        `Port ${requested} is taken: use ${this.placement} where the documentation says 127.0.0.1:${requested}`,
       );
     }
     if (this.dashboard !== '') this.#reportProgress(`See it live in a browser: ${this.dashboard}`);

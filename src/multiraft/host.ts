@@ -110,11 +110,11 @@ export function chooseTransferTarget(
  * When the next entry of a group may be applied:
  *
  * - `any`: now, in a batch with other entries;
- * - `alone`: now, in its own batch;
+ * - `ownPass`: now, in its own batch;
  * - `later`: not before MultiRaft.retryHeld(), and the group applies nothing until then;
  * - `never`: the replica must be replaced.
  */
-export type Readiness = 'any' | 'alone' | 'later' | 'never';
+export type Readiness = 'any' | 'ownPass' | 'later' | 'never';
 
 /**
  * The replicated state machine of a group. It must be deterministic: the same entries produce the same

@@ -241,10 +241,10 @@ export class LogWriter {
 
   #write({ segment, frame, offset }: WriteBatch): void {
     this.#startedMs = this.#parts.runtime.nowMs();
-    segment.openFile().writeThrough([frame], offset).then(this.#wrote).catch(this.fail);
+    segment.openFile().writeThrough([frame], offset).then(this.#onWritten).catch(this.fail);
   }
 
-  readonly #wrote = (): void => {
+  readonly #onWritten = (): void => {
     if (this.failure !== null) return;
     const { segment, offset, frame, sequence } = must(this.#writing, 'the batch that was written');
     const endMs = this.#parts.runtime.nowMs();

@@ -284,8 +284,8 @@ export class RaftLog {
   /** Returns true if a write of this size fits without using the reserve. */
   #hasCapacity(bytes: number): boolean {
     if (this.#writer.fits(bytes)) return true;
-    const taken = this.#host.table.sizeBytes + this.#files.recyclingBytes;
-    return taken + this.#files.sizeFor(bytes + frameOverheadBytes) <= this.#entriesMaxBytes;
+    const usedBytes = this.#host.table.sizeBytes + this.#files.recyclingBytes;
+    return usedBytes + this.#files.sizeFor(bytes + frameOverheadBytes) <= this.#entriesMaxBytes;
   }
 
   #put(record: LogRecord, batch: WriteBatch): void {

@@ -18,18 +18,18 @@ export interface EntryLocation {
 /** The result of reading a wanted entry. `entry` is null if it failed its checksum. */
 export type FoundEntry = EntryLocation & { readonly entry: LogEntry | null };
 
-function endAddress(wanted: EntryLocation): number {
-  return wanted.address + entryHeaderBytes + wanted.length;
+function endAddress(requested: EntryLocation): number {
+  return requested.address + entryHeaderBytes + requested.length;
 }
 
 /**
  * Splits the wanted entries into runs that take one read each. Relocated entries may be anywhere in the log,
  * so a lower address starts a new run.
  */
-export function planReads(wanted: readonly EntryLocation[], table: SegmentTable): EntryLocation[][] {
+export function planReads(requested: readonly EntryLocation[], table: SegmentTable): EntryLocation[][] {
   const runs: EntryLocation[][] = [];
   let run: EntryLocation[] = [];
-  for (const next of wanted) {
+  for (const next of requested) {
     const first = run[0];
     const last = run.at(-1);
     const joins =
@@ -208,19 +208,19 @@ export class SegmentedGroup {
   async load(lo: number, hi: number, maxBytes: number): Promise<void> {
     const failure = this.#host.failure();
     if (failure !== null) throw failure;
-    const wanted: EntryLocation[] = [];
+    const requested: EntryLocation[] = [];
     let bytes = 0;
     for (let index = lo; index < hi; index++) {
       const address = this.entryAddress(index);
       if (address === undefined) throw new RaftLogError('entriesGone', `entry ${index} is not in the log`);
       const length = this.dataLength(index);
       bytes += length;
-      if (wanted.length > 0 && bytes > Math.min(maxBytes, loadedBytesMax)) break;
-      if (wanted.length >= loadEntriesMax) break;
-      if (this.#host.cachedEntry(this, index, address) === null) wanted.push({ group: this, index, address, length });
-      else if (wanted.length > 0) break;
+      if (requested.length > 0 && bytes > Math.min(maxBytes, loadedBytesMax)) break;
+      if (requested.length >= loadEntriesMax) break;
+      if (this.#host.cachedEntry(this, index, address) === null) requested.push({ group: this, index, address, length });
+      else if (requested.length > 0) break;
     }
-    for (const run of planReads(wanted, this.#host.table)) await this.#loadRun(run);
+    for (const run of planReads(requested, this.#host.table)) await this.#loadRun(run);
   }
 
   /** Returns the entry's address, or undefined if the log has no such entry. */

@@ -3,17 +3,17 @@ import type { MemberList } from '../gen/skerry/v1/members.js';
 
 /** Tracks the addresses of the placement members and chooses the member for the next call. */
 export class MemberRotation {
-  readonly #named: readonly string[];
+  readonly #configured: readonly string[];
   #addresses: readonly string[];
   #version = 0;
-  #at = 0;
+  #index = 0;
   /** The leader from the latest redirect. It is tried before the other members. */
   #leader = '';
 
   /** @param addresses the configured addresses */
   constructor(addresses: readonly string[]) {
-    this.#named = [...new Set(addresses)];
-    this.#addresses = this.#named;
+    this.#configured = [...new Set(addresses)];
+    this.#addresses = this.#configured;
   }
 
   get addresses(): readonly string[] {
@@ -21,8 +21,8 @@ export class MemberRotation {
   }
 
   /** Returns whether the address is one of the configured addresses. */
-  isNamed(address: string): boolean {
-    return this.#named.includes(address);
+  isConfigured(address: string): boolean {
+    return this.#configured.includes(address);
   }
 
   /** The version of the newest member list, or 0 if none has been received. */
@@ -31,8 +31,8 @@ export class MemberRotation {
   }
 
   /** The address of the member that receives the next call. */
-  get present(): string {
-    return this.#leader !== '' ? this.#leader : (this.#addresses[this.#at % this.#addresses.length] ?? '');
+  get current(): string {
+    return this.#leader !== '' ? this.#leader : (this.#addresses[this.#index % this.#addresses.length] ?? '');
   }
 
   /**
@@ -43,11 +43,11 @@ export class MemberRotation {
   learn(list: MemberList): void {
     if (list.version < this.#version) return;
     this.#version = list.version;
-    const { present } = this;
+    const { current } = this;
     const listed = list.members.map((m) => m.address).filter((address) => address !== '');
-    this.#addresses = [...new Set([...listed, ...this.#named])].slice(0, placementMembersMax);
+    this.#addresses = [...new Set([...listed, ...this.#configured])].slice(0, placementMembersMax);
     // Keep using the current member if it is still in the list.
-    this.#at = Math.max(0, this.#addresses.indexOf(present));
+    this.#index = Math.max(0, this.#addresses.indexOf(current));
   }
 
   /** Records the leader that a member redirected to. The next call goes there. */
@@ -57,8 +57,8 @@ export class MemberRotation {
 
   /** Advances past a member whose call failed. If several calls fail on it, only the first one advances. */
   leave(address: string): void {
-    if (address !== this.present) return;
+    if (address !== this.current) return;
     if (this.#leader !== '') this.#leader = '';
-    else this.#at++;
+    else this.#index++;
   }
 }

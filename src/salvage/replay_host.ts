@@ -2,7 +2,7 @@ import pLimit from 'p-limit';
 import { RepairPreparation } from '../../store/clock/repair_preparation.js';
 import type { TimeSource } from '../../store/clock/leader_clock.js';
 import { TtlIndex } from '../../store/expiry/ttl_index.js';
-import { type HeldState, Merges } from '../../store/replicas/merges.js';
+import { type LocalReplicaState, Merges } from '../../store/replicas/merges.js';
 import { initialPosition } from '../../store/shard/replica_records.js';
 import type { RepairHost, ShardHost, SplitChild } from '../../store/shard/shard_host.js';
 import { ShardStateMachine } from '../../store/shard/shard_state_machine.js';
@@ -87,7 +87,7 @@ export class ReplayHost implements ShardHost<ShardStateMachine> {
     return this.#machines.values();
   }
 
-  held(shardId: number): HeldState | undefined {
+  held(shardId: number): LocalReplicaState | undefined {
     const machine = this.machine(shardId);
     return machine && { kind: 'running', replicaId: machine.replicaId, machine };
   }

@@ -122,9 +122,9 @@ class KeyspaceWriter implements RangeSink {
     const origin = { shardId: machine.shardId, storeId: store.source.id };
     const { version } = getEpoch(machine.shard);
     const isOutdated = this.#planned?.replicas.some((other) => getEpoch(other.machine.shard).version > version);
-    const behind = lag ?? (isOutdated === true ? 'it has missed a split or a merge' : null);
+    const lagReason = lag ?? (isOutdated === true ? 'it has missed a split or a merge' : null);
     if (corruption !== null) this.#report(range, { ...origin, status: 'corrupt', reason: corruption });
-    else this.#report(range, { ...origin, status: behind === null ? 'complete' : 'behind', reason: behind ?? '' });
+    else this.#report(range, { ...origin, status: lagReason === null ? 'complete' : 'behind', reason: lagReason ?? '' });
   }
 
   lost(range: RowRange, failure: string | null): void {

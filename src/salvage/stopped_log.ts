@@ -136,12 +136,12 @@ export class StoppedLog {
   async *#entries(group: SegmentedGroup, first: number, last: number): AsyncIterable<LogEntry> {
     const { table } = this.#access;
     for (let from = first; from <= last; from += replayPageEntries) {
-      const wanted: EntryLocation[] = [];
+      const requested: EntryLocation[] = [];
       for (let index = from; index <= Math.min(last, from + replayPageEntries - 1); index++) {
         const address = must(group.entryAddress(index), 'the address of an entry');
-        wanted.push({ group, index, address, length: group.dataLength(index) });
+        requested.push({ group, index, address, length: group.dataLength(index) });
       }
-      for (const run of planReads(wanted, table)) {
+      for (const run of planReads(requested, table)) {
         for (const { index, entry } of await readRun(run, table)) {
           if (entry === null) throw new Error(`entry ${index} of its Raft log is corrupt`);
           yield entry;

@@ -52,11 +52,11 @@ export interface FoldMutation {
 
 /** Returns the value of a counter after an operation, or null if a sum overflows. */
 export function foldCounter({ by, operand }: FoldMutation, value: Buffer): Buffer | null {
-  const present = value.readBigInt64BE();
+  const current = value.readBigInt64BE();
   const other = operand.readBigInt64BE();
-  if (by === 'min') return other < present ? operand : value;
-  if (by === 'max') return other > present ? operand : value;
-  const sum = present + other;
+  if (by === 'min') return other < current ? operand : value;
+  if (by === 'max') return other > current ? operand : value;
+  const sum = current + other;
   if (BigInt.asIntN(64, sum) !== sum) return null;
   const counter = Buffer.allocUnsafe(counterBytes);
   counter.writeBigInt64BE(sum);

@@ -90,7 +90,7 @@ export function authorizeWrite(
   write: ShardWrite,
   revisions: Pick<RevisionBounds, 'allows'>,
 ): TypedError | null {
-  const there = permissions.forKeyspace(shard.keyspaceId);
+  const keyspacePermissions = permissions.forKeyspace(shard.keyspaceId);
   const { mutations, step, command } = write;
   if (!mayUseSession(command.sessionId, permissions.userNumber)) {
     return permissionDenied(
@@ -102,18 +102,18 @@ export function authorizeWrite(
   const { checks = [], report = false } = command;
   const mayWrite = (one: Mutation): boolean =>
     one.kind === 'deleteRange'
-      ? [one.end, command.rangeEnd ?? one.end].every((end) => hasRange(there.write, shard, one.key, end))
-      : there.write.has(one.key);
-  if (!there.write.isAll && !mutations.every(mayWrite)) return denied(permissions, 'write', shard);
+      ? [one.end, command.rangeEnd ?? one.end].every((end) => hasRange(keyspacePermissions.write, shard, one.key, end))
+      : keyspacePermissions.write.has(one.key);
+  if (!keyspacePermissions.write.isAll && !mutations.every(mayWrite)) return denied(permissions, 'write', shard);
   const isRead = (one: Mutation): boolean => one.kind === 'swap' || (one.kind === 'fold' && report);
   const mayRead =
-    there.read.isAll ||
-    (checks.every(({ key }) => there.read.has(key)) &&
-      mutations.every((one) => !isRead(one) || there.read.has(one.key)));
+    keyspacePermissions.read.isAll ||
+    (checks.every(({ key }) => keyspacePermissions.read.has(key)) &&
+      mutations.every((one) => !isRead(one) || keyspacePermissions.read.has(one.key)));
   if (!mayRead) return denied(permissions, 'read', shard);
   // A revision far in the future raises the shard's revision, so commits of other users miss their deadline.
   const clock = Math.max(command.after ?? 0, step === null ? 0 : highestStepRevision(step));
-  if (!there.admin && !revisions.allows(clock, nonAdminRevisionLeadMsMax)) {
+  if (!keyspacePermissions.admin && !revisions.allows(clock, nonAdminRevisionLeadMsMax)) {
     return invalidArgument('revision', 'REVISION_TOO_LATE', 'a revision is too far ahead of the clock');
   }
   if (step === null) return null;

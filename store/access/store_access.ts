@@ -87,11 +87,11 @@ export class StoreAccess {
     if (!this.#authenticator.rules.required && !this.#isUnknown) return unrestricted;
     const { admitted, identity, tokenHash = null } = requester;
     if (admitted?.state === this.#state) return admitted.admission;
-    const admission = this.#isUnknown
+    const authResult = this.#isUnknown
       ? { error: serverIsBusy('access_rules', busyRetryAfterMs) }
       : this.#authenticator.authenticate({ identity, tokenHash }, this.#runtime.wallMs());
-    requester.admitted = { state: this.#state, admission };
-    return admission;
+    requester.admitted = { state: this.#state, admission: authResult };
+    return authResult;
   }
 
   stop(): void {

@@ -333,7 +333,7 @@ export function checkHistoryVersion({ clusterVersion }: Pick<StoreParts, 'cluste
 }
 
 function authorize(permissions: Permissions, { shard }: ShardStateMachine, op: HistoryRequest): TypedError | null {
-  const there = permissions.forKeyspace(shard.keyspaceId);
+  const keyspacePermissions = permissions.forKeyspace(shard.keyspaceId);
   switch (op.request.$case) {
     case 'status':
     case 'close':
@@ -342,9 +342,9 @@ function authorize(permissions: Permissions, { shard }: ShardStateMachine, op: H
       return authorizeScan(permissions, shard, op);
     case 'hold':
     case 'release':
-      return there.read.isAll ? null : permissionDenied(permissions.user, 'read', shard.keyspaceId);
+      return keyspacePermissions.read.isAll ? null : permissionDenied(permissions.user, 'read', shard.keyspaceId);
     case 'setRetention':
-      return there.admin ? null : permissionDenied(permissions.user, 'admin', shard.keyspaceId);
+      return keyspacePermissions.admin ? null : permissionDenied(permissions.user, 'admin', shard.keyspaceId);
   }
 }
 

@@ -37,8 +37,8 @@ export async function readChanges(
   let rows: Row[] = [];
   /** The earliest row at which a stream's page ended. Nothing beyond it is known to be complete. */
   let lastKnown: Buffer | null = null;
-  const wanted = streams.filter((stream) => stream.upTo > after).sort((a, b) => a.after - b.after);
-  for (const [at, stream] of wanted.entries()) {
+  const relevant = streams.filter((stream) => stream.upTo > after).sort((a, b) => a.after - b.after);
+  for (const [at, stream] of relevant.entries()) {
     if (at >= streamsPerPageMax && stream.after > after) upTo = Math.min(upTo, stream.after);
     const bound: number = lastKnown === null ? upTo : Math.min(upTo, readRowRevision(lastKnown));
     if (stream.after >= bound) break;
@@ -56,7 +56,7 @@ export async function readChanges(
     if (last !== undefined && (lastKnown === null || compareRows(last, lastKnown) < 0)) lastKnown = last;
     rows = rows.concat(page.rows.filter((row) => affectsSpan(row, query)));
   }
-  if (wanted.length > 1) rows.sort((a, b) => compareRows(a.key, b.key));
+  if (relevant.length > 1) rows.sort((a, b) => compareRows(a.key, b.key));
   const cut = lastKnown !== null && readRowRevision(lastKnown) <= upTo ? lastKnown : null;
   const resolved = cut === null ? upTo : readRowRevision(cut) - 1;
   const isWithinRevision = cut !== null && !rows.some(({ key }) => readRowRevision(key) <= resolved);
@@ -85,8 +85,8 @@ function narrowToPrefix(change: ChangeRecord, prefix: Buffer): ChangeRecord | nu
   const token = key.subarray(0, tokenBytes);
   if (token.length < tokenBytes || !hasPrefix(endKey, token)) return change;
   const first = Buffer.concat([token, prefix]);
-  const past = endOfPrefix(first);
+  const prefixEnd = endOfPrefix(first);
   const start = key.compare(first) < 0 ? first : key;
-  const end = past.length > 0 && past.compare(endKey) < 0 ? past : endKey;
+  const end = prefixEnd.length > 0 && prefixEnd.compare(endKey) < 0 ? prefixEnd : endKey;
   return start.compare(end) < 0 ? { ...change, key: start, endKey: end } : null;
 }

@@ -112,9 +112,9 @@ export class SnapshotPart implements ChangeListener {
   /** Reads a page from the start of a span, which must lie in this part. The page may be empty. */
   async read(view: EngineView, request: PageRequest): Promise<Pick<ReadSnapshotResult, 'rows' | 'nextKey'>> {
     const { prefix, limit, keysOnly } = request;
-    const wanted = this.#keys.scanRange({ startKey: request.startKey, endKey: request.endKey });
-    const { start } = wanted;
-    const end = wanted.end.compare(this.#range.end) < 0 ? wanted.end : this.#range.end;
+    const requested = this.#keys.scanRange({ startKey: request.startKey, endKey: request.endKey });
+    const { start } = requested;
+    const end = requested.end.compare(this.#range.end) < 0 ? requested.end : this.#range.end;
     const overlay = this.#overlay;
     const page = await view.scan({ start, end, limit, maxBytes: snapshotReadBytesMax });
     let next = nextStart(page) ?? end;

@@ -159,8 +159,8 @@ function unaryHandlers(service: KvService): UnaryHandlers {
       const { applied = false, revision = 0, failedChecks = [], findings = [] } = value ?? {};
       return { error, applied, swapped: applied, revision, failedChecks: [...failedChecks], findings: [...findings] };
     }),
-    compareAndSwap: unary(service, async (kv, { key, expected, value: wanted }) => {
-      const swap = { $case: 'compareAndSwap', value: { expected, value: wanted } } as const;
+    compareAndSwap: unary(service, async (kv, { key, expected, value: requested }) => {
+      const swap = { $case: 'compareAndSwap', value: { expected, value: requested } } as const;
       const { error, value } = await kv.write([{ ...plain, key, op: swap }]);
       const { applied: swapped = false, current, revision = 0 } = value ?? {};
       return { error, swapped, current: current ?? undefined, revision };

@@ -91,11 +91,11 @@ export class FetchQueue {
       const next = this.#parts.shift() ?? this.#takeWaiting();
       if (next.length === 0) return;
       const able: ShardRead[] = [];
-      const unable: ShardRead[] = [];
+      const unsupported: ShardRead[] = [];
       for (const read of next) {
-        if (!read.call.isDone) (read.call.hasCapacity ? able : unable).push(read);
+        if (!read.call.isDone) (read.call.hasCapacity ? able : unsupported).push(read);
       }
-      if (unable.length > 0) this.#parked.push(unable);
+      if (unsupported.length > 0) this.#parked.push(unsupported);
       if (able.length === 0) continue;
       this.#inFlight++;
       void this.#options.begin(able).then(() => {

@@ -39,10 +39,10 @@ export async function scanShard(
   let last: Buffer | null = null;
   let more = Buffer.compare(start, end) < 0;
   while (more && rows.length < limit && bytes < scanBytesMax && visited < scanVisitedRowsMax) {
-    const wanted = filter === null ? limit : Math.min(Math.max(limit, visited), scanVisitedRowsMax - visited);
-    const rowsMax = Math.min(wanted, scanStepRowsMax);
+    const rowLimit = filter === null ? limit : Math.min(Math.max(limit, visited), scanVisitedRowsMax - visited);
+    const rowsMax = Math.min(rowLimit, scanStepRowsMax);
     // Capture the locks at the same point in time as the rows.
-    const held = locks === null || locks.isEmpty ? null : locks.snapshot();
+    const lockSnapshot = locks === null || locks.isEmpty ? null : locks.snapshot();
     const page = await engine.scan({
       start,
       end,
@@ -67,11 +67,11 @@ export async function scanShard(
         break;
       }
     }
-    if (held !== null) {
+    if (lockSnapshot !== null) {
       // A lock beyond the last row that was examined concerns the next page.
       const bound = !more || last === null ? {} : scan.reverse ? { start: last } : { end: keyAfter(last) };
       const range = { start, end, prefix: filter ?? undefined, ...bound };
-      const conflict = findRangeBlocker(held, range, page.rows.slice(0, visited - visitedBefore), expiry.timeUs);
+      const conflict = findRangeBlocker(lockSnapshot, range, page.rows.slice(0, visited - visitedBefore), expiry.timeUs);
       if (conflict !== null) return conflict;
     }
     // An unfiltered page must be a consistent snapshot, so it is read in a single step.

@@ -146,7 +146,7 @@ export class CommandExecutor {
   }
 
   async #destroyReplica({ shardId, replicaId, epoch }: DestroyReplica): Promise<TypedError | null> {
-    const held = this.#replicas.machineHeld(shardId, replicaId)?.shard;
+    const held = this.#replicas.findLocalMachine(shardId, replicaId)?.shard;
     if (held === undefined) return null;
     if (getEpoch(held).confVer > (epoch?.confVer ?? 0)) return epochNotMatch([held]);
     const done = await this.#replicas.destroy(shardId, replicaId);
@@ -170,8 +170,8 @@ export class CommandExecutor {
     if (!this.#replicas.time.clock.isVerified) {
       return failedPrecondition('CLOCK_UNVERIFIED', 'the store cannot merge shards until it has verified its clock');
     }
-    const ahead = [machine, target].find((one) => one.leadMs() > clockAgreementMs);
-    if (ahead !== undefined) return shardTimeAhead(ahead.shardId, ahead.leadMs());
+    const shardAhead = [machine, target].find((one) => one.leadMs() > clockAgreementMs);
+    if (shardAhead !== undefined) return shardTimeAhead(shardAhead.shardId, shardAhead.leadMs());
     const { progress, lastIndex } = group.status();
     if (progress.some(({ match, recentActive }) => !recentActive || lastIndex - match > pendingEntries)) {
       return failedPrecondition('MERGE_REPLICA_BEHIND', `a replica of shard ${shardId} is not up to date`);
@@ -183,16 +183,16 @@ export class CommandExecutor {
   async #cancelMerge(led: Led, { epoch }: CancelMerge): Promise<TypedError | null> {
     const { machine } = led;
     const { version } = getEpoch(machine.shard);
-    const asked = epoch?.version ?? 0;
+    const requestedVersion = epoch?.version ?? 0;
     if (machine.isMerging) {
       // The merge raised the version by one. Any later merge has a higher one, because ending this merge
       // raised the version, too.
-      if (version !== asked && version !== asked + 1) return epochNotMatch([machine.shard]);
+      if (version !== requestedVersion && version !== requestedVersion + 1) return epochNotMatch([machine.shard]);
       this.#helpers.merges.cancel(machine);
       return null;
     }
     // The merge has already completed or been aborted.
-    if (version > asked) return null;
+    if (version > requestedVersion) return null;
     if (!sameEpoch(machine.shard.epoch, epoch)) return epochNotMatch([machine.shard]);
     return proposed(led, { $case: 'forbidMerge', value: { epoch } });
   }

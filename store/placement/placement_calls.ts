@@ -62,7 +62,7 @@ export class PlacementCalls extends MemberRotation {
    * uses another one. The session may be connected elsewhere and would never notice that this member is down.
    */
   async findShard(connector: PlacementConnector, request: GetShardByIdRequest): Promise<GetShardByIdResponse> {
-    const address = this.present;
+    const address = this.current;
     let isKnown = false;
     try {
       const response = await connector.getShardById(address, { ...request, generation: this.generation });

@@ -30,7 +30,7 @@ interface RecoveryServiceOptions extends Pick<StoreParts, 'logger' | 'fatal'> {
   readonly store: Store;
   readonly description: () => StoreDescription;
   /** True with TLS. Without it servers cannot authenticate, and calls between servers are open to anyone. */
-  readonly serversAreKnown: boolean;
+  readonly serversAreAuthenticated: boolean;
 }
 
 /** The store's side of a placement recovery (placement/rebuild/rebuild_placement.ts). */
@@ -46,7 +46,7 @@ export function placementRecoveryService(options: RecoveryServiceOptions): GrpcS
 
 /** Authorizes a call and checks its cluster id, if it has one. */
 function serve<Request extends object, Reply extends { error: TypedError | undefined }>(
-  { serversAreKnown, description, fatal }: RecoveryServiceOptions,
+  { serversAreAuthenticated, description, fatal }: RecoveryServiceOptions,
   method: MethodDefinition<Request, Reply>,
   handle: (request: Request) => Promise<Reply>,
 ): handleUnaryCall<Request, Reply> {
@@ -56,7 +56,7 @@ function serve<Request extends object, Reply extends { error: TypedError | undef
     const caller = getCallIdentity(call);
     const { clusterId } = description();
     const wantedId = 'clusterId' in call.request ? Number(call.request.clusterId) : clusterId;
-    if (serversAreKnown && (caller.kind !== 'server' || caller.role !== 'placement')) {
+    if (serversAreAuthenticated && (caller.kind !== 'server' || caller.role !== 'placement')) {
       const message = 'only a placement member may do this: use its certificate (skerry://placement)';
       reject({ ...permissionDenied(caller.kind === 'user' ? caller.name : '', requirements.server, 0), message });
     } else if (wantedId !== clusterId) {

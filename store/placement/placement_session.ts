@@ -74,7 +74,7 @@ export class PlacementSession {
         this.#scheduleFlush();
       }),
     ];
-    this.#connect(this.#options.members.present);
+    this.#connect(this.#options.members.current);
   }
 
   /** Sends the store's report without waiting for the next interval. */
@@ -136,7 +136,7 @@ export class PlacementSession {
     logger.debug({ address, reason, leader }, 'the placement session ended');
     const pauseMs = members.failed(address, leader);
     // Choose now, because other calls may rotate back to the failed member during the pause.
-    const next = members.present;
+    const next = members.current;
     this.#retryTimer = runtime.after(pauseMs, () => this.#connect(next));
   }
 

@@ -129,7 +129,7 @@ export class Registration {
     call: (address: string) => Promise<T>,
   ): Promise<T> {
     const { runtime, logger, members } = this.#options;
-    let next = members.present;
+    let next = members.current;
     for (let warned = false; ; warned = true) {
       const address = next;
       let problem: string;
@@ -144,7 +144,7 @@ export class Registration {
         const isTransient = detail !== undefined && transientErrors.has(detail.$case);
         // A new store has no data to keep serving, and starts over with the cluster that it was configured
         // for.
-        const maySkip = this.#reporting || !members.isNamed(address);
+        const maySkip = this.#reporting || !members.isConfigured(address);
         if (!isTransient && !(maySkip && members.isForeign(address, response.error, logger)))
           throw new PlacementRejection(response.error);
         problem = message;
@@ -155,7 +155,7 @@ export class Registration {
       }
       const pauseMs = members.failed(address, leader);
       // Choose now, because other calls may rotate back to the failed member during the pause.
-      next = members.present;
+      next = members.current;
       await sleep(runtime, pauseMs);
       if (this.#stopped) throw new Error('the store is stopping');
       const known = { address, problem, members: members.addresses };

@@ -54,7 +54,7 @@ const noLoad: ShardLoad = Object.freeze({ readsPerS: 0, writesPerS: 0 });
  */
 export class ShardLoads {
   readonly #runtime: Pick<Runtime, 'nowMs'>;
-  readonly #seen = new Map<number, LoadSample>();
+  readonly #samples = new Map<number, LoadSample>();
 
   constructor(runtime: Pick<Runtime, 'nowMs'>) {
     this.#runtime = runtime;
@@ -63,50 +63,50 @@ export class ShardLoads {
   /** Reads one shard's counters. */
   sample({ shardId, readCount, writeCount }: Pick<ShardStateMachine, 'shardId' | 'readCount' | 'writeCount'>): void {
     const nowMs = this.#runtime.nowMs();
-    const seen = this.#seen.get(shardId);
-    if (seen === undefined) {
+    const previous = this.#samples.get(shardId);
+    if (previous === undefined) {
       // The first sample is only a baseline, because the period of the earlier operations is unknown.
       const fresh = { reads: readCount, writes: writeCount, atMs: nowMs, ...noLoad, reportedPerS: 0 };
-      if (readCount + writeCount > 0) this.#seen.set(shardId, fresh);
+      if (readCount + writeCount > 0) this.#samples.set(shardId, fresh);
       return;
     }
-    const elapsedMs = nowMs - seen.atMs;
+    const elapsedMs = nowMs - previous.atMs;
     if (elapsedMs < loadCheckMs) return;
     const weight = 1 - Math.exp(-elapsedMs / loadMemoryMs);
-    seen.readsPerS += weight * (((readCount - seen.reads) * 1000) / elapsedMs - seen.readsPerS);
-    seen.writesPerS += weight * (((writeCount - seen.writes) * 1000) / elapsedMs - seen.writesPerS);
-    seen.reads = readCount;
-    seen.writes = writeCount;
-    seen.atMs = nowMs;
+    previous.readsPerS += weight * (((readCount - previous.reads) * 1000) / elapsedMs - previous.readsPerS);
+    previous.writesPerS += weight * (((writeCount - previous.writes) * 1000) / elapsedMs - previous.writesPerS);
+    previous.reads = readCount;
+    previous.writes = writeCount;
+    previous.atMs = nowMs;
   }
 
   /** True when the load differs enough from the reported one to be reported again. */
   hasChanged(shardId: number): boolean {
-    const seen = this.#seen.get(shardId);
-    if (seen === undefined) return false;
-    const perS = seen.readsPerS + seen.writesPerS;
+    const previous = this.#samples.get(shardId);
+    if (previous === undefined) return false;
+    const perS = previous.readsPerS + previous.writesPerS;
     return (
-      Math.abs(perS - seen.reportedPerS) > Math.max(loadChangeMin, loadChangeRatio * Math.max(perS, seen.reportedPerS))
+      Math.abs(perS - previous.reportedPerS) > Math.max(loadChangeMin, loadChangeRatio * Math.max(perS, previous.reportedPerS))
     );
   }
 
   /** The load to report now. */
   report(shardId: number): ShardLoad {
-    const seen = this.#seen.get(shardId);
-    if (seen === undefined) return noLoad;
-    const { readsPerS, writesPerS } = seen;
-    seen.reportedPerS = readsPerS + writesPerS;
-    return seen.reportedPerS < idlePerS ? noLoad : { readsPerS, writesPerS };
+    const previous = this.#samples.get(shardId);
+    if (previous === undefined) return noLoad;
+    const { readsPerS, writesPerS } = previous;
+    previous.reportedPerS = readsPerS + writesPerS;
+    return previous.reportedPerS < idlePerS ? noLoad : { readsPerS, writesPerS };
   }
 
   /** Called when this store no longer leads the shard. */
   forget(shardId: number): void {
-    this.#seen.delete(shardId);
+    this.#samples.delete(shardId);
   }
 
   /** The number of tracked shards, which are those that this store leads and that have had an operation. */
   get size(): number {
-    return this.#seen.size;
+    return this.#samples.size;
   }
 }
 
@@ -176,7 +176,7 @@ export class ShardReports {
   /** Checks the progress and load of the next slice of led shards, and marks those that need a report. */
   checkProgress(): void {
     this.#cursor ??= this.#replicas.machines();
-    for (let looked = 0; looked < progressShardsMax; looked++) {
+    for (let checked = 0; checked < progressShardsMax; checked++) {
       const next = this.#cursor.next();
       if (next.done === true) {
         this.#cursor = null;

@@ -9,7 +9,7 @@ type IndexedRange = Pick<Shard, 'shardId' | 'keyspaceId' | 'startKey' | 'endKey'
  * An index of the key ranges of this store's shards, by keyspace and in key order. It finds the shard that
  * holds a key and the shards that overlap a range. Ranges of one keyspace never overlap on a store (INV-41).
  */
-export class HeldRanges {
+export class LocalRanges {
   readonly #keyspaces = new Map<number, IndexedRange[]>();
   readonly #byShard = new Map<number, IndexedRange>();
 

@@ -102,8 +102,8 @@ async function markLostReplicas(
     const log = hasHistory(shardId) ? [keyspaceLog(shard.keyspaceId)] : [];
     if (![...keyed, ...log, sessionRange(shardId)].some((range) => isLost(range, lost))) continue;
     const position = { appliedIndex, appliedTerm };
-    const given = { replicaId, state: ReplicaState.INSTALLING, shard, ...position, stagedFile: noFile };
-    batch.put(replicaKey(shardId), encodeReplicaRecord(given));
+    const marker = { replicaId, state: ReplicaState.INSTALLING, shard, ...position, stagedFile: noFile };
+    batch.put(replicaKey(shardId), encodeReplicaRecord(marker));
   }
   await engine.write(batch);
   await engine.sync();

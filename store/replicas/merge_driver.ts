@@ -123,10 +123,10 @@ export class MergeDriver {
       progress.some((p) => p.replicaId === replicaId && p.match >= into.index);
     if (!targetGroup.isLeader()) {
       const storeId = target.findHost(targetGroup.leaderId());
-      const there = replicaOn(machine.shard, storeId);
-      if (there === undefined || storeId === replicas.storeId) return;
-      if (hasLastEntry(there) && this.#mayLeadElsewhere(source))
-        this.#transferLeadership(source, group, there.replicaId);
+      const replica = replicaOn(machine.shard, storeId);
+      if (replica === undefined || storeId === replicas.storeId) return;
+      if (hasLastEntry(replica) && this.#mayLeadElsewhere(source))
+        this.#transferLeadership(source, group, replica.replicaId);
       else this.#transferLeadership(source, targetGroup, target.replicaId);
       return;
     }

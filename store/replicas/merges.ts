@@ -10,7 +10,7 @@ import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 /**
  * The local state of a shard. `machine` is absent while the replica is being created, and for a tombstone.
  */
-export interface HeldState {
+export interface LocalReplicaState {
   readonly kind: 'running' | 'arriving' | 'reserved' | 'quarantined' | 'tombstone';
   readonly replicaId: number;
   readonly machine?: ShardStateMachine;
@@ -20,7 +20,7 @@ export interface HeldState {
 interface MergeReplicas {
   readonly storeId: number;
   readonly engine: Engine;
-  held(shardId: number): HeldState | undefined;
+  held(shardId: number): LocalReplicaState | undefined;
   machine(shardId: number): ShardStateMachine | undefined;
   machines(): IterableIterator<ShardStateMachine>;
   group(shardId: number): Group | undefined;
@@ -76,23 +76,23 @@ export class Merges implements MergeHost<ShardStateMachine> {
   }
 
   readiness(source: Shard, into: MergingInto): Readiness {
-    const own = replicaOn(source, this.#replicas.storeId);
-    const held = this.#replicas.held(source.shardId);
-    if (own === undefined || held?.replicaId !== own.replicaId) return 'never';
-    if (held.kind === 'reserved') return 'later';
-    const { machine } = held;
+    const localReplica = replicaOn(source, this.#replicas.storeId);
+    const local = this.#replicas.held(source.shardId);
+    if (localReplica === undefined || local?.replicaId !== localReplica.replicaId) return 'never';
+    if (local.kind === 'reserved') return 'later';
+    const { machine } = local;
     if (machine === undefined || machine.phase === 'removed' || machine.phase === 'uninitialized') return 'never';
-    if (machine.phase !== 'installing' && machine.applied.index >= into.index) return 'alone';
-    if (held.kind === 'quarantined') return 'never';
+    if (machine.phase !== 'installing' && machine.applied.index >= into.index) return 'ownPass';
+    if (local.kind === 'quarantined') return 'never';
     this.#replicas.group(source.shardId)?.learnCommit(into.index, into.term);
     return 'later';
   }
 
   takeSource(source: Shard, into: MergingInto): ShardStateMachine {
     const machine = this.#replicas.held(source.shardId)?.machine;
-    const waits = machine?.phase === 'normal' && machine.shard.merge?.into?.index === into.index;
+    const isWaiting = machine?.phase === 'normal' && machine.shard.merge?.into?.index === into.index;
     assert(
-      machine !== undefined && waits,
+      machine !== undefined && isWaiting,
       `INV-46: shard ${source.shardId} stays on this store until it is merged into its target`,
     );
     this.#replicas.retire(machine);
@@ -107,17 +107,17 @@ export class Merges implements MergeHost<ShardStateMachine> {
   }
 
   takeMerged(shard: Shard): readonly ShardStateMachine[] {
-    const taken: ShardStateMachine[] = [];
+    const absorbed: ShardStateMachine[] = [];
     for (const { shardId } of mergedShards(shard)) {
       const machine = this.#replicas.held(shardId)?.machine;
       if (machine?.phase !== 'normal' && machine?.phase !== 'leaving') continue;
       this.#replicas.retire(machine);
-      taken.push(machine);
+      absorbed.push(machine);
     }
-    return taken;
+    return absorbed;
   }
 
-  installed(taken: readonly ShardStateMachine[]): void {
-    Promise.all(taken.map((machine) => this.#replicas.forget(machine))).catch(this.#replicas.fail);
+  installed(absorbed: readonly ShardStateMachine[]): void {
+    Promise.all(absorbed.map((machine) => this.#replicas.forget(machine))).catch(this.#replicas.fail);
   }
 }

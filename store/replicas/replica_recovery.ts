@@ -57,7 +57,7 @@ interface ReplicaRecoveryOptions extends Pick<StoreParts, 'raftLog' | 'runtime' 
 export class ReplicaRecovery {
   readonly #options: ReplicaRecoveryOptions;
   /** Shards that are being recovered. A command may be delivered twice. */
-  readonly #forcing = new Set<number>();
+  readonly #inProgress = new Set<number>();
 
   constructor(options: ReplicaRecoveryOptions) {
     this.#options = options;
@@ -71,10 +71,10 @@ export class ReplicaRecovery {
       const group = replicas.group(machine.shardId);
       const leaderless = group === undefined || group.leaderId() === 0;
       if (leaderless || deadStoreIds.some((id) => replicaOn(machine.shard, id) !== undefined)) {
-        found.push(this.#surveyed(machine, machine.phase !== 'normal' || group === undefined));
+        found.push(this.#describeReplica(machine, machine.phase !== 'normal' || group === undefined));
       }
     }
-    for (const machine of replicas.quarantined()) found.push(this.#surveyed(machine, true));
+    for (const machine of replicas.quarantined()) found.push(this.#describeReplica(machine, true));
     const parts: ReplicaSurvey[] = [];
     for (let at = 0; at === 0 || at < found.length; at += surveyPartMax) {
       const part = found.slice(at, at + surveyPartMax);
@@ -83,32 +83,32 @@ export class ReplicaRecovery {
     return parts;
   }
 
-  #surveyed({ shardId, replicaId, shard, applied }: ShardStateMachine, unusable: boolean): SurveyedReplica {
+  #describeReplica({ shardId, replicaId, shard, applied }: ShardStateMachine, unusable: boolean): SurveyedReplica {
     const log = this.#options.raftLog.group(shardId);
     const lastIndex = log?.lastIndex() ?? 0;
     const lastTerm = log?.term(lastIndex) ?? 0;
-    const hard = log?.hardState;
+    const hardState = log?.hardState;
     return {
       replicaId,
       shard,
-      term: hard?.term ?? 0,
+      term: hardState?.term ?? 0,
       lastIndex,
       lastTerm: typeof lastTerm === 'number' ? lastTerm : 0,
-      commitIndex: Math.max(hard?.commit ?? 0, applied.index),
+      commitIndex: Math.max(hardState?.commit ?? 0, applied.index),
       appliedIndex: applied.index,
       unusable: unusable || typeof lastTerm !== 'number',
     };
   }
 
   /** Resolves with null if this replica is now the only member, or already has that epoch or a later one. */
-  async force(wanted: ForceReplica): Promise<TypedError | null> {
-    const { shardId } = wanted;
-    if (this.#forcing.has(shardId)) return failedPrecondition('FORCE_UNDER_WAY');
-    this.#forcing.add(shardId);
+  async force(command: ForceReplica): Promise<TypedError | null> {
+    const { shardId } = command;
+    if (this.#inProgress.has(shardId)) return failedPrecondition('FORCE_UNDER_WAY');
+    this.#inProgress.add(shardId);
     try {
-      return await this.#forceOnce(wanted);
+      return await this.#forceOnce(command);
     } finally {
-      this.#forcing.delete(shardId);
+      this.#inProgress.delete(shardId);
     }
   }
 
@@ -117,7 +117,7 @@ export class ReplicaRecovery {
     const log = this.#options.raftLog.group(shardId);
     if (machine?.replicaId !== replicaId || epoch === undefined || log === undefined) return shardNotFound(shardId);
     if (getEpoch(machine.shard).confVer >= epoch.confVer) return null;
-    const blocker = this.#blocker(machine, log, term) ?? (await this.#applyAll(machine, log));
+    const blocker = this.#findBlocker(machine, log, term) ?? (await this.#applyAll(machine, log));
     if (blocker !== null) return failedPrecondition(blocker, `replica ${replicaId} of shard ${shardId}: ${blocker}`);
     const { version } = getEpoch(machine.shard);
     if (version > epoch.version) return failedPrecondition('FORCE_VERSION', 'its log contained a split or a merge');
@@ -125,7 +125,7 @@ export class ReplicaRecovery {
     return null;
   }
 
-  #blocker(machine: ShardStateMachine, log: GroupLog, term: number): string | null {
+  #findBlocker(machine: ShardStateMachine, log: GroupLog, term: number): string | null {
     const group = this.#options.replicas.group(machine.shardId);
     if (machine.phase !== 'normal' || group === undefined) return 'FORCE_NOT_RUNNING';
     // A shard with a leader needs no recovery.
@@ -155,9 +155,9 @@ export class ReplicaRecovery {
   async #forceSoleVoter(machine: ShardStateMachine, index: number, term: number, epoch: Epoch): Promise<void> {
     const { replicas, multi, logger } = this.#options;
     const { shardId, replicaId } = machine;
-    const alone = { replicaId, storeId: replicas.storeId, role: ReplicaRole.VOTER };
+    const soleVoter = { replicaId, storeId: replicas.storeId, role: ReplicaRole.VOTER };
     // The list of merged shards is kept. blocker() and applyAll() have checked that no merge is in progress.
-    const shard: Shard = { ...machine.shard, epoch, replicas: [alone] };
+    const shard: Shard = { ...machine.shard, epoch, replicas: [soleVoter] };
     const from = { shardId, replicaId, index, term, epoch };
     logger.warn(from, 'recovering a shard that lost its quorum from this replica alone');
     const sessions = SessionTable.load(new Map(machine.sessionRows()));
@@ -192,8 +192,8 @@ async function removesReplica({ applied, replicaId, shard }: ShardStateMachine, 
     for (const { type, data } of entries) {
       const change = type === EntryType.EntryNormal ? null : decodeConfChange(data);
       if (change === null) continue;
-      const isNamed = change.changes.some((c) => c.replicaId === replicaId && c.type === ConfChangeType.RemoveNode);
-      if (isNamed || (isLeaving && change.changes.length === 0)) return 'FORCE_REMOVED_BY_LOG';
+      const isRemoved = change.changes.some((c) => c.replicaId === replicaId && c.type === ConfChangeType.RemoveNode);
+      if (isRemoved || (isLeaving && change.changes.length === 0)) return 'FORCE_REMOVED_BY_LOG';
     }
     at += entries.length;
   }

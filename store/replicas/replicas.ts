@@ -20,9 +20,9 @@ import {
   snapshotsLoadingMax,
   tombstonesPerBatchMax,
 } from '../limits.js';
-import { type HeldState, Merges } from './merges.js';
+import { type LocalReplicaState, Merges } from './merges.js';
 import { TtlIndex } from '../expiry/ttl_index.js';
-import { HeldRanges } from './held_ranges.js';
+import { LocalRanges } from './held_ranges.js';
 import { addReplica, dropReplica, encodeReplicaRecord, initialPosition } from '../shard/replica_records.js';
 import { SessionTable } from '../shard/session_table.js';
 import type { TimeSource } from '../clock/leader_clock.js';
@@ -107,7 +107,7 @@ type ReplicaIds = Pick<ShardStateMachine, 'shardId' | 'replicaId'>;
 export class Replicas implements ShardHost<ShardStateMachine> {
   readonly storeId: number;
   readonly engine: Engine;
-  readonly ranges = new HeldRanges();
+  readonly ranges = new LocalRanges();
   readonly ttlIndex = new TtlIndex();
   readonly loading = pLimit(snapshotsLoadingMax);
   readonly merges = new Merges(this);
@@ -171,7 +171,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   }
 
   /** The state machine of a replica here, quarantined or not. */
-  machineHeld(shardId: number, replicaId: number): ShardStateMachine | undefined {
+  findLocalMachine(shardId: number, replicaId: number): ShardStateMachine | undefined {
     const held = this.held(shardId);
     return held?.replicaId === replicaId ? held.machine : undefined;
   }
@@ -280,8 +280,8 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   }
 
   #blocker(shard: Shard, replicaId: number): string | null {
-    const taken = this.ranges.overlapping(shard.keyspaceId, shard.startKey, shard.endKey, 1);
-    return this.#occupant(shard.shardId, replicaId) ?? (taken.length > 0 ? 'RANGE_OVERLAP' : null);
+    const overlapping = this.ranges.overlapping(shard.keyspaceId, shard.startKey, shard.endKey, 1);
+    return this.#occupant(shard.shardId, replicaId) ?? (overlapping.length > 0 ? 'RANGE_OVERLAP' : null);
   }
 
   /** Returns what prevents creating this replica, or null. An uninitialized replica can be replaced. */
@@ -305,7 +305,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
    * Destroys a replica that is no longer a member. Returns false if it is absent or cannot be destroyed now.
    */
   async destroy(shardId: number, replicaId: number): Promise<boolean> {
-    const machine = this.machineHeld(shardId, replicaId);
+    const machine = this.findLocalMachine(shardId, replicaId);
     // A snapshot installation would keep writing. The caller retries later.
     if (machine === undefined || machine.phase === 'removed' || machine.phase === 'installing') return false;
     this.#options.logger.info({ shardId, replicaId }, 'destroying a replica that is no longer a member');
@@ -346,7 +346,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.#options.changed(shardId);
   }
 
-  held(shardId: number): HeldState | undefined {
+  held(shardId: number): LocalReplicaState | undefined {
     return this.#entries.get(shardId);
   }
 
@@ -410,17 +410,17 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   unknownGroup(fromHost: number, groupId: number, message: Message): void {
     const fromLeader =
       message.type === MsgType.MsgApp || message.type === MsgType.MsgHeartbeat || message.type === MsgType.MsgSnap;
-    const present = this.#entries.get(groupId);
-    if (!fromLeader || message.to === 0 || (present?.replicaId ?? 0) > message.to) return;
-    if (present?.replicaId === message.to) {
-      if (present.kind === 'tombstone') {
-        this.#addressed.set(groupId, { replicaId: present.replicaId, atMs: this.#options.runtime.nowMs() });
+    const existing = this.#entries.get(groupId);
+    if (!fromLeader || message.to === 0 || (existing?.replicaId ?? 0) > message.to) return;
+    if (existing?.replicaId === message.to) {
+      if (existing.kind === 'tombstone') {
+        this.#addressed.set(groupId, { replicaId: existing.replicaId, atMs: this.#options.runtime.nowMs() });
       }
       return;
     }
-    if (present !== undefined && present.kind !== 'tombstone') {
+    if (existing !== undefined && existing.kind !== 'tombstone') {
       // A store has at most one replica per shard. A higher replica id means that ours was removed (INV-43).
-      void this.destroy(groupId, present.replicaId).catch(this.fail);
+      void this.destroy(groupId, existing.replicaId).catch(this.fail);
       return;
     }
     const entry: ReplicaEntry = { kind: 'arriving', replicaId: message.to };
@@ -472,10 +472,10 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   /** Reserves a range for a snapshot. Returns false if another shard has reserved part of it. */
   #claim(shardId: number, range: Shard): boolean {
     const nowMs = this.#options.runtime.nowMs();
-    for (const [other, { range: taken, untilMs }] of this.#claims) {
+    for (const [other, { range: overlapping, untilMs }] of this.#claims) {
       if (untilMs <= nowMs) this.#claims.delete(other);
-      else if (other === shardId || taken.keyspaceId !== range.keyspaceId) continue;
-      else if (rangesOverlap(taken.startKey, taken.endKey, range.startKey, range.endKey)) return false;
+      else if (other === shardId || overlapping.keyspaceId !== range.keyspaceId) continue;
+      else if (rangesOverlap(overlapping.startKey, overlapping.endKey, range.startKey, range.endKey)) return false;
     }
     this.#claims.set(shardId, { range, untilMs: nowMs + snapshotClaimMs });
     return true;

@@ -77,7 +77,7 @@ export class StaleReplicas {
     let shard;
     let wasDropped;
     try {
-      const { keyspaceId, startKey } = replicas.machineHeld(shardId, replicaId)?.shard ?? Shard.create();
+      const { keyspaceId, startKey } = replicas.findLocalMachine(shardId, replicaId)?.shard ?? Shard.create();
       const request = { clusterId, shardId, keyspaceId, startKey };
       const { route, error } = await members.findShard(connector, request);
       shard = route?.shard;
@@ -86,7 +86,7 @@ export class StaleReplicas {
       logger.debug({ shardId, err: error }, 'cannot query placement about a leaderless shard');
       return;
     }
-    const own = replicas.machineHeld(shardId, replicaId)?.shard;
+    const own = replicas.findLocalMachine(shardId, replicaId)?.shard;
     if (own === undefined) return;
     if (wasDropped || (shard !== undefined && this.#isObsolete(own, replicaId, shard))) {
       await replicas.destroy(shardId, replicaId);
@@ -120,10 +120,10 @@ export class StaleReplicas {
   #destroyDropped(): Promise<void> {
     this.#destroying = this.#destroying.then(async () => {
       const { replicas, logger } = this.#options;
-      const gone = [...replicas.machines(), ...replicas.quarantined()].filter((machine) => this.#wasDropped(machine));
-      if (gone.length === 0) return;
-      logger.info({ replicas: gone.length }, 'destroying replicas of a keyspace that was dropped');
-      await replicas.end(gone);
+      const dropped = [...replicas.machines(), ...replicas.quarantined()].filter((machine) => this.#wasDropped(machine));
+      if (dropped.length === 0) return;
+      logger.info({ replicas: dropped.length }, 'destroying replicas of a keyspace that was dropped');
+      await replicas.end(dropped);
     });
     return this.#destroying;
   }

@@ -68,9 +68,9 @@ export function toReplicas(confState: ConfState, findStore: (replicaId: number) 
 export function acceptableChange(shard: Shard, change: ConfChange): boolean {
   if (change.changes.length === 0) return isJointShard(shard);
   if (isJointShard(shard)) return false;
-  const present = shard.replicas.map((r) => r.replicaId);
-  const highest = Math.max(...present);
-  if (change.changes.some(({ replicaId }) => replicaId <= highest && !present.includes(replicaId))) return false;
+  const replicaIds = shard.replicas.map((r) => r.replicaId);
+  const highest = Math.max(...replicaIds);
+  if (change.changes.some(({ replicaId }) => replicaId <= highest && !replicaIds.includes(replicaId))) return false;
   if (change.transition === ConfChangeTransition.JointImplicit) return false;
   if (change.transition === ConfChangeTransition.Auto) return change.changes.length === 1;
   return change.changes.some(({ type, replicaId }) => {

@@ -129,10 +129,10 @@ export function findMergeOutcome(
   const merged = mergedShards(target);
   if (merged.some(({ shardId }) => shardId === sourceId)) return 'merged';
   const { confVer, version } = getEpoch(target);
-  const asked = getEpoch({ ...target, epoch: into.epoch });
-  if (version < asked.version || confVer < asked.confVer || sameEpoch(target.epoch, into.epoch)) return 'open';
+  const expectedEpoch = getEpoch({ ...target, epoch: into.epoch });
+  if (version < expectedEpoch.version || confVer < expectedEpoch.confVer || sameEpoch(target.epoch, into.epoch)) return 'open';
   const [oldest] = merged;
-  const mayHaveForgotten = merged.length >= mergedShardsMax && oldest !== undefined && oldest.version > asked.version;
+  const mayHaveForgotten = merged.length >= mergedShardsMax && oldest !== undefined && oldest.version > expectedEpoch.version;
   return mayHaveForgotten ? 'forgotten' : 'ruledOut';
 }
 

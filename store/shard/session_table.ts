@@ -478,21 +478,21 @@ function insert(list: number[], at: number, value: number): void {
   else list.splice(at, 0, value);
 }
 
-function has(list: readonly number[], wanted: number): boolean {
-  return list[findIndex(list, wanted)] === wanted;
+function has(list: readonly number[], requested: number): boolean {
+  return list[findIndex(list, requested)] === requested;
 }
 
 /**
  * Returns the insertion index of a number in a sorted list. Appends are common, so the end is tried first.
  */
-function findIndex(list: readonly number[], wanted: number): number {
+function findIndex(list: readonly number[], requested: number): number {
   const last = list.at(-1);
-  if (last === undefined || last < wanted) return list.length;
+  if (last === undefined || last < requested) return list.length;
   let low = 0;
   let high = list.length;
   while (low < high) {
     const middle = (low + high) >>> 1;
-    if ((list[middle] ?? 0) < wanted) low = middle + 1;
+    if ((list[middle] ?? 0) < requested) low = middle + 1;
     else high = middle;
   }
   return low;

@@ -77,9 +77,9 @@ export class ShardKeys {
     if (!this.hashed) spans.push({ startKey: prefix, endKey: endOfPrefix(prefix) });
     let { start, end } = this;
     for (const span of spans) {
-      const wanted = dataRange(this.#shard.keyspaceId, span.startKey, span.endKey);
-      if (isBelow(start, wanted.start)) start = wanted.start;
-      if (isBelow(wanted.end, end)) end = wanted.end;
+      const requested = dataRange(this.#shard.keyspaceId, span.startKey, span.endKey);
+      if (isBelow(start, requested.start)) start = requested.start;
+      if (isBelow(requested.end, end)) end = requested.end;
     }
     return { start, end };
   }

@@ -209,10 +209,10 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
       const command = kind === 'admin' ? decodeAdmin(bytes) : undefined;
       if (command?.$case !== 'commitMerge') continue;
       const merge = commitMerge(this.#current, command.value);
-      return typeof merge === 'string' ? 'alone' : this.#host.merges.readiness(merge.source, merge.into);
+      return typeof merge === 'string' ? 'ownPass' : this.#host.merges.readiness(merge.source, merge.into);
     }
     // Whether a repair has an effect can depend on the entries before it, so it never shares their batch.
-    return commands.some(isRepair) ? 'alone' : 'any';
+    return commands.some(isRepair) ? 'ownPass' : 'any';
   }
 
   keysToRead(commands: readonly Command[], isWhole = false): readonly Buffer[] | null {
@@ -292,13 +292,13 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     this.#currentPhase = 'installing';
     this.#forgetBatchChanges();
     this.#setShard(Shard.decode(descriptor));
-    const taken = merges.takeMerged(this.#current);
+    const absorbed = merges.takeMerged(this.#current);
     this.#host.descriptorChanged(this);
     const { replicaId } = this;
     const shard = this.#current;
-    const installation = { replicaId, shard, appliedIndex: meta.index, appliedTerm: meta.term, previous, taken };
+    const installation = { replicaId, shard, appliedIndex: meta.index, appliedTerm: meta.term, previous, taken: absorbed };
     const { sessions, locks } = await installShardSnapshot(this.#host, installation, staged);
-    merges.installed(taken);
+    merges.installed(absorbed);
     // Another part of the store may have destroyed the replica in the meantime.
     if (this.phase === 'removed') return;
     this.#sessionTable = SessionTable.load(sessions);
@@ -429,8 +429,8 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     this.#writeSessions(ctx);
     const history = mergeHistories(this, source);
     const rows = mergeSessions(this.sessions.rows(), source.sessions.rows(), this.#appliedIndex);
-    const gone = [...this.sessions.rows()].filter(([sessionId]) => !rows.has(sessionId));
-    this.#writeSessions(ctx, [...gone.map(([sessionId]): SessionChange => [sessionId, null]), ...rows]);
+    const removed = [...this.sessions.rows()].filter(([sessionId]) => !rows.has(sessionId));
+    this.#writeSessions(ctx, [...removed.map(([sessionId]): SessionChange => [sessionId, null]), ...rows]);
     this.#sessionTable = SessionTable.load(rows);
     this.sessions.setHistory(history);
     this.#lockTable.take(source.locks);

@@ -157,9 +157,9 @@ export function checkConditions(write: ShardWrite, timeUs: number, ctx: ApplyCon
 /** Returns the indexes of the checks that fail. */
 function findFailedChecks({ checkKeys, command }: ShardWrite, timeUs: number, ctx: ApplyContext): readonly number[] {
   return checkKeys.flatMap((key, at) => {
-    const wanted = command.checks?.[at]?.revision;
+    const expected = command.checks?.[at]?.revision;
     const row = liveRow(key, timeUs, ctx);
-    return wanted === anyRevision || (row === null ? 0 : decodeRow(row).revision) === wanted ? [] : [at];
+    return expected === anyRevision || (row === null ? 0 : decodeRow(row).revision) === expected ? [] : [at];
   });
 }
 

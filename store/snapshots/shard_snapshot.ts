@@ -88,12 +88,12 @@ async function* readChunks(view: EngineView, shard: Shard): AsyncGenerator<Buffe
   const targets = snapshotTargets(shard);
   let at = 0;
   let rows = 0;
-  let ahead = readPage(view, targets[at], null);
-  while (ahead !== null) {
-    const page: PackedPage = await ahead;
+  let nextPage = readPage(view, targets[at], null);
+  while (nextPage !== null) {
+    const page: PackedPage = await nextPage;
     rows += page.rows;
     if (page.next === null) at++;
-    ahead = readPage(view, targets[at], page.next);
+    nextPage = readPage(view, targets[at], page.next);
     yield* page.chunks;
   }
   rows += yield* packLog(view, shard, RowTag.log);

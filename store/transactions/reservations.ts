@@ -1,4 +1,4 @@
-import { type Footprint, type FootprintRange, noNames } from '../../src/base/footprint.js';
+import { type Footprint, type FootprintRange, emptyKeySet } from '../../src/base/footprint.js';
 import { reservationMs } from '../../src/base/limits.js';
 import { inMicrotask } from '../../src/base/microtask.js';
 import type { Runtime } from '../../src/base/runtime.js';
@@ -85,7 +85,7 @@ export class Reservations {
     const { step } = write;
     const footprint = {
       // Read locks would keep a waiting writer out, just as write locks keep a reader out.
-      reads: takesLocks(step) ? toMapKeys(write.checkKeys) : noNames,
+      reads: takesLocks(step) ? toMapKeys(write.checkKeys) : emptyKeySet,
       ranges: step?.content.$case === 'lockRanges' ? step.content.value.ranges.map(footprintRange) : [],
       writes: toMapKeys(write.keys),
     };
@@ -104,7 +104,7 @@ export class Reservations {
   /** Keeps new locks off the keys of a call that has repeatedly waited for locks, until it is complete. */
   protect(call: KvCall, engineKeys: readonly Buffer[], ranges: readonly EncodedRange[]): void {
     const reads = toMapKeys(engineKeys);
-    const writes = call.op.kind === OpKind.write ? reads : noNames;
+    const writes = call.op.kind === OpKind.write ? reads : emptyKeySet;
     this.#claimFor(call, { reads, ranges: ranges.map(footprintRange), writes }, null);
   }
 

@@ -141,7 +141,7 @@ t.test('every call is served only to authorized callers', async (t) => {
   const [placement] = world.cluster.placements;
   const { member } = must(placement, 'a placement machine');
   // Behave as if TLS were enabled.
-  Object.assign(must(member, 'a member').options, { serversAreKnown: true });
+  Object.assign(must(member, 'a member').options, { serversAreAuthenticated: true });
   const shard = must(
     world.cluster.shards().find(({ startKey }) => startKey.length === 0),
     'the first shard',

@@ -215,7 +215,7 @@ t.test('a change is settled only by an entry appended after it was applied', asy
   await cluster.close();
 });
 
-t.test('membershipSettled() wakes a hibernating leader and has no effect on a stopped one', async (t) => {
+t.test('isMembershipCommitted() wakes a hibernating leader and has no effect on a stopped one', async (t) => {
   const cluster = await Cluster.start({ options: { hibernateAfterTicks: 20 } });
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);

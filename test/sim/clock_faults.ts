@@ -103,8 +103,8 @@ export class ClockFaults {
   }
 
   /** Every order of magnitude is equally likely, in both directions. */
-  #drawError(leastMs: number): number {
-    const errorMs = Math.round(leastMs * (errorMsMax / leastMs) ** this.#prng.random());
+  #drawError(minDelayMs: number): number {
+    const errorMs = Math.round(minDelayMs * (errorMsMax / minDelayMs) ** this.#prng.random());
     return this.#prng.chance(0.5) ? errorMs : -errorMs;
   }
 }

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { inRange, rangesOverlap } from '../../src/base/encoded_key.js';
-import { HeldRanges } from '../../store/replicas/held_ranges.js';
+import { LocalRanges } from '../../store/replicas/held_ranges.js';
 
 const key = (text: string): Buffer => Buffer.from(text);
 const range = (shardId: number, start: string, end: string, keyspaceId = 1) => ({
@@ -12,7 +12,7 @@ const range = (shardId: number, start: string, end: string, keyspaceId = 1) => (
 });
 
 t.test('a key is found in the shard whose range holds it', async (t) => {
-  const index = new HeldRanges();
+  const index = new LocalRanges();
   index.set(range(1, '', 'd'));
   index.set(range(3, 'm', ''));
   index.set(range(2, 'd', 'g'));
@@ -25,7 +25,7 @@ t.test('a key is found in the shard whose range holds it', async (t) => {
 });
 
 t.test('setting a shard again replaces its range', async (t) => {
-  const index = new HeldRanges();
+  const index = new LocalRanges();
   index.set(range(1, 'a', 'z'));
   index.set(range(1, 'a', 'm'));
   index.set(range(2, 'm', 'z'));
@@ -38,7 +38,7 @@ t.test('setting a shard again replaces its range', async (t) => {
 });
 
 t.test('a reverse scan begins in the last shard below its end', async (t) => {
-  const index = new HeldRanges();
+  const index = new LocalRanges();
   for (const r of [range(1, '', 'd'), range(2, 'd', 'm'), range(3, 'm', '')]) index.set(r);
   t.equal(index.below(1, key(''))?.shardId, 3);
   t.equal(index.below(1, key('m'))?.shardId, 2);
@@ -59,7 +59,7 @@ t.test('the index agrees with a linear search', async () => {
           .slice(0, -1)
           .map((start, at) => range(at + 1, start, sorted[at + 1] ?? ''))
           .filter((_, at) => keep[at] ?? true);
-        const index = new HeldRanges();
+        const index = new LocalRanges();
         for (const r of [...ranges].reverse()) index.set(r);
         const expected = ranges.find((r) => inRange(key(a), r.startKey, r.endKey))?.shardId;
         if (index.find(1, key(a))?.shardId !== expected) throw new Error('find');

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { RecoveryDriver } from '../../placement/recovery/recovery_driver.js';
-import { type HeldReplica, planRecovery, type RecoveryPlan } from '../../placement/recovery/recovery_plan.js';
+import { type SurvivingReplica, planRecovery, type RecoveryPlan } from '../../placement/recovery/recovery_plan.js';
 import { ReplicaSurveys } from '../../placement/recovery/replica_surveys.js';
 import { set } from './support/machine_driver.js';
 import { PlannerDriver } from './support/planner_driver.js';
@@ -55,12 +55,12 @@ async function plan(world: StoreWorld, driver: PlannerDriver, deadStoreIds: read
     }
     return survey.missing.size === 0;
   }, 'all stores have answered');
-  const replicas: readonly HeldReplica[] = survey.replicas;
+  const replicas: readonly SurvivingReplica[] = survey.replicas;
   return planRecovery({
     state: driver.state,
     deadStoreIds: new Set(deadStoreIds),
     replicas,
-    isLed: (shardId) => driver.view.findLiveLeader(shardId) !== undefined,
+    hasLiveLeader: (shardId) => driver.view.findLiveLeader(shardId) !== undefined,
     lastKnown: () => ({ term: 0, index: 0 }),
   });
 }

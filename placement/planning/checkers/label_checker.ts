@@ -45,8 +45,8 @@ export function checkLabels(context: PlanningContext, shard: ShardRecord): Check
 function isOptimal(context: PlanningContext, rules: PlacementRules, fit: Fit, voters: number): boolean {
   if (fit.sharedHosts > 0 || fit.misplacedVoters > 0 || !fit.hasLeaderLocation) return false;
   const zones = context.spreadValues(rules);
-  const wanted = rules.spreadOver === 0 ? zones : rules.spreadOver;
-  return fit.spread >= Math.min(voters, wanted) && fit.zoneExcess <= minZoneExcess(rules, zones);
+  const required = rules.spreadOver === 0 ? zones : rules.spreadOver;
+  return fit.spread >= Math.min(voters, required) && fit.zoneExcess <= minZoneExcess(rules, zones);
 }
 
 function describeViolation(better: keyof Fit, rules: PlacementRules, fromStoreId: number, toStoreId: number): string {
@@ -75,10 +75,10 @@ function unmet(rules: PlacementRules, fit: Fit, voters: number, rejected: readon
   }
   if (!fit.hasLeaderLocation)
     return unmovable(`no voter is on a store with the leader's labels: ${labelsText(rules.leaderOn)}`);
-  const wanted = Math.min(rules.spreadOver, voters);
-  if (fit.spread >= wanted) return healthy;
-  const reason = `its voters are in ${fit.spread} of ${wanted} values of ${rules.spread}`;
-  return blocked(kind, reason, { kind: 'label', label: 'the policy', wanted: `${wanted} values of ${rules.spread}` });
+  const required = Math.min(rules.spreadOver, voters);
+  if (fit.spread >= required) return healthy;
+  const reason = `its voters are in ${fit.spread} of ${required} values of ${rules.spread}`;
+  return blocked(kind, reason, { kind: 'label', label: 'the policy', wanted: `${required} values of ${rules.spread}` });
 }
 
 /** Transfers leadership to a voter whose store has the policy's leader labels. */

@@ -18,8 +18,8 @@ import type { LearnerRule } from '../../../src/gen/skerry/v1/admin.js';
  *   removed.
  */
 export function checkLearners({ view, loads }: PlanningContext, shard: ShardRecord): CheckResult {
-  const { wanted, stray } = classifyLearners(view, shard);
-  const damaged = wanted.find((r) => view.isQuarantined(r.replicaId) && loads.get(r.storeId)?.acceptsReplicas === true);
+  const { wanted: requested, stray } = classifyLearners(view, shard);
+  const damaged = requested.find((r) => view.isQuarantined(r.replicaId) && loads.get(r.storeId)?.acceptsReplicas === true);
   if (damaged !== undefined) {
     const reason = `the learner on store ${damaged.storeId} lost data`;
     return repair(shard, 'replace-damaged-learner', reason, renewSteps(view, shard, damaged, loads));
@@ -76,18 +76,18 @@ function classifyLearners(
 ): { wanted: Replica[]; stray: Replica[]; missing: LearnerRule[] } {
   const named = view.state.targets.get(shard.shardId)?.learnerStoreIds ?? [];
   const learners = shard.replicas.filter((r) => r.role === ReplicaRole.LEARNER);
-  const isNamed = ({ storeId }: Replica): boolean => named.includes(storeId) && mayKeep(view, storeId);
-  const wanted = learners.filter(isNamed);
-  const free = learners.filter((r) => !isNamed(r));
+  const isRequested = ({ storeId }: Replica): boolean => named.includes(storeId) && mayKeep(view, storeId);
+  const requested = learners.filter(isRequested);
+  const free = learners.filter((r) => !isRequested(r));
   const missing: LearnerRule[] = [];
   for (const rule of view.effectiveRules(shard).learners) {
     for (let i = 0; i < rule.count; i++) {
       const at = free.findIndex((r) => matchesRule(view, r, rule));
       if (at === -1) missing.push(rule);
-      else wanted.push(...free.splice(at, 1));
+      else requested.push(...free.splice(at, 1));
     }
   }
-  return { wanted, stray: free, missing };
+  return { wanted: requested, stray: free, missing };
 }
 
 function matchesRule(view: ClusterView, { storeId, replicaId }: Replica, rule: LearnerRule): boolean {

@@ -21,11 +21,11 @@ import { blocked, type CheckResult, repair, healthy } from './check_result.js';
 export function checkReplicas(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view } = context;
   const voters = shard.replicas.filter((r) => r.role === ReplicaRole.VOTER);
-  const wanted = view.effectiveRules(shard).voters;
-  if (voters.length > wanted) return removeExtra(context, shard, voters);
-  const damaged = voters.find((r) => view.isQuarantined(r.replicaId));
-  const held = damaged === undefined ? healthy : replaceCorrupt(context, shard, damaged, voters.length < wanted);
-  if (held.kind === 'plan') return held;
+  const required = view.effectiveRules(shard).voters;
+  if (voters.length > required) return removeExtra(context, shard, voters);
+  const corrupt = voters.find((r) => view.isQuarantined(r.replicaId));
+  const result = corrupt === undefined ? healthy : replaceCorrupt(context, shard, corrupt, voters.length < required);
+  if (result.kind === 'plan') return result;
   for (const replica of voters) {
     if (!view.isDown(replica.storeId)) continue;
     return replace(context, shard, replica, 'replace-down-replica', `store ${replica.storeId} is down`);
@@ -34,8 +34,8 @@ export function checkReplicas(context: PlanningContext, shard: ShardRecord): Che
     if (view.state.stores.get(replica.storeId)?.state !== 'draining') continue;
     return replace(context, shard, replica, 'drain-replica', `store ${replica.storeId} is being drained`);
   }
-  if (voters.length < wanted) return addMissing(context, shard, voters.length, wanted);
-  return held;
+  if (voters.length < required) return addMissing(context, shard, voters.length, required);
+  return result;
 }
 
 function replace(
@@ -54,18 +54,18 @@ function replace(
 function replaceCorrupt(
   { view, loads }: PlanningContext,
   shard: ShardRecord,
-  damaged: Replica,
+  corrupt: Replica,
   isOneMissing: boolean,
 ): CheckResult {
-  const { storeId } = damaged;
+  const { storeId } = corrupt;
   const kind = 'replace-damaged-replica';
   const reason = `the replica on store ${storeId} lost data`;
   if (isOneMissing) return blocked(kind, reason, { kind: 'order', first: 'a missing voter' });
   const { store, rejected } = findTarget(view, shard, storeId, loads);
   if (store !== null) return repair(shard, kind, reason, moveSteps(view, shard, storeId, store.storeId, loads));
   if (loads.get(storeId)?.acceptsReplicas !== true) return blocked(kind, reason, { kind: 'noCandidate', rejected });
-  if (!hasMajorityWithout(view, shard, damaged)) return blocked(kind, reason, { kind: 'votes' });
-  return repair(shard, 'renew-damaged-replica', reason, renewSteps(view, shard, damaged, loads));
+  if (!hasMajorityWithout(view, shard, corrupt)) return blocked(kind, reason, { kind: 'votes' });
+  return repair(shard, 'renew-damaged-replica', reason, renewSteps(view, shard, corrupt, loads));
 }
 
 /** Whether a majority of the other voters is up to date without this one. */
@@ -75,8 +75,8 @@ function hasMajorityWithout(view: ClusterView, shard: ShardRecord, leaving: Repl
   return healthy.length > others.length / 2;
 }
 
-function addMissing({ view, loads }: PlanningContext, shard: ShardRecord, voters: number, wanted: number): CheckResult {
-  const reason = `${voters} of ${wanted} voters`;
+function addMissing({ view, loads }: PlanningContext, shard: ShardRecord, voters: number, required: number): CheckResult {
+  const reason = `${voters} of ${required} voters`;
   const { store, rejected } = findTarget(view, shard, 0, loads);
   if (store === null) return blocked('add-replica', reason, { kind: 'noCandidate', rejected });
   return repair(shard, 'add-replica', reason, addSteps(store.storeId));

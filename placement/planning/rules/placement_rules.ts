@@ -12,8 +12,8 @@ export function plainRules(voters: number): PlacementRules {
 }
 
 /** True when the store has all of the labels. */
-export function hasLabels(store: { readonly labels: readonly Label[] }, wanted: readonly LabelRule[]): boolean {
-  return wanted.every((w) => store.labels.some((l) => l.key === w.key && w.values.includes(l.value)));
+export function hasLabels(store: { readonly labels: readonly Label[] }, requested: readonly LabelRule[]): boolean {
+  return requested.every((w) => store.labels.some((l) => l.key === w.key && w.values.includes(l.value)));
 }
 
 /** Formats label rules, for example as `zone=a|b,disk=ssd`. */

@@ -15,21 +15,21 @@ import { balanceTolerance, fairShare, planRound } from './scheduler.js';
  * be, and only if that evens out the load. Otherwise hotShards would move it back.
  */
 export function balanceLeaders(context: PlanningContext): OperatorPlan[] {
-  return planRound(context, (taken) => nextTransfer(context, taken));
+  return planRound(context, (plannedShardIds) => nextTransfer(context, plannedShardIds));
 }
 
-function nextTransfer(context: PlanningContext, taken: ReadonlySet<number>): OperatorPlan | null {
+function nextTransfer(context: PlanningContext, plannedShardIds: ReadonlySet<number>): OperatorPlan | null {
   const { loads, limits, cursors } = context;
   if (clusterTransfersReached(loads, limits) !== null) return null;
   const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
   stores.sort((a, b) => leaderScore(b) - leaderScore(a));
-  const fair = fairShare(stores, leaderCount);
+  const targetScore = fairShare(stores, leaderCount);
   const smallest = stores.at(-1);
   for (const source of stores) {
     if (smallest === undefined || cursors.isExhausted) break;
-    if (leaderPairBlocker(context, source, smallest, fair)?.kind === 'tolerance') break;
+    if (leaderPairBlocker(context, source, smallest, targetScore)?.kind === 'tolerance') break;
     if (source.transfers >= limits.transfersPerStore) continue;
-    const plan = findTransfer(context, source, fair, taken);
+    const plan = findTransfer(context, source, targetScore, plannedShardIds);
     if (plan !== null) return plan;
   }
   return null;
@@ -40,10 +40,10 @@ export function leaderPairBlocker(
   { limits }: Pick<PlanningContext, 'limits'>,
   source: StoreLoad,
   target: StoreLoad,
-  fair: number,
+  targetScore: number,
 ): BlockingReason | null {
   const [larger, smaller] = [leaderScore(source), leaderScore(target)];
-  const tolerance = balanceTolerance(fair);
+  const tolerance = balanceTolerance(targetScore);
   if ((source.leaders - 1) / source.weight < (target.leaders + 1) / target.weight || larger - smaller <= tolerance) {
     return { kind: 'tolerance', larger, smaller, tolerance };
   }
@@ -56,8 +56,8 @@ export function leaderPairBlocker(
 function findTransfer(
   context: PlanningContext,
   source: StoreLoad,
-  fair: number,
-  taken: ReadonlySet<number>,
+  targetScore: number,
+  plannedShardIds: ReadonlySet<number>,
 ): OperatorPlan | null {
   const { view, cursors } = context;
   const from = source.store.storeId;
@@ -66,13 +66,13 @@ function findTransfer(
   let smallestMiss = Infinity;
   let compared = 0;
   for (const shardId of cursors.through(`transfer ${from}`, view.leaders.ledBy(from))) {
-    if (taken.has(shardId)) continue;
+    if (plannedShardIds.has(shardId)) continue;
     const shard = view.state.shards.get(shardId);
     if (shard === undefined || transferBlocker(context, shard) !== null) continue;
-    const worthy = rankSuccessors(context, shard, from).filter(
-      (load) => successorBlocker(context, shard, source, load, fair) === null,
+    const eligible = rankSuccessors(context, shard, from).filter(
+      (load) => successorBlocker(context, shard, source, load, targetScore) === null,
     );
-    const successor = findLowestScore(worthy, leaderScore);
+    const successor = findLowestScore(eligible, leaderScore);
     if (successor === null) continue;
     if (view.isHot(shardId)) {
       hot ??= planTransfer(shardId, source, successor);
@@ -111,8 +111,8 @@ export function transferBlocker(
   { view, operators }: Pick<PlanningContext, 'view' | 'operators'>,
   shard: ShardRecord,
 ): BlockingReason | null {
-  const held = operators.transferBlocker(shard.shardId, view.nowMs);
-  if (held !== null) return held;
+  const blocker = operators.transferBlocker(shard.shardId, view.nowMs);
+  if (blocker !== null) return blocker;
   return isJointShard(shard) ? { kind: 'unhealthy' } : null;
 }
 
@@ -122,10 +122,10 @@ export function successorBlocker(
   shard: ShardRecord,
   source: StoreLoad,
   successor: StoreLoad,
-  fair: number,
+  targetScore: number,
 ): BlockingReason | null {
-  const held = leaderPairBlocker(context, source, successor, fair);
-  if (held !== null || !context.view.isHot(shard.shardId)) return held;
+  const blocker = leaderPairBlocker(context, source, successor, targetScore);
+  if (blocker !== null || !context.view.isHot(shard.shardId)) return blocker;
   const work = context.view.shardOpsPerSecond(shard.shardId);
   return source.work - work < successor.work + work ? { kind: 'hot' } : null;
 }

@@ -21,10 +21,10 @@ import { balanceTolerance, fairShare, planRound } from './scheduler.js';
 export function balanceReplicas(context: PlanningContext): OperatorPlan[] {
   // Repairs and drains already choose the emptiest stores, so an imbalance during them is temporary.
   if (isRepairing(context)) return [];
-  for (const choice of choices) {
+  for (const shardClass of shardClasses) {
     // Each choice gets its own budget, so that one that finds nothing cannot starve the next one.
     context.cursors.refill();
-    const plans = planRound(context, (taken) => nextMove(context, choice, taken));
+    const plans = planRound(context, (plannedShardIds) => nextMove(context, shardClass, plannedShardIds));
     if (plans.length > 0) return plans;
   }
   return [];
@@ -38,7 +38,7 @@ function isRepairing({ operators }: PlanningContext): boolean {
 }
 
 /** The class of shards that one pass considers. */
-interface Choice {
+interface ShardClass {
   readonly name: string;
   readonly leaders: boolean;
   readonly spreads: boolean;
@@ -53,7 +53,7 @@ interface Choice {
  * - Hot shards move last, because copying them costs most. They are not excluded, because a new store would
  *   stay empty if all shards were hot.
  */
-const choices: readonly Choice[] = [
+const shardClasses: readonly ShardClass[] = [
   { name: 'spreading followers', leaders: false, spreads: true, hot: false },
   { name: 'followers', leaders: false, spreads: false, hot: false },
   { name: 'leaders', leaders: true, spreads: false, hot: false },
@@ -61,32 +61,32 @@ const choices: readonly Choice[] = [
   { name: 'hot leaders', leaders: true, spreads: false, hot: true },
 ];
 
-function nextMove(context: PlanningContext, choice: Choice, taken: ReadonlySet<number>): OperatorPlan | null {
+function nextMove(context: PlanningContext, shardClass: ShardClass, plannedShardIds: ReadonlySet<number>): OperatorPlan | null {
   const { view, limits } = context;
   if (clusterMovesReached(context.loads, limits) !== null) return null;
   const stores = [...context.loads.values()].filter((load) => load.store.state === 'up');
-  const fair = fairShare(stores, storeUsage);
+  const targetScore = fairShare(stores, storeUsage);
   const sources = stores
     .filter((l) => view.isConnected(l.store.storeId))
     .sort((a, b) => replicaScore(b) - replicaScore(a));
   const targets = stores.filter((l) => l.acceptsReplicas).sort((a, b) => replicaScore(a) - replicaScore(b));
   for (const source of sources) {
     if (context.cursors.isExhausted) break;
-    const worthy: StoreLoad[] = [];
+    const eligible: StoreLoad[] = [];
     for (const target of targets) {
-      if (!mayRelieve(source, target)) continue;
-      const held = pairBlocker(context, source, target, fair);
-      if (held === null) worthy.push(target);
-      if (held?.kind === 'tolerance' || worthy.length === targetsPerSourceMax) break;
+      if (!mayMoveBetween(source, target)) continue;
+      const blocker = pairBlocker(context, source, target, targetScore);
+      if (blocker === null) eligible.push(target);
+      if (blocker?.kind === 'tolerance' || eligible.length === targetsPerSourceMax) break;
     }
-    const plan = worthy.length === 0 ? null : findMove(context, choice, source, worthy, taken);
+    const plan = eligible.length === 0 ? null : findMove(context, shardClass, source, eligible, plannedShardIds);
     if (plan !== null) return plan;
   }
   return null;
 }
 
 /** A store whose disk is nearly full accepts replicas only from other nearly full stores. */
-export function mayRelieve(source: StoreLoad, target: StoreLoad): boolean {
+export function mayMoveBetween(source: StoreLoad, target: StoreLoad): boolean {
   return hasSpace(target) || (target.acceptsReplicas && !hasSpace(source));
 }
 
@@ -98,10 +98,10 @@ export function pairBlocker(
   { limits }: Pick<PlanningContext, 'limits'>,
   source: StoreLoad,
   target: StoreLoad,
-  fair: number,
+  targetScore: number,
 ): BlockingReason | null {
   const [larger, smaller] = [replicaScore(source), replicaScore(target)];
-  const tolerance = balanceTolerance(fair);
+  const tolerance = balanceTolerance(targetScore);
   // Moving even the smallest shard must not reverse the difference.
   if (larger - smaller <= tolerance || larger - smaller < 1 / source.weight + 1 / target.weight) {
     return { kind: 'tolerance', larger, smaller, tolerance };
@@ -113,20 +113,20 @@ export function pairBlocker(
 
 function findMove(
   context: PlanningContext,
-  choice: Choice,
+  shardClass: ShardClass,
   source: StoreLoad,
   targets: readonly StoreLoad[],
-  taken: ReadonlySet<number>,
+  plannedShardIds: ReadonlySet<number>,
 ): OperatorPlan | null {
   const { view, cursors } = context;
   const from = source.store.storeId;
-  for (const shardId of cursors.through(`move ${choice.name} ${from}`, view.state.shards.idsOn(from))) {
-    if (taken.has(shardId) || (view.findLeader(shardId)?.leaderStoreId === from) !== choice.leaders) continue;
-    if (view.isHot(shardId) !== choice.hot) continue;
+  for (const shardId of cursors.through(`move ${shardClass.name} ${from}`, view.state.shards.idsOn(from))) {
+    if (plannedShardIds.has(shardId) || (view.findLeader(shardId)?.leaderStoreId === from) !== shardClass.leaders) continue;
+    if (view.isHot(shardId) !== shardClass.hot) continue;
     const shard = view.state.shards.get(shardId);
     if (shard === undefined || moveBlocker(context, shard) !== null) continue;
     for (const target of targets) {
-      if (choice.spreads && !spreads(context, shard, source, target)) continue;
+      if (shardClass.spreads && !improvesSpread(context, shard, source, target)) continue;
       if (!mayMove(context, shard, source, target)) continue;
       const plan = buildMovePlan(context, shard, source, target);
       if (limitReached(plan, context.loads, context.limits) === null) return plan;
@@ -140,24 +140,24 @@ export function moveBlocker(
   { view, operators }: Pick<PlanningContext, 'view' | 'operators'>,
   shard: ShardRecord,
 ): BlockingReason | null {
-  const held = operators.moveBlocker(shard.shardId, view.nowMs);
-  if (held !== null) return held;
+  const blocker = operators.moveBlocker(shard.shardId, view.nowMs);
+  if (blocker !== null) return blocker;
   // Requested learners are not moved. Any other learner is about to be promoted or removed.
   if (!view.isHealthy(shard) || shard.replicas.some((r) => r.role !== ReplicaRole.VOTER)) return { kind: 'unhealthy' };
   return null;
 }
 
 /** Whether the keyspace has fewer replicas on the target than on the source. */
-function spreads({ view }: PlanningContext, shard: ShardRecord, source: StoreLoad, target: StoreLoad): boolean {
-  const on = (load: StoreLoad): number =>
+function improvesSpread({ view }: PlanningContext, shard: ShardRecord, source: StoreLoad, target: StoreLoad): boolean {
+  const replicasPerWeight = (load: StoreLoad): number =>
     view.state.shards.countReplicas(shard.keyspaceId, load.store.storeId) / load.weight;
-  return on(target) < on(source);
+  return replicasPerWeight(target) < replicasPerWeight(source);
 }
 
 function mayMove(context: PlanningContext, shard: ShardRecord, source: StoreLoad, target: StoreLoad): boolean {
-  const use = shardUsage(context.view, shard.shardId);
+  const usage = shardUsage(context.view, shard.shardId);
   // After the move, the source's score must still be at least as high as the target's.
-  if ((storeUsage(source) - use) / source.weight < (storeUsage(target) + use) / target.weight) return false;
+  if ((storeUsage(source) - usage) / source.weight < (storeUsage(target) + usage) / target.weight) return false;
   return locationRejection(context, shard, source, target) === null;
 }
 

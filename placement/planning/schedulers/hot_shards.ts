@@ -13,10 +13,10 @@ import { planRound } from './scheduler.js';
  * A shard that is too hot for any store is split instead (checkers/split_checker.ts).
  */
 export function hotShards(context: PlanningContext): OperatorPlan[] {
-  return planRound(context, (taken) => nextTransfer(context, taken));
+  return planRound(context, (plannedShardIds) => nextTransfer(context, plannedShardIds));
 }
 
-function nextTransfer(context: PlanningContext, taken: ReadonlySet<number>): OperatorPlan | null {
+function nextTransfer(context: PlanningContext, plannedShardIds: ReadonlySet<number>): OperatorPlan | null {
   const stores = [...context.loads.values()].filter((load) => load.acceptsLeaders);
   stores.sort((a, b) => b.work - a.work);
   const [hottest, coolest] = [stores[0], stores.at(-1)];
@@ -24,7 +24,7 @@ function nextTransfer(context: PlanningContext, taken: ReadonlySet<number>): Ope
   const mean = stores.reduce((sum, load) => sum + load.work, 0) / stores.length;
   const tolerance = Math.max(hotStoreWorkMin, mean * hotTolerance);
   if (hottest.work - coolest.work <= tolerance) return null;
-  const plan = hottestTransfer(context, hottest, tolerance, taken);
+  const plan = hottestTransfer(context, hottest, tolerance, plannedShardIds);
   return plan === null || limitReached(plan, context.loads, context.limits) !== null ? null : plan;
 }
 
@@ -33,13 +33,13 @@ function hottestTransfer(
   context: PlanningContext,
   source: StoreLoad,
   tolerance: number,
-  taken: ReadonlySet<number>,
+  plannedShardIds: ReadonlySet<number>,
 ): OperatorPlan | null {
   const { view, operators } = context;
   let best: { shardId: number; work: number; successor: StoreLoad } | null = null;
   for (const shardId of view.leaders.ledBy(source.store.storeId)) {
     const work = view.shardOpsPerSecond(shardId);
-    if (work <= (best?.work ?? 0) || taken.has(shardId) || !view.isHot(shardId)) continue;
+    if (work <= (best?.work ?? 0) || plannedShardIds.has(shardId) || !view.isHot(shardId)) continue;
     if (operators.transferBlocker(shardId, view.nowMs) !== null) continue;
     const shard = view.state.shards.get(shardId);
     if (shard === undefined || isJointShard(shard)) continue;

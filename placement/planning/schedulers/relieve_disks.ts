@@ -14,10 +14,10 @@ import { planRound } from './scheduler.js';
  * it also runs while balancing is paused. It never weakens the placement rules of a shard.
  */
 export function relieveDisks(context: PlanningContext): OperatorPlan[] {
-  return planRound(context, (taken) => nextMove(context, taken));
+  return planRound(context, (plannedShardIds) => nextMove(context, plannedShardIds));
 }
 
-function nextMove(context: PlanningContext, taken: ReadonlySet<number>): OperatorPlan | null {
+function nextMove(context: PlanningContext, plannedShardIds: ReadonlySet<number>): OperatorPlan | null {
   const { view, loads, limits, cursors } = context;
   const sources = [...loads.values()].filter(
     ({ store, bytes, outgoing }) =>
@@ -30,7 +30,7 @@ function nextMove(context: PlanningContext, taken: ReadonlySet<number>): Operato
     const from = source.store.storeId;
     for (const shardId of cursors.through(`relieve ${from}`, view.state.shards.idsOn(from))) {
       const shard = view.state.shards.get(shardId);
-      if (shard === undefined || taken.has(shardId) || !isMovable(context, shard, from)) continue;
+      if (shard === undefined || plannedShardIds.has(shardId) || !isMovable(context, shard, from)) continue;
       const plan = planMove(context, shard, source, targets);
       if (plan !== null) return plan;
     }

@@ -48,10 +48,10 @@ function scatter(context: PlanningContext, { keyspaceId }: KeyspaceRecord): Oper
   // Moving one replica changes the difference by two, so the tolerance must be at least two.
   const tolerance = Math.max(2, mean * scatterTolerance);
   if (largest.share - smallest.share <= tolerance) return null;
-  const fair = fairShare(stores, storeUsage);
+  const targetScore = fairShare(stores, storeUsage);
   for (const target of shares.toReversed()) {
     if (largest.share - target.share <= tolerance) break;
-    const plan = findMove(context, keyspaceId, largest.load, target.load, fair);
+    const plan = findMove(context, keyspaceId, largest.load, target.load, targetScore);
     if (plan !== null) return plan;
   }
   return null;
@@ -62,7 +62,7 @@ function findMove(
   keyspaceId: number,
   source: StoreLoad,
   target: StoreLoad,
-  fair: number,
+  targetScore: number,
 ): OperatorPlan | null {
   if (!hasSpace(target)) return null;
   const { view, cursors } = context;
@@ -72,7 +72,7 @@ function findMove(
   for (const shardId of cursors.through(`scatter ${keyspaceId} ${from}`, view.state.shards.idsOn(from))) {
     const shard = view.state.shards.get(shardId);
     if (shard?.keyspaceId !== keyspaceId || replicaOn(shard, from)?.role !== ReplicaRole.VOTER) continue;
-    if (!swaps && !staysEven(view, shardId, source, target, fair)) continue;
+    if (!swaps && !staysEven(view, shardId, source, target, targetScore)) continue;
     if (moveBlocker(context, shard) !== null || locationRejection(context, shard, source, target) !== null) continue;
     const isCheap = view.findLeader(shardId)?.leaderStoreId !== from && !view.isHot(shardId);
     if (isCheap) return planMove(context, shard, source, target);
@@ -82,10 +82,10 @@ function findMove(
 }
 
 /** Whether the stores stay within the balancing tolerance after the move, so that it is not undone. */
-function staysEven(view: ClusterView, shardId: number, source: StoreLoad, target: StoreLoad, fair: number): boolean {
+function staysEven(view: ClusterView, shardId: number, source: StoreLoad, target: StoreLoad, targetScore: number): boolean {
   const use = shardUsage(view, shardId);
   const after = (storeUsage(target) + use) / target.weight - (storeUsage(source) - use) / source.weight;
-  return after <= balanceTolerance(fair);
+  return after <= balanceTolerance(targetScore);
 }
 
 /** Whether balancing can compensate by moving back a shard of a keyspace with too many on the target. */

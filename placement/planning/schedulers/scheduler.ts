@@ -8,19 +8,19 @@ export type Scheduler = (context: PlanningContext) => readonly OperatorPlan[];
 
 /**
  * Plans changes until there are no more or the round reaches its limit. Each change counts as in flight when
- * the next one is planned. `taken` holds the shards that already have a plan in this round.
+ * the next one is planned. `plannedShardIds` holds the shards that already have a plan in this round.
  */
 export function planRound(
   { loads, view }: PlanningContext,
-  nextPlan: (taken: ReadonlySet<number>) => OperatorPlan | null,
+  nextPlan: (plannedShardIds: ReadonlySet<number>) => OperatorPlan | null,
 ): OperatorPlan[] {
   const plans: OperatorPlan[] = [];
-  const taken = new Set<number>();
+  const plannedShardIds = new Set<number>();
   while (plans.length < operatorsPerRoundMax) {
-    const plan = nextPlan(taken);
+    const plan = nextPlan(plannedShardIds);
     if (plan === null) break;
     plans.push(plan);
-    taken.add(plan.shardId);
+    plannedShardIds.add(plan.shardId);
     addInFlight(loads, view, plan);
   }
   return plans;
@@ -37,6 +37,6 @@ export function fairShare(stores: readonly StoreLoad[], getAmount: (load: StoreL
  * tolerance below one would make shards oscillate. A difference of one percent of the fair share is not worth
  * the traffic.
  */
-export function balanceTolerance(fair: number): number {
-  return Math.max(1, Math.floor(fair / 100));
+export function balanceTolerance(targetScore: number): number {
+  return Math.max(1, Math.floor(targetScore / 100));
 }

@@ -83,9 +83,9 @@ export class PlacementClient {
     });
   }
 
-  /** Returns the active cluster version. It never falls, so a known version of `wanted` or more suffices. */
-  async activeVersion(wanted: number, deadlineMs: number): Promise<number> {
-    if (this.#activeVersion >= wanted) return this.#activeVersion;
+  /** Returns the active cluster version. It never falls, so a known version of `requested` or more suffices. */
+  async activeVersion(requested: number, deadlineMs: number): Promise<number> {
+    if (this.#activeVersion >= requested) return this.#activeVersion;
     const info = await this.members.call(PlacementService.getClusterInfo, {}, { deadlineMs, repeatable: true });
     if (info.clusterId === this.clusterId)
       this.#activeVersion = Math.max(this.#activeVersion, info.clusterVersion?.active ?? 1);
@@ -147,7 +147,7 @@ export class PlacementClient {
       timer = this.#runtime.after(backoffMs(failures++, retryDelays, this.#runtime.random()), subscribe);
     };
     const subscribe = (): void => {
-      member = this.members.present;
+      member = this.members.current;
       const request = { clusterId: this.clusterId, keyspaceId };
       // An error response ends the stream, just like a lost connection.
       let rejected: (() => void) | null = null;
@@ -193,7 +193,7 @@ async function findCluster(
   for (let attempt = 0; ; attempt++) {
     const info = await members.call(PlacementService.getClusterInfo, {}, { deadlineMs, repeatable: true });
     const isOther = expectedId !== undefined && info.clusterId !== expectedId;
-    if (isOther) members.rotate(members.present);
+    if (isOther) members.rotate(members.current);
     else members.learn(info.memberList);
     if (info.clusterId !== 0 && !isOther) return info;
     const pauseMs = backoffMs(attempt, retryDelays, runtime.random());

@@ -50,8 +50,8 @@ export class PlacementMembers {
   }
 
   /** The member that the next call goes to. */
-  get present(): string {
-    return this.#rotation.present;
+  get current(): string {
+    return this.#rotation.current;
   }
 
   /** Updates the member list, and closes the connections to removed members. */
@@ -79,7 +79,7 @@ export class PlacementMembers {
     for (let failures = 0; !this.#closed; failures++) {
       const remainingMs = limits.deadlineMs - this.#runtime.nowMs();
       if (remainingMs <= 0) break;
-      const address = this.present;
+      const address = this.current;
       const timeoutMs = Math.min(remainingMs, limits.attemptMs ?? placementCallTimeoutMs);
       const outcome = await this.#attempt(address, method, request, timeoutMs);
       if (outcome.reply !== null && outcome.reply.error === undefined) return outcome.reply;
@@ -112,7 +112,7 @@ export class PlacementMembers {
     deadlineMs: number,
   ): Promise<Reply | null> {
     const timeoutMs = Math.max(1, Math.min(deadlineMs - this.#runtime.nowMs(), placementCallTimeoutMs));
-    return (await this.#attempt(this.present, method, request, timeoutMs)).reply;
+    return (await this.#attempt(this.current, method, request, timeoutMs)).reply;
   }
 
   async #attempt<Request, Reply>(
@@ -140,7 +140,7 @@ export class PlacementMembers {
     handlers: StreamHandlers<Reply>,
   ): Promise<RpcStream<never> | null> {
     if (this.#isClosed()) return null;
-    const channel = this.#channel(this.present);
+    const channel = this.#channel(this.current);
     if ((await channel.connected(memberConnectMs)) !== null || this.#isClosed()) return null;
     return channel.serverStream(method, request, handlers, this.#headers);
   }

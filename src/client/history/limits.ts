@@ -31,7 +31,7 @@ export const emptyBatchIntervalMs = 10_000;
 /** How long a store may take to open or seal its part of a snapshot, in milliseconds. */
 export const snapshotStoreTimeoutMs = 3_000;
 /** How long a snapshot waits for a slow store before it does without it, in milliseconds. */
-export const stragglerWaitMs = 250;
+export const slowStoreWaitMs = 250;
 /** The backoff between attempts to open or read a snapshot. */
 export const snapshotRetryDelays: DelayBounds = { firstMs: 10, maxMs: 500 };
 /** How long a snapshot is kept without a read, in milliseconds. It keeps overwritten rows on the disks. */

@@ -17,7 +17,7 @@ import {
   noKey,
 } from './history_calls.js';
 import { type Selection, spanFrom } from './history_calls.js';
-import { snapshotRetryDelays, snapshotStoreTimeoutMs, snapshotUnusedMsMax, stragglerWaitMs } from './limits.js';
+import { snapshotRetryDelays, snapshotStoreTimeoutMs, snapshotUnusedMsMax, slowStoreWaitMs } from './limits.js';
 
 export interface SnapshotScan extends Selection {
   readonly limit: number;
@@ -87,7 +87,7 @@ export class ReadSnapshot {
     for (let attempt = 0; ; attempt++) {
       const snapshot = new ReadSnapshot(core, span, registry);
       try {
-        await snapshot.#establish(acknowledged, bounded, stragglerWaitMs * 2 ** attempt);
+        await snapshot.#establish(acknowledged, bounded, slowStoreWaitMs * 2 ** attempt);
         return snapshot;
       } catch (error) {
         void snapshot.close();
@@ -206,7 +206,7 @@ export class ReadSnapshot {
     this.#closeReason = reason;
     this.#renewal?.cancel();
     this.#registry.delete(this);
-    await within(this.#core.runtime, stragglerWaitMs, this.#notifyAll({ $case: 'release', value: true }));
+    await within(this.#core.runtime, slowStoreWaitMs, this.#notifyAll({ $case: 'release', value: true }));
   }
 
   #renew(): void {

@@ -189,10 +189,10 @@ export class Atomic<V = unknown> {
 
   /** Like commit(), but returns the byte-level result. With `report`, it includes each mutation's result. */
   async write(report: boolean, options?: OperationOptions): Promise<WriteAnswer> {
-    const begun: ((revision: number | null) => void)[] = [];
+    const started: ((revision: number | null) => void)[] = [];
     let revision: number | null = null;
     try {
-      for (const [lease, keys] of this.#leased) begun.push(lease.begin(keys));
+      for (const [lease, keys] of this.#leased) started.push(lease.begin(keys));
       const response = await this.#scope.raw.write(
         { checks: this.#checks, mutations: this.#mutations, report },
         options,
@@ -204,7 +204,7 @@ export class Atomic<V = unknown> {
     } catch (error) {
       throw explainCounterError(error, this.#scope.keys, this.#mutations);
     } finally {
-      for (const end of begun) end(revision);
+      for (const end of started) end(revision);
     }
   }
 }

@@ -352,10 +352,10 @@ class PartReader {
   }
 
   #take(length: number): Buffer {
-    const taken = this.#bytes.subarray(this.#at, this.#at + length);
-    if (taken.length < length) throw undecodableKeyError(this.#bytes);
+    const slice = this.#bytes.subarray(this.#at, this.#at + length);
+    if (slice.length < length) throw undecodableKeyError(this.#bytes);
     this.#at += length;
-    return taken;
+    return slice;
   }
 
   #escaped(): Buffer {

@@ -17,16 +17,16 @@ export class ClaimSpread {
     this.#runtime = runtime;
   }
 
-  /** Returns how many messages to consider in order to claim `wanted`. */
-  candidates(wanted: number): number {
-    return Math.min(Math.round(wanted * this.#spread), candidatesMax);
+  /** Returns how many messages to consider in order to claim `requested`. */
+  candidates(requested: number): number {
+    return Math.min(Math.round(requested * this.#spread), candidatesMax);
   }
 
-  /** Returns a random sample of up to `wanted` items, in their original order. */
-  choose<T>(items: readonly T[], wanted: number): T[] {
+  /** Returns a random sample of up to `requested` items, in their original order. */
+  choose<T>(items: readonly T[], requested: number): T[] {
     const chosen: T[] = [];
     for (const [at, item] of items.entries()) {
-      if (randomInt(this.#runtime, 1, items.length - at) <= wanted - chosen.length) chosen.push(item);
+      if (randomInt(this.#runtime, 1, items.length - at) <= requested - chosen.length) chosen.push(item);
     }
     return chosen;
   }

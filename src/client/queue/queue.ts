@@ -100,8 +100,8 @@ export class Queue<T = unknown> {
     const { raw, runtime, consumers } = this.#scope;
     const { concurrency = 1, visibilityTimeout = limits.visibilityTimeoutMsDefault, renew = true } = options;
     const { maxAttempts = limits.attemptsDefault, backoff, onError = warn } = options;
-    for (const [field, given] of Object.entries({ handler, onError })) {
-      if (typeof given !== 'function') throw invalidArgument(field, 'WRONG_TYPE', `${field} must be a function`);
+    for (const [field, provided] of Object.entries({ handler, onError })) {
+      if (typeof provided !== 'function') throw invalidArgument(field, 'WRONG_TYPE', `${field} must be a function`);
     }
     const policy = {
       maxAttempts: validatePositiveInteger(maxAttempts, 'maxAttempts', limits.attemptsMax),

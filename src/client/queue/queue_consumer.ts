@@ -172,17 +172,17 @@ export class QueueConsumer<M> {
   /** Claims due messages for the free slots. Returns the time until the next poll, in milliseconds. */
   async #poll(): Promise<number> {
     const { client, layout, runtime, concurrency } = this.#options;
-    const wanted = Math.min(concurrency - this.#deliveries.size, claimsMax);
-    if (wanted === 0) return pollIntervalMs;
-    const limit = this.#spread.candidates(wanted);
+    const freeSlots = Math.min(concurrency - this.#deliveries.size, claimsMax);
+    if (freeSlots === 0) return pollIntervalMs;
+    const limit = this.#spread.candidates(freeSlots);
     const keys: Buffer[] = [];
     const scan = { prefix: layout.messagePrefix, keysOnly: true, limit, pageSize: limit };
     for await (const { key } of client.scan(scan)) keys.push(key);
     const nowMs = runtime.wallMs();
     const due = keys.filter((key) => layout.readDueMs(key) <= nowMs);
-    if (due.length > 0) await this.#claimAll(this.#spread.choose(due, wanted));
+    if (due.length > 0) await this.#claimAll(this.#spread.choose(due, freeSlots));
     else if (this.#deliveries.size === 0) this.#reported.clear();
-    this.#isDrained = due.length <= wanted && due.length < limit;
+    this.#isDrained = due.length <= freeSlots && due.length < limit;
     if (!this.#isDrained) return 0;
     this.#resumeNotifications();
     const next = keys[due.length];

@@ -55,10 +55,10 @@ export function makeSplittable<R, Whole extends Operation>(
   splitIntoParts: (original: Whole, ...found: Parameters<NonNullable<Operation['divide']>>) => BatchPart<R>[],
   combine: (outcomes: PromiseSettledResult<R>[]) => R,
 ): BatchPart<R> {
-  let made: Operation | null = null;
+  let created: Operation | null = null;
   const result = new Promise<R>((resolve, reject) => {
     const operation = create(resolve, reject);
-    made = operation;
+    created = operation;
     operation.divide = (groups, shards) => {
       const parts = splitIntoParts(operation, groups, shards);
       Promise.allSettled(parts.map((part) => part.result))
@@ -68,7 +68,7 @@ export function makeSplittable<R, Whole extends Operation>(
       return parts.map((part) => part.operation);
     };
   });
-  return { operation: must<Operation>(made, 'the promise has made its operation'), result };
+  return { operation: must<Operation>(created, 'the promise has made its operation'), result };
 }
 
 /** Returns a function that creates one part for each group of items by calling `start`. */

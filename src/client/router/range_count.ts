@@ -41,11 +41,11 @@ export async function countSpan(
   const pages = { ...request, reverse: false, keysOnly: true, pageSize: scanRowsMax, countBelow: below };
   let count = 0;
   await forEachBounded(spans, countedShardsMax, async (span) => {
-    for (let rest: KeySpan | null = span; rest !== null;) {
-      const page = await fetchPage(core, pages, rest, Infinity);
+    for (let remaining: KeySpan | null = span; remaining !== null;) {
+      const page = await fetchPage(core, pages, remaining, Infinity);
       // A store of an earlier release returns the keys instead of their number.
       count += (page.count ?? 0) + countRowsBelow(page.rows, below);
-      rest = rangeAfter(page, rest, false);
+      remaining = rangeAfter(page, remaining, false);
     }
   });
   return count;

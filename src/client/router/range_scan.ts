@@ -125,6 +125,6 @@ export function rangeAfter(page: ScanPage, range: KeySpan, reverse: boolean): Ke
   }
   const next = page.more ? page.nextKey : page.shard.endKey;
   assert(next.length === 0 || next.compare(startKey) > 0, 'a page of a scan moves up');
-  const over = next.length === 0 || (endKey.length > 0 && next.compare(endKey) >= 0);
-  return over ? null : { startKey: Buffer.from(next), endKey };
+  const isDone = next.length === 0 || (endKey.length > 0 && next.compare(endKey) >= 0);
+  return isDone ? null : { startKey: Buffer.from(next), endKey };
 }

@@ -89,7 +89,7 @@ export function bypassQueues(core: OperationSink, givesWay = false): OperationSi
     submitStep: submit,
     followSignal: (operation, signal) => core.followSignal(operation, signal),
     allowTwoPhaseCommit: (write, content) => core.allowTwoPhaseCommit(write, content),
-    clusterVersion: (wanted, deadlineMs) => core.clusterVersion(wanted, deadlineMs),
+    clusterVersion: (requested, deadlineMs) => core.clusterVersion(requested, deadlineMs),
     encodedKey: (key) => core.encodedKey(key),
     findShard: (key) => core.findShard(key),
     shardStarts: (span) => core.shardStarts(span),

@@ -93,12 +93,12 @@ export class TransactionAttempt {
     { validate = true }: TransactionReadOptions = {},
   ): Promise<(DecodedRow | null)[]> {
     this.#checkOpen();
-    const wanted = keys.map((one) => {
+    const requested = keys.map((one) => {
       const key = check.validateKey(one);
       const name = this.reads.toMapKey(key);
       return { key, name, buffered: this.#writes.keys.get(name) };
     });
-    const stored = wanted.filter(({ buffered }) => needsStoredRow(buffered));
+    const stored = requested.filter(({ buffered }) => needsStoredRow(buffered));
     const storedKeys = stored.map(({ key }) => key);
     let rows: readonly (DecodedRow | null)[] = [];
     if (validate) {
@@ -106,7 +106,7 @@ export class TransactionAttempt {
       rows = stored.map(({ name }) => this.reads.use(name));
     } else if (stored.length > 0) rows = await this.reads.fetch(storedKeys);
     let next = 0;
-    return wanted.map(({ buffered }) => {
+    return requested.map(({ buffered }) => {
       const row = needsStoredRow(buffered) ? (rows[next++] ?? null) : null;
       return buffered === undefined ? row : rowAfter(buffered, row, this.#context.core.runtime.wallMs());
     });

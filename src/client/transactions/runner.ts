@@ -126,10 +126,10 @@ export class TransactionRunner {
     const reservation = progress.reservation?.number;
     const commit = (more: Partial<CommitRequest>): ReturnType<typeof commitAtomically> => {
       const base = { mutations: [], checks: reads.checks(), ranges: reads.ranges, reservation, allowUnlockedRanges };
-      const whole = { ...base, ...more };
+      const merged = { ...base, ...more };
       return commitAtomically(
-        isLargeCommit(whole) ? context : withRequestTimeout(context, request.requestTimeoutMs),
-        whole,
+        isLargeCommit(merged) ? context : withRequestTimeout(context, request.requestTimeoutMs),
+        merged,
       );
     };
     const validate = async (): Promise<boolean> => (await reads.isConsistent()) ?? (await commit({})).applied;

@@ -141,10 +141,10 @@ function applyMutation(row: PendingRow | null, mutation: BufferedMutation, wallM
   if (mutation.kind === 'delete') return null;
   const { expireInMs = 0 } = mutation;
   const expiresAtMs = mutation.kind === 'fold' ? 0 : (mutation.expiresAtMs ?? 0);
-  const given = { expireInMs, expiresAtMs: expireInMs > 0 ? Math.floor(wallMs) + expireInMs : expiresAtMs };
-  if (mutation.kind === 'touch') return row === null ? null : { ...row, ...given };
+  const provided = { expireInMs, expiresAtMs: expireInMs > 0 ? Math.floor(wallMs) + expireInMs : expiresAtMs };
+  if (mutation.kind === 'touch') return row === null ? null : { ...row, ...provided };
   const isKept = mutation.keepExpiry === true || (mutation.kind === 'fold' && expireInMs === 0);
-  const expiry = isKept && row !== null ? row : given;
+  const expiry = isKept && row !== null ? row : provided;
   if (mutation.kind === 'set') return { ...expiry, value: mutation.value, tag: mutation.tag ?? 0, revision: 0 };
   return { ...expiry, value: counterAfter(row, mutation), tag: counterTag, revision: 0 };
 }

@@ -172,7 +172,7 @@ export class WatchPart {
   #splitAt(end: Buffer): void {
     const { startKey, endKey } = this.#span;
     if (end.length === 0 || (endKey.length > 0 && end.compare(endKey) >= 0)) return;
-    const behind = { startKey: end, endKey };
+    const remainder = { startKey: end, endKey };
     const known = new Map<string, number>();
     for (const [name, revision] of this.#known) {
       if (!inRange(this.#host.core.encodedKey(Buffer.from(name, 'latin1')), end, endKey)) continue;
@@ -180,7 +180,7 @@ export class WatchPart {
       known.set(name, revision);
     }
     this.#span = { startKey, endKey: end };
-    this.#host.divide(new WatchPart(this.#host, behind, null, known));
+    this.#host.divide(new WatchPart(this.#host, remainder, null, known));
   }
 
   async #follow({ feed, sinceRevision }: OpenedWatch): Promise<void> {

@@ -38,8 +38,8 @@ export async function atomicWrite(
   { checks, mutations, messages }: DenoWrite,
   options?: OperationOptions,
 ): Promise<DenoWriteResult> {
-  const hopeless = indexesWhere(checks, ({ revision }) => revision < 0);
-  if (hopeless.length > 0) return { ok: false, failedChecks: hopeless };
+  const cannotSucceed = indexesWhere(checks, ({ revision }) => revision < 0);
+  if (cannotSucceed.length > 0) return { ok: false, failedChecks: cannotSucceed };
   const changes = groupByKey(mutations);
   const others: ClientMutation[] = messages.flatMap(enqueued);
   // An empty write still needs a versionstamp of its own.

@@ -48,9 +48,9 @@ function applyMinMax(row: DenoRow | null, value: StoredValue, by: 'min' | 'max')
   const operand = decodeU64(value);
   if (operand === null) throw new DenoKvError(`Failed to perform '${by}' mutation on a non-U64 operand`);
   if (row === null) return value;
-  const present = decodeU64(row);
-  if (present === null) throw notANumberError(by);
-  return (by === 'min' ? operand < present : operand > present) ? value : row;
+  const current = decodeU64(row);
+  if (current === null) throw notANumberError(by);
+  return (by === 'min' ? operand < current : operand > current) ? value : row;
 }
 
 function notANumberError(by: string): DenoKvError {
@@ -66,18 +66,18 @@ function applySum(row: DenoRow | null, value: StoredValue, bounds: SumBounds | n
   }
   if (row === null) return value;
   if (operand.kind === 'u64' && decodeU64(row) === null) throw notANumberError('sum');
-  const present = toSummand(row);
+  const current = toSummand(row);
   // A bigint may be added to a KvU64, because bigint operands meant KvU64 before Deno had bigint sums.
   if (
-    present.kind === 'u64' &&
+    current.kind === 'u64' &&
     operand.kind === 'bigint' &&
     bounds === null &&
     BigInt.asUintN(64, operand.n) === operand.n
   ) {
     operand = { kind: 'u64', n: operand.n };
   }
-  const sum = added(present, operand);
-  if (sum === null) throw new DenoKvError(`Cannot sum ${names[present.kind]} with ${names[operand.kind]}`);
+  const sum = added(current, operand);
+  if (sum === null) throw new DenoKvError(`Cannot sum ${names[current.kind]} with ${names[operand.kind]}`);
   return encodeSummand(applyBounds(sum, min, max, bounds?.clamp ?? false));
 }
 

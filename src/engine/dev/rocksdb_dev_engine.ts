@@ -155,9 +155,9 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
 
   getMany(keys: readonly Buffer[], bytesMax = getManyBytesMax): Promise<(Buffer | null)[]> {
     assert(keys.length <= getManyKeysMax, 'a getMany has at most getManyKeysMax keys');
-    const own = keys.map((key) => Buffer.from(key));
+    const copied = keys.map((key) => Buffer.from(key));
     return this.read(async () => {
-      const values = await callAsync<(Buffer | undefined)[]>((done) => this.#db.getMany(own, { asBuffer: true }, done));
+      const values = await callAsync<(Buffer | undefined)[]>((done) => this.#db.getMany(copied, { asBuffer: true }, done));
       checkTotalSize(values, bytesMax);
       return values.map((value) => value ?? null);
     });
@@ -205,8 +205,8 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
 
   protected page(view: DevIterator | null, options: RangeScan): Promise<RangePage> {
     assertScan(options);
-    const own = { ...options, start: Buffer.from(options.start), end: Buffer.from(options.end) };
-    const read = (iterator: DevIterator): Promise<RangePage> => readPage(iterator, own);
+    const copied = { ...options, start: Buffer.from(options.start), end: Buffer.from(options.end) };
+    const read = (iterator: DevIterator): Promise<RangePage> => readPage(iterator, copied);
     return this.read(() => (view === null ? withIterator(this.#db, options.reverse, read) : read(view)));
   }
 
@@ -309,10 +309,10 @@ async function toDevOperations(db: DevDatabase, payload: Buffer): Promise<DevOpe
     else if (kind !== deleteRangeOp) operations.push({ type: 'del', key });
     else {
       // The range also covers earlier operations of the same batch.
-      const own = operations.map((earlier) => earlier.key).filter((earlier) => inRange(earlier, key, value));
+      const copied = operations.map((earlier) => earlier.key).filter((earlier) => inRange(earlier, key, value));
       const all = { start: key, end: value, limit: Infinity, maxBytes: Infinity, reverse: false, valueBytesMax: 0 };
       const { rows } = await withIterator(db, false, (iterator) => readPage(iterator, all), false);
-      for (const gone of [...rows.map((row) => row.key), ...own]) operations.push({ type: 'del', key: gone });
+      for (const gone of [...rows.map((row) => row.key), ...copied]) operations.push({ type: 'del', key: gone });
     }
   }
   return operations;

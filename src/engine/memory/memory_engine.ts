@@ -194,8 +194,8 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
 function copyBatch(batch: OpBatch): WrittenBatch {
   const ops: WrittenBatch['ops'][number][] = [];
   for (const packed of batch.packed) {
-    const own = Buffer.from(packed);
-    visitOps(own, 0, own.length, (kind, key, value) => ops.push({ kind, key, value }));
+    const copied = Buffer.from(packed);
+    visitOps(copied, 0, copied.length, (kind, key, value) => ops.push({ kind, key, value }));
   }
   batch.release();
   return { ops, bytes: batch.bytes };

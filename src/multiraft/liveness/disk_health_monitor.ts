@@ -34,7 +34,7 @@ export class DiskHealthMonitor {
   readonly #liveness: HostLiveness;
   /** When the oldest pending write started waiting, and the tick in which it was first observed. */
   #pendingSinceMs: number | null = null;
-  #lastCheckTick = 0;
+  #pendingSinceTick = 0;
   #lastStalledTick = 0;
   /** The tick of the next transfer attempt, by group. */
   readonly #dueTick = new Map<number, number>();
@@ -62,7 +62,7 @@ export class DiskHealthMonitor {
         host.logger.warn({ syncAgeMs: host.syncAgeMs }, 'the disk has stalled; transferring leaderships');
       }
     } else if (host.diskStalled && host.tick - this.#lastStalledTick >= electionTicks) {
-      this.#end();
+      this.#endStall();
     }
     if (host.diskStalled) {
       // Prevent the local replicas from campaigning.
@@ -87,12 +87,12 @@ export class DiskHealthMonitor {
     }
     if (pendingSinceMs !== this.#pendingSinceMs) {
       this.#pendingSinceMs = pendingSinceMs;
-      this.#lastCheckTick = tick;
+      this.#pendingSinceTick = tick;
     }
-    return Math.min(runtime.nowMs() - pendingSinceMs, (tick - this.#lastCheckTick + 1) * options.tickMs);
+    return Math.min(runtime.nowMs() - pendingSinceMs, (tick - this.#pendingSinceTick + 1) * options.tickMs);
   }
 
-  #end(): void {
+  #endStall(): void {
     const host = this.#host;
     const { electionTicks } = host.options;
     host.diskStalled = false;
@@ -124,9 +124,9 @@ export class DiskHealthMonitor {
     const status = peer.status();
     const isStalled = (replicaId: number): boolean => liveness.stalled.has(peer.findHost(replicaId));
     const isFull = (replicaId: number): boolean => liveness.diskFull.has(peer.findHost(replicaId));
-    const follows = (replicaId: number): boolean =>
+    const isReplicating = (replicaId: number): boolean =>
       status.progress.some((p) => p.replicaId === replicaId && p.state === 'replicate');
-    const isUnhealthy = (id: number): boolean => isStalled(id) || isFull(id) || (!host.diskStalled && !follows(id));
+    const isUnhealthy = (id: number): boolean => isStalled(id) || isFull(id) || (!host.diskStalled && !isReplicating(id));
     return (
       chooseTransferTarget(status, isUnhealthy) ?? (host.diskStalled ? chooseTransferTarget(status, isStalled) : null)
     );

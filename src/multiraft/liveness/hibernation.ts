@@ -178,9 +178,9 @@ export class Hibernation {
   }
 
   #isMajorityAlive(voters: ConfState['voters']): boolean {
-    let living = 0;
-    for (const id of voters) if (!this.isDisconnected(id)) living++;
-    return voters.length === 0 || living >= majoritySize(voters.length);
+    let liveCount = 0;
+    for (const id of voters) if (!this.isDisconnected(id)) liveCount++;
+    return voters.length === 0 || liveCount >= majoritySize(voters.length);
   }
 
   /**

@@ -168,11 +168,11 @@ async function* readChunks(disk: Disk, path: string, chunks: number): AsyncItera
     let length = stagedReadBytes;
     while (left > 0) {
       const block: Buffer = await (ahead ?? file.read(position, length));
-      const { found, used, wanted } = parseCompleteChunks(block, left, path);
+      const { found, used, wanted: requested } = parseCompleteChunks(block, left, path);
       if (found.length === 0 && block.length < length) throw new StagedFileError(`${path} is truncated`);
       left -= found.length;
       position += used;
-      length = Math.max(stagedReadBytes, wanted);
+      length = Math.max(stagedReadBytes, requested);
       ahead = left === 0 ? null : file.read(position, length);
       // A read error is thrown when the block is awaited.
       ahead?.catch(() => undefined);

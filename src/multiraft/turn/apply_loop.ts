@@ -135,13 +135,13 @@ export class ApplyLoop {
     const isClientOnly = jobs.every(({ commands }) => commands.every(areClientCommands)) && jobs.every(hasOnlyNormal);
     // Write the shared batch before a state machine sees commands that need a batch of their own.
     if (!isClientOnly) this.#batches.flush();
-    const wanted = this.#collectKeysToRead(jobs);
-    if (wanted.length === 0) {
+    const keysToRead = this.#collectKeysToRead(jobs);
+    if (keysToRead.length === 0) {
       this.#evaluate(jobs, null, isClientOnly);
       return;
     }
     this.#stage = 'reading';
-    this.#prepare(jobs, wanted).then(
+    this.#prepare(jobs, keysToRead).then(
       (prepared) => {
         if (!isRunning(this.#host)) return;
         try {
@@ -195,7 +195,7 @@ export class ApplyLoop {
         return blocked;
       }
       job.commands = appendCompact(job.commands, commands);
-      if (readiness !== 'alone') continue;
+      if (readiness !== 'ownPass') continue;
       job.needsOwnPass = true;
       return 1;
     }
@@ -215,25 +215,25 @@ export class ApplyLoop {
   #splitJob(job: ApplyJob, at: number, end: number): void {
     if (end === 0) return;
     const { peer, entries, commands, needsOwnPass } = job;
-    const behind: ApplyJob = { peer, entries: entries.slice(end), commands: [], needsOwnPass: false };
+    const secondPart: ApplyJob = { peer, entries: entries.slice(end), commands: [], needsOwnPass: false };
     peer.applyJobs++;
-    const ahead = { peer, entries: entries.slice(0, end), commands: commands.slice(0, end), needsOwnPass };
-    this.#queue.splice(at, 1, ahead, behind);
+    const firstPart = { peer, entries: entries.slice(0, end), commands: commands.slice(0, end), needsOwnPass };
+    this.#queue.splice(at, 1, firstPart, secondPart);
   }
 
   /**
    * Reads the keys that the jobs need. If the values are too large, it returns the later half of the entries
    * to the queue and retries, down to a single entry.
    */
-  async #prepare(jobs: readonly ApplyJob[], wanted: readonly KeysToRead[]): Promise<Prepared> {
+  async #prepare(jobs: readonly ApplyJob[], keysToRead: readonly KeysToRead[]): Promise<Prepared> {
     const bytesMax = this.#host.options.limits.applyReadBytes;
-    const overlay = await this.#read(wanted, (keys) => readKeys(this.#host, keys, bytesMax));
+    const overlay = await this.#read(keysToRead, (keys) => readKeys(this.#host, keys, bytesMax));
     if (overlay !== null) return { jobs, overlay };
     const [first] = jobs;
     assert(first !== undefined, 'at least one job has keys to read');
     if (jobs.length === 1 && first.entries.length === 1) {
       const whole = new Set(this.#collectKeysToRead(jobs, true).flatMap(({ keys }) => keys.map(overlayKey)));
-      const heads = await this.#read(wanted, (keys) => readHeads(this.#host, keys, bytesMax, whole));
+      const heads = await this.#read(keysToRead, (keys) => readHeads(this.#host, keys, bytesMax, whole));
       return { jobs, overlay: must(heads, 'value headers always fit the read limit') };
     }
     this.#queue.unshift(...jobs);
@@ -249,29 +249,29 @@ export class ApplyLoop {
   }
 
   #collectKeysToRead(jobs: readonly ApplyJob[], isWhole = false): readonly KeysToRead[] {
-    const wanted: KeysToRead[] = [];
+    const keysToRead: KeysToRead[] = [];
     for (const { peer, commands } of jobs) {
       if (peer.stopped) continue;
       for (const list of commands) {
         const keys = list.length === 0 ? null : peer.stateMachine.keysToRead(list, isWhole);
-        if (keys !== null) wanted.push({ peer, keys });
+        if (keys !== null) keysToRead.push({ peer, keys });
       }
     }
-    return wanted;
+    return keysToRead;
   }
 
   /** Reads the keys. A replica whose values are corrupt is stopped, and the pass continues without it. */
   async #read(
-    wanted: readonly KeysToRead[],
+    keysToRead: readonly KeysToRead[],
     reader: (keys: readonly Buffer[]) => Promise<Overlay | null>,
   ): Promise<Overlay | null> {
     try {
-      return await reader(distinct(wanted));
+      return await reader(distinct(keysToRead));
     } catch (error) {
       if (!isCorruptionError(error)) throw error;
     }
     const overlay: Overlay = new Map();
-    for (const one of wanted) {
+    for (const one of keysToRead) {
       try {
         const found = await reader(distinct([one]));
         if (found === null) return null;
@@ -347,9 +347,9 @@ export class ApplyLoop {
 }
 
 /** Returns the wanted keys without duplicates. */
-function distinct(wanted: readonly KeysToRead[]): readonly Buffer[] {
+function distinct(keysToRead: readonly KeysToRead[]): readonly Buffer[] {
   const keys = new Map<string, Buffer>();
-  for (const one of wanted) for (const key of one.keys) keys.set(overlayKey(key), key);
+  for (const one of keysToRead) for (const key of one.keys) keys.set(overlayKey(key), key);
   return [...keys.values()];
 }
 

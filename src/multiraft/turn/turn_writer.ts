@@ -137,12 +137,12 @@ export class TurnWriter implements LogWatcher {
 
   /** Adds as many held records to the log as now fit. */
   #retryHeld(): void {
-    let given = 0;
+    let delivered = 0;
     for (const job of this.#held) {
       if (!this.#submit(job)) break;
-      given++;
+      delivered++;
     }
-    this.#held.splice(0, given);
+    this.#held.splice(0, delivered);
     if (this.#held.length > 0) return;
     const heldMs = this.#host.runtime.nowMs() - this.#heldSinceMs;
     this.#host.logger.info({ heldMs }, 'the Raft log is no longer full');

@@ -87,13 +87,13 @@ async function otherFiles(source: LogSource, directory: string, names: readonly 
 async function* readPages(groupId: number, group: SegmentedGroup | undefined, table: SegmentTable) {
   if (group === undefined) throw new RaftLogError('entriesGone', `the log has no record of group ${groupId}`);
   for (let index = group.firstIndex(); index <= group.lastIndex(); index += inspectEntriesMax) {
-    const wanted: EntryLocation[] = [];
+    const requested: EntryLocation[] = [];
     const end = Math.min(index + inspectEntriesMax, group.lastIndex() + 1);
     for (let i = index; i < end; i++) {
       const address = must(group.entryAddress(i), 'address of an entry');
-      wanted.push({ group, index: i, address, length: group.dataLength(i) });
+      requested.push({ group, index: i, address, length: group.dataLength(i) });
     }
-    for (const run of planReads(wanted, table)) yield await readRun(run, table);
+    for (const run of planReads(requested, table)) yield await readRun(run, table);
   }
 }
 

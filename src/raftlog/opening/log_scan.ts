@@ -63,8 +63,8 @@ function checkVersion(version: number, name: string): void {
  */
 export async function openSegments(source: LogSource, directory: string, names: readonly string[]) {
   /** An identity file proves that the directory held a log. */
-  const held = names.includes(identityName);
-  const identity = held ? await readIdentity(source, directory) : null;
+  const hasIdentity = names.includes(identityName);
+  const identity = hasIdentity ? await readIdentity(source, directory) : null;
   const segments: Segment[] = [];
   const files: DiskFile[] = [];
   let logId = identity;
@@ -88,7 +88,7 @@ export async function openSegments(source: LogSource, directory: string, names: 
       segment.file = file;
       segments.push(segment);
     }
-    return { held, identityGood: identity !== null, logId, segments };
+    return { held: hasIdentity, identityGood: identity !== null, logId, segments };
   } catch (error) {
     for (const file of files) await file.close();
     throw error;
@@ -217,10 +217,10 @@ function replayFrame(segment: Segment, bytes: Buffer, at: number, header: FrameH
   replay.nextSequence = header.sequence + 1;
   replay.lastBatch = { segment, offset: at, bytes: total };
   const start = at + frameHeaderBytes;
-  const whole = replay.batch(bytes, start, start + header.recordsBytes, segment.base + start);
+  const isComplete = replay.batch(bytes, start, start + header.recordsBytes, segment.base + start);
   // Undecodable records with a valid checksum come from a faulty or newer writer. The table lists the
   // affected groups.
-  if (!whole)
+  if (!isComplete)
     replay.lose(decodeFrameFooter(bytes, at + total, header.sequence, segment.seed)?.groupIds ?? null, segment, at);
 }
 

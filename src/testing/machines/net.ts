@@ -6,13 +6,13 @@ import { type VirtualClock, VirtualRuntime } from '../simulated/virtual_runtime.
 /** The network name of a machine or client. The name of a server is also its address. */
 export type Name = string;
 
-const normalConditions = { delayMs: 0.5, loss: 0, leastMs: 0.1 };
+const normalConditions = { delayMs: 0.5, loss: 0, minDelayMs: 0.1 };
 /** A connection to a paused process breaks after this time. */
 const stallBreaksAfterMs = 1_000;
 
 /**
  * The cluster's three networks: Raft between stores, Raft between placement members, and RPC. A cut link
- * applies to all three. The "weather" is the delay, loss, duplication and reordering of single frames.
+ * applies to all three. The network conditions are the delay, loss, duplication and reordering of single frames.
  */
 export class SimNet {
   readonly storeRaft: MemoryNetwork;
@@ -35,7 +35,7 @@ export class SimNet {
     this.rpc = new MemoryRpc({
       runtime: this.runtime,
       isCut: (from, to) => this.#cuts.has(`${from}>${to}`),
-      delayMs: () => this.#conditions.leastMs + this.#conditions.delayMs * this.#prng.random(),
+      delayMs: () => this.#conditions.minDelayMs + this.#conditions.delayMs * this.#prng.random(),
     });
   }
 
@@ -81,11 +81,11 @@ export class SimNet {
   }
 
   /**
-   * A packet takes `leastMs` plus up to `delayMs`. `loss` is the fraction of frames that are dropped, and
+   * A packet takes `minDelayMs` plus up to `delayMs`. `loss` is the fraction of frames that are dropped, and
    * also of those that are duplicated or reordered.
    */
-  setConditions(delayMs: number, loss: number, minDelayMs = normalConditions.leastMs): void {
-    this.#conditions = { delayMs, loss, leastMs: minDelayMs };
+  setConditions(delayMs: number, loss: number, minDelayMs = normalConditions.minDelayMs): void {
+    this.#conditions = { delayMs, loss, minDelayMs };
     const policy: LinkPolicy = {
       delayMinMs: minDelayMs,
       delayMaxMs: minDelayMs + delayMs,

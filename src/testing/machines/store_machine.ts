@@ -75,7 +75,7 @@ export class StoreMachine extends Machine {
       logger: silentLogger,
       fatal: this.fatal(runtime),
       description: () => this.#asRegistered(),
-      serversAreKnown: false,
+      serversAreAuthenticated: false,
     });
     net.rpc.listen(this.name, runtime, [kvGrpcService(store.kv), recovery]);
     await store.start();

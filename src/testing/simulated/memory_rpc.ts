@@ -228,16 +228,16 @@ class MemoryChannel implements RpcChannel {
     const line = this.#connection;
     return new Promise((resolve, reject) => {
       const leftMs = Math.max(0, untilMs - this.#runtime.nowMs());
-      const over = (settle: () => void): void => {
+      const finish = (settle: () => void): void => {
         timer.cancel();
         unwatch();
         settle();
       };
       const failed = (reason: string, failure: RpcFailure = 'failed'): void =>
-        over(() => reject(new RpcError(failure, reason)));
+        finish(() => reject(new RpcError(failure, reason)));
       const timer = this.#runtime.after(leftMs, () => failed(`no answer within ${options.timeoutMs} ms`, 'deadline'));
       const call = new ServerCall(line, { ...this.#headers, ...options.headers }, leftMs, {
-        frame: (reply) => over(() => resolve(method.responseDeserialize(reply))),
+        frame: (reply) => finish(() => resolve(method.responseDeserialize(reply))),
         onEnd: failed,
       });
       const unwatch = line.watch({ client: failed, server: () => call.cancel() });

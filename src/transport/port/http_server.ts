@@ -13,7 +13,7 @@ import {
   httpSilentChecksMax,
   httpStreamsMax,
 } from '../limits.js';
-import { readBeginning, SocketServer, type SocketServerOptions } from './socket_server.js';
+import { peekFirstBytes, SocketServer, type SocketServerOptions } from './socket_server.js';
 import { checkPeerCertificate } from './tls_acceptor.js';
 
 export interface HttpServerOptions extends Omit<SocketServerOptions, 'accept' | 'protocols'> {
@@ -114,7 +114,7 @@ export function startHttpExchanges(
   });
   const accept = (socket: Socket): void => {
     socket.setTimeout(httpRequestMsMax, () => socket.destroy());
-    readBeginning(socket, detectHttpVersion, (version) => {
+    peekFirstBytes(socket, detectHttpVersion, (version) => {
       socket.setTimeout(0);
       if (version === 2) {
         // The server creates the session within emit(), unless it rejects the connection.

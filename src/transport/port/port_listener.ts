@@ -9,7 +9,7 @@ import { TcpStream } from '../frames/tcp_stream.js';
 import { handshakeTimeoutMs, lingerMs, rejectionLogMs, unknownConnectionsMax } from '../limits.js';
 import { descriptorBounds, getDescriptor, openFilesMax } from './descriptors.js';
 import { listenAt } from './host_port.js';
-import { readBeginning } from './socket_server.js';
+import { peekFirstBytes } from './socket_server.js';
 import { getSocketIdentity, checkPeerCertificate, TlsAcceptor, type ServerTls } from './tls_acceptor.js';
 
 /** Takes ownership of a frame protocol connection. The preamble is still unread in the socket. */
@@ -48,7 +48,7 @@ export class PortListener {
   readonly #server: Server;
   readonly #sockets = new Set<Socket>();
   /** The connections whose protocol is not yet known, oldest first. */
-  readonly #unknown = new Set<Socket>();
+  readonly #unidentified = new Set<Socket>();
   readonly #bounds = descriptorBounds(openFilesMax());
   #rejectionLoggedMs = -Infinity;
   readonly #tls: TlsAcceptor | null;
@@ -78,7 +78,7 @@ export class PortListener {
   async close(): Promise<void> {
     this.#tls?.close();
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()));
-    for (const socket of this.#unknown) socket.destroy();
+    for (const socket of this.#unidentified) socket.destroy();
     await closed;
   }
 
@@ -109,40 +109,40 @@ export class PortListener {
       return;
     }
     this.#sockets.add(socket);
-    this.#unknown.add(socket);
-    const [oldest] = this.#unknown;
-    if (this.#unknown.size > unknownConnectionsMax) oldest?.destroy();
+    this.#unidentified.add(socket);
+    const [oldest] = this.#unidentified;
+    if (this.#unidentified.size > unknownConnectionsMax) oldest?.destroy();
     const timer = this.#options.runtime.after(handshakeTimeoutMs, () => socket.destroy());
-    const known = (): void => {
+    const onIdentified = (): void => {
       timer.cancel();
-      this.#unknown.delete(socket);
+      this.#unidentified.delete(socket);
     };
     socket.once('close', () => {
       this.#sockets.delete(socket);
-      known();
+      onIdentified();
     });
     const tls = this.#tls;
-    const readKind = (safe: Socket, rejection: () => string | null): void =>
-      this.#readKind(safe, descriptor, known, rejection);
-    if (tls === null) readKind(socket, () => null);
+    const detectProtocol = (stream: Socket, rejection: () => string | null): void =>
+      this.#detectProtocol(stream, descriptor, onIdentified, rejection);
+    if (tls === null) detectProtocol(socket, () => null);
     else {
-      readBeginning(
+      peekFirstBytes(
         socket,
         ([byte]) => byte ?? null,
         (byte) => {
-          if (byte !== tlsHandshake) readKind(socket, () => 'this port requires TLS: connect with `tls`');
-          else tls.accept(socket, (safe) => readKind(safe, () => checkPeerCertificate(safe, tls.settings)));
+          if (byte !== tlsHandshake) detectProtocol(socket, () => 'this port requires TLS: connect with `tls`');
+          else tls.accept(socket, (stream) => detectProtocol(stream, () => checkPeerCertificate(stream, tls.settings)));
         },
       );
     }
   }
 
   /**
-   * Detects the protocol, calls `known`, and hands the connection to an acceptor unless it must be rejected.
+   * Detects the protocol, calls `onIdentified`, and hands the connection to an acceptor unless it must be rejected.
    */
-  #readKind(socket: Socket, descriptor: number, known: () => void, rejection: () => string | null): void {
-    readBeginning(socket, recognize, (who, firstBytes) => {
-      known();
+  #detectProtocol(socket: Socket, descriptor: number, onIdentified: () => void, rejection: () => string | null): void {
+    peekFirstBytes(socket, recognize, (protocol, firstBytes) => {
+      onIdentified();
       const isHost = isHostStream(firstBytes);
       if (descriptor >= this.#bounds.clients && !isHost) {
         this.#reject(socket);
@@ -152,13 +152,13 @@ export class PortListener {
       const identity = getSocketIdentity(socket);
       const reason = rejection() ?? (isHost ? this.#checkHost(identity) : null);
       if (reason === null) {
-        if (who === 'frames') this.#acceptors?.acceptFrames(socket, preamble, identity);
+        if (protocol === 'frames') this.#acceptors?.acceptFrames(socket, preamble, identity);
         else this.#acceptors?.acceptOther(socket);
         return;
       }
       const { runtime, logger } = this.#options;
       logger.debug({ from: socket.remoteAddress, reason }, 'a connection was refused');
-      if (who === 'frames') new TcpStream(socket, parseStreamKind(preamble) ?? 'client', runtime).destroy(reason);
+      if (protocol === 'frames') new TcpStream(socket, parseStreamKind(preamble) ?? 'client', runtime).destroy(reason);
       else rejectCalls(socket, reason, runtime);
     });
   }

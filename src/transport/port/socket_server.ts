@@ -76,7 +76,7 @@ export class SocketServer {
 }
 
 /** Reads from the socket until `classify` returns a result, then puts the bytes back for the next reader. */
-export function readBeginning<T>(
+export function peekFirstBytes<T>(
   socket: Socket,
   classify: (firstBytes: Buffer) => T | null,
   decided: (response: T, firstBytes: Buffer) => void,

@@ -91,11 +91,11 @@ function isIssuedBy(certificate: X509Certificate, { options }: TlsMaterial): boo
  */
 export function newTlsServer(tls: ServerTls, options: TlsOptions): Server {
   const server = createServer({ ...tlsOptions(tls), rejectUnauthorized: false, ...options });
-  const present = (): (TlsMaterial | undefined)[] => [tls.files.current(), tls.clients?.current()];
-  let known = present();
+  const currentMaterial = (): (TlsMaterial | undefined)[] => [tls.files.current(), tls.clients?.current()];
+  let known = currentMaterial();
   // A reload does not affect existing connections.
   server.prependListener('connection', () => {
-    const now = present();
+    const now = currentMaterial();
     if (now.every((material, i) => material === known[i])) return;
     known = now;
     server.setSecureContext(tlsOptions(tls));

@@ -59,7 +59,7 @@ export class Snapshots {
   /** Resumes on a new stream after each interruption, as long as the transfer makes progress. */
   async #sendResuming(peer: RemoteHost | null, outgoing: OutgoingSnapshot): Promise<void> {
     if (peer === null) throw new SnapshotError('unreachable', 'the receiver is not known');
-    let fruitless = 0;
+    let failedAttempts = 0;
     for (;;) {
       const { acked } = outgoing;
       try {
@@ -70,9 +70,9 @@ export class Snapshots {
         await this.#run(stream, (channel) => outgoing.sendOver(channel, hello));
         return;
       } catch (error) {
-        fruitless = outgoing.acked > acked ? 0 : fruitless + 1;
+        failedAttempts = outgoing.acked > acked ? 0 : failedAttempts + 1;
         const canResume = error instanceof SnapshotInterruptedError && outgoing.wasAccepted;
-        if (!canResume || fruitless > snapshotResumesFruitlessMax) throw error;
+        if (!canResume || failedAttempts > snapshotResumesFruitlessMax) throw error;
         await this.#untilUp(peer, error);
         const { logger } = this.#context;
         logger.info({ peer: peer.hostId, chunks: outgoing.acked }, 'resuming the snapshot on a new stream');

@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import type { Replica, Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { Partitioning, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import type { SurveyedReplica } from '../../../src/gen/skerry/v1/placement.js';
-import type { HeldReplica, RecoveryPlan } from '../../../placement/recovery/recovery_plan.js';
+import type { SurvivingReplica, RecoveryPlan } from '../../../placement/recovery/recovery_plan.js';
 import { planRecovery } from '../../../placement/recovery/recovery_plan.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { decodeCommand, encodeCommand } from '../../../placement/state/command_codec.js';
@@ -52,7 +52,7 @@ function held(
   shard: Shard,
   [lastTerm, lastIndex]: [number, number],
   change: Partial<SurveyedReplica> = {},
-): HeldReplica {
+): SurvivingReplica {
   const replicaId = shard.shardId * 10 + storeId;
   const at = { term: lastTerm + 1, lastTerm, lastIndex, commitIndex: lastIndex, appliedIndex: lastIndex };
   return { storeId, replica: { replicaId, shard, unusable: false, ...at, ...change } };
@@ -77,12 +77,12 @@ function stateOf(...shards: ReturnType<typeof shardOf>[]): ClusterState {
   return state;
 }
 
-function planOf(state: ClusterState, replicas: readonly HeldReplica[], known = { term: 0, index: 0 }): RecoveryPlan {
+function planOf(state: ClusterState, replicas: readonly SurvivingReplica[], known = { term: 0, index: 0 }): RecoveryPlan {
   return planRecovery({
     state,
     deadStoreIds: new Set([4, 5]),
     replicas,
-    isLed: () => false,
+    hasLiveLeader: () => false,
     lastKnown: () => known,
   });
 }
@@ -161,7 +161,7 @@ t.test('does not recover a shard that is being merged or that has a leader', asy
   t.same(inShort(planOf(stateOf(merging), [held(1, merging, [3, 9])])), ['1: a merge of the shard was in progress']);
   const shard = shardOf({ replicas: '1 4 5' });
   const facts = { state: stateOf(shard), deadStoreIds: new Set([4, 5]), replicas: [held(1, shard, [3, 9])] };
-  const led = planRecovery({ ...facts, isLed: () => true, lastKnown: () => ({ term: 0, index: 0 }) });
+  const led = planRecovery({ ...facts, hasLiveLeader: () => true, lastKnown: () => ({ term: 0, index: 0 }) });
   t.same(inShort(led), []);
 });
 
@@ -206,7 +206,7 @@ t.test('if the chosen store is lost too, chooses another replica with a higher e
     state,
     deadStoreIds: new Set([1, 4, 5]),
     replicas: [held(2, shard, [3, 8])],
-    isLed: () => false,
+    hasLiveLeader: () => false,
     lastKnown: () => ({ term: 0, index: 0 }),
   });
   t.match(plan.recoveries[0]?.record, { storeId: 2, epoch: { confVer: 2_000_005 }, term: 2_000_004 });

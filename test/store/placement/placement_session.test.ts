@@ -219,7 +219,7 @@ t.test('a session tries the other of two members next, even if other calls switc
     asked.push(address);
     runtime.nextTurn(() => handlers.closed('unreachable'));
     // A query about a leaderless shard fails during the backoff.
-    runtime.after(10, () => members.leave(members.present));
+    runtime.after(10, () => members.leave(members.current));
     return { write: () => true, cancel: () => undefined };
   };
   const connector = { openSession, bootstrap: nobody, registerStore: nobody, getShardById: nobody, close: nobody };

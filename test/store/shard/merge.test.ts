@@ -104,7 +104,7 @@ t.test('the target absorbs the rows and sessions and writes the source’s tombs
   await source.entry(admin({ $case: 'prepareMerge', value: { epoch, target: right } }));
   target.host.merges.source = source.machine;
   const commit = admin({ $case: 'commitMerge', value: { source: source.machine.shard } });
-  t.equal(target.machine.readiness([commit]), 'alone');
+  t.equal(target.machine.readiness([commit]), 'ownPass');
   t.match(await target.entry(commit), [{ kind: 'changed' }]);
   t.same(target.host.merges.ended, [1]);
   t.equal((await recordOf(engine, 1))?.state, ReplicaState.TOMBSTONE);
@@ -143,7 +143,7 @@ t.test('if ForbidMerge comes first, the target never absorbs the source, which s
   // Apply both in one batch, as a lagging replica does.
   const [first, second] = await target.batch([[forbid], [commit]]);
   t.match([first, second], [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
-  t.equal(target.machine.readiness([commit]), 'alone', 'a replica without the source need not wait for it');
+  t.equal(target.machine.readiness([commit]), 'ownPass', 'a replica without the source need not wait for it');
   t.same(target.host.merges.ended, [], 'the source was not taken');
   t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'ruledOut');
   const restarted = await target.restarted();

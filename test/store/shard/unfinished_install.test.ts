@@ -113,7 +113,7 @@ for (const [what, stage, harm] of harms) {
       t.same(world.store(3).fatals, []);
       t.same(world.quarantinedOn(3), [13], `after ${restart} more restarts`);
       t.equal(world.store(3).store.multi.group(1), undefined, 'it has no peer: it neither votes nor acknowledges');
-      const held = world.store(3).store.replicas.machineHeld(1, 13);
+      const held = world.store(3).store.replicas.findLocalMachine(1, 13);
       t.same(held?.applied, { index: 0, term: 0 }, 'a shard that takes it in (merge) knows that it lacks something');
       t.ok(world.store(3).store.multi.group(2), 'the other replica runs');
       await world.crashStore(3);

@@ -90,7 +90,7 @@ export class TestMergeHost implements MergeHost<ShardStateMachine> {
   readonly ended: number[] = [];
 
   readiness(): Readiness {
-    return this.source === null ? 'never' : 'alone';
+    return this.source === null ? 'never' : 'ownPass';
   }
 
   takeSource(): ShardStateMachine {
