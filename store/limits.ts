@@ -96,7 +96,7 @@ export const nonAdminRevisionLeadMsMax = 5_000;
 /** The longest interval between checks for expired tokens, in milliseconds. Timers have a maximum delay. */
 export const tokenCheckMs: number = 24 * 60 * 60 * 1000;
 
-/** TCP connections from clients. Further connections are refused. */
+/** TCP connections from clients. Further connections are rejected. */
 export const clientStreamsMax = 10_000;
 /** Operations in flight per batch stream: several full frames of a busy client. */
 export const streamOpsMax = 8_192;
@@ -269,7 +269,10 @@ export const sizeRefreshShardsMax = 32;
  */
 export const expiryPageRowsMax = 256;
 export const expiryPauseMs = 20;
-/** An entry's hints are spaced by about its TTL divided by this number. More hints use more disk space. */
+/**
+ * An entry's index rows are spaced by about its TTL divided by this number. More index rows use more disk
+ * space.
+ */
 export const indexEntriesPerTtl = 16;
 /** Checksums that a store computes at once. Each one holds a view of the engine open. */
 export const checksumsInFlightMax = 4;

@@ -68,8 +68,9 @@ export class MemberDirectories {
   }
 
   /**
-   * Permanently binds this directory to the member, and resolves after that is durable. `hasStarted` means that
-   * the group has already run without this member, possibly with directories that this member has not seen.
+   * Permanently binds this directory to the member, and resolves after that is durable. `hasStarted` means
+   * that the group has already run without this member, possibly with directories that this member has not
+   * seen.
    */
   async startParticipating(hasStarted: boolean): Promise<void> {
     const firstDirectories = this.#identity.firstDirectories.map((other) => ({

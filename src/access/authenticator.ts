@@ -15,8 +15,8 @@ export interface Credentials {
 }
 
 /**
- * The result of authentication. `permissions` is null if the caller is unrestricted, either because authentication
- * is disabled or because the caller is a server.
+ * The result of authentication. `permissions` is null if the caller is unrestricted, either because
+ * authentication is disabled or because the caller is a server.
  */
 export type AuthResult =
   | { readonly permissions: Permissions | null; readonly error?: never }

@@ -90,8 +90,8 @@ const permissionByRequirement = {
  * Returns the error with which to deny a call, or null if the call is allowed.
  *
  * `keyspaceId` is the keyspace that the request names. It is 0 if the request applies to all keyspaces or
- * names one that does not exist. `serversAreAuthenticated` is false without TLS: servers cannot authenticate then, so
- * server-only methods are open to every caller.
+ * names one that does not exist. `serversAreAuthenticated` is false without TLS: servers cannot authenticate
+ * then, so server-only methods are open to every caller.
  */
 export function authorizeCall(
   requirement: AccessRequirement | undefined,

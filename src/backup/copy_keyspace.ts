@@ -18,7 +18,7 @@ export interface KeyspaceCopyOptions extends Omit<CopyOptions, 'client' | 'isLog
 }
 
 /**
- * Adds the shards and the cut of a keyspace to `keyspace`, which the backup's draft saves meanwhile.
+ * Adds the shards and the cut of a keyspace to `keyspace`, which the backup's checkpoint saves meanwhile.
  *
  *     hold the change log ──▶ copy the shards ──▶ close a revision ──▶ save the changes up to it
  *

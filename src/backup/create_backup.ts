@@ -27,13 +27,13 @@ import { pause } from './pause.js';
 import { saveAccess, saveMetadata } from './saved_settings.js';
 
 /**
- * How often a running backup saves its draft, in milliseconds. The draft is a partial manifest that serves as
- * a checkpoint and as a heartbeat.
+ * How often a running backup saves its checkpoint, in milliseconds. The checkpoint is a partial manifest that
+ * serves as a checkpoint and as a heartbeat.
  */
 const checkpointIntervalMs = 10_000;
-/** How many milliseconds to wait for the draft of a concurrently started backup to appear. */
+/** How many milliseconds to wait for the checkpoint of a concurrently started backup to appear. */
 const draftSettleMs = 1_000;
-/** A backup whose draft has not been updated for this long counts as interrupted. */
+/** A backup whose checkpoint has not been updated for this long counts as interrupted. */
 const checkpointTimeoutMs = 6 * checkpointIntervalMs;
 
 export interface CreateOptions {
@@ -53,7 +53,9 @@ export interface CreateOptions {
   readonly progress: (bytes: number, share: number | undefined) => void;
   /** Reports a problem that does not fail the backup. */
   readonly warn: (text: string) => void;
-  /** How many milliseconds to wait for the draft of a concurrently started backup. Default: one second. */
+  /**
+   * How many milliseconds to wait for the checkpoint of a concurrently started backup. Default: one second.
+   */
   readonly draftSettleMs?: number | undefined;
   /** Interrupts the backup after the pages that are being read. */
   readonly signal?: AbortSignal | undefined;
@@ -142,14 +144,14 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
     // If this process was paused for a long time, another backup may have started and may rely on existing
     // chunks.
     const isOnlyBackup = (await backupNames(target, true)).every((one) => one === name || drafts.includes(one));
-    // Prune old backups before removing the draft. While the draft exists, no other backup can start and come
-    // to depend on a chunk that is about to be deleted.
+    // Prune old backups before removing the checkpoint. While the checkpoint exists, no other backup can
+    // start and come to depend on a chunk that is about to be deleted.
     const removed = isOnlyBackup && options.keep !== undefined ? await pruneBackups(admin, target, options.keep) : [];
     await checkpoint.stop();
     for (const old of [...drafts, name]) await removeManifest(target, old, true);
     return { name, manifest: finalManifest, writtenBytes, leftOut, removed };
   } catch (error) {
-    // Keep the draft, so that the next backup can resume from it.
+    // Keep the checkpoint, so that the next backup can resume from it.
     await checkpoint.stop();
     throw error;
   }
@@ -251,8 +253,8 @@ async function interruptedBackups(target: BackupTarget, runtime: Runtime): Promi
     const silentMs = runtime.wallMs() - Date.parse(endedAt);
     if (silentMs > checkpointTimeoutMs) continue;
     if (silentMs > -checkpointTimeoutMs) throw backupInProgress(name);
-    // The draft's timestamp is in the future, so a clock is or was wrong. Wait and check whether the draft is
-    // still being updated.
+    // The checkpoint's timestamp is in the future, so a clock is or was wrong. Wait and check whether the
+    // checkpoint is still being updated.
     await sleep(runtime, checkpointTimeoutMs);
     if ((await readManifest(target, name, true)).endedAt !== endedAt) throw backupInProgress(name);
   }
@@ -264,7 +266,7 @@ function backupInProgress(name: string): BackupError {
   return new BackupError('RUNNING', `backup ${name} is in progress at this location: ${remedy}`);
 }
 
-/** Periodically saves the draft of a running backup. */
+/** Periodically saves the checkpoint of a running backup. */
 class CheckpointWriter {
   readonly #timer: { cancel(): void };
   #writing = Promise.resolve();

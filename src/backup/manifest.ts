@@ -9,7 +9,7 @@ import { smallFilesInFlightMax } from './limits.js';
  * its content, so backups share their unchanged chunks.
  *
  *     backups/20261224T030000Z-7c1e.json       a manifest: the keyspaces and their chunks, with a checksum
- *     backups/20261224T030000Z-7c1e.part.json  the draft manifest of a running or interrupted backup
+ *     backups/20261224T030000Z-7c1e.part.json  the partial manifest of a running or interrupted backup
  *     chunks/3f/3fa9…                          entries in key order, compressed with Brotli
  *     archive/…                                the changes between backups (archive.ts)
  *
@@ -77,7 +77,7 @@ const accessSchema = z.object({
 const manifestSchema = z.object({
   clusterId: z.int(),
   startedAt: z.iso.datetime(),
-  /** In a draft, this is the time of its last update. */
+  /** In a checkpoint, this is the time of its last update. */
   endedAt: z.iso.datetime(),
   keyspaces: z.array(keyspaceSchema),
   /**
@@ -181,8 +181,8 @@ export function* allChunks(manifest: Manifest): Generator<Chunk, void, undefined
 
 /**
  * Removes all but the newest `count` backups and the `pinned` ones, and the chunks that no remaining backup
- * needs. No other backup may be running at this location, which the caller ensures with its draft. Returns
- * the names of the removed backups.
+ * needs. No other backup may be running at this location, which the caller ensures with its checkpoint.
+ * Returns the names of the removed backups.
  */
 export async function keepNewest(
   target: BackupTarget,

@@ -49,7 +49,7 @@ export async function openLocation(
   throw new BackupError('KEY', `the backups at ${location} were encrypted with a different key than ${keyFile}`);
 }
 
-/** Returns the newest manifest or draft that is recognizably plain or encrypted. */
+/** Returns the newest manifest or checkpoint that is recognizably plain or encrypted. */
 async function readNewestManifest(files: BackupTarget): Promise<Buffer | null> {
   for (const name of (await files.list(manifestFolder)).reverse()) {
     // A concurrent backup may have removed the file, and a damaged file must not hide the other backups.

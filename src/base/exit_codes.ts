@@ -11,7 +11,7 @@ export const exitCodes = Object.freeze({
   usage: 2,
   /** The key, keyspace, shard, store or operator does not exist. */
   notFound: 3,
-  /** The cluster did not answer in time; nothing took effect. */
+  /** The cluster did not respond in time; nothing took effect. */
   unavailable: 4,
   /** A change may or may not have taken effect. */
   undetermined: 5,

@@ -52,7 +52,7 @@ export class KeyspaceBinding {
     this.#core.close();
   }
 
-  /** An idle client also moves, because its core keeps hearing from placement that the keyspace is gone. */
+  /** An idle client also moves, because its core keeps being notified that the keyspace was dropped. */
   #observe(core: ClientCore): void {
     core.onDropped = () => {
       if (this.isStale) void this.rebind();

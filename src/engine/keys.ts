@@ -7,7 +7,7 @@ import { engineKeyBytesMax } from './limits.js';
  *   'c' ‖ keyspaceId u32 ‖ shardId u64 ‖ position     the change log (store/history/log_rows.ts)
  *   'd' ‖ keyspaceId u32 ‖ encoded key                a user's value
  *   'l' ‖ keyspaceId u32 ‖ encoded key                the locks of unfinished transactions (KeyLocks)
- *   'e' ‖ second u32 ‖ keyspaceId u32 ‖ encoded key   a TTL index entry (hint): may expire by that second
+ *   'e' ‖ second u32 ‖ keyspaceId u32 ‖ encoded key   a TTL index entry: may expire by that second
  *   's' ‖ shardId u64 ‖ sessionId u64                 a client session of a shard
  *   'm' ‖ shardId u64                                 a replica: descriptor, applied index and term, state
  *   'x' ‖ name                                        store metadata: identity, format version

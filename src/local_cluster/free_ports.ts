@@ -2,8 +2,8 @@ import { type AddressInfo, createServer, type Server } from 'node:net';
 
 /**
  * Returns distinct loopback ports that were free a moment ago. Another process may take one before the server
- * does, in which case the caller retries with new ports. The first port is `requested` if that is non-zero and
- * free.
+ * does, in which case the caller retries with new ports. The first port is `requested` if that is non-zero
+ * and free.
  */
 export async function freePorts(count: number, requested = 0): Promise<number[]> {
   const servers: Server[] = [];

@@ -238,8 +238,8 @@ export interface HostCallbacks {
   acceptSnapshot?(groupId: number, head: SnapshotHeadInfo, stagedBytes: number): boolean;
   /**
    * Called for a vote request from a replica that is not in the local configuration, or whose group has no
-   * replica here. The returned epoch is sent to the candidate's host in a RemovalNotice, which tells it that it
-   * was removed. Return null to send nothing.
+   * replica here. The returned epoch is sent to the candidate's host in a RemovalNotice, which tells it that
+   * it was removed. Return null to send nothing.
    */
   onUnknownSender?(groupId: number, message: Message): { readonly confVer: number; readonly version: number } | null;
   /** Whether applying an entry can increase the data on disk. By default, every entry can. */

@@ -67,7 +67,9 @@ export interface RaftSettings {
   readonly checkQuorum: boolean;
   /** Lets the work of several Readys overlap. Only durable entries are then delivered as committed. */
   readonly asyncStorageWrites: boolean;
-  /** For conformance tests only: requests votes before the term is durable. See mustSyncBeforeVoteRequests(). */
+  /**
+   * For conformance tests only: requests votes before the term is durable. See mustSyncBeforeVoteRequests().
+   */
   readonly earlyVoteRequests?: boolean;
   /** Makes a leader step down when a membership change removes or demotes it. */
   readonly stepDownOnRemoval: boolean;

@@ -22,7 +22,8 @@
  *   through its own MsgAppResp, which waits in `deferred` like all other acknowledgements and votes.
  * - Deferred messages appear in `messagesAfterSync`. They are sent in order, after every write that was
  *   pending at their creation is durable.
- * - Entries count as durable once a StoredPosition of the current term confirms them (INV-16; see storedTo()).
+ * - Entries count as durable once a StoredPosition of the current term confirms them (INV-16; see
+ *   storedTo()).
  * - With async storage writes, only durable entries are delivered as committed.
  * - With async storage writes, a candidate requests votes only after its term is durable (INV-8).
  *

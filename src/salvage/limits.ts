@@ -13,7 +13,7 @@ export const replayPageEntries = 1_024;
 /** Replay waits for the engine when this many bytes of its batches are not yet written. */
 export const replayBacklogBytes = 16 * 1024 * 1024;
 
-/** The locks that one settle step resolves. It is far below the limit on the items of a command. */
+/** The locks that one transaction step resolves. It is far below the limit on the items of a command. */
 export const resolutionsPerStep = 256;
 
 /** The limits of the session table in directory format 1. Replay must use the values of that release. */

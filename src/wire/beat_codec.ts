@@ -20,7 +20,7 @@ export interface HeartbeatBatch {
   readonly sequence: number;
   readonly syncAgeMs: number;
   readonly diskFull: boolean;
-  /** Absent in the beats of placement members and of stores of cluster version 1. */
+  /** Absent in the host heartbeats of placement members and of stores of cluster version 1. */
   readonly clock?: ClockSample | undefined;
   /** MsgHeartbeat only. */
   readonly heartbeats: readonly GroupHeartbeat[];

@@ -2,7 +2,7 @@ import { assert } from '../base/assert.js';
 import { frameItemsMax, varintBytesMax } from './limits.js';
 import { WireError } from './wire_error.js';
 
-/** Wire types of the protobuf encoding that proto3 uses. Groups (3 and 4) are refused. */
+/** Wire types of the protobuf encoding that proto3 uses. Groups (3 and 4) are rejected. */
 const wireVarint = 0;
 const wireFixed64 = 1;
 const wireBytes = 2;

@@ -27,7 +27,7 @@ interface ExpirySweeperOptions extends Pick<StoreParts, 'runtime' | 'logger'> {
   readonly replicas: Pick<Replicas, 'engine' | 'ttlIndex' | 'ranges' | 'machine' | 'machines' | 'group'>;
 }
 
-/** A TTL index row (hint) that is due. */
+/** A TTL index row that is due. */
 interface DueEntry {
   readonly indexKey: Buffer;
   readonly second: number;
@@ -42,10 +42,10 @@ interface DueEntry {
  * own, outside the Raft log (INV-50), and no write waits for that. Only the clock is replicated. It does not
  * advance in an idle shard, so the leader proposes an empty write to advance it.
  *
- * Each round scans the due hints of the TTL index (ttl_index.ts) in small pages with a pause after each, so
- * that a million entries expiring together do not delay requests. An entry that was renewed gets a new hint.
- * A hint is kept for the next round if the shard's clock is behind, or if the entry is locked or has just
- * been written.
+ * Each round scans the due index rows of the TTL index (ttl_index.ts) in small pages with a pause after each,
+ * so that a million entries expiring together do not delay requests. An entry that was renewed gets a new
+ * index row. An index row is kept for the next round if the shard's clock is behind, or if the entry is
+ * locked or has just been written.
  *
  * While nothing is due, a check only compares two numbers.
  */
@@ -114,7 +114,7 @@ export class ExpirySweeper {
     }
   }
 
-  /** Advances the clocks of the shards that this store leads, if they are behind a due hint. */
+  /** Advances the clocks of the shards that this store leads, if they are behind a due index row. */
   async #advanceClocks(due: readonly DueEntry[]): Promise<void> {
     const { replicas } = this.#options;
     const groups = new Set<Group>();
@@ -125,7 +125,7 @@ export class ExpirySweeper {
       const group = replicas.group(machine.shardId);
       if (group?.isLeader() === true) groups.add(group);
     }
-    // If a proposal fails, its hints remain and the next round retries.
+    // If a proposal fails, its index rows remain and the next round retries.
     await Promise.all([...groups].map((group) => new Promise((done) => proposeWrite(group, [], done))));
   }
 
@@ -146,7 +146,7 @@ export class ExpirySweeper {
       batch.keep = false;
       for (const one of due) {
         const row = rows.get(one.name) ?? null;
-        // A renewed entry may have two hints.
+        // A renewed entry may have two index rows.
         if (this.#processEntry(one, row, unchanged, batch)) rows.set(one.name, null);
       }
       if (batch.count > 0) await replicas.engine.write(batch);

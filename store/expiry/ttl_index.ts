@@ -11,26 +11,27 @@ import type { SessionTable } from '../shard/session_table.js';
 const empty: Buffer = Buffer.alloc(0);
 
 /**
- * The store's TTL index. It has a row, called a hint, for each entry with an expiry, sorted by time across
- * all shards (src/engine/keys.ts). The sweeper reads only the hints that are due, so idle shards cost
+ * The store's TTL index. It has a row for each entry with an expiry, sorted by time across
+ * all shards (src/engine/keys.ts). The sweeper reads only the index rows that are due, so idle shards cost
  * nothing.
  *
- * A hint only says when to check an entry and may be stale. It is written in the same engine batch as its
- * entry and may outlive it. The invariant is that each entry with an expiry has a hint at or before that
- * expiry (INV-50). A renewed entry therefore keeps its hint, and gets a new one when the old one is due. A
- * set does not know the previous expiry and always writes a hint. The hints of long TTLs are rounded down, so
- * that repeated sets share them.
+ * An index row only says when to check an entry and may be stale. It is written in the same engine batch as
+ * its entry and may outlive it. The invariant is that each entry with an expiry has an index row at or before
+ * that expiry (INV-50). A renewed entry therefore keeps its index row, and gets a new one when the old one is
+ * due. A set does not know the previous expiry and always writes an index row. The index rows of long TTLs
+ * are rounded down, so that repeated sets share them.
  */
 export class TtlIndex {
   /**
-   * No unprocessed hint is earlier than this second. Infinity means that there are none. It starts at 0, so
-   * that the first round scans all hints.
+   * No unprocessed index row is earlier than this second. Infinity means that there are none. It starts at 0,
+   * so that the first round scans all index rows.
    */
   earliestSecond = 0;
 
   /**
-   * Adds a hint for an entry. Pass the remaining TTL as `ttlMs` if the entry may be set repeatedly. It then
-   * has at most 2 * indexEntriesPerTtl hints, and each is early by less than `ttlMs / indexEntriesPerTtl`.
+   * Adds an index row for an entry. Pass the remaining TTL as `ttlMs` if the entry may be set repeatedly. It
+   * then has at most 2 * indexEntriesPerTtl index rows, and each is early by less than `ttlMs /
+   * indexEntriesPerTtl`.
    */
   add(batch: EngineBatch, dataKey: Buffer, expiresAtMs: number, ttlMs = 0): void {
     const spacing = 2 ** Math.floor(Math.log2(Math.max(1, ttlMs / 1000 / indexEntriesPerTtl)));
@@ -49,7 +50,7 @@ export class TtlIndex {
   }
 }
 
-/** Adds the hints for the entries that one replica writes (INV-50). */
+/** Adds the index rows for the entries that one replica writes (INV-50). */
 export class TtlIndexer implements ChangeListener {
   readonly #index: TtlIndex;
   readonly #shard: { readonly sessions: SessionTable };
@@ -75,7 +76,9 @@ export function expirySecond(expiresAtMs: number): number {
   return Math.min(Math.ceil(expiresAtMs / 1000), ttlIndexEndSecond - 1);
 }
 
-/** Rebuilds the hints of a shard after they were lost or after a snapshot, which does not contain them. */
+/**
+ * Rebuilds the index rows of a shard after they were lost or after a snapshot, which does not contain them.
+ */
 export async function rebuildTtlIndex(engine: Engine, ttlIndex: TtlIndex, shard: Shard): Promise<void> {
   const { start, end } = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
   const limits = { limit: pageRowsMax, maxBytes: scanBytesMax, valueBytesMax: rowHeaderBytesMax };

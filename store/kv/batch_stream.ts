@@ -62,8 +62,8 @@ export type BatchTarget = Pick<KvService, 'checkTarget' | 'execute' | 'flush' | 
  * they exceed the frame limits. While the connection is blocked, results are queued here. If too many bytes
  * are queued, the stream applies backpressure by no longer reading from the client.
  *
- * Unread responses use a budget that all clients share (responseBytesMax). The stream is therefore closed when
- * it stays blocked for the maximum operation timeout, or immediately if the client is not authenticated.
+ * Unread responses use a budget that all clients share (responseBytesMax). The stream is therefore closed
+ * when it stays blocked for the maximum operation timeout, or immediately if the client is not authenticated.
  */
 export class BatchStream implements Caller {
   readonly #service: BatchTarget;

@@ -39,7 +39,7 @@ export class Load {
   }
 }
 
-/** The name of a limit that can refuse an operation. */
+/** The name of a limit that can reject an operation. */
 type BusyLimit = keyof StoreAdmission['rejections'];
 
 /**
@@ -49,7 +49,7 @@ type BusyLimit = keyof StoreAdmission['rejections'];
  */
 export class StoreAdmission {
   readonly store = new Load();
-  /** Operations refused so far, by limit. */
+  /** Operations rejected so far, by limit. */
   readonly rejections = {
     stream_in_flight: 0,
     shard_in_flight: 0,

@@ -98,7 +98,7 @@ export type PlacementConnector = Pick<RpcPlacementConnector, keyof RpcPlacementC
 
 /**
  * Reaches placement members by RPC, with one channel per address. A call rejects when its member cannot be
- * reached or does not answer in time. Typed errors are in the responses.
+ * reached or does not respond in time. Typed errors are in the responses.
  */
 export class RpcPlacementConnector {
   readonly #channels = new Map<string, RpcChannel>();

@@ -124,7 +124,7 @@ export class Registration {
     );
   }
 
-  /** Asks one member after another until one answers. @throws PlacementRejection */
+  /** Asks one member after another until one responds. @throws PlacementRejection */
   async #callPlacement<T extends { readonly error: TypedError | undefined }>(
     call: (address: string) => Promise<T>,
   ): Promise<T> {

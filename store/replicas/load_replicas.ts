@@ -32,7 +32,7 @@ import type { StoreParts } from '../store_parts.js';
 import { LockTable } from '../transactions/lock_table.js';
 import { keyspaceLog } from '../history/log_rows.js';
 
-/** A name that no staged file has. */
+/** A name that no staged file has, so that the installation can never complete. */
 const noFile = 'lost-to-damage';
 
 type LoadOptions = StoreParts & { readonly replicas: Replicas };

@@ -49,7 +49,7 @@ export class SessionSweeper {
       } else {
         const group = replicas.group(machine.shardId);
         if (group?.isLeader() !== true || machine.isMerging || proposalsLeft-- <= 0) continue;
-        // The checkpoint stays until its sessions are gone, so the next sweep repeats a failed proposal.
+        // The checkpoint stays until its sessions are deleted, so the next sweep repeats a failed proposal.
         proposeAdmin(group, { $case: 'expireSessions', value: { lastIndex: checkpoint.index } }, () => undefined);
       }
     }

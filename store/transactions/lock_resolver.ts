@@ -121,7 +121,7 @@ export class LockResolver {
     );
     if (status.kind === 'pending') return;
     const commitRevision = status.kind === 'committed' ? status.revision : 0;
-    // A read lock may belong to a commit that needed no record, or whose record is gone. Its shard passes
+    // A read lock may belong to a commit that needed no record, or whose record was deleted. Its shard passes
     // the commit deadline, so that the next write of the key gets a higher revision than that commit.
     const clock = status.kind === 'committed' ? status.revision : deadline;
     const settle = async (settlements: Settlement[]): Promise<void> => {

@@ -69,7 +69,8 @@ export function findRangeBlocker(
 }
 
 /**
- * Yields the write locks in a range. A read that starts after they are gone sees every acknowledged write.
+ * Yields the write locks in a range. A read that starts after they are resolved sees every acknowledged
+ * write.
  */
 export function* pendingWrites(locks: LockTable, { start, end }: RowRange): Generator<LockConflict, void> {
   for (const conflict of locks.keyLocks(start, end)) if (conflict.lock.write !== undefined) yield conflict;

@@ -55,7 +55,9 @@ export class Watches {
     this.#admission = admission;
   }
 
-  /** Opens a watch that has its read index. `version` and `permissions` are those with which it was admitted. */
+  /**
+   * Opens a watch that has its read index. `version` and `permissions` are those with which it was admitted.
+   */
   begin(call: KvCall, version: number, permissions: Permissions | null, scan: ScanOp): void {
     const { op, caller, machine } = call;
     const target = parseTarget(machine.shardKeys, scan);

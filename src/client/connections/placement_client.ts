@@ -83,7 +83,9 @@ export class PlacementClient {
     });
   }
 
-  /** Returns the active cluster version. It never falls, so a known version of `requested` or more suffices. */
+  /**
+   * Returns the active cluster version. It never falls, so a known version of `requested` or more suffices.
+   */
   async activeVersion(requested: number, deadlineMs: number): Promise<number> {
     if (this.#activeVersion >= requested) return this.#activeVersion;
     const info = await this.members.call(PlacementService.getClusterInfo, {}, { deadlineMs, repeatable: true });

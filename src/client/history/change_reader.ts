@@ -239,7 +239,7 @@ export class ChangeReader {
     this.#newest = Math.max(this.#newest, changes.at(-1)?.revision ?? 0);
   }
 
-  /** The store then answers the part's poll, because the resolved revision has advanced. */
+  /** The store then responds to the part's poll, because the resolved revision has advanced. */
   async #close(part: Part, revision: number): Promise<void> {
     part.isClosing = true;
     // A shard that is being written passes the revision by itself, which saves a Raft entry.

@@ -274,8 +274,8 @@ export class DeleteRangeOperation extends WriteOperation {
   #rangeEnd: Buffer | null = null;
 
   /**
-   * An empty `end` means the end of the keyspace. With `original`, the range is not clamped. `resolve` receives
-   * the end of the range that was deleted.
+   * An empty `end` means the end of the keyspace. With `original`, the range is not clamped. `resolve`
+   * receives the end of the range that was deleted.
    */
   constructor(init: OperationInit, end: Buffer, original: boolean, resolve: (end: Buffer) => void) {
     super(init, original ? [lastKeyBelow(end)] : noKeys, [], () => resolve(this.#end));

@@ -36,7 +36,7 @@ import { TimingWheel } from '../../base/timing_wheel.js';
  * schedules retries and enforces the deadline. It is a state machine without I/O, promises or timers. Events
  * arrive as method calls, and it acts through a RouterPort, which client_core.ts or a simulator implements.
  *
- *     submit ─▶ admission ─▶ key queue ─▶ dispatch ─▶ port.send ─▶ answered / failed ─▶ update routes
+ *     submit ─▶ admission ─▶ key queue ─▶ dispatch ─▶ port.send ─▶ response / failure ─▶ update routes
  *                                            │           ─▶ retry table ─▶ dispatch, back off or fail
  *                                            └ no route: port.lookUp ─▶ lookUpDone
  *
@@ -350,7 +350,10 @@ export class Router {
     }
   }
 
-  /** Backs off before the next attempt. With `needsRouteLookup`, the route is looked up again before the retry. */
+  /**
+   * Backs off before the next attempt. With `needsRouteLookup`, the route is looked up again before the
+   * retry.
+   */
   #backOff(operation: Operation, atLeastMs: number, needsRouteLookup: boolean): void {
     const pauseMs = Math.max(atLeastMs, backoffMs(operation.backoffs, retryDelays, this.#runtime.random()));
     operation.backoffs++;

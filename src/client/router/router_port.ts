@@ -3,7 +3,10 @@ import type { FailureKind } from './retry_table.js';
 
 /** The I/O that the router needs from its host. */
 export interface RouterPort {
-  /** Queues the operation on a store's connection, which calls prepare() and then answered() or failed(). */
+  /**
+   * Queues the operation on a store's connection, which calls prepare() and then handleResponse() or
+   * handleFailure().
+   */
   send(storeId: number, operation: Operation): void;
   /** Starts connecting, if necessary. stores.connected() or stores.lost() is called asynchronously. */
   connect(storeId: number): void;

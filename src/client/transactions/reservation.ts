@@ -28,7 +28,7 @@ interface ShardFootprint {
  * holds them, the leaders delay other writes to the keys that it reads.
  *
  * A reservation is not replicated, and only makes the commit likely to succeed. The commit still validates
- * every read, so a reservation that is lost or refused costs a retry and never correctness.
+ * every read, so a reservation that is lost or rejected costs a retry and never correctness.
  *
  * Shards are reserved one at a time in key order, and a transaction that needs more keys releases everything
  * first. Reservations therefore cannot deadlock.

@@ -32,9 +32,9 @@ const isBefore = (a: Buffer, b: Buffer): boolean => Buffer.compare(a, b) < 0;
  * So deleting a range only records it, readers skip recorded ranges, and step() removes their rows in slices
  * between other requests.
  *
- * The invariant is that no live row lies in a recorded range. Before a write puts rows there, prepareForWrites()
- * deletes the span of those rows and takes it out of the range. Only add() changes what readers see, so a
- * crash after any commit leaves a correct state.
+ * The invariant is that no live row lies in a recorded range. Before a write puts rows there,
+ * prepareForWrites() deletes the span of those rows and takes it out of the range. Only add() changes what
+ * readers see, so a crash after any commit leaves a correct state.
  */
 export class DeferredRanges {
   readonly #rows: StoredRows;

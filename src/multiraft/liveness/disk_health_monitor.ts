@@ -24,8 +24,8 @@ const neverTicks = 2 ** 30 - 1;
  * up with replication.
  *
  * A stalled host may be unable to complete a transfer, for example because the target needs entries that only
- * this disk has. Other hosts then see the stall in its beats and ignore its leaders (host_liveness.ts), which
- * step down for lack of a quorum (thesis §6.2).
+ * this disk has. Other hosts then see the stall in its host heartbeats and ignore its leaders
+ * (host_liveness.ts), which step down for lack of a quorum (thesis §6.2).
  */
 export class DiskHealthMonitor {
   readonly #host: HostContext;

@@ -7,14 +7,15 @@ import type { Replica } from '../replica/replica.js';
 const suspicionElections = 6;
 
 /**
- * The failure detector for hosts. A host is alive while it is connected and has sent a beat within the
- * minimum election timeout. Hibernating followers rely on this instead of their leaders' heartbeats, and
+ * The failure detector for hosts. A host is alive while it is connected and has sent a host heartbeat within
+ * the minimum election timeout. Hibernating followers rely on this instead of their leaders' heartbeats, and
  * hibernating leaders instead of their followers' responses (INV-64).
  *
- * A host is lost when it sends no beat for an election timeout, disconnects, or reconnects with a new
- * incarnation. It is alive again when it reconnects or resumes sending beats.
+ * A host is lost when it sends no host heartbeat for an election timeout, disconnects, or reconnects with a
+ * new incarnation. It is alive again when it reconnects or resumes sending host heartbeats.
  *
- * Time is measured in ticks, so that after an event loop stall this host first processes the queued beats.
+ * Time is measured in ticks, so that after an event loop stall this host first processes the queued host
+ * heartbeats.
  *
  * Beats also report whether the sender's disk is full or stalled. Leaderships are not transferred to such
  * hosts. A host whose disk is still stalled after it has had an election timeout to transfer its leaderships
@@ -29,9 +30,9 @@ export class HostLiveness {
   readonly #host: HostContext;
   readonly #lost: (hostId: number) => void;
   readonly #onRecovered: (hostId: number) => void;
-  /** The connected hosts, with the tick of the last beat from each. */
+  /** The connected hosts, with the tick of the last host heartbeat from each. */
   readonly #lastHeartbeatTick = new Map<number, number>();
-  /** Connected hosts that have stopped sending beats. */
+  /** Connected hosts that have stopped sending host heartbeats. */
   readonly #silent = new Set<number>();
   readonly #incarnations = new Map<number, number>();
   /** When each disconnected host was last connected. */
@@ -74,7 +75,7 @@ export class HostLiveness {
     return lostAtMs !== undefined && this.#host.runtime.nowMs() - lostAtMs < graceMs;
   }
 
-  /** Records a beat. Returns true if it makes its sender suspect. */
+  /** Records a host heartbeat. Returns true if it makes its sender suspect. */
   recordHeartbeat(hostId: number, { syncAgeMs, diskFull }: Pick<HeartbeatBatch, 'syncAgeMs' | 'diskFull'>): boolean {
     const { tick, logger, options } = this.#host;
     if (this.#lastHeartbeatTick.has(hostId)) this.#lastHeartbeatTick.set(hostId, tick);

@@ -443,7 +443,8 @@ export class Peer implements Group, Replica {
       return null;
     }
     this.confState = this.core.applyConfChange(change);
-    // Only entries after this index prove to the members that the change is committed (isMembershipCommitted).
+    // Only entries after this index prove to the members that the change is committed
+    // (isMembershipCommitted).
     this.#confChangeLastIndex = this.core.lastIndex;
     this.core.invalidateLease();
     const result = this.stateMachine.applyConfChange(index, term, change, this.confState, pass);

@@ -54,8 +54,8 @@ export class StagedFileWriter {
 
   /**
    * Queues a chunk with its checksum. Applies backpressure by resolving only when at most
-   * stagedUnwrittenBytesMax bytes are queued. Rejects with the first disk error, which may belong to an earlier
-   * chunk.
+   * stagedUnwrittenBytesMax bytes are queued. Rejects with the first disk error, which may belong to an
+   * earlier chunk.
    */
   async write(chunk: Buffer, checksum = crc32(chunk)): Promise<void> {
     if (chunk.length > stagedChunkBytesMax) throw new StagedFileError('a snapshot chunk is too large');

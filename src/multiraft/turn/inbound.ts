@@ -15,8 +15,8 @@ import type { Peer } from '../replica/peer.js';
 import type { PeerParts } from '../replica/peer_parts.js';
 
 /**
- * The types accepted as ordinary messages. Heartbeats arrive in beats and snapshots on streams, and the
- * remaining types are local.
+ * The types accepted as ordinary messages. Heartbeats arrive in host heartbeats and snapshots on streams, and
+ * the remaining types are local.
  */
 const networkMessageTypes: ReadonlySet<MsgType> = new Set([
   MsgType.MsgApp,
@@ -83,7 +83,10 @@ export class Inbound implements TransportHandlers {
     peer?.deliver(fromHost, message);
   }
 
-  /** Handles a beat. Most groups only need to respond to a heartbeat, which happens here without a turn. */
+  /**
+   * Handles a host heartbeat. Most groups only need to respond to a heartbeat, which happens here without a
+   * turn.
+   */
   beat(fromHost: number, beat: HeartbeatBatch): void {
     if (!isRunning(this.#host)) return;
     try {
@@ -179,7 +182,7 @@ export class Inbound implements TransportHandlers {
   }
 }
 
-/** Converts one group's item in a beat to a Raft message. */
+/** Converts one group's item in a host heartbeat to a Raft message. */
 function heartbeatMessage(type: MsgType, column: GroupHeartbeat): Message {
   const message = newMessage(type, column.from, column.to);
   message.term = column.term;

@@ -5,7 +5,7 @@ import type { HostContext } from '../host_context.js';
 import type { HostLiveness } from '../liveness/host_liveness.js';
 import type { Replica } from '../replica/replica.js';
 
-/** The heartbeats and responses queued for the next beat to a host. */
+/** The heartbeats and responses queued for the next host heartbeat to a host. */
 interface HostHeartbeats {
   readonly hostId: number;
   heartbeats: GroupHeartbeat[];
@@ -13,19 +13,20 @@ interface HostHeartbeats {
 }
 
 /**
- * Sends the messages of all groups: heartbeats in beats, and everything else in this turn's frame (INV-60).
+ * Sends the messages of all groups: heartbeats in host heartbeats, and everything else in this turn's frame
+ * (INV-60).
  *
- * A beat coalesces the heartbeats of all groups for one host (docs/design.md, "Many groups"). Every connected
- * host gets one beat per interval, regardless of the number of groups (INV-61). Ordinary heartbeats wait for
- * the next beat. Read rounds and heartbeat responses are sent at the end of the turn, in at most one frame
- * per host.
+ * A host heartbeat coalesces the heartbeats of all groups for one host (docs/design.md, "Many groups"). Every
+ * connected host gets one host heartbeat per interval, regardless of the number of groups (INV-61). Ordinary
+ * heartbeats wait for the next host heartbeat. Read rounds and heartbeat responses are sent at the end of the
+ * turn, in at most one frame per host.
  */
 export class Outbox {
   readonly #host: HostContext;
   readonly #liveness: HostLiveness;
   /** Entries are never deleted from this map (see "Garbage" in ../index.ts). */
   readonly #byHost = new Map<number, HostHeartbeats>();
-  /** The beats to send in this turn, because they carry a read round, a response or a notice. */
+  /** The host heartbeats to send in this turn, because they carry a read round, a response or a notice. */
   #urgent = new Set<HostHeartbeats>();
   #sequence = 0;
   #due = false;
@@ -90,14 +91,16 @@ export class Outbox {
     return beat;
   }
 
-  /** Once per interval, schedules a beat to every connected host for the end of the turn (INV-61). */
+  /**
+   * Once per interval, schedules a host heartbeat to every connected host for the end of the turn (INV-61).
+   */
   tick(): void {
     if (this.#host.tick % this.#host.options.heartbeatTicks !== 0) return;
     this.#due = true;
     this.#host.wake();
   }
 
-  /** Sends the beats that are due in this turn. */
+  /** Sends the host heartbeats that are due in this turn. */
   flush(): void {
     if (this.#due) {
       this.#due = false;

@@ -12,7 +12,8 @@ const stallBreaksAfterMs = 1_000;
 
 /**
  * The cluster's three networks: Raft between stores, Raft between placement members, and RPC. A cut link
- * applies to all three. The network conditions are the delay, loss, duplication and reordering of single frames.
+ * applies to all three. The network conditions are the delay, loss, duplication and reordering of single
+ * frames.
  */
 export class SimNet {
   readonly storeRaft: MemoryNetwork;

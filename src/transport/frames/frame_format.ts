@@ -183,7 +183,8 @@ export class UnfinishedBytes {
   }
 
   /**
-   * Adds `bytes` for a connection, which then holds `connectionTotal` in total. A negative value releases bytes.
+   * Adds `bytes` for a connection, which then holds `connectionTotal` in total. A negative value releases
+   * bytes.
    * @throws FramingError if the connection exceeds its share
    */
   add(bytes: number, connectionTotal: number): void {

@@ -19,8 +19,8 @@ import { checkPeerCertificate } from './tls_acceptor.js';
 export interface HttpServerOptions extends Omit<SocketServerOptions, 'accept' | 'protocols'> {
   readonly answer: RequestListener;
   /**
-   * If true, `answer` must check certificates itself with checkPeerCertificate(). Otherwise, TLS connections without a
-   * valid certificate are closed.
+   * If true, `answer` must check certificates itself with checkPeerCertificate(). Otherwise, TLS connections
+   * without a valid certificate are closed.
    */
   readonly verifiesCertificates?: boolean;
 }

@@ -138,7 +138,8 @@ export class PortListener {
   }
 
   /**
-   * Detects the protocol, calls `onIdentified`, and hands the connection to an acceptor unless it must be rejected.
+   * Detects the protocol, calls `onIdentified`, and hands the connection to an acceptor unless it must be
+   * rejected.
    */
   #detectProtocol(socket: Socket, descriptor: number, onIdentified: () => void, rejection: () => string | null): void {
     peekFirstBytes(socket, recognize, (protocol, firstBytes) => {
