@@ -209,7 +209,7 @@ export class SizeMap {
     const recheckInterval =
       recountFactor === 1 ? 1 : Math.min(sizeRecheckEstimatesMax, 2 * must(covered[0], 'a bucket').recheckInterval);
     const exact = { keys: slice.keys, bytes: slice.bytes, writesAtCount: this.#writes };
-    const counted = { ...emptyBucket(start, 'counted'), ...exact, recountFactor, patience: recheckInterval };
+    const counted = { ...emptyBucket(start, 'counted'), ...exact, recountFactor, recheckInterval };
     this.#buckets.splice(first, covered.length, counted);
     if (slice.next === null) return;
     // Estimate the rest of the last bucket as the expected total minus what was counted.

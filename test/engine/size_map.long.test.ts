@@ -258,3 +258,18 @@ void t.test('deleted ranges alone do not make more than sizeBucketsMax buckets',
   t.ok(most <= sizeBucketsMax + 2, `${most} buckets`);
   t.end();
 });
+
+void t.test('a small range whose counts keep matching is recounted less and less often', (t) => {
+  const rows = new Rows();
+  for (let i = 0; i < 90; i++) rows.put(`row/${i}`, 10);
+  const estimates = 8 * sizeRecheckEstimatesMax;
+  let recounts = 0;
+  for (let i = 0; i < estimates; i++) {
+    rows.put('z', 10);
+    const { counted } = rows;
+    rows.ask('row', 'rox');
+    if (rows.counted > counted) recounts++;
+  }
+  t.ok(recounts < estimates / 8, `${recounts} of ${estimates} estimates recounted the range`);
+  t.end();
+});
