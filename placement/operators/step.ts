@@ -132,7 +132,9 @@ function promoteLearner({ storeId }: StepOf<'promoteLearner'>, shard: ShardRecor
   if (existing === undefined) return broken(`no replica on store ${storeId}`);
   if (existing.role === ReplicaRole.VOTER) return done;
   if (existing.role !== ReplicaRole.LEARNER) return broken('the shard is in a joint configuration');
-  return checkStoresPresent([storeId], view) ?? changeReplicas(shard, [{ ...existing, role: ReplicaRole.VOTER }], false);
+  return (
+    checkStoresPresent([storeId], view) ?? changeReplicas(shard, [{ ...existing, role: ReplicaRole.VOTER }], false)
+  );
 }
 
 function enterJoint({ promote, remove }: StepOf<'enterJoint'>, shard: ShardRecord, view: ClusterView): StepState {

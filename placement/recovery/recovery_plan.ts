@@ -166,7 +166,10 @@ function buildRecovery(
 }
 
 /** The newest descriptor that placement or any of the replicas has. */
-function findLatestDescriptor(record: ShardRecord | undefined, usable: readonly SurvivingReplica[]): ShardRecord | null {
+function findLatestDescriptor(
+  record: ShardRecord | undefined,
+  usable: readonly SurvivingReplica[],
+): ShardRecord | null {
   let latest = record ?? null;
   for (const { replica } of usable) {
     const shard = replica.shard === undefined ? null : toShardRecord(replica.shard);

@@ -56,7 +56,12 @@ export function authorizeRequest(
   { admission: authResult }: KnownCaller,
 ): TypedError | null {
   const requirement = callRequirements.get(path);
-  return authorizeCall(requirement, authResult, findKeyspaceId(request, state), options.serversAreAuthenticated ?? false);
+  return authorizeCall(
+    requirement,
+    authResult,
+    findKeyspaceId(request, state),
+    options.serversAreAuthenticated ?? false,
+  );
 }
 
 /**

@@ -58,7 +58,10 @@ export function recoverService(member: PlacementMember): RecoverServer {
   };
 }
 
-async function makePlan(ctx: LeaderContext, requestedIds: readonly number[]): Promise<{ plan: RecoveryPlan; planId: string }> {
+async function makePlan(
+  ctx: LeaderContext,
+  requestedIds: readonly number[],
+): Promise<{ plan: RecoveryPlan; planId: string }> {
   const { member, work } = ctx;
   const { view } = work;
   const deadStoreIds = [...new Set(requestedIds)].sort((a, b) => a - b);

@@ -133,7 +133,11 @@ export function checkOptionNames(options: object, allowed: ReadonlySet<string>):
 /** Guards against JavaScript callers, which can pass anything, most often undefined. */
 export function checkIsObject(value: unknown, expected: string): void {
   if (typeof value === 'object' && value !== null && !Array.isArray(value)) return;
-  const actual = Array.isArray(value) ? 'an array' : value === undefined || value === null ? value : `a ${typeof value}`;
+  const actual = Array.isArray(value)
+    ? 'an array'
+    : value === undefined || value === null
+      ? value
+      : `a ${typeof value}`;
   throw invalidArgument('options', 'WRONG_TYPE', `expected an object such as ${expected}, not ${String(actual)}`);
 }
 

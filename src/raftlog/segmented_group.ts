@@ -217,7 +217,8 @@ export class SegmentedGroup {
       bytes += length;
       if (requested.length > 0 && bytes > Math.min(maxBytes, loadedBytesMax)) break;
       if (requested.length >= loadEntriesMax) break;
-      if (this.#host.cachedEntry(this, index, address) === null) requested.push({ group: this, index, address, length });
+      if (this.#host.cachedEntry(this, index, address) === null)
+        requested.push({ group: this, index, address, length });
       else if (requested.length > 0) break;
     }
     for (const run of planReads(requested, this.#host.table)) await this.#loadRun(run);

@@ -124,7 +124,8 @@ class KeyspaceWriter implements RangeSink {
     const isOutdated = this.#planned?.replicas.some((other) => getEpoch(other.machine.shard).version > version);
     const lagReason = lag ?? (isOutdated === true ? 'it has missed a split or a merge' : null);
     if (corruption !== null) this.#report(range, { ...origin, status: 'corrupt', reason: corruption });
-    else this.#report(range, { ...origin, status: lagReason === null ? 'complete' : 'behind', reason: lagReason ?? '' });
+    else
+      this.#report(range, { ...origin, status: lagReason === null ? 'complete' : 'behind', reason: lagReason ?? '' });
   }
 
   lost(range: RowRange, failure: string | null): void {

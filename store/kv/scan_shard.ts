@@ -71,7 +71,12 @@ export async function scanShard(
       // A lock beyond the last row that was examined concerns the next page.
       const bound = !more || last === null ? {} : scan.reverse ? { start: last } : { end: keyAfter(last) };
       const range = { start, end, prefix: filter ?? undefined, ...bound };
-      const conflict = findRangeBlocker(lockSnapshot, range, page.rows.slice(0, visited - visitedBefore), expiry.timeUs);
+      const conflict = findRangeBlocker(
+        lockSnapshot,
+        range,
+        page.rows.slice(0, visited - visitedBefore),
+        expiry.timeUs,
+      );
       if (conflict !== null) return conflict;
     }
     // An unfiltered page must be a consistent snapshot, so it is read in a single step.

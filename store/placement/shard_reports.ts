@@ -86,7 +86,8 @@ export class ShardLoads {
     if (previous === undefined) return false;
     const perS = previous.readsPerS + previous.writesPerS;
     return (
-      Math.abs(perS - previous.reportedPerS) > Math.max(loadChangeMin, loadChangeRatio * Math.max(perS, previous.reportedPerS))
+      Math.abs(perS - previous.reportedPerS) >
+      Math.max(loadChangeMin, loadChangeRatio * Math.max(perS, previous.reportedPerS))
     );
   }
 

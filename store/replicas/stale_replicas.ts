@@ -120,7 +120,9 @@ export class StaleReplicas {
   #destroyDropped(): Promise<void> {
     this.#destroying = this.#destroying.then(async () => {
       const { replicas, logger } = this.#options;
-      const dropped = [...replicas.machines(), ...replicas.quarantined()].filter((machine) => this.#wasDropped(machine));
+      const dropped = [...replicas.machines(), ...replicas.quarantined()].filter((machine) =>
+        this.#wasDropped(machine),
+      );
       if (dropped.length === 0) return;
       logger.info({ replicas: dropped.length }, 'destroying replicas of a keyspace that was dropped');
       await replicas.end(dropped);

@@ -130,9 +130,11 @@ export function findMergeOutcome(
   if (merged.some(({ shardId }) => shardId === sourceId)) return 'merged';
   const { confVer, version } = getEpoch(target);
   const expectedEpoch = getEpoch({ ...target, epoch: into.epoch });
-  if (version < expectedEpoch.version || confVer < expectedEpoch.confVer || sameEpoch(target.epoch, into.epoch)) return 'open';
+  if (version < expectedEpoch.version || confVer < expectedEpoch.confVer || sameEpoch(target.epoch, into.epoch))
+    return 'open';
   const [oldest] = merged;
-  const mayHaveForgotten = merged.length >= mergedShardsMax && oldest !== undefined && oldest.version > expectedEpoch.version;
+  const mayHaveForgotten =
+    merged.length >= mergedShardsMax && oldest !== undefined && oldest.version > expectedEpoch.version;
   return mayHaveForgotten ? 'forgotten' : 'ruledOut';
 }
 

@@ -296,7 +296,14 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     this.#host.descriptorChanged(this);
     const { replicaId } = this;
     const shard = this.#current;
-    const installation = { replicaId, shard, appliedIndex: meta.index, appliedTerm: meta.term, previous, taken: absorbed };
+    const installation = {
+      replicaId,
+      shard,
+      appliedIndex: meta.index,
+      appliedTerm: meta.term,
+      previous,
+      taken: absorbed,
+    };
     const { sessions, locks } = await installShardSnapshot(this.#host, installation, staged);
     merges.installed(absorbed);
     // Another part of the store may have destroyed the replica in the meantime.

@@ -19,7 +19,9 @@ import type { LearnerRule } from '../../../src/gen/skerry/v1/admin.js';
  */
 export function checkLearners({ view, loads }: PlanningContext, shard: ShardRecord): CheckResult {
   const { wanted: requested, stray } = classifyLearners(view, shard);
-  const damaged = requested.find((r) => view.isQuarantined(r.replicaId) && loads.get(r.storeId)?.acceptsReplicas === true);
+  const damaged = requested.find(
+    (r) => view.isQuarantined(r.replicaId) && loads.get(r.storeId)?.acceptsReplicas === true,
+  );
   if (damaged !== undefined) {
     const reason = `the learner on store ${damaged.storeId} lost data`;
     return repair(shard, 'replace-damaged-learner', reason, renewSteps(view, shard, damaged, loads));

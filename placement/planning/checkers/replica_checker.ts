@@ -75,7 +75,12 @@ function hasMajorityWithout(view: ClusterView, shard: ShardRecord, leaving: Repl
   return healthy.length > others.length / 2;
 }
 
-function addMissing({ view, loads }: PlanningContext, shard: ShardRecord, voters: number, required: number): CheckResult {
+function addMissing(
+  { view, loads }: PlanningContext,
+  shard: ShardRecord,
+  voters: number,
+  required: number,
+): CheckResult {
   const reason = `${voters} of ${required} voters`;
   const { store, rejected } = findTarget(view, shard, 0, loads);
   if (store === null) return blocked('add-replica', reason, { kind: 'noCandidate', rejected });

@@ -61,7 +61,11 @@ const shardClasses: readonly ShardClass[] = [
   { name: 'hot leaders', leaders: true, spreads: false, hot: true },
 ];
 
-function nextMove(context: PlanningContext, shardClass: ShardClass, plannedShardIds: ReadonlySet<number>): OperatorPlan | null {
+function nextMove(
+  context: PlanningContext,
+  shardClass: ShardClass,
+  plannedShardIds: ReadonlySet<number>,
+): OperatorPlan | null {
   const { view, limits } = context;
   if (clusterMovesReached(context.loads, limits) !== null) return null;
   const stores = [...context.loads.values()].filter((load) => load.store.state === 'up');
@@ -121,7 +125,8 @@ function findMove(
   const { view, cursors } = context;
   const from = source.store.storeId;
   for (const shardId of cursors.through(`move ${shardClass.name} ${from}`, view.state.shards.idsOn(from))) {
-    if (plannedShardIds.has(shardId) || (view.findLeader(shardId)?.leaderStoreId === from) !== shardClass.leaders) continue;
+    if (plannedShardIds.has(shardId) || (view.findLeader(shardId)?.leaderStoreId === from) !== shardClass.leaders)
+      continue;
     if (view.isHot(shardId) !== shardClass.hot) continue;
     const shard = view.state.shards.get(shardId);
     if (shard === undefined || moveBlocker(context, shard) !== null) continue;

@@ -82,7 +82,13 @@ function findMove(
 }
 
 /** Whether the stores stay within the balancing tolerance after the move, so that it is not undone. */
-function staysEven(view: ClusterView, shardId: number, source: StoreLoad, target: StoreLoad, targetScore: number): boolean {
+function staysEven(
+  view: ClusterView,
+  shardId: number,
+  source: StoreLoad,
+  target: StoreLoad,
+  targetScore: number,
+): boolean {
   const use = shardUsage(view, shardId);
   const after = (storeUsage(target) + use) / target.weight - (storeUsage(source) - use) / source.weight;
   return after <= balanceTolerance(targetScore);

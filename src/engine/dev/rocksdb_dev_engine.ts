@@ -157,7 +157,9 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
     assert(keys.length <= getManyKeysMax, 'a getMany has at most getManyKeysMax keys');
     const copied = keys.map((key) => Buffer.from(key));
     return this.read(async () => {
-      const values = await callAsync<(Buffer | undefined)[]>((done) => this.#db.getMany(copied, { asBuffer: true }, done));
+      const values = await callAsync<(Buffer | undefined)[]>((done) =>
+        this.#db.getMany(copied, { asBuffer: true }, done),
+      );
       checkTotalSize(values, bytesMax);
       return values.map((value) => value ?? null);
     });

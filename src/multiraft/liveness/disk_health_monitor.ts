@@ -126,7 +126,8 @@ export class DiskHealthMonitor {
     const isFull = (replicaId: number): boolean => liveness.diskFull.has(peer.findHost(replicaId));
     const isReplicating = (replicaId: number): boolean =>
       status.progress.some((p) => p.replicaId === replicaId && p.state === 'replicate');
-    const isUnhealthy = (id: number): boolean => isStalled(id) || isFull(id) || (!host.diskStalled && !isReplicating(id));
+    const isUnhealthy = (id: number): boolean =>
+      isStalled(id) || isFull(id) || (!host.diskStalled && !isReplicating(id));
     return (
       chooseTransferTarget(status, isUnhealthy) ?? (host.diskStalled ? chooseTransferTarget(status, isStalled) : null)
     );

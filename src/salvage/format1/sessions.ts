@@ -64,7 +64,10 @@ export class Format1Sessions {
         droppedUpTo = Math.max(droppedUpTo, sessionId);
         continue;
       }
-      const [ours, otherSessions] = [withoutPart(this.#sessions.get(sessionId)), withoutPart(source.#sessions.get(sessionId))];
+      const [ours, otherSessions] = [
+        withoutPart(this.#sessions.get(sessionId)),
+        withoutPart(source.#sessions.get(sessionId)),
+      ];
       const higher = Math.max(ours.ackedBelow, otherSessions.ackedBelow);
       const fromBoundary = (otherSessions.ackedBelow === higher) === isSourceAbove;
       rows.set(sessionId, {

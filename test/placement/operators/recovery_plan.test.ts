@@ -77,7 +77,11 @@ function stateOf(...shards: ReturnType<typeof shardOf>[]): ClusterState {
   return state;
 }
 
-function planOf(state: ClusterState, replicas: readonly SurvivingReplica[], known = { term: 0, index: 0 }): RecoveryPlan {
+function planOf(
+  state: ClusterState,
+  replicas: readonly SurvivingReplica[],
+  known = { term: 0, index: 0 },
+): RecoveryPlan {
   return planRecovery({
     state,
     deadStoreIds: new Set([4, 5]),
