@@ -66,7 +66,7 @@ class GrpcChannel implements RpcChannel {
         },
       });
       const timer = this.#runtime.after(timeoutMs, () => {
-        reject(new RpcError('deadline', `no answer from ${this.#address} within ${Math.round(timeoutMs)} ms`));
+        reject(new RpcError('deadline', `no response from ${this.#address} within ${Math.round(timeoutMs)} ms`));
         call.cancel();
       });
       call.end(bytes);

@@ -54,6 +54,19 @@ interface ReplicaRecoveryOptions extends Pick<StoreParts, 'raftLog' | 'runtime' 
   readonly multi: Pick<MultiRaft, 'stopGroup'>;
 }
 
+/** Why a replica cannot be recovered, by error reason. `skerry recover status` shows these texts. */
+const blockerTexts = {
+  FORCE_NOT_RUNNING: 'it is not running',
+  FORCE_HAS_LEADER: 'its shard has a leader and needs no recovery',
+  FORCE_MERGING: 'a merge of its shard is in progress',
+  FORCE_TERM: 'its Raft term is not below the term that placement chose',
+  FORCE_LOG_UNAVAILABLE: 'the end of its Raft log cannot be read',
+  FORCE_NOT_APPLIED: 'it did not apply the rest of its Raft log in time',
+  FORCE_REMOVED_BY_LOG: 'its Raft log contains its own removal from the shard',
+} as const;
+
+type Blocker = keyof typeof blockerTexts;
+
 export class ReplicaRecovery {
   readonly #options: ReplicaRecoveryOptions;
   /** Shards that are being recovered. A command may be delivered twice. */
@@ -118,14 +131,18 @@ export class ReplicaRecovery {
     if (machine?.replicaId !== replicaId || epoch === undefined || log === undefined) return shardNotFound(shardId);
     if (getEpoch(machine.shard).confVer >= epoch.confVer) return null;
     const blocker = this.#findBlocker(machine, log, term) ?? (await this.#applyAll(machine, log));
-    if (blocker !== null) return failedPrecondition(blocker, `replica ${replicaId} of shard ${shardId}: ${blocker}`);
+    if (blocker !== null)
+      return failedPrecondition(
+        blocker,
+        `replica ${replicaId} of shard ${shardId} cannot be recovered: ${blockerTexts[blocker]} (${blocker})`,
+      );
     const { version } = getEpoch(machine.shard);
     if (version > epoch.version) return failedPrecondition('FORCE_VERSION', 'its log contained a split or a merge');
     await this.#forceSoleVoter(machine, log.lastIndex() + 1, term, { ...epoch });
     return null;
   }
 
-  #findBlocker(machine: ShardStateMachine, log: GroupLog, term: number): string | null {
+  #findBlocker(machine: ShardStateMachine, log: GroupLog, term: number): Blocker | null {
     const group = this.#options.replicas.group(machine.shardId);
     if (machine.phase !== 'normal' || group === undefined) return 'FORCE_NOT_RUNNING';
     // A shard with a leader needs no recovery.
@@ -135,7 +152,7 @@ export class ReplicaRecovery {
   }
 
   /** Applies the rest of the log. Returns the reason for a failure, or null. */
-  async #applyAll(machine: ShardStateMachine, log: GroupLog): Promise<string | null> {
+  async #applyAll(machine: ShardStateMachine, log: GroupLog): Promise<Blocker | null> {
     const { runtime, replicas } = this.#options;
     const lastIndex = log.lastIndex();
     const lastTerm = log.term(lastIndex);
@@ -182,7 +199,10 @@ export class ReplicaRecovery {
 }
 
 /** Whether the unapplied end of the log would remove this replica, perhaps the last copy, from its shard. */
-async function removesReplica({ applied, replicaId, shard }: ShardStateMachine, log: GroupLog): Promise<string | null> {
+async function removesReplica(
+  { applied, replicaId, shard }: ShardStateMachine,
+  log: GroupLog,
+): Promise<Blocker | null> {
   const isLeaving = shard.replicas.some((r) => r.replicaId === replicaId && r.role === ReplicaRole.OUTGOING_VOTER);
   const end = log.lastIndex() + 1;
   for (let at = applied.index + 1; at < end;) {

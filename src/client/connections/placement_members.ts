@@ -179,7 +179,7 @@ function interruptedError(address: string, path: string, reason: string): Skerry
   const call = path.slice(path.lastIndexOf('/') + 1);
   return new SkerryError(
     'UNDETERMINED',
-    `${call} was interrupted at ${address} (${reason}) and may have taken effect; check before you retry it`,
+    `${call} was interrupted at ${address} (${reason}) and may have been applied; check the result before you retry it`,
   );
 }
 
@@ -187,7 +187,7 @@ function unavailable(addresses: readonly string[], reasons: ReadonlyMap<string, 
   const tried = addresses.map((a) => `${a} (${reasons.get(a) ?? 'not reached in time'})`).join(', ');
   return new SkerryError(
     'PLACEMENT_UNAVAILABLE',
-    `no placement member answered: ${tried}; are they running, and are these their addresses?`,
+    `no placement member responded: ${tried}; check that they are running at these addresses`,
     { retryable: true },
   );
 }

@@ -108,7 +108,7 @@ export function finalError(
   // Earlier attempts of an invalid request were rejected too, unless its validity depends on a store's clock.
   const isNever = code === 'INVALID_ARGUMENT' && details['reason'] !== 'REVISION_TOO_LATE';
   if (!isUncertain(operation) || code === 'UNDETERMINED' || isNever) return error;
-  return new SkerryError('UNDETERMINED', `an earlier attempt may have taken effect; then: ${text}`, {
+  return new SkerryError('UNDETERMINED', `an earlier attempt may have been applied, and its retry failed: ${text}`, {
     cause: error,
     details,
   });

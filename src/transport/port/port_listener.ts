@@ -94,7 +94,7 @@ export class PortListener {
     this.#rejectionLoggedMs = runtime.nowMs();
     logger.warn(
       { connections: this.#sockets.size },
-      'connections are refused: the remaining file descriptors are kept for the disk; raise the limit (ulimit -n)',
+      'rejecting connections: the remaining file descriptors are reserved for the disk; raise the limit (ulimit -n)',
     );
   }
 
@@ -158,7 +158,7 @@ export class PortListener {
         return;
       }
       const { runtime, logger } = this.#options;
-      logger.debug({ from: socket.remoteAddress, reason }, 'a connection was refused');
+      logger.debug({ from: socket.remoteAddress, reason }, 'rejected a connection');
       if (protocol === 'frames') new TcpStream(socket, parseStreamKind(preamble) ?? 'client', runtime).destroy(reason);
       else rejectCalls(socket, reason, runtime);
     });

@@ -257,7 +257,7 @@ export const simMutants: readonly SimMutant[] = [
     name: 'silent-tombstone',
     area: 'membership',
     file: 'store/replicas/replicas.js',
-    find: 'this.#addressed.set(groupId, { replicaId: present.replicaId, atMs: this.#options.runtime.nowMs() });',
+    find: 'this.#addressed.set(groupId, { replicaId: existing.replicaId, atMs: this.#options.runtime.nowMs() });',
     replace: '',
     about: 'nobody learns that a member of a shard was destroyed on an old view of its configuration',
   },
