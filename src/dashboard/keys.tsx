@@ -49,7 +49,7 @@ function Choice({ measure, ...choice }: KeyMap): VNode {
     <form>
       <KeyspaceSelect
         choice={choice}
-        choose={(wanted) => (location.hash = linkTo('keys', { keyspace: wanted, by: measure }))}
+        choose={(requested) => (location.hash = linkTo('keys', { keyspace: requested, by: measure }))}
       />
       <ul class="choice" aria-label="Coloured by">
         {Object.entries(measures).map(([by, name]) => (

@@ -80,11 +80,11 @@ class Dashboard extends Component<object, State> {
         headers: token === null ? {} : { authorization: `Bearer ${token}` },
         signal,
       });
-      const answer = (await reply.json()) as Answers[Page] & { readonly error?: string };
+      const response = (await reply.json()) as Answers[Page] & { readonly error?: string };
       if (signal.aborted) return;
-      const { error = '' } = answer;
+      const { error = '' } = response;
       const wantsToken = reply.status === 401 || reply.status === 403;
-      if (reply.ok) this.setState({ shown: { page, about, answer }, shownAtS: Date.now() / 1_000 });
+      if (reply.ok) this.setState({ shown: { page, about, answer: response }, shownAtS: Date.now() / 1_000 });
       this.setState({ trouble: error, wantsToken });
     } catch (error) {
       if (signal.aborted) return;
@@ -95,8 +95,8 @@ class Dashboard extends Component<object, State> {
 
   readonly #signIn = (event: SubmitEvent): void => {
     event.preventDefault();
-    const given = new FormData(event.currentTarget as HTMLFormElement).get('token');
-    if (typeof given === 'string') sessionStorage.setItem(tokenKey, given.trim());
+    const provided = new FormData(event.currentTarget as HTMLFormElement).get('token');
+    if (typeof provided === 'string') sessionStorage.setItem(tokenKey, provided.trim());
     this.#go();
   };
 
@@ -145,9 +145,9 @@ class Dashboard extends Component<object, State> {
 }
 
 /** Renders a page. The cast is needed because the compiler cannot correlate the page and its response. */
-function contentOf({ page, answer, about }: Shown): ComponentChildren {
+function contentOf({ page, answer: response, about }: Shown): ComponentChildren {
   const { show } = views[page] as View<Page>;
-  return show(answer, about);
+  return show(response, about);
 }
 
 /** Focuses the content directly, because the URL fragment selects the page and cannot be an anchor. */

@@ -9,7 +9,7 @@ export interface View<P extends Page> {
   readonly title: string;
   /** The delay between a response and the next request, in milliseconds. */
   readonly everyMs: number;
-  readonly show: (answer: Answers[P], about: URLSearchParams) => ComponentChildren;
+  readonly show: (response: Answers[P], about: URLSearchParams) => ComponentChildren;
 }
 
 export function linkTo(page: Page, about: Readonly<Record<string, string | number>> = {}): string {

@@ -116,16 +116,16 @@ export async function sweepStep(
   if (found.length === 0) return next;
   // A deleted generation never returns, so it is enough to read the metadata after the elements.
   const heads = await client.getEntries(found.map((one) => one.keyRow));
-  const gone = found.filter(({ elements, generation, rows: [first] }, at) => {
+  const deleted = found.filter(({ elements, generation, rows: [first] }, at) => {
     const head = heads[at] ?? null;
     // A marker row means that this collection is still being written (data/write_ahead.ts).
     if (first?.length === elements.length) return false;
     return head?.tag !== headTag || !decodeHead(head.value).generation.equals(generation);
   });
   const last = found.at(-1);
-  const rows = gone.flatMap((one) => (one === last ? [] : one.rows));
+  const rows = deleted.flatMap((one) => (one === last ? [] : one.rows));
   if (rows.length > 0) await client.batchWrite(rows.map((key) => ({ type: 'delete', key })));
-  if (last !== undefined && gone.includes(last)) remove(last.elements);
+  if (last !== undefined && deleted.includes(last)) remove(last.elements);
   return next;
 }
 

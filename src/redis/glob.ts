@@ -10,7 +10,7 @@ import { RedisError } from './protocol/reply.js';
  */
 export class Pattern {
   /** For each byte value and word, the positions in the pattern that the byte matches. */
-  readonly #fits: Uint32Array;
+  readonly #matchMasks: Uint32Array;
   /** The positions at which a star matches any bytes. */
   readonly #stars: Uint32Array;
   readonly #words: number;
@@ -25,21 +25,21 @@ export class Pattern {
       throw new RedisError(`ERR a pattern can have at most ${patternBytesMax} bytes`);
     const text = pattern.toString('latin1');
     this.#words = (text.length >>> 5) + 1;
-    this.#fits = new Uint32Array(256 * this.#words);
+    this.#matchMasks = new Uint32Array(256 * this.#words);
     this.#stars = new Uint32Array(this.#words);
     this.#reached = new Uint32Array(this.#words);
-    let place = 0;
+    let position = 0;
     for (let at = 0; at < text.length;) {
       if (text[at] === '*') {
-        add(this.#stars, 0, place);
+        add(this.#stars, 0, position);
         at++;
-      } else at = this.#read(text, at, place++);
+      } else at = this.#read(text, at, position++);
     }
-    this.#end = place;
+    this.#end = position;
   }
 
   matches(name: Buffer): boolean {
-    const fits = this.#fits;
+    const fits = this.#matchMasks;
     const stars = this.#stars;
     const reached = this.#reached;
     const words = this.#words;
@@ -62,22 +62,22 @@ export class Pattern {
   }
 
   /** Parses a part of the pattern that matches one byte. Returns the offset of the next part. */
-  #read(text: string, at: number, place: number): number {
+  #read(text: string, at: number, position: number): number {
     const first = text[at];
     if (first === '?') {
-      for (let byte = 0; byte < 256; byte++) add(this.#fits, byte * this.#words, place);
+      for (let byte = 0; byte < 256; byte++) add(this.#matchMasks, byte * this.#words, position);
       return at + 1;
     }
     if (first === '[') {
       const isNegated = text[at + 1] === '^';
       const { bytes, next } = readClass(text, isNegated ? at + 2 : at + 1);
       for (let byte = 0; byte < 256; byte++) {
-        if (bytes.has(byte) !== isNegated) add(this.#fits, byte * this.#words, place);
+        if (bytes.has(byte) !== isNegated) add(this.#matchMasks, byte * this.#words, position);
       }
       return next;
     }
     const isEscaped = first === '\\' && at + 1 < text.length;
-    add(this.#fits, text.charCodeAt(isEscaped ? at + 1 : at) * this.#words, place);
+    add(this.#matchMasks, text.charCodeAt(isEscaped ? at + 1 : at) * this.#words, position);
     return isEscaped ? at + 2 : at + 1;
   }
 }
@@ -96,11 +96,11 @@ function readClass(text: string, at: number): { readonly bytes: ReadonlySet<numb
   return { bytes, next: at + 1 };
 }
 
-function add(places: Uint32Array, from: number, place: number): void {
-  const word = from + (place >>> 5);
-  places[word] = (places[word] ?? 0) | (1 << (place & 31));
+function add(positions: Uint32Array, from: number, position: number): void {
+  const word = from + (position >>> 5);
+  positions[word] = (positions[word] ?? 0) | (1 << (position & 31));
 }
 
-function has(places: Uint32Array, place: number): boolean {
-  return (((places[place >>> 5] ?? 0) >>> (place & 31)) & 1) === 1;
+function has(positions: Uint32Array, position: number): boolean {
+  return (((positions[position >>> 5] ?? 0) >>> (position & 31)) & 1) === 1;
 }

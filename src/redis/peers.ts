@@ -13,7 +13,7 @@ export const peerCommand = 'SKERRY.PEER';
 class Link {
   readonly #socket: Socket;
   readonly #runtime: Runtime;
-  readonly #waiting: ((answer: unknown) => void)[] = [];
+  readonly #waiting: ((response: unknown) => void)[] = [];
   #received = '';
   #timer: TimerHandle | null = null;
   isOver = false;
@@ -27,7 +27,7 @@ class Link {
     this.#socket.once('close', () => {
       this.isOver = true;
       this.#timer?.cancel();
-      for (const settle of this.#waiting.splice(0)) settle(null);
+      for (const resolve of this.#waiting.splice(0)) resolve(null);
       lost(reason);
     });
   }
@@ -37,8 +37,8 @@ class Link {
     if (this.#socket.writableLength > unreadBytesMax) this.close();
     if (this.isOver) return Promise.resolve(null);
     this.#socket.write(request);
-    return new Promise((settle) => {
-      this.#waiting.push(settle);
+    return new Promise((resolve) => {
+      this.#waiting.push(resolve);
       if (this.#timer === null) this.#listen();
     });
   }
@@ -95,14 +95,14 @@ export class Peers {
   }
 
   /** Sends a request to all other stores and returns the replies of those that are reachable. */
-  async ask(words: readonly (string | Buffer)[]): Promise<unknown[]> {
+  async ask(args: readonly (string | Buffer)[]): Promise<unknown[]> {
     const own = this.#nodes.own.storeId;
     const others = this.#nodes.all().filter(({ storeId }) => storeId !== own);
     if (others.length === 0) return [];
-    const request = requestOf([peerCommand, ...words]);
+    const request = encodeRequest([peerCommand, ...args]);
     const links = others.flatMap(({ address }) => this.#linkTo(address) ?? []);
-    const answers = await Promise.all(links.map((link) => link.ask(request)));
-    return answers.filter((answer) => answer !== null);
+    const replies = await Promise.all(links.map((link) => link.ask(request)));
+    return replies.filter((response) => response !== null);
   }
 
   close(): void {
@@ -125,10 +125,10 @@ export class Peers {
   }
 }
 
-function requestOf(words: readonly (string | Buffer)[]): Buffer {
-  const parts = words.flatMap((word) => {
+function encodeRequest(args: readonly (string | Buffer)[]): Buffer {
+  const parts = args.flatMap((word) => {
     const bytes = Buffer.from(word);
     return [Buffer.from(`$${bytes.length}\r\n`), bytes, Buffer.from('\r\n')];
   });
-  return Buffer.concat([Buffer.from(`*${words.length}\r\n`), ...parts]);
+  return Buffer.concat([Buffer.from(`*${args.length}\r\n`), ...parts]);
 }

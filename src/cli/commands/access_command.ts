@@ -137,12 +137,12 @@ export function tokenCommand(): Command {
     .description('list tokens, without their secrets')
     .run(async (admin) => {
       const { tokens } = await admin.accessRules();
-      const dateOf = (ms: number): string | null => (ms === 0 ? null : new Date(ms).toISOString());
+      const formatDate = (ms: number): string | null => (ms === 0 ? null : new Date(ms).toISOString());
       const rows = tokens.map(({ tokenId, user, createdAtMs, expiresAtMs }) => ({
         tokenId,
         user,
-        createdAt: dateOf(createdAtMs),
-        expiresAt: dateOf(expiresAtMs),
+        createdAt: formatDate(createdAtMs),
+        expiresAt: formatDate(expiresAtMs),
       }));
       await printRows(rows, [
         { title: 'TOKEN', value: (token) => token.tokenId },

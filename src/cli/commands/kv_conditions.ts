@@ -37,9 +37,11 @@ export async function writeIf(
     }
     checks.push(toLockCheck({ name, token }));
   }
-  const answer = await client.write({ checks, mutations: [mutation], report: true });
-  if (answer.ok) return answer;
-  const lost = answer.conflicts.some((key) => key.compare(Buffer.from(mutation.key)) !== 0);
-  const why = lost ? `the lock ${process.env[lockVariables.name] ?? ''} was lost` : 'the key has a different revision';
-  throw new CommandError(exitCodes.conflict, `${why}; nothing was written`);
+  const response = await client.write({ checks, mutations: [mutation], report: true });
+  if (response.ok) return response;
+  const lost = response.conflicts.some((key) => key.compare(Buffer.from(mutation.key)) !== 0);
+  const reason = lost
+    ? `the lock ${process.env[lockVariables.name] ?? ''} was lost`
+    : 'the key has a different revision';
+  throw new CommandError(exitCodes.conflict, `${reason}; nothing was written`);
 }

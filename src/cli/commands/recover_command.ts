@@ -68,8 +68,8 @@ export function recoverCommand(): Command {
       message(
         'writes that only the dead stores have will be lost, and these stores can never rejoin; to apply the plan:',
       );
-      const flagsAgain = `--dead-stores ${flags.deadStores.join(',')} --plan ${found.planId}`;
-      message(`  skerry recover apply ${flagsAgain} --confirm "${found.confirmation}"`);
+      const repeatedFlags = `--dead-stores ${flags.deadStores.join(',')} --plan ${found.planId}`;
+      message(`  skerry recover apply ${repeatedFlags} --confirm "${found.confirmation}"`);
     });
   const apply = deadStoresOption(adminCommand('apply'))
     .description('apply a plan: permanently remove the dead stores and continue with the remaining replicas')

@@ -50,7 +50,7 @@ interface VerifyFlags {
   readonly keyspace?: string;
 }
 
-async function shardsWanted(admin: AdminClient, shard: number | undefined, flags: VerifyFlags): Promise<number[]> {
+async function selectShards(admin: AdminClient, shard: number | undefined, flags: VerifyFlags): Promise<number[]> {
   if (shard !== undefined) return [shard];
   const ids: number[] = [];
   for await (const { route } of admin.listShards(flags.keyspace)) ids.push(route?.shard?.shardId ?? 0);
@@ -64,7 +64,7 @@ async function verify(shard: number | undefined, flags: VerifyFlags, command: Co
   }
   await withAdmin(command, async (admin) => {
     const views: VerifyView[] = [];
-    await forEachBounded(await shardsWanted(admin, shard, flags), verifyInFlightMax, async (id) => {
+    await forEachBounded(await selectShards(admin, shard, flags), verifyInFlightMax, async (id) => {
       views.push(verifyView(await admin.verifyShard(id)));
     });
     views.sort((a, b) => a.shardId - b.shardId);

@@ -75,12 +75,12 @@ interface DrainFlags {
 }
 
 /** Resolves a store id or address to a store id. */
-async function resolveStoreId(admin: AdminClient, given: string): Promise<number> {
-  if (/^[1-9]\d*$/.test(given)) return Number(given);
+async function resolveStoreId(admin: AdminClient, provided: string): Promise<number> {
+  if (/^[1-9]\d*$/.test(provided)) return Number(provided);
   const store = (await admin.listStores()).find(
-    ({ address, state }) => address === given && state !== StoreState.TOMBSTONE,
+    ({ address, state }) => address === provided && state !== StoreState.TOMBSTONE,
   );
-  if (store === undefined) throw new CommandError(exitCodes.notFound, `no store has the id or the address ${given}`);
+  if (store === undefined) throw new CommandError(exitCodes.notFound, `no store has the id or the address ${provided}`);
   return store.storeId;
 }
 
@@ -109,8 +109,8 @@ export function storeCommand(): Command {
     .option('--wait', 'wait until the replicas or leaders have moved')
     .option('--cancel', 'cancel the drain and return the store to service')
     .option('--status', 'show what is left on the store, and how long the rest may take')
-    .run(async (admin, given: string, flags: DrainFlags) => {
-      const storeId = await resolveStoreId(admin, given);
+    .run(async (admin, provided: string, flags: DrainFlags) => {
+      const storeId = await resolveStoreId(admin, provided);
       if (flags.status === true) {
         const drain = drainView(await admin.getDrain(storeId));
         await printRows([drain], drainColumns);
@@ -136,8 +136,8 @@ export function storeCommand(): Command {
       await admin.removeStore(storeId);
       message(`store ${storeId} is removed; its data directory cannot join again`);
     });
-  const why = whyCommand('store', (admin, id) => admin.whyStore(id));
-  const verbs = [list, drain, remove, why, storeInspectCommand(), storeSalvageCommand()];
+  const reason = whyCommand('store', (admin, id) => admin.whyStore(id));
+  const verbs = [list, drain, remove, reason, storeInspectCommand(), storeSalvageCommand()];
   return noun(
     'store',
     'list, drain and remove stores; inspect or salvage the data directories of stopped stores',

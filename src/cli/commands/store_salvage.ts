@@ -13,7 +13,7 @@ import { plural } from '../../base/plural.js';
 
 /** `skerry store salvage DIR... --to LOCATION` writes a backup from the directories of stopped servers. */
 
-const exitCodeOf: Readonly<Record<SalvageErrorCode, number>> = {
+const exitCodeByError: Readonly<Record<SalvageErrorCode, number>> = {
   NOT_FOUND: exitCodes.notFound,
   IN_USE: exitCodes.conflict,
   INVALID: exitCodes.usage,
@@ -101,7 +101,7 @@ export function storeSalvageCommand(): Command {
         const report = await salvage({ ...options, progress: (bytes) => bar.add(bytes) }).finally(() => bar.finish());
         await printReport(salvageView(report));
       } catch (error) {
-        throw error instanceof SalvageError ? new CommandError(exitCodeOf[error.code], error.message) : error;
+        throw error instanceof SalvageError ? new CommandError(exitCodeByError[error.code], error.message) : error;
       }
     });
 }

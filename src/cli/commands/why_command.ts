@@ -11,9 +11,9 @@ const columns: readonly Column<Decision>[] = [
   { title: 'LOOKS AGAIN', value: (d) => `within ${(d.looksAgainMs / 1000).toFixed(1)} s` },
 ];
 
-export function whyCommand(noun: string, ask: (admin: AdminClient, id: number) => Promise<Decision[]>): Command {
+export function whyCommand(noun: string, explain: (admin: AdminClient, id: number) => Promise<Decision[]>): Command {
   return adminCommand('why')
     .description(`explain what placement wants to do with a ${noun}, what prevents it, and when it tries again`)
     .argument(`<${noun}>`, `${noun} id`, wholeNumber(1))
-    .run(async (admin, id: number) => printRows(await ask(admin, id), columns));
+    .run(async (admin, id: number) => printRows(await explain(admin, id), columns));
 }

@@ -60,7 +60,7 @@ async function playground(flags: PlaygroundFlags): Promise<void> {
     throw new CommandError(exitCodes.usage, `--stores: at most ${playgroundStoresMax} on one machine`);
   }
   if (![1, 3, 5].includes(flags.placements)) throw new CommandError(exitCodes.usage, '--placements must be 1, 3 or 5');
-  const say = flags.quiet === true ? (): void => undefined : message;
+  const print = flags.quiet === true ? (): void => undefined : message;
   const stopping = new AbortController();
   const release = onStopSignal((signal) => {
     // A second signal exits immediately. 'exit' handlers still run.
@@ -68,11 +68,11 @@ async function playground(flags: PlaygroundFlags): Promise<void> {
     stopping.abort(signal);
   });
   const stopped = once(stopping.signal, 'abort');
-  const work = run(flags, say, stopping.signal);
+  const work = run(flags, print, stopping.signal);
   const exitCode = await Promise.race([work, stopped.then(() => null)]);
   if (exitCode === null) {
     const signal = stopping.signal.reason as NodeJS.Signals;
-    say(`${signal}: stopping`);
+    print(`${signal}: stopping`);
     await work.catch(() => undefined);
     // The tour normally ends with Ctrl-C.
     process.exitCode = signal === 'SIGINT' && flags.exec === undefined ? exitCodes.ok : exitCodeOfSignal(signal);
@@ -81,7 +81,7 @@ async function playground(flags: PlaygroundFlags): Promise<void> {
 }
 
 /** @returns the exit code */
-async function run(flags: PlaygroundFlags, say: (text: string) => void, aborted: AbortSignal): Promise<number> {
+async function run(flags: PlaygroundFlags, print: (text: string) => void, aborted: AbortSignal): Promise<number> {
   let cluster: LocalCluster | null = null;
   try {
     cluster = await startLocalCluster({
@@ -94,7 +94,7 @@ async function run(flags: PlaygroundFlags, say: (text: string) => void, aborted:
       redisPort,
       storeFlags: engineFlags,
       placementFlags: engineFlags,
-      onProgress: say,
+      onProgress: print,
       signal: aborted,
     });
     aborted.throwIfAborted();

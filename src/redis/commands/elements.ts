@@ -60,9 +60,9 @@ export function scanOptions(args: Request, special?: 'TYPE' | 'NOVALUES'): ScanO
  * HSCAN, SSCAN and ZSCAN. The cursor is the hash of the next element (data/dictionary.ts), so any store can
  * continue the scan. Elements with the same hash are returned in the same reply.
  */
-export function scanCommand(type: CollectionType, replyOf: (element: Element) => readonly Reply[]): RedisCommand {
+export function scanCommand(type: CollectionType, toReply: (element: Element) => readonly Reply[]): RedisCommand {
   return onKey('read', -3, async (keys, [key = none, cursor = none, ...options]) => {
-    const from = cursorOf(cursor);
+    const from = parseCursor(cursor);
     const found: Reply[] = [];
     const elements = await Dictionary.open(keys, key, type);
     if (elements.size === 0) return ['0', found];
@@ -75,39 +75,39 @@ export function scanCommand(type: CollectionType, replyOf: (element: Element) =>
       last = element.hash;
       if (pattern !== null && !pattern.matches(element.name)) continue;
       if (hasValues) elements.keep(element.value);
-      found.push(...(hasValues ? replyOf(element) : [element.name]));
+      found.push(...(hasValues ? toReply(element) : [element.name]));
     }
     return ['0', found];
   });
 }
 
 /** Parses a cursor. Returns null if it is past all elements. */
-function cursorOf(text: Buffer): number | null {
+function parseCursor(text: Buffer): number | null {
   const digits = text.toString('latin1');
   if (!/^\d{1,20}$/.test(digits) || BigInt(digits) >= 2n ** 64n) throw new RedisError('ERR invalid cursor');
   return Number(digits) < 2 ** 32 ? Number(digits) : null;
 }
 
 /**
- * HRANDFIELD, SRANDMEMBER and ZRANDMEMBER: `key [count [option]]`. If the option is given, `valueOf` returns
+ * HRANDFIELD, SRANDMEMBER and ZRANDMEMBER: `key [count [option]]`. If the option is given, `getValue` returns
  * the value or score that follows each name. Sets have no such option.
  */
 export function randomElementsCommand(
   type: CollectionType,
   option: string | null,
-  valueOf: (element: Element) => Reply,
+  getValue: (element: Element) => Reply,
 ): RedisCommand {
   return onKey('read', -2, async (keys, [key = none, count, word, more]) => {
     const hasValues = word !== undefined;
     if (hasValues && option === null) throw syntaxError();
-    const draw = count === undefined ? null : drawOf(count, hasValues ? 2 : 1);
+    const draw = count === undefined ? null : parseRandomCount(count, hasValues ? 2 : 1);
     if (more !== undefined || (hasValues && wordOf(word) !== option)) throw syntaxError();
     const elements = await Dictionary.open(keys, key, type);
     const found = await elements.sample(draw?.count ?? 1, draw?.hasRepeats ?? false);
     if (draw === null) return found[0]?.name ?? null;
     // Each repetition takes memory in the reply.
     if (draw.hasRepeats) for (const { name, value } of found) elements.keep(name, hasValues ? value.length : 0);
-    return hasValues ? new Couples(found.map((one) => [one.name, valueOf(one)])) : found.map(({ name }) => name);
+    return hasValues ? new Couples(found.map((one) => [one.name, getValue(one)])) : found.map(({ name }) => name);
   });
 }
 
@@ -115,13 +115,13 @@ export function randomElementsCommand(
  * Parses the number of random elements. A negative count allows repeats. `partsEach` is the number of reply
  * items per element.
  */
-function drawOf(text: Buffer, partsEach: 1 | 2): { readonly count: number; readonly hasRepeats: boolean } {
-  const given = parseInt64Argument(text);
-  if (given < -int64Max) {
+function parseRandomCount(text: Buffer, partsEach: 1 | 2): { readonly count: number; readonly hasRepeats: boolean } {
+  const provided = parseInt64Argument(text);
+  if (provided < -int64Max) {
     throw new RedisError(`ERR value is out of range, value must between -${int64Max} and ${int64Max}`);
   }
-  const count = Number(given < 0n ? -given : given);
-  const hasRepeats = given < 0n;
+  const count = Number(provided < 0n ? -provided : provided);
+  const hasRepeats = provided < 0n;
   if (partsEach === 2 && count > Number(int64Max / 2n)) throw new RedisError('ERR value is out of range');
   if (!hasRepeats || count <= randomRepeatsMax) return { count, hasRepeats };
   throw new RedisError(`ERR value is out of range, at most ${randomRepeatsMax} elements can be drawn with repeats`);

@@ -11,7 +11,7 @@ const zero = Buffer.from('0');
 const open = (keys: Keys, key: Buffer): Promise<Dictionary> => Dictionary.open(keys, key, 'hash');
 
 /** HSET and its older form HMSET. */
-function setFields(name: string, replyOf: (added: number) => Reply): RedisCommand {
+function setFields(name: string, toReply: (added: number) => Reply): RedisCommand {
   return onKey('both', -4, async (keys, [key = none, ...rest]) => {
     if (rest.length % 2 !== 0) throw new RedisError(`ERR wrong number of arguments for '${name}' command`);
     const fields: Element[] = [];
@@ -20,7 +20,7 @@ function setFields(name: string, replyOf: (added: number) => Reply): RedisComman
     const hash = await open(keys, key);
     const added = await hash.put(fields);
     hash.save();
-    return replyOf(added);
+    return toReply(added);
   });
 }
 
@@ -77,8 +77,8 @@ async function incrementByFloat(keys: Keys, args: Request): Promise<Reply> {
 }
 
 /** HGETALL, HKEYS and HVALS. */
-function listFields(replyOf: (fields: readonly Element[]) => Reply, keysOnly = false): RedisCommand {
-  return onKey('read', 2, async (keys, [key = none]) => replyOf(await (await open(keys, key)).all(keysOnly)));
+function listFields(toReply: (fields: readonly Element[]) => Reply, keysOnly = false): RedisCommand {
+  return onKey('read', 2, async (keys, [key = none]) => toReply(await (await open(keys, key)).all(keysOnly)));
 }
 
 export const hashCommands: Commands = {

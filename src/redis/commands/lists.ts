@@ -36,15 +36,15 @@ function pop(side: Side, name: string): RedisCommand {
 
 const popping: Popping = {
   type: 'list',
-  take: (keys, key, where, count) => take(keys, key, sideOf(where), count),
+  take: (keys, key, where, count) => take(keys, key, parseSide(where), count),
   giveBack: async (keys, key, where, values) => {
     const list = await RedisList.open(keys, key);
-    list.push(sideOf(where), values.filter((value): value is Buffer => value instanceof Buffer).reverse());
+    list.push(parseSide(where), values.filter((value): value is Buffer => value instanceof Buffer).reverse());
     list.save();
   },
 };
 
-function sideOf(word: string): Side {
+function parseSide(word: string): Side {
   if (word === 'LEFT') return 'left';
   if (word === 'RIGHT') return 'right';
   throw syntaxError();
@@ -74,7 +74,7 @@ function move(arity: number, sides: (args: Request) => readonly [Side, Side], is
   });
 }
 
-const sidesGiven = (args: Request): readonly [Side, Side] => [sideOf(wordOf(args[2])), sideOf(wordOf(args[3]))];
+const parseSides = (args: Request): readonly [Side, Side] => [parseSide(wordOf(args[2])), parseSide(wordOf(args[3]))];
 
 async function range(keys: Keys, [key = none, start = none, end = none]: Request): Promise<Reply> {
   const part = partOf(start, end);
@@ -94,23 +94,23 @@ async function trim(keys: Keys, [key = none, start = none, end = none]: Request)
 }
 
 /** Resolves an index, which counts from the end if negative. Returns null if it is out of range. */
-function placeOf(list: RedisList, index: Buffer): number | null {
+function resolveIndex(list: RedisList, index: Buffer): number | null {
   if (list.size === 0) return null;
-  const given = parseIntegerArgument(index);
-  const at = given < 0 ? given + list.size : given;
+  const provided = parseIntegerArgument(index);
+  const at = provided < 0 ? provided + list.size : provided;
   return at >= 0 && at < list.size ? at : null;
 }
 
 async function getAt(keys: Keys, [key = none, index = none]: Request): Promise<Reply> {
   const list = await RedisList.open(keys, key);
-  const at = placeOf(list, index);
+  const at = resolveIndex(list, index);
   return at === null ? null : list.at(at);
 }
 
 async function setAt(keys: Keys, [key = none, index = none, value = none]: Request): Promise<Reply> {
   const list = await RedisList.open(keys, key);
   if (list.size === 0) throw new RedisError('ERR no such key');
-  const at = placeOf(list, index);
+  const at = resolveIndex(list, index);
   if (at === null) throw new RedisError('ERR index out of range');
   list.set(at, value);
   list.save();
@@ -130,8 +130,8 @@ async function insert(keys: Keys, [key = none, where = none, pivot = none, value
 }
 
 /** LREM. A count of 0 removes all matches, and a negative count searches from the end. */
-async function remove(keys: Keys, [key = none, wanted = none, value = none]: Request): Promise<Reply> {
-  const count = parseIntegerArgument(wanted);
+async function remove(keys: Keys, [key = none, requested = none, value = none]: Request): Promise<Reply> {
+  const count = parseIntegerArgument(requested);
   const list = await RedisList.open(keys, key);
   const isReverse = count < 0;
   const found = await find(list, value, { count: Math.abs(count) || Infinity, isReverse });
@@ -171,10 +171,10 @@ async function position(keys: Keys, [key = none, value = none, ...options]: Requ
   let [rank, count, compared] = [1, null as number | null, 0];
   for (let at = 0; at < options.length; at += 2) {
     const word = wordOf(argument(options, at));
-    const given = argument(options, at + 1);
-    if (word === 'RANK') rank = parseIntegerArgument(given);
-    else if (word === 'COUNT') count = integerWithin(given, 0, "ERR COUNT can't be negative");
-    else if (word === 'MAXLEN') compared = integerWithin(given, 0, "ERR MAXLEN can't be negative");
+    const provided = argument(options, at + 1);
+    if (word === 'RANK') rank = parseIntegerArgument(provided);
+    else if (word === 'COUNT') count = integerWithin(provided, 0, "ERR COUNT can't be negative");
+    else if (word === 'MAXLEN') compared = integerWithin(provided, 0, "ERR MAXLEN can't be negative");
     else throw syntaxError();
     if (rank === 0) throw new RedisError(rankZero);
   }
@@ -199,8 +199,8 @@ export const listCommands: Commands = {
   BLPOP: blockingPop(popping, 'LEFT'),
   BRPOP: blockingPop(popping, 'RIGHT'),
   BLMPOP: popSeveral(popping, true),
-  LMOVE: move(5, sidesGiven, false),
-  BLMOVE: move(6, sidesGiven, true),
+  LMOVE: move(5, parseSides, false),
+  BLMOVE: move(6, parseSides, true),
   RPOPLPUSH: move(3, () => ['right', 'left'], false),
   BRPOPLPUSH: move(4, () => ['right', 'left'], true),
   LLEN: sizeOf('list'),

@@ -25,9 +25,9 @@ async function contain(keys: Keys, [key = none, ...names]: Request): Promise<num
 /** SPOP removes and returns random members. */
 async function pop(keys: Keys, [key = none, count, more]: Request): Promise<Reply> {
   if (more !== undefined) throw syntaxError();
-  const wanted = count === undefined ? 1 : countOf(count);
+  const requested = count === undefined ? 1 : countOf(count);
   const set = await open(keys, key);
-  const names = (await set.sample(wanted, false)).map(({ name }) => name);
+  const names = (await set.sample(requested, false)).map(({ name }) => name);
   if (names.length === set.size) await keys.delete(key);
   else {
     for (const name of names) set.delete(name);
@@ -78,11 +78,11 @@ function store(combine: Combine): RedisCommand {
     keys: allAreKeys,
     access: 'both',
     run: async (keys, [target = none, ...sources]) => {
-      const made = new Dictionary(keys, keys.newCollection(target, 'set'));
-      for await (const name of combined(keys, sources, combine)) made.set(name, noValue, true);
+      const created = new Dictionary(keys, keys.newCollection(target, 'set'));
+      for await (const name of combined(keys, sources, combine)) created.set(name, noValue, true);
       await keys.delete(target);
-      if (made.size > 0) made.save();
-      return made.size;
+      if (created.size > 0) created.save();
+      return created.size;
     },
   };
 }

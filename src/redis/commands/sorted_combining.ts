@@ -37,7 +37,7 @@ function keysAfter(at: number, name: string): (args: Request) => readonly Buffer
   };
 }
 
-function combiningOf(options: Request, keys: number, isWeighed: boolean, isStored: boolean): Combining {
+function parseCombineOptions(options: Request, keys: number, isWeighed: boolean, isStored: boolean): Combining {
   let weights: readonly number[] = Array.from({ length: keys }, () => 1);
   let aggregate = sum;
   let hasScores = false;
@@ -61,16 +61,16 @@ function combiningOf(options: Request, keys: number, isWeighed: boolean, isStore
 /** ZUNION, ZINTER and ZDIFF. With `hasTarget`, their STORE variants, whose first key is the destination. */
 function combining(name: string, combine: Combine, hasTarget: boolean): RedisCommand {
   const at = hasTarget ? 1 : 0;
-  const keysOf = keysAfter(at, name);
+  const parseKeys = keysAfter(at, name);
   return {
     arity: -3 - at,
-    keys: (args) => [...args.slice(0, at), ...keysOf(args)],
+    keys: (args) => [...args.slice(0, at), ...parseKeys(args)],
     access: hasTarget ? 'both' : 'read',
     run: async (keys, args) => {
-      const names = keysOf(args);
+      const names = parseKeys(args);
       const sources = await openAll(keys, names, 'zset');
       const options = args.slice(at + 1 + names.length);
-      const how = combiningOf(options, names.length, combine !== difference, hasTarget);
+      const how = parseCombineOptions(options, names.length, combine !== difference, hasTarget);
       // Members of a set count as elements with the score 1.
       const scoreIn = (value: Buffer): number => (value.length === 0 ? 1 : scoreOf(value));
       const found: Scored[] = [];

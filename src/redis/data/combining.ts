@@ -22,23 +22,23 @@ export async function openAll(keys: Keys, names: readonly Buffer[], type: 'set' 
 export const common: Combine = async function* (sources) {
   const [smallest] = [...sources].sort((a, b) => a.size - b.size);
   if (smallest === undefined) return;
-  for await (const combined of lookUp(smallest, sources))
+  for await (const combined of joinWithSources(smallest, sources))
     if (combined.values.every((value) => value !== null)) yield combined;
 };
 
 /** The elements that are in all sources. */
-export const intersection = gathered(common);
+export const intersection = withMemoryAccounting(common);
 
 /** The elements that are only in the first source. */
-export const difference = gathered(async function* (sources) {
+export const difference = withMemoryAccounting(async function* (sources) {
   const [first] = sources;
   if (first === undefined) return;
-  for await (const combined of lookUp(first, sources))
+  for await (const combined of joinWithSources(first, sources))
     if (combined.values.every((value, at) => at === 0 || value === null)) yield combined;
 });
 
 /** Counts each result against the command's memory limit, because the caller retains them all. */
-function gathered(combine: Combine): Combine {
+function withMemoryAccounting(combine: Combine): Combine {
   return async function* (sources) {
     for await (const combined of combine(sources)) {
       sources[0]?.keep(combined.name);
@@ -63,7 +63,10 @@ export const union: Combine = async function* (sources) {
 };
 
 /** Yields the elements of `base` with their values in all sources. */
-async function* lookUp(base: Dictionary, sources: readonly Dictionary[]): AsyncGenerator<Combined, void, undefined> {
+async function* joinWithSources(
+  base: Dictionary,
+  sources: readonly Dictionary[],
+): AsyncGenerator<Combined, void, undefined> {
   const pageMax = Math.min(scannedRowsMax, Math.ceil(lookedUpMax / sources.length));
   let page: Element[] = [];
   for await (const element of base.scan()) {

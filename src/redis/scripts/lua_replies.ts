@@ -47,11 +47,12 @@ function tableReply(table: LuaTable, protocol: 2 | 3): Reply {
   if (typeof status === 'string') return new Status(status.replace(/[\r\n]/g, ' '));
   if (typeof double === 'number') return new Double(double);
   const [map, set] = [fieldOf(table, 'map'), fieldOf(table, 'set')];
-  if (map !== undefined && isTable(map)) return new Pairs(entriesOf(map).map(([key, value]) => [of(key), of(value)]));
-  if (set !== undefined && isTable(set)) return new Members(entriesOf(set).map(([member]) => of(member)));
+  if (map !== undefined && isTable(map))
+    return new Pairs(tableEntries(map).map(([key, value]) => [of(key), of(value)]));
+  if (set !== undefined && isTable(set)) return new Members(tableEntries(set).map(([member]) => of(member)));
   return table.list.map(of);
 }
 
-function entriesOf({ list, fields }: LuaTable): (readonly [LuaValue, LuaValue])[] {
+function tableEntries({ list, fields }: LuaTable): (readonly [LuaValue, LuaValue])[] {
   return [...list.map((value, at) => [at + 1, value] as const), ...fields];
 }

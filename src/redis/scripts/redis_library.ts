@@ -15,7 +15,7 @@ export interface Outside {
 const argumentProblem = 'ERR Lua redis lib command arguments must be strings or integers';
 
 /** Formats a command argument. Integers have no exponent, and other numbers keep their full precision. */
-function argumentOf(value: LuaValue): string {
+function formatArgument(value: LuaValue): string {
   if (typeof value === 'string') return value;
   if (typeof value !== 'number') throw raised(argumentProblem);
   return Number.isInteger(value) && Math.abs(value) < 2 ** 63 ? String(BigInt(value)) : String(value);
@@ -35,12 +35,12 @@ function errorReply(args: readonly LuaValue[]): LuaValue[] {
 export function redisLibrary(outside: Outside): LuaLibraries[string] {
   const ask = (args: readonly LuaValue[]): ReturnType<Outside['ask']> => {
     if (args.length === 0) throw raised('ERR Please specify at least one argument for this redis lib call');
-    return outside.ask(args.map(argumentOf));
+    return outside.ask(args.map(formatArgument));
   };
   const call: LuaFunction = (args) => {
-    const answer = ask(args);
-    if (answer.ok) return [answer.value];
-    throw raised(answer.error);
+    const response = ask(args);
+    if (response.ok) return [response.value];
+    throw raised(response.error);
   };
   const protectedCall: LuaFunction = (args) => {
     try {

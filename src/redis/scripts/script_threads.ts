@@ -26,7 +26,7 @@ interface Running {
 /** A worker thread with a Lua interpreter. */
 class ScriptThread {
   readonly #worker: Worker;
-  readonly #turn = new Int32Array(new SharedArrayBuffer(4));
+  readonly #replySignal = new Int32Array(new SharedArrayBuffer(4));
   readonly #runtime: Runtime;
   #running: Running | null = null;
   #silence: TimerHandle | null = null;
@@ -38,7 +38,7 @@ class ScriptThread {
     this.#runtime = runtime;
     const limits = { instructions: scriptInstructionsMax, bytes: scriptBytesMax };
     this.#worker = new Worker(new URL('./script_worker.js', import.meta.url), {
-      workerData: { limits, turn: this.#turn } satisfies ThreadSettings,
+      workerData: { limits, turn: this.#replySignal } satisfies ThreadSettings,
       name: 'skerry-scripts',
     });
     this.#worker.on('message', (message: FromScript) => void this.#handle(message));
@@ -81,7 +81,7 @@ class ScriptThread {
     }
     this.#silence?.cancel();
     if (message.type === 'call') {
-      this.#answer(await this.#answerTo(message, running));
+      this.#sendReply(await this.#executeCall(message, running));
       return;
     }
     this.#running = null;
@@ -89,7 +89,7 @@ class ScriptThread {
     else running.reject(running.failure);
   }
 
-  async #answerTo(call: ScriptCall, running: Running): Promise<ScriptAnswer> {
+  async #executeCall(call: ScriptCall, running: Running): Promise<ScriptAnswer> {
     try {
       if (this.#runtime.nowMs() > running.endsAtMs) {
         throw new RedisError(`ERR the script ran for more than ${scriptMsMax} ms and was terminated`);
@@ -101,11 +101,11 @@ class ScriptThread {
     }
   }
 
-  #answer(answer: ScriptAnswer): void {
+  #sendReply(response: ScriptAnswer): void {
     if (this.isOver) return;
-    this.#worker.postMessage(answer);
-    Atomics.store(this.#turn, 0, 1);
-    Atomics.notify(this.#turn, 0);
+    this.#worker.postMessage(response);
+    Atomics.store(this.#replySignal, 0, 1);
+    Atomics.notify(this.#replySignal, 0);
     this.#listen();
   }
 
@@ -136,7 +136,7 @@ export class ScriptThreads {
     try {
       return await thread.run(script, host);
     } finally {
-      this.#giveBack(thread);
+      this.#releaseThread(thread);
     }
   }
 
@@ -161,15 +161,15 @@ export class ScriptThreads {
     return thread;
   }
 
-  #giveBack(thread: ScriptThread): void {
+  #releaseThread(thread: ScriptThread): void {
     let next = thread;
     if (thread.isOver) {
       this.#all.delete(thread);
       if (this.#isClosed || this.#waiting.length === 0) return;
       next = this.#start();
     }
-    const taker = this.#waiting.shift();
-    if (taker === undefined) this.#idle.push(next);
-    else taker(next);
+    const waiter = this.#waiting.shift();
+    if (waiter === undefined) this.#idle.push(next);
+    else waiter(next);
   }
 }
