@@ -46,13 +46,19 @@ export function placementRegistry(member: PlacementMember): Registry {
   gauge(
     'backup_age_seconds',
     'Time since the last successful backup finished, by destination.',
-    () => [...backupReports(member.state.metadata)].flatMap(({ place, report }) => age(place, report.succeededAtMs)),
+    () =>
+      [...backupReports(member.state.metadata)].flatMap(({ destination, report }) =>
+        age(destination, report.succeededAtMs),
+      ),
     ['destination'],
   );
   gauge(
     'archive_lag_seconds',
     'Time since the latest point that a continuous backup can restore, by destination.',
-    () => [...archiveReports(member.state.metadata)].flatMap(({ place, report }) => age(place, report.archivedToMs)),
+    () =>
+      [...archiveReports(member.state.metadata)].flatMap(({ destination, report }) =>
+        age(destination, report.archivedToMs),
+      ),
     ['destination'],
   );
   // Both counters restart at zero in each leadership term, like the counters of a restarted process.

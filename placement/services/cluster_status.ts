@@ -108,10 +108,13 @@ function findHealthIssues(
   for (const keyspace of state.keyspaces.all()) {
     if (keyspace.phase === 'creating') add(`keyspace ${keyspace.name} is still being created`, 'skerry shard list');
   }
-  for (const { place, report } of backupReports(state.metadata)) {
+  for (const { destination, report } of backupReports(state.metadata)) {
     if (report.problem === null) continue;
     const at = new Date(report.endedAtMs).toISOString();
-    add(`the last backup to ${place} failed at ${at}: ${report.problem}`, `skerry backup create --to ${place}`);
+    add(
+      `the last backup to ${destination} failed at ${at}: ${report.problem}`,
+      `skerry backup create --to ${destination}`,
+    );
   }
   if (counts.withoutLeader > 0) {
     add(`${shards(counts.withoutLeader)} no reachable leader: start their stores`, 'skerry store list');

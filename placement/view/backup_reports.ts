@@ -11,19 +11,19 @@ import type { MetadataTable } from '../state/metadata_table.js';
 /** Lists the reports that backup runs have written to the metadata table, by destination. */
 export function* backupReports(
   metadata: MetadataTable,
-): Generator<{ readonly place: string; readonly report: BackupReport }, void, undefined> {
+): Generator<{ readonly destination: string; readonly report: BackupReport }, void, undefined> {
   for (const { key, value } of metadata.list(backupReportPrefix, '')) {
     const report = readBackupReport(value);
-    if (report !== null) yield { place: key.slice(backupReportPrefix.length), report };
+    if (report !== null) yield { destination: key.slice(backupReportPrefix.length), report };
   }
 }
 
 /** Lists the progress that continuous backups have written to the metadata table, by destination. */
 export function* archiveReports(
   metadata: MetadataTable,
-): Generator<{ readonly place: string; readonly report: ArchiveReport }, void, undefined> {
+): Generator<{ readonly destination: string; readonly report: ArchiveReport }, void, undefined> {
   for (const { key, value } of metadata.list(archiveReportPrefix, '')) {
     const report = readArchiveReport(value);
-    if (report !== null) yield { place: key.slice(archiveReportPrefix.length), report };
+    if (report !== null) yield { destination: key.slice(archiveReportPrefix.length), report };
   }
 }

@@ -220,9 +220,9 @@ export function validateNullableValue(value: ValueLike | null, field: string): B
 export function checkCommandBytes(
   items: readonly { readonly bytes: number; readonly content: Mutation | null }[],
 ): void {
-  const countOf = (mutation: Mutation | null): number =>
+  const minimumBytes = (mutation: Mutation | null): number =>
     mutation !== null && needsFullEntry(mutation) ? fullEntryReadBytes : 0;
-  const bytes = items.reduce((sum, { bytes, content }) => sum + Math.max(bytes, countOf(content)), 0);
+  const bytes = items.reduce((sum, { bytes, content }) => sum + Math.max(bytes, minimumBytes(content)), 0);
   if (bytes <= commandBytesMax) return;
   const message = `the atomic batch has ${bytes} bytes; at most ${commandBytesMax} are allowed`;
   throw invalidArgument('mutations', 'BATCH_TOO_LARGE', message);
@@ -278,8 +278,8 @@ export interface TimeLimits {
 
 export function resolveTimeLimits(options: OperationOptions, defaultMs: number, runtime: Runtime): TimeLimits {
   const { deadline } = options;
-  const unnamedMs = deadline === undefined ? defaultMs : timeoutMsMax;
-  const timeoutMs = options.timeoutMs === undefined ? unnamedMs : validateTimeoutMs(options.timeoutMs);
+  const fallbackMs = deadline === undefined ? defaultMs : timeoutMsMax;
+  const timeoutMs = options.timeoutMs === undefined ? fallbackMs : validateTimeoutMs(options.timeoutMs);
   if (deadline === undefined) return { timeoutMs, endMs: Infinity };
   const at = deadline.getTime();
   if (Number.isNaN(at)) throw invalidArgument('deadline', 'OUT_OF_RANGE', 'deadline is not a valid Date');

@@ -48,8 +48,8 @@ function adoptHigherTerm(core: Core, { type, term, from, reject }: Message): voi
   // A pre-vote does not change the term. A granted pre-vote carries a future term, whereas a rejection
   // carries the voter's actual term.
   if (type === MsgType.MsgPreVote || (type === MsgType.MsgPreVoteResp && !reject)) return;
-  const leads = type === MsgType.MsgApp || type === MsgType.MsgHeartbeat || type === MsgType.MsgSnap;
-  becomeFollower(core, term, leads ? from : none);
+  const isFromLeader = type === MsgType.MsgApp || type === MsgType.MsgHeartbeat || type === MsgType.MsgSnap;
+  becomeFollower(core, term, isFromLeader ? from : none);
 }
 
 function handleLowerTerm(core: Core, m: Message): StepResult {

@@ -98,7 +98,7 @@ export class RedisServer {
    */
   async close(): Promise<void> {
     const { runtime } = this.#options;
-    const closed = this.#server.reject();
+    const closed = this.#server.stopAccepting();
     this.#waiters?.close();
     const sent = [...this.#connections].map(([connection, socket]) => {
       connection.finish();

@@ -186,7 +186,7 @@ export class ReplicaRecovery {
     batch.put(replicaKey(shardId), encodeReplicaRecord(record));
     if (sessions.history !== null) {
       // The lost majority may have delivered changes that this replica lacks, so all cursors must expire.
-      sessions.clock.pass(Math.max(sessions.clock.revision, Math.floor(replicas.time.clock.nowMs()) * 1000));
+      sessions.clock.advancePast(Math.max(sessions.clock.revision, Math.floor(replicas.time.clock.nowMs()) * 1000));
       sessions.setHistory(dropChanges(sessions.history, sessions.clock.revision));
       for (const [id, row] of sessions.rows()) batch.put(sessionKey(shardId, id), encodeSessionRecord(row));
     }

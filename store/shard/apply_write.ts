@@ -40,9 +40,9 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   const ranges = write.rangesIn(shard.shardKeys);
   if ('kind' in ranges) return ranges;
   if (step !== null) {
-    clock.pass(highestStepRevision(step));
+    clock.advancePast(highestStepRevision(step));
     if (isIdempotent(step)) return applyIdempotentStep(step, clock, ctx, stepTarget(shard, ctx));
-  } else if (command.after !== undefined && mayPass(clock, command.after)) clock.pass(command.after);
+  } else if (command.after !== undefined && mayPass(clock, command.after)) clock.advancePast(command.after);
   const verdict = sessions.deduplicate(command);
   if (verdict === 'duplicate') return { kind: 'written', ...sessions.toAppliedWrite(command) };
   if (verdict === 'expired') return { kind: 'sessionExpired', sessionId: command.sessionId };

@@ -61,8 +61,8 @@ export class ShardClock implements ShardInstant {
     this.revision = Math.max(this.revision + 1, stamp.timeMs * 1000, this.#ownTimeMs * 1000);
   }
 
-  /** Raises the revision above one of another shard. */
-  pass(revision: number): void {
+  /** Raises the revision above a revision from another shard. */
+  advancePast(revision: number): void {
     if (revision >= this.revision) this.revision = revision + 1;
   }
 

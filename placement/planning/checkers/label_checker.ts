@@ -26,19 +26,19 @@ export function checkLabels(context: PlanningContext, shard: ShardRecord): Check
       for (const r of found.rejected) if (!rejected.some((known) => known.storeId === r.storeId)) rejected.push(r);
       continue;
     }
-    const better = findImprovement(
+    const criterion = findImprovement(
       fit,
       computeRuleFit(rules, [...voterHolders(view, shard, replica.storeId), found.store]),
     );
-    if (better === null) continue;
+    if (criterion === null) continue;
     // A nearly full disk is reserved for replicas that no other store can accept, so do not use it for an
     // optional move.
-    const isOptional = better === 'zoneExcess' || (better === 'spread' && rules.spreadOver === 0);
+    const isOptional = criterion === 'zoneExcess' || (criterion === 'spread' && rules.spreadOver === 0);
     if (isOptional && !hasSpace(context.loads.get(found.store.storeId))) continue;
     const steps = moveSteps(view, shard, replica.storeId, found.store.storeId, context.loads);
-    return repair(shard, kind, describeViolation(better, rules, replica.storeId, found.store.storeId), steps);
+    return repair(shard, kind, describeViolation(criterion, rules, replica.storeId, found.store.storeId), steps);
   }
-  return unmet(rules, fit, voters.length, rejected);
+  return reportViolation(rules, fit, voters.length, rejected);
 }
 
 /** A fast path that avoids the search, which examines every store for every voter. */
@@ -49,8 +49,13 @@ function isOptimal(context: PlanningContext, rules: PlacementRules, fit: Fit, vo
   return fit.spread >= Math.min(voters, required) && fit.zoneExcess <= minZoneExcess(rules, zones);
 }
 
-function describeViolation(better: keyof Fit, rules: PlacementRules, fromStoreId: number, toStoreId: number): string {
-  switch (better) {
+function describeViolation(
+  criterion: keyof Fit,
+  rules: PlacementRules,
+  fromStoreId: number,
+  toStoreId: number,
+): string {
+  switch (criterion) {
     case 'sharedHosts':
       return `store ${fromStoreId} shares its host with another replica`;
     case 'misplacedVoters':
@@ -67,7 +72,7 @@ function describeViolation(better: keyof Fit, rules: PlacementRules, fromStoreId
 /**
  * Reports a violation that no move can repair. Zones are only a preference unless the policy sets a number.
  */
-function unmet(rules: PlacementRules, fit: Fit, voters: number, rejected: readonly Rejection[]): CheckResult {
+function reportViolation(rules: PlacementRules, fit: Fit, voters: number, rejected: readonly Rejection[]): CheckResult {
   const unmovable = (reason: string): CheckResult => blocked(kind, reason, { kind: 'noCandidate', rejected });
   if (fit.sharedHosts > 0) return unmovable('two of its replicas share a host');
   if (fit.misplacedVoters > 0) {
@@ -85,11 +90,11 @@ function unmet(rules: PlacementRules, fit: Fit, voters: number, rejected: readon
 export function checkLeaderLocation(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view } = context;
   const { leaderOn } = view.effectiveRules(shard);
-  const place = 'place-leader';
+  const leaderKind = 'place-leader';
   const leaderStore = view.state.stores.get(view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
   if (leaderStore === undefined || hasLabels(leaderStore, leaderOn)) return healthy;
   const successor = findLowestScore(rankSuccessors(context, shard, leaderStore.storeId), leaderScore);
   const reason = `the leader should be on a store with ${labelsText(leaderOn)}`;
-  if (successor === null) return blocked(place, reason, { kind: 'noSuccessor' });
-  return repair(shard, place, reason, [{ kind: 'transferLeader', storeId: successor.store.storeId }]);
+  if (successor === null) return blocked(leaderKind, reason, { kind: 'noSuccessor' });
+  return repair(shard, leaderKind, reason, [{ kind: 'transferLeader', storeId: successor.store.storeId }]);
 }

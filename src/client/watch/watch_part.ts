@@ -64,7 +64,7 @@ export class WatchPart {
   /** The last reported revision of each user key. */
   readonly #known: Map<string, number>;
   /** The number of initial states still to deliver: its own, and those of the parts that it absorbed. */
-  #unready = 1;
+  #initialStatesDue = 1;
   /** True once the watch has ended or another part has absorbed this one. It then reports nothing more. */
   #isStopped = false;
   #feed: WatchFeed | null = null;
@@ -162,7 +162,7 @@ export class WatchPart {
     if (end.length > 0 && (nextEnd.length === 0 || nextEnd.compare(end) > 0)) return false;
     this.#host.drop(next);
     for (const [name, revision] of next.#known) this.#known.set(name, revision);
-    this.#unready += next.#unready;
+    this.#initialStatesDue += next.#initialStatesDue;
     this.#span = { startKey: this.#span.startKey, endKey: nextEnd };
     this.#absorbParts(end);
     return true;
@@ -190,7 +190,7 @@ export class WatchPart {
         const readTo: number = since;
         since = await this.#host.withScanPermit(() => this.#read(feed, readTo));
         if (feed.isClosed) return;
-        for (; this.#unready > 0; this.#unready--) this.#host.ready();
+        for (; this.#initialStatesDue > 0; this.#initialStatesDue--) this.#host.ready();
       }
       since = await feed.follow(({ changes }) => {
         try {
@@ -213,7 +213,7 @@ export class WatchPart {
    */
   async #read(feed: WatchFeed, since: number): Promise<number | null> {
     const unseen = new Set(this.#known.keys());
-    let again: number | null = null;
+    let rescanFrom: number | null = null;
     for await (const rows of this.#pages()) {
       if (feed.isClosed) return null;
       for (const { key } of rows) unseen.delete(toMapKey(key));
@@ -221,7 +221,7 @@ export class WatchPart {
       for (let result = feed.shift(); result !== null; result = feed.shift()) {
         for (const { key } of result.changes) unseen.delete(toMapKey(key));
         changes.push(...this.#findChanges(result.changes));
-        if (result.sinceRevision > 0) again = result.sinceRevision;
+        if (result.sinceRevision > 0) rescanFrom = result.sinceRevision;
         feed.taken();
       }
       await this.#host.put(changes);
@@ -236,7 +236,7 @@ export class WatchPart {
       deleted.push({ type: 'delete', key: Buffer.from(name, 'latin1'), revision });
     }
     await this.#host.put(deleted);
-    return again;
+    return rescanFrom;
   }
 
   async *#pages(): AsyncGenerator<readonly KeyRow[], void, undefined> {
@@ -271,15 +271,15 @@ export class WatchPart {
   /**
    * Fetches the values for the row headers with new revisions. Entries deleted in the meantime are omitted.
    */
-  async #withValues(heads: readonly KeyRow[]): Promise<readonly KeyRow[]> {
+  async #withValues(headers: readonly KeyRow[]): Promise<readonly KeyRow[]> {
     const { core, signal } = this.#host;
     const isNewer = ({ key, row }: KeyRow): boolean => readRevision(row) > (this.#known.get(toMapKey(key)) ?? 0);
-    const changed = heads.filter(isNewer);
-    if (changed.length === 0) return heads;
+    const changed = headers.filter(isNewer);
+    if (changed.length === 0) return headers;
     const deadlineMs = core.runtime.nowMs() + core.timeoutMs;
     const context = { core, consistency: consistencyLinearizable, deadlineMs, signal };
     const items = changed.map(({ key }) => toBatchItem(core, key, key));
-    return [...heads.filter((head) => !isNewer(head)), ...(await batchGet(context, items))];
+    return [...headers.filter((head) => !isNewer(head)), ...(await batchGet(context, items))];
   }
 
   /** Returns the changes that have not been reported yet, and records them as reported. */

@@ -28,7 +28,7 @@ export class SocketServer {
 
   private constructor(options: SocketServerOptions) {
     const { tls, protocols, connectionsMax, accept } = options;
-    const take = (socket: Socket): void => {
+    const onConnection = (socket: Socket): void => {
       // The server has closed during the handshake.
       if (!this.#server.listening) {
         socket.destroy();
@@ -38,11 +38,11 @@ export class SocketServer {
       socket.on('error', () => undefined);
       accept(socket);
     };
-    const socketCount = { noDelay: true, keepAlive: true, keepAliveInitialDelay: clientKeepaliveMs };
-    if (tls === null) this.#server = createServer(socketCount, take);
+    const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: clientKeepaliveMs };
+    if (tls === null) this.#server = createServer(socketOptions, onConnection);
     else {
-      const tlsCount = { handshakeTimeout: httpRequestMsMax, ALPNProtocols: protocols && [...protocols] };
-      this.#server = newTlsServer(tls, { ...socketCount, ...tlsCount }).on('secureConnection', take);
+      const tlsSettings = { handshakeTimeout: httpRequestMsMax, ALPNProtocols: protocols && [...protocols] };
+      this.#server = newTlsServer(tls, { ...socketOptions, ...tlsSettings }).on('secureConnection', onConnection);
     }
     if (connectionsMax !== undefined) this.#server.maxConnections = connectionsMax;
     const { clients } = descriptorBounds(openFilesMax());
@@ -64,12 +64,12 @@ export class SocketServer {
   }
 
   /** Stops accepting connections. Resolves once the owners of all open connections have closed them. */
-  reject(): Promise<void> {
+  stopAccepting(): Promise<void> {
     return new Promise((resolve) => void this.#server.close(() => resolve()));
   }
 
   async close(): Promise<void> {
-    const closed = this.reject();
+    const closed = this.stopAccepting();
     for (const socket of this.#sockets) socket.destroy();
     await closed;
   }
@@ -79,18 +79,18 @@ export class SocketServer {
 export function peekFirstBytes<T>(
   socket: Socket,
   classify: (firstBytes: Buffer) => T | null,
-  decided: (response: T, firstBytes: Buffer) => void,
+  onClassified: (result: T, firstBytes: Buffer) => void,
 ): void {
   let firstBytes: Buffer = Buffer.alloc(0);
   const handleData = (chunk: Buffer): void => {
     firstBytes = firstBytes.length === 0 ? chunk : Buffer.concat([firstBytes, chunk]);
-    const response = classify(firstBytes);
-    if (response === null) return;
+    const result = classify(firstBytes);
+    if (result === null) return;
     socket.off('data', handleData);
     socket.off('end', handleEnd);
     socket.pause();
     socket.unshift(firstBytes);
-    decided(response, firstBytes);
+    onClassified(result, firstBytes);
   };
   const handleEnd = (): void => void socket.destroy();
   socket.on('data', handleData);

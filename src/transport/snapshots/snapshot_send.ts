@@ -115,7 +115,11 @@ type AckFrame = Extract<SnapshotFrame, { kind: 'ack' }>;
 
 async function nextAck(channel: SnapshotChannel): Promise<AckFrame> {
   const ack = await channel.next();
-  if (ack.kind !== 'ack') throw new SnapshotError('broken', `the receiver sent a ${ack.kind} frame`);
+  if (ack.kind !== 'ack')
+    throw new SnapshotError(
+      'broken',
+      `expected an acknowledgement from the receiver, but received a ${ack.kind} frame`,
+    );
   if (ack.failure !== '') throw new SnapshotError('refused', ack.failure);
   return ack;
 }

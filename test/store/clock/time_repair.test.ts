@@ -20,10 +20,10 @@ const setFor = (key: string, expireInMs: number): Mutation => ({
 t.test('the revision is the time until the first entry of cluster version 2', async (t) => {
   const clock = new ShardClock();
   clock.tick(plainStamp(1_000));
-  clock.pass(5_000_000);
+  clock.advancePast(5_000_000);
   t.match(clock, { revision: 5_000_001, timeUs: 5_000_001 });
   clock.tick({ ...plainStamp(2_000), clusterVersion: 2 });
-  clock.pass(9_000_000);
+  clock.advancePast(9_000_000);
   t.match(clock, { revision: 9_000_001, timeUs: 5_000_000 });
   clock.tick(plainStamp(3_000));
   t.equal(clock.timeUs, 5_000_000, 'a leader that has not heard of version 2 does not join them again');
