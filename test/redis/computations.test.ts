@@ -73,7 +73,9 @@ t.test('LCS rejects strings above its limit', async (t) => {
 
 t.test('long computations offer to yield regularly', async (t) => {
   let calls = 0;
-  const pace = async (): Promise<void> => void calls++;
+  const pace = async (): Promise<void> => {
+    calls++;
+  };
   const text = Buffer.alloc(2_048, 'ab');
   t.same(await findCommonRuns(text, text, pace), [{ inFirst: 0, inSecond: 0, length: 2_048 }]);
   t.equal(calls, 16);
