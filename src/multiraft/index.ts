@@ -40,7 +40,8 @@
  *   sockets; it delegates to the host's components (peer_parts.ts). A host may have ten thousand peers, so
  *   state that only a busy group needs is allocated on demand.
  * - liveness/ detects host failures (host_liveness.ts), hibernates idle groups (hibernation.ts), and moves
- *   leadership away from failed hosts and from stalled or full disks (early_campaigns.ts, disk_health_monitor.ts).
+ *   leadership away from failed hosts and from stalled or full disks (early_campaigns.ts,
+ *     disk_health_monitor.ts).
  *   Safety depends on none of this, except for the clock of read leases (lease_clock.ts).
  * - snapshots/ sends, receives, stages and installs snapshots, compacts the log (compactor.ts), and retains
  *   the entries that snapshot receivers will need (snapshot_pins.ts). The contents of a snapshot are up to

@@ -90,7 +90,7 @@ const electionFaults: readonly Mutant[] = [
     'INV-1, Raft §5.1',
     'election',
     'step_message',
-    '  becomeFollower(core, term, leads ? from : none);',
+    '  becomeFollower(core, term, isFromLeader ? from : none);',
     '  if (leads) becomeFollower(core, term, from);',
   ),
   mutant(
