@@ -65,8 +65,7 @@
  * - There are no witness replicas or leader-side quorum hints, and followers cannot pull appends.
  * - Without a LeaseClock, ticks are the only clock, so after an event loop stall the host must call
  *   invalidateLease() before it submits reads. With a LeaseClock (src/multiraft/liveness/lease_clock.ts),
- *     this is
- *   not needed.
+ *   this is not needed.
  * - With lease-based reads, a restarted replica waits an election timeout before it votes.
  * - If a snapshot is lost, its follower stays in the `snapshot` state until the host calls reportSnapshot()
  *   or the follower sends an acknowledgement.
