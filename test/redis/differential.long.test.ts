@@ -14,7 +14,9 @@ const [firstSeed = 1, lastSeed = firstSeed] = (process.env['SEEDS'] ?? '1').spli
 const chosenFamilies = process.env['FAMILY']?.split(',') ?? Object.keys(families);
 const skip = skipWithoutValkey('the agreement of the Redis commands with Valkey');
 
-/** One family of each collection type. Large episodes are slow, so the others have them only on even seeds. */
+/**
+ * One family of each collection type. Large episodes are slow, so the others have them only on even seeds.
+ */
 const alwaysLarge = ['hash', 'list', 'set', 'zset', 'group'];
 
 function scalesFor(seed: number, family: string): Scale[] {

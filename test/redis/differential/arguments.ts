@@ -60,8 +60,8 @@ function run(wordsFor: (name: string, at: number) => readonly string[]): Argumen
 }
 
 /**
- * Times are either in the past or hours ahead, so that no key expires during an episode. They are multiples of
- * `timeStepMs`, so that the replies of two servers can be rounded to the same value.
+ * Times are either in the past or hours ahead, so that no key expires during an episode. They are multiples
+ * of `timeStepMs`, so that the replies of two servers can be rounded to the same value.
  */
 export const timeStepMs = 10_000_000;
 function time(unitMs: number, fromMs: number): ArgumentKind {

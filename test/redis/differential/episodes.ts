@@ -25,8 +25,8 @@ export interface Episode {
 }
 
 /**
- * The sizes of a family's two keys. The large ones exceed the pages of a scan (128 and 1,000 rows) and one Raft
- * command (4,096 rows), and the first also exceeds the largest page (10,000 rows).
+ * The sizes of a family's two keys. The large ones exceed the pages of a scan (128 and 1,000 rows) and one
+ * Raft command (4,096 rows), and the first also exceeds the largest page (10,000 rows).
  */
 const sizes = { small: [8, 5], medium: [300, 140], large: [10_100, 4_200] } as const;
 export type Scale = keyof typeof sizes;
@@ -101,9 +101,11 @@ class Generator implements ArgumentContext {
         return [key];
       }
       const { usual, edges } = must(argumentKinds[placeholder], `<${placeholder}> is defined`);
-      if (edges === undefined || !random.chance(0.12)) return [usual(this)].flat();
-      oddities++;
-      return [pick(random, edges)];
+      const isEdge = edges !== undefined && random.chance(0.12);
+      const words = [isEdge ? pick(random, edges) : usual(this)].flat();
+      // Some commands reject a count of 0.
+      if (isEdge || (placeholder === 'count' && words[0] === '0')) oddities++;
+      return words;
     };
     const commands: string[][] = [[]];
     for (const word of expand(template, random, fill)) {

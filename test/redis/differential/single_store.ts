@@ -6,8 +6,8 @@ import { serveRedis } from '../support.js';
 const shards = 4;
 
 /**
- * Starts an in-process cluster of one store that serves Redis from several shards. Replication does not affect
- * the replies, and would leave less time for commands.
+ * Starts an in-process cluster of one store that serves Redis from several shards. Replication does not
+ * affect the replies, and would leave less time for commands.
  */
 export async function startSingleStore(): Promise<{ readonly port: number; stop(): Promise<void> }> {
   const cluster = await startCluster({ stores: 1 });
