@@ -22,6 +22,7 @@ t.test('a score bound may overflow to infinity, but a score may not', async (t) 
   await call('ZADD z 1 a');
   t.equal(await call('ZCOUNT z -1e400 1e400'), ':1');
   t.match(await call('ZADD z 1e400 b'), /^-ERR value is not a valid float/);
+  t.match(await call('ZADD z 1e-400 b'), /^-ERR value is not a valid float/, 'nor may it underflow');
 });
 
 t.test('UNWATCH in a transaction is queued, so the watched keys still count', async (t) => {

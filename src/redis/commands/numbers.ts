@@ -92,6 +92,13 @@ export function parseFloatArgument(text: Buffer, problem = notAFloat, mayOverflo
   throw new RedisError(problem);
 }
 
+/** @throws RedisError if the text is not a float, or is too large or too close to 0 for a double */
+export function parseScore(text: Buffer): number {
+  const score = parseFloatArgument(text);
+  if (score === 0 && /^[^e]*[1-9]/i.test(text.toString('latin1'))) throw new RedisError(notAFloat);
+  return score;
+}
+
 /** Redis rejects longer numbers too. */
 const decimalCharactersMax = 5 * 1024 - 1;
 const decimalPlacesMax = 17;

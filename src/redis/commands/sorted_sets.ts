@@ -4,7 +4,7 @@ import { Couples, Double, doubleText, noArray, RedisError, syntaxError, type Rep
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, none, onKey, wordOf } from './command.js';
 import { randomElementsCommand, scanCommand, sizeOf } from './elements.js';
-import { countOf, parseFloatArgument } from './numbers.js';
+import { countOf, parseScore } from './numbers.js';
 import { blockingPop, type Popping, popSeveral } from './taking.js';
 
 export function scoredReply(elements: readonly Scored[], hasScores: boolean): Reply {
@@ -42,7 +42,7 @@ function parseAddOptions(args: Request): AddOptions {
   }
   const elements: Scored[] = [];
   for (let pair = 0; pair < rest.length; pair += 2) {
-    elements.push({ name: argument(rest, pair + 1), score: parseFloatArgument(argument(rest, pair)) });
+    elements.push({ name: argument(rest, pair + 1), score: parseScore(argument(rest, pair)) });
   }
   return { words, elements };
 }
@@ -173,7 +173,7 @@ const incr: ReadonlySet<string> = new Set(['INCR']);
 export const sortedSetCommands: Commands = {
   ZADD: onKey('both', -4, (keys, [key = none, ...rest]) => addElements(keys, key, parseAddOptions(rest))),
   ZINCRBY: onKey('both', 4, (keys, [key = none, by = none, name = none]) =>
-    addElements(keys, key, { words: incr, elements: [{ name, score: parseFloatArgument(by) }] }),
+    addElements(keys, key, { words: incr, elements: [{ name, score: parseScore(by) }] }),
   ),
   ZREM: onKey('both', -3, removeNamed),
   ZCARD: sizeOf('zset'),
