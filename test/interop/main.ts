@@ -34,7 +34,8 @@ await t.test('Go accepts the certificates of skerry cert', { timeout }, async (t
 });
 
 // The commands generate files, so they run in a copy.
-for (const name of ['examples/grpc', 'proto']) cpSync(join(packageRoot, name), join(root, name), { recursive: true });
+for (const name of ['examples/grpc', 'proto', 'buf.yaml'])
+  cpSync(join(packageRoot, name), join(root, name), { recursive: true });
 symlinkSync(join(packageRoot, 'node_modules'), join(root, 'node_modules'));
 const page = readFileSync(join(packageRoot, 'docs/grpc.md'), 'utf8');
 
