@@ -60,7 +60,10 @@ t.test('a blocked consumer wakes when its group is rewound, and fails when the g
   const reader = connect();
   for (const [command, outcome] of changes) {
     await redis.multi().del('s').xadd('s', '1-0', 'a', 'b').xgroup('CREATE', 's', 'g', '$').exec();
-    const read = readIds(reader, 'c', 'BLOCK', 0, 'STREAMS', 's', '>').then(String, ({ message }: Error) => message);
+    const read = readIds(reader, 'c', 'BLOCK', 0, 'STREAMS', 's', '>').then(
+      String,
+      (error: unknown) => (error as Error).message,
+    );
     await untilConsumers(1);
     const [name = '', ...args] = command.split(' ');
     await other.call(name, ...args);
