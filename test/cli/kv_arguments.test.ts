@@ -1,5 +1,4 @@
 import t from 'tap';
-import { exitCodes } from '../../src/cli/command_errors.js';
 import { resolveValue, type ValueFlags } from '../../src/cli/commands/kv_value.js';
 import { resolveKey } from '../../src/cli/key_arguments.js';
 import { formatStoredValue } from '../../src/cli/value_codecs.js';
@@ -49,7 +48,7 @@ t.test('a value that kv scan printed can be written back over another value of i
   await t.rejects(set((await store(codecs.v8, 1)).replace('1', '2')), /does not match the bytes/);
 });
 
-t.test('a value that the codec of the entry cannot hold is rejected, unless a flag changes the codec', async (t) => {
+t.test('a value that the codec of the entry cannot hold is stored as bytes, unless a flag names a codec', async (t) => {
   const cases: [Codec<unknown>, unknown][] = [
     [codecs.json, 1],
     [codecs.counter, 1n],
@@ -58,7 +57,7 @@ t.test('a value that the codec of the entry cannot hold is rejected, unless a fl
   ];
   for (const [codec, value] of cases) {
     await store(codec, value);
-    await t.rejects(set('hello'), { exitCode: exitCodes.usage, message: /^k has the codec .*--codec/ });
+    t.strictSame(await set('hello'), Buffer.from('hello'));
     t.strictSame(await set('hello', { codec: codecs.text.tag }), 'hello');
   }
   await t.rejects(set('null', { json: true }), /null, which cannot be stored/);

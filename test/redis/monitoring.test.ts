@@ -159,12 +159,8 @@ t.test('these commands need grants for the whole keyspace', async (t) => {
   t.notMatch(await client.info(), /Keyspace/);
   await client.auth('wide');
   t.match(await client.info(), /Keyspace/);
-  for (const command of [
-    'CLIENT KILL TYPE normal',
-    'SLOWLOG RESET',
-    'CONFIG RESETSTAT',
-    'CONFIG SET slowlog-max-len 1',
-  ]) {
+  t.equal(await call('CONFIG RESETSTAT'), 'OK');
+  for (const command of ['CLIENT KILL TYPE normal', 'SLOWLOG RESET', 'CONFIG SET slowlog-max-len 1']) {
     await t.rejects(call(command), { message: /^NOPERM .* requires the admin grant/ }, command);
   }
 });

@@ -16,8 +16,9 @@ export interface ValueFlags extends SyntaxFlags, CodecFlags {
 
 /**
  * An entry keeps its codec unless the flags or the value name another one. Otherwise writing back a JSON
- * `false` would give the application a Buffer.
- * @throws CommandError if the codec does not accept the value
+ * `false` would give the application a Buffer. A value that the entry's codec cannot hold is stored as bytes,
+ * which released scripts rely on.
+ * @throws CommandError if the chosen codec does not accept the value
  */
 export async function resolveValue(
   client: SkerryClient,
@@ -45,7 +46,8 @@ export async function resolveValue(
   if (chosen !== undefined) throw new CommandError(exitCodes.usage, `the value ${value}; nothing was written`);
   const problem = `${formatKey(key)} has the codec ${codecName(tag)}, and the new value ${value}`;
   const remedy = 'to choose the codec, pass --codec, such as --codec text or --codec bytes';
-  throw new CommandError(exitCodes.usage, `${problem}; nothing was written: ${remedy}`);
+  message(`warning: ${problem}, so it is stored as bytes; ${remedy}`);
+  return { value: content, tag: codecTags.bytes };
 }
 
 /** Returns a string if the value is in the text form, and otherwise its bytes. */
