@@ -50,6 +50,12 @@ export const intendedDifferences: readonly IntendedDifference[] = [
       valkey.startsWith('"HYLL') && withoutCachedCount(valkey) === withoutCachedCount(skerry),
   },
   {
+    reason: 'A negative LIMIT offset selects nothing from a sorted set. In Valkey it depends on the encoding.',
+    matches: ({ command, skerry }) =>
+      is(command, /^Z(REV)?RANGE/) && / LIMIT -\d/i.test(command.join(' ')) && ['*[]', ':0'].includes(skerry),
+    changesData: true,
+  },
+  {
     reason: 'An expiry time after the year 2200 is moved to the start of that year.',
     matches: ({ command, skerry }) => is(command, /^P?(TTL|EXPIRETIME)$/) && latestExpiries().includes(skerry),
   },
