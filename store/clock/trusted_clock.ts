@@ -7,7 +7,9 @@ import { clockCheckMs, clockJumpMsMin, slewDistanceMsMax, slewRate } from './lim
  * accept().
  *
  * The monotonic clock stops while the machine is suspended, which looks like a forward jump. The system's
- * uptime keeps counting, so whatever it has counted beyond the monotonic clock is time that has passed.
+ * uptime keeps counting, so whatever it has counted beyond the monotonic clock is time that has passed. The
+ * uptime is expensive to read, so a suspension that a backward step of the wall clock cancels out is noticed
+ * only by the next slew(). Until then this clock is behind, which delays expiry.
  */
 export class TrustedClock {
   /** The number of jumps of the wall clock since startup. */

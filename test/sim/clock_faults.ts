@@ -1,7 +1,7 @@
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
-import { clockAgreementMs, slewRate } from '../../store/clock/limits.js';
+import { clockAgreementMs, clockCheckMs, slewRate } from '../../store/clock/limits.js';
 import type { SimCluster } from './cluster.js';
 import type { Plan } from './plan.js';
 import { SafetyError } from './verdict.js';
@@ -22,6 +22,11 @@ export class ClockFaults {
   readonly #faulty: readonly StoreMachine[];
   /** The accumulated simultaneous clock jumps of each process. */
   readonly #jumped = new WeakMap<object, number>();
+  /**
+   * For a process whose clock was set back while it was suspended, the time until which it may be behind.
+   * The two can cancel out, and then only its next periodic check notices the suspension.
+   */
+  readonly #mayLagUntilMs = new WeakMap<object, number>();
 
   constructor(cluster: SimCluster, plan: Plan) {
     this.#cluster = cluster;
@@ -67,6 +72,7 @@ export class ClockFaults {
         if (state !== 'running') return false;
         const ms = prng.int(-10_000, 10_000);
         runtime?.stepWall(ms);
+        if (ms < 0 && runtime?.isPaused === true) this.#mayLagUntilMs.set(runtime, Infinity);
         cluster.environment.log(`the clock of ${name} jumps by ${ms} ms`);
         return true;
       }
@@ -92,7 +98,11 @@ export class ClockFaults {
     for (const { machine, store } of this.#cluster.running()) {
       if (machine.runtime?.isPaused !== false) continue;
       const errorMs = store.clock.nowMs() - trueTimeMs;
-      if (store.clock.isVerified && Math.abs(errorMs) > slackMs) {
+      const { nowMs } = this.#cluster.clock;
+      if (this.#mayLagUntilMs.get(machine.runtime) === Infinity)
+        this.#mayLagUntilMs.set(machine.runtime, nowMs + clockCheckMs);
+      const mayLag = errorMs < 0 && nowMs <= (this.#mayLagUntilMs.get(machine.runtime) ?? -1);
+      if (store.clock.isVerified && Math.abs(errorMs) > slackMs && !mayLag) {
         throw new SafetyError(`the cluster time at ${machine.name} is off by ${Math.round(errorMs)} ms`);
       }
       for (const { shardId, timeUs } of store.replicas.machines()) {
