@@ -246,11 +246,11 @@ function tooFewStores(stores: readonly StoreRecord[], { voters: replicaCount, vo
   const hosts = distinctHosts(stores);
   const have =
     hosts === stores.length
-      ? `${plural(stores.length, 'store')}`
+      ? plural(stores.length, 'store')
       : `${plural(stores.length, 'store')} on ${plural(hosts, 'host')}`;
   const labels = votersOn.length === 0 ? '' : ` with ${labelsText(votersOn)}`;
   return failedPrecondition(
     'TOO_FEW_STORES',
-    `${replicaCount} replicas need as many hosts, and only ${have}${labels} are ready: start more stores, or use fewer --replicas`,
+    `${replicaCount} replicas need as many hosts, and only ${have}${labels} ${stores.length === 1 ? 'is' : 'are'} ready: start more stores, or use fewer --replicas`,
   );
 }

@@ -198,7 +198,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
   in<Other>(tx: Transaction<Other>): Transaction<V>;
   in<Other>(tx: ReadOnlyTransaction<Other>): ReadOnlyTransaction<V>;
   in(tx: ReadOnlyTransaction): ReadOnlyTransaction<V> {
-    return tx.view(this.#scope) as ReadOnlyTransaction<V>;
+    return tx.view(this.#scope);
   }
 
   /**

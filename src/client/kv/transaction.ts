@@ -85,7 +85,7 @@ export class ReadOnlyTransaction<V = unknown> {
 
   /** Returns this transaction with a schema or a codec. See Kv.typed(). */
   typed<T>(by: Schema<T> | Codec<T>): ReadOnlyTransaction<T> {
-    return this.view({ ...this.scope, values: this.scope.values.typed(by) }) as unknown as ReadOnlyTransaction<T>;
+    return this.view({ ...this.scope, values: this.scope.values.typed(by) });
   }
 
   /** @internal Reads an entry without decoding it. */
@@ -105,7 +105,7 @@ export class ReadOnlyTransaction<V = unknown> {
 /** A transaction that can also write. Its writes are buffered, and are applied together at the commit. */
 export class Transaction<V = unknown> extends ReadOnlyTransaction<V> {
   override typed<T>(by: Schema<T> | Codec<T>): Transaction<T> {
-    return super.typed(by) as Transaction<T>;
+    return new Transaction({ ...this.scope, values: this.scope.values.typed(by) }, this.state);
   }
 
   /** Without `expireIn`, `lease` or `keepExpiry`, the entry never expires. */
@@ -187,6 +187,7 @@ export async function runTransaction<V, T>(
     endLeaseWrites(null);
     const state: AttemptState = { client: scope.raw, raw, mutations: (mutations = []), leased: new Map() };
     const View = readOnly ? ReadOnlyTransaction : Transaction;
+    // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- see Kv.transaction()
     const value = await body(new View<V>(scope, state) as Transaction<V>);
     for (const [name, lease] of state.leased) leaseWrites.push(lease.begin([Buffer.from(name, 'latin1')]));
     return value;

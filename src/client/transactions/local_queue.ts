@@ -56,7 +56,10 @@ export class LocalQueue {
         resolve(waiter.claim);
       };
       const waiter: Waiter = { claim: new Claim(footprint, begin), deadlineMs, reject, detach: null };
-      if (this.#queue.add(waiter.claim)) return begin();
+      if (this.#queue.add(waiter.claim)) {
+        begin();
+        return;
+      }
       this.#waiters.add(waiter);
       if (signal !== undefined) this.#signals.register(waiter, signal);
       this.#timer ??= this.#runtime.every(localQueueCheckMs, () => this.#checkTimes());

@@ -87,7 +87,8 @@ t.test('an entry that a transaction writes with a lease lives as long as the lea
 
 t.test('a read-only transaction cannot write, and an ended one cannot be used', async (t) => {
   // @ts-expect-error A read-only transaction has no set().
-  await t.rejects(kv.transaction((tx) => tx.set('a', 1), { readOnly: true }));
+  const method = await kv.transaction((tx): unknown => tx.set, { readOnly: true });
+  t.equal(method, undefined);
   const leaked = await kv.transaction((tx): { tx: Transaction<number> } => ({ tx }));
   t.throws(() => leaked.tx.set('a', 1), /has ended/);
 });

@@ -47,7 +47,10 @@ export class LoadBalancer {
       const isConnected = await new Promise<boolean>((resolve) => {
         backend.on('connect', () => resolve(true)).on('error', () => resolve(false));
       });
-      if (isConnected) return this.#join(client, backend, port);
+      if (isConnected) {
+        this.#join(client, backend, port);
+        return;
+      }
     }
     client.destroy();
   }

@@ -19,7 +19,10 @@ function call(world: StoreWorld, request: HistoryOp['request'] | Buffer): Promis
   const { kv } = world.store(1).store;
   const result = new Promise<HistoryResult | string>((resolve) => {
     const respond = (_op: unknown, kind: ResultKind, reply: Buffer): void => {
-      if (kind === ResultKind.history) return void resolve(HistoryResult.decode(reply));
+      if (kind === ResultKind.history) {
+        resolve(HistoryResult.decode(reply));
+        return;
+      }
       const { detail } = decodeErrorResult(reply);
       resolve(detail !== undefined && 'reason' in detail.value ? detail.value.reason : `${detail?.$case}`);
     };
