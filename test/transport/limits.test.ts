@@ -36,7 +36,7 @@ t.test('a host is connected to no more hosts than the limit', async (t) => {
   const late = await dial(peersMax + 1);
   await world.run(100);
   t.notOk(late.isConnected(1_000_000));
-  t.match(late.stats(), [{ refusal: 'refusedByPeer' }]);
+  t.match(late.stats(), [{ rejection: 'refusedByPeer' }]);
   hub.transport.removePeer(1);
   await world.run(30_000);
   t.equal(hub.transport.stats().filter(({ connected }) => connected).length, peersMax);

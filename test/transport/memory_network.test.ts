@@ -217,7 +217,7 @@ t.test('a host of another cluster is rejected and retries only after a long back
   await world.run(4_000);
   t.same(a.heard.events, []);
   t.same(b.heard.events, []);
-  t.match(a.transport.stats(), [{ hostId: 2, connected: false, refusal: 'refusedByPeer', framesSent: 1 }]);
+  t.match(a.transport.stats(), [{ hostId: 2, connected: false, rejection: 'refusedByPeer', framesSent: 1 }]);
   await world.run(20_000);
   const attempts = a.transport.stats()[0]?.framesSent ?? 0;
   t.ok(attempts >= 3 && attempts <= 6, `${attempts} attempts in 24 s`);

@@ -27,7 +27,7 @@ t.test('a sender that violates the protocol gets an error, and its snapshot is d
     [[chunk(0, 'rows'), chunk(0, 'rows')], /expected chunk 1, but received chunk 0/],
     [[chunk(0, 'rows'), { kind: 'end', chunks: 2, bytes: 8 }], /sender reported 2 chunks .8 bytes/],
     [[chunk(0, 'rows'), { kind: 'end', chunks: 1, bytes: 5 }], /sender reported 1 chunks .5 bytes/],
-    [[head], /head frame/],
+    [[head], /header frame/],
   ];
   for (const [frames, failure] of broken) {
     const sink = new ListSink();

@@ -37,7 +37,7 @@ t.test('a host of another cluster is rejected, both sides log the reason, and th
   });
   a.transport.setPeer(2, b.address);
   await refused;
-  t.match(a.transport.stats(), [{ connected: false, refusal: 'refusedByPeer', framesSent: 1 }]);
+  t.match(a.transport.stats(), [{ connected: false, rejection: 'refusedByPeer', framesSent: 1 }]);
   t.match(logged, [
     { reason: 'clusterMismatch', detail: 'host 1 belongs to cluster 7, host 2 to cluster 8' },
     { reason: 'refusedByPeer', detail: 'host 1 belongs to cluster 7, host 2 to cluster 8' },
