@@ -85,7 +85,7 @@ export class ReadOnlyTransaction<V = unknown> {
 
   /** Returns this transaction with a schema or a codec. See Kv.typed(). */
   typed<T>(by: Schema<T> | Codec<T>): ReadOnlyTransaction<T> {
-    return this.view({ ...this.scope, values: this.scope.values.typed(by) });
+    return new ReadOnlyTransaction({ ...this.scope, values: this.scope.values.typed(by) }, this.state);
   }
 
   /** @internal Reads an entry without decoding it. */
