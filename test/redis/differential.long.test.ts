@@ -14,15 +14,12 @@ const [firstSeed = 1, lastSeed = firstSeed] = (process.env['SEEDS'] ?? '1').spli
 const chosenFamilies = process.env['FAMILY']?.split(',') ?? Object.keys(families);
 const skip = skipWithoutValkey('the agreement of the Redis commands with Valkey');
 
-/**
- * One family of each collection type. Large episodes are slow, so the others have them only on even seeds.
- */
-const alwaysLarge = ['hash', 'list', 'set', 'zset', 'group'];
-
-function scalesFor(seed: number, family: string): Scale[] {
-  const hasLarge = seed % 2 === 0 || alwaysLarge.includes(family);
-  return [...Array<Scale>(5).fill('small'), 'medium', ...(hasLarge ? (['large'] as const) : [])];
-}
+/** Large episodes take minutes, so they run only with `LARGE=1`. */
+const scales: readonly Scale[] = [
+  ...Array<Scale>(5).fill('small'),
+  'medium',
+  ...(process.env['LARGE'] === '1' ? (['large'] as const) : []),
+];
 
 t.setTimeout(500_000 * (lastSeed - firstSeed + 1));
 
@@ -45,7 +42,7 @@ t.test('random commands have the same replies and effects as in Valkey', { skip 
   for (let seed = firstSeed; seed <= lastSeed; seed++) {
     for (const family of chosenFamilies) {
       let report: string[] = [];
-      for (const [at, scale] of scalesFor(seed, family).entries()) {
+      for (const [at, scale] of scales.entries()) {
         const episodeSeed = (seed * 100 + Object.keys(families).indexOf(family)) * 100 + at;
         const failure = await compare(ports, generateEpisode(episodeSeed, family, scale));
         if (failure === null) continue;

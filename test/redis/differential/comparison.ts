@@ -14,6 +14,8 @@ const databases = ['0', '1'];
 /** How long a failing episode is shortened. */
 const shrinkMsMax = 30_000;
 
+const mayBlock = (command: Command): boolean => /^(B[LRZ]|XREAD)/i.test(command[0] ?? '');
+
 /** Runs the steps on an emptied server, and returns the replies of each step. */
 async function play(client: RespClient, { protocol, isPipelined, steps }: Episode): Promise<RespValue[][]> {
   for (const command of [['HELLO', String(protocol)], ['FLUSHALL']]) {
@@ -23,7 +25,8 @@ async function play(client: RespClient, { protocol, isPipelined, steps }: Episod
   const replies: Promise<RespValue[]>[] = [];
   for (const step of steps) {
     replies.push(Promise.all(requestsFor(step).map((request) => client.call(request))));
-    if (!isPipelined) await replies.at(-1);
+    // Valkey 9 can stop reading a long pipeline after a blocking command.
+    if (!isPipelined || step.commands.some(mayBlock)) await replies.at(-1);
   }
   return Promise.all(replies);
 }
