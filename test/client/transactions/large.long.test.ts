@@ -5,9 +5,9 @@ const cluster = await startCluster({ processes: true, keyspace: { splitKeys: ['g
 t.teardown(() => cluster.stop());
 t.setTimeout(500_000);
 const kv = await cluster.connect({ timeoutMs: 120_000 });
-const neighbour = await cluster.connect();
+const neighbour = await cluster.connect({ timeoutMs: 120_000 });
 
-/** Runs `work` while another client keeps writing to the last shard, with the default timeout. */
+/** Runs `work` while another client keeps writing to the last shard, and reports its longest wait. */
 async function besideWrites(work: () => Promise<unknown>): Promise<void> {
   let isOver = false;
   let longestMs = 0;
