@@ -1,55 +1,52 @@
 import { Command, CommanderError } from 'commander';
 import { redactSecrets } from '../base/redact.js';
-import { accessCommand, roleCommand, tokenCommand, userCommand } from './commands/access_command.js';
-import { backupCommand } from './commands/backup_command.js';
-import { certCommand } from './commands/cert_command.js';
-import { clusterCommand } from './commands/cluster_command.js';
 import { addCommonOptions, commonOptions } from './command_context.js';
 import { CommandError, describeError, errorJson, chooseExitCode, exitCodes } from './command_errors.js';
-import { keyspaceCommand } from './commands/keyspace_command.js';
-import { kvCommand } from './commands/kv_command.js';
-import { operatorCommand } from './commands/operator_command.js';
-import { metaCommand } from './commands/meta_command.js';
-import { lockCommand } from './commands/lock_command.js';
 import { message, printAs } from './output.js';
 import { packageVersion } from '../base/package_root.js';
-import { placementCommand } from './commands/placement_command.js';
-import { playgroundCommand } from './playground/command.js';
-import { recoverCommand } from './commands/recover_command.js';
-import { scheduleCommand } from './commands/schedule_command.js';
-import { shardCommand } from './commands/shard_command.js';
-import { storeCommand } from './commands/store_command.js';
+
+/**
+ * The subcommands, in the order in which `--help` lists them. They are loaded on demand, because loading all
+ * of them takes longer than most commands do.
+ */
+const subcommands: ReadonlyMap<string, () => Promise<Command>> = new Map([
+  ['playground', async () => (await import('./playground/command.js')).playgroundCommand()],
+  ['kv', async () => (await import('./commands/kv_command.js')).kvCommand()],
+  ['keyspace', async () => (await import('./commands/keyspace_command.js')).keyspaceCommand()],
+  ['shard', async () => (await import('./commands/shard_command.js')).shardCommand()],
+  ['schedule', async () => (await import('./commands/schedule_command.js')).scheduleCommand()],
+  ['store', async () => (await import('./commands/store_command.js')).storeCommand()],
+  ['operator', async () => (await import('./commands/operator_command.js')).operatorCommand()],
+  ['cluster', async () => (await import('./commands/cluster_command.js')).clusterCommand()],
+  ['backup', async () => (await import('./commands/backup_command.js')).backupCommand()],
+  ['cert', async () => (await import('./commands/cert_command.js')).certCommand()],
+  ['placement', async () => (await import('./commands/placement_command.js')).placementCommand()],
+  ['recover', async () => (await import('./commands/recover_command.js')).recoverCommand()],
+  ['lock', async () => (await import('./commands/lock_command.js')).lockCommand()],
+  ['meta', async () => (await import('./commands/meta_command.js')).metaCommand()],
+  ['access', async () => (await import('./commands/access_command.js')).accessCommand()],
+  ['role', async () => (await import('./commands/access_command.js')).roleCommand()],
+  ['user', async () => (await import('./commands/access_command.js')).userCommand()],
+  ['token', async () => (await import('./commands/access_command.js')).tokenCommand()],
+]);
 
 /**
  * The `skerry` command. The subcommands (kv, keyspace, shard, ...) are in commands/, and the playground is in
  * playground/. This file assembles the program and handles errors and exit codes.
+ *
+ * If `firstArgument` names a subcommand, the program contains only that one.
  */
-export function program(json: boolean): Command {
+export async function program(json: boolean, firstArgument = ''): Promise<Command> {
   const words = (name: string): string => name.replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
   const codes = Object.entries(exitCodes).map(([name, code]) => `${code} ${words(name)}`);
   const root = addCommonOptions(new Command('skerry'))
     .description('Skerry, a Multi-Raft sharded key-value store')
     .version(packageVersion)
     .addHelpText('after', `\nExit codes: ${codes.join(', ')}`)
-    .hook('preAction', (_program, command) => printAs(commonOptions(command).output))
-    .addCommand(playgroundCommand())
-    .addCommand(kvCommand())
-    .addCommand(keyspaceCommand())
-    .addCommand(shardCommand())
-    .addCommand(scheduleCommand())
-    .addCommand(storeCommand())
-    .addCommand(operatorCommand())
-    .addCommand(clusterCommand())
-    .addCommand(backupCommand())
-    .addCommand(certCommand())
-    .addCommand(placementCommand())
-    .addCommand(recoverCommand())
-    .addCommand(lockCommand())
-    .addCommand(metaCommand())
-    .addCommand(accessCommand())
-    .addCommand(roleCommand())
-    .addCommand(userCommand())
-    .addCommand(tokenCommand());
+    .hook('preAction', (_program, command) => printAs(commonOptions(command).output));
+  const named = subcommands.get(firstArgument);
+  const loaders = named === undefined ? [...subcommands.values()] : [named];
+  for (const command of await Promise.all(loaders.map((load) => load()))) root.addCommand(command);
   throwInsteadOfExit(root, json);
   return root;
 }
@@ -86,7 +83,8 @@ export async function main(args: readonly string[]): Promise<void> {
     process.exit(exitCodes.failure);
   });
   try {
-    await program(json).parseAsync(args, { from: 'user' });
+    const root = await program(json, args[0]);
+    await root.parseAsync(args, { from: 'user' });
   } catch (error) {
     if (!(error instanceof CommanderError)) {
       printError(error);

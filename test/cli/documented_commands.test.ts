@@ -36,7 +36,7 @@ function problemOf(root: Command, line: string): string | null {
 }
 
 t.test('every documented command exists', async (t) => {
-  const root = program(false);
+  const root = await program(false);
   const nouns = root.commands.map((command) => command.name()).join('|');
   // Match up to the end of the line, the code span or the clause.
   const lines = new RegExp(`\\bskerry(?:\\.js)? (?:--[a-z]+ \\d+ )?(?:${nouns}) [^\`'"\\n;|,()#]*`, 'g');

@@ -1,8 +1,5 @@
 import { readFile } from 'node:fs/promises';
 import { Command } from 'commander';
-import { stringify } from 'yaml';
-import { PolicyError, parsePolicy, policyView } from '../../config/placement_policy.js';
-import { decodeYaml } from '../../config/yaml_text.js';
 import type { PlacementPolicy } from '../../gen/skerry/v1/admin.js';
 import { type Keyspace, KeyspaceState, Partitioning } from '../../gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber, withAdmin } from '../command_context.js';
@@ -112,6 +109,9 @@ function policyCommand(): Command {
     .description("show a keyspace's policy")
     .argument('<keyspace>')
     .run(async (admin, keyspace: string) => {
+      // The schema and YAML libraries are slow to load, and only the policy commands need them.
+      const { policyView } = await import('../../config/placement_policy.js');
+      const { stringify } = await import('yaml');
       const view = policyView(await admin.getKeyspacePolicy(keyspace));
       await print(view, stringify(view));
     });
@@ -120,6 +120,8 @@ function policyCommand(): Command {
 
 /** @throws CommandError with a line per problem */
 async function readPolicy(path: string): Promise<PlacementPolicy> {
+  const { PolicyError, parsePolicy } = await import('../../config/placement_policy.js');
+  const { decodeYaml } = await import('../../config/yaml_text.js');
   let text: string;
   try {
     text = decodeYaml(await readFile(path));
