@@ -103,8 +103,9 @@ export type {
 export { SkerryClient } from './skerry_client.js';
 export type { ClientMutation } from './mutations.js';
 export type { KeyChange } from './watch/watch_part.js';
-export type { ConnectOptions, KeyEntry, SwapResult, WriteAnswer, WriteRequest } from './skerry_client.js';
-export type { RawTransactionOptions } from './skerry_client.js';
+export type { ConnectOptions } from './connect_options.js';
+export type { KeyEntry, SwapResult, WriteAnswer, WriteRequest } from './raw_types.js';
+export type { RawTransactionOptions } from './raw_types.js';
 export type { RawTransaction, TransactionReadOptions, TransactionScanOptions } from './transactions/raw_transaction.js';
 export type { Committed } from './transactions/runner.js';
 export type { ReadOnlyTransaction, Transaction, TransactionListOptions, TransactionOptions } from './kv/transaction.js';

@@ -4,7 +4,8 @@ import { type Runtime, sleep } from '../base/runtime.js';
 import { AdminClient, type CreateKeyspaceOptions } from './admin_client.js';
 import { SkerryError, type SkerryErrorCode } from './errors.js';
 import { openDelays } from './limits.js';
-import { type ConnectOptions, SkerryClient } from './skerry_client.js';
+import type { ConnectOptions } from './connect_options.js';
+import { SkerryClient } from './skerry_client.js';
 
 export interface KeyspaceOptions extends ConnectOptions {
   readonly keyspace: string;

@@ -1,13 +1,6 @@
 import { partitioningHash } from '../base/encoded_key.js';
 import { scanRowsMax } from '../base/limits.js';
-import {
-  anyRevision,
-  type CopyOp,
-  type CopyPage,
-  type MutationResult,
-  type Mutation,
-  type WriteResult,
-} from '../wire/kv_codec.js';
+import { anyRevision, type CopyOp, type CopyPage, type Mutation, type WriteResult } from '../wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../wire/row_codec.js';
 import type {
   BatchWriteOptions,
@@ -29,7 +22,6 @@ import { KeyspaceBinding } from './keyspace_binding.js';
 import { invalidArgument } from './errors.js';
 import { KeyspaceHistory } from './history/keyspace_history.js';
 import * as limits from './limits.js';
-import type { OwnStore } from '../rpc/own_store.js';
 import { noKeys, type OperationInit, WriteOperation } from './router/operation.js';
 import { copyOperation, existsOperation, getOperation } from './router/repeatable_operations.js';
 import { deleteRange } from './delete_range.js';
@@ -38,127 +30,21 @@ import { countRows } from './router/range_count.js';
 import { scanRows } from './router/range_scan.js';
 import { parseSubject, Watch } from './watch/watch.js';
 import { type KeyChange, toMapKey } from './watch/watch_part.js';
-import { checkedOptions, type ClusterOptions } from './connections/cluster_options.js';
-import { createStoreDial, type StoreProtocol } from './connections/dialling.js';
+import { type ConnectOptions, toCoreOptions } from './connect_options.js';
+import {
+  type KeyEntry,
+  type RawTransactionOptions,
+  type SwapResult,
+  transactionOptionNames,
+  type WriteAnswer,
+  type WriteRequest,
+} from './raw_types.js';
 import { commitAtomically } from './transactions/commit.js';
 import type { RawTransaction } from './transactions/raw_transaction.js';
 import { type Committed, TransactionRunner } from './transactions/runner.js';
 
-export interface ConnectOptions extends ClusterOptions {
-  /** The name of the keyspace. Default: `default`. */
-  readonly keyspace?: string | undefined;
-  /**
-   * If the keyspace is dropped and another one with its name is created, the client normally continues in the
-   * new one. With this option, it keeps failing with KEYSPACE_NOT_FOUND instead. Default: false.
-   */
-  readonly pinKeyspace?: boolean | undefined;
-  /** The timeout of connect() in milliseconds. Default: 10 s. */
-  readonly connectTimeoutMs?: number | undefined;
-  /** The maximum number of operations in flight. Further operations are queued. Default: 4,096. */
-  readonly inFlightOps?: number | undefined;
-  /** The maximum key and value bytes in flight. Default: 64 MiB. */
-  readonly inFlightBytes?: number | undefined;
-  /**
-   * The maximum bytes of queued operations, including 1 KiB of overhead each. Above this limit, operations
-   * fail with CLIENT_OVERLOADED. Default: 256 MiB.
-   */
-  readonly waitingBytes?: number | undefined;
-  /**
-   * The number of operations that may wait. If it is given, `waitingBytes` has no default limit, and
-   * `shedLoad` defaults to false.
-   * @deprecated Use `waitingBytes`, which bounds memory.
-   */
-  readonly waitingOps?: number | undefined;
-  /**
-   * By default, an operation fails at once with CLIENT_OVERLOADED if those queued before it are expected to
-   * use up its timeout. Set this to false in a batch job that limits its own concurrency. Its operations
-   * then wait until their deadline, so that it is not rejected after a stall such as an election.
-   */
-  readonly shedLoad?: boolean | undefined;
-  /**
-   * The transport to stores. `tcp` (the default) sends frames over a plain connection. `grpc` sends the same
-   * frames in an HTTP/2 stream, for networks that allow nothing else.
-   */
-  readonly storeProtocol?: StoreProtocol | undefined;
-  /** Direct access to the local store, for a client that runs inside a store's process. */
-  readonly ownStore?: OwnStore | undefined;
-}
-
-export const connectOptionNames: ReadonlySet<string> = new Set([
-  'placement',
-  'keyspace',
-  'pinKeyspace',
-  'timeoutMs',
-  'connectTimeoutMs',
-  'token',
-  'clusterId',
-  'inFlightOps',
-  'inFlightBytes',
-  'waitingBytes',
-  'waitingOps',
-  'shedLoad',
-  'storeProtocol',
-  'tls',
-  'runtime',
-  'dial',
-  'ownStore',
-]);
-
-export interface KeyEntry extends DecodedRow {
-  readonly key: Buffer;
-}
-
-export interface SwapResult {
-  readonly swapped: boolean;
-  /** The current value if the swap failed, or null if there is none. */
-  readonly current: Buffer | null;
-}
-
 const { noOptions } = check;
 type Reject = OperationInit['reject'];
-
-export interface WriteRequest {
-  /** The revisions that these keys must have. Revision 0 requires that the key does not exist. */
-  readonly checks?: readonly { readonly key: KeyLike; readonly revision: number }[];
-  readonly mutations?: readonly ClientMutation[];
-  /** If true, the result's `findings` has the result of each mutation. */
-  readonly report?: boolean;
-  /** The write's revision will be greater than this revision, which may belong to any key. Default: 0. */
-  readonly after?: number;
-}
-
-export interface RawTransactionOptions extends OperationOptions {
-  /**
-   * Keys that the transaction will read and write. It waits for its turn on them before its first attempt.
-   */
-  readonly keys?: readonly KeyLike[] | undefined;
-  /** See WriteRequest. */
-  readonly report?: boolean | undefined;
-  readonly after?: number | undefined;
-  /** @internal See CommitRequest. */
-  readonly allowUnlockedRanges?: boolean | undefined;
-  /** @internal See TransactionRequest. */
-  readonly requestTimeoutMs?: number | undefined;
-}
-
-const transactionOptionNames: ReadonlySet<string> = new Set([
-  ...check.writeOptionNames,
-  'keys',
-  'requestTimeoutMs',
-  'report',
-  'after',
-  'allowUnlockedRanges',
-]);
-
-/** The result of write(). */
-export type WriteAnswer =
-  | { readonly ok: true; readonly revision: number; readonly findings: readonly MutationResult[] }
-  /** A condition failed, and nothing was applied. */
-  | {
-      readonly ok: false;
-      /** The keys of the checks that failed. */
-      readonly conflicts: readonly Buffer[];
-    };
 
 /** The byte-level client. See index.ts for its guarantees. Methods throw or reject only with SkerryError. */
 export class SkerryClient {
@@ -185,27 +71,7 @@ export class SkerryClient {
    * INVALID_ARGUMENT
    */
   static async connect(options: ConnectOptions): Promise<SkerryClient> {
-    check.checkOptionNames(options, connectOptionNames);
-    const count = (value: number | undefined, field: string, fallback: number, max?: number): number =>
-      value === undefined ? fallback : check.validatePositiveInteger(value, field, max);
-    // eslint-disable-next-line @typescript-eslint/no-deprecated -- this implements the option
-    const waitingOps = count(options.waitingOps, 'waitingOps', Infinity);
-    const waitingBytesDefault = waitingOps === Infinity ? limits.waitingBytesMax : Infinity;
-    const checked = checkedOptions(options);
-    const coreOptions = {
-      ...checked,
-      keyspace: options.keyspace ?? 'default',
-      connectTimeoutMs: check.validateTimeoutMs(options.connectTimeoutMs ?? limits.timeoutMsDefault),
-      limits: {
-        inFlightOps: count(options.inFlightOps, 'inFlightOps', limits.inFlightOpsMax, limits.inFlightOpsLimit),
-        inFlightBytes: count(options.inFlightBytes, 'inFlightBytes', limits.inFlightBytesMax),
-        waitingBytes: count(options.waitingBytes, 'waitingBytes', waitingBytesDefault),
-        waitingOps,
-        shedLoad: options.shedLoad ?? waitingOps === Infinity,
-      },
-      dialStore: createStoreDial(options, checked.runtime),
-      ownStore: options.ownStore,
-    };
+    const coreOptions = toCoreOptions(options);
     return new SkerryClient(await KeyspaceBinding.connect(coreOptions, options.pinKeyspace === true));
   }
 

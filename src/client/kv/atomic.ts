@@ -12,7 +12,7 @@ import type { Lease } from '../locks/lease.js';
 import type { ClientMutation } from '../mutations.js';
 import { enqueueMutations, type Queue } from '../queue/queue.js';
 import type { EnqueueOptions } from '../queue/types.js';
-import type { WriteAnswer } from '../skerry_client.js';
+import type { WriteAnswer } from '../raw_types.js';
 import { toMapKey } from '../watch/watch_part.js';
 import { explainCounterError } from './counter_errors.js';
 import { revisionNumber, type Revision, type Scope } from './entry.js';

@@ -26,7 +26,9 @@ import {
 } from '../locks/lock.js';
 import { Queue } from '../queue/queue.js';
 import type { EnqueueOptions } from '../queue/types.js';
-import { connectOptionNames, SkerryClient, type ConnectOptions, type WriteAnswer } from '../skerry_client.js';
+import { connectOptionNames, type ConnectOptions } from '../connect_options.js';
+import { SkerryClient } from '../skerry_client.js';
+import type { WriteAnswer } from '../raw_types.js';
 import { Atomic, type CounterExpiry, counterExpiryNames, expiryNames, toExpiryOptions, type Expiry } from './atomic.js';
 import { type ChangeBatch, type ChangesOptions, type Feed, followChanges, type TransactionBatch } from './changes.js';
 import { codecs, type Codec } from './codecs.js';

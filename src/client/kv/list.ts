@@ -7,7 +7,7 @@ import {
 } from '../arguments.js';
 import { invalidArgument } from '../errors.js';
 import { scanPageRowsDefault } from '../limits.js';
-import type { KeyEntry } from '../skerry_client.js';
+import type { KeyEntry } from '../raw_types.js';
 import { decodeEntry, type Entry, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
 

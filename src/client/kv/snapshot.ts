@@ -10,7 +10,7 @@ import { snapshotGetsMax } from '../history/limits.js';
 import type { ReadSnapshot } from '../history/read_snapshot.js';
 import { scanPageRowsDefault } from '../limits.js';
 import { encodedRange, rangeAfterKey } from '../router/range_scan.js';
-import type { KeyEntry } from '../skerry_client.js';
+import type { KeyEntry } from '../raw_types.js';
 import { type MaybeEntry, decodeMaybeEntry, type Revision, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
 import { List, type ListOptions } from './list.js';

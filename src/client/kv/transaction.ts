@@ -3,7 +3,7 @@ import { checkOptionNames, noOptions, type OperationOptions } from '../arguments
 import { invalidArgument, SkerryError } from '../errors.js';
 import type { Lease } from '../locks/lease.js';
 import type { ClientMutation } from '../mutations.js';
-import type { RawTransactionOptions } from '../skerry_client.js';
+import type { RawTransactionOptions } from '../raw_types.js';
 import type { RawTransaction } from '../transactions/raw_transaction.js';
 import type { Committed } from '../transactions/runner.js';
 import { Atomic, toLockCheck, type CounterExpiry, type Held } from './atomic.js';

@@ -1,6 +1,6 @@
 import { codecs } from '../kv/codecs.js';
 import { KeyCodec } from '../kv/key_codec.js';
-import type { KeyEntry } from '../skerry_client.js';
+import type { KeyEntry } from '../raw_types.js';
 
 /** Matches the start of a lock record (lock.ts). */
 const owner = /^\{"owner":"[0-9a-f]{24}"/;
