@@ -20,9 +20,9 @@ async function waitMsOf(address) {
   try {
     await limiter.consume(address);
     return 0;
-  } catch (refusal) {
-    if (!(refusal instanceof Error)) return refusal.msBeforeNext;
-    console.error(refusal);
+  } catch (rejection) {
+    if (!(rejection instanceof Error)) return rejection.msBeforeNext;
+    console.error(rejection);
     return 0;
   }
 }

@@ -20,8 +20,8 @@ async function limit(request, response, next) {
   try {
     await limiter.consume(request.ip);
     next();
-  } catch (refusal) {
-    if (refusal instanceof Error) next(refusal);
+  } catch (rejection) {
+    if (rejection instanceof Error) next(rejection);
     else response.status(429).send('slow down\n');
   }
 }

@@ -71,12 +71,12 @@ export class DiskWatch {
     const log = raftLog.stats();
     this.usedBytes = (await engine.diskBytes()) + log.diskBytes;
     const reserveLeft = freeBytes / Math.max(1, diskReserveBytes);
-    const scarce = diskReserveBytes > 0 && reserveLeft < this.#threshold(1, 'full');
+    const isSpaceLow = diskReserveBytes > 0 && reserveLeft < this.#threshold(1, 'full');
     const critical = diskReserveBytes > 0 && reserveLeft < this.#threshold(0.5, 'critical');
-    const level = critical ? 'critical' : scarce || log.underPressure ? 'full' : 'enough';
+    const level = critical ? 'critical' : isSpaceLow || log.underPressure ? 'full' : 'enough';
     if (level === this.#level) return;
     this.#level = level;
-    if (scarce)
+    if (isSpaceLow)
       logger.error(
         { room: level, freeBytes, diskReserveBytes },
         'the disk is nearly full: writes are rejected until space is freed',

@@ -85,7 +85,7 @@ export const lockResolutionsMax = 16;
 /** How often a store checks its shards that have locks for orphaned ones, in milliseconds. */
 export const lockSweepMs = 500;
 /** Locks with a future revision for which a store remembers when it first saw them. */
-export const lockSightingsMax = 4_096;
+export const trackedLocksMax = 4_096;
 /** How far a transaction's revisions may be ahead of the store's clock, in milliseconds. */
 export const clockAheadMsMax: number = 366 * 24 * 60 * 60 * 1000;
 /**

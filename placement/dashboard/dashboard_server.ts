@@ -91,7 +91,14 @@ export function startDashboardServer(options: DashboardServerOptions): Promise<S
   };
   const { logger } = member.options;
   const connectionsMax = browserConnectionsMax;
-  return startHttpServer({ address, tls, logger, answer: handleRequest, verifiesCertificates: true, connectionsMax });
+  return startHttpServer({
+    address,
+    tls,
+    logger,
+    onRequest: handleRequest,
+    verifiesCertificates: true,
+    connectionsMax,
+  });
 }
 
 /** With authentication enabled, a token is enough, because few browsers have a client certificate. */

@@ -79,8 +79,8 @@ export async function prepareDataDirectory(
   if (identity === null) {
     // An earlier first start may have crashed before it renamed the identity file. A new ext4 file system
     // contains `lost+found`.
-    const harmless = [`${identityName}.new`, 'lost+found'];
-    if ((await readdir(path)).some((name) => !harmless.includes(name))) {
+    const ignoredFiles = [`${identityName}.new`, 'lost+found'];
+    if ((await readdir(path)).some((name) => !ignoredFiles.includes(name))) {
       throw new MemberDirectoryError(`${path} is not empty and not a placement data directory: use an empty directory`);
     }
     const isNew = { directoryId: randomUUID(), takesPart: false, firstDirectories: [] };

@@ -393,8 +393,8 @@ export class PlacementMember {
     const { membersVersion } = this.state.metaRecord;
     if (this.#newerList !== null && this.#newerList.version <= membersVersion) this.#newerList = null;
     const newer = this.#newerList?.members ?? [];
-    const unheard = this.members().filter(({ memberId }) => !newer.some((m) => m.memberId === memberId));
-    return [...unheard, ...newer].filter(({ memberId }) => memberId !== this.options.memberId);
+    const unlisted = this.members().filter(({ memberId }) => !newer.some((m) => m.memberId === memberId));
+    return [...unlisted, ...newer].filter(({ memberId }) => memberId !== this.options.memberId);
   }
 
   /** Updates the transport and the connections after members were added, moved or removed. */

@@ -17,12 +17,12 @@ export type MemberChange =
  * Raft thesis §4.1). This function is pure and depends only on the current state, so a new leader continues
  * where its predecessor stopped.
  *
- * For `settled`, see Group.isMembershipCommitted().
+ * For `isMembershipCommitted`, see Group.isMembershipCommitted().
  */
 export function nextMemberChange(
   records: readonly MemberRecord[],
   status: Pick<GroupStatus, 'replicaId' | 'confState' | 'progress' | 'lastIndex'>,
-  settled: () => boolean,
+  isMembershipCommitted: () => boolean,
 ): MemberChange | null {
   const { voters, learners, votersOutgoing, learnersNext } = status.confState;
   const isMember = (id: number): boolean => voters.includes(id) || learners.includes(id);
@@ -38,7 +38,7 @@ export function nextMemberChange(
   if (ready !== undefined) return { kind: 'promote', memberId: ready.memberId };
   const removed = records.find((m) => m.leaving && !isMember(m.memberId));
   if (removed !== undefined) {
-    if (settled()) return { kind: 'forget', memberId: removed.memberId };
+    if (isMembershipCommitted()) return { kind: 'forget', memberId: removed.memberId };
     return {
       kind: 'wait',
       memberId: removed.memberId,

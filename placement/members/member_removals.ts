@@ -42,11 +42,11 @@ export class MemberRemovals {
     const { members } = this.#view.state;
     // Skip the check if the member is already leaving, or if the state will reject the removal anyway.
     if (members.get(memberId)?.leaving !== false || members.checkRemoval(memberId) !== null) return null;
-    const stays = (member: MemberRecord): boolean =>
+    const isRemaining = (member: MemberRecord): boolean =>
       !member.leaving && member.memberId !== memberId && !this.#proposed.includes(member.memberId);
     const uninformed = uninformedStores(
       this.#view,
-      members.all().filter((member) => stays(member) && voters.includes(member.memberId)),
+      members.all().filter((member) => isRemaining(member) && voters.includes(member.memberId)),
     );
     return uninformed.length === 0 ? null : storesNotNotified(memberId, uninformed);
   }

@@ -61,10 +61,10 @@ export class Membership {
       return;
     }
     const { group, state, isConnected } = this.#options;
-    const settled = (): boolean => group.isMembershipCommitted();
+    const isMembershipCommitted = (): boolean => group.isMembershipCommitted();
     const status = group.status();
     const progress = status.progress.map((p) => ({ ...p, recentActive: p.recentActive && isConnected(p.replicaId) }));
-    const change = nextMemberChange(state().members.all(), { ...status, progress }, settled);
+    const change = nextMemberChange(state().members.all(), { ...status, progress }, isMembershipCommitted);
     this.#currentChange = change;
     if (change !== null) this.#execute(change);
   }

@@ -52,8 +52,8 @@ export class OperatorController {
     const { table, ids, view } = this.#options;
     const busy = lockedShards(plan).some((shardId) => table.onShard(shardId) !== undefined);
     if (busy) return { ok: false, reason: 'OPERATOR_RUNNING' };
-    const nameless = plan.steps.reduce((sum, step) => sum + idsFor(step), 0);
-    const allocatedIds = ids.take(1 + nameless, highestId(view.state.shards.get(plan.shardId)));
+    const idsNeeded = plan.steps.reduce((sum, step) => sum + idsFor(step), 0);
+    const allocatedIds = ids.take(1 + idsNeeded, highestId(view.state.shards.get(plan.shardId)));
     if (allocatedIds === null) return { ok: false, reason: 'NO_IDS' };
     const fullPlan = { ...plan, steps: withIds(plan.steps, allocatedIds.slice(1)) };
     const operator: Operator = { ...newOperator(must(allocatedIds[0], 'an operator id'), fullPlan, view.nowMs), hold };

@@ -75,23 +75,23 @@ function transferLeaderSteps(view: ClusterView, shard: ShardRecord, fromStoreId:
  */
 export function mergeSteps(view: ClusterView, from: ShardRecord, into: ShardRecord): Step[] {
   const merge: Step = { kind: 'mergeShards', targetShardId: into.shardId, version: from.epoch.version };
-  const { coming, going } = alignment(from, into);
-  if (coming.length === 0) return [merge];
-  const learners = coming.map((storeId): Step => ({ kind: 'addLearner', storeId, replicaId: 0 }));
-  const enter: Step = { kind: 'enterJoint', promote: coming, remove: going };
-  return [...learners, enter, ...findSuccessor(view, from, into, going), { kind: 'leaveJoint' }, merge];
+  const { adding, removing } = alignment(from, into);
+  if (adding.length === 0) return [merge];
+  const learners = adding.map((storeId): Step => ({ kind: 'addLearner', storeId, replicaId: 0 }));
+  const enter: Step = { kind: 'enterJoint', promote: adding, remove: removing };
+  return [...learners, enter, ...findSuccessor(view, from, into, removing), { kind: 'leaveJoint' }, merge];
 }
 
 /** Returns the stores to which `from` must add replicas, and which it must leave, to match `into`. */
-export function alignment(from: ShardRecord, into: ShardRecord): { coming: number[]; going: number[] } {
+export function alignment(from: ShardRecord, into: ShardRecord): { adding: number[]; removing: number[] } {
   const missing = (of: ShardRecord, other: ShardRecord): number[] =>
     of.replicas.filter((r) => replicaOn(other, r.storeId) === undefined).map((r) => r.storeId);
-  return { coming: missing(into, from), going: missing(from, into) };
+  return { adding: missing(into, from), removing: missing(from, into) };
 }
 
 /** If all replicas move, leadership is transferred to a new one during the joint configuration. */
-function findSuccessor(view: ClusterView, from: ShardRecord, into: ShardRecord, going: readonly number[]): Step[] {
-  if (going.length < from.replicas.length) return [];
+function findSuccessor(view: ClusterView, from: ShardRecord, into: ShardRecord, removing: readonly number[]): Step[] {
+  if (removing.length < from.replicas.length) return [];
   const storeId = view.findLiveLeader(into.shardId)?.leaderStoreId ?? into.replicas[0]?.storeId;
   return storeId === undefined ? [] : [{ kind: 'transferLeader', storeId }];
 }

@@ -50,11 +50,11 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
     const { rollback, plan } = running;
     const step = plan.steps[running.currentStep];
     const at = step === undefined || rollback !== null ? null : evaluateStep(step, shard, view);
-    const doing =
+    const action =
       (step === undefined ? 'finishing' : describeStep(step)) + (at?.state === 'wait' ? `: ${at.reason}` : '');
-    const aim = rollback === null ? `${doing}; ${plan.reason}` : `roll back: ${doing}; ${rollback.why}`;
+    const purpose = rollback === null ? `${action}; ${plan.reason}` : `roll back: ${action}; ${rollback.why}`;
     const blocker: BlockingReason = { kind: 'operatorRunning', operatorId: running.operatorId };
-    decisions.push({ by: 'operator', wants: `${plan.kind}: ${aim}`, blocker });
+    decisions.push({ by: 'operator', wants: `${plan.kind}: ${purpose}`, blocker });
   }
   if (view.findLiveLeader(shard.shardId) === undefined)
     return [...decisions, toDecision(context, 'leader', leaderless)];

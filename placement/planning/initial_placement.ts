@@ -46,8 +46,8 @@ export function placeInitially(options: InitialPlacement): number[][] | null {
   const ring = buildRing(loads);
   const placed: Bin[][] = [];
   for (let i = 0; i < shards; i++) {
-    const liked = ring.range(`${options.seed}/${i}`, loads.length);
-    const order = liked.map((name) => must(bins.get(parseNodeName(name)), 'a store of the ring'));
+    const preferred = ring.range(`${options.seed}/${i}`, loads.length);
+    const order = preferred.map((name) => must(bins.get(parseNodeName(name)), 'a store of the ring'));
     const chosen = chooseStores(order, rules);
     for (const bin of chosen) bin.replicas++;
     placed.push(chosen);
@@ -114,20 +114,20 @@ function chooseStores(order: readonly Bin[], rules: PlacementRules): Bin[] {
     const stores = toStores(chosen);
     return distinctValues([...stores, bin.store], spread) > distinctValues(stores, spread);
   };
-  const crowds = (bin: Bin): boolean => {
+  const addsZoneExcess = (bin: Bin): boolean => {
     const stores = toStores(chosen);
     return computeZoneExcess(rules, [...stores, bin.store]) > computeZoneExcess(rules, stores);
   };
   const belowCap = (bin: Bin): boolean => bin.replicas < bin.cap;
   if (leaderOn.length > 0) {
-    const places = order.filter((bin) => hasLabels(bin.store, leaderOn));
-    const place = places.find(belowCap) ?? places[0];
-    if (place !== undefined) chosen.push(place);
+    const leaderBins = order.filter((bin) => hasLabels(bin.store, leaderOn));
+    const leaderBin = leaderBins.find(belowCap) ?? leaderBins[0];
+    if (leaderBin !== undefined) chosen.push(leaderBin);
   }
   take((bin) => addsZone(bin) && belowCap(bin));
   take(addsZone);
-  take((bin) => belowCap(bin) && !crowds(bin));
-  take((bin) => !crowds(bin));
+  take((bin) => belowCap(bin) && !addsZoneExcess(bin));
+  take((bin) => !addsZoneExcess(bin));
   take(belowCap);
   take(() => true);
   return chosen;
@@ -165,18 +165,18 @@ function lessLoaded(chosen: readonly Bin[], from: Bin, bins: readonly Bin[], rul
   const others = toStores(chosen.filter((other) => other !== from));
   const before = [...others, from.store];
   const zones = distinctValues(before, spread);
-  const crowd = computeZoneExcess(rules, before);
+  const zoneExcess = computeZoneExcess(rules, before);
   // The only replica on a store with the leader labels may move only to another store with those labels.
-  const isPlace = hasLabels(from.store, leaderOn) && !others.some((store) => hasLabels(store, leaderOn));
+  const isOnlyLeaderLocation = hasLabels(from.store, leaderOn) && !others.some((store) => hasLabels(store, leaderOn));
   let best: Bin | null = null;
   for (const bin of bins) {
     const share = (bin.replicas + 1) / bin.load.weight;
     if (share > (from.replicas - 1) / from.load.weight || chosen.includes(bin)) continue;
     if (best !== null && share >= (best.replicas + 1) / best.load.weight) continue;
-    if (isPlace && !hasLabels(bin.store, leaderOn)) continue;
+    if (isOnlyLeaderLocation && !hasLabels(bin.store, leaderOn)) continue;
     const after = [...others, bin.store];
     if (!isOnSeparateHost(bin.store, others) || distinctValues(after, spread) < zones) continue;
-    if (computeZoneExcess(rules, after) <= crowd) best = bin;
+    if (computeZoneExcess(rules, after) <= zoneExcess) best = bin;
   }
   return best;
 }

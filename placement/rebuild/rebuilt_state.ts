@@ -262,7 +262,7 @@ function planMissingShards(state: ClusterState): void {
 function copyShardRecords(state: ClusterState, source: ClusterState, survivor: ClusterState | null): void {
   const exists = ({ shardId }: { readonly shardId: number }): boolean => state.shards.get(shardId) !== undefined;
   for (const target of [...source.targets.all()].filter(exists)) state.targets.put(target);
-  for (const verdict of [...(survivor?.findings.all() ?? [])].filter(exists)) state.findings.put(verdict);
+  for (const verdict of [...(survivor?.scrubResults.all() ?? [])].filter(exists)) state.scrubResults.put(verdict);
   for (const recovery of source.recoveries.all()) {
     const confVer = state.shards.get(recovery.shardId)?.epoch.confVer ?? 0;
     if (confVer < recovery.epoch.confVer) state.recoveries.put(recovery);

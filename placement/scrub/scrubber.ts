@@ -78,7 +78,7 @@ export class Scrubber {
   constructor(options: ScrubberOptions) {
     this.#options = options;
     // Load the inconsistencies that earlier leaders found.
-    for (const verdict of options.view.state.findings.all()) this.inconsistent.set(verdict.shardId, verdict);
+    for (const verdict of options.view.state.scrubResults.all()) this.inconsistent.set(verdict.shardId, verdict);
   }
 
   get checksRunning(): number {

@@ -81,9 +81,9 @@ function checksumKey(report: ReplicaChecksum | null): string | null {
 
 /** Returns a one-line message that names the differing replicas. */
 export function differenceLine({ shardId, index, replicas }: ScrubVerdict): string {
-  const odd = replicas.filter((r) => r.state === 'odd');
-  const named = odd.length > 0 ? odd : replicas.filter((r) => r.state === 'differs');
+  const outliers = replicas.filter((r) => r.state === 'odd');
+  const named = outliers.length > 0 ? outliers : replicas.filter((r) => r.state === 'differs');
   const names = named.map((r) => `${r.replicaId} on store ${r.storeId}`).join(', ');
-  const what = odd.length > 0 ? `differs from most replicas: ${names}` : `has replicas that differ: ${names}`;
+  const what = outliers.length > 0 ? `differs from most replicas: ${names}` : `has replicas that differ: ${names}`;
   return `shard ${shardId} ${what} (at log index ${index})`;
 }

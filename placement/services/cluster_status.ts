@@ -200,8 +200,8 @@ function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): H
     if (report === undefined) continue;
     // A store in maintenance is normally stopped before its drain rate is known. Report one that keeps
     // running.
-    const stays = phase === 'maintenance' && (work.drains.progress(storeId)?.perSecond ?? null) !== null;
-    if (stays && view.isConnected(storeId)) {
+    const isDraining = phase === 'maintenance' && (work.drains.progress(storeId)?.perSecond ?? null) !== null;
+    if (isDraining && view.isConnected(storeId)) {
       add('is in maintenance, so it gets no leaders or replicas', `skerry store drain ${storeId} --cancel`);
     }
     if (report.diskFull) add('has a full disk: delete data, or add a store', 'skerry kv delete --prefix PREFIX');

@@ -148,8 +148,8 @@ function checkRole({ name, grants }: Role, isKeyspace: (id: number) => boolean):
   if (name === adminRole)
     throw preconditionFailure('ROLE_FIXED', `the role ${adminRole} has all permissions and cannot be changed`);
   for (const { permission, keyspaceId, prefix } of grants) {
-    const place = keyspacePermissions.has(permission);
-    if (permission === Permission.UNSPECIFIED || (!place && (keyspaceId !== 0 || prefix.length > 0))) {
+    const isKeyspacePermission = keyspacePermissions.has(permission);
+    if (permission === Permission.UNSPECIFIED || (!isKeyspacePermission && (keyspaceId !== 0 || prefix.length > 0))) {
       rejectArgument(
         'grants',
         'GRANT',

@@ -48,7 +48,7 @@ export class ClusterState {
   readonly targets = new ShardRecords<ShardTarget>();
   readonly recoveries = new ShardRecords<RecoveryRecord>();
   /** Shards whose replicas were found to differ. */
-  readonly findings = new ShardRecords<ScrubVerdict>();
+  readonly scrubResults = new ShardRecords<ScrubVerdict>();
   readonly metadata = new MetadataTable();
   readonly members = new MemberTable();
   readonly operators = new OperatorRecords();
@@ -132,7 +132,8 @@ export class ClusterState {
     allocateIds: ({ count }) => this.#allocate(count),
     startOperator: (command) => this.#startOperator(command),
     recordOperators: ({ operators }) => operators.filter((record) => this.#recordOperator(record)).length,
-    recordFindings: ({ findings }) => findings.filter((result) => this.#recordScrubResult(result)).length,
+    recordFindings: ({ findings: scrubResults }) =>
+      scrubResults.filter((result) => this.#recordScrubResult(result)).length,
     buryStores: ({ storeIds }) => this.#tombstoneStores(storeIds),
     recoverShards: ({ shards }) => this.#recoverShards(shards),
     setMetadata: (command) => this.#setMetadata(command),
@@ -394,12 +395,12 @@ export class ClusterState {
 
   #recordScrubResult({ shardId, verdict }: ScrubResult): boolean {
     if (this.shards.get(shardId) === undefined) return false;
-    const isKnown = this.findings.get(shardId) !== undefined;
+    const isKnown = this.scrubResults.get(shardId) !== undefined;
     // Above the limit, further inconsistencies are known only to the current leader.
-    if (!isKnown && (verdict === null || this.findings.size >= inconsistenciesMax)) return false;
-    if (verdict === null) this.findings.delete(shardId);
-    else this.findings.put(verdict);
-    this.#changes.findings.add(shardId);
+    if (!isKnown && (verdict === null || this.scrubResults.size >= inconsistenciesMax)) return false;
+    if (verdict === null) this.scrubResults.delete(shardId);
+    else this.scrubResults.put(verdict);
+    this.#changes.scrubResults.add(shardId);
     return true;
   }
 
@@ -477,7 +478,7 @@ export class ClusterState {
   #dropShard(shard: ShardRecord): void {
     this.shards.drop(shard);
     if (this.targets.delete(shard.shardId)) this.#changes.targets.add(shard.shardId);
-    if (this.findings.delete(shard.shardId)) this.#changes.findings.add(shard.shardId);
+    if (this.scrubResults.delete(shard.shardId)) this.#changes.scrubResults.add(shard.shardId);
     this.#changes.shards.add(shard.shardId);
   }
 

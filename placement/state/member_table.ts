@@ -61,8 +61,8 @@ export class MemberTable {
   checkRemoval(memberId: number): TypedError | null {
     const member = this.#byId.get(memberId);
     if (member === undefined) return failedPrecondition('MEMBER_NOT_FOUND', `there is no placement member ${memberId}`);
-    const staying = this.all().filter((m) => !m.leaving && m.memberId !== memberId);
-    if (staying.length > 0) return null;
+    const remaining = this.all().filter((m) => !m.leaving && m.memberId !== memberId);
+    if (remaining.length > 0) return null;
     return failedPrecondition('LAST_MEMBER', `placement member ${memberId} is the last remaining member`);
   }
 

@@ -25,9 +25,9 @@ const jsonKinds = {
   recoveries: 0x72,
   members: 0x70,
   operators: 0x6f,
-  findings: 0x66,
+  scrubResults: 0x66,
 } as const;
-const jsonTables = ['stores', 'keyspaces', 'targets', 'recoveries', 'members', 'operators', 'findings'] as const;
+const jsonTables = ['stores', 'keyspaces', 'targets', 'recoveries', 'members', 'operators', 'scrubResults'] as const;
 const kinds = { ...jsonKinds, applied: 0x61, shard: 0x64, meta: 0x6d, metadata: 0x76, access: 0x63 } as const;
 type RowKind = keyof typeof kinds;
 
@@ -69,7 +69,7 @@ export function catalogRows(state: ClusterState): StateRow[] {
 export function rowsWithoutOperators(state: ClusterState): StateRow[] {
   const changes = catalogChanges(state);
   for (const { shardId } of state.shards.all()) changes.shards.add(shardId);
-  for (const { shardId } of state.findings.all()) changes.findings.add(shardId);
+  for (const { shardId } of state.scrubResults.all()) changes.scrubResults.add(shardId);
   for (const { key } of state.metadata.list('', '')) changes.metadata.add(key);
   return changedRows(state, changes);
 }

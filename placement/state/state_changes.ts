@@ -12,7 +12,7 @@ export class StateChanges {
   readonly members = new Set<number>();
   readonly operators = new Set<number>();
   /** The shards whose replicas were found to differ, or to be equal again. */
-  readonly findings = new Set<number>();
+  readonly scrubResults = new Set<number>();
   /** Keys of the metadata table. */
   readonly metadata = new Set<string>();
 }

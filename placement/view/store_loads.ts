@@ -77,8 +77,8 @@ export function addInFlight(loads: StoreLoads, view: ClusterView, plan: Pick<Ope
   const count = (storeIds: readonly number[], moves: 'incoming' | 'outgoing', by: 1 | -1): void => {
     for (const load of storeIds.flatMap((storeId) => loads.get(storeId) ?? [])) {
       load[moves]++;
-      const isThere = view.state.shards.idsOn(load.store.storeId).has(shardId);
-      if (isThere === (by === 1)) continue;
+      const hasReplica = view.state.shards.idsOn(load.store.storeId).has(shardId);
+      if (hasReplica === (by === 1)) continue;
       load.replicas += by;
       load.bytes += by * bytes;
       load.spareBytes -= by * bytes;

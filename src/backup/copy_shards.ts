@@ -119,8 +119,8 @@ export class KnownChunks {
    */
   at(key: Buffer): { readonly chunk: Chunk | null; readonly next: Buffer } {
     const at = firstIndex(this.#sorted.length, (i) => (this.#sorted[i]?.start ?? key).compare(key) >= 0);
-    const here = this.#sorted[at];
-    if (here?.start.equals(key) !== true) return { chunk: null, next: here?.start ?? noBytes };
-    return { chunk: here.chunk, next: this.#sorted[at + 1]?.start ?? noBytes };
+    const current = this.#sorted[at];
+    if (current?.start.equals(key) !== true) return { chunk: null, next: current?.start ?? noBytes };
+    return { chunk: current.chunk, next: this.#sorted[at + 1]?.start ?? noBytes };
   }
 }

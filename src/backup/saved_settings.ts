@@ -25,24 +25,24 @@ export async function restoreAccess(
   access: SavedAccess,
 ) {
   const saved = AccessRules.decode(Buffer.from(access.rules, 'base64'));
-  const here = await admin.accessRules();
-  const idsHere = new Map((await admin.listKeyspaces()).map(({ name, keyspaceId }) => [name, keyspaceId]));
+  const existing = await admin.accessRules();
+  const targetIds = new Map((await admin.listKeyspaces()).map(({ name, keyspaceId }) => [name, keyspaceId]));
   // The keyspaces that this cluster lacks. Grants on them are skipped.
   const missing = new Set<string>();
-  const grantHere = (grant: Grant): Grant[] => {
+  const toTargetGrants = (grant: Grant): Grant[] => {
     if (grant.keyspaceId === 0) return [grant];
     const name = access.keyspaces[grant.keyspaceId] ?? `(${grant.keyspaceId})`;
-    const keyspaceId = idsHere.get(name);
+    const keyspaceId = targetIds.get(name);
     if (keyspaceId === undefined) missing.add(name);
     return keyspaceId === undefined ? [] : [{ ...grant, keyspaceId }];
   };
   const isNew = (all: readonly { readonly name: string }[], name: string): boolean =>
     !all.some((one) => one.name === name);
-  const roles = saved.roles.filter(({ name }) => isNew(here.roles, name));
-  const users = saved.users.filter(({ name }) => isNew(here.users, name));
+  const roles = saved.roles.filter(({ name }) => isNew(existing.roles, name));
+  const users = saved.users.filter(({ name }) => isNew(existing.users, name));
   const tokens = saved.tokens.filter(({ user }) => users.some(({ name }) => name === user));
   for (const { name, grants } of roles) {
-    await admin.changeAccess({ $case: 'putRole', value: { name, grants: grants.flatMap(grantHere) } });
+    await admin.changeAccess({ $case: 'putRole', value: { name, grants: grants.flatMap(toTargetGrants) } });
   }
   for (const user of users) {
     await admin.changeAccess({ $case: 'putUser', value: { ...user, number: 0 } });
@@ -56,7 +56,7 @@ export async function restoreAccess(
     ...saved.users.filter((user) => !users.includes(user)).map(({ name }) => `user ${name}`),
   ];
   // The original cluster required authentication, but this one does not.
-  const isOpen = saved.required && !here.required;
+  const isOpen = saved.required && !existing.required;
   return { users: users.length, tokens: tokens.length, kept, missing: [...missing], isOpen };
 }
 

@@ -12,7 +12,7 @@ export type ByteEncoding = keyof typeof encodingNames;
 const quotedCharactersMax = 60;
 
 /** Decodes text to bytes. @throws CommandError if the text is not valid in the encoding */
-export function bytesOfText(text: string, encoding: ByteEncoding): Buffer {
+export function textToBytes(text: string, encoding: ByteEncoding): Buffer {
   const bytes = Buffer.from(text, encoding);
   // Node.js silently skips invalid input, so check that the result round-trips.
   const again = bytes.toString(encoding);
@@ -27,7 +27,7 @@ export function bytesOfText(text: string, encoding: ByteEncoding): Buffer {
  * and the record has "encoding": "base64". `Buffer.from(record.value, record.encoding ?? 'utf8')` restores
  * the bytes.
  */
-export function jsonOfBytes<Name extends string>(
+export function bytesToJson<Name extends string>(
   fields: Readonly<Record<Name, Uint8Array>>,
   base64 = false,
 ): Record<Name, string> & { readonly encoding?: 'base64' } {
@@ -43,10 +43,10 @@ export function jsonOfBytes<Name extends string>(
 }
 
 /** Converts an entry for JSON, with its revision and everything that `kv import` needs to recreate it. */
-export function jsonOfEntry(entry: KeyEntry, base64 = false): object {
+export function entryToJson(entry: KeyEntry, base64 = false): object {
   const { key, value, tag, expiresAtMs, revision } = entry;
   return {
-    ...jsonOfBytes({ key, value }, base64),
+    ...bytesToJson({ key, value }, base64),
     ...(tag === 0 ? {} : { tag }),
     ...(expiresAtMs === 0 ? {} : { expiresAt: expiresAtMs }),
     revision: revisionText(revision),

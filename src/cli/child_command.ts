@@ -62,7 +62,7 @@ export class ChildCommand {
   }
 
   /** Resolves to the exit code of the command, or to null as soon as `signal` is aborted. */
-  async endedUnless(signal: AbortSignal): Promise<number | null> {
+  async waitForExit(signal: AbortSignal): Promise<number | null> {
     if (signal.aborted) return null;
     // Without its own process group, the job is tracked through parent pids, which change as processes exit.
     const scanning = this.#identity.isLeader ? undefined : setInterval(() => this.#processes.scan(), jobScanMs);
@@ -79,7 +79,7 @@ export class ChildCommand {
   }
 
   /** Resolves when no process of the job is left, or when `signal` is aborted. */
-  async allEndedUnless(signal: AbortSignal): Promise<void> {
+  async waitForAll(signal: AbortSignal): Promise<void> {
     while (!signal.aborted && this.isRunning()) await sleep(jobPollMs);
   }
 

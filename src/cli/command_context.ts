@@ -103,7 +103,7 @@ function resolveTls({ tls = false, tlsCa, tlsCert, tlsKey, tlsServername }: Comm
   return { ca, cert, key, servername, passphrase: process.env['SKERRY_TLS_PASSPHRASE'] };
 }
 
-function connectionOf(options: CommonOptions): Pick<ConnectOptions, 'placement' | 'token' | 'timeoutMs' | 'tls'> {
+function connectionOptions(options: CommonOptions): Pick<ConnectOptions, 'placement' | 'token' | 'timeoutMs' | 'tls'> {
   const { token, timeout: timeoutMs } = options;
   return { placement: resolvePlacement(options), token, timeoutMs, tls: resolveTls(options) };
 }
@@ -155,7 +155,7 @@ export async function withKv<T>(command: Command, use: (kv: Kv) => Promise<T>): 
 function connectOptions(command: Command): ConnectOptions {
   const options = commonOptions(command);
   const { keyspace, timeout: connectTimeoutMs } = options;
-  return { ...connectionOf(options), keyspace, connectTimeoutMs };
+  return { ...connectionOptions(options), keyspace, connectTimeoutMs };
 }
 
 /** For commands that work with several keyspaces, or with the whole cluster. */
@@ -168,11 +168,11 @@ export async function withCluster<T>(command: Command, use: (cluster: BackupClus
 }
 
 export async function withAdmin<T>(command: Command, use: (admin: AdminClient) => Promise<T>): Promise<T> {
-  return withClosing(AdminClient.connect(connectionOf(commonOptions(command))), use);
+  return withClosing(AdminClient.connect(connectionOptions(commonOptions(command))), use);
 }
 
 export async function withMeta<T>(command: Command, use: (meta: MetaClient) => Promise<T>): Promise<T> {
-  return withClosing(MetaClient.connect(connectionOf(commonOptions(command))), use);
+  return withClosing(MetaClient.connect(connectionOptions(commonOptions(command))), use);
 }
 
 /** A command that opens a client for its action and closes it afterwards. */

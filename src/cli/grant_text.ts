@@ -4,7 +4,7 @@ import { formatKey, isTupleText } from '../base/text_form/keys.js';
 import { KeyCodec, type KeyPart } from '../client/kv/key_codec.js';
 import { CommandError, exitCodes } from './command_errors.js';
 import { parseKeyArgument } from './key_arguments.js';
-import { nameOfValue } from './output.js';
+import { enumName } from './output.js';
 
 /**
  * The text syntax of grants: `cluster`, `read:orders`, `write:orders:user/`, `write:orders:["user",7]`,
@@ -14,39 +14,40 @@ const everyKeyspace = '*';
 
 export function grantsOf(text: string, keyspaces: readonly Keyspace[]): Grant[] {
   const [, name = '', keyspace, prefix] = /^([^:]*)(?::([^:]*)(?::(.*))?)?$/s.exec(text) ?? [];
-  const permission = Object.entries(Permission).find(([, value]) => value > 0 && nameOf(value) === name)?.[1];
+  const permission = Object.entries(Permission).find(([, value]) => value > 0 && permissionName(value) === name)?.[1];
   if (permission === undefined) {
     const names = Object.values(Permission).filter((value) => value > 0);
-    throw wrong(text, `a grant must begin with ${names.map(nameOf).join(', ')}`);
+    throw invalidGrant(text, `a grant must begin with ${names.map(permissionName).join(', ')}`);
   }
-  const hasPlace = permission <= Permission.ADMIN;
-  if (hasPlace !== (keyspace !== undefined)) {
-    throw wrong(
+  const hasScope = permission <= Permission.ADMIN;
+  if (hasScope !== (keyspace !== undefined)) {
+    throw invalidGrant(
       text,
-      hasPlace ? `specify a keyspace: ${name}:orders, or ${name}:* for all` : `${name} does not take a keyspace`,
+      hasScope ? `specify a keyspace: ${name}:orders, or ${name}:* for all` : `${name} does not take a keyspace`,
     );
   }
   const found = keyspaces.find((one) => one.name === keyspace);
-  if (hasPlace && keyspace !== everyKeyspace && found === undefined) {
-    throw wrong(text, `there is no such keyspace; create it with skerry keyspace create ${keyspace ?? ''}`);
+  if (hasScope && keyspace !== everyKeyspace && found === undefined) {
+    throw invalidGrant(text, `there is no such keyspace; create it with skerry keyspace create ${keyspace ?? ''}`);
   }
   const keyspaceId = found?.keyspaceId ?? 0;
-  const prefixes = prefix === undefined || prefix === '' ? [Buffer.alloc(0)] : KeyCodec.reachOf(prefixOf(prefix));
+  const prefixes =
+    prefix === undefined || prefix === '' ? [Buffer.alloc(0)] : KeyCodec.reachOf(parseGrantPrefix(prefix));
   return prefixes.map((one) => ({ permission, keyspaceId, prefix: one }));
 }
 
 /** Formats a grant. Returns null for the implicit grants that cover the locks of another grant's prefix. */
-export function textOfGrant({ permission, keyspaceId, prefix }: Grant, keyspaces: readonly Keyspace[]): string | null {
-  const name = nameOf(permission);
+export function formatGrant({ permission, keyspaceId, prefix }: Grant, keyspaces: readonly Keyspace[]): string | null {
+  const name = permissionName(permission);
   if (permission > Permission.ADMIN) return name;
   const found = keyspaces.find((one) => one.keyspaceId === keyspaceId);
-  const place = `${name}:${keyspaceId === 0 ? everyKeyspace : (found?.name ?? `(${keyspaceId})`)}`;
-  if (prefix.length === 0) return place;
-  const key = keyOf(Buffer.from(prefix));
-  return key === null ? null : `${place}:${key}`;
+  const scope = `${name}:${keyspaceId === 0 ? everyKeyspace : (found?.name ?? `(${keyspaceId})`)}`;
+  if (prefix.length === 0) return scope;
+  const key = parseGrantKey(Buffer.from(prefix));
+  return key === null ? null : `${scope}:${key}`;
 }
 
-function keyOf(prefix: Buffer): string | null {
+function parseGrantKey(prefix: Buffer): string | null {
   let key;
   try {
     key = KeyCodec.prefixOf(prefix);
@@ -61,19 +62,19 @@ function keyOf(prefix: Buffer): string | null {
   return formatKey(KeyCodec.whole.encode(key));
 }
 
-function prefixOf(text: string): string | readonly KeyPart[] {
+function parseGrantPrefix(text: string): string | readonly KeyPart[] {
   // An empty tuple covers all tuples.
   if (/^\[\s*\]$/.test(text)) return [];
-  if (text.startsWith('[') && !isTupleText(text)) throw wrong(text, 'a tuple prefix must be a JSON array');
+  if (text.startsWith('[') && !isTupleText(text)) throw invalidGrant(text, 'a tuple prefix must be a JSON array');
   const key = KeyCodec.whole.decode(parseKeyArgument(text));
-  if (key instanceof Uint8Array) throw wrong(text, 'a prefix must be a string or a tuple');
+  if (key instanceof Uint8Array) throw invalidGrant(text, 'a prefix must be a string or a tuple');
   return key;
 }
 
-function nameOf(permission: number): string {
-  return nameOfValue(Permission, permission);
+function permissionName(permission: number): string {
+  return enumName(Permission, permission);
 }
 
-function wrong(text: string, why: string): CommandError {
+function invalidGrant(text: string, why: string): CommandError {
   return new CommandError(exitCodes.usage, `${JSON.stringify(text)} is not a valid grant: ${why}`);
 }

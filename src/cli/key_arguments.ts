@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander';
 import { formatKey, isTupleText, parseKey, parseKeyPrefix } from '../base/text_form/keys.js';
 import { type SkerryClient, SkerryError } from '../client/index.js';
-import { bytesOfText } from './byte_text.js';
+import { textToBytes } from './byte_text.js';
 import { CommandError, exitCodes } from './command_errors.js';
 import { message } from './output.js';
 
@@ -19,8 +19,8 @@ export function withLiteralOption<C extends Command>(command: C): C {
 
 /** Returns the bytes of an argument that is not in the text form, or null if it is. */
 export function decodeVerbatim(text: string, { base64, literal }: SyntaxFlags): Buffer | null {
-  if (base64 === true) return bytesOfText(text, 'base64');
-  return literal === true ? bytesOfText(text, 'utf8') : null;
+  if (base64 === true) return textToBytes(text, 'base64');
+  return literal === true ? textToBytes(text, 'utf8') : null;
 }
 
 export function parseKeyArgument(text: string, flags: SyntaxFlags = {}): Buffer {

@@ -66,7 +66,7 @@ export function table<Row>(rows: readonly Row[], columns: readonly Column<Row>[]
   return `${lines.join('\n')}\n`;
 }
 
-export function bytesForPeople(bytes: number): string {
+export function formatSize(bytes: number): string {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
   let value = bytes;
   let unit = 0;
@@ -78,7 +78,7 @@ export function bytesForPeople(bytes: number): string {
 }
 
 /** Formats the name of a generated enum value for display: INCOMING_VOTER becomes incoming-voter. */
-export function nameOfValue(values: Readonly<Record<string, number>>, value: number): string {
+export function enumName(values: Readonly<Record<string, number>>, value: number): string {
   const name = Object.keys(values).find((key) => values[key] === value);
   return name === undefined ? `unknown-${value}` : name.toLowerCase().replaceAll('_', '-');
 }

@@ -188,8 +188,8 @@ export class CachedEngine implements Engine {
     return this.#inner.diskBytes();
   }
 
-  reclaimSpace(scarce: boolean): Promise<void> {
-    return this.#inner.reclaimSpace(scarce);
+  reclaimSpace(isSpaceLow: boolean): Promise<void> {
+    return this.#inner.reclaimSpace(isSpaceLow);
   }
 
   close(): Promise<void> {

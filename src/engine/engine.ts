@@ -73,10 +73,10 @@ export interface Engine {
   diskBytes(): Promise<number>;
   /**
    * Reclaims the disk space of deleted rows in the background. Call it periodically. It writes up to one
-   * write buffer, and is nearly free if there is nothing to reclaim. With `scarce`, it also pursues small
+   * write buffer, and is nearly free if there is nothing to reclaim. With `isSpaceLow`, it also pursues small
    * gains.
    */
-  reclaimSpace(scarce: boolean): Promise<void>;
+  reclaimSpace(isSpaceLow: boolean): Promise<void>;
   close(): Promise<void>;
 }
 

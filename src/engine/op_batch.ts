@@ -127,16 +127,16 @@ export function visitNewest(parts: readonly Buffer[], visit: VisitOp): void {
     visitAll(parts, visit);
     return;
   }
-  const { ranks, positions: places } = sortOperations(parts);
-  const count = places.length;
+  const { ranks, positions } = sortOperations(parts);
+  const count = positions.length;
   for (let i = 0; i < count; i++) {
     const rank = ranks[i];
-    const position = places[i] ?? 0;
+    const position = positions[i] ?? 0;
     const part = must(parts[position >>> atBits], 'a part');
     const at = position & (rowSlabBytes - 1);
     let isNewest = true;
     for (let next = i + 1; isNewest && ranks[next] === rank && next <= i + successorsMax; next++) {
-      const other = places[next] ?? 0;
+      const other = positions[next] ?? 0;
       isNewest = !haveSameKey(part, at, must(parts[other >>> atBits], 'a part'), other & (rowSlabBytes - 1));
     }
     if (isNewest) visitOps(part, at, at + 1, visit);

@@ -222,8 +222,8 @@ export class SizeMap {
   /** Returns the delay factor for the next recount, based on the accuracy of the last estimate. */
   #nextRecountFactor([bucket, ...others]: readonly Bucket[], { bytes }: CountedSlice): number {
     if (bucket === undefined || others.length > 0) return 1;
-    const isSurprise = Math.abs(this.#estimateBytes(bucket) - bytes) > deviationMin * bytes;
-    return isSurprise ? 1 : Math.min(recountFactorMax, bucket.recountFactor * 2);
+    const isEstimateOff = Math.abs(this.#estimateBytes(bucket) - bytes) > deviationMin * bytes;
+    return isEstimateOff ? 1 : Math.min(recountFactorMax, bucket.recountFactor * 2);
   }
 
   #learn(bucket: Bucket, slice: CountedSlice): void {

@@ -44,8 +44,8 @@ export class SpaceReclaimer {
   }
 
   /** Runs one fill step of a few milliseconds, if needed. Returns true if more steps are needed. */
-  step(scarce: boolean): boolean {
-    if (this.#buffered === null && !this.#shouldReclaim(scarce)) return false;
+  step(isSpaceLow: boolean): boolean {
+    if (this.#buffered === null && !this.#shouldReclaim(isSpaceLow)) return false;
     if (this.#freeBytes() < reclaimHeadroomBytes) {
       this.#buffered = null;
       return false;
@@ -62,12 +62,12 @@ export class SpaceReclaimer {
     return this.#buffered !== null;
   }
 
-  #shouldReclaim(scarce: boolean): boolean {
+  #shouldReclaim(isSpaceLow: boolean): boolean {
     if (this.#cooldownCalls > 0) this.#cooldownCalls--;
     // A flush or compaction is under way. It may be enough, and another full buffer would stall writes.
     if (busyProperties.some((name) => this.#property(name) > 0)) return false;
     const { largeRanges } = this.#applier;
-    if (!scarce) {
+    if (!isSpaceLow) {
       if (largeRanges === this.#seenRanges || this.#cooldownCalls > 0) return false;
       this.#seenRanges = largeRanges;
       this.#cooldownCalls = reclaimCooldownCalls;

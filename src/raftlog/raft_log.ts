@@ -246,7 +246,7 @@ export class RaftLog {
     return {
       groups: this.#groups.size,
       segments: table.list.length,
-      diskBytes: table.sizeBytes + (writer.nextSegment?.sizeBytes ?? 0) + this.#files.bytesBesides,
+      diskBytes: table.sizeBytes + (writer.nextSegment?.sizeBytes ?? 0) + this.#files.overheadBytes,
       /** The upper limit of diskBytes. */
       diskBytesMax: this.#hardMaxBytes,
       /** True if the log is filling up. The owner should reject proposals and force compaction. */

@@ -78,10 +78,10 @@ function checkSources(sources: readonly SourceDirectory[]): void {
   const foreign = stores.find(({ clusterId }) => clusterId !== first.clusterId);
   if (foreign !== undefined) throw differentClusters(first.path, foreign.path);
   for (const source of sources) {
-    const twin = sources.find(({ kind, id }) => kind === source.kind && id === source.id);
-    if (twin === undefined || twin === source || source.id === 0) continue;
+    const duplicate = sources.find(({ kind, id }) => kind === source.kind && id === source.id);
+    if (duplicate === undefined || duplicate === source || source.id === 0) continue;
     const server = `${source.kind === 'store' ? 'store' : 'placement member'} ${source.id}`;
-    throw new SalvageError('INVALID', `${twin.path} and ${source.path} both belong to ${server}: pass only one`);
+    throw new SalvageError('INVALID', `${duplicate.path} and ${source.path} both belong to ${server}: pass only one`);
   }
 }
 

@@ -114,9 +114,9 @@ export class TlsFiles {
       : 0;
   }
 
-  #isOverdue({ validity: life }: TlsMaterial): boolean {
-    if (life === null) return false;
-    return life.untilMs - this.#runtime.wallMs() < (life.untilMs - life.fromMs) * overdueShare;
+  #isOverdue({ validity }: TlsMaterial): boolean {
+    if (validity === null) return false;
+    return validity.untilMs - this.#runtime.wallMs() < (validity.untilMs - validity.fromMs) * overdueShare;
   }
 
   #readRevoked(): void {

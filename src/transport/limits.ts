@@ -148,7 +148,7 @@ export const snapshotResumeWaitMs = 20_000;
 /** The interval at which the waiting sender checks whether the receiver is connected. */
 export const snapshotResumePauseMs = 200;
 /** The sender aborts after this many consecutive streams without progress. */
-export const snapshotResumesFruitlessMax = 4;
+export const snapshotResumesWithoutProgressMax = 4;
 /** How long the receiver keeps a partial snapshot so that the transfer can resume. */
 export const snapshotParkedMs = 30_000;
 /**

@@ -179,23 +179,23 @@ export class ClusterClock implements ClockExchange {
 
   #computeOffset(): void {
     const listed = this.#otherStoreIds();
-    const heard = [...this.#peers.values()].filter((peer) => peer !== null);
-    const unheard = (listed ?? []).filter((storeId) => !this.#peers.has(storeId)).length;
-    const offsets = [this.trusted.offsetMs, ...heard.map((peer) => peer.offsetMs)].sort((a, b) => a - b);
-    const voters = offsets.length + unheard;
+    const knownClocks = [...this.#peers.values()].filter((peer) => peer !== null);
+    const silentCount = (listed ?? []).filter((storeId) => !this.#peers.has(storeId)).length;
+    const offsets = [this.trusted.offsetMs, ...knownClocks.map((peer) => peer.offsetMs)].sort((a, b) => a - b);
+    const voters = offsets.length + silentCount;
     if (voters < storesForMajority) {
       // No majority can tell which clock is wrong. The slower one does less harm.
-      const hasAllSamples = (listed !== null && unheard === 0) || this.#hasWaited;
-      const adopted = listed === null ? confirmedOffset(heard) : null;
+      const hasAllSamples = (listed !== null && silentCount === 0) || this.#hasWaited;
+      const adopted = listed === null ? confirmedOffset(knownClocks) : null;
       this.#offsetMs = adopted ?? (hasAllSamples ? must(offsets[0], 'the own clock') : null);
       this.#isConfirmed = false;
       return;
     }
     const wrongMax = (voters - 1) >> 1;
     const assumed = this.#hasWaited ? Math.min(wrongMax, wrongClocksAssumedMax) : wrongMax;
-    const agreed = unheard === 0 ? offsets[wrongMax] : agreedOffset(offsets, assumed);
+    const agreed = silentCount === 0 ? offsets[wrongMax] : agreedOffset(offsets, assumed);
     // Without a majority now, one that this store or a peer saw earlier still holds.
-    this.#offsetMs = agreed ?? (this.#isConfirmed ? this.#offsetMs : confirmedOffset(heard));
+    this.#offsetMs = agreed ?? (this.#isConfirmed ? this.#offsetMs : confirmedOffset(knownClocks));
     this.#isConfirmed = this.#offsetMs !== null;
   }
 

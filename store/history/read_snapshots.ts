@@ -10,7 +10,7 @@ import { encodeErrorResult, ResultKind, type WireOp } from '../../src/wire/kv_co
 import { generatedBytesMax } from '../../src/wire/limits.js';
 import { encodeGenerated, asBuffer } from '../../src/wire/generated_messages.js';
 import { authorizeScan } from '../access/key_authorization.js';
-import { type Caller, type DeadlineWheel, type Due, notInWheel } from '../kv/kv_call.js';
+import { type Caller, type DeadlineWheel, type DeadlineEntry, notInWheel } from '../kv/kv_call.js';
 import { checkSpan } from '../kv/kv_checks.js';
 import type { StoreAdmission } from '../kv/store_admission.js';
 import { busyRetryAfterMs } from '../limits.js';
@@ -33,7 +33,7 @@ interface OpenSnapshot {
   readonly parts: readonly SnapshotPart[];
   /** The highest revision of the replicas when the view was opened. */
   readonly revision: number;
-  readonly idle: Due;
+  readonly idle: DeadlineEntry;
 }
 
 type Outcome = Partial<ReadSnapshotResult> | TypedError;

@@ -17,7 +17,7 @@ import { negotiateWireVersion, resolveClusterId, valuesWireVersion } from '../..
 import { invalidArgument } from '../../src/base/wire_errors.js';
 import type { Requester } from '../access/store_access.js';
 import { Load } from './store_admission.js';
-import { type Caller, type Due, notInWheel, type OpenWatch } from './kv_call.js';
+import { type Caller, type DeadlineEntry, notInWheel, type OpenWatch } from './kv_call.js';
 import type { KvService } from './kv_service.js';
 import { checkVersion1Op, toVersion1Result } from './version1_results.js';
 import {
@@ -81,7 +81,7 @@ export class BatchStream implements Caller {
   #isUnauthenticated = true;
   #blocked = false;
   /** The timeout that runs while the connection is blocked. */
-  readonly #stallTimer: Due = {
+  readonly #stallTimer: DeadlineEntry = {
     ...notInWheel,
     expire: () => this.#end('the client does not read its responses'),
   };

@@ -13,18 +13,18 @@ import type { StoreAdmission, Load } from './store_admission.js';
 import type { EncodedRange } from '../../src/gen/skerry/v1/kv.js';
 
 /** Something with a deadline. */
-export interface Due extends WheelEntry {
+export interface DeadlineEntry extends WheelEntry {
   /** Called when the deadline has passed, after the entry has been removed from the wheel. */
   expire(): void;
 }
 
-/** Turns a plain function into a Due: `{ ...notInWheel, expire }`. */
+/** Turns a plain function into a DeadlineEntry: `{ ...notInWheel, expire }`. */
 export const notInWheel: WheelEntry = Object.freeze({ wheelNext: null, wheelPrevious: null, dueTick: -1 });
 
 /** Tracks the deadlines of many operations with one timer, which runs only while there are any. */
 export class DeadlineWheel {
   readonly #runtime: Runtime;
-  readonly #wheel: TimingWheel<Due>;
+  readonly #wheel: TimingWheel<DeadlineEntry>;
   #timer: TimerHandle | null = null;
 
   constructor(runtime: Runtime) {
@@ -33,7 +33,7 @@ export class DeadlineWheel {
   }
 
   /** Adds a deadline that fires shortly after `delayMs` from now, and never earlier. */
-  add(due: Due, delayMs: number): void {
+  add(due: DeadlineEntry, delayMs: number): void {
     assert(due.dueTick === -1, 'a deadline is in the wheel once');
     this.#wheel.add(due, this.#runtime.nowMs() + delayMs);
     this.#timer ??= this.#runtime.every(wheelTickMs, () => {
@@ -47,7 +47,7 @@ export class DeadlineWheel {
   }
 
   /** Does nothing when it is not in the wheel. */
-  remove(due: Due): void {
+  remove(due: DeadlineEntry): void {
     this.#wheel.remove(due);
     if (this.#wheel.size === 0) this.stop();
   }
@@ -104,7 +104,7 @@ export interface KvCallContext {
 }
 
 /** An admitted operation. It completes exactly once, with its outcome or at its deadline. */
-export class KvCall implements Due {
+export class KvCall implements DeadlineEntry {
   wheelNext: WheelEntry | null = null;
   wheelPrevious: WheelEntry | null = null;
   dueTick = -1;

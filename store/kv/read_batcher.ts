@@ -90,15 +90,15 @@ export class FetchQueue {
     while (this.#inFlight < this.#options.inFlightMax) {
       const next = this.#parts.shift() ?? this.#takeWaiting();
       if (next.length === 0) return;
-      const able: ShardRead[] = [];
+      const readable: ShardRead[] = [];
       const unsupported: ShardRead[] = [];
       for (const read of next) {
-        if (!read.call.isDone) (read.call.hasCapacity ? able : unsupported).push(read);
+        if (!read.call.isDone) (read.call.hasCapacity ? readable : unsupported).push(read);
       }
       if (unsupported.length > 0) this.#parked.push(unsupported);
-      if (able.length === 0) continue;
+      if (readable.length === 0) continue;
       this.#inFlight++;
-      void this.#options.begin(able).then(() => {
+      void this.#options.begin(readable).then(() => {
         this.#inFlight--;
         this.#startQueued();
       });

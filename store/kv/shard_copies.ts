@@ -16,7 +16,7 @@ import { resolvedRevision } from '../history/shard_history.js';
 import { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { RowTag } from '../snapshots/shard_snapshot.js';
-import { type DeadlineWheel, type Due, type KvCall, notInWheel } from './kv_call.js';
+import { type DeadlineWheel, type DeadlineEntry, type KvCall, notInWheel } from './kv_call.js';
 
 const pageLimits = {
   limit: pageRowsMax,
@@ -32,7 +32,7 @@ interface Copy {
   readonly resolved: number;
   readonly view: EngineView;
   /** The idle timeout, which closes the view if the client stops requesting pages. */
-  readonly idle: Due;
+  readonly idle: DeadlineEntry;
 }
 
 /**

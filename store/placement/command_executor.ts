@@ -94,27 +94,27 @@ export class CommandExecutor {
     const group = this.#replicas.group(shardId);
     if (machine?.phase !== 'normal' || group === undefined) return shardNotFound(shardId);
     if (!group.isLeader()) return leaderError(machine, group);
-    const led = { machine, group };
+    const leader = { machine, group };
     switch (command.$case) {
       case 'changeReplicas':
-        return changeReplicas(led, command.value);
+        return changeReplicas(leader, command.value);
       case 'transferLeader':
-        return transferLeader(led, command.value);
+        return transferLeader(leader, command.value);
       case 'splitShard':
-        return this.#splitShard(led, command.value);
+        return this.#splitShard(leader, command.value);
       case 'verifyShard': {
         const { checkId, bytesPerSecond } = command.value;
-        return proposed(led, { $case: 'checksum', value: { checkId, bytesPerSecond } });
+        return proposed(leader, { $case: 'checksum', value: { checkId, bytesPerSecond } });
       }
       case 'mergeShard':
-        return this.#mergeShard(led, command.value);
+        return this.#mergeShard(leader, command.value);
       case 'cancelMerge':
-        return this.#cancelMerge(led, command.value);
+        return this.#cancelMerge(leader, command.value);
     }
   }
 
-  async #splitShard(led: Led, { shardId, epoch, splitKey, into }: SplitShard): Promise<TypedError | null> {
-    const { machine } = led;
+  async #splitShard(leader: LeaderReplica, { shardId, epoch, splitKey, into }: SplitShard): Promise<TypedError | null> {
+    const { machine } = leader;
     const { shard } = machine;
     if (!sameEpoch(shard.epoch, epoch)) return epochNotMatch([shard]);
     let key;
@@ -130,7 +130,7 @@ export class CommandExecutor {
     const command = { epoch, splitKey: key, newShard: { ...shard, shardId: into?.shardId ?? 0, replicas } };
     const dryRun = splitShard(shard, command);
     if (dryRun.kind === 'refused') return failedPrecondition(`SPLIT_${dryRun.reason.toUpperCase()}`);
-    return proposed(led, { $case: 'split', value: command });
+    return proposed(leader, { $case: 'split', value: command });
   }
 
   /**
@@ -154,8 +154,8 @@ export class CommandExecutor {
   }
 
   /** Starts a merge. merge_driver.ts completes it. */
-  async #mergeShard(led: Led, { shardId, epoch, targetShardId }: MergeShard): Promise<TypedError | null> {
-    const { machine, group } = led;
+  async #mergeShard(leader: LeaderReplica, { shardId, epoch, targetShardId }: MergeShard): Promise<TypedError | null> {
+    const { machine, group } = leader;
     if (!sameEpoch(machine.shard.epoch, epoch)) return epochNotMatch([machine.shard]);
     const target = this.#replicas.machine(targetShardId);
     if (target?.phase !== 'normal')
@@ -176,12 +176,12 @@ export class CommandExecutor {
     if (progress.some(({ match, recentActive }) => !recentActive || lastIndex - match > pendingEntries)) {
       return failedPrecondition('MERGE_REPLICA_BEHIND', `a replica of shard ${shardId} is not up to date`);
     }
-    return proposed(led, { $case: 'prepareMerge', value: { epoch, target: target.shard } });
+    return proposed(leader, { $case: 'prepareMerge', value: { epoch, target: target.shard } });
   }
 
   /** Aborts a merge as described in merge_rules.ts (INV-46). merge_driver.ts aborts one that has started. */
-  async #cancelMerge(led: Led, { epoch }: CancelMerge): Promise<TypedError | null> {
-    const { machine } = led;
+  async #cancelMerge(leader: LeaderReplica, { epoch }: CancelMerge): Promise<TypedError | null> {
+    const { machine } = leader;
     const { version } = getEpoch(machine.shard);
     const requestedVersion = epoch?.version ?? 0;
     if (machine.isMerging) {
@@ -194,7 +194,7 @@ export class CommandExecutor {
     // The merge has already completed or been aborted.
     if (version > requestedVersion) return null;
     if (!sameEpoch(machine.shard.epoch, epoch)) return epochNotMatch([machine.shard]);
-    return proposed(led, { $case: 'forbidMerge', value: { epoch } });
+    return proposed(leader, { $case: 'forbidMerge', value: { epoch } });
   }
 }
 
@@ -204,13 +204,13 @@ type LeaderCommand = Extract<
 >;
 
 /** A shard that this store leads, with its Raft group. */
-interface Led {
+interface LeaderReplica {
   readonly machine: ShardStateMachine;
   readonly group: Group;
 }
 
 async function changeReplicas(
-  { machine, group }: Led,
+  { machine, group }: LeaderReplica,
   { shardId, epoch, changes, joint }: ChangeReplicas,
 ): Promise<TypedError | null> {
   if (!sameEpoch(machine.shard.epoch, epoch)) return epochNotMatch([machine.shard]);
@@ -223,7 +223,7 @@ async function changeReplicas(
   return proposalError(machine, group, outcome);
 }
 
-function transferLeader({ machine, group }: Led, { toReplicaId }: TransferLeader): TypedError | null {
+function transferLeader({ machine, group }: LeaderReplica, { toReplicaId }: TransferLeader): TypedError | null {
   if (toReplicaId === machine.replicaId) return null;
   if (machine.findHost(toReplicaId) === 0)
     return failedPrecondition('NOT_A_MEMBER', `replica ${toReplicaId} is not a member`);
@@ -232,7 +232,7 @@ function transferLeader({ machine, group }: Led, { toReplicaId }: TransferLeader
 }
 
 async function proposed(
-  { machine, group }: Led,
+  { machine, group }: LeaderReplica,
   command: NonNullable<AdminCommand['command']>,
 ): Promise<TypedError | null> {
   const outcome = await new Promise<ProposalOutcome>((resolve) => proposeAdmin(group, command, resolve));

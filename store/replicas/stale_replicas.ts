@@ -100,9 +100,9 @@ export class StaleReplicas {
     if (known.shardId !== own.shardId) return this.#wasMerged(own, known);
     // Placement learns of a configuration only when it is durable on a majority of its voters, so this
     // replica's vote is no longer needed.
-    const knowsItself = own.replicas.length > 0 && !isMemberOf(own);
+    const knowsItIsRemoved = own.replicas.length > 0 && !isMemberOf(own);
     const { confVer } = getEpoch(known);
-    return confVer > getEpoch(own).confVer || (confVer === getEpoch(own).confVer && knowsItself);
+    return confVer > getEpoch(own).confVer || (confVer === getEpoch(own).confVer && knowsItIsRemoved);
   }
 
   /**
@@ -112,8 +112,8 @@ export class StaleReplicas {
   #wasMerged(own: Shard, holder: Shard): boolean {
     const { replicas } = this.#options;
     if (getEpoch(holder).version <= getEpoch(own).version || replicas.merges.awaitsTarget(own.shardId)) return false;
-    const here = replicas.machine(holder.shardId);
-    return here === undefined || getEpoch(here.shard).version >= getEpoch(holder).version;
+    const localMachine = replicas.machine(holder.shardId);
+    return localMachine === undefined || getEpoch(localMachine.shard).version >= getEpoch(holder).version;
   }
 
   /** Runs after the previous one has ended, so that no replica is destroyed twice. */

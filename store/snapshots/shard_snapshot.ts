@@ -156,7 +156,7 @@ export async function installShardSnapshot(
   const stagedFile = staged.path.slice(staged.path.lastIndexOf('/') + 1);
   assert(stagedFile !== '', 'a staged snapshot has a file name');
   const startBatch = engine.newBatch();
-  for (const gone of taken) dropReplica(startBatch, gone.shard, gone.replicaId);
+  for (const replaced of taken) dropReplica(startBatch, replaced.shard, replaced.replicaId);
   for (const old of previous === null ? [shard] : [previous, shard]) dropRows(startBatch, old);
   const sessions = sessionRange(shard.shardId);
   startBatch.deleteRange(sessions.start, sessions.end);

@@ -19,7 +19,7 @@ import {
   ResultKind,
   type WriteResult,
 } from '../../src/wire/kv_codec.js';
-import { lockResolutionsMax, lockSightingsMax, resolvedBytesMax, resolvedKeysMax } from '../limits.js';
+import { lockResolutionsMax, trackedLocksMax, resolvedBytesMax, resolvedKeysMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
@@ -49,7 +49,7 @@ export class LockResolver {
   readonly #options: LockResolverOptions;
   readonly #inFlight = new Set<string>();
   /** When each lock with a future revision was first seen, by the monotonic clock, oldest first. */
-  readonly #sightings = new Map<string, number>();
+  readonly #firstSeenMs = new Map<string, number>();
 
   constructor(options: LockResolverOptions) {
     this.#options = options;
@@ -89,12 +89,12 @@ export class LockResolver {
     const ageMs = runtime.wallMs() - revision / 1000;
     if (ageMs > limitMs) return true;
     // If a clock was set back, the lock's age is unknown, so it is measured from the first sighting.
-    const sinceMs = this.#sightings.get(name);
+    const sinceMs = this.#firstSeenMs.get(name);
     if (sinceMs !== undefined) return runtime.nowMs() - sinceMs > limitMs;
     if (ageMs >= 0) return false;
-    this.#sightings.set(name, runtime.nowMs());
-    const [oldest] = this.#sightings.keys();
-    if (this.#sightings.size > lockSightingsMax && oldest !== undefined) this.#sightings.delete(oldest);
+    this.#firstSeenMs.set(name, runtime.nowMs());
+    const [oldest] = this.#firstSeenMs.keys();
+    if (this.#firstSeenMs.size > trackedLocksMax && oldest !== undefined) this.#firstSeenMs.delete(oldest);
     return false;
   }
 
@@ -124,7 +124,7 @@ export class LockResolver {
     // A read lock may belong to a commit that needed no record, or whose record was deleted. Its shard passes
     // the commit deadline, so that the next write of the key gets a higher revision than that commit.
     const clock = status.kind === 'committed' ? status.revision : deadline;
-    const settle = async (settlements: Settlement[]): Promise<void> => {
+    const resolve = async (settlements: Settlement[]): Promise<void> => {
       const key = encodeKey(partitioning, Buffer.from(must(settlements[0], 'a settlement').key));
       await take(key, { $case: 'settle', value: { settlements } });
     };
@@ -138,7 +138,7 @@ export class LockResolver {
     const locks = held.filter((one) => !isRecord(one));
     const keyLocks = locks.filter(({ lock }) => lock.range === undefined);
     for (const chunk of splitIntoChunks(keyLocks)) {
-      await settle(chunk.map((one) => ({ id, key: userKey(one), revision: one.lock.write ? commitRevision : clock })));
+      await resolve(chunk.map((one) => ({ id, key: userKey(one), revision: one.lock.write ? commitRevision : clock })));
     }
     for (const { key, lock } of locks) if (lock.range !== undefined) await release(toEncodedKey(key), lock.range);
     if (status.kind !== 'committed') return;
@@ -146,12 +146,12 @@ export class LockResolver {
     // The record of a large transaction has a span instead of keys, which only its own shard knows.
     if (status.keys.length === 0 && span === undefined) return;
     if (span !== undefined) await release(Buffer.from(span.startKey), span);
-    const settled = new Set(keyLocks.map((one) => userKey(one).toString('latin1')));
+    const resolved = new Set(keyLocks.map((one) => userKey(one).toString('latin1')));
     for (const key of status.keys) {
-      if (!settled.has(key.toString('latin1'))) await settle([{ id, key, revision: commitRevision }]);
+      if (!resolved.has(key.toString('latin1'))) await resolve([{ id, key, revision: commitRevision }]);
     }
     // The record goes last: without it the remaining locks would be rolled back.
-    await settle([{ id, key: primaryKey, revision: commitRevision }]);
+    await resolve([{ id, key: primaryKey, revision: commitRevision }]);
   }
 
   /** Executes a step in the shard of the keyspace that holds the encoded key. */

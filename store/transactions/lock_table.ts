@@ -323,8 +323,8 @@ export class LockTable {
   }
 
   #drop(row: LockRow): void {
-    const wasThere = this.#rows?.delete(toMapKey(row.key)) ?? false;
-    assert(wasThere, 'a removed row was in the table');
+    const existed = this.#rows?.delete(toMapKey(row.key)) ?? false;
+    assert(existed, 'a removed row was in the table');
     if (row.ranges.length > 0) this.#rangeRows?.delete(toMapKey(row.key));
     this.#account(row, -1);
     if (this.#rows?.size === 0) this.#rows = null;

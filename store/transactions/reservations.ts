@@ -7,14 +7,14 @@ import { keyLocked, serverIsBusy } from '../../src/base/wire_errors.js';
 import { toEncodedKey } from '../../src/engine/keys.js';
 import type { EncodedRange, ReserveStep } from '../../src/gen/skerry/v1/kv.js';
 import { encodeWriteResult, encodeWritten, OpKind, ResultKind } from '../../src/wire/kv_codec.js';
-import { type DeadlineWheel, type Due, type KvCall, notInWheel } from '../kv/kv_call.js';
+import { type DeadlineWheel, type DeadlineEntry, type KvCall, notInWheel } from '../kv/kv_call.js';
 import { leaderError } from '../kv/wrong_replica.js';
 import { busyRetryAfterMs, opOverheadBytes, reservationHoldMsMax, reservedBytesMax } from '../limits.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { takesLocks } from './keyed_step.js';
 
 /** The claim of one transaction in one shard. */
-interface Reservation extends Due {
+interface Reservation extends DeadlineEntry {
   readonly shardId: number;
   readonly name: string;
   readonly claim: Claim;

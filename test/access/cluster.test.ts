@@ -20,9 +20,9 @@ t.test('requests without a valid token are rejected', async (t) => {
   const { world } = guarded;
   t.equal(await guarded.outcome(() => world.connect({})), 'UNAUTHENTICATED');
   t.equal(await guarded.outcome(() => world.connect({ token: 'skerry_guess' })), 'UNAUTHENTICATED');
-  const nobody = await world.resolve(world.cluster.admin());
-  t.equal(await guarded.outcome(() => nobody.listStores()), 'UNAUTHENTICATED');
-  nobody.close();
+  const anonymousAdmin = await world.resolve(world.cluster.admin());
+  t.equal(await guarded.outcome(() => anonymousAdmin.listStores()), 'UNAUTHENTICATED');
+  anonymousAdmin.close();
 });
 
 t.test('a user does what its roles grant, and a request that is only partly allowed changes nothing', async (t) => {

@@ -43,10 +43,10 @@ t.test('every member authenticates callers and still receives shard leaders from
   await clock.until(() => group.running.length === 3, 'the former leader is back');
   await clock.advance(5_000);
   for (const machine of group.running) {
-    const nobody = await clock.resolve(AdminClient.connect(group.clientOptions(machine)));
-    const refused = await clock.resolve(nobody.listStores().catch((error: unknown) => error));
+    const anonymousAdmin = await clock.resolve(AdminClient.connect(group.clientOptions(machine)));
+    const refused = await clock.resolve(anonymousAdmin.listStores().catch((error: unknown) => error));
     t.equal(refused instanceof SkerryError ? refused.code : refused, 'UNAUTHENTICATED');
-    nobody.close();
+    anonymousAdmin.close();
     const admin = await clock.resolve(AdminClient.connect({ ...group.clientOptions(machine), token }));
     t.equal((await clock.resolve(admin.listStores())).length, 3);
     admin.close();

@@ -12,7 +12,7 @@ import { VirtualClock, VirtualRuntime } from '../../src/testing/simulated/virtua
 const clock = new VirtualClock();
 const runtime = new VirtualRuntime(clock, 1);
 const none = AccessRules.create();
-const visitor = (token: string): Requester => ({ identity: anonymous, tokenHash: hashToken(token) });
+const requester = (token: string): Requester => ({ identity: anonymous, tokenHash: hashToken(token) });
 
 function rulesWith(version: number, expiresAtMs: number): AccessRules {
   const token = { tokenId: 1, user: 'ada', hash: hashToken('hers'), expiresAtMs, createdAtMs: 0 };
@@ -20,19 +20,19 @@ function rulesWith(version: number, expiresAtMs: number): AccessRules {
 }
 
 /** Returns 'ok' or the kind of the error. */
-function answerOf(access: StoreAccess, who: Requester): string {
+function outcomeOf(access: StoreAccess, who: Requester): string {
   return access.admit(who).error?.detail?.$case ?? 'ok';
 }
 
 t.test('a new store denies all callers until it has the access rules, and an old store allows all', async (t) => {
   const fresh = new StoreAccess(new MemoryEngine(), runtime, () => undefined);
   await clock.resolve(fresh.load(true));
-  t.equal(answerOf(fresh, visitor('any')), 'serverIsBusy');
+  t.equal(outcomeOf(fresh, requester('any')), 'serverIsBusy');
   t.notOk(await clock.resolve(fresh.update(none)), 'there is nothing to keep');
-  t.equal(answerOf(fresh, visitor('any')), 'ok');
+  t.equal(outcomeOf(fresh, requester('any')), 'ok');
   const old = new StoreAccess(new MemoryEngine(), runtime, () => undefined);
   await clock.resolve(old.load(false));
-  t.equal(answerOf(old, visitor('any')), 'ok');
+  t.equal(outcomeOf(old, requester('any')), 'ok');
 });
 
 t.test('a store keeps its rules across a restart and ignores updates from a stale placement leader', async (t) => {
@@ -44,8 +44,8 @@ t.test('a store keeps its rules across a restart and ignores updates from a stal
   await clock.resolve(access.load(false));
   t.equal(access.version, 7);
   t.notOk(await clock.resolve(access.update({ ...none, version: 6 })));
-  t.equal(answerOf(access, visitor('hers')), 'ok');
-  t.equal(answerOf(access, visitor('another')), 'unauthenticated');
+  t.equal(outcomeOf(access, requester('hers')), 'ok');
+  t.equal(outcomeOf(access, requester('another')), 'unauthenticated');
 });
 
 t.test('a stale route does not reveal shard boundaries to a user without a grant in the keyspace', async (t) => {
@@ -57,7 +57,7 @@ t.test('a stale route does not reveal shard boundaries to a user without a grant
   const head = { id: 1, shardId: 1, timeoutMs: 0, consistency: 0, allowForward: false } as const;
   const answers: (string | undefined)[] = [];
   const ada: Caller = {
-    ...visitor('hers'),
+    ...requester('hers'),
     load: null,
     respond: (_op, _kind, body) => void answers.push(decodeErrorResult(body).detail?.$case),
   };
@@ -71,14 +71,14 @@ t.test('an expired token is rejected, including for callers that have already au
     changes++;
   });
   await clock.resolve(access.update(rulesWith(1, runtime.wallMs() + 1_000)));
-  const ada = visitor('hers');
-  t.equal(answerOf(access, ada), 'ok');
+  const ada = requester('hers');
+  t.equal(outcomeOf(access, ada), 'ok');
   changes = 0;
   await clock.advance(990);
-  t.equal(answerOf(access, ada), 'ok');
+  t.equal(outcomeOf(access, ada), 'ok');
   t.equal(changes, 0);
   await clock.advance(20);
-  t.equal(answerOf(access, ada), 'unauthenticated');
+  t.equal(outcomeOf(access, ada), 'unauthenticated');
   t.equal(changes, 1, 'what is open is looked at');
   access.stop();
 });

@@ -70,16 +70,16 @@ t.test('watch() reports writes by other clients, and nothing after unwatch()', a
   await entries.set('before', 'x');
   const storage = createStorage({ driver: skerryDriver(entries) });
   const events: string[] = [];
-  let heard = (): void => undefined;
-  const next = (): Promise<void> => new Promise((resolve) => (heard = resolve));
+  let onEvent = (): void => undefined;
+  const next = (): Promise<void> => new Promise((resolve) => (onEvent = resolve));
   const unwatch = await storage.watch((event, key) => {
     events.push(`${event} ${key}`);
-    heard();
+    onEvent();
   });
   for (const write of [() => entries.set('a', 'x'), () => entries.delete('a')]) {
-    const told = next();
+    const received = next();
     await write();
-    await told;
+    await received;
   }
   t.same(events, ['update a', 'remove a']);
   await unwatch();

@@ -14,7 +14,7 @@ import { connect, type Key, SkerryError } from '../../src/client/index.js';
 import { KeyCodec } from '../../src/client/kv/key_codec.js';
 import { parseRevision } from '../../src/wire/row_codec.js';
 import { type Ended, ended, runSkerry, startSkerry } from '../cli/support/run_skerry.js';
-import { clusterFor, eventually, insist, metric, shardId, shardsOf, storesOf } from '../cluster/support.js';
+import { clusterFor, eventually, retryUntilDone, metric, shardId, shardsOf, storesOf } from '../cluster/support.js';
 import { connectBackupCluster, fullBackup } from './support/backup_rig.js';
 
 /*
@@ -77,7 +77,7 @@ async function transfer(): Promise<void> {
 
 async function split(account: number): Promise<void> {
   const splitKey = KeyCodec.whole.encode(accountKey(account));
-  await insist('the split', async () => {
+  await retryUntilDone('the split', async () => {
     const shards = await shardsOf(admin, 'bank');
     const start = (shard: (typeof shards)[number]): Uint8Array => must(shard.route?.shard, 'a shard').startKey;
     const before = shards.filter((shard) => splitKey.compare(start(shard)) > 0);
@@ -87,7 +87,7 @@ async function split(account: number): Promise<void> {
 }
 
 async function move(): Promise<void> {
-  await insist('the move', async () => {
+  await retryUntilDone('the move', async () => {
     const shards = await shardsOf(admin, 'bank');
     const shard = must(shards[randomInt(shards.length)], 'a shard');
     const toStoreId = [1, 2, 3, 4].find((store) => !storesOf(shard).includes(store));

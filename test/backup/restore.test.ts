@@ -99,10 +99,10 @@ t.test('a new backup sorts last, even if earlier ones had a wrong clock', async 
   const future = `2099${name.slice(4)}`;
   await writeManifest(target, future, manifest);
   await writeManifest(target, future, { ...manifest, endedAt: '2099-01-01T00:00:00.000Z' }, true);
-  let looks = 0;
+  let polls = 0;
   const get: BackupTarget['get'] = (file) => {
     // The backup waits to see whether this draft is still being updated.
-    if (file.endsWith('.part.json') && looks++ === 0) setImmediate(() => void cluster.advance(60_000));
+    if (file.endsWith('.part.json') && polls++ === 0) setImmediate(() => void cluster.advance(60_000));
     return target.get(file);
   };
   const next = await createBackup(saved, { ...target, get }, { ...fullBackup, keep: 1 });

@@ -63,8 +63,8 @@ t.test('an S3 target stores whole files by name', { skip }, async (t) => {
   const large = randomBytes(9 * 1024 * 1024);
   await target.put('chunks/ab/large', large);
   t.ok((await target.get('chunks/ab/large'))?.equals(large));
-  const stranger = openTarget('s3://bucket', { ...environment, AWS_SECRET_ACCESS_KEY: 'wrong' });
-  await t.rejects(stranger.put('x', Buffer.alloc(1)), { code: 'PLACE', message: /was refused with 403/ });
+  const unauthorized = openTarget('s3://bucket', { ...environment, AWS_SECRET_ACCESS_KEY: 'wrong' });
+  await t.rejects(unauthorized.put('x', Buffer.alloc(1)), { code: 'PLACE', message: /was refused with 403/ });
   await t.rejects(openTarget('s3://missing', environment).list('chunks'), { code: 'PLACE' });
   await t.rejects(openTarget('s3://missing', environment).put('x', Buffer.alloc(1)), { message: /no bucket/ });
 });

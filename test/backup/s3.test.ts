@@ -65,8 +65,8 @@ t.test('transient failures are retried', async (t) => {
   );
   t.same(await target.get('a'), Buffer.from('content'), 'a truncated download');
   script.push(failWith(500, 'InternalError'), failWith(500, 'InternalError'));
-  const impatient = openTarget('s3://bucket', { ...environment, AWS_MAX_ATTEMPTS: '2' });
-  await t.rejects(impatient.put('a', content), { code: 'PLACE', message: /refused with 500: InternalError/ });
+  const fewAttempts = openTarget('s3://bucket', { ...environment, AWS_MAX_ATTEMPTS: '2' });
+  await t.rejects(fewAttempts.put('a', content), { code: 'PLACE', message: /refused with 500: InternalError/ });
 });
 
 t.test('a missing object is distinguished from a missing bucket', async (t) => {

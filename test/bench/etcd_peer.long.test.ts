@@ -89,15 +89,15 @@ t.test('watches a key and a prefix', async (t) => {
   withFakeEtcd(t);
   const target = await startEtcdTarget();
   // Events are ordered only within one watch, so collect them separately.
-  const told = { key: [] as string[], prefix: [] as string[] };
-  const [keyTold, prefixTold] = await Promise.all([
-    watchUntil(target, 'a/1', false, 'last', told.key),
-    watchUntil(target, 'a/', true, 'last', told.prefix),
+  const received = { key: [] as string[], prefix: [] as string[] };
+  const [keyEvents, prefixEvents] = await Promise.all([
+    watchUntil(target, 'a/1', false, 'last', received.key),
+    watchUntil(target, 'a/', true, 'last', received.prefix),
   ]);
   for (const key of ['a/1', 'a/2', 'b']) await target.put(key, Buffer.from(key));
   await target.put('a/1', Buffer.from('last'));
-  await Promise.all([keyTold.done, prefixTold.done]);
-  t.same(told, { key: ['a/1', 'last'], prefix: ['a/1', 'a/2', 'last'] });
+  await Promise.all([keyEvents.done, prefixEvents.done]);
+  t.same(received, { key: ['a/1', 'last'], prefix: ['a/1', 'a/2', 'last'] });
   await target.stop();
 });
 
@@ -107,12 +107,12 @@ async function watchUntil(
   key: string,
   isPrefix: boolean,
   last: string,
-  told: string[],
+  received: string[],
 ): Promise<{ readonly done: Promise<void> }> {
   let end = (): void => undefined;
   const done = new Promise<void>((resolve) => (end = resolve));
   await target.watch(key, isPrefix, (value) => {
-    told.push(value);
+    received.push(value);
     if (value === last) end();
   });
   return { done };

@@ -58,7 +58,7 @@ const kv: UntypedServiceImplementation = {
     const { key, value, lease: leaseId } = call.request;
     if (leaseId !== '0' && leaseId !== '77') throw new Error('a lease that was not granted');
     data.set(key.toString('latin1'), value);
-    for (const tell of watchers) tell(key, value);
+    for (const notify of watchers) notify(key, value);
     answer(null, {});
   },
   range(call: Call<{ key: Buffer; rangeEnd: Buffer; serializable: boolean }>, answer: sendUnaryData<object>) {

@@ -6,20 +6,20 @@ import { runSkerry } from './support/run_skerry.js';
 
 t.test('skerry cert creates missing certificates, and renews only the named ones', async (t) => {
   const dir = join(t.testdir(), 'certs');
-  const cert = async (...args: string[]): Promise<{ code: number | null; said: string }> => {
+  const cert = async (...args: string[]): Promise<{ code: number | null; output: string }> => {
     const { code, stdout, stderr } = await runSkerry(['cert', '--dir', dir, ...args]);
-    return { code, said: stdout.toString() + stderr };
+    return { code, output: stdout.toString() + stderr };
   };
   const files = (...names: string[]): string => names.map((name) => `${join(dir, name)}.pem\n`).join('');
   const read = (name: string): Promise<string> => readFile(join(dir, name), 'utf8');
-  t.same(await cert(), { code: 0, said: files('ca', 'store', 'placement', 'user-admin') });
+  t.same(await cert(), { code: 0, output: files('ca', 'store', 'placement', 'user-admin') });
   const before = await Promise.all(['ca.pem', 'store.pem', 'user-admin.pem', 'user-admin-key.pem'].map(read));
-  t.match(await cert(), { code: exitCodes.usage, said: /already contains certificates: pass --hosts or --users/ });
-  t.same(await cert('--users', 'ada,admin'), { code: 0, said: files('ca', 'user-ada', 'user-admin') });
+  t.match(await cert(), { code: exitCodes.usage, output: /already contains certificates: pass --hosts or --users/ });
+  t.same(await cert('--users', 'ada,admin'), { code: 0, output: files('ca', 'user-ada', 'user-admin') });
   const after = await Promise.all(['ca.pem', 'store.pem', 'user-admin.pem', 'user-admin-key.pem'].map(read));
   t.same(
     after.map((text, i) => text === before[i]),
     [true, true, false, true],
   );
-  t.match(await cert('--users', 'a/b'), { code: exitCodes.usage, said: /"a\/b" is not a valid user name/ });
+  t.match(await cert('--users', 'a/b'), { code: exitCodes.usage, output: /"a\/b" is not a valid user name/ });
 });

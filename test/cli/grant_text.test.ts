@@ -1,5 +1,5 @@
 import t from 'tap';
-import { grantsOf, textOfGrant } from '../../src/cli/grant_text.js';
+import { grantsOf, formatGrant } from '../../src/cli/grant_text.js';
 import { Keyspace } from '../../src/gen/skerry/v1/meta.js';
 
 const keyspaces = [{ ...Keyspace.create(), keyspaceId: 4, name: 'orders' }];
@@ -9,7 +9,7 @@ t.test('a grant round-trips through text, and covers the locks of its prefix', a
   for (const text of [...texts, 'read:orders:["web", 7n, 0x01]', 'read:orders:text("[a")']) {
     const grants = grantsOf(text, keyspaces);
     t.same(
-      grants.flatMap((grant) => textOfGrant(grant, keyspaces) ?? []),
+      grants.flatMap((grant) => formatGrant(grant, keyspaces) ?? []),
       [text],
     );
   }
@@ -18,12 +18,12 @@ t.test('a grant round-trips through text, and covers the locks of its prefix', a
 });
 
 t.test('an invalid grant is rejected with a hint', async (t) => {
-  const refusals: Readonly<Record<string, RegExp>> = {
+  const rejections: Readonly<Record<string, RegExp>> = {
     nonsense: /must begin with read, write, admin, cluster-read, cluster, recover, metadata-read, metadata$/,
     read: /read:orders, or read:\* for all$/,
     'cluster:orders': /cluster does not take a keyspace$/,
     'read:shop': /there is no such keyspace; create it with skerry keyspace create shop$/,
     'read:orders:[1': /a tuple prefix must be a JSON array$/,
   };
-  for (const [text, message] of Object.entries(refusals)) t.throws(() => grantsOf(text, keyspaces), { message });
+  for (const [text, message] of Object.entries(rejections)) t.throws(() => grantsOf(text, keyspaces), { message });
 });

@@ -26,7 +26,7 @@ const locked = (...args: string[]): ChildProcess => startSkerry(['lock', ...args
 const run = skerryInShell();
 
 /** Resolves once the command has printed `words`. */
-function said(child: ChildProcess, words: string): Promise<string> {
+function output(child: ChildProcess, words: string): Promise<string> {
   let text = '';
   return new Promise((resolve, reject) => {
     child.stdout?.on('data', (chunk: Buffer) => {
@@ -39,7 +39,7 @@ function said(child: ChildProcess, words: string): Promise<string> {
 
 t.test('a command runs with a lock, and its exit code is the result', async (t) => {
   const first = locked('job', '--', 'sh', '-c', 'echo "$SKERRY_LOCK $SKERRY_LOCK_TOKEN"; read word; exit 7');
-  t.match(await said(first, '\n'), /^job [0-9a-f]{20}\n$/);
+  t.match(await output(first, '\n'), /^job [0-9a-f]{20}\n$/);
   const refused = await skerry('lock', 'job', '--no-wait', '--', 'echo', 'never');
   t.equal(refused.code, exitCodes.conflict);
   t.match(refused.stderr, /another client holds the lock job/);
@@ -53,7 +53,7 @@ t.test('a command runs with a lock, and its exit code is the result', async (t) 
 
 t.test('a signal ends the command, and frees the lock', async (t) => {
   const holder = locked('stopped', '--', 'sh', '-c', 'echo ready; exec sleep 1000');
-  await said(holder, 'ready');
+  await output(holder, 'ready');
   const end = ended(holder);
   holder.kill('SIGTERM');
   t.equal((await end).code, 128 + 15);
@@ -111,10 +111,10 @@ t.test('a background process keeps the lock after the command has exited', async
 t.test('the job is killed if skerry is, even if it ignores SIGTERM', async (t) => {
   const job = 'trap "" TERM; echo ready; read word; sleep 120 & echo "pid $! started"; wait; echo survived';
   const holder = locked('killed', '--ttl', '8000', '--', 'sh', '-c', job);
-  await said(holder, 'ready');
+  await output(holder, 'ready');
   // A full round trip through another process, by which time the watchdog has been spawned.
   t.equal((await skerry('lock', 'killed', '--no-wait', '--', 'true')).code, exitCodes.conflict);
-  const started = said(holder, 'started');
+  const started = output(holder, 'started');
   holder.stdin?.write('go\n');
   const pid = Number(/pid (\d+)/.exec(await started)?.[1]);
   const isListed = (): boolean[] =>
@@ -129,11 +129,11 @@ t.test('the job is killed if skerry is, even if it ignores SIGTERM', async (t) =
 t.test('writes by a holder that was paused past its lease are rejected', async (t) => {
   const job = `echo ready; read word; ${run} kv set result old --holding; echo "exit code $?"; exec sleep 1000`;
   const stopped = locked('single', '--ttl', '2000', '--', 'sh', '-c', job);
-  await said(stopped, 'ready');
+  await output(stopped, 'ready');
   stopped.kill('SIGSTOP');
   const next = await skerry('lock', 'single', '--', 'sh', '-c', `${run} kv set result new --holding`);
   t.equal(next.code, 0, next.stderr);
-  const answer = said(stopped, 'exit code');
+  const answer = output(stopped, 'exit code');
   const end = ended(stopped);
   stopped.stdin?.write('go\n');
   t.match(await answer, `exit code ${exitCodes.conflict}`);

@@ -38,8 +38,8 @@ t.test('skerry placement member remove names the stores that would be cut off, a
   store.membersVersion = 0;
   store.connect(channel);
   t.teardown(() => store.disconnect());
-  const heard = async (): Promise<boolean> => (await admin.listStores()).every((s) => s.lastHeartbeatAgeMs >= 0);
-  await until('the store is heard', heard);
+  const allReported = async (): Promise<boolean> => (await admin.listStores()).every((s) => s.lastHeartbeatAgeMs >= 0);
+  await until('the store is heard', allReported);
 
   const remove = (memberId: number, ...flags: string[]): Promise<Ended> =>
     runSkerry(['placement', 'member', 'remove', `${memberId}`, ...flags], {

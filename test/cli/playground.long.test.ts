@@ -34,7 +34,7 @@ async function gone(pids: readonly number[]): Promise<void> {
 }
 
 /** Resolves with the output so far, once it contains `words`. */
-function said(child: ChildProcess, words: string): Promise<string> {
+function output(child: ChildProcess, words: string): Promise<string> {
   let text = '';
   return new Promise((resolve, reject) => {
     child.stderr?.on('data', (chunk: Buffer) => {
@@ -114,7 +114,7 @@ t.test('on SIGTERM everything stops and the temporary data directory is removed'
     env: { TMPDIR: temporary },
   });
   const run = ended(child);
-  const pids = pidsIn(await said(child, 'ready'));
+  const pids = pidsIn(await output(child, 'ready'));
   t.equal(pids.length, 2);
   child.kill('SIGTERM');
   t.equal((await run).code, 143);
@@ -135,7 +135,7 @@ t.test('servers do not outlive a playground that was killed', async (t) => {
     '--exec',
     'echo ready >&2; while kill -0 $PPID; do sleep 0.2; done',
   ]);
-  const pids = pidsIn(await said(child, 'ready'));
+  const pids = pidsIn(await output(child, 'ready'));
   t.equal(pids.length, 2);
   t.ok(pids.every(runs));
   child.kill('SIGKILL');
@@ -166,8 +166,8 @@ t.test('a playground whose port is taken says which address to use instead', asy
   await new Promise<void>((resolve) => other.listen(0, '127.0.0.1', resolve));
   t.teardown(() => other.close());
   const { port } = other.address() as AddressInfo;
-  const said: string[] = [];
-  const cluster = await startLocalCluster({ stores: 1, placementPort: port, onProgress: (text) => said.push(text) });
+  const output: string[] = [];
+  const cluster = await startLocalCluster({ stores: 1, placementPort: port, onProgress: (text) => output.push(text) });
   t.teardown(() => cluster.stop());
-  t.match(said.join('\n'), `use ${cluster.placement} where the documentation says 127.0.0.1:${port}`);
+  t.match(output.join('\n'), `use ${cluster.placement} where the documentation says 127.0.0.1:${port}`);
 });

@@ -157,10 +157,10 @@ t.test('a corrupt log causes a failure that names the shards, and is not modifie
 
 t.test('a running store, a missing directory and a foreign directory each fail with their exit code', async (t) => {
   const path = await makeStore('running', { killed: false });
-  const refused = async (args: string[], code: number, says: RegExp): Promise<void> => {
+  const refused = async (args: string[], code: number, pattern: RegExp): Promise<void> => {
     const ended = await runSkerry(['store', 'inspect', ...args]);
     t.equal(ended.code, code, args.join(' '));
-    t.match(ended.stderr, says);
+    t.match(ended.stderr, pattern);
     t.equal(ended.stdout.length, 0);
   };
   const running = StoreDirectory.open(path);

@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { bytesOfText, jsonOfBytes, jsonOfEntry } from '../../src/cli/byte_text.js';
+import { textToBytes, bytesToJson, entryToJson } from '../../src/cli/byte_text.js';
 import { clusterView } from '../../src/cli/commands/cluster_command.js';
 import { CommandError, errorJson, chooseExitCode, exitCodes } from '../../src/cli/command_errors.js';
-import { bytesForPeople, nameOfValue, table } from '../../src/cli/output.js';
+import { formatSize, enumName, table } from '../../src/cli/output.js';
 import { rangeText, shardView } from '../../src/cli/commands/shard_view.js';
 import { SkerryError } from '../../src/client/index.js';
 import { verifyColumns, verifyView } from '../../src/cli/commands/shard_verify.js';
@@ -97,10 +97,10 @@ t.test('a consistency check lists every replica that does not agree', async (t) 
 });
 
 t.test('sizes and unknown enum values are readable', async (t) => {
-  t.equal(bytesForPeople(512), '512 B');
-  t.equal(bytesForPeople(1536), '1.5 KiB');
-  t.equal(bytesForPeople(3 * 1024 ** 4), '3.0 TiB');
-  t.equal(nameOfValue(ReplicaRole, 99), 'unknown-99');
+  t.equal(formatSize(512), '512 B');
+  t.equal(formatSize(1536), '1.5 KiB');
+  t.equal(formatSize(3 * 1024 ** 4), '3.0 TiB');
+  t.equal(enumName(ReplicaRole, 99), 'unknown-99');
 });
 
 t.test('columns line up', async (t) => {
@@ -117,8 +117,8 @@ t.test('columns line up', async (t) => {
 
 t.test('an exported record is text if both key and value are, and base64 otherwise', async (t) => {
   const plain = { key: Buffer.from('k'), value: Buffer.from('v'), tag: 0, expiresAtMs: 0, revision: 255 };
-  t.strictSame(jsonOfEntry(plain), { key: 'k', value: 'v', revision: '000000000000000000ff' });
-  t.has(jsonOfEntry({ ...plain, key: Buffer.from([255]) }), { key: '/w==', value: 'dg==', encoding: 'base64' });
+  t.strictSame(entryToJson(plain), { key: 'k', value: 'v', revision: '000000000000000000ff' });
+  t.has(entryToJson({ ...plain, key: Buffer.from([255]) }), { key: '/w==', value: 'dg==', encoding: 'base64' });
 });
 
 t.test('every kind of failure has its exit code', async (t) => {
@@ -130,9 +130,9 @@ t.test('every kind of failure has its exit code', async (t) => {
 });
 
 t.test('text that is invalid in its encoding is rejected, not partly decoded', async (t) => {
-  t.same(bytesOfText('YWI=', 'base64'), Buffer.from('ab'));
-  t.same(bytesOfText('YWI', 'base64'), Buffer.from('ab'), 'padding may be left out');
-  t.same(bytesOfText('00fF', 'hex'), Buffer.from([0, 255]));
+  t.same(textToBytes('YWI=', 'base64'), Buffer.from('ab'));
+  t.same(textToBytes('YWI', 'base64'), Buffer.from('ab'), 'padding may be left out');
+  t.same(textToBytes('00fF', 'hex'), Buffer.from([0, 255]));
   for (const [text, encoding] of [
     ['not base64 !!', 'base64'],
     ['YWI=YWI=', 'base64'],
@@ -140,16 +140,16 @@ t.test('text that is invalid in its encoding is rejected, not partly decoded', a
     ['abc', 'hex'],
     ['\ud800', 'utf8'],
   ] as const) {
-    t.throws(() => bytesOfText(text, encoding), { name: 'CommandError', exitCode: exitCodes.usage }, text);
+    t.throws(() => textToBytes(text, encoding), { name: 'CommandError', exitCode: exitCodes.usage }, text);
   }
 });
 
 t.test('keys and values in JSON are text or marked as base64, and are unambiguous', async (t) => {
-  t.same(jsonOfBytes({ key: Buffer.from('k'), value: Buffer.from([0]) }), { key: 'k', value: '\u0000' });
-  t.same(jsonOfBytes({ key: Buffer.from('k'), value: Buffer.from('\\x00') }), { key: 'k', value: '\\x00' });
-  const bytes = jsonOfBytes({ key: Buffer.from('k'), value: Buffer.from([255]) });
+  t.same(bytesToJson({ key: Buffer.from('k'), value: Buffer.from([0]) }), { key: 'k', value: '\u0000' });
+  t.same(bytesToJson({ key: Buffer.from('k'), value: Buffer.from('\\x00') }), { key: 'k', value: '\\x00' });
+  const bytes = bytesToJson({ key: Buffer.from('k'), value: Buffer.from([255]) });
   t.same(bytes, { key: 'aw==', value: '/w==', encoding: 'base64' });
-  t.same(jsonOfBytes({ value: Buffer.from('v') }, true), { value: 'dg==', encoding: 'base64' });
+  t.same(bytesToJson({ value: Buffer.from('v') }, true), { value: 'dg==', encoding: 'base64' });
 });
 
 t.test('every JSON error has a code, whether or not it is a SkerryError', async (t) => {

@@ -15,10 +15,10 @@ const windowOf = (ops: number): DelayWindow =>
   new DelayWindow({ targetMs: 1, intervalMs: 1, opsMin: ops, opsFirst: ops, opsMax: ops, growthOps: 1 });
 const item = (bytes: number): Item => ({ bytes, admitted: false, parked: false, done: false });
 /** The queue capacity in bytes for this many one-byte items. */
-const roomFor = (items: number): number => items * (waitingOpBytes + 1);
+const capacityFor = (items: number): number => items * (waitingOpBytes + 1);
 
 t.test('when the window is full, operations queue in order, and are rejected above the queue limit', async (t) => {
-  const admission = new ClientAdmission<Item>(windowOf(2), 1_000, roomFor(2));
+  const admission = new ClientAdmission<Item>(windowOf(2), 1_000, capacityFor(2));
   const items = [item(1), item(1), item(1), item(1), item(1)];
   t.same(
     items.map((i) => admission.enter(i)),
@@ -36,7 +36,7 @@ t.test('when the window is full, operations queue in order, and are rejected abo
 });
 
 t.test('bytes are limited too, but an oversized item is admitted alone', async (t) => {
-  const admission = new ClientAdmission<Item>(windowOf(10), 100, roomFor(10));
+  const admission = new ClientAdmission<Item>(windowOf(10), 100, capacityFor(10));
   const large = item(500);
   t.equal(admission.enter(large), 'admitted');
   t.equal(admission.enter(item(1)), 'waiting');
@@ -48,11 +48,11 @@ t.test('bytes are limited too, but an oversized item is admitted alone', async (
 });
 
 t.test('an item that finishes while queued frees its capacity', async (t) => {
-  const admission = new ClientAdmission<Item>(windowOf(1), 100, roomFor(5));
-  const [running, quitter, next] = [item(1), item(1), item(1)];
-  for (const i of [running, quitter, next]) admission.enter(i);
-  quitter.done = true;
-  admission.leave(quitter);
+  const admission = new ClientAdmission<Item>(windowOf(1), 100, capacityFor(5));
+  const [running, cancelled, next] = [item(1), item(1), item(1)];
+  for (const i of [running, cancelled, next]) admission.enter(i);
+  cancelled.done = true;
+  admission.leave(cancelled);
   t.equal(admission.waiting, 1);
   running.done = true;
   admission.leave(running);
@@ -61,7 +61,7 @@ t.test('an item that finishes while queued frees its capacity', async (t) => {
 
 t.test('operations that are not at a store leave the window, and are bounded by its maximum size', async (t) => {
   const window = new DelayWindow({ targetMs: 1, intervalMs: 1, opsMin: 1, opsFirst: 1, opsMax: 3, growthOps: 1 });
-  const admission = new ClientAdmission<Item>(window, 1_000, roomFor(10));
+  const admission = new ClientAdmission<Item>(window, 1_000, capacityFor(10));
   const [a, b, c, d] = [item(1), item(1), item(1), item(1)];
   for (const i of [a, b, c, d]) admission.enter(i);
   t.equal(admission.next(), null);
@@ -88,7 +88,7 @@ t.test('operations that are not at a store leave the window, and are bounded by 
 t.test('counts and limits hold for any sequence of operations', async () => {
   fc.assert(
     fc.property(fc.array(fc.tuple(fc.boolean(), fc.nat(60)), { maxLength: 300 }), (steps) => {
-      const admission = new ClientAdmission<Item>(windowOf(5), 100, roomFor(20));
+      const admission = new ClientAdmission<Item>(windowOf(5), 100, capacityFor(20));
       const known: Item[] = [];
       for (const [enters, n] of steps) {
         if (enters) {

@@ -26,10 +26,10 @@ for (const storeProtocol of ['tcp', 'grpc'] as const) {
 
   t.test(`a broken stream is reopened and its operations are retried, over ${storeProtocol}`, async (t) => {
     const { cluster, client } = await setUp(t, {}, { storeProtocol });
-    const tricks: Fault[] = [() => 'breakAfter', () => 'breakBefore'];
-    cluster.fault = (op, storeId) => tricks.pop()?.(op, storeId) ?? null;
+    const faults: Fault[] = [() => 'breakAfter', () => 'breakBefore'];
+    cluster.fault = (op, storeId) => faults.pop()?.(op, storeId) ?? null;
     await client.set('k', 'v');
-    t.equal(tricks.length, 0);
+    t.equal(faults.length, 0);
     t.same(await client.get('k'), Buffer.from('v'));
     t.same([...cluster.applied.values()], [1], 'it took effect once');
   });

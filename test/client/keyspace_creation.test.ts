@@ -98,9 +98,9 @@ t.test('a keyspace that already existed is never mistaken for the requested one'
 });
 
 t.test('a user without permission gets the permission error of the create call', async (t) => {
-  const refusal = failure('PERMISSION_DENIED');
-  const { run } = scripted([refusal], [[]], failure('PERMISSION_DENIED'));
-  t.equal(await run().catch((error: unknown) => error), refusal);
+  const rejection = failure('PERMISSION_DENIED');
+  const { run } = scripted([rejection], [[]], failure('PERMISSION_DENIED'));
+  t.equal(await run().catch((error: unknown) => error), rejection);
 });
 
 t.test('at the deadline the outcome is undetermined', async (t) => {

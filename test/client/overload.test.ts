@@ -32,7 +32,7 @@ class World {
   readonly queue: Sent[] = [];
   /** The operations sent, including retries, and those that had already failed when the store served them. */
   sent = 0;
-  inVain = 0;
+  wastedAttempts = 0;
   /** Counts of the outcomes, which are 'done' or an error code. */
   readonly outcomes = new Map<string, number>();
   /** The latencies of successful operations, in order of completion. */
@@ -116,7 +116,7 @@ class World {
   serve(count: number): void {
     this.queue.push(...this.flush());
     for (const { router, operation } of this.queue.splice(0, count)) {
-      if (operation.done) this.inVain++;
+      if (operation.done) this.wastedAttempts++;
       const following = operation instanceof WriteOperation ? operation.followingWrites : undefined;
       const followingRevisions = following?.map((_, at) => at + 2) ?? [];
       const result = { applied: true, current: null, revision: 1, failedChecks: [], findings: [], followingRevisions };
@@ -146,11 +146,11 @@ t.test(
     for (let ms = 0; ms < seconds * 1_000; ms++) {
       for (let i = 0; i < 6; i++) world.write(2_000);
       world.serve(2);
-      if (ms === 5_000) world.inVain = 0;
+      if (ms === 5_000) world.wastedAttempts = 0;
     }
     const done = world.count('done');
     t.ok(done >= 0.9 * 2_000 * seconds, `${done} of ${2_000 * seconds} possible`);
-    t.equal(world.inVain, 0, 'once the client knows the rate nothing is served in vain');
+    t.equal(world.wastedAttempts, 0, 'once the client knows the rate nothing is served in vain');
     t.ok(world.count('CLIENT_OVERLOADED') >= 3_000 * seconds, 'most of the rest was refused by the client');
     t.ok(world.slowestMs <= 2_000 + 10);
   },
@@ -173,7 +173,7 @@ for (const [clients, servedPerMs] of [
       }
       const possible = servedPerMs * 1_000 * seconds;
       t.ok(world.tookMs.length >= 0.9 * possible, `${world.tookMs.length} of ${possible} possible`);
-      t.equal(world.inVain, 0, 'nothing was served for nobody');
+      t.equal(world.wastedAttempts, 0, 'nothing was served for nobody');
       const late = world.tookMs.slice(-possible / 2).sort((a, b) => a - b);
       const p99 = must(late[Math.floor(late.length * 0.99)], 'the 99th percentile');
       t.ok(p99 < 1_000, `once the clients know the store, 99% take less than a second: ${p99} ms`);

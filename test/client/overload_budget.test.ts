@@ -2,11 +2,11 @@ import t from 'tap';
 import { overloadMemoryMs, overloadTriesMax, overloadTriesPerSecond } from '../../src/client/limits.js';
 import { OverloadBudget, OverloadBudgets } from '../../src/client/load/overload_budget.js';
 
-const refusal = { limit: 'write_delay', retryAfterMs: 500 };
+const rejection = { limit: 'write_delay', retryAfterMs: 500 };
 
 /** Returns a budget after `count` attempts at time 0. */
 function triedTimes(count: number): OverloadBudget {
-  const budget = new OverloadBudget(refusal, 0);
+  const budget = new OverloadBudget(rejection, 0);
   for (let i = 0; i < count; i++) budget.recordAttempt();
   return budget;
 }
@@ -35,7 +35,7 @@ t.test('the budget refills over time, so that a store that serves nothing is tri
 
 t.test('a store at three times its capacity gets about twice what it serves, regardless of retries', async (t) => {
   // The store can serve a third of the offered load, and rejected operations are retried.
-  const budget = new OverloadBudget(refusal, 0);
+  const budget = new OverloadBudget(rejection, 0);
   let asked = 0;
   let served = 0;
   for (let second = 0; second < 60; second++) {
@@ -55,13 +55,13 @@ t.test('a store at three times its capacity gets about twice what it serves, reg
 
 t.test('each overloaded store has separate budgets for reads and writes', async (t) => {
   const budgets = new OverloadBudgets();
-  budgets.recordRejection(1, true, refusal, 0);
+  budgets.recordRejection(1, true, rejection, 0);
   for (let i = 0; i < overloadTriesMax; i++) budgets.find(1, true, 0)?.recordAttempt();
   t.equal(budgets.find(1, true, 0)?.mayTry(0), false);
-  t.same(budgets.find(1, true, 0)?.last, refusal);
+  t.same(budgets.find(1, true, 0)?.last, rejection);
   t.equal(budgets.find(1, false, 0), undefined);
   t.equal(budgets.find(2, true, 0), undefined);
-  budgets.recordRejection(1, true, refusal, 1_000);
+  budgets.recordRejection(1, true, rejection, 1_000);
   t.not(budgets.find(1, true, overloadMemoryMs), undefined);
   t.equal(budgets.find(1, true, 1_000 + overloadMemoryMs), undefined, 'forgotten');
 });

@@ -59,24 +59,24 @@ const answering =
 const within = (ms: number): number => runtime.nowMs() + ms;
 
 t.test('a member that is down or knows no leader is skipped, and the one that responds is reused', async (t) => {
-  const [clueless, good] = [
+  const [leaderless, good] = [
     await member(t, () => ({ error: unavailable, firstId: 0, count: 0 })),
     await member(t, answering(7)),
   ];
-  const members = membersOf(t, ['127.0.0.1:1', clueless.address, good.address]);
+  const members = membersOf(t, ['127.0.0.1:1', leaderless.address, good.address]);
   for (let i = 0; i < 3; i++) {
     t.equal((await members.call(method, request, { deadlineMs: within(30_000), repeatable: true })).firstId, 7);
   }
-  t.same([clueless.calls(), good.calls()], [1, 3]);
+  t.same([leaderless.calls(), good.calls()], [1, 3]);
 });
 
 t.test('calls that fail together at one member all move to the next member', async (t) => {
-  const clueless = await member(t, () => ({ error: unavailable, firstId: 0, count: 0 }));
+  const leaderless = await member(t, () => ({ error: unavailable, firstId: 0, count: 0 }));
   const good = await member(t, answering(7));
-  const members = membersOf(t, [clueless.address, good.address]);
+  const members = membersOf(t, [leaderless.address, good.address]);
   const call = (): Promise<unknown> => members.call(method, request, { deadlineMs: within(30_000), repeatable: true });
   await Promise.all([call(), call()]);
-  t.same([clueless.calls(), good.calls()], [2, 2]);
+  t.same([leaderless.calls(), good.calls()], [2, 2]);
 });
 
 t.test('a member that drops packets delays a call by less than a second', async (t) => {
@@ -101,10 +101,10 @@ t.test('a member that drops packets delays a call by less than a second', async 
 });
 
 t.test('if no member responds in time, the error lists the failure of each', async (t) => {
-  const clueless = await member(t, () => ({ error: unavailable, firstId: 0, count: 0 }));
+  const leaderless = await member(t, () => ({ error: unavailable, firstId: 0, count: 0 }));
   // The deadline passes once both members have been tried.
-  const clock = { ...runtime, nowMs: () => runtime.nowMs() + (clueless.calls() > 0 ? 60_000 : 0) };
-  const members = membersOf(t, ['127.0.0.1:1', clueless.address], clock);
+  const clock = { ...runtime, nowMs: () => runtime.nowMs() + (leaderless.calls() > 0 ? 60_000 : 0) };
+  const members = membersOf(t, ['127.0.0.1:1', leaderless.address], clock);
   const error = await errorOf(members.call(method, request, { deadlineMs: within(30_000), repeatable: true }));
   t.equal(error.code, 'PLACEMENT_UNAVAILABLE');
   t.match(error.message, /127\.0\.0\.1:1 \(no connection/);
@@ -216,15 +216,15 @@ t.test('the consistency constants match the protocol', async (t) => {
 });
 
 t.test('a client with a cluster id skips members of other clusters', async (t) => {
-  const nobody = (): never => t.fail('no stream was asked for') as never;
+  const unexpectedCall = (): never => t.fail('no stream was asked for') as never;
   const dial: Dial = (address) => ({
     connected: () => Promise.resolve(null),
     unary: ({ responseDeserialize }) => {
       const info = GetClusterInfoResponse.fromPartial({ clusterId: address === 'a:1' ? 1 : 2 });
       return Promise.resolve(responseDeserialize(Buffer.from(GetClusterInfoResponse.encode(info).finish())));
     },
-    serverStream: nobody,
-    duplex: nobody,
+    serverStream: unexpectedCall,
+    duplex: unexpectedCall,
     close: () => undefined,
   });
   const connect = (clusterId?: number): Promise<PlacementClient> =>

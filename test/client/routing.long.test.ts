@@ -49,12 +49,12 @@ t.test('a shard without a leader is retried until it has one', async (t) => {
 t.test('operations on a leaderless shard do not block operations on healthy shards', async (t) => {
   const { cluster, client } = await setUp(t, { shards: 2 });
   const lost = keyIn(cluster, 100);
-  const sound = keyIn(cluster, 101);
-  await Promise.all([client.set(lost, 'a'), client.set(sound, 'a')]);
+  const healthy = keyIn(cluster, 101);
+  await Promise.all([client.set(lost, 'a'), client.set(healthy, 'a')]);
   cluster.setLeader(100, 0);
   const stuck = Array.from({ length: 2 * inFlightOpsInitial }, () => client.get(lost));
   // This read is submitted behind more stuck operations than the window can hold.
-  t.equal((await client.get(sound))?.toString(), 'a');
+  t.equal((await client.get(healthy))?.toString(), 'a');
   cluster.setLeader(100, 2);
   for (const value of await Promise.all(stuck))
     if (value?.toString() !== 'a') t.fail('a read that waited has its value');

@@ -65,11 +65,11 @@ t.test('after a split the watermarks follow the keys', async (t) => {
 
 t.test('a write with an unknown shard is reassigned on every range change', async (t) => {
   const session = new Session(noneGivenUp);
-  const homeless = write(session);
-  session.assignToShards(homeless, [null]);
+  const unrouted = write(session);
+  session.assignToShards(unrouted, [null]);
   t.equal(session.ackedBelow(10), 2, 'it holds no known shard back');
-  t.same(session.unassign([]), [homeless]);
-  session.assignToShard(homeless, 10);
+  t.same(session.unassign([]), [unrouted]);
+  session.assignToShard(unrouted, 10);
   t.same(session.unassign([]), []);
   t.equal(session.ackedBelow(10), 1);
 });

@@ -149,12 +149,12 @@ t.test('split updates converge in any order and with duplicates', async () => {
         const history = historyOf(cuts);
         const cache = new ShardCache(keyspaceId);
         for (let i = 0; i < history.length * 3; i++) {
-          const news = history[(picks.next().value ?? 0) % history.length];
-          if (news !== undefined) cache.applyShard(news);
+          const update = history[(picks.next().value ?? 0) % history.length];
+          if (update !== undefined) cache.applyShard(update);
           cache.checkInvariants();
         }
         // Apply all updates again, oldest last. The result must not change.
-        for (const news of [...history].reverse()) cache.applyShard(news);
+        for (const update of [...history].reverse()) cache.applyShard(update);
         cache.checkInvariants();
         for (let key = 0; key < 256; key++) {
           const encoded = Buffer.from([key]);

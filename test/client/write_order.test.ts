@@ -64,7 +64,7 @@ class World {
   readonly #hotShare: number;
   #nextShardId = 2;
   #isLookingUp = false;
-  #hasWeather = true;
+  #injectsFaults = true;
 
   constructor(seed: number) {
     this.#prng = new Prng(seed);
@@ -102,21 +102,21 @@ class World {
   /** Takes a random step of the client, the network or the cluster. */
   step(): void {
     const prng = this.#prng;
-    const dice = prng.int(0, 99);
-    if (dice < 25) this.#call(prng.int(20, 3_000));
-    else if (dice < 45) this.#flush();
-    else if (dice < 80) this.#deliver();
-    else if (dice < 92) this.#pass(prng.int(1, 60));
-    else if (dice < 95)
+    const roll = prng.int(0, 99);
+    if (roll < 25) this.#call(prng.int(20, 3_000));
+    else if (roll < 45) this.#flush();
+    else if (roll < 80) this.#deliver();
+    else if (roll < 92) this.#pass(prng.int(1, 60));
+    else if (roll < 95)
       this.#router.abort(must(this.#live[prng.int(0, this.#live.length - 1)] ?? this.#call(100), 'one'), 0);
-    else if (dice < 98) this.#publish();
+    else if (roll < 98) this.#publish();
     else if (prng.chance(0.5)) this.#split();
     else this.#merge();
   }
 
   /** Stops injecting errors. All outstanding writes must then finish, and every key must be writable. */
   settle(): void {
-    this.#hasWeather = false;
+    this.#injectsFaults = false;
     for (let i = 0; i < keyCount; i++) this.#call(60_000);
     for (let i = 0; i < 10_000 && this.settled < this.calls; i++) {
       this.#publish();
@@ -196,22 +196,22 @@ class World {
     const [attempt] = this.#network.splice(prng.int(0, Math.max(0, this.#network.length - 1)), 1);
     if (attempt === undefined) return;
     const { operation, shardId } = attempt;
-    const dice = this.#hasWeather ? prng.int(0, 99) : 0;
-    if (dice < 50) {
+    const roll = this.#injectsFaults ? prng.int(0, 99) : 0;
+    if (roll < 50) {
       const result = this.#apply(attempt);
       if (Buffer.isBuffer(result)) router.handleResponse(operation, ResultKind.write, result);
       else router.handleResponse(operation, ResultKind.error, encodeErrorResult(result));
-    } else if (dice < 60) {
+    } else if (roll < 60) {
       router.handleResponse(operation, ResultKind.error, encodeErrorResult(serverIsBusy('x', prng.int(1, 40))));
-    } else if (dice < 70) {
+    } else if (roll < 70) {
       const storeId = prng.int(0, 3);
-      const refusal = notLeader(shardId, { replicaId: storeId, storeId }, prng.int(1, 20));
-      router.handleResponse(operation, ResultKind.error, encodeErrorResult(refusal));
+      const rejection = notLeader(shardId, { replicaId: storeId, storeId }, prng.int(1, 20));
+      router.handleResponse(operation, ResultKind.error, encodeErrorResult(rejection));
     } else {
       // The response is lost, or the attempt is delayed or dropped.
-      const fate = prng.int(0, 2);
-      if (fate === 0) this.#apply(attempt);
-      if (fate === 1) this.#network.push(attempt);
+      const outcome = prng.int(0, 2);
+      if (outcome === 0) this.#apply(attempt);
+      if (outcome === 1) this.#network.push(attempt);
       if (prng.chance(0.5)) router.handleFailure(operation, 'connectionLost', 'lost');
       else router.handleResponse(operation, ResultKind.error, encodeErrorResult(undetermined(shardId, prng.int(0, 3))));
     }

@@ -22,14 +22,14 @@ t.test('idle frames per second between two stores do not depend on the number of
   /** Measures the frames per second and store while the cluster is idle. */
   const idleRate = async (): Promise<number> => {
     let applied = '';
-    let sameLooks = 0;
+    let unchangedPolls = 0;
     // A keyspace is ready once its shards have leaders, but replication to the followers continues
     // afterwards.
     await eventually('no replica has anything left to apply', async () => {
       const now = (await Promise.all(addresses.map(entriesApplied))).join();
-      sameLooks = now === applied ? sameLooks + 1 : 0;
+      unchangedPolls = now === applied ? unchangedPolls + 1 : 0;
       applied = now;
-      return sameLooks >= 10 ? true : null;
+      return unchangedPolls >= 10 ? true : null;
     });
     const before = await Promise.all(addresses.map(framesSent));
     const start = performance.now();

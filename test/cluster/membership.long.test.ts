@@ -1,7 +1,7 @@
 import t from 'tap';
 import { SkerryClient } from '../../src/client/index.js';
 import { RegisterLoad } from './register_load.js';
-import { clusterFor, eventually, insist, shardId, shardsOf, storesOf, wholeOne } from './support.js';
+import { clusterFor, eventually, retryUntilDone, shardId, shardsOf, storesOf, wholeOne } from './support.js';
 
 // The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(590_000);
@@ -36,7 +36,7 @@ t.test('replicas are added, moved and removed under load, and a fourth store tak
 
     await t.test('move-replica moves a replica to the requested store and advances the epoch', async (t) => {
       const all = cluster.stores.map((store) => store.ready.storeId ?? 0);
-      const { before, from, to } = await insist('a replica is moved', async () => {
+      const { before, from, to } = await retryUntilDone('a replica is moved', async () => {
         const before = wholeOne(await shardsOf(admin, 'default'));
         if (before === undefined) return null;
         const to = all.find((id) => !storesOf(before).includes(id)) ?? 0;
@@ -53,7 +53,7 @@ t.test('replicas are added, moved and removed under load, and a fourth store tak
 
     await t.test('add-replica adds a fourth voter and remove-replica removes it', async (t) => {
       const all = cluster.stores.map((store) => store.ready.storeId ?? 0);
-      const { shard, extra } = await insist('a replica is added', async () => {
+      const { shard, extra } = await retryUntilDone('a replica is added', async () => {
         const shard = wholeOne(await shardsOf(admin, 'default'));
         if (shard === undefined) return null;
         const extra = all.find((id) => !storesOf(shard).includes(id)) ?? 0;
@@ -61,7 +61,9 @@ t.test('replicas are added, moved and removed under load, and a fourth store tak
         return { shard, extra };
       });
       t.same(storesOf(await admin.getShard(shardId(shard))), all);
-      await insist('it is removed', () => admin.removeReplica({ shardId: shardId(shard), storeId: extra, wait: true }));
+      await retryUntilDone('it is removed', () =>
+        admin.removeReplica({ shardId: shardId(shard), storeId: extra, wait: true }),
+      );
       t.same(
         storesOf(await admin.getShard(shardId(shard))),
         all.filter((id) => id !== extra),
@@ -69,7 +71,7 @@ t.test('replicas are added, moved and removed under load, and a fourth store tak
     });
 
     await t.test('transfer-leader transfers leadership to the requested store', async (t) => {
-      const { id, to } = await insist('a leader is handed over', async () => {
+      const { id, to } = await retryUntilDone('a leader is handed over', async () => {
         const shard = wholeOne(await shardsOf(admin, 'default'));
         if (shard === undefined) return null;
         const id = shardId(shard);
@@ -83,7 +85,7 @@ t.test('replicas are added, moved and removed under load, and a fourth store tak
     await t.test('a split makes two shards that clients follow', async (t) => {
       const keys = Array.from({ length: 500 }, (_, i) => `split/${i}`);
       await client.batchWrite(keys.map((key) => ({ type: 'set', key, value: key })));
-      await insist('a shard is split', async () => {
+      await retryUntilDone('a shard is split', async () => {
         const shard = wholeOne(await shardsOf(admin, 'default'));
         if (shard === undefined) return null;
         return admin.splitShard({ shardId: shardId(shard), splitKey: Buffer.alloc(0), wait: true });

@@ -21,10 +21,10 @@ const placementFlags = [
 /** Describes what is blocking placement, to diagnose a timeout. */
 async function reasonsOf(admin: AdminClient): Promise<string> {
   const shards = await shardsOf(admin, keyspace);
-  const whys = await Promise.all(
+  const explanations = await Promise.all(
     shards.map(async (shard) => ({ shard, why: await admin.whyShard(shard.route?.shard?.shardId ?? 0) })),
   );
-  return JSON.stringify(whys, null, 1);
+  return JSON.stringify(explanations, null, 1);
 }
 
 t.test('shards split as rows are added and merge as they are deleted, without client errors', async (t) => {

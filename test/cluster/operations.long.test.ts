@@ -60,20 +60,20 @@ t.test('changes to stores, shards and placement members under load cause no clie
   const admin = await AdminClient.connect({ placement: cluster.placementAddresses, timeoutMs: waitTimeoutMs });
   t.teardown(() => admin.close());
   const phases = new OperationsPhases(admin, keyspace, load, (line) => t.comment(line));
-  const day: Day = { cluster, admin, load, phases, say: (line) => t.comment(line) };
+  const scenario: Scenario = { cluster, admin, load, phases, say: (line) => t.comment(line) };
   await phases.begin();
 
-  await addFourthStore(day);
+  await addFourthStore(scenario);
   t.pass('a fourth store takes its share');
-  await drainFirstStore(day);
+  await drainFirstStore(scenario);
   t.pass('a store is drained and stopped');
-  await killSecondStore(day);
+  await killSecondStore(scenario);
   t.pass('a store is killed and comes back');
-  await splitAndMerge(day);
+  await splitAndMerge(scenario);
   t.pass('shards are split and merged again');
-  await fiveReplicasAndThree(day);
+  await fiveReplicasAndThree(scenario);
   t.pass('with five stores, shards have five replicas, and three again');
-  await restartPlacement(day);
+  await restartPlacement(scenario);
   t.pass('every placement member was killed and came back');
 
   await load.ackedMore(100);
@@ -83,7 +83,7 @@ t.test('changes to stores, shards and placement members under load cause no clie
   t.comment(`${report.writes} writes, ${report.reads} reads, longest gap ${Math.round(report.longestGapMs)} ms`);
 });
 
-interface Day {
+interface Scenario {
   readonly cluster: LocalCluster;
   readonly admin: AdminClient;
   readonly load: RegisterLoad;
@@ -91,11 +91,11 @@ interface Day {
   readonly say: (line: string) => void;
 }
 
-function idOf({ cluster }: Day, at: number): number {
+function idOf({ cluster }: Scenario, at: number): number {
   return cluster.stores[at]?.ready.storeId ?? 0;
 }
 
-async function addFourthStore({ cluster, admin, phases }: Day): Promise<void> {
+async function addFourthStore({ cluster, admin, phases }: Scenario): Promise<void> {
   const fourth = await cluster.addStore();
   await eventually(
     'the new store holds its share',
@@ -108,9 +108,9 @@ async function addFourthStore({ cluster, admin, phases }: Day): Promise<void> {
   await phases.end('a fourth store');
 }
 
-async function drainFirstStore(day: Day): Promise<void> {
-  const { cluster, admin, load, phases } = day;
-  const first = idOf(day, 0);
+async function drainFirstStore(scenario: Scenario): Promise<void> {
+  const { cluster, admin, load, phases } = scenario;
+  const first = idOf(scenario, 0);
   await admin.drainStore(first);
   await untilSettled(admin, 'the drained store is empty', 3, [first]);
   await phases.end('a drain');
@@ -118,7 +118,7 @@ async function drainFirstStore(day: Day): Promise<void> {
   await load.ackedMore(200);
 }
 
-async function killSecondStore({ cluster, load, phases }: Day): Promise<void> {
+async function killSecondStore({ cluster, load, phases }: Scenario): Promise<void> {
   await cluster.stores[1]?.kill('SIGKILL');
   await load.ackedMore(200);
   await cluster.stores[1]?.start();
@@ -126,7 +126,7 @@ async function killSecondStore({ cluster, load, phases }: Day): Promise<void> {
   await phases.end('a stop, a kill and a return');
 }
 
-async function splitAndMerge({ admin, load, phases }: Day): Promise<void> {
+async function splitAndMerge({ admin, load, phases }: Scenario): Promise<void> {
   const before = await shardsOf(admin, keyspace);
   const split = before.slice(0, 4).map(shardId);
   for (const id of split) await insist(`shard ${id} is split`, () => splitInTwo(admin, id));
@@ -139,10 +139,10 @@ async function splitAndMerge({ admin, load, phases }: Day): Promise<void> {
   await phases.end('merges');
 }
 
-async function fiveReplicasAndThree(day: Day): Promise<void> {
-  const { cluster, admin, load, phases } = day;
+async function fiveReplicasAndThree(scenario: Scenario): Promise<void> {
+  const { cluster, admin, load, phases } = scenario;
   await cluster.stores[0]?.start();
-  await admin.drainStore(idOf(day, 0), true);
+  await admin.drainStore(idOf(scenario, 0), true);
   await cluster.addStore();
   await admin.setKeyspacePolicy(keyspace, parsePolicy('voters: 5'), false);
   await untilSettled(admin, 'every shard has five replicas', 5, []);
@@ -154,7 +154,7 @@ async function fiveReplicasAndThree(day: Day): Promise<void> {
   await load.ackedMore(200);
 }
 
-async function restartPlacement({ cluster, admin, load, phases, say }: Day): Promise<void> {
+async function restartPlacement({ cluster, admin, load, phases, say }: Scenario): Promise<void> {
   for (const member of cluster.placements) {
     const killedMs = performance.now();
     await member.kill('SIGKILL');
@@ -171,7 +171,7 @@ async function restartPlacement({ cluster, admin, load, phases, say }: Day): Pro
  * Retries a change until it succeeds. Placement rejects it while the balancer is working on the same shard.
  */
 async function insist(what: string, attempt: () => Promise<unknown>): Promise<void> {
-  let refusal: unknown = null;
+  let rejection: unknown = null;
   try {
     await eventually(
       what,
@@ -180,14 +180,14 @@ async function insist(what: string, attempt: () => Promise<unknown>): Promise<vo
           await attempt();
           return true;
         } catch (error) {
-          refusal = error;
+          rejection = error;
           return null;
         }
       },
       waitTimeoutMs,
     );
   } catch (error) {
-    throw new Error(`${String(error)}: ${String(refusal)}`, { cause: error });
+    throw new Error(`${String(error)}: ${String(rejection)}`, { cause: error });
   }
 }
 

@@ -25,7 +25,7 @@ export class OperationsPhases {
 
   /** Records the initial state of the cluster. */
   async begin(): Promise<void> {
-    await this.#look();
+    await this.#sample();
   }
 
   /** Reports the phase that has finished and starts the next one. */
@@ -35,7 +35,7 @@ export class OperationsPhases {
     const done = writes - this.#writesBefore;
     const gapMs = Math.round(this.#load.takeGapMs());
     const [replicas, leaders] = [this.#replicas, this.#leaders];
-    await this.#look();
+    await this.#sample();
     // Replica ids are never reused, so each new id is a newly created replica.
     const made = [...this.#replicas].filter((id) => !replicas.has(id)).length;
     const gone = [...replicas].filter((id) => !this.#replicas.has(id)).length;
@@ -48,7 +48,7 @@ export class OperationsPhases {
     );
   }
 
-  async #look(): Promise<void> {
+  async #sample(): Promise<void> {
     const shards = await shardsOf(this.#admin, this.#keyspace);
     this.#replicas = new Set(shards.flatMap((s) => (s.route?.shard?.replicas ?? []).map((r) => r.replicaId)));
     this.#leaders = new Map(shards.map((shard) => [shardId(shard), shard.route?.leaderStoreId ?? 0]));

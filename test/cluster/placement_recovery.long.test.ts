@@ -14,7 +14,7 @@ import { dialGrpc } from '../../src/rpc/grpc_channel.js';
 import { TlsDialler } from '../../src/tls/tls_dialler.js';
 import { TlsFiles } from '../../src/tls/tls_files.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
-import { clusterFor, eventually, insist, shardId, shardsOf, storesOf } from './support.js';
+import { clusterFor, eventually, retryUntilDone, shardId, shardsOf, storesOf } from './support.js';
 
 // The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(900_000);
@@ -91,8 +91,10 @@ function splitAndMove(key: string): Promise<number> {
   return cluster.withAdmin(async (admin) => {
     const splitKey = Buffer.from(key);
     const last = async () => must((await shardsOf(admin, 'orders')).at(-1), 'a shard');
-    await insist('a split', async () => admin.splitShard({ shardId: shardId(await last()), splitKey, wait: true }));
-    return insist('a move', async () => {
+    await retryUntilDone('a split', async () =>
+      admin.splitShard({ shardId: shardId(await last()), splitKey, wait: true }),
+    );
+    return retryUntilDone('a move', async () => {
       const shard = await last();
       const held = storesOf(shard);
       const toStoreId = [1, 2, 3, 4].find((id) => !held.includes(id));

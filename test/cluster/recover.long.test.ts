@@ -31,8 +31,8 @@ t.test(
       }
       const [one, two] = cluster.stores;
       const dead = [one?.ready.storeId ?? 0, two?.ready.storeId ?? 0];
-      const refusal = await admin.planRecovery(dead).catch((error: unknown) => error);
-      t.match(refusal, { details: { reason: 'STORE_ALIVE' } }, 'stores that run are not given up');
+      const rejection = await admin.planRecovery(dead).catch((error: unknown) => error);
+      t.match(rejection, { details: { reason: 'STORE_ALIVE' } }, 'stores that run are not given up');
       const before = await shardsOf(admin, keyspace);
       const lost = before.filter((s) => storesOf(s).filter((id) => dead.includes(id)).length === 2).map(shardId);
       t.ok(lost.length > 0, `${lost.length} of ${shards} shards have two of three voters there`);
@@ -54,8 +54,8 @@ t.test(
         lost.sort((a, b) => a - b),
       );
       t.same(plan.unrecoverable, []);
-      const hasty = await admin.applyRecovery(dead, plan.planId, 'yes').catch((error: unknown) => error);
-      t.match(hasty, { code: 'INVALID_ARGUMENT' }, 'the sentence must be typed');
+      const unconfirmed = await admin.applyRecovery(dead, plan.planId, 'yes').catch((error: unknown) => error);
+      t.match(unconfirmed, { code: 'INVALID_ARGUMENT' }, 'the sentence must be typed');
       const other = await admin.applyRecovery(dead, 'another', plan.confirmation).catch((error: unknown) => error);
       t.match(other, { details: { reason: 'PLAN_CHANGED' } }, 'and the plan be the one that was read');
       t.same(await admin.applyRecovery(dead, plan.planId, plan.confirmation, true), {

@@ -23,14 +23,14 @@ t.test('kill -9 of a store under load loses nothing, and the store comes back an
     await cluster.withAdmin((admin) =>
       eventually('every replica of every shard has caught up', async () => {
         const shards = await shardsOf(admin, 'default');
-        const sound = shards.every(
+        const healthy = shards.every(
           (shard) =>
             shard.route?.leaderStoreId !== 0 &&
             storesOf(shard).length === 3 &&
             shard.progress.length === 3 &&
             shard.progress.every((replica) => !replica.down && !replica.pending),
         );
-        return sound ? true : null;
+        return healthy ? true : null;
       }),
     );
     await load.ackedMore(200);

@@ -47,7 +47,7 @@ const overtaken = ['OPERATOR_RUNNING', 'JOINT', 'NO_REPLICA', 'NOT_A_VOTER', 'HO
  * Retries an admin request that conflicts with the balancer, which may be working on the same shard. Each
  * attempt should read the shard's current state. Any other error fails the test, as does a lasting conflict.
  */
-export function insist<T>(what: string, attempt: () => Promise<T | null>): Promise<T> {
+export function retryUntilDone<T>(what: string, attempt: () => Promise<T | null>): Promise<T> {
   return eventually(what, async () => {
     try {
       return await attempt();

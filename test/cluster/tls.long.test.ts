@@ -37,15 +37,15 @@ await writeCertificates({ directory: strange, hosts: loopbackNames, users: ['adm
 const ports = [...cluster.placements, ...cluster.stores].map(({ address }) => address);
 
 /** Sends `input` with `openssl s_client` and returns the server's response. */
-function opensslHears(address: string, input: Buffer, options: readonly string[]): Promise<string> {
+function opensslOutput(address: string, input: Buffer, options: readonly string[]): Promise<string> {
   const args = ['s_client', '-connect', address, '-CAfile', ca, '-quiet', '-verify_quiet', ...options];
   const child = spawn('openssl', args, { stdio: ['pipe', 'pipe', 'ignore'] });
-  const heard: Buffer[] = [];
-  child.stdout.on('data', (chunk: Buffer) => heard.push(chunk));
+  const received: Buffer[] = [];
+  child.stdout.on('data', (chunk: Buffer) => received.push(chunk));
   child.stdin.on('error', () => undefined);
   // Keep standard input open, because openssl disconnects when it ends.
   child.stdin.write(input);
-  return new Promise((resolve) => child.once('close', () => resolve(Buffer.concat(heard).toString('latin1'))));
+  return new Promise((resolve) => child.once('close', () => resolve(Buffer.concat(received).toString('latin1'))));
 }
 
 const openssl = spawnSync('openssl', ['version']).status === 0 ? false : 'NOT TESTED: there is no openssl here';
@@ -59,7 +59,7 @@ t.test('every port sends openssl s_client a rejection and nothing else', { skip:
   for (const address of ports) {
     for (const kind of ['client', 'exchange', 'snapshot'] as const) {
       for (const [name, options, answer] of refused) {
-        t.match(await opensslHears(address, encodePreamble(kind), options), answer, `${address}, ${kind}, ${name}`);
+        t.match(await opensslOutput(address, encodePreamble(kind), options), answer, `${address}, ${kind}, ${name}`);
       }
     }
   }
@@ -70,16 +70,16 @@ t.test('a user certificate cannot be used for server-only calls', async (t) => {
   const channel = dial(cluster.placementAddresses[0] ?? '');
   t.teardown(() => channel.close());
   t.equal(await channel.connected(10_000), null);
-  const refusal = { message: /PERMISSION_DENIED: only servers may do this/ };
+  const rejection = { message: /PERMISSION_DENIED: only servers may do this/ };
   const limits = { timeoutMs: 10_000 };
   const { registerStore } = PlacementService;
-  await t.rejects(channel.unary(registerStore, registerStore.requestDeserialize(Buffer.alloc(0)), limits), refusal);
+  await t.rejects(channel.unary(registerStore, registerStore.requestDeserialize(Buffer.alloc(0)), limits), rejection);
   const { meet } = MembersService;
-  await t.rejects(channel.unary(meet, meet.requestDeserialize(Buffer.alloc(0)), limits), refusal);
+  await t.rejects(channel.unary(meet, meet.requestDeserialize(Buffer.alloc(0)), limits), rejection);
   const reason = await new Promise<string>((closed) => {
     channel.duplex(PlacementService.storeSession, { frame: () => t.fail('a store session was opened'), closed });
   });
-  t.match(reason, refusal.message);
+  t.match(reason, rejection.message);
 });
 
 /** Reads and writes until stop() is called, which resolves with the failures. */
@@ -109,7 +109,7 @@ function keepBusy(client: SkerryClient): { stop: () => Promise<{ done: number; f
 }
 
 /** Returns why the cluster rejects a client, or null if it accepts the client. */
-async function refusalOf(tls: ClientTls): Promise<string | null> {
+async function rejectionOf(tls: ClientTls): Promise<string | null> {
   try {
     const client = await SkerryClient.connect({ placement: cluster.placement, tls, connectTimeoutMs: 3_000 });
     client.close();
@@ -135,7 +135,7 @@ t.test('revoking a key rejects that user and closes its open connections, withou
     const outcome = await thief?.get('key/leaked').catch((error: unknown) => error);
     return outcome instanceof SkerryError ? true : null;
   });
-  t.match(await refusalOf(ada), /the key of this certificate was revoked/);
+  t.match(await rejectionOf(ada), /the key of this certificate was revoked/);
   t.equal((await other?.get('key/leaked'))?.toString(), 'x');
 });
 
@@ -147,22 +147,22 @@ t.test('the CA and all certificates are rotated under load, and no operation fai
   const client = await SkerryClient.connect({ ...cluster.connection, timeoutMs: 60_000 });
   t.teardown(() => client.close());
   const load = keepBusy(client);
-  t.match(await refusalOf(fresh), /this server does not accept the certificate/);
+  t.match(await rejectionOf(fresh), /this server does not accept the certificate/);
   const authorities = await Promise.all(
     [before, strange].map((of) => readFile(certificatePaths(of, 'ca').cert, 'utf8')),
   );
   await writeFile(ca, authorities.join(''));
-  await eventually('the new authority counts', async () => ((await refusalOf(fresh)) === null ? true : null));
-  t.equal(await refusalOf(old), null, 'both authorities count');
+  await eventually('the new authority counts', async () => ((await rejectionOf(fresh)) === null ? true : null));
+  t.equal(await rejectionOf(old), null, 'both authorities count');
   for (const name of ['store', 'placement', 'user-admin']) {
     await cp(certificatePaths(strange, name).cert, certificatePaths(certificates, name).cert);
   }
   await writeFile(ca, authorities[1] ?? '');
   // For up to a second the servers still have their old certificates, which this client does not accept.
   await eventually('the old authority counts no more', async () =>
-    (await refusalOf(old))?.includes('this server does not accept the certificate') === true ? true : null,
+    (await rejectionOf(old))?.includes('this server does not accept the certificate') === true ? true : null,
   );
-  t.equal(await refusalOf(admin), null);
+  t.equal(await rejectionOf(admin), null);
   // After a restart, all of a store's connections are new, while the other servers keep running.
   for (const store of cluster.stores) await store.restart();
   const { done, failures } = await load.stop();

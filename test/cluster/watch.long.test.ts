@@ -4,7 +4,7 @@ import { must } from '../../src/base/assert.js';
 import { type KeyChange, SkerryClient } from '../../src/client/index.js';
 import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';
 import { ended, startSkerry } from '../cli/support/run_skerry.js';
-import { clusterFor, eventually, insist, shardId, shardsOf, storesOf, wholeOne } from './support.js';
+import { clusterFor, eventually, retryUntilDone, shardId, shardsOf, storesOf, wholeOne } from './support.js';
 
 // The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(300_000);
@@ -56,13 +56,13 @@ t.test('watchers receive the latest values across kills, splits, moves and leade
   await cluster.withAdmin(async (admin) => {
     /** Retries on conflicts with the balancer, which is moving replicas to the new store. */
     const change = (what: string, act: (shard: ShardStatus) => Promise<unknown>): Promise<true> =>
-      insist(what, async () => {
+      retryUntilDone(what, async () => {
         const shard = wholeOne(await shardsOf(admin, 'default'));
         if (shard === undefined) return null;
         await act(shard);
         return true;
       });
-    await insist('the first shard is split', async () => {
+    await retryUntilDone('the first shard is split', async () => {
       const shard = must((await shardsOf(admin, 'default'))[0], 'a shard');
       return admin.splitShard({ shardId: shardId(shard), splitKey: Buffer.from('key-10'), wait: true });
     });

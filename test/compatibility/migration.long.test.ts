@@ -5,7 +5,7 @@ import { packageRoot } from '../../src/base/package_root.js';
 import type { SalvageView } from '../../src/cli/commands/store_salvage.js';
 import * as current from '../../src/client/index.js';
 import type { LocalCluster } from '../../src/local_cluster/local_cluster.js';
-import { clusterFor, insist, shardId, shardsOf } from '../cluster/support.js';
+import { clusterFor, retryUntilDone, shardId, shardsOf } from '../cluster/support.js';
 import { describeFiles, type Entries, salvageAndRead } from '../salvage/support/backups.js';
 import { collect, SkerryCommand } from './support/command.js';
 import { buildRelease, importEntry, requiresRelease } from './support/releases.js';
@@ -68,7 +68,7 @@ t.test('a cluster of 45cd09f is migrated', requiresRelease('45cd09f'), async (t)
   const directories = servers.map(({ name }) => join(cluster.dataDir, name));
   const connection = { placement: cluster.placementAddresses, timeoutMs: 60_000 };
   const [admin, meta] = [await old.AdminClient.connect(connection), await old.MetaClient.connect(connection)];
-  await insist('the stores have reported', () =>
+  await retryUntilDone('the stores have reported', () =>
     admin.createKeyspace('hashed', { shards: 3, replicas: 3, wait: true }).catch(() => null),
   );
   await admin.createKeyspace('ordered', { splitKeys: ['d', 'h'], replicas: 3, wait: true });
@@ -76,7 +76,7 @@ t.test('a cluster of 45cd09f is migrated', requiresRelease('45cd09f'), async (t)
   t.teardown(() => [admin, meta, ...clients].forEach((one) => one.close()));
   for (const client of clients) await fill(client, 0);
   const shardAt = async (at: number): Promise<number> => (await shardsOf(admin, 'ordered')).map(shardId)[at] ?? 0;
-  await insist('a merge', async () =>
+  await retryUntilDone('a merge', async () =>
     admin.mergeShards({ shardId: await shardAt(1), targetShardId: await shardAt(0), wait: true }),
   );
   await meta.set('deleted', 'soon');
@@ -93,7 +93,7 @@ t.test('a cluster of 45cd09f is migrated', requiresRelease('45cd09f'), async (t)
   await Promise.all(servers.map((server) => server.start()));
 
   for (const client of clients) await fill(client, 1);
-  await insist('a split', async () =>
+  await retryUntilDone('a split', async () =>
     admin.splitShard({ shardId: await shardAt(1), splitKey: Buffer.from('q'), wait: true }),
   );
   for (const client of clients) await fill(client, 2);

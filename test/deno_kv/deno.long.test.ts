@@ -22,6 +22,6 @@ t.test('an unmodified Deno program runs on a cluster', { skip }, async (t) => {
     DENO_KV_ACCESS_TOKEN: 'any',
   };
   const deno = [join(directory, 'node_modules/deno/bin.cjs'), 'run', '--allow-all', '--unstable-kv', '--no-config'];
-  const said = await projects.succeeds(t, directory, process.execPath, [...deno, program], environment);
-  t.match(said, /totals 300, now 300, 30 transfers/);
+  const output = await projects.succeeds(t, directory, process.execPath, [...deno, program], environment);
+  t.match(output, /totals 300, now 300, 30 transfers/);
 });

@@ -92,14 +92,14 @@ t.test('an exhausted list has an empty cursor, and an empty cursor starts at the
 });
 
 t.test('a message is delivered to one listener, and again until it is handled', async (t) => {
-  const heard: unknown[] = [];
+  const received: unknown[] = [];
   const listeners = await Promise.all([open(), open()]);
   const all = new Promise<void>((resolve) => {
     for (const listener of listeners) {
       void listener.listenQueue((message) => {
-        heard.push(message);
-        if (message === 'twice' && heard.filter((one) => one === 'twice').length === 1) throw new Error('not yet');
-        if (heard.length === 12) resolve();
+        received.push(message);
+        if (message === 'twice' && received.filter((one) => one === 'twice').length === 1) throw new Error('not yet');
+        if (received.length === 12) resolve();
       });
     }
   });
@@ -110,7 +110,7 @@ t.test('a message is delivered to one listener, and again until it is handled', 
     .enqueue('twice', { backoffSchedule: [10] })
     .commit();
   await all;
-  t.same(heard.map(String).sort(), [...Array(10).keys()].map(String).concat('twice', 'twice'));
+  t.same(received.map(String).sort(), [...Array(10).keys()].map(String).concat('twice', 'twice'));
   t.match(await warned, [{ message: 'a listener could not handle a message: not yet' }]);
   for (const listener of listeners) listener.close();
 });
@@ -150,11 +150,11 @@ t.test('messages in the format of release 4643a14e are delivered', async (t) => 
   }
   raw.close();
   const listener = await open();
-  const heard: unknown[] = [];
+  const received: unknown[] = [];
   await new Promise<void>(
-    (resolve) => void listener.listenQueue((value) => (heard.push(value) === 2 ? resolve() : undefined)),
+    (resolve) => void listener.listenQueue((value) => (received.push(value) === 2 ? resolve() : undefined)),
   );
-  t.same(heard.sort(), [1, 2]);
+  t.same(received.sort(), [1, 2]);
   listener.close();
 });
 

@@ -66,7 +66,7 @@ function changed(present: Value | undefined, one: Change): Value | undefined {
 }
 
 /** Returns the versionstamp, or the reason why nothing was applied. */
-async function carryOut(model: Model, { checks, changes }: Write): Promise<string> {
+async function execute(model: Model, { checks, changes }: Write): Promise<string> {
   const operation = kv.atomic();
   for (const { name, holds } of checks) {
     const present = model.get(name)?.versionstamp ?? null;
@@ -114,7 +114,7 @@ t.test('writes, checks, lists and versionstamps', async (t) => {
     [...model].filter(([name]) => name >= from && name < to).sort(([a], [b]) => (a < b ? -1 : 1));
   const step = async (one: Write | Listing): Promise<void> => {
     if ('changes' in one) {
-      const outcome = await carryOut(model, one);
+      const outcome = await execute(model, one);
       const expected = follow(model, one, outcome);
       t.equal(outcome.length === 20 ? 'done' : outcome, expected);
       if (expected === 'done') t.ok(outcome > last, `${outcome} follows ${last}`);

@@ -251,7 +251,7 @@ void t.test('a held batch is visible to reads without being written', (t) => {
   t.end();
 });
 
-const askers: Record<string, (engine: Engine) => Promise<unknown>> = {
+const readers: Record<string, (engine: Engine) => Promise<unknown>> = {
   'a read of its key that is not at hand': (engine) => engine.getMany([bytes('elsewhere'), bytes('unkept')]),
   'a scan': (engine) => engine.scan({ start: bytes('a'), end: bytes('z'), limit: 9, maxBytes: 999, reverse: false }),
   'a view': (engine) => engine.openView().then((view) => view.close()),
@@ -265,7 +265,7 @@ const askers: Record<string, (engine: Engine) => Promise<unknown>> = {
   },
 };
 
-for (const [what, ask] of Object.entries(askers)) {
+for (const [what, ask] of Object.entries(readers)) {
   void t.test(`${what} forces the held batch to be completed and written first`, async (t) => {
     const inner = new MemoryEngine();
     const engine = cached(inner);

@@ -19,7 +19,7 @@ const keyOf = (i: number): Buffer => Buffer.from(`k${String(i).padStart(6, '0')}
 const everything = { start: Buffer.alloc(0), end: Buffer.alloc(0), maxBytes: 1 << 20 };
 
 /** A fake binding with numbered rows. As in RocksDB, iterators must skip deleted rows one by one. */
-class Graveyard implements IteratorBinding {
+class TombstoneBinding implements IteratorBinding {
   readonly stretches = new EmptySpans();
   /** The number of deleted rows that iterators have skipped. */
   passed = 0;
@@ -79,12 +79,17 @@ class Graveyard implements IteratorBinding {
 
 const passedPerMs = 5_000;
 
-function readerOf(rows: Graveyard, stretches = rows.stretches): RangeReader {
+function readerOf(rows: TombstoneBinding, stretches = rows.stretches): RangeReader {
   return new RangeReader(rows, {} as Database, stretches, () => rows.passed / passedPerMs);
 }
 
 /** Reads a page as the storage thread does. Returns its keys and the most tombstones skipped in one call. */
-function page(rows: Graveyard, reader: RangeReader, limit: number, reverse: boolean): [keys: string[], most: number] {
+function page(
+  rows: TombstoneBinding,
+  reader: RangeReader,
+  limit: number,
+  reverse: boolean,
+): [keys: string[], most: number] {
   let range: RangeScan = { ...everything, limit, reverse };
   let most = 0;
   for (;;) {
@@ -105,7 +110,7 @@ const atOnceMax = scanHoldMs * passedPerMs + 4 * scanCheckpointStride;
 for (const reverse of [false, true]) {
   t.test(`tombstones are skipped in small steps and only once, ${reverse ? 'in reverse' : 'forwards'}`, (t) => {
     const count = 100_000;
-    const rows = new Graveyard(count);
+    const rows = new TombstoneBinding(count);
     const reader = readerOf(rows);
     const last = reverse ? 0 : count - 1;
     for (let i = 0; i < count; i++) if (i !== last) rows.delete(i);
@@ -128,7 +133,7 @@ for (const reverse of [false, true]) {
 }
 
 t.test('a second scan finds sparse rows without skipping the same tombstones again', (t) => {
-  const rows = new Graveyard(100_000);
+  const rows = new TombstoneBinding(100_000);
   const reader = readerOf(rows);
   for (let i = 0; i < 100_000; i++) if (i % 5_000 !== 0) rows.delete(i);
   const all = (): number => {
@@ -149,7 +154,7 @@ t.test('a second scan finds sparse rows without skipping the same tombstones aga
 });
 
 t.test('a size count ignores deleted rows', (t) => {
-  const rows = new Graveyard(40_100);
+  const rows = new TombstoneBinding(40_100);
   for (let i = 10; i < 40_010; i++) rows.delete(i);
   const { keys, next } = countSlice(readerOf(rows), everything.start, everything.end, 1);
   t.same([keys, next], [100, null]);
@@ -157,7 +162,7 @@ t.test('a size count ignores deleted rows', (t) => {
 });
 
 t.test('a size count does bounded work regardless of the number of tombstones', (t) => {
-  const rows = new Graveyard(2 * sizePiecesMax * atOnceMax);
+  const rows = new TombstoneBinding(2 * sizePiecesMax * atOnceMax);
   for (let i = 1; i < 2 * sizePiecesMax * atOnceMax; i++) rows.delete(i);
   const { keys, next } = countSlice(readerOf(rows), everything.start, everything.end, 1);
   t.equal(keys, 1);
@@ -166,7 +171,7 @@ t.test('a size count does bounded work regardless of the number of tombstones', 
 });
 
 t.test('a few repeatedly deleted rows leave no fences or empty spans after a scan', (t) => {
-  const rows = new Graveyard(100);
+  const rows = new TombstoneBinding(100);
   const reader = readerOf(rows);
   for (let i = 0; i < 200 * scanCheckpointStride; i++) {
     rows.put(i % 50);
@@ -180,7 +185,7 @@ t.test('a few repeatedly deleted rows leave no fences or empty spans after a sca
 });
 
 t.test('tombstones from before a restart are scanned slowly at most twice', (t) => {
-  const rows = new Graveyard(50_000);
+  const rows = new TombstoneBinding(50_000);
   for (let i = 0; i < 49_999; i++) rows.delete(i);
   const reader = readerOf(rows, new EmptySpans());
   const read = (): number => reader.read({ ...everything, limit: 1, reverse: false }).rows.length;
@@ -193,7 +198,7 @@ t.test('tombstones from before a restart are scanned slowly at most twice', (t) 
 
 t.test('scans miss no row under random writes and deletes, and the span count is bounded', (t) => {
   const count = 20_000;
-  const rows = new Graveyard(count);
+  const rows = new TombstoneBinding(count);
   const reader = readerOf(rows);
   const prng = new Prng(7);
   for (let step = 0; step < 120; step++) {

@@ -88,9 +88,9 @@ class CountingDatabase {
   );
 
   /** Runs one reclaim request and returns the number of flushes that it forced. */
-  reclaim(scarce: boolean): number {
+  reclaim(isSpaceLow: boolean): number {
     const before = this.pushes;
-    while (this.#reclaimer.step(scarce));
+    while (this.#reclaimer.step(isSpaceLow));
     return this.pushes - before;
   }
 

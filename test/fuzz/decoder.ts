@@ -11,7 +11,7 @@ export interface Decoder {
   /** Whether the decoder is much slower than the others. A slow decoder gets fewer inputs. */
   readonly isSlow?: boolean;
   /** The names of the errors that the decoder may throw to reject an input. Any other error is a bug. */
-  readonly refusals: readonly string[];
+  readonly rejections: readonly string[];
 }
 
 /** Creates a fuzz target from a function that parses text. */
@@ -19,7 +19,7 @@ export function textDecoder(
   name: string,
   samples: readonly [string, ...string[]],
   decode: (text: string) => unknown,
-  refusals: readonly string[] = [],
+  rejections: readonly string[] = [],
   isSlow = false,
 ): Decoder {
   const [first, ...rest] = samples;
@@ -27,7 +27,7 @@ export function textDecoder(
     name,
     samples: [Buffer.from(first), ...rest.map((text) => Buffer.from(text))],
     decode: (bytes) => decode(bytes.toString('utf8')),
-    refusals,
+    rejections,
     isSlow,
   };
 }

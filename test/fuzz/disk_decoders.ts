@@ -133,19 +133,19 @@ const rules = Buffer.from(
 const plain = ['Error', 'RangeError'];
 
 export const diskDecoders: readonly Decoder[] = [
-  { name: 'log segment', samples: [logFrames], seal: sealLog, decode: scanLog, refusals: [], isSlow: true },
+  { name: 'log segment', samples: [logFrames], seal: sealLog, decode: scanLog, rejections: [], isSlow: true },
   {
     name: 'log records',
     samples: [records],
     decode: (bytes) => decodeRecords(bytes, 0, bytes.length, nothing),
-    refusals: [],
+    rejections: [],
   },
-  { name: 'log table', samples: [Buffer.of(1, 2, 200, 1, 3)], decode: decodeTable, refusals: [] },
+  { name: 'log table', samples: [Buffer.of(1, 2, 200, 1, 3)], decode: decodeTable, rejections: [] },
   {
     name: 'log headers',
     samples: [encodeIdentity(logId), encodeSegmentHeader({ logId, sequence: 2, base: 4096, sizeBytes: 4096 })],
     decode: (bytes) => [decodeIdentity(bytes), decodeSegmentHeader(bytes)],
-    refusals: [],
+    rejections: [],
   },
   {
     name: 'configuration change',
@@ -157,25 +157,25 @@ export const diskDecoders: readonly Decoder[] = [
       }),
     ],
     decode: decodeConfChange,
-    refusals: [],
+    rejections: [],
   },
-  { name: 'snapshot', samples: [snapshot], decode: loadRows, refusals: ['EngineError'] },
+  { name: 'snapshot', samples: [snapshot], decode: loadRows, rejections: ['EngineError'] },
   {
     name: 'session',
     samples: [sessionRow],
     isMessage: true,
     decode: (bytes) => SessionRecord.decode(bytes),
-    refusals: plain,
+    rejections: plain,
   },
   {
     name: 'replica',
     samples: [encodeReplicaRecord({ replicaId: 1, state: 1, shard: testShard() })],
     isMessage: true,
     decode: decodeReplicaRecord,
-    refusals: plain,
+    rejections: plain,
   },
-  { name: 'locks', samples: [locks], isMessage: true, decode: (bytes) => KeyLocks.decode(bytes), refusals: plain },
-  { name: 'rules', samples: [rules], isMessage: true, decode: (bytes) => AccessRules.decode(bytes), refusals: plain },
+  { name: 'locks', samples: [locks], isMessage: true, decode: (bytes) => KeyLocks.decode(bytes), rejections: plain },
+  { name: 'rules', samples: [rules], isMessage: true, decode: (bytes) => AccessRules.decode(bytes), rejections: plain },
   {
     name: 'placement command',
     samples: [
@@ -184,12 +184,12 @@ export const diskDecoders: readonly Decoder[] = [
     ],
     decode: decodeCommand,
     // Commands come from placement's own checksummed log, so an invalid one is meant to stop the process.
-    refusals: [...plain, 'AssertionError', 'SyntaxError'],
+    rejections: [...plain, 'AssertionError', 'SyntaxError'],
   },
   {
     name: 'placement snapshot',
     samples: [encodeSnapshotRows([{ key: Buffer.from('key'), value: Buffer.from('value') }])],
     decode: decodeSnapshotRows,
-    refusals: ['AssertionError', 'RangeError'],
+    rejections: ['AssertionError', 'RangeError'],
   },
 ];

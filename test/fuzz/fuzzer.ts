@@ -52,7 +52,7 @@ export function isRead(decoder: Decoder, input: Buffer): boolean {
     watchAllocations(allocatedBytesMax + input.length * allocatedPerByteMax, () => decoder.decode(input));
     return true;
   } catch (error) {
-    if (error instanceof Error && decoder.refusals.includes(error.name)) return false;
+    if (error instanceof Error && decoder.rejections.includes(error.name)) return false;
     throw new Finding(decoder, input, error instanceof Error ? (error.stack ?? error.message) : String(error));
   }
 }

@@ -72,12 +72,12 @@ function found(finding: string): never {
 /** Detects hangs from the main thread, because a stuck worker cannot report them. */
 function watchForHangs(timeoutSeconds: number): void {
   const head = new Int32Array(present, 0, 2);
-  let [seen, stillSeconds] = [0, 0];
+  let [seen, stalledSeconds] = [0, 0];
   setInterval(() => {
     const count = Atomics.load(head, 0);
-    stillSeconds = count === seen && count > 0 ? stillSeconds + 1 : 0;
+    stalledSeconds = count === seen && count > 0 ? stalledSeconds + 1 : 0;
     seen = count;
-    if (stillSeconds < timeoutSeconds) return;
+    if (stalledSeconds < timeoutSeconds) return;
     const input = Buffer.from(new Uint8Array(present, presentHeadBytes, Math.min(head[1] ?? 0, presentBytesMax)));
     found(`a decoder hangs\ninput (hex): ${input.toString('hex')}`);
   }, 1_000);

@@ -32,14 +32,14 @@ const keys: Decoder = {
     KeyCodec.whole.encode(Buffer.of(1, 2)),
   ],
   decode: (bytes) => KeyCodec.whole.decode(bytes),
-  refusals: ['SkerryError'],
+  rejections: ['SkerryError'],
 };
 
 const storedValues: Decoder = {
   name: 'values',
   samples: [stored(codecs.json, plain), stored(codecs.v8, plain), stored(codecs.v8, rich)],
   decode: (bytes) => values.decode({ tag: (bytes[0] ?? 0) % 6, value: bytes.subarray(1) }),
-  refusals: ['SkerryError'],
+  rejections: ['SkerryError'],
 };
 
 function settings<S extends ConfigObject>(

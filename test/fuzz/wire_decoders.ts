@@ -36,7 +36,7 @@ const frames = Object.entries({ ...decoders, decodeEntryStamp }).map(([name, dec
     samples: own === undefined ? known : [own, ...known],
     isMessage: true,
     decode,
-    refusals: ['WireError'],
+    rejections: ['WireError'],
   };
 });
 
@@ -111,13 +111,13 @@ const calls = services.flatMap((service) =>
     samples: [requests[path] ?? Buffer.alloc(0), ...Object.values(requests)],
     isMessage: true,
     decode: requestDeserialize,
-    refusals: ['Error', 'RangeError'],
+    rejections: ['Error', 'RangeError'],
   })),
 );
 
 export const wireDecoders: readonly Decoder[] = [
   ...frames,
-  { name: 'frames', samples: [connection], decode: parseReads, refusals: ['FramingError'] },
+  { name: 'frames', samples: [connection], decode: parseReads, rejections: ['FramingError'] },
   {
     name: 'rows',
     samples: [
@@ -126,7 +126,7 @@ export const wireDecoders: readonly Decoder[] = [
       wire.encodeTombstone('expire', 5),
     ],
     decode: readRow,
-    refusals: ['WireError'],
+    rejections: ['WireError'],
   },
   ...calls,
 ];

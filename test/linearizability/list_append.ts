@@ -58,8 +58,8 @@ function wrongElement(
 ): string | null {
   for (const [key, list] of final) {
     if (new Set(list).size < list.length) return `${key} has an element twice: ${list.join()}`;
-    const stranger = list.find((element) => !writers.has(element));
-    if (stranger !== undefined) return `${key} has ${stranger}, whose transaction had no effect`;
+    const unknownElement = list.find((element) => !writers.has(element));
+    if (unknownElement !== undefined) return `${key} has ${unknownElement}, whose transaction had no effect`;
   }
   for (const { name, appends, endedMs } of transactions) {
     const kept = [...appends].filter(([key, element]) => final.get(key)?.includes(element) === true);

@@ -333,11 +333,11 @@ t.test('a jump between the monotonic and wall clocks invalidates existing leases
   t.notOk(await survives(() => runtime.stepWall(-marginMs)), 'the time was set backwards');
   t.equal(lease.stalls, 3);
   t.ok(await survives(() => clock.advance(marginMs)), 'time that both clocks count costs nothing');
-  const naps = async (): Promise<void> => {
+  const suspensions = async (): Promise<void> => {
     for (let slept = 0; slept < marginMs; slept += marginMs / 10) {
       await sleep(marginMs / 10);
       lease.stampNow();
     }
   };
-  t.notOk(await survives(naps), 'many short sleeps are as bad as a long one');
+  t.notOk(await survives(suspensions), 'many short sleeps are as bad as a long one');
 });

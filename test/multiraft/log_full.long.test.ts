@@ -96,7 +96,7 @@ t.test('a burst that overflows the log is held, leadership moves, and requests c
   const { cluster, release } = await withSmallLog(1, 1);
   const { log, fatals } = cluster.host(1);
   await fillAlmost(cluster, 1, 1);
-  const fates = burst(cluster, 1);
+  const outcomes = burst(cluster, 1);
   await cluster.clock.advance(500);
   t.ok(lastIndex(cluster, 1) < lastIndex(cluster, 2), 'the others have what the full log has not');
   t.ok(log.stats().diskBytes <= hardMax);
@@ -106,7 +106,7 @@ t.test('a burst that overflows the log is held, leadership moves, and requests c
   await cluster.clock.advance(10_000);
   t.same(fatals, []);
   release();
-  for (const { status } of await cluster.clock.resolve(fates)) {
+  for (const { status } of await cluster.clock.resolve(outcomes)) {
     if (status !== 'applied' && status !== 'undetermined') t.fail(`${status}, although it was applied`);
   }
   await cluster.waitForCaughtUp(1);
@@ -152,11 +152,11 @@ t.test('removing a group discards its records that are waiting for log space', a
   const { cluster, release } = await withSmallLog(1, 1);
   const { log, fatals, multiRaft } = cluster.host(1);
   await fillAlmost(cluster, 1, 1);
-  const fates = burst(cluster, 1);
+  const outcomes = burst(cluster, 1);
   await cluster.clock.advance(500);
   t.ok(lastIndex(cluster, 1) < lastIndex(cluster, 2), 'they wait');
   await cluster.clock.resolve(multiRaft.removeGroup(1));
-  await cluster.clock.resolve(fates);
+  await cluster.clock.resolve(outcomes);
   await cluster.clock.until(() => !log.stats().underPressure, 'its entries make room');
   await cluster.clock.advance(5_000);
   t.same(fatals, []);

@@ -278,12 +278,12 @@ t.test('when space is short, the older of two incoming snapshots has priority', 
     await setMany(cluster, groupId, 0, 40);
   }
   // Enough for one of them, which has some 800 bytes.
-  const room = 1_000;
+  const capacity = 1_000;
   let refused = 0;
   cluster.host(4).callbacks = {
     acceptSnapshot: (_groupId, _head, stagedBytes) => {
-      if (stagedBytes > room) refused++;
-      return stagedBytes <= room;
+      if (stagedBytes > capacity) refused++;
+      return stagedBytes <= capacity;
     },
   };
   await Promise.all(groups.map((groupId) => addLearner(cluster, groupId, 4)));

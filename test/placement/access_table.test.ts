@@ -13,7 +13,7 @@ import { reasonOf } from './support/scripted_cluster.js';
 
 type Change = NonNullable<AccessChange['change']>;
 
-const nobody: AccessAuthor = { user: '', tokenId: 0, isServer: false };
+const anonymousAuthor: AccessAuthor = { user: '', tokenId: 0, isServer: false };
 const byToken = (user: string, tokenId: number): AccessAuthor => ({ user, tokenId, isServer: false });
 const user = (name: string, ...roles: string[]): Change => ({ $case: 'putUser', value: { name, roles, number: 0 } });
 const token = (name: string, text: string, expiresAtMs = 0): Change => ({
@@ -23,7 +23,7 @@ const token = (name: string, text: string, expiresAtMs = 0): Change => ({
 const required: Change = { $case: 'require', value: true };
 
 /** Applies a change. Returns its result, or the reason why it was rejected. */
-function change(state: ClusterState, content: Change, author = nobody, wallMs = 1_000): string | number {
+function change(state: ClusterState, content: Change, author = anonymousAuthor, wallMs = 1_000): string | number {
   const command = { kind: 'changeAccess', change: { change: content }, author, wallMs } as const;
   const outcome = state.apply(decodeCommand(encodeCommand(command)));
   return outcome.ok ? outcome.value : reasonOf(outcome.error);

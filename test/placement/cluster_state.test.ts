@@ -49,7 +49,7 @@ function ok(outcome: CommandOutcome): number {
   throw new Error(outcome.error.message);
 }
 
-function refusal(outcome: CommandOutcome): string {
+function rejection(outcome: CommandOutcome): string {
   if (outcome.ok) return 'none';
   const detail = outcome.error.detail;
   return detail?.$case === 'failedPrecondition' ? detail.value.reason : (detail?.$case ?? 'untyped');
@@ -83,37 +83,37 @@ t.test('a store is identified by its directory, and an address can be reassigned
   t.equal(ok(state.apply(registration('d2'))), 2);
   t.equal(ok(state.apply(registration('d1', { address: 'd2:1' }))), 1);
   t.equal(state.stores.get(2)?.address, '', 'the address has one owner');
-  t.equal(refusal(state.apply(registration('d1', { storeId: 2 }))), 'DIRECTORY_MISMATCH');
-  t.equal(refusal(state.apply(registration('d9', { storeId: 9 }))), 'storeNotFound');
+  t.equal(rejection(state.apply(registration('d1', { storeId: 2 }))), 'DIRECTORY_MISMATCH');
+  t.equal(rejection(state.apply(registration('d9', { storeId: 9 }))), 'storeNotFound');
 });
 
 t.test('rejects new stores above the limit', async (t) => {
   const state = new ClusterState();
   for (let i = 0; i < storesMax; i++) ok(state.apply(registration(`d${i}`)));
-  t.equal(refusal(state.apply(registration('one-more'))), 'TOO_MANY_STORES');
+  t.equal(rejection(state.apply(registration('one-more'))), 'TOO_MANY_STORES');
   t.equal(ok(state.apply(registration('d7'))), 8, 'known ones come back');
 });
 
 t.test('a store becomes a tombstone only when it is drained and empty, and stays one', async (t) => {
   const state = populated();
-  t.equal(refusal(state.apply({ kind: 'setStoreState', storeId: 1, state: 'tombstone' })), 'STORE_NOT_EMPTY');
+  t.equal(rejection(state.apply({ kind: 'setStoreState', storeId: 1, state: 'tombstone' })), 'STORE_NOT_EMPTY');
   ok(state.apply(registration('d3')));
-  t.equal(refusal(state.apply({ kind: 'setStoreState', storeId: 3, state: 'tombstone' })), 'STORE_NOT_EMPTY');
+  t.equal(rejection(state.apply({ kind: 'setStoreState', storeId: 3, state: 'tombstone' })), 'STORE_NOT_EMPTY');
   ok(state.apply({ kind: 'setStoreState', storeId: 3, state: 'draining' }));
   ok(state.apply({ kind: 'setStoreState', storeId: 3, state: 'tombstone' }));
-  t.equal(refusal(state.apply({ kind: 'setStoreState', storeId: 3, state: 'up' })), 'STORE_TOMBSTONE');
-  t.equal(refusal(state.apply(registration('d3'))), 'STORE_TOMBSTONE');
+  t.equal(rejection(state.apply({ kind: 'setStoreState', storeId: 3, state: 'up' })), 'STORE_TOMBSTONE');
+  t.equal(rejection(state.apply(registration('d3'))), 'STORE_TOMBSTONE');
 });
 
 t.test('a store without replicas can be removed, and is rejected if it registers again', async (t) => {
   const state = populated();
-  t.equal(refusal(state.apply({ kind: 'removeStore', storeId: 1 })), 'STORE_NOT_EMPTY');
-  t.equal(refusal(state.apply({ kind: 'removeStore', storeId: 9 })), 'storeNotFound');
+  t.equal(rejection(state.apply({ kind: 'removeStore', storeId: 1 })), 'STORE_NOT_EMPTY');
+  t.equal(rejection(state.apply({ kind: 'removeStore', storeId: 9 })), 'storeNotFound');
   ok(state.apply(registration('d3')));
   ok(state.apply({ kind: 'removeStore', storeId: 3 }));
   t.equal(state.stores.get(3), undefined);
-  t.equal(refusal(state.apply(registration('d3', { storeId: 3 }))), 'STORE_TOMBSTONE');
-  t.equal(refusal(state.apply({ kind: 'removeStore', storeId: 3 })), 'storeNotFound');
+  t.equal(rejection(state.apply(registration('d3', { storeId: 3 }))), 'STORE_TOMBSTONE');
+  t.equal(rejection(state.apply({ kind: 'removeStore', storeId: 3 })), 'storeNotFound');
   t.equal(ok(state.apply(registration('d4', { address: 'd3:1' }))), 4, 'its id is not given to another one');
 });
 
@@ -122,13 +122,13 @@ t.test('a keyspace is planned in chunks, created, and ready', async (t) => {
   ok(state.apply(registration('d1')));
   ok(state.apply(registration('d2')));
   ok(state.apply(creation));
-  t.equal(refusal(state.apply(creation)), 'alreadyExists');
+  t.equal(rejection(state.apply(creation)), 'alreadyExists');
   t.equal(ok(state.apply({ kind: 'addShards', keyspaceId: 1, shards: [plan('', 'f')] })), 1);
   t.equal(state.keyspaces.get(1)?.phase, 'planning');
   t.equal(ok(state.apply({ kind: 'addShards', keyspaceId: 1, shards: [plan('f', 'm'), plan('m', '')] })), 3);
   t.equal(state.keyspaces.get(1)?.phase, 'creating');
-  t.equal(refusal(state.apply({ kind: 'addShards', keyspaceId: 1, shards: [plan('z', '')] })), 'KEYSPACE_PLANNED');
-  t.equal(refusal(state.apply({ kind: 'abandonKeyspace', keyspaceId: 1 })), 'KEYSPACE_PLANNED');
+  t.equal(rejection(state.apply({ kind: 'addShards', keyspaceId: 1, shards: [plan('z', '')] })), 'KEYSPACE_PLANNED');
+  t.equal(rejection(state.apply({ kind: 'abandonKeyspace', keyspaceId: 1 })), 'KEYSPACE_PLANNED');
   ok(state.apply({ kind: 'markKeyspaceReady', keyspaceId: 1 }));
   t.equal(state.keyspaces.get(1)?.phase, 'ready');
   const ids = [...state.shards.all()].flatMap((s) => [s.shardId, ...s.replicas.map((r) => r.replicaId)]);
@@ -145,7 +145,7 @@ t.test('dropping a keyspace removes its shards, and a new keyspace of the same n
   t.same([state.shards.size, [...state.targets.all()].length, state.shards.idsOn(1).size], [0, 0, 0]);
   t.ok(state.wasDropped(keyspaceId));
   t.notOk(state.wasDropped(keyspaceId + 1), 'an id that was never given');
-  t.equal(refusal(state.apply({ kind: 'dropKeyspace', keyspaceId })), 'keyspaceNotFound');
+  t.equal(rejection(state.apply({ kind: 'dropKeyspace', keyspaceId })), 'keyspaceNotFound');
   t.equal(
     ok(state.apply({ kind: 'updateShards', shards: shard === undefined ? [] : [changed(populated(), 1, {})] })),
     0,
@@ -245,7 +245,7 @@ t.test('a shard target overrides the keyspace until it is cleared', async (t) =>
   t.equal(state.targetVoters(shard), 4);
   ok(state.apply(targeted(1, 0, [])));
   t.equal(state.targetVoters(shard), 2);
-  t.equal(refusal(state.apply(targeted(99, 1, []))), 'shardNotFound');
+  t.equal(rejection(state.apply(targeted(99, 1, []))), 'shardNotFound');
 });
 
 t.test('every command survives an encoding round trip', async (t) => {

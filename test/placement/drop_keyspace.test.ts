@@ -74,7 +74,7 @@ class Stage {
   }
 
   async untilGone(keyspaceId: number): Promise<void> {
-    for (let looks = 0; looks < 600; looks++) {
+    for (let polls = 0; polls < 600; polls++) {
       const { replicas, rows } = await this.left(keyspaceId);
       if (replicas + rows === 0) return;
       await this.clock.advance(100);
@@ -89,7 +89,7 @@ t.test('drops a keyspace while its shards move, split and merge and a store is d
   for (let i = 0; i < 60; i++) await clock.resolve(client.set(`${String.fromCharCode(97 + (i % 26))}${i}`, 'x'));
   const [first, second, third] = cluster.shards();
   const { keyspaceId, shardId, replicas } = must(first, 'a shard');
-  const away = must(
+  const disconnected = must(
     cluster.stores.find((store) => store.storeId === replicas[0]?.storeId),
     'its store',
   );
@@ -109,9 +109,9 @@ t.test('drops a keyspace while its shards move, split and merge and a store is d
       // The merge may be rejected because its target is busy or on other stores, which is fine here.
       .catch(() => null),
   );
-  const boot = away.boot.bind(away);
-  away.boot = () => undefined;
-  away.kill();
+  const boot = disconnected.boot.bind(disconnected);
+  disconnected.boot = () => undefined;
+  disconnected.kill();
   const dropped = await clock.resolve(admin.dropKeyspace(keyspaceName));
   t.equal(dropped.keyspaceId, keyspaceId);
   await t.rejects(clock.resolve(client.get('a0')), { code: 'KEYSPACE_NOT_FOUND' });
@@ -124,9 +124,9 @@ t.test('drops a keyspace while its shards move, split and merge and a store is d
 
   const again = await clock.resolve(admin.createKeyspace(keyspaceName, { shards: 2, wait: true }));
   t.not(again.keyspaceId, keyspaceId);
-  away.boot = boot;
-  away.boot();
-  await clock.until(() => away.store !== null, 'the store is back');
+  disconnected.boot = boot;
+  disconnected.boot();
+  await clock.until(() => disconnected.store !== null, 'the store is back');
   await stage.untilGone(keyspaceId);
   t.equal(cluster.shards().length, 2);
 });

@@ -88,39 +88,43 @@ function untilClusterIdIsDurable(group: PlacementGroup): Promise<void> {
 }
 
 /** Removes a member while it is down, then all members that it knew. Only a newer member remains. */
-async function missRemoval(): Promise<{ group: PlacementGroup; away: PlacementMachine; left: PlacementMachine }> {
+async function missRemoval(): Promise<{
+  group: PlacementGroup;
+  disconnected: PlacementMachine;
+  left: PlacementMachine;
+}> {
   const group = await PlacementGroup.start(3);
   const { clock } = group;
-  const [away, ...known] = [...group.others, group.leader];
+  const [disconnected, ...known] = [...group.others, group.leader];
   await untilClusterIdIsDurable(group);
-  away.powerCut();
+  disconnected.powerCut();
   const admin = await group.admin(group.leader);
-  await clock.resolve(admin.removeMember(away.memberId, true));
+  await clock.resolve(admin.removeMember(disconnected.memberId, true));
   const left = await growByOne(group);
   for (const machine of known) await clock.resolve(admin.removeMember(machine.memberId, true));
   await clock.until(() => known.every((machine) => machine.wasRemoved), 'those that it knew have ended');
-  return { group, away, left };
+  return { group, disconnected, left };
 }
 
 t.test('a member that missed its removal is notified, although all members that it knew were replaced', async (t) => {
-  const { group, away, left } = await missRemoval();
+  const { group, disconnected, left } = await missRemoval();
   left.powerCut();
   left.boot();
-  away.boot();
+  disconnected.boot();
   await group.clock.advance(2 * formerMemberNoticeMs);
-  t.ok(away.wasRemoved, 'also from a leader that was started again');
+  t.ok(disconnected.wasRemoved, 'also from a leader that was started again');
 });
 
 t.test('no notices are sent to the address of a member that was removed long ago', async (t) => {
-  const { group, away, left } = await missRemoval();
+  const { group, disconnected, left } = await missRemoval();
   must(left.runtime, 'its process').stepWall(formerMemberRetentionMs);
-  away.boot();
+  disconnected.boot();
   await group.clock.advance(2 * formerMemberNoticeMs);
-  t.equal(away.state, 'running');
+  t.equal(disconnected.state, 'running');
 });
 
-for (const fate of ['votes', 'is removed'] as const) {
-  t.test(`a joining member that restarts without a state and reaches no member ${fate} later`, async (t) => {
+for (const outcome of ['votes', 'is removed'] as const) {
+  t.test(`a joining member that restarts without a state and reaches no member ${outcome} later`, async (t) => {
     const group = await PlacementGroup.start(1);
     const { clock } = group;
     const admin = await group.admin();
@@ -129,27 +133,27 @@ for (const fate of ['votes', 'is removed'] as const) {
     machine.boot();
     while (machine.memberId === 0) await clock.advance(0.1);
     machine.powerCut();
-    if (fate === 'is removed') await clock.resolve(admin.removeMember(memberId, true));
+    if (outcome === 'is removed') await clock.resolve(admin.removeMember(memberId, true));
     machine.joinAddresses = () => ['nobody:1'];
     machine.boot();
     await clock.advance(joinAttemptsMax * (joinAttemptMs + joinPauseMs) + 2 * formerMemberNoticeMs);
-    t.equal(machine.wasRemoved, fate === 'is removed');
-    t.equal(group.memberOf(group.leader).groupStatus().confState.voters.includes(memberId), fate === 'votes');
+    t.equal(machine.wasRemoved, outcome === 'is removed');
+    t.equal(group.memberOf(group.leader).groupStatus().confState.voters.includes(memberId), outcome === 'votes');
   });
 }
 
 t.test('a process that has not been added cannot join', async (t) => {
   const group = await PlacementGroup.start(1);
-  const stranger = group.newMachine();
-  let refusal = '';
-  group.onUnexpected = (error) => (refusal = error.message);
-  stranger.boot();
-  await group.clock.until(() => refusal !== '', 'it is refused');
-  t.match(refusal, /has not been added/);
+  const nonMember = group.newMachine();
+  let rejection = '';
+  group.onUnexpected = (error) => (rejection = error.message);
+  nonMember.boot();
+  await group.clock.until(() => rejection !== '', 'it is refused');
+  t.match(rejection, /has not been added/);
   const admin = await group.admin();
-  t.equal(await group.clock.resolve(admin.addMember(stranger.name)), 2);
-  t.equal(await group.clock.resolve(admin.addMember(stranger.name)), 2, 'twice is once');
-  await group.clock.until(() => stranger.state === 'running', 'its supervisor starts it again');
+  t.equal(await group.clock.resolve(admin.addMember(nonMember.name)), 2);
+  t.equal(await group.clock.resolve(admin.addMember(nonMember.name)), 2, 'twice is once');
+  await group.clock.until(() => nonMember.state === 'running', 'its supervisor starts it again');
   await group.untilVoters(group.running);
 });
 
@@ -194,10 +198,10 @@ t.test(
   async (t) => {
     const group = await PlacementGroup.start(3);
     const { clock } = group;
-    const away = must(group.others[0], 'a follower');
-    const replaced = group.running.filter((machine) => machine !== away);
+    const disconnected = must(group.others[0], 'a follower');
+    const replaced = group.running.filter((machine) => machine !== disconnected);
     await untilClusterIdIsDurable(group);
-    away.powerCut();
+    disconnected.powerCut();
     const joined = [await growByOne(group), await growByOne(group)];
     for (const machine of replaced) {
       const admin = await group.admin(must(joined[0], 'a new member'));
@@ -209,15 +213,15 @@ t.test(
     const meta = await group.meta(group.others[0]);
     await clock.resolve(meta.set('before', '1'));
     group.leader.powerCut();
-    away.boot();
+    disconnected.boot();
     const leader = await group.untilLed();
-    await clock.until(() => group.memberOf(away).leaderId() === leader.memberId, 'it follows the new leader');
+    await clock.until(() => group.memberOf(disconnected).leaderId() === leader.memberId, 'it follows the new leader');
     await clock.resolve(meta.set('after', '2'));
     await clock.until(
-      () => group.memberOf(away).state.metadata.get('after') !== undefined,
+      () => group.memberOf(disconnected).state.metadata.get('after') !== undefined,
       'it has what was written since',
     );
-    t.equal(group.memberOf(away).state.metadata.get('before')?.value.toString(), '1');
+    t.equal(group.memberOf(disconnected).state.metadata.get('before')?.value.toString(), '1');
   },
 );
 
@@ -258,7 +262,7 @@ t.test('all members are replaced one after the other while a client writes, and 
 });
 
 /** Adds and removes members at random during power cuts and packet loss, while a client keeps writing. */
-class Turmoil {
+class RandomChanges {
   readonly #group: PlacementGroup;
   readonly #prng: Prng;
   readonly #acked: string[] = [];
@@ -406,11 +410,11 @@ for (let seed = 1; seed <= 12; seed++) {
       const prng = new Prng(seed);
       const group = await PlacementGroup.start(prng.int(0, 1) === 0 ? 1 : 3);
       group.net.setConditions(5, 0.02);
-      const turmoil = new Turmoil(group, prng);
-      for (let step = 0; step < 30; step++) await turmoil.step(`step ${step}`);
-      await turmoil.converge();
-      t.ok(turmoil.ackedCount > 5, `${turmoil.ackedCount} acknowledged`);
-      t.same(turmoil.lost(), []);
+      const randomChanges = new RandomChanges(group, prng);
+      for (let step = 0; step < 30; step++) await randomChanges.step(`step ${step}`);
+      await randomChanges.converge();
+      t.ok(randomChanges.ackedCount > 5, `${randomChanges.ackedCount} acknowledged`);
+      t.same(randomChanges.lost(), []);
     },
   );
 }

@@ -7,7 +7,7 @@ import { moveLimitsDefault, shardSizesDefault } from '../../placement/planning/p
 import { ScriptedCluster } from './support/scripted_cluster.js';
 
 const sizes = { ...shardSizesDefault, perStore: 0 };
-const withoutRest: Partial<LeaderWorkSettings> = { sizes: { ...sizes, restMs: 0 } };
+const withoutCooldown: Partial<LeaderWorkSettings> = { sizes: { ...sizes, restMs: 0 } };
 
 function mergesInCluster(count: number): Partial<LeaderWorkSettings> {
   return { limits: { ...moveLimitsDefault, mergesInCluster: count } };
@@ -38,7 +38,7 @@ async function splitAt(cluster: ScriptedCluster, ...keys: string[]): Promise<voi
 }
 
 t.test('manually split shards that stay small are merged again, down to the initial number of shards', async (t) => {
-  const cluster = await twoShards({ ...withoutRest, ...mergesInCluster(1) });
+  const cluster = await twoShards({ ...withoutCooldown, ...mergesInCluster(1) });
   await splitAt(cluster, 'd', 'f', 'p', 's');
   await cluster.until('two shards are left', async () => (await shardsOf(cluster)).length === 2);
   const shards = await shardsOf(cluster);
@@ -54,7 +54,7 @@ t.test('manually split shards that stay small are merged again, down to the init
  * Waits until the merge decision for the keyspace's first shard matches the pattern. Right after a split, an
  * operator may still be running, or a neighbour may not have reported yet.
  */
-async function untilWhySays(cluster: ScriptedCluster, pattern: RegExp): Promise<void> {
+async function untilExplained(cluster: ScriptedCluster, pattern: RegExp): Promise<void> {
   await cluster.until(`why says ${pattern.source}`, async () => {
     const [first] = await shardsOf(cluster);
     const request = { shardId: first?.shardId ?? 0 };
@@ -65,9 +65,9 @@ async function untilWhySays(cluster: ScriptedCluster, pattern: RegExp): Promise<
 }
 
 t.test('shard why reports what blocks a merge, and a deferred merge is not a health issue', async (t) => {
-  const cluster = await twoShards({ ...withoutRest, ...mergesInCluster(0) });
+  const cluster = await twoShards({ ...withoutCooldown, ...mergesInCluster(0) });
   await splitAt(cluster, 'd');
-  await untilWhySays(
+  await untilExplained(
     cluster,
     /^merge-shards: merge into shard \d+; less than .* \(limit\): limits.merges_in_cluster \(0\) is reached$/,
   );
@@ -77,5 +77,5 @@ t.test('shard why reports what blocks a merge, and a deferred merge is not a hea
 
   const resting = await twoShards({ sizes });
   await splitAt(resting, 'd');
-  await untilWhySays(resting, /\(resting\): it was changed recently and is in cooldown for another \d+ s$/);
+  await untilExplained(resting, /\(resting\): it was changed recently and is in cooldown for another \d+ s$/);
 });

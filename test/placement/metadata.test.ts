@@ -25,7 +25,7 @@ function del(state: ClusterState, key: string, ifVersion?: number): CommandOutco
   return state.apply(decodeCommand(encodeCommand({ kind: 'deleteMetadata', key, ifVersion })));
 }
 
-function refusalOf(outcome: CommandOutcome): string {
+function rejectionOf(outcome: CommandOutcome): string {
   if (outcome.ok) return 'none';
   const { detail } = outcome.error;
   return detail?.$case === 'failedPrecondition' ? detail.value.reason : (detail?.$case ?? 'untyped');
@@ -48,12 +48,12 @@ t.test('every change gets a unique version, including a key that is recreated', 
 
 t.test('rejects a write that expects a different version, and changes nothing', (t) => {
   const state = new ClusterState();
-  t.equal(refusalOf(set(state, 'a', '1', 7)), 'VERSION_NOT_MATCH');
+  t.equal(rejectionOf(set(state, 'a', '1', 7)), 'VERSION_NOT_MATCH');
   t.same(set(state, 'a', '1', 0), { ok: true, value: 1 }, 'none is expected, none is there');
-  t.equal(refusalOf(set(state, 'a', '2', 0)), 'VERSION_NOT_MATCH');
-  t.equal(refusalOf(del(state, 'a', 2)), 'VERSION_NOT_MATCH');
+  t.equal(rejectionOf(set(state, 'a', '2', 0)), 'VERSION_NOT_MATCH');
+  t.equal(rejectionOf(del(state, 'a', 2)), 'VERSION_NOT_MATCH');
   t.same(set(state, 'a', '2', 1), { ok: true, value: 2 });
-  t.equal(refusalOf(del(state, 'b', 1)), 'VERSION_NOT_MATCH');
+  t.equal(rejectionOf(del(state, 'b', 1)), 'VERSION_NOT_MATCH');
   t.same(del(state, 'a', 2), { ok: true, value: 1 });
   t.equal(state.metadata.size, 0);
   t.end();
@@ -62,10 +62,10 @@ t.test('rejects a write that expects a different version, and changes nothing', 
 t.test('at its entry limit, the table accepts only updates and deletions', (t) => {
   const state = new ClusterState();
   for (let i = 0; i < metadataEntriesMax; i++) state.metadata.set({ key: `k${i}`, value: Buffer.alloc(1), version: 1 });
-  t.equal(refusalOf(set(state, 'one more', '')), 'METADATA_FULL');
-  t.equal(refusalOf(set(state, 'k1', 'changed')), 'none');
-  t.equal(refusalOf(del(state, 'k2')), 'none');
-  t.equal(refusalOf(set(state, 'one more', '')), 'none');
+  t.equal(rejectionOf(set(state, 'one more', '')), 'METADATA_FULL');
+  t.equal(rejectionOf(set(state, 'k1', 'changed')), 'none');
+  t.equal(rejectionOf(del(state, 'k2')), 'none');
+  t.equal(rejectionOf(set(state, 'one more', '')), 'none');
   t.end();
 });
 
@@ -73,12 +73,12 @@ t.test('at its size limit, the table accepts only writes that do not make it lar
   const state = new ClusterState();
   const large = Buffer.alloc(metadataValueBytesMax);
   let count = 0;
-  while (refusalOf(set(state, `k${count}`, large)) === 'none') count++;
+  while (rejectionOf(set(state, `k${count}`, large)) === 'none') count++;
   t.ok(state.metadata.bytes <= metadataBytesMax);
   t.ok(state.metadata.bytes > metadataBytesMax - metadataValueBytesMax - 16);
-  t.equal(refusalOf(set(state, 'k0', large)), 'none', 'as large as before');
-  t.equal(refusalOf(set(state, 'k0', '')), 'none');
-  t.equal(refusalOf(set(state, `k${count}`, large)), 'none', 'there is room again');
+  t.equal(rejectionOf(set(state, 'k0', large)), 'none', 'as large as before');
+  t.equal(rejectionOf(set(state, 'k0', '')), 'none');
+  t.equal(rejectionOf(set(state, `k${count}`, large)), 'none', 'there is room again');
   t.end();
 });
 

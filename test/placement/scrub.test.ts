@@ -269,11 +269,14 @@ t.test('inconsistencies are persisted in the state until the shard is consistent
   const copy = new ClusterState();
   const rows = changedRows(state, state.takeChanges());
   for (const { key, value } of rows) if (value !== null) restoreRow(copy, key, value);
-  t.same([...copy.findings.all()], [compareChecksums(1, replicas(7, 8, 7)), compareChecksums(2, replicas(7, 7, 8))]);
+  t.same(
+    [...copy.scrubResults.all()],
+    [compareChecksums(1, replicas(7, 8, 7)), compareChecksums(2, replicas(7, 7, 8))],
+  );
   t.same(record(1), { ok: true, value: 1 });
   t.same(record(1), { ok: true, value: 0 });
   t.same(
-    [...state.findings.all()].map((v) => v.shardId),
+    [...state.scrubResults.all()].map((v) => v.shardId),
     [2],
   );
   const gone = changedRows(state, state.takeChanges());
@@ -302,5 +305,5 @@ t.test('the state records no further inconsistencies above the limit', async (t)
     });
   t.same(found(...[...state.shards.all()].map(({ shardId }) => shardId)), { ok: true, value: inconsistenciesMax });
   t.same(found(1), { ok: true, value: 1 }, 'what is known may change');
-  t.equal(state.findings.size, inconsistenciesMax);
+  t.equal(state.scrubResults.size, inconsistenciesMax);
 });

@@ -73,11 +73,11 @@ t.test('an entry is applied once', async (t) => {
 t.test('notifies the listener of the rows that a batch changed, after the batch is written', async (t) => {
   const engine = new MemoryEngine();
   const machine = await freshMachine(engine);
-  const heard: (readonly number[] | null)[] = [];
-  machine.onChange = (changes) => void heard.push(changes === null ? null : [...changes.stores]);
+  const received: (readonly number[] | null)[] = [];
+  machine.onChange = (changes) => void received.push(changes === null ? null : [...changes.stores]);
   await applyAll(machine, engine, 6, [registration('a'), registration('b')]);
   await applyAll(machine, engine, 7, [registration('b')]);
-  t.same(heard, [[1, 2], [2]]);
+  t.same(received, [[1, 2], [2]]);
 });
 
 t.test("a snapshot contains the whole state and replaces the receiver's state", async (t) => {
@@ -96,8 +96,8 @@ t.test("a snapshot contains the whole state and replaces the receiver's state", 
   const target = new MemoryEngine();
   const other = await freshMachine(target);
   await applyAll(other, target, 6, [registration('to-be-gone')]);
-  const heard: unknown[] = [];
-  other.onChange = (changes) => void heard.push(changes);
+  const received: unknown[] = [];
+  other.onChange = (changes) => void received.push(changes);
   const staged: StagedSnapshot = {
     path: '',
     async *read() {
@@ -105,7 +105,7 @@ t.test("a snapshot contains the whole state and replaces the receiver's state", 
     },
   };
   await other.installSnapshot(snapshot.meta, snapshot.descriptor, staged);
-  t.same(heard, [null], 'everything may have changed');
+  t.same(received, [null], 'everything may have changed');
   for (const found of [other, await PlacementStateMachine.load(target)]) {
     t.match(found.applied, { index: 6, term: 6 });
     t.equal(found.state.clusterId, 9);

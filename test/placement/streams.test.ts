@@ -121,10 +121,10 @@ t.test('batches the changes of a turn into one frame, and coalesces them for a s
   const feed = new RouteFeed(runtime, () => state, leaders, noMembers);
   const sink = new Sink();
   const watcher = feed.watch(1, false, sink);
-  const stranger = new Sink();
-  feed.watch(2, false, stranger);
+  const foreign = new Sink();
+  feed.watch(2, false, foreign);
   sink.routes();
-  stranger.routes();
+  foreign.routes();
   feed.routeChanged(3);
   feed.routeChanged(4);
   feed.routeChanged(3);
@@ -142,7 +142,7 @@ t.test('batches the changes of a turn into one frame, and coalesces them for a s
   watcher?.drained();
   t.equal(sink.frames[0]?.routes[0]?.term, 5, 'it gets the latest');
   t.same(sink.routes(), [5], 'once');
-  t.same(stranger.routes(), [], 'watchers of other keyspaces hear nothing');
+  t.same(foreign.routes(), [], 'watchers of other keyspaces hear nothing');
 });
 
 t.test('closes the stream of a watcher whose backlog exceeds the limit', async (t) => {

@@ -90,25 +90,25 @@ void t.test('the old leader has no lease when a leadership transfer forces an el
 void t.test('a read forwarded to a deposed leader fails, and the retry reaches the new leader', (t) => {
   const group = new Group(3, { checkQuorum: false });
   const old = group.elect(1);
-  const asker = group.peer(3);
-  asker.node.readIndex(1);
+  const reader = group.peer(3);
+  reader.node.readIndex(1);
   group.settle((m) => m.type !== MsgType.MsgHeartbeat);
-  t.strictSame(answers(asker), []);
+  t.strictSame(answers(reader), []);
   group.peer(2).node.campaign();
   group.settle();
   t.equal(old.node.role, 'follower');
-  t.strictSame(answers(asker), [[1, -1]]);
-  asker.node.readIndex(2);
+  t.strictSame(answers(reader), [[1, -1]]);
+  reader.node.readIndex(2);
   group.settle();
-  t.strictSame(answers(asker), [[2, group.peer(2).node.commit]]);
+  t.strictSame(answers(reader), [[2, group.peer(2).node.commit]]);
   t.end();
 });
 
 void t.test('a late response to an earlier read with the same context is ignored', (t) => {
   const group = new Group(3, { checkQuorum: false });
   group.elect(1);
-  const asker = group.peer(3);
-  asker.node.readIndex(5);
+  const reader = group.peer(3);
+  reader.node.readIndex(5);
   let late = message(MsgType.MsgReadIndexResp, 1, 3);
   group.settle((m) => {
     if (m.type === MsgType.MsgReadIndexResp) late = m;
@@ -118,14 +118,14 @@ void t.test('a late response to an earlier read with the same context is ignored
   group.peer(2).node.campaign();
   group.settle();
   group.propose(2, 'newer');
-  t.strictSame(answers(asker), [[5, -1]]);
-  asker.node.readIndex(5);
-  asker.node.step(late);
-  t.strictSame(answers(asker), [], 'it is of an earlier term');
-  asker.node.step({ ...late, term: asker.node.term });
-  t.strictSame(answers(asker), [], 'and not from the leader that was asked');
+  t.strictSame(answers(reader), [[5, -1]]);
+  reader.node.readIndex(5);
+  reader.node.step(late);
+  t.strictSame(answers(reader), [], 'it is of an earlier term');
+  reader.node.step({ ...late, term: reader.node.term });
+  t.strictSame(answers(reader), [], 'and not from the leader that was asked');
   group.settle();
-  t.strictSame(answers(asker), [[5, group.peer(2).node.commit]]);
+  t.strictSame(answers(reader), [[5, group.peer(2).node.commit]]);
   t.end();
 });
 
@@ -144,15 +144,15 @@ void t.test('a target that campaigns after the transfer was aborted takes over w
   const leader = group.elect(1);
   leader.node.transferLeader(2);
   leader.work();
-  const wish = leader.outgoing.splice(0).find((m) => m.type === MsgType.MsgTimeoutNow);
-  t.ok(wish);
+  const request = leader.outgoing.splice(0).find((m) => m.type === MsgType.MsgTimeoutNow);
+  t.ok(request);
   for (let i = 0; i < electionTick; i++) {
     leader.tick();
     group.settle();
   }
   t.equal(leader.node.status().leadTransferee, 0);
   group.propose(1, 'after it was given up');
-  if (wish !== undefined) group.peer(2).node.step(wish);
+  if (request !== undefined) group.peer(2).node.step(request);
   group.settle();
   t.equal(group.peer(2).node.role, 'leader');
   for (const peer of group.peers) t.strictSame(peer.values, ['after it was given up']);

@@ -60,17 +60,17 @@ function probe(leader: CoreLog, follower: CoreLog): { at: number; probes: number
 }
 
 void t.test('probing with hints finds the last common entry with about one probe per term', async (t) => {
-  let refusals = 0;
+  let rejections = 0;
   fc.assert(
     fc.property(pair, ({ leader, follower, shared }) => {
       const { at, probes } = probe(logOf(leader), logOf(follower));
-      refusals += probes - 1;
+      rejections += probes - 1;
       const terms = new Set([...leader, ...follower].map(({ term }) => term)).size;
       return at === Math.min(shared, leader.length) && probes <= terms + 2;
     }),
     { numRuns: 500 },
   );
-  t.ok(refusals > 100, `${refusals} probes were refused`);
+  t.ok(rejections > 100, `${rejections} probes were refused`);
 });
 
 void t.test('appending after a successful probe makes the logs match, and is idempotent', async (t) => {

@@ -328,15 +328,15 @@ void t.test('while joint, a leader needs both halves to be active (thesis §4.3,
   );
   leader.node.proposeConfChange(change);
   group.settle();
-  const roleAfterHearing = (...ids: number[]): string => {
+  const roleAfterResponses = (...ids: number[]): string => {
     for (const id of ids) leader.node.step(message(MsgType.MsgHeartbeatResp, id, 1, { term: 1 }));
     leader.tick(electionTick);
     leader.work();
     return leader.node.role;
   };
-  roleAfterHearing(2, 4);
-  t.equal(roleAfterHearing(2, 4), 'leader');
-  t.equal(roleAfterHearing(4, 5), 'follower', 'nobody of the outgoing half');
+  roleAfterResponses(2, 4);
+  t.equal(roleAfterResponses(2, 4), 'leader');
+  t.equal(roleAfterResponses(4, 5), 'follower', 'nobody of the outgoing half');
   t.end();
 });
 

@@ -78,7 +78,7 @@ t.test('a full log rejects entries but accepts compactions, and then accepts ent
 });
 
 t.test('the files never exceed the hard limit under a random workload', async (t) => {
-  let refusals = 0;
+  let rejections = 0;
   for (let seed = 1; seed <= 6; seed++) {
     const prng = new Prng(seed);
     const disk = new MemoryDisk({ prng });
@@ -101,7 +101,7 @@ t.test('the files never exceed the hard limit under a random workload', async (t
       const before = group.lastIndex();
       await log.write(records).catch((error: unknown) => {
         if ((error as { code: string }).code !== 'full') throw error;
-        refusals++;
+        rejections++;
         t.equal(group.lastIndex(), before);
       });
       await turn();
@@ -115,7 +115,7 @@ t.test('the files never exceed the hard limit under a random workload', async (t
     for (let id = 1; id <= groups; id++) await readAll(log, id);
     await log.close();
   }
-  t.ok(refusals > 20, `${refusals} writes were refused`);
+  t.ok(rejections > 20, `${rejections} writes were refused`);
 });
 
 t.test('a few groups that pin old segments are relocated even if nearly all of the log is live', async (t) => {

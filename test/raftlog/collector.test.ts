@@ -75,9 +75,9 @@ void t.test('a log above its size limit is collected even if less than half is g
     await log.close();
     return segments;
   };
-  const roomy = await fill(1 << 30);
+  const unlimited = await fill(1 << 30);
   const tight = await fill(65_536);
-  t.ok(tight < roomy, `${tight} segments instead of ${roomy}`);
+  t.ok(tight < unlimited, `${tight} segments instead of ${unlimited}`);
 });
 
 void t.test('an entry larger than a segment gets a segment of its own size', async (t) => {

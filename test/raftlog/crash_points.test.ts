@@ -51,20 +51,20 @@ const states: Model[] = [new Map()];
 for (const records of calls) states.push(apply(must(states.at(-1), 'state'), records));
 const described = states.map(describeModel);
 
-interface Life {
+interface RunCounts {
   /** The number of calls made, and the number of the last acknowledged call. */
   made: number;
   acked: number;
 }
 
 /** Runs the script until it ends or the disk crashes. Every third call is concurrent with the next one. */
-async function live(log: RaftLog): Promise<Life> {
-  const life: Life = { made: 0, acked: 0 };
+async function live(log: RaftLog): Promise<RunCounts> {
+  const counts: RunCounts = { made: 0, acked: 0 };
   const waiting: Promise<void>[] = [];
   try {
     for (const records of calls) {
-      const mine = ++life.made;
-      const written = log.write(records).then(() => void (life.acked = Math.max(life.acked, mine)));
+      const mine = ++counts.made;
+      const written = log.write(records).then(() => void (counts.acked = Math.max(counts.acked, mine)));
       // The promise is awaited below. This prevents an unhandled rejection in the meantime.
       written.catch(() => undefined);
       waiting.push(written);
@@ -78,7 +78,7 @@ async function live(log: RaftLog): Promise<Life> {
     if (!(error instanceof PowerLoss) && !(error instanceof RaftLogError && error.code === 'failed')) throw error;
     await Promise.allSettled(waiting);
   }
-  return life;
+  return counts;
 }
 
 async function opened(disk: MemoryDisk): Promise<RaftLog | null> {
@@ -91,12 +91,12 @@ async function opened(disk: MemoryDisk): Promise<RaftLog | null> {
 }
 
 /** What is wrong with the reopened log, or null. */
-async function fault(log: RaftLog, life: Life): Promise<string | null> {
+async function fault(log: RaftLog, counts: RunCounts): Promise<string | null> {
   if (log.damaged.size > 0) return `damaged: ${[...log.damaged].join()}`;
   const found = await describe(log);
   // A crash before the first batch leaves an empty log.
-  for (let i = life.acked; i <= life.made; i++) if (found === described[i]) return null;
-  return `acknowledged ${life.acked}, made ${life.made}, found\n${found}\nexpected\n${must(described[life.acked], 'state')}`;
+  for (let i = counts.acked; i <= counts.made; i++) if (found === described[i]) return null;
+  return `acknowledged ${counts.acked}, made ${counts.made}, found\n${found}\nexpected\n${must(described[counts.acked], 'state')}`;
 }
 
 function end(disk: MemoryDisk, how: 'powerCut' | 'killProcess'): void {
@@ -108,8 +108,8 @@ function end(disk: MemoryDisk, how: 'powerCut' | 'killProcess'): void {
 async function steps(): Promise<{ changes: number; disk: MemoryDisk; batches: number }> {
   const disk = new MemoryDisk();
   const log = must(await opened(disk), 'log');
-  const life = await live(log);
-  if (life.acked !== calls.length) throw new Error(`${life.acked} of ${calls.length} calls were acknowledged`);
+  const counts = await live(log);
+  if (counts.acked !== calls.length) throw new Error(`${counts.acked} of ${calls.length} calls were acknowledged`);
   return { changes: disk.changes, disk, batches: log.stats().syncs };
 }
 
@@ -136,10 +136,10 @@ for (const how of ['powerCut', 'killProcess'] as const) {
       const disk = new MemoryDisk({ prng: new Prng(k + 1) });
       disk.crashAfter = k;
       const first = await opened(disk);
-      const life = first === null ? { made: 0, acked: 0 } : await live(first);
+      const counts = first === null ? { made: 0, acked: 0 } : await live(first);
       end(disk, how);
       const again = must(await opened(disk), 'log');
-      const wrong = await fault(again, life);
+      const wrong = await fault(again, counts);
       if (wrong !== null) {
         faults++;
         t.fail(`step ${k}: ${wrong}`);
@@ -163,13 +163,13 @@ t.test('recovery can be repeated after a crash before any of its own steps', asy
       const disk = new MemoryDisk({ prng: new Prng(k * 100 + j) });
       disk.crashAfter = k;
       const first = await opened(disk);
-      const life = first === null ? { made: 0, acked: 0 } : await live(first);
+      const counts = first === null ? { made: 0, acked: 0 } : await live(first);
       disk.powerCut();
       disk.crashAfter = j;
       const second = await opened(disk);
       disk.powerCut();
       const third = must(await opened(disk), 'log');
-      const wrong = await fault(third, life);
+      const wrong = await fault(third, counts);
       if (wrong !== null) t.fail(`step ${k}, opening cut off at ${j}: ${wrong}`);
       await third.close();
       if (second !== null) break;

@@ -127,9 +127,10 @@ t.test('with any flipped byte, an inspection agrees with recovery and changes no
         t.equal(report, log, `flip at ${path}:${at}`);
         continue;
       }
-      const told = report.groups.filter((g) => g.damaged).map((g) => g.groupId);
+      const reported = report.groups.filter((g) => g.damaged).map((g) => g.groupId);
       const found = [...log.damaged].sort((a, b) => a - b);
-      if (told.join() !== found.join()) t.fail(`flip at ${path}:${at}: told ${told.join()}, found ${found.join()}`);
+      if (reported.join() !== found.join())
+        t.fail(`flip at ${path}:${at}: told ${reported.join()}, found ${found.join()}`);
       if (found.length > 0) {
         damaged++;
         t.ok(report.damagedStretches > 0, 'the damaged stretch is named');

@@ -36,14 +36,14 @@ function randomAppend(prng: Prng, groupId: number, g: ModelGroup): LogRecord {
 function randomRecord(prng: Prng, model: Model): LogRecord {
   const groupId = prng.int(1, groupCount);
   const g = model.get(groupId);
-  const dice = prng.random();
-  if (g === undefined || dice < 0.02) {
+  const roll = prng.random();
+  if (g === undefined || roll < 0.02) {
     const index = prng.int(0, 50);
     const hardState = prng.chance(0.5) ? { term: 4, vote: 0, commit: index } : null;
     return { kind: 'reset', groupId, index, term: index === 0 ? 0 : prng.int(1, 4), hardState };
   }
-  if (dice < 0.03) return { kind: 'drop', groupId };
-  if (dice < 0.3 && g.entries.length > 0) {
+  if (roll < 0.03) return { kind: 'drop', groupId };
+  if (roll < 0.3 && g.entries.length > 0) {
     const index = prng.int(g.baseIndex + 1, lastIndex(g));
     return { kind: 'compact', groupId, index, term: termAt(g, index) };
   }
@@ -141,7 +141,7 @@ void t.test('the log preserves all acknowledged writes across crashes and restar
     const run = new Run(seed);
     let how = 'closed';
     let fault: string | null = null;
-    for (let life = 0; life < 12 && fault === null; life++) {
+    for (let restart = 0; restart < 12 && fault === null; restart++) {
       // Recovery itself may also crash.
       if (run.prng.chance(0.3)) {
         run.disk.crashAfter = run.prng.int(0, 12);

@@ -5,7 +5,7 @@ import { type handleUnaryCall, Server, ServerCredentials } from '@grpc/grpc-js';
  * A server in a worker thread, which responds while the calling thread is blocked. The two threads
  * synchronize through `stage`.
  */
-export const stages = { asked: 1, standsStill: 2, answered: 3 } as const;
+export const stages = { asked: 1, stalled: 2, answered: 3 } as const;
 
 const bytes = (value: Buffer): Buffer => value;
 export const echoMethod = {

@@ -9,7 +9,7 @@ import { BootstrapRequest, PlacementService } from '../../src/gen/skerry/v1/plac
 import type { RpcChannel } from '../../src/rpc/channel.js';
 import { dialGrpc } from '../../src/rpc/grpc_channel.js';
 import { startGrpcServer } from '../../src/transport/port/grpc_server.js';
-import { standingStill } from '../support/standing_still.js';
+import { startSilentServer } from '../support/silent_server.js';
 import { echoMethod, stages } from './answering_worker.js';
 
 const runtime = nodeRuntime();
@@ -27,7 +27,7 @@ async function serve(test: Test, address: string): Promise<{ port: number; close
 }
 
 t.test('connecting to a silent server times out, and succeeds once the server responds', async (t) => {
-  const server = await standingStill(t);
+  const server = await startSilentServer(t);
   const channel = dial(t, server.address);
   t.type(await channel.connected(10_000), 'string');
   await once(await server.first, 'close');
@@ -48,7 +48,7 @@ t.test('a malformed address fails like an unreachable one', async (t) => {
 });
 
 t.test('a stream to a silent server is closed', async (t) => {
-  const channel = dial(t, (await standingStill(t)).address);
+  const channel = dial(t, (await startSilentServer(t)).address);
   await new Promise<string>((closed) => {
     channel.duplex(PlacementService.storeSession, { frame: () => undefined, closed });
   });
@@ -93,7 +93,7 @@ t.test('a response that arrives while the caller is stalled is read before the d
   const endMs = runtime.nowMs() + timeoutMs;
   const reply = channel.unary(echoMethod, Buffer.from('hello'), { timeoutMs });
   while (Atomics.load(stage, 0) !== stages.asked) await new Promise((resolve) => setImmediate(resolve));
-  Atomics.store(stage, 0, stages.standsStill);
+  Atomics.store(stage, 0, stages.stalled);
   Atomics.notify(stage, 0);
   while (Atomics.load(stage, 0) !== stages.answered || runtime.nowMs() <= endMs);
   t.same(await reply, Buffer.from('hello'));

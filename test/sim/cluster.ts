@@ -18,7 +18,7 @@ import { supportedVersions } from '../../src/base/cluster_version.js';
 /** All machines of a simulated cluster, with checks of the cluster's overall state. */
 export class SimCluster extends MachineCluster {
   readonly #placementPrng = new Prng(this.prng.nextU32());
-  #strangers = 0;
+  #foreignStores = 0;
   /** How often placement has been recovered. */
   placementRecoveries = 0;
 
@@ -70,13 +70,13 @@ export class SimCluster extends MachineCluster {
    * Registers a store that never contacts placement again. Returns null on success, or the reason for
    * failure.
    */
-  async registerStranger(address: string): Promise<string | null> {
+  async registerForeignStore(address: string): Promise<string | null> {
     const leader = this.placementLeader();
     const machine = this.placements.find((m) => m.member !== null && m.member === leader);
     if (leader === null || machine === undefined) return 'nobody to ask';
     const connector = new RpcPlacementConnector(this.net.rpc.dial('stranger', this.adminRuntime));
     const { clusterId } = leader.state;
-    const directoryId = `stranger-${++this.#strangers}`;
+    const directoryId = `stranger-${++this.#foreignStores}`;
     const store = { clusterId, storeId: 0, address, labels: [], version: 'sim', engine: 'memory', directoryId };
     try {
       const { error } = await connector.registerStore(machine.name, { ...store, supportedVersions });

@@ -11,7 +11,7 @@ import { LivenessError, SafetyError } from './verdict.js';
 import { SimClient } from './workload.js';
 
 /** The range of TTLs. */
-const lifeMs = { least: 300, most: 6_000 };
+const ttlMs = { least: 300, most: 6_000 };
 /** The maximum pause between two operations of a client. */
 const pauseMs = 300;
 /** The time allowed for healthy stores to remove all expired entries: two scans of old TTL index entries. */
@@ -23,7 +23,7 @@ const firstNumber = 2_000;
 interface Known {
   readonly key: string;
   /** Entries up to this revision have been observed as expired or replaced. */
-  goneUpTo: number;
+  expiredUpTo: number;
   /** The last revision that was acknowledged or read. */
   revision: number;
   /** When the entry expires, or null if writes in flight make that unknown. */
@@ -56,7 +56,7 @@ export class ExpiringKeys {
     this.#prng = new Prng(plan.expiringSeed);
     this.#keys = Array.from({ length: plan.expiring }, (_, at) => ({
       key: `brief-${at}`,
-      goneUpTo: 0,
+      expiredUpTo: 0,
       revision: 0,
       expiresAtMs: null,
       isOpen: false,
@@ -114,9 +114,9 @@ export class ExpiringKeys {
     const skerry = await client.connect();
     const { prng } = client;
     while (!this.#stopped) {
-      const dice = prng.random();
-      if (dice < 0.15) await this.#write(skerry, own, prng.int(lifeMs.least, lifeMs.most));
-      else if (dice < 0.5) await this.#renew(skerry, own, prng.int(lifeMs.least, lifeMs.most));
+      const roll = prng.random();
+      if (roll < 0.15) await this.#write(skerry, own, prng.int(ttlMs.least, ttlMs.most));
+      else if (roll < 0.5) await this.#renew(skerry, own, prng.int(ttlMs.least, ttlMs.most));
       else await this.#read(client, skerry, must(this.#keys[prng.int(0, this.#keys.length - 1)], 'a key'));
       await client.pause(prng.random() * pauseMs);
     }
@@ -161,7 +161,7 @@ export class ExpiringKeys {
   }
 
   async #read(client: SimClient, skerry: SkerryClient, known: Known): Promise<void> {
-    const { goneUpTo, revision, expiresAtMs, isOpen, writes } = known;
+    const { expiredUpTo, revision, expiresAtMs, isOpen, writes } = known;
     const isFollowers = client.prng.chance(0.2);
     const earliestMs = this.#clocks.trueTimeMs - this.#clocks.slackMs;
     const stores = this.#verifiedStores();
@@ -169,18 +169,18 @@ export class ExpiringKeys {
     if (entry === 'givenUp') return;
     this.#cluster.environment.log(`${client.name} ${known.key} -> ${entry?.revision ?? 'gone'}`);
     if (entry === null) {
-      known.goneUpTo = Math.max(known.goneUpTo, revision);
+      known.expiredUpTo = Math.max(known.expiredUpTo, revision);
       const { trueTimeMs, slackMs } = this.#clocks;
       if (writes === known.writes && expiresAtMs !== null && trueTimeMs + slackMs < expiresAtMs) {
         throw new SafetyError(`${known.key} is gone at ${trueTimeMs}, and expires at ${expiresAtMs}`);
       }
       return;
     }
-    if (entry.revision <= goneUpTo) throw new SafetyError(`${known.key} came back with revision ${entry.revision}`);
+    if (entry.revision <= expiredUpTo) throw new SafetyError(`${known.key} came back with revision ${entry.revision}`);
     if (!isFollowers && stores !== null && stores === this.#verifiedStores() && isPast(entry, earliestMs)) {
       throw new SafetyError(`${known.key} is there at ${earliestMs}, and expired at ${entry.expiresAtMs}`);
     }
-    known.goneUpTo = Math.max(known.goneUpTo, entry.revision - 1);
+    known.expiredUpTo = Math.max(known.expiredUpTo, entry.revision - 1);
     known.revision = Math.max(known.revision, entry.revision);
     if (!isOpen && writes === known.writes) known.expiresAtMs = entry.expiresAtMs;
   }

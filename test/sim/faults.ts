@@ -6,7 +6,7 @@ import { isMerge } from '../../placement/operators/operator.js';
 import type { ClockFaults } from './clock_faults.js';
 import type { SimCluster } from './cluster.js';
 import { flipBit } from './flip_bit.js';
-import { mayLoseOne } from './harm_guard.js';
+import { mayLoseOne } from './data_loss_guard.js';
 import { diskBytes, diskReserveBytes } from '../../src/testing/machines/machine.js';
 import { PlacementChanges } from './placement_changes.js';
 import type { FaultName, Plan } from './plan.js';
@@ -105,13 +105,13 @@ export class Faults {
 
   // Network faults.
 
-  weather(): boolean {
+  degradeNetwork(): boolean {
     const prng = this.#prng;
     const cluster = this.#cluster;
     const delayMs = [0.5, 5, 50][prng.int(0, 2)] ?? 0.5;
     const loss = prng.chance(0.5) ? 0.2 * prng.random() : 0;
     cluster.net.setConditions(delayMs, loss);
-    this.#note(`weather: up to ${delayMs} ms, ${(loss * 100).toFixed(1)}% lost`);
+    this.#note(`network: up to ${delayMs} ms, ${(loss * 100).toFixed(1)}% lost`);
     return true;
   }
 
@@ -278,7 +278,7 @@ export class Faults {
     if (machine === undefined || machine.storeId === 0) return false;
     const { name } = machine;
     this.#note(`a new store comes with the address of ${name}`);
-    this.#cluster.registerStranger(name).then(
+    this.#cluster.registerForeignStore(name).then(
       (problem) => this.#note(`the store with the address of ${name}: ${problem ?? 'is registered'}`),
       (error: unknown) =>
         this.#cluster.environment.unexpected(error instanceof Error ? error : new Error(String(error))),
@@ -342,8 +342,8 @@ export class Faults {
         .join();
     const pairs = shards.flatMap((left, at) => {
       const right = shards[at + 1];
-      const meet = right?.keyspaceId === left.keyspaceId;
-      return right !== undefined && meet && storesOf(left) === storesOf(right)
+      const areAdjacent = right?.keyspaceId === left.keyspaceId;
+      return right !== undefined && areAdjacent && storesOf(left) === storesOf(right)
         ? [[left.shardId, right.shardId] as const]
         : [];
     });
@@ -373,11 +373,11 @@ export class Faults {
     return true;
   }
 
-  /** Polls every 10 ms, at most `looks` times. */
-  #whenBegun(shardId: number, looks: number, fn: () => void): void {
+  /** Polls every 10 ms, at most `polls` times. */
+  #whenBegun(shardId: number, polls: number, fn: () => void): void {
     const waits = this.#cluster.running().some(({ store }) => store.replicas.machine(shardId)?.isMerging === true);
     if (waits) fn();
-    else if (looks > 0) this.#later(10, () => this.#whenBegun(shardId, looks - 1, fn));
+    else if (polls > 0) this.#later(10, () => this.#whenBegun(shardId, polls - 1, fn));
   }
 
   moveReplica(): boolean {

@@ -14,7 +14,7 @@ const usedBytesMin = 512;
  * or null if nothing was flipped.
  */
 export async function flipBit(disk: MemoryDisk, prng: Prng): Promise<string | null> {
-  const before = await look(disk);
+  const before = await inspect(disk);
   const choice = before?.segments.filter((s) => s.usedBytes >= usedBytesMin) ?? [];
   const segment = choice[prng.int(0, Math.max(0, choice.length - 1))];
   if (before === null || segment === undefined) return null;
@@ -24,14 +24,14 @@ export async function flipBit(disk: MemoryDisk, prng: Prng): Promise<string | nu
   const bytes = disk.contents(path);
   const flip = (): number => bytes.writeUInt8(bytes.readUInt8(at) ^ mask, at);
   flip();
-  const after = await look(disk);
+  const after = await inspect(disk);
   // A log that cannot be opened also counts as detected corruption.
   const recognized = after === null || (after.damagedStretches > before.damagedStretches && sameEnd(before, after));
   if (!recognized) flip();
   return recognized ? `${path} at ${at}` : null;
 }
 
-async function look(disk: MemoryDisk): Promise<LogReport | null> {
+async function inspect(disk: MemoryDisk): Promise<LogReport | null> {
   try {
     const inspection = await inspectRaftLog(disk.mount(), logDirectory);
     await inspection.close();

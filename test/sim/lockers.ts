@@ -12,7 +12,7 @@ const actsMax = 6;
 /** The maximum pause between two actions. */
 const pauseMs = 500;
 /** The probability per 100 ms that a holder or waiter stalls, is partitioned or is killed. */
-const trouble = { stall: 0.03, cut: 0.01, kill: 0.004 };
+const faultRates = { stall: 0.03, cut: 0.01, kill: 0.004 };
 /** A client must eventually time out, because all placement members that it knew may have been replaced. */
 const waitTimeoutMs = 30_000;
 /** Client numbers start above those of the other clients. */
@@ -52,7 +52,7 @@ export class Lockers {
 
   start(): void {
     for (let i = 0; i < this.#plan.lockers; i++) this.#add();
-    if (this.#plan.lockers > 0) this.#troubleLater();
+    if (this.#plan.lockers > 0) this.#scheduleFault();
   }
 
   stop(): void {
@@ -129,30 +129,30 @@ export class Lockers {
     if (ok && lock.token > this.#written) this.#written = lock.token;
   }
 
-  #troubleLater(): void {
+  #scheduleFault(): void {
     this.#around.clock.addTimer(100, () => {
       if (this.#isOver) {
         for (const { runtime } of this.#clients) runtime.resume();
         return;
       }
-      for (const client of [...this.#clients]) this.#trouble(client);
-      this.#troubleLater();
+      for (const client of [...this.#clients]) this.#faultRates(client);
+      this.#scheduleFault();
     });
   }
 
-  #trouble(client: SimClient): void {
+  #faultRates(client: SimClient): void {
     const { name, runtime } = client;
     if (runtime.isPaused) return;
-    if (this.#prng.chance(trouble.stall)) {
+    if (this.#prng.chance(faultRates.stall)) {
       const ms = this.#prng.int(1, 2 * this.#ttl);
       const how = this.#prng.chance(0.5) ? 'pause' : 'sleep';
       this.#around.log(`${name}: ${how} for ${ms} ms`);
       runtime[how]();
       this.#around.clock.addTimer(ms, () => runtime.resume());
-    } else if (this.#prng.chance(trouble.cut)) {
+    } else if (this.#prng.chance(faultRates.cut)) {
       this.#around.log(`${name} is cut off`);
       for (let store = 1; store <= this.#plan.stores; store++) this.#around.net.cut(`store-${store}:1`, name);
-    } else if (this.#prng.chance(trouble.kill)) {
+    } else if (this.#prng.chance(faultRates.kill)) {
       this.#around.log(`${name} is killed`);
       this.#clients.delete(client);
       client.kill();

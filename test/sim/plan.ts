@@ -52,7 +52,7 @@ export interface Plan {
   readonly lockers: number;
   readonly lockerSeed: number;
   /** The number of Redis frontends. */
-  readonly redisFronts: number;
+  readonly redisFrontends: number;
   readonly redisSeed: number;
   /** The retention of the keyspace's history. If it is 0, no client uses snapshots or the change log. */
   readonly retainMs: number;
@@ -71,7 +71,7 @@ export type ClockFault = 'none' | 'minority' | 'allJump' | 'smallSteps';
 
 /** Faults and changes that the driver in faults.ts knows. */
 export const faultNames = [
-  'weather',
+  'degradeNetwork',
   'isolate',
   'cutOneWay',
   'cutPair',
@@ -104,7 +104,7 @@ export type FaultName = (typeof faultNames)[number];
 
 /** Chance per step at full strength. */
 const fullRates: Readonly<Record<FaultName, number>> = {
-  weather: 0.1,
+  degradeNetwork: 0.1,
   isolate: 0.03,
   cutOneWay: 0.02,
   cutPair: 0.02,
@@ -230,7 +230,7 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
     lockers: lockers.chance(0.7) && clockFault !== 'smallSteps' ? lockers.int(2, 4) : 0,
     lockerSeed: lockers.nextU32(),
     // Redis requires an ordered keyspace.
-    redisFronts: isOrdered && redis.chance(0.6) ? redis.int(2, 3) : 0,
+    redisFrontends: isOrdered && redis.chance(0.6) ? redis.int(2, 3) : 0,
     redisSeed: redis.nextU32(),
     retainMs: history.chance(0.5) ? (history.chance(0.5) ? 2_000 : 86_400_000) : 0,
     historySeed: history.nextU32(),

@@ -49,7 +49,7 @@ export class RaftOracle {
   /** Term of the entry before (index, term), by group. */
   readonly #predecessors = new Map<number, Map<string, number>>();
   readonly #seen = new Map<string, Seen>();
-  readonly #reigns = new Set<string>();
+  readonly #leadersByTerm = new Set<string>();
 
   observe(host: RaftHost): void {
     for (const group of host.multi.groups()) {
@@ -66,9 +66,9 @@ export class RaftOracle {
     this.#seen.set(key, seen);
     this.#checkCommitted(name, { groupId, term, commit }, log, seen);
     this.#checkMatching(name, groupId, log, seen);
-    const reign = `${groupId}/${term}`;
-    if (role === 'leader' && !this.#reigns.has(reign)) {
-      this.#reigns.add(reign);
+    const groupTerm = `${groupId}/${term}`;
+    if (role === 'leader' && !this.#leadersByTerm.has(groupTerm)) {
+      this.#leadersByTerm.add(groupTerm);
       this.#checkCompleteness(name, groupId, log, term);
     }
   }

@@ -6,7 +6,7 @@ import { anonymous } from '../../src/base/identity.js';
 import { checkHistory } from '../linearizability/check_history.js';
 import type { Store } from '../../store/store.js';
 import { ClockFaults } from './clock_faults.js';
-import { playCloseCall } from './close_calls.js';
+import { runScriptedScenario } from './scripted_scenarios.js';
 import { SimCluster } from './cluster.js';
 import { Faults } from './faults.js';
 import { diskBytes, diskReserveBytes } from '../../src/testing/machines/machine.js';
@@ -20,9 +20,9 @@ import { checkCover, ShardOracle } from './shard_oracle.js';
 import type { FailureKind } from './verdict.js';
 import { classifyFailure, LivenessError, SafetyError, UndecidedError } from './verdict.js';
 import { Transactors } from './transactors.js';
-import { Historians } from './historians.js';
+import { HistoryReaders } from './history_readers.js';
 import { Lockers } from './lockers.js';
-import { RedisFronts } from './redis_fronts.js';
+import { RedisFrontends } from './redis_frontends.js';
 import { Watchers } from './watchers.js';
 import { keyspaceOf, Workload } from './workload.js';
 
@@ -35,7 +35,7 @@ import { keyspaceOf, Workload } from './workload.js';
  *   src/testing/machines  the network, and machines with a disk and a process
  *   faults.ts             injects faults and admin commands: moves, drains, splits, merges, transfers
  *   clock_faults.ts       skews wall clocks and checks that the cluster time stays correct
- *   harm_guard.ts         allows a disk failure only if every shard keeps a majority
+ *   data_loss_guard.ts         allows a disk failure only if every shard keeps a majority
  *   placement_changes.ts  adds and removes placement members, and kills the leader during an operator;
  *                         the members also get the same faults as other machines
  *   placement_loss.ts     loses and recovers placement on request, and checks that ids are unique
@@ -43,10 +43,10 @@ import { keyspaceOf, Workload } from './workload.js';
  *   watchers.ts           clients that watch for changes
  *   transactors.ts        clients that run cross-shard transactions
  *   expiring.ts           clients that write expiring entries while clocks jump
- *   historians.ts         clients that check snapshots and feeds against the change log
+ *   history_readers.ts         clients that check snapshots and feeds against the change log
  *   lockers.ts            clients that compete for a lock
- *   redis_fronts.ts       the stores' Redis frontends
- *   close_calls.ts        scripted combinations of faults at the end of a run
+ *   redis_frontends.ts       the stores' Redis frontends
+ *   scripted_scenarios.ts        scripted combinations of faults at the end of a run
  *   raft_oracle.ts, shard_oracle.ts
  *                         the invariants that must always hold
  *
@@ -99,7 +99,7 @@ export interface SimulationOptions extends PlanChange {
 /** The virtual time that the cluster has to converge after the faults. */
 const convergenceMs = 90_000;
 /** The number of steps between full comparisons of the replicas' rows. */
-const shardLookSteps = 10;
+const shardCheckSteps = 10;
 
 export async function simulate(seed: number, options: SimulationOptions = {}): Promise<Outcome> {
   const simulation = new Simulation(seed, options);
@@ -123,8 +123,8 @@ class Simulation {
   readonly #transactors: Transactors;
   readonly #expiring: ExpiringKeys;
   readonly #lockers: Lockers;
-  readonly #historians: Historians;
-  readonly #redis: RedisFronts;
+  readonly #historyReaders: HistoryReaders;
+  readonly #redis: RedisFrontends;
   readonly #faults: Faults;
   readonly #clocks: ClockFaults;
   readonly #storeRaft = new RaftOracle();
@@ -153,8 +153,8 @@ class Simulation {
     this.#clocks = new ClockFaults(this.#cluster, plan);
     this.#expiring = new ExpiringKeys(this.#cluster, plan, this.#clocks);
     this.#lockers = new Lockers(this.#cluster.environment, plan);
-    this.#historians = new Historians(this.#cluster.environment, plan);
-    this.#redis = new RedisFronts(this.#cluster, plan);
+    this.#historyReaders = new HistoryReaders(this.#cluster.environment, plan);
+    this.#redis = new RedisFrontends(this.#cluster, plan);
     this.#faults = new Faults(this.#cluster, plan, this.#workload, this.#clocks, new Prng(this.#prng.nextU32()));
     this.#placementLoss = new PlacementLoss(this.#cluster, plan);
     this.#note(`plan ${JSON.stringify(plan)}`);
@@ -165,9 +165,9 @@ class Simulation {
     await this.#cluster.begin(keyspaceOf(planOf(this.#seed, this.#options)));
     // The other seeds verify that nothing depends on authentication.
     if (this.#seed % 4 === 3) await this.#cluster.requireAccess();
-    await this.#historians.begin();
+    await this.#historyReaders.begin();
     await this.#faults.begin();
-    this.#historians.start();
+    this.#historyReaders.start();
     this.#workload.start();
     this.#watchers.start();
     this.#transactors.start();
@@ -178,13 +178,13 @@ class Simulation {
       this.#faults.step();
       this.#placementLoss.step(step);
       await this.#clock.advance(this.#prng.int(5, 150));
-      this.#observe(step % shardLookSteps === 0);
+      this.#observe(step % shardCheckSteps === 0);
       this.#clocks.observe();
     }
     await this.#converge();
-    await this.#judge();
+    await this.#verify();
     this.#clocks.observe();
-    await playCloseCall(this.#cluster, this.#seed);
+    await runScriptedScenario(this.#cluster, this.#seed);
     this.#observe(true);
   }
 
@@ -240,7 +240,7 @@ class Simulation {
     this.#transactors.stop();
     this.#expiring.stop();
     this.#redis.stop();
-    this.#historians.stop();
+    this.#historyReaders.stop();
     const until = this.#clock.nowMs + convergenceMs;
     for (;;) {
       const workload = this.#workload;
@@ -248,8 +248,8 @@ class Simulation {
       const expiring = this.#expiring;
       const lockers = this.#lockers;
       const redis = this.#redis;
-      const historians = this.#historians;
-      const all = [workload, transactors, expiring, lockers, redis, historians];
+      const historyReaders = this.#historyReaders;
+      const all = [workload, transactors, expiring, lockers, redis, historyReaders];
       const lanes = all.reduce((sum, { running }) => sum + running, 0);
       const problem =
         lanes > 0 ? `${lanes} lanes of clients run` : (this.#placementLoss.pending() ?? this.#cluster.disorder());
@@ -285,7 +285,7 @@ class Simulation {
     }
   }
 
-  async #judge(): Promise<void> {
+  async #verify(): Promise<void> {
     // Let all replicas apply their remaining entries.
     await this.#clock.advance(2_000);
     this.#observe(true);
@@ -295,7 +295,7 @@ class Simulation {
     await this.#lockers.check();
     await this.#redis.check();
     await this.#watchers.check();
-    await this.#historians.check();
+    await this.#historyReaders.check();
     const { verdict } = checkHistory(this.#workload.history.history());
     if (verdict.kind === 'violation') throw new SafetyError(`not linearizable: ${verdict.key}: ${verdict.detail}`);
     if (verdict.kind === 'unknown') throw new UndecidedError(`${verdict.key}: ${verdict.reason}`);

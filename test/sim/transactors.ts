@@ -19,7 +19,7 @@ const pauseMs = 300;
 /** Most transactions start at a multiple of this interval. */
 const meetMs = 100;
 /** The maximum time between the start of a transaction and the planned crash of its client. */
-const lifeMs = 20;
+const ttlMs = 20;
 /** This exceeds the time limit of a transaction, so that some commits arrive too late. */
 const writeTimeoutMs = 2 * transactionMsMax;
 /** There are few lists, so that transactions conflict. */
@@ -29,7 +29,7 @@ const counters = ['count-a', 'count-b', 'count-c'];
 /** Client numbers start above those of the other clients. */
 const firstNumber = 2_000;
 
-interface Kept extends Transaction {
+interface RecordedTransaction extends Transaction {
   endedMs: number;
   /** True if the client was told that the transaction had no effect. */
   hadNoEffect: boolean;
@@ -45,7 +45,7 @@ export class Transactors {
   readonly #around: MachineEnvironment;
   readonly #plan: Plan;
   readonly #prng: Prng;
-  readonly #transactions: Kept[] = [];
+  readonly #transactions: RecordedTransaction[] = [];
   /** The commit revision of each appended element. */
   readonly #revisions = new Map<number, number>();
   #lastElement = 0;
@@ -131,7 +131,7 @@ export class Transactors {
 
   /** Kills the client between any two steps of its transaction and starts a replacement. */
   #killSoon(client: SimClient): void {
-    this.#around.clock.addTimer(client.prng.random() * lifeMs, () => {
+    this.#around.clock.addTimer(client.prng.random() * ttlMs, () => {
       if (!this.#alive.delete(client)) return;
       this.#around.log(`${client.name} dies`);
       client.kill();
@@ -142,10 +142,10 @@ export class Transactors {
   /** Stalls the client for about as long as others need to roll back its prepared locks. */
   #stopSoon(client: SimClient): void {
     const ms = transactionMsMax * (0.8 + 0.9 * client.prng.random());
-    this.#around.clock.addTimer(client.prng.random() * lifeMs, () => {
+    this.#around.clock.addTimer(client.prng.random() * ttlMs, () => {
       if (!this.#alive.has(client)) return;
-      this.#around.log(`${client.name} stands still`);
-      client.standStill(ms);
+      this.#around.log(`${client.name} is paused`);
+      client.stall(ms);
     });
   }
 
@@ -180,7 +180,7 @@ export class Transactors {
     const mutations = [...appends].map(([key, element]) => {
       return { type: 'set', key, value: [...(reads.get(key) ?? []), element].join() } as const;
     });
-    const kept: Kept = {
+    const kept: RecordedTransaction = {
       name: `${name} ${[...appends.values()].join()}`,
       reads,
       appends,
@@ -213,7 +213,14 @@ export class Transactors {
     const appends = new Map(written.map((prefix) => [prefix, ++this.#lastElement]));
     const reads = new Map<string, readonly number[]>();
     const title = `${name} ${[...appends.values()].join()} on ranges`;
-    const kept: Kept = { name: title, reads, appends, beganMs: clock.nowMs, endedMs: Infinity, hadNoEffect: false };
+    const kept: RecordedTransaction = {
+      name: title,
+      reads,
+      appends,
+      beganMs: clock.nowMs,
+      endedMs: Infinity,
+      hadNoEffect: false,
+    };
     this.#transactions.push(kept);
     try {
       await skerry.transaction(

@@ -8,7 +8,7 @@ import { SimClient } from './workload.js';
 /** The maximum pause of a slow consumer between two batches of changes. */
 const pauseMs = 2_000;
 /** The time within which all watchers must receive the last write. It spans several pauses. */
-const tellMs = 20_000;
+const deliveryTimeoutMs = 20_000;
 /** Client numbers start above those of the workload's clients. */
 const firstNumber = 1_000;
 
@@ -46,7 +46,7 @@ export class Watchers {
     const reader = new SimClient('reader', firstNumber, this.#around, this.#prng.nextU32());
     const rows = await clock.resolve(reader.connect().then(allRows));
     reader.kill();
-    const until = clock.nowMs + tellMs;
+    const until = clock.nowMs + deliveryTimeoutMs;
     for (const watcher of this.#watchers) {
       while (watcher.difference(rows) !== null && clock.nowMs < until) await clock.advance(100);
       const difference = watcher.difference(rows);

@@ -148,11 +148,11 @@ export class Workload {
     const { prng } = client;
     const number = prng.int(0, this.#plan.keys - 1);
     const key = keyOf(number);
-    const dice = prng.random();
-    if (dice < 0.45) return { key, call: { kind: 'get' } };
-    if (number % 2 === 0 || dice < 0.65) return { key, call: { kind: 'set', value: this.#newValue() } };
-    if (dice < 0.7) return { key, call: { kind: 'exists' } };
-    if (dice < 0.78) return { key, call: { kind: 'delete' } };
+    const roll = prng.random();
+    if (roll < 0.45) return { key, call: { kind: 'get' } };
+    if (number % 2 === 0 || roll < 0.65) return { key, call: { kind: 'set', value: this.#newValue() } };
+    if (roll < 0.7) return { key, call: { kind: 'exists' } };
+    if (roll < 0.78) return { key, call: { kind: 'delete' } };
     return { key, call: { kind: 'swap', expected: client.lastSeen.get(key) ?? null, value: this.#newValue() } };
   }
 
@@ -275,7 +275,7 @@ export class SimClient {
   }
 
   /** Pauses the client's process for `ms`. */
-  standStill(ms: number): void {
+  stall(ms: number): void {
     this.runtime.pause();
     this.#around.clock.addTimer(ms, () => this.runtime.resume());
   }

@@ -17,7 +17,7 @@ async function twoShards(): Promise<StoreWorld> {
 }
 
 /** Corrupts the row of 'a' on a freshly restarted store, so that it is not cached. */
-async function damageOn(world: StoreWorld, storeId: number): Promise<void> {
+async function corruptRowsOn(world: StoreWorld, storeId: number): Promise<void> {
   await world.clock.advance(1_000);
   await world.stopStore(storeId);
   await world.startStore(storeId);
@@ -37,12 +37,12 @@ const ways: Record<string, (world: StoreWorld, storeId: number) => Promise<unkno
   },
 };
 
-for (const [name, meet] of Object.entries(ways)) {
+for (const [name, access] of Object.entries(ways)) {
   t.test(`${name} that hits a corrupt row quarantines only its own replica`, async (t) => {
     const world = await twoShards();
-    await damageOn(world, 3);
+    await corruptRowsOn(world, 3);
     const besides = world.submit(3, OpKind.get, Buffer.from('n'), { ...stale, shardId: 2 });
-    await meet(world, 3);
+    await access(world, 3);
     t.same(world.quarantinedOn(3), [13]);
     t.same(world.store(3).fatals, [], 'the store goes on');
     t.same(await world.clock.resolve(besides), { value: '2' }, 'what was read with it is answered');

@@ -192,14 +192,14 @@ t.test('a removed replica is destroyed only when no power failure can make its v
   const leader = await world.leaderOf(shardId);
   const epochOf = (storeId: number): NonNullable<ReturnType<StoreWorld['shard']>['epoch']> =>
     must(world.store(storeId).store.replicas.machine(shardId)?.shard.epoch, 'an epoch');
-  const [away = 0] = [1, 2, 3].filter((storeId) => storeId !== leader);
+  const [disconnected = 0] = [1, 2, 3].filter((storeId) => storeId !== leader);
   const reportedBefore = world.placement.reports.get(shardId)?.shard?.epoch?.confVer;
-  await world.changeReplicas([{ replicaId: 10 + away, storeId: away, role: ReplicaRole.UNSPECIFIED }]);
+  await world.changeReplicas([{ replicaId: 10 + disconnected, storeId: disconnected, role: ReplicaRole.UNSPECIFIED }]);
   await world.clock.until(() => epochOf(leader).confVer === 2, 'the leader has applied the change');
   t.equal(world.placement.reports.get(shardId)?.shard?.epoch?.confVer, reportedBefore, 'placement is not told yet');
-  const told = (): boolean => world.placement.reports.get(shardId)?.shard?.epoch?.confVer === 2;
-  await world.clock.until(told, 'placement is told');
-  const gone = (): boolean => world.store(away).store.replicas.machine(shardId) === undefined;
+  const isReported = (): boolean => world.placement.reports.get(shardId)?.shard?.epoch?.confVer === 2;
+  await world.clock.until(isReported, 'placement is told');
+  const gone = (): boolean => world.store(disconnected).store.replicas.machine(shardId) === undefined;
   await world.clock.until(gone, 'the removed replica is destroyed');
   // All stores lose their unsynced data, which may include the fact that the change is committed.
   for (const storeId of [1, 2, 3]) await world.crashStore(storeId);

@@ -356,9 +356,9 @@ t.test('a session first reports all replicas and led shards, and then only chang
   );
   world.placement.command(1, { $case: 'transferLeader', value: { shardId: 1, toReplicaId: 12 } });
   await world.clock.advance(1_000);
-  const news = world.placement.frames.slice(first + idle.length);
+  const newFrames = world.placement.frames.slice(first + idle.length);
   t.match(
-    news.filter((frame) => frame.noLongerLed.includes(1)).map((frame) => frame.storeId),
+    newFrames.filter((frame) => frame.noLongerLed.includes(1)).map((frame) => frame.storeId),
     [1],
   );
   t.match(world.placement.reports.get(1), { leaderReplicaId: 12 });

@@ -75,7 +75,7 @@ class PlacementStub {
   }
 
   /** Waits for a frame from the store that matches a predicate. */
-  async heard(fits: (frame: StoreSessionRequest) => boolean): Promise<void> {
+  async waitForFrame(fits: (frame: StoreSessionRequest) => boolean): Promise<void> {
     while (!this.frames.some(fits)) await new Promise<void>((resolve) => (this.#frameSeen = resolve));
   }
 
@@ -141,7 +141,7 @@ t.test(
     const dataDir = join(t.testdir(), 'store');
     const first = await startStore(placement, dataDir);
     t.match(placement.registrations[0], { clusterId, storeId: 0, address: first.server.address, engine: 'rocksdb' });
-    await placement.heard((frame) => frame.shards.some((report) => report.shard?.shardId === 5));
+    await placement.waitForFrame((frame) => frame.shards.some((report) => report.shard?.shardId === 5));
     const client = new Client(first.server.address, credentials.createInsecure());
     const key = Buffer.from('a');
     const plain = { tag: 0, expireInMs: 0, expiresAtMs: 0 };
@@ -183,9 +183,11 @@ t.test(
     await first.server.close();
     const second = await startStore(placement, dataDir);
     t.match(second.server.ready(), { storeId: 1, clusterId });
-    await placement.heard((frame) => frame.held.some((held) => held.shardId === 5));
+    await placement.waitForFrame((frame) => frame.held.some((held) => held.shardId === 5));
     const again = new Client(second.server.address, credentials.createInsecure());
-    await placement.heard((frame) => (frame.store?.incarnation ?? 0) === 2 && (frame.store?.leaderCount ?? 0) === 1);
+    await placement.waitForFrame(
+      (frame) => (frame.store?.incarnation ?? 0) === 2 && (frame.store?.leaderCount ?? 0) === 1,
+    );
     t.match(await call(again, KvService.get, { header, key }), { value: Buffer.from('3') });
     again.close();
     await second.server.close();
@@ -225,7 +227,7 @@ t.test('a directory in use, an address in use and a rejection by placement give 
   await t.rejects(startStore(placement, join(root, 'third')), PlacementRejection);
   t.same(fatals, []);
   const known = await startStore(placement, dataDir);
-  await placement.heard((frame) => (frame.store?.incarnation ?? 0) === 2);
+  await placement.waitForFrame((frame) => (frame.store?.incarnation ?? 0) === 2);
   while (known.fatals.length === 0) await new Promise<void>((resolve) => setImmediate(resolve));
   t.match(known.fatals[0], { name: 'StoreDirectoryError', message: /placement rejected this store: STORE_TOMBSTONE/ });
   await known.server.close();
@@ -270,7 +272,7 @@ t.test(
     await placement.start();
     const dataDir = join(t.testdir(), 'store');
     const first = await startStore(placement, dataDir);
-    await placement.heard((frame) => frame.store?.membersVersion === 1);
+    await placement.waitForFrame((frame) => frame.store?.membersVersion === 1);
     await first.server.close();
     const { address } = placement;
     await placement.close();

@@ -62,10 +62,10 @@ t.test('no two modules export a type with the same name', async (t) => {
 });
 
 t.test('the development engine has a single entry point', async (t) => {
-  const room = join('src', 'engine', 'dev');
+  const directory = join('src', 'engine', 'dev');
   const entered = files
-    .filter((file) => !file.startsWith(room) && !file.startsWith('test'))
-    .filter((file) => importsOf(file).some((target) => target.startsWith(room)));
+    .filter((file) => !file.startsWith(directory) && !file.startsWith('test'))
+    .filter((file) => importsOf(file).some((target) => target.startsWith(directory)));
   t.same(entered, [join('src', 'engine', 'open_engine.ts')]);
 });
 

@@ -36,7 +36,7 @@ t.test('changed files are loaded once the certificate and the key match', async 
     );
   await replace('key');
   t.equal(world.files.current(), before, 'not looked at again yet');
-  for (let looks = 0; looks < 2; looks++) {
+  for (let polls = 0; polls < 2; polls++) {
     world.nowMs += 1_000;
     t.equal(world.files.current(), before, 'a new key alone is not used');
   }

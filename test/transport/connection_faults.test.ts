@@ -18,7 +18,7 @@ import { startGrpcServer } from '../../src/transport/port/grpc_server.js';
 import { dial } from '../../src/transport/port/host_port.js';
 import { startHttpExchanges, superviseSession } from '../../src/transport/port/http_server.js';
 import { SocketServer } from '../../src/transport/port/socket_server.js';
-import { standingStill } from '../support/standing_still.js';
+import { startSilentServer } from '../support/silent_server.js';
 import { eventually } from '../cluster/support.js';
 import { followServerSockets } from '../support/server_sockets.js';
 import { echoMethod, echoService } from './support/echo.js';
@@ -43,7 +43,7 @@ async function serveGrpc(test: Test, tls: boolean): Promise<number> {
 
 async function serveHttp(test: Test, tls: boolean): Promise<number> {
   const options = { address: '127.0.0.1:0', tls: tls ? serverTls : null, logger: silentLogger };
-  const server = await startHttpExchanges(options, (exchange) => exchange.answer(200, 'text/plain').end('ok'));
+  const server = await startHttpExchanges(options, (exchange) => exchange.onRequest(200, 'text/plain').end('ok'));
   test.teardown(() => server.close());
   return server.port;
 }
@@ -149,7 +149,7 @@ t.test('an idle HTTP/2 connection stays open only while its client acknowledges 
 
 t.test('a stream that is ended before the other side has answered releases its socket', async (t) => {
   const dialler = new TlsDialler(new TlsFiles({ ca, ...user }, runtime, () => undefined), 'any');
-  const socket = dial((await standingStill(t)).address, dialler);
+  const socket = dial((await startSilentServer(t)).address, dialler);
   t.teardown(() => void socket.destroy());
   new TcpStream(socket, 'snapshot', runtime).end();
   t.ok(await allClosed([socket], 1));

@@ -25,7 +25,7 @@ interface Owner {
 }
 
 /** A stream with a record of its handler calls. */
-class Heard {
+class Received {
   readonly frames: string[] = [];
   readonly reasons: string[] = [];
   drained = 0;
@@ -95,13 +95,13 @@ t.test('frames of all sizes go both ways, whole and in order', async (t) => {
   t.teardown(() => server.stop());
   const channel = channelTo(t, server.address);
   t.equal(await channel.connected(waitMs), null);
-  const heard = new Heard(channel);
+  const received = new Received(channel);
   const sizes = [1, 300_000, 3 * 1024 * 1024];
-  for (const size of sizes) heard.stream.write(Buffer.alloc(size));
-  await heard.until(() => heard.frames.length === sizes.length);
+  for (const size of sizes) received.stream.write(Buffer.alloc(size));
+  await received.until(() => received.frames.length === sizes.length);
   t.same(got, sizes);
   t.same(
-    heard.frames,
+    received.frames,
     sizes.map((size) => `answer to ${size}`),
   );
 });
@@ -110,10 +110,10 @@ t.test('a failed connection attempt reports the reason', async (t) => {
   const free = await listening(t, () => undefined);
   const gone = createServer().listen(0, '127.0.0.1');
   await once(gone, 'listening');
-  const nobody = `127.0.0.1:${(gone.address() as AddressInfo).port}`;
+  const unusedAddress = `127.0.0.1:${(gone.address() as AddressInfo).port}`;
   gone.close();
   await once(gone, 'close');
-  t.match(await channelTo(t, nobody).connected(waitMs), /no connection to .*ECONNREFUSED/);
+  t.match(await channelTo(t, unusedAddress).connected(waitMs), /no connection to .*ECONNREFUSED/);
   t.match(await channelTo(t, 'no address').connected(waitMs), /no address is not host:port/);
   t.match(await channelTo(t, free).connected(50), /no connection to .* within 50 ms/, 'accepted, and nothing said');
   const http = await listening(t, (socket) => void socket.end('HTTP/1.1 400 Bad Request\r\n\r\n'));
@@ -132,9 +132,9 @@ t.test('a host that serves no clients refuses them with the reason', async (t) =
   t.teardown(() => host.stop());
   const channel = channelTo(t, host.address);
   t.equal(await channel.connected(waitMs), null);
-  const heard = new Heard(channel);
-  await heard.until(() => heard.reasons.length > 0);
-  t.same(heard.reasons, ['this server does not serve client operations']);
+  const received = new Received(channel);
+  await received.until(() => received.reasons.length > 0);
+  t.same(received.reasons, ['this server does not serve client operations']);
 });
 
 t.test('a stream reports its closure once with the reason, and not at all after cancel()', async (t) => {
@@ -153,21 +153,21 @@ t.test('a stream reports its closure once with the reason, and not at all after 
     [/unknown kind of frame/, (socket: Socket) => void socket.write(Buffer.alloc(frameHeaderBytes, 0xff))],
   ] as const) {
     t.equal(await channel.connected(waitMs), null, 'connected again');
-    const heard = new Heard(channel);
+    const received = new Received(channel);
     end(must(sockets.at(-1), 'a connection'));
-    await heard.until(() => heard.reasons.length > 0);
-    t.match(heard.reasons, [reason]);
-    t.equal(heard.stream.write(Buffer.from('x')), true, 'goes nowhere');
+    await received.until(() => received.reasons.length > 0);
+    t.match(received.reasons, [reason]);
+    t.equal(received.stream.write(Buffer.from('x')), true, 'goes nowhere');
     const socket = must(sockets.at(-1), 'a connection');
     if (!socket.closed) await once(socket, 'close');
-    t.equal(heard.reasons.length, 1);
+    t.equal(received.reasons.length, 1);
   }
   t.equal(await channel.connected(waitMs), null);
-  const heard = new Heard(channel);
-  heard.stream.cancel();
-  heard.stream.cancel();
+  const received = new Received(channel);
+  received.stream.cancel();
+  received.stream.cancel();
   await once(must(sockets.at(-1), 'a connection'), 'close');
-  t.same(heard.reasons, []);
+  t.same(received.reasons, []);
 });
 
 t.test('a stream is closed if its connection was lost before it was opened', async (t) => {
@@ -179,10 +179,10 @@ t.test('a stream is closed if its connection was lost before it was opened', asy
   const channel = channelTo(t, address);
   t.equal(await channel.connected(waitMs), null);
   await over;
-  const heard = new Heard(channel);
-  t.same(heard.reasons, [], 'not from within the call');
-  await heard.until(() => heard.reasons.length > 0);
-  t.match(heard.reasons, [/the other side ended it/]);
+  const received = new Received(channel);
+  t.same(received.reasons, [], 'not from within the call');
+  await received.until(() => received.reasons.length > 0);
+  t.match(received.reasons, [/the other side ended it/]);
 });
 
 t.test('a server that does not read causes backpressure until it reads again', async (t) => {
@@ -195,18 +195,18 @@ t.test('a server that does not read causes backpressure until it reads again', a
   const never: Runtime['every'] = () => ({ cancel: () => undefined });
   const channel = channelTo(t, address, { ...nodeRuntime(), every: never });
   t.equal(await channel.connected(waitMs), null);
-  const heard = new Heard(channel);
+  const received = new Received(channel);
   const chunk = Buffer.alloc(256 * 1024);
   let written = 0;
-  while (heard.stream.write(chunk)) {
+  while (received.stream.write(chunk)) {
     written += chunk.length;
     if (written > 64 * streamBytesInFlightMax) throw new Error('it takes everything');
     await new Promise((resolve) => setImmediate(resolve));
   }
-  t.equal(heard.drained, 0);
+  t.equal(received.drained, 0);
   (server as Socket | null)?.resume();
-  await heard.until(() => heard.drained === 1);
-  t.same(heard.reasons, []);
+  await received.until(() => received.drained === 1);
+  t.same(received.reasons, []);
 });
 
 t.test('the connection to a silent store is closed after the configured number of intervals', async (t) => {
@@ -224,7 +224,7 @@ t.test('the connection to a silent store is closed after the configured number o
   });
   const channel = channelTo(t, address, { ...nodeRuntime(), every });
   t.equal(await channel.connected(waitMs), null);
-  const heard = new Heard(channel);
+  const received = new Received(channel);
   t.same(
     ticks.map(({ periodMs }) => periodMs),
     [storeKeepalive.intervalMs],
@@ -232,10 +232,10 @@ t.test('the connection to a silent store is closed after the configured number o
   // The preamble arrived during the first interval.
   for (let i = 0; i < storeKeepalive.silentIntervalsMax; i++) ticks[0]?.tick();
   await new Promise((resolve) => setImmediate(resolve));
-  t.same(heard.reasons, []);
+  t.same(received.reasons, []);
   ticks[0]?.tick();
-  await heard.until(() => heard.reasons.length > 0);
-  t.match(heard.reasons, [/received no data for 1500 ms/]);
+  await received.until(() => received.reasons.length > 0);
+  t.match(received.reasons, [/received no data for 1500 ms/]);
   await over;
   t.ok(sentBytes > preambleBytes, 'it said that it lives, meanwhile');
 });

@@ -80,8 +80,8 @@ t.test('arbitrary bytes are frames or a FramingError, never anything else', asyn
       } catch (error) {
         return error instanceof FramingError;
       }
-      const told = taken.frames.reduce((sum, { payload }) => sum + frameHeaderBytes + payload.length / 2, 0);
-      return told <= garbage.length;
+      const received = taken.frames.reduce((sum, { payload }) => sum + frameHeaderBytes + payload.length / 2, 0);
+      return received <= garbage.length;
     }),
     { numRuns: 1_000 },
   );
@@ -106,8 +106,8 @@ t.test('an oversized frame is rejected as soon as its header arrives', async (t)
 t.test('incomplete frames use bounded memory, and small frames still pass', async (t) => {
   const unfinished = new UnfinishedBytes(1_000);
   const taken: Buffer[] = [];
-  const taker: FrameHandler = { preamble: () => undefined, frame: (_kind, payload) => void taken.push(payload) };
-  const parsers = [0, 1, 2].map(() => new FrameParser(taker, frameBytesMax, unfinished));
+  const handler: FrameHandler = { preamble: () => undefined, frame: (_kind, payload) => void taken.push(payload) };
+  const parsers = [0, 1, 2].map(() => new FrameParser(handler, frameBytesMax, unfinished));
   const [large, small, third] = parsers as [FrameParser, FrameParser, FrameParser];
   for (const parser of parsers) parser.push(Buffer.concat([encodePreamble('client'), encodeFrameHeader('data', 900)]));
   large.push(Buffer.alloc(500));
@@ -124,8 +124,8 @@ t.test('incomplete frames use bounded memory, and small frames still pass', asyn
 
 t.test('a frame within one read is not copied, and one that spans reads is copied once', async (t) => {
   const frames: Buffer[] = [];
-  const taker: FrameHandler = { preamble: () => undefined, frame: (_kind, payload) => void frames.push(payload) };
-  const parser = new FrameParser(taker, frameBytesMax);
+  const handler: FrameHandler = { preamble: () => undefined, frame: (_kind, payload) => void frames.push(payload) };
+  const parser = new FrameParser(handler, frameBytesMax);
   parser.push(encodePreamble('exchange'));
   const chunk = frame(Buffer.from('whole'));
   parser.push(chunk);

@@ -16,9 +16,9 @@ import { getSocketIdentity, checkPeerCertificate, type ServerTls } from '../../s
 async function serve(t: Test, tls: ServerTls | null): Promise<string> {
   const answer = async (exchange: HttpExchange): Promise<void> => {
     const { method, url, headers, socket, body } = exchange;
-    const caller = { identity: getSocketIdentity(socket), refusal: checkPeerCertificate(socket, tls) };
-    const said = { method, url, name: headers['x-name'], body: await text(body), ...caller };
-    exchange.answer(201, 'application/json').end(JSON.stringify(said));
+    const caller = { identity: getSocketIdentity(socket), rejection: checkPeerCertificate(socket, tls) };
+    const output = { method, url, name: headers['x-name'], body: await text(body), ...caller };
+    exchange.onRequest(201, 'application/json').end(JSON.stringify(output));
   };
   const options = { address: '127.0.0.1:0', tls, logger: silentLogger };
   const server = await startHttpExchanges(options, (exchange) => void answer(exchange));
@@ -50,11 +50,11 @@ const overHttp2: Client = async (url, tls) => {
   return { status: headers[':status'], ...answer };
 };
 
-const heard = { status: 201, method: 'POST', url: '/a?b', name: 'ada', body: long, refusal: null };
+const received = { status: 201, method: 'POST', url: '/a?b', name: 'ada', body: long, rejection: null };
 
 t.test('clients of HTTP/1.1 and HTTP/2 are served at one port', async (t) => {
   const url = await serve(t, null);
-  for (const client of [overHttp1, overHttp2]) t.match(await client(url, {}), heard);
+  for (const client of [overHttp1, overHttp2]) t.match(await client(url, {}), received);
 });
 
 t.test('a connection whose request never ends is closed', async (t) => {
@@ -80,8 +80,8 @@ t.test('both HTTP versions work with TLS and expose the client certificate', asy
   const own = certificatePaths(directory, 'user-ada');
   const client = { ca: readFileSync(ca), cert: readFileSync(own.cert), key: readFileSync(own.key) };
   for (const call of [overHttp1, overHttp2]) {
-    t.match(await call(url, client), { ...heard, identity: { kind: 'user', name: 'ada' } });
-    t.match(await call(url, { ca: client.ca }), { refusal: /requires a client certificate/ });
+    t.match(await call(url, client), { ...received, identity: { kind: 'user', name: 'ada' } });
+    t.match(await call(url, { ca: client.ca }), { rejection: /requires a client certificate/ });
   }
 });
 

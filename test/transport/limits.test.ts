@@ -32,7 +32,7 @@ t.test('a host is connected to no more hosts than the limit', async (t) => {
   };
   for (let hostId = 1; hostId <= peersMax; hostId++) await dial(hostId);
   await world.run(100);
-  t.equal(hub.heard.count('peerUp'), peersMax);
+  t.equal(hub.recorder.count('peerUp'), peersMax);
   const late = await dial(peersMax + 1);
   await world.run(100);
   t.notOk(late.isConnected(1_000_000));

@@ -5,7 +5,7 @@ import { appendMessage, ListSink, ListSource } from './support/two_hosts.js';
 import { World, type Member } from './support/world.js';
 
 function indexes(member: Member): number[] {
-  return member.heard.events.flatMap((event) => (event.type === 'message' ? [event.message.index] : []));
+  return member.recorder.events.flatMap((event) => (event.type === 'message' ? [event.message.index] : []));
 }
 
 t.test('two hosts complete the handshake on one connection and exchange messages in order', async (t) => {
@@ -13,8 +13,8 @@ t.test('two hosts complete the handshake on one connection and exchange messages
   const a = await world.start(1, 10);
   const b = await world.start(2, 20);
   await world.run(100);
-  t.same(a.heard.events, [{ type: 'peerUp', hostId: 2, incarnation: 20 }]);
-  t.same(b.heard.events, [{ type: 'peerUp', hostId: 1, incarnation: 10 }]);
+  t.same(a.recorder.events, [{ type: 'peerUp', hostId: 2, incarnation: 20 }]);
+  t.same(b.recorder.events, [{ type: 'peerUp', hostId: 1, incarnation: 10 }]);
   t.equal(world.network.connectionCount(1, 2), 1);
   for (let i = 1; i <= 10; i++) {
     t.ok(a.transport.sendMessage(2, 1, appendMessage(i, Buffer.from(`entry ${i}`))));
@@ -78,8 +78,8 @@ t.test('forwarded requests are never duplicated', async (t) => {
   a.transport.sendMessage(2, 1, appendMessage(1));
   a.transport.flush();
   await world.run(100);
-  t.equal(b.heard.count('forward'), 1);
-  t.equal(b.heard.count('message'), 2);
+  t.equal(b.recorder.count('forward'), 1);
+  t.equal(b.recorder.count('message'), 2);
 });
 
 t.test('a short partition delays messages, and a long one disconnects both ends until it heals', async (t) => {
@@ -95,14 +95,14 @@ t.test('a short partition delays messages, and a long one disconnects both ends 
   world.network.heal(1, 2);
   await world.run(100);
   t.same(indexes(b), [1]);
-  t.equal(a.heard.count('peerDown'), 0);
+  t.equal(a.recorder.count('peerDown'), 0);
   world.network.partition(1, 2);
   await world.run(1_100);
-  t.equal(a.heard.count('peerDown'), 1);
-  t.equal(b.heard.count('peerDown'), 1);
+  t.equal(a.recorder.count('peerDown'), 1);
+  t.equal(b.recorder.count('peerDown'), 1);
   t.notOk(a.transport.sendMessage(2, 1, appendMessage(2)), 'nothing is taken while disconnected');
   await world.run(5_000);
-  t.equal(a.heard.count('peerUp'), 1, 'still apart');
+  t.equal(a.recorder.count('peerUp'), 1, 'still apart');
   world.network.heal(1, 2);
   await world.run(3_000);
   t.ok(a.transport.isConnected(2) && b.transport.isConnected(1));
@@ -116,8 +116,8 @@ t.test('a one-way partition also breaks the connection', async (t) => {
   await world.run(100);
   world.network.cut(2, 1);
   await world.run(1_100);
-  t.equal(a.heard.count('peerDown'), 1);
-  t.equal(b.heard.count('peerDown'), 1);
+  t.equal(a.recorder.count('peerDown'), 1);
+  t.equal(b.recorder.count('peerDown'), 1);
   await world.run(10_000);
   t.notOk(a.transport.isConnected(2));
   world.network.healAll();
@@ -153,7 +153,7 @@ t.test('both hosts are notified once of a disconnection and reconnect', async (t
   await world.run(2_000);
   for (const member of [a, b]) {
     t.same(
-      member.heard.events.map((event) => event.type),
+      member.recorder.events.map((event) => event.type),
       ['peerUp', 'peerDown', 'peerUp'],
     );
   }
@@ -166,10 +166,10 @@ t.test('a restarted process is identified by its incarnation', async (t) => {
   await world.run(100);
   await b.transport.close();
   await world.run(1_000);
-  t.equal(a.heard.count('peerDown'), 1);
+  t.equal(a.recorder.count('peerDown'), 1);
   await world.start(2, 6);
   await world.run(2_000);
-  t.same(a.heard.events.at(-1), { type: 'peerUp', hostId: 2, incarnation: 6 });
+  t.same(a.recorder.events.at(-1), { type: 'peerUp', hostId: 2, incarnation: 6 });
 });
 
 t.test('snapshots go both ways, and one that is cut off for too long aborts its sink once', async (t) => {
@@ -182,7 +182,7 @@ t.test('snapshots go both ways, and one that is cut off for too long aborts its 
     [b, a, 1],
   ] as const) {
     const sink = new ListSink();
-    to.heard.onSnapshot = () => Promise.resolve(sink);
+    to.recorder.onSnapshot = () => Promise.resolve(sink);
     const source = new ListSource(3, [Buffer.alloc(70_000, 1), Buffer.alloc(30_000, 2)]);
     const sent = from.transport.sendSnapshot(hostId, source);
     await world.run(1_000);
@@ -192,7 +192,7 @@ t.test('snapshots go both ways, and one that is cut off for too long aborts its 
     t.equal(source.closes, 1);
 
     const broken = new ListSink();
-    to.heard.onSnapshot = () => Promise.resolve(broken);
+    to.recorder.onSnapshot = () => Promise.resolve(broken);
     const endless = new ListSource(3, []);
     endless.next = () => Promise.resolve(Buffer.alloc(100_000));
     const failure = from.transport.sendSnapshot(hostId, endless).catch((error: unknown) => error);
@@ -215,8 +215,8 @@ t.test('a host of another cluster is rejected and retries only after a long back
   const a = await world.start(1, 1, 7);
   const b = await world.start(2, 1, 8);
   await world.run(4_000);
-  t.same(a.heard.events, []);
-  t.same(b.heard.events, []);
+  t.same(a.recorder.events, []);
+  t.same(b.recorder.events, []);
   t.match(a.transport.stats(), [{ hostId: 2, connected: false, rejection: 'refusedByPeer', framesSent: 1 }]);
   await world.run(20_000);
   const attempts = a.transport.stats()[0]?.framesSent ?? 0;

@@ -43,10 +43,10 @@ async function writeSlowly(socket: Socket, bytes: Buffer): Promise<void> {
 }
 
 t.test('one port serves hosts and clients, and each gets every byte from the first on', async (t) => {
-  const heard: Buffer[] = [];
+  const received: Buffer[] = [];
   const server = await start((socket, preamble) => {
     t.same(preamble, encodePreamble('exchange'));
-    socket.on('data', (chunk) => heard.push(chunk));
+    socket.on('data', (chunk) => received.push(chunk));
     socket.on('end', () => socket.end('bye'));
     socket.resume();
   });
@@ -61,7 +61,7 @@ t.test('one port serves hosts and clients, and each gets every byte from the fir
   socket.end();
   const [answer] = (await once(socket, 'data')) as [Buffer];
   t.equal(answer.toString(), 'bye');
-  t.same(Buffer.concat(heard), all);
+  t.same(Buffer.concat(received), all);
 });
 
 t.test('a client whose first bytes come one by one is served', async (t) => {
@@ -84,11 +84,11 @@ t.test('a client whose first bytes come one by one is served', async (t) => {
 t.test('unidentified connections are closed at EOF, after a timeout, and when there are too many', async (t) => {
   const clock = new VirtualClock();
   let accepted = 0;
-  const nobody = (): void => {
+  const unexpectedCall = (): void => {
     accepted++;
   };
   const listener = new PortListener({ runtime: new VirtualRuntime(clock, 1), logger: silentLogger });
-  listener.serve({ acceptFrames: nobody, acceptOther: nobody });
+  listener.serve({ acceptFrames: unexpectedCall, acceptOther: unexpectedCall });
   await listener.listen('127.0.0.1:0');
   const { port } = listener;
   t.teardown(() => listener.close());

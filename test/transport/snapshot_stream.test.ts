@@ -31,7 +31,7 @@ t.test('a sender that violates the protocol gets an error, and its snapshot is d
   ];
   for (const [frames, failure] of broken) {
     const sink = new ListSink();
-    b.heard.onSnapshot = () => Promise.resolve(sink);
+    b.recorder.onSnapshot = () => Promise.resolve(sink);
     const call = RawStream.dial(b.address, 'snapshot');
     const acks: SnapshotFrame[] = [];
     call.on('data', (frame: Buffer) => acks.push(decodeSnapshotFrame(frame)));
@@ -48,7 +48,7 @@ t.test('a sender can abort its transfer', async (t) => {
   const b = await startHost({ hostId: 2 });
   t.teardown(() => b.stop());
   const sink = new ListSink();
-  b.heard.onSnapshot = () => Promise.resolve(sink);
+  b.recorder.onSnapshot = () => Promise.resolve(sink);
   const call = RawStream.dial(b.address, 'snapshot');
   write(call, head);
   t.match(await nextFrame(call), { kind: 'ack', chunks: 0 });
@@ -68,7 +68,7 @@ t.test('an interrupted snapshot can resume on another stream', async (t) => {
     return { call, ack: await nextFrame(call) };
   };
   const sinks: ListSink[] = [];
-  b.heard.onSnapshot = () => {
+  b.recorder.onSnapshot = () => {
     const sink = new ListSink();
     sinks.push(sink);
     return Promise.resolve(sink);
@@ -128,7 +128,7 @@ t.test('the transfer fails if the receiver acknowledges chunks that were not sen
     server.stop();
   });
   a.transport.setPeer(2, server.address);
-  await a.heard.until('peerUp');
+  await a.recorder.until('peerUp');
   const source = new ListSource(3, [Buffer.from('rows')]);
   await t.rejects(a.transport.sendSnapshot(2, source), { code: 'broken', message: /5 chunks of 0/ });
   t.equal(source.closes, 1);

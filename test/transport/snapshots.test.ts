@@ -1,7 +1,7 @@
 import t from 'tap';
 import {
   snapshotParkedMs,
-  snapshotResumesFruitlessMax,
+  snapshotResumesWithoutProgressMax,
   snapshotResumeWaitMs,
   snapshotsParkedMax,
   snapshotWindowBytes,
@@ -39,7 +39,7 @@ function watch(promise: Promise<void>): { outcome: unknown } {
 t.test('the snapshot header arrives intact', async (t) => {
   const { world, a, b } = await pair();
   const heads: unknown[] = [];
-  b.heard.onSnapshot = (from, head) => {
+  b.recorder.onSnapshot = (from, head) => {
     heads.push([from, head]);
     return Promise.resolve(new ListSink());
   };
@@ -55,7 +55,7 @@ t.test('a slow sink limits the sender to the flow control window', async (t) => 
   const sink = new ListSink();
   const writes: (() => void)[] = [];
   sink.write = () => new Promise((resolve) => writes.push(resolve));
-  b.heard.onSnapshot = () => Promise.resolve(sink);
+  b.recorder.onSnapshot = () => Promise.resolve(sink);
   let read = 0;
   const chunk = 256 * 1024;
   const source = endless(chunk);
@@ -86,7 +86,7 @@ t.test('a slow sink limits the sender to the flow control window', async (t) => 
 t.test('the rate limit applies to all snapshots combined', async (t) => {
   const { world, a, b } = await pair(1_000_000);
   const sinks: ListSink[] = [];
-  b.heard.onSnapshot = () => {
+  b.recorder.onSnapshot = () => {
     const sink = new ListSink();
     sinks.push(sink);
     return Promise.resolve(sink);
@@ -105,7 +105,7 @@ t.test('the sender receives the reason why the handler rejected a snapshot', asy
     [a, b, 2],
     [b, a, 1],
   ] as const) {
-    to.heard.onSnapshot = () => Promise.reject(new Error('overlaps shard 12'));
+    to.recorder.onSnapshot = () => Promise.reject(new Error('overlaps shard 12'));
     const source = new ListSource(3, [Buffer.alloc(10)]);
     const sent = watch(from.transport.sendSnapshot(hostId, source));
     await world.run(100);
@@ -119,7 +119,7 @@ t.test('a sink that fails to write or finish is aborted once, and the sender rec
   for (const method of ['write', 'finish'] as const) {
     const sink: SnapshotSink & { ends: number } = new ListSink();
     sink[method] = () => Promise.reject(new Error('disk is full'));
-    b.heard.onSnapshot = () => Promise.resolve(sink);
+    b.recorder.onSnapshot = () => Promise.resolve(sink);
     const source = new ListSource(3, [Buffer.alloc(10)]);
     const sent = watch(a.transport.sendSnapshot(2, source));
     await world.run(100);
@@ -132,7 +132,7 @@ t.test('a sink that fails to write or finish is aborted once, and the sender rec
 t.test('a failing source closes the stream and aborts the sink', async (t) => {
   const { world, a, b } = await pair();
   const sink = new ListSink();
-  b.heard.onSnapshot = () => Promise.resolve(sink);
+  b.recorder.onSnapshot = () => Promise.resolve(sink);
   const source = new ListSource(3, []);
   source.next = () => Promise.reject(new Error('iterator is gone'));
   const sent = watch(a.transport.sendSnapshot(2, source));
@@ -144,7 +144,7 @@ t.test('a failing source closes the stream and aborts the sink', async (t) => {
 
 t.test('a chunk over the limit is not sent', async (t) => {
   const { world, a, b } = await pair();
-  b.heard.onSnapshot = () => Promise.resolve(new ListSink());
+  b.recorder.onSnapshot = () => Promise.resolve(new ListSink());
   const sent = watch(a.transport.sendSnapshot(2, endless(10 * 1024 * 1024)));
   await world.run(100);
   t.match(sent.outcome, { code: 'source', message: /exceeds the limit/ });
@@ -161,7 +161,7 @@ t.test('a transfer to a stalled receiver fails after the idle timeout', async (t
   const { world, a, b } = await pair();
   const sink = new ListSink();
   sink.write = () => new Promise(() => undefined);
-  b.heard.onSnapshot = () => Promise.resolve(sink);
+  b.recorder.onSnapshot = () => Promise.resolve(sink);
   const sent = watch(a.transport.sendSnapshot(2, new ListSource(3, [Buffer.alloc(10)])));
   await world.run(29_000);
   t.equal(sent.outcome, 'pending');
@@ -180,7 +180,7 @@ t.test('a snapshot resumes where it was interrupted, whichever side dialled', as
     const [sender, receiver, to] = dials ? [a, b, 2] : [b, a, 1];
     const sink = new ListSink();
     let heads = 0;
-    receiver.heard.onSnapshot = () => {
+    receiver.recorder.onSnapshot = () => {
       heads++;
       return Promise.resolve(sink);
     };
@@ -208,7 +208,7 @@ t.test('a snapshot resumes where it was interrupted, whichever side dialled', as
 t.test('a resumed transfer recovers from lost acknowledgements', async (t) => {
   const { world, a, b } = await pair(1e12);
   const sink = new ListSink();
-  b.heard.onSnapshot = () => Promise.resolve(sink);
+  b.recorder.onSnapshot = () => Promise.resolve(sink);
   const chunks = numbered(40);
   // The receiver gets every chunk, but all acks except the first are lost.
   sink.write = (chunk) => {
@@ -239,7 +239,7 @@ t.test('a receiver that has lost its partial snapshot makes the sender restart',
   const { world, a, b } = await pair(20_000);
   const sinks: ListSink[] = [];
   const takes = (member: typeof b): void => {
-    member.heard.onSnapshot = () => {
+    member.recorder.onSnapshot = () => {
       const sink = new ListSink();
       sinks.push(sink);
       return Promise.resolve(sink);
@@ -261,7 +261,7 @@ t.test('a receiver that has lost its partial snapshot makes the sender restart',
 t.test('both sides time out after a lasting disconnection', async (t) => {
   const { world, a, b } = await pair(20_000);
   const sink = new ListSink();
-  b.heard.onSnapshot = () => Promise.resolve(sink);
+  b.recorder.onSnapshot = () => Promise.resolve(sink);
   const source = new ListSource(3, numbered(100));
   const sent = watch(a.transport.sendSnapshot(2, source));
   await world.run(1_000);
@@ -280,7 +280,7 @@ t.test('both sides time out after a lasting disconnection', async (t) => {
 t.test('a sender aborts after repeated interruptions without progress', async (t) => {
   const { world, a, b } = await pair(1);
   const sinks: ListSink[] = [];
-  b.heard.onSnapshot = () => {
+  b.recorder.onSnapshot = () => {
     const sink = new ListSink();
     sinks.push(sink);
     world.runtime.after(5, () => world.network.disconnect(1, 2));
@@ -295,7 +295,7 @@ t.test('a sender aborts after repeated interruptions without progress', async (t
   const sent = watch(a.transport.sendSnapshot(2, source));
   await world.run(10_000);
   t.match(sent.outcome, { code: 'broken' });
-  t.equal(sinks.length, snapshotResumesFruitlessMax + 1);
+  t.equal(sinks.length, snapshotResumesWithoutProgressMax + 1);
   t.ok(
     sinks.every(({ outcome }) => outcome === 'aborted'),
     'nothing is kept where nothing came',
@@ -307,7 +307,7 @@ t.test('a sender aborts after repeated interruptions without progress', async (t
 t.test('a partial snapshot is discarded for another one of its group, or when there are too many', async (t) => {
   const { world, a, b } = await pair(20_000);
   const sinks = new Map<number, ListSink[]>();
-  b.heard.onSnapshot = (_from, head) => {
+  b.recorder.onSnapshot = (_from, head) => {
     const sink = new ListSink();
     sinks.set(head.groupId, [...(sinks.get(head.groupId) ?? []), sink]);
     return Promise.resolve(sink);

@@ -13,12 +13,12 @@ t.test('a paused process is detected on an open connection, and reconnects when 
   const a = await startHost({ hostId: 1 });
   t.teardown(() => a.stop());
   a.transport.setPeer(2, address);
-  await a.heard.until('peerUp');
+  await a.recorder.until('peerUp');
   child.kill('SIGSTOP');
-  await a.heard.until('peerDown');
+  await a.recorder.until('peerDown');
   t.notOk(a.transport.isConnected(2));
   t.equal(a.transport.sendForward(2, 1, Buffer.from('lost')), false);
   child.kill('SIGCONT');
-  await a.heard.until('peerUp', 2);
-  t.match(a.heard.events.at(-1), { incarnation: 5 });
+  await a.recorder.until('peerUp', 2);
+  t.match(a.recorder.events.at(-1), { incarnation: 5 });
 });

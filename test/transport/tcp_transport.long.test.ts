@@ -19,7 +19,7 @@ function connectionsTo(port: number): number {
 }
 
 /** Polls for a condition that the kernel reaches asynchronously. */
-async function onceTrue(condition: () => boolean): Promise<void> {
+async function waitUntil(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise((resolve) => setImmediate(resolve));
 }
 
@@ -32,17 +32,17 @@ t.test('the messages of one turn are sent in one frame and arrive in order', asy
   const b = await startHost({ hostId: 2, incarnation: 20 });
   t.teardown(() => Promise.all([a.stop(), b.stop()]));
   await join(a, b);
-  t.same(a.heard.events[0], { type: 'peerUp', hostId: 2, incarnation: 20 });
-  t.same(b.heard.events[0], { type: 'peerUp', hostId: 1, incarnation: 10 });
+  t.same(a.recorder.events[0], { type: 'peerUp', hostId: 2, incarnation: 20 });
+  t.same(b.recorder.events[0], { type: 'peerUp', hostId: 1, incarnation: 10 });
   const before = framesSent(a, 2);
   let taken = 0;
   for (let i = 1; i <= 1000; i++) if (a.transport.sendMessage(2, i, appendMessage(i))) taken++;
   a.transport.sendRemovalNotice(2, { groupId: 5, replicaId: 6, confVer: 7, version: 8 });
   a.transport.flush();
-  await b.heard.until('gone');
+  await b.recorder.until('gone');
   t.equal(taken, 1000);
   t.equal(framesSent(a, 2) - before, 1);
-  const messages = b.heard.events.filter((event) => event.type === 'message');
+  const messages = b.recorder.events.filter((event) => event.type === 'message');
   t.same(
     messages.map((event) => event.groupId),
     Array.from({ length: 1000 }, (_, i) => i + 1),
@@ -67,9 +67,9 @@ t.test('every kind of item arrives unchanged in both directions', async (t) => {
     transport.sendForwardResponse(to.hostId, 2, Buffer.from('response'));
     transport.sendRemovalNotice(to.hostId, { groupId: 5, replicaId: 6, confVer: 7, version: 8 });
     transport.flush();
-    await to.heard.until('gone');
+    await to.recorder.until('gone');
     const id = from.hostId;
-    t.same(to.heard.events.slice(1), [
+    t.same(to.recorder.events.slice(1), [
       { type: 'beat', from: id, beat },
       { type: 'message', from: id, groupId: 77, message: appendMessage(5, Buffer.from('data')) },
       { type: 'forward', from: id, id: 1, payload: Buffer.from('request') },
@@ -87,7 +87,7 @@ t.test('three hosts have exactly one connection per pair, and one more for a sna
   await Promise.all([join(a, b), join(a, c), join(b, c)]);
   const sink = new ListSink();
   const halfway = once(sink.emitter, 'chunk');
-  a.heard.onSnapshot = () => Promise.resolve(sink);
+  a.recorder.onSnapshot = () => Promise.resolve(sink);
   const source = new ListSource(3, [Buffer.alloc(10)]);
   let release = (): void => undefined;
   const held = new Promise<null>((resolve) => (release = () => resolve(null)));
@@ -105,7 +105,7 @@ t.test('three hosts have exactly one connection per pair, and one more for a sna
   );
   release();
   await sent;
-  await onceTrue(() => connectionsTo(a.server.port) === 0);
+  await waitUntil(() => connectionsTo(a.server.port) === 0);
 });
 
 t.test('a restarted peer reconnects with its new incarnation', async (t) => {
@@ -114,18 +114,18 @@ t.test('a restarted peer reconnects with its new incarnation', async (t) => {
   t.teardown(() => a.stop());
   await join(a, b);
   await b.stop();
-  await a.heard.until('peerDown');
+  await a.recorder.until('peerDown');
   t.notOk(a.transport.sendMessage(2, 1, appendMessage(1)), 'nothing is taken for a host that is away');
   const again = await startHost({ hostId: 2, incarnation: 2, address: b.address });
   t.teardown(() => again.stop());
-  await a.heard.until('peerUp', 2);
+  await a.recorder.until('peerUp', 2);
   t.same(
-    a.heard.events.map((event) => (event.type === 'peerUp' ? event.incarnation : event.type)),
+    a.recorder.events.map((event) => (event.type === 'peerUp' ? event.incarnation : event.type)),
     [1, 'peerDown', 2],
   );
   t.ok(a.transport.sendMessage(2, 1, appendMessage(1)));
   a.transport.flush();
-  await again.heard.until('message');
+  await again.recorder.until('message');
 });
 
 t.test('a restarted dialler replaces its old connection', async (t) => {
@@ -134,12 +134,12 @@ t.test('a restarted dialler replaces its old connection', async (t) => {
   t.teardown(() => b.stop());
   await join(a, b);
   await a.stop();
-  await b.heard.until('peerDown');
+  await b.recorder.until('peerDown');
   const again = await startHost({ hostId: 1, incarnation: 2 });
   t.teardown(() => again.stop());
   again.transport.setPeer(2, b.address);
-  await b.heard.until('peerUp', 2);
-  t.match(b.heard.events.at(-1), { type: 'peerUp', hostId: 1, incarnation: 2 });
+  await b.recorder.until('peerUp', 2);
+  t.match(b.recorder.events.at(-1), { type: 'peerUp', hostId: 1, incarnation: 2 });
 });
 
 t.test('an older incarnation does not replace the connected one', async (t) => {
@@ -151,7 +151,7 @@ t.test('an older incarnation does not replace the connected one', async (t) => {
   old.write(envelope({ hello: hello({ incarnation: 4 }) }));
   t.match(await old.over, { kind: 'refused', reason: /incarnation 5, not 4/ });
   t.ok(b.transport.isConnected(1));
-  t.equal(b.heard.count('peerDown'), 0);
+  t.equal(b.recorder.count('peerDown'), 0);
 });
 
 t.test('a silent connection is detected and re-established', async (t) => {
@@ -164,12 +164,12 @@ t.test('a silent connection is detected and re-established', async (t) => {
   });
   await join(a, { ...b, address: proxy.address });
   proxy.freeze();
-  await a.heard.until('peerDown');
-  await a.heard.until('peerUp', 2);
+  await a.recorder.until('peerDown');
+  await a.recorder.until('peerUp', 2);
   t.equal(proxy.connections, 2);
-  await b.heard.untilTrue(() => b.heard.count('peerUp') === 2);
+  await b.recorder.untilTrue(() => b.recorder.count('peerUp') === 2);
   t.same(
-    b.heard.events.map((event) => event.type),
+    b.recorder.events.map((event) => event.type),
     ['peerUp', 'peerDown', 'peerUp'],
     'the accepting side too hears of the end before the new beginning',
   );
@@ -187,13 +187,13 @@ t.test('a changed address drops the connection that was dialled to the old one',
   a.transport.setPeer(2, b.address);
   t.ok(a.transport.isConnected(2), 'the same address changes nothing');
   a.transport.setPeer(2, proxy.address);
-  t.equal(a.heard.count('peerDown'), 0, 'the handler is not called from within the call');
-  await a.heard.until('peerUp', 2);
-  t.equal(a.heard.count('peerDown'), 1);
+  t.equal(a.recorder.count('peerDown'), 0, 'the handler is not called from within the call');
+  await a.recorder.until('peerUp', 2);
+  t.equal(a.recorder.count('peerDown'), 1);
   t.equal(proxy.open, 1);
   a.transport.removePeer(2);
-  await a.heard.until('peerDown', 2);
-  await b.heard.untilTrue(() => b.heard.events.at(-1)?.type === 'peerDown');
+  await a.recorder.until('peerDown', 2);
+  await b.recorder.untilTrue(() => b.recorder.events.at(-1)?.type === 'peerDown');
   t.notOk(a.transport.isConnected(2));
 });
 
@@ -214,7 +214,7 @@ t.test('messages for a peer that does not read are queued within limits and late
     server.stop();
   });
   a.transport.setPeer(2, server.address);
-  await a.heard.until('peerUp');
+  await a.recorder.until('peerUp');
   const large = appendMessage(1, Buffer.alloc(4 * 1024 * 1024));
   // The kernel buffers an unspecified amount for a peer that does not read. After that, frames are held back.
   let sent = 0;
@@ -250,7 +250,7 @@ t.test('messages for a peer that does not read are queued within limits and late
   t.same(groups[0], [1]);
   t.same(groups[sent - 1]?.slice(0, 51), [1, ...Array<number>(50).fill(2)], 'what gathered came together');
   t.ok(groups.length <= sent + 3, `in ${groups.length} frames`);
-  t.equal(a.heard.count('peerDown'), 0);
+  t.equal(a.recorder.count('peerDown'), 0);
 });
 
 t.test('a host that accepts connections and never responds uses only one socket at a time', async (t) => {

@@ -59,7 +59,7 @@ function dialler(sources: TlsSources | null): TlsDialler | null {
 interface Port {
   readonly address: string;
   /** The identities of the callers, as the port determined them. */
-  readonly met: Identity[];
+  readonly identities: Identity[];
 }
 
 interface Owner {
@@ -68,21 +68,21 @@ interface Owner {
 
 /** Starts a port that echoes frames and gRPC calls. */
 async function listen(test: Owner, tls: ServerTlsSetup | null): Promise<Port> {
-  const met: Identity[] = [];
+  const identities: Identity[] = [];
   const server = await startGrpcServer({
     address: '127.0.0.1:0',
     services: [echoService],
     tls: tls?.accepting,
     serverOnlyMethods: [echoMethod.forServers.path],
     acceptFrames: (socket, preamble, identity) => {
-      met.push(identity);
+      identities.push(identity);
       const stream = new TcpStream(socket, parseStreamKind(preamble) ?? 'client', runtime);
       stream.listen({ frame: (bytes) => void stream.write(bytes), drained: () => undefined, closed: () => undefined });
     },
     closeGraceMs: 0,
   });
   test.teardown(() => server.close());
-  return { address: `127.0.0.1:${server.port}`, met };
+  return { address: `127.0.0.1:${server.port}`, identities };
 }
 
 /** Sends a frame and resolves with the response or the reason for the failure. */
@@ -120,15 +120,15 @@ const ada = { ca, ...certificatePaths(ours, 'user-ada') };
 const store = { ca, ...certificatePaths(ours, 'store') };
 
 t.test('a caller with a certificate is served and identified by its name', async (t) => {
-  const { address, met } = await listen(t, serverTls());
+  const { address, identities } = await listen(t, serverTls());
   t.equal(await frameTo(address, ada), 'hello');
   t.equal(await callTo(address, ada), 'hello');
-  t.same(met, [{ kind: 'user', name: 'ada' }]);
+  t.same(identities, [{ kind: 'user', name: 'ada' }]);
   t.equal(identityUri({ kind: 'user', name: 'ada' }), 'skerry://user/ada');
 });
 
 t.test('a caller without a valid certificate receives only the rejection reason', async (t) => {
-  const { address, met } = await listen(t, serverTls());
+  const { address, identities } = await listen(t, serverTls());
   const refused: [string, TlsSources | null, RegExp][] = [
     ['no TLS', null, /this port requires TLS: connect with `tls`/],
     ['no certificate', { ca }, /requires a client certificate: connect with `cert` and `key`/],
@@ -141,17 +141,18 @@ t.test('a caller without a valid certificate receives only the rejection reason'
     t.match(await callTo(address, sources), reason, `a call with ${name}`);
     t.match(await frameTo(address, sources, 'exchange'), reason, `as a host with ${name}`);
   }
-  t.same(met, []);
+  t.same(identities, []);
 });
 
 t.test('only servers of the same role can use Raft, and only servers can make server-only calls', async (t) => {
-  const { address, met } = await listen(t, serverTls());
-  const strangers = [ada, { ca, ...certificatePaths(ours, 'placement') }];
+  const { address, identities } = await listen(t, serverTls());
+  const otherIdentities = [ada, { ca, ...certificatePaths(ours, 'placement') }];
   for (const kind of ['exchange', 'snapshot'] as const) {
-    for (const sources of strangers) t.match(await frameTo(address, sources, kind), /only servers with the role store/);
+    for (const sources of otherIdentities)
+      t.match(await frameTo(address, sources, kind), /only servers with the role store/);
     t.equal(await frameTo(address, store, kind), 'hello');
   }
-  t.same(new Set(met.map(({ kind }) => kind)), new Set(['server']));
+  t.same(new Set(identities.map(({ kind }) => kind)), new Set(['server']));
   t.match(await callTo(address, ada, echoMethod.forServers), /PERMISSION_DENIED: only servers may do this/);
   t.equal(await callTo(address, store, echoMethod.forServers), 'hello');
 });
@@ -173,18 +174,18 @@ t.test('a client accepts only a server whose certificate matches the dialled add
   const expired = await listen(t, serverTls(certificatePaths(old, 'store')));
   const asServer = await listen(t, serverTls(certificatePaths(ours, 'user-ada')));
   const plain = await listen(t, null);
-  const unbelieved: [string, TlsSources, RegExp][] = [
+  const untrusted: [string, TlsSources, RegExp][] = [
     [wrongName.address, ada, /does not name 127.0.0.1, but URI:skerry:..store, DNS:store1/],
     [right.address, { ...ada, ca: certificatePaths(strange, 'ca').cert }, /CA that is not in `ca`/],
     [expired.address, ada, /its certificate has expired/],
     [asServer.address, ada, /purpose|presented a user certificate/],
     [plain.address, ada, /it does not use TLS: connect without `tls`/],
   ];
-  for (const [address, sources, reason] of unbelieved) {
+  for (const [address, sources, reason] of untrusted) {
     t.match(await frameTo(address, sources), reason);
     t.match(await callTo(address, sources), reason);
   }
-  for (const { met } of [wrongName, expired, asServer, plain]) t.same(met, []);
+  for (const { identities } of [wrongName, expired, asServer, plain]) t.same(identities, []);
 });
 
 t.test('a server accepts only a server with the expected role', async (t) => {
@@ -199,9 +200,9 @@ t.test('a server accepts only a server with the expected role', async (t) => {
 });
 
 t.test('clients with tokens can connect without a certificate if the configuration allows it', async (t) => {
-  const { address, met } = await listen(t, serverTls({ requireCertificate: false }));
+  const { address, identities } = await listen(t, serverTls({ requireCertificate: false }));
   t.equal(await frameTo(address, { ca }), 'hello');
-  t.same(met, [{ kind: 'anonymous' }]);
+  t.same(identities, [{ kind: 'anonymous' }]);
   t.match(await frameTo(address, { ca }, 'exchange'), /only servers with the role store/);
 });
 
@@ -223,7 +224,7 @@ t.test('a client without a certificate sends only small frames until its token i
     await transport.close();
     await server.close();
   });
-  const heard = async (sources: TlsSources, frames: readonly Buffer[]): Promise<string[]> => {
+  const received = async (sources: TlsSources, frames: readonly Buffer[]): Promise<string[]> => {
     const stream = new TcpStream(dial(`127.0.0.1:${server.port}`, dialler(sources)), 'client', runtime);
     const answers: string[] = [];
     await new Promise<void>((resolve) => {
@@ -242,23 +243,23 @@ t.test('a client without a certificate sends only small frames until its token i
   const [small, large] = [unauthenticatedFrameBytesMax, unauthenticatedFrameBytesMax + 1].map((size) =>
     Buffer.alloc(size),
   ) as [Buffer, Buffer];
-  const refusal = 'a frame of 4097 bytes exceeds the limit of 4096: the client has not presented a valid token';
-  t.same(await heard({ ca }, [small, large]), ['4096 bytes', refusal]);
-  t.same(await heard({ ca }, [Buffer.from('token'), large]), ['5 bytes', '4097 bytes']);
-  t.same(await heard(ada, [large]), ['4097 bytes'], 'with a certificate');
+  const rejection = 'a frame of 4097 bytes exceeds the limit of 4096: the client has not presented a valid token';
+  t.same(await received({ ca }, [small, large]), ['4096 bytes', rejection]);
+  t.same(await received({ ca }, [Buffer.from('token'), large]), ['5 bytes', '4097 bytes']);
+  t.same(await received(ada, [large]), ['4097 bytes'], 'with a certificate');
 });
 
 t.test('incomplete handshakes time out, as do clients that stay silent after the handshake', async (t) => {
   const clock = new VirtualClock();
   const virtual = new VirtualRuntime(clock, 1);
   // The event loop is real, so that handshakes start.
-  const turning = { ...runtime, nowMs: () => virtual.nowMs(), after: virtual.after.bind(virtual) };
-  const listener = new PortListener({ runtime: turning, logger: silentLogger, tls: serverTls().accepting });
+  const virtualTimers = { ...runtime, nowMs: () => virtual.nowMs(), after: virtual.after.bind(virtual) };
+  const listener = new PortListener({ runtime: virtualTimers, logger: silentLogger, tls: serverTls().accepting });
   let accepted = 0;
-  const nobody = (): void => {
+  const unexpectedCall = (): void => {
     accepted++;
   };
-  listener.serve({ acceptFrames: nobody, acceptOther: nobody });
+  listener.serve({ acceptFrames: unexpectedCall, acceptOther: unexpectedCall });
   await listener.listen('127.0.0.1:0');
   const address = `127.0.0.1:${listener.port}`;
   t.teardown(() => listener.close());
@@ -294,8 +295,8 @@ t.test('a revoked key is rejected in every certificate, and its open connections
   t.match(await frameTo(address, ada), /the key of this certificate was revoked/);
   t.equal(await frameTo(address, store), 'hello', 'others go on');
   // In the other direction, a client rejects a server whose key is revoked.
-  const wary = { ...ada, revoked: certificatePaths(ours, 'store').cert };
-  t.match(await frameTo(address, wary), /its key was revoked/);
+  const withRevocation = { ...ada, revoked: certificatePaths(ours, 'store').cert };
+  t.match(await frameTo(address, withRevocation), /its key was revoked/);
 });
 
 t.test('one handshake starts per event loop iteration, and connections that wait too long are closed', async (t) => {

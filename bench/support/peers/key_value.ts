@@ -10,14 +10,14 @@ import { startRevisionTarget } from './revision_target.js';
 import { startSkerryTarget } from './skerry_target.js';
 import { keyValueOptions, type KeyValueOptions, type Target } from './target.js';
 
-type What = 'put' | 'get' | 'lease' | 'transaction';
+type OperationKind = 'put' | 'get' | 'lease' | 'transaction';
 type Work = (target: Target, key: string, value: Buffer) => Promise<unknown>;
 
 /**
  * Runs one kind of operation against a cluster built from this tree and against the comparison targets. All
  * targets run at the same time and take the load alternately, so that machine noise affects them equally.
  */
-export function comparison(what: What, work: Work): Workload {
+export function comparison(what: OperationKind, work: Work): Workload {
   return workload(what, keyValueOptions, async (options, report) => {
     const { clients, shards, peer, against } = options;
     const cluster = { shards, clients: Math.max(...clients) };
@@ -38,7 +38,7 @@ export function comparison(what: What, work: Work): Workload {
 /** Runs an operation against each target in rotation, and compares the first target with the others. */
 export async function compareTargets(
   targets: readonly Target[],
-  what: What,
+  what: OperationKind,
   options: KeyValueOptions,
   work: Work,
   report: Report,
@@ -76,7 +76,7 @@ function groupName({ name }: Pick<Target, 'name'>, clients: number): string {
 
 async function addSummary(
   report: Report,
-  what: What,
+  what: OperationKind,
   targets: readonly Target[],
   options: KeyValueOptions,
 ): Promise<void> {
@@ -102,7 +102,7 @@ function pairLine(report: Report, group: string, other: string, figure: string):
 }
 
 /** Returns the names of the figures to compare: throughput, total CPU time per operation, and latency. */
-function comparedFigures(what: What): string[] {
+function comparedFigures(what: OperationKind): string[] {
   return [`${what}s/s`, `CPU all us/${what}`, 'p50 ms', 'p99 ms'];
 }
 

@@ -30,7 +30,7 @@ export interface SimStore {
 }
 
 /** The size and load of a keyspace's shards, by their position. */
-export interface ShardNature {
+export interface ShardProfile {
   readonly bytes?: (at: number) => number;
   readonly readsPerS?: (at: number) => number;
   readonly writesPerS?: (at: number) => number;
@@ -136,7 +136,7 @@ export class SimCluster {
     return storeId;
   }
 
-  createKeyspace(shards: number, replicaCount = 3, nature: ShardNature = {}): void {
+  createKeyspace(shards: number, replicaCount = 3, profile: ShardProfile = {}): void {
     const loads = [...storeLoads(this.view, this.planner.table).values()];
     const placed = must(
       placeInitially({ seed: 'sim', shards, rules: plainRules(replicaCount), loads }),
@@ -165,9 +165,9 @@ export class SimCluster {
         term: 6,
         catchingUp: new Map(),
         electionTicks: 0,
-        bytes: nature.bytes?.(at) ?? 0,
-        readsPerS: nature.readsPerS?.(at) ?? 0,
-        writesPerS: nature.writesPerS?.(at) ?? 0,
+        bytes: profile.bytes?.(at) ?? 0,
+        readsPerS: profile.readsPerS?.(at) ?? 0,
+        writesPerS: profile.writesPerS?.(at) ?? 0,
       };
       at++;
       this.shards.set(shard.shardId, made);

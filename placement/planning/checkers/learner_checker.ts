@@ -19,12 +19,12 @@ import type { LearnerRule } from '../../../src/gen/skerry/v1/admin.js';
  */
 export function checkLearners({ view, loads }: PlanningContext, shard: ShardRecord): CheckResult {
   const { wanted: requested, stray } = classifyLearners(view, shard);
-  const damaged = requested.find(
+  const corrupt = requested.find(
     (r) => view.isQuarantined(r.replicaId) && loads.get(r.storeId)?.acceptsReplicas === true,
   );
-  if (damaged !== undefined) {
-    const reason = `the learner on store ${damaged.storeId} lost data`;
-    return repair(shard, 'replace-damaged-learner', reason, renewSteps(view, shard, damaged, loads));
+  if (corrupt !== undefined) {
+    const reason = `the learner on store ${corrupt.storeId} lost data`;
+    return repair(shard, 'replace-damaged-learner', reason, renewSteps(view, shard, corrupt, loads));
   }
   const learner = stray[0];
   if (learner === undefined) return healthy;

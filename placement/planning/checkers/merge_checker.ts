@@ -115,9 +115,9 @@ function locationRejection(
   neighbour: ShardRecord,
 ): NeighbourRejectionKind | null {
   if (neighbour.replicas.length !== shard.replicas.length) return 'replicas';
-  const { coming } = alignment(shard, neighbour);
-  if (coming.length === 0) return null;
-  if (coming.some((storeId) => !hasSpace(loads.get(storeId)))) return 'noRoom';
+  const { adding } = alignment(shard, neighbour);
+  if (adding.length === 0) return null;
+  if (adding.some((storeId) => !hasSpace(loads.get(storeId)))) return 'noRoom';
   const rules = view.effectiveRules(shard);
   const fit = (of: ShardRecord): ReturnType<typeof computeRuleFit> => computeRuleFit(rules, voterHolders(view, of, 0));
   return findRegression(fit(shard), fit(neighbour)) === null ? null : 'misplaced';

@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
-import { grantsOf, textOfGrant } from '../grant_text.js';
+import { grantsOf, formatGrant } from '../grant_text.js';
 import { message, print, printRows } from '../output.js';
 
 /** Reports a change, and the unreachable stores that will enforce it only after they reconnect. */
@@ -50,7 +50,7 @@ export function roleCommand(): Command {
       const [{ roles }, keyspaces] = await Promise.all([admin.accessRules(), admin.listKeyspaces()]);
       const rows = roles.map(({ name, grants }) => ({
         name,
-        grants: grants.flatMap((grant) => textOfGrant(grant, keyspaces) ?? []),
+        grants: grants.flatMap((grant) => formatGrant(grant, keyspaces) ?? []),
       }));
       await printRows(rows, [
         { title: 'ROLE', value: (role) => role.name },

@@ -19,7 +19,7 @@ import {
 import { wholeNumber, withCluster, withMeta } from '../command_context.js';
 import { CommandError, describeError, exitCodes } from '../command_errors.js';
 import { backupParallelDefault } from '../limits.js';
-import { bytesForPeople, message, printRows, ProgressBar } from '../output.js';
+import { formatSize, message, printRows, ProgressBar } from '../output.js';
 import { onStopSignal } from '../stop_signals.js';
 import { locationCommand } from './backup_location.js';
 import { backupColumns, describeBackup } from './backup_view.js';
@@ -50,7 +50,7 @@ async function create(cluster: BackupCluster, flags: CreateFlags, signal?: Abort
     ...options,
     progress: (bytes, share) => progress.add(bytes, share),
   }).finally(() => progress.finish());
-  message(`backup ${name} is complete; ${bytesForPeople(writtenBytes)} of entries were new`);
+  message(`backup ${name} is complete; ${formatSize(writtenBytes)} of entries were new`);
   if (manifest.keyspaces.some(({ consistent }) => consistent === undefined)) {
     message(
       'warning: this backup is not one consistent cut, and may contain part of a write that spans shards; ' +

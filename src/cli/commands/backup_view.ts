@@ -1,7 +1,7 @@
 import { allChunks, entryChunks, type NamedManifest } from '../../backup/manifest.js';
 import { planBackup, type RestoreWindow } from '../../backup/restore_plan.js';
 import { revisionText } from '../../wire/row_codec.js';
-import { bytesForPeople, type Column } from '../output.js';
+import { formatSize, type Column } from '../output.js';
 import { formatTime } from '../time_text.js';
 
 export type BackupView = ReturnType<typeof describeBackup>;
@@ -35,7 +35,7 @@ export const backupColumns: readonly Column<BackupView>[] = [
   { title: 'TOOK', value: (b) => `${b.seconds} s` },
   { title: 'KEYSPACES', value: (b) => b.keyspaces.join(' ') },
   { title: 'ENTRIES', value: (b) => b.entries },
-  { title: 'SIZE', value: (b) => bytesForPeople(b.bytes) },
+  { title: 'SIZE', value: (b) => formatSize(b.bytes) },
   { title: 'TIME', value: (b) => formatTime(Date.parse(b.time)) },
   { title: 'REVISION', value: (b) => b.revision },
   { title: 'CONSISTENT', value: (b) => (b.consistent ? 'yes' : 'per shard') },

@@ -28,10 +28,10 @@ export function certCommand(): Command {
       new Option('--users <names>', 'create certificates for these users (default on the first run: admin)').argParser(
         (text) => {
           const names = listOf(text);
-          const strange = names.find((name) => !userNamePattern.test(name));
-          if (strange === undefined) return names;
+          const invalid = names.find((name) => !userNamePattern.test(name));
+          if (invalid === undefined) return names;
           throw new InvalidArgumentError(
-            `"${strange}" is not a valid user name: only letters, digits and . _ @ - are allowed.`,
+            `"${invalid}" is not a valid user name: only letters, digits and . _ @ - are allowed.`,
           );
         },
       ),

@@ -12,7 +12,7 @@ import { plural } from '../../base/plural.js';
 
 export type ClusterReport = ReturnType<typeof clusterView>;
 
-interface Finding {
+interface HealthIssue {
   readonly problem: string;
   /** The command that fixes the problem or shows more detail. It is empty if an older server gave none. */
   readonly command: string;
@@ -30,7 +30,7 @@ const healthCodes: Readonly<Record<Health, number>> = {
   'not known yet': exitCodes.notKnownYet,
 };
 
-function healthOf({ storesUnheard, findings }: GetClusterStatusResponse): Health {
+function classifyHealth({ storesUnheard, findings }: GetClusterStatusResponse): Health {
   if (storesUnheard) return 'not known yet';
   return findings.length === 0 ? 'sound' : 'unsound';
 }
@@ -47,28 +47,28 @@ export function clusterView(status: GetClusterStatusResponse) {
     shardsWithoutLeader: status.shardsWithoutLeader,
     shardsUnderReplicated: status.shardsUnderReplicated,
     operatorsRunning: status.operatorsRunning,
-    health: healthOf(status),
-    findings: status.findings.map((problem, i): Finding => ({ problem, command: status.cures[i] ?? '' })),
+    health: classifyHealth(status),
+    findings: status.findings.map((problem, i): HealthIssue => ({ problem, command: status.cures[i] ?? '' })),
     /** True if the cluster has no TLS and is reachable from other machines. */
     insecure: status.insecure,
   };
 }
 
-const findingColumns: readonly Column<Finding>[] = [
+const issueColumns: readonly Column<HealthIssue>[] = [
   { title: 'PROBLEM', value: (f) => f.problem },
   { title: 'COMMAND', value: (f) => f.command },
 ];
 
 /** Returns the problems to display. An insecure setup is listed, but may be intended and is not unhealthy. */
-function findingsOf({ findings, insecure }: ClusterReport): readonly Finding[] {
+function listIssues({ findings, insecure }: ClusterReport): readonly HealthIssue[] {
   if (!insecure) return findings;
   const problem = 'insecure: there is no TLS, so anyone who can reach a port has full control of the cluster';
   return [...findings, { problem, command: 'skerry cert --hosts HOSTS' }];
 }
 
 function healthText(view: ClusterReport): string {
-  const findings = findingsOf(view);
-  const problems = findings.length === 0 ? '' : table(findings, findingColumns);
+  const findings = listIssues(view);
+  const problems = findings.length === 0 ? '' : table(findings, issueColumns);
   return view.health === 'unsound' ? problems : `${view.health}\n${problems}`;
 }
 
@@ -88,9 +88,9 @@ export function clusterText(view: ClusterReport): string {
     `operators  ${view.operatorsRunning} running`,
     `health     ${view.health}`,
   ];
-  const findings = findingsOf(view);
+  const findings = listIssues(view);
   const parts = [`${lines.join('\n')}\n`, table(view.stores, storeColumns)];
-  return [...parts, ...(findings.length === 0 ? [] : [table(findings, findingColumns)])].join('\n');
+  return [...parts, ...(findings.length === 0 ? [] : [table(findings, issueColumns)])].join('\n');
 }
 
 export function clusterCommand(): Command {

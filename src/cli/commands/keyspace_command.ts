@@ -5,15 +5,15 @@ import { type Keyspace, KeyspaceState, Partitioning } from '../../gen/skerry/v1/
 import { adminCommand, noun, wholeNumber, withAdmin } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { parseKeyArgument } from '../key_arguments.js';
-import { type Column, message, nameOfValue, print, printRows } from '../output.js';
+import { type Column, message, enumName, print, printRows } from '../output.js';
 import { historyCommand } from './history_command.js';
 
 export function keyspaceView({ replicaCount, ...keyspace }: Keyspace) {
   return {
     ...keyspace,
-    partitioning: nameOfValue(Partitioning, keyspace.partitioning),
+    partitioning: enumName(Partitioning, keyspace.partitioning),
     replicas: replicaCount,
-    state: nameOfValue(KeyspaceState, keyspace.state),
+    state: enumName(KeyspaceState, keyspace.state),
   };
 }
 

@@ -3,7 +3,7 @@ import { decodeKey, partitioningHash, partitioningRange } from '../../base/encod
 import type { LoggedChange, SkerryClient } from '../../client/index.js';
 import { KeyCodec } from '../../client/kv/key_codec.js';
 import { decodeRow, revisionText } from '../../wire/row_codec.js';
-import { jsonOfBytes, jsonOfEntry } from '../byte_text.js';
+import { bytesToJson, entryToJson } from '../byte_text.js';
 import { keysCommand, wholeNumber } from '../command_context.js';
 import { parsePrefixArgument, type SyntaxFlags, withLiteralOption } from '../key_arguments.js';
 import { write } from '../output.js';
@@ -35,7 +35,7 @@ async function printChanges(client: SkerryClient, flags: ChangesFlags): Promise<
     // Locks and other internal keys are hidden unless the prefix selects them.
     const shown = changes.filter(({ key }) => prefix.length > 0 || KeyCodec.whole.has(decodeKey(partitioning, key)));
     const records: object[] = shown.slice(0, left).map((change) => ({
-      ...jsonOfChange(change, partitioning, flags.base64),
+      ...changeToJson(change, partitioning, flags.base64),
       ...(isInitial ? { initial: true } : {}),
     }));
     // The cursor of a batch that was cut short would skip its remaining changes.
@@ -46,15 +46,15 @@ async function printChanges(client: SkerryClient, flags: ChangesFlags): Promise<
   }
 }
 
-function jsonOfChange(change: LoggedChange, partitioning: number, base64?: boolean): object {
+function changeToJson(change: LoggedChange, partitioning: number, base64?: boolean): object {
   const { type } = change;
   const key = decodeKey(partitioning, change.key);
   const revision = revisionText(change.revision);
-  if (type === 'set') return { type, ...jsonOfEntry({ key, ...decodeRow(change.row) }, base64), revision };
-  if (type === 'delete') return { type, ...jsonOfBytes({ key }, base64), revision };
+  if (type === 'set') return { type, ...entryToJson({ key, ...decodeRow(change.row) }, base64), revision };
+  if (type === 'delete') return { type, ...bytesToJson({ key }, base64), revision };
   const end = decodeKey(partitioning, change.endKey);
   const bounds: Record<string, Buffer> = end.length === 0 ? { start: key } : { start: key, end };
-  return { type, ...jsonOfBytes(bounds, base64), revision };
+  return { type, ...bytesToJson(bounds, base64), revision };
 }
 
 export function changesCommand(): Command {

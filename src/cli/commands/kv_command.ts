@@ -11,7 +11,7 @@ import {
   type SkerryClient,
 } from '../../client/index.js';
 import { KeyCodec } from '../../client/kv/key_codec.js';
-import { jsonOfBytes, jsonOfEntry } from '../byte_text.js';
+import { bytesToJson, entryToJson } from '../byte_text.js';
 import { type ClientCommand, keysCommand, noun, wholeNumber, withClient } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { changesCommand } from './kv_changes.js';
@@ -68,7 +68,7 @@ async function get(client: SkerryClient, text: string, flags: KvReadFlags): Prom
   const key = await resolveKey(client, text, flags);
   const entry = await client.getEntry(key, { consistency: flags.consistency });
   if (entry === null) throw missing(key, flags);
-  if (wantsJson()) await printJson(jsonOfEntry({ key, ...entry }, flags.base64));
+  if (wantsJson()) await printJson(entryToJson({ key, ...entry }, flags.base64));
   else if (flags.base64 === true) await write(`${entry.value.toString('base64')}\n`);
   else {
     // A pipe gets the exact bytes, but those of the V8 codec would only garble a terminal.
@@ -130,7 +130,7 @@ async function scan(client: SkerryClient, flags: ScanFlags): Promise<void> {
     if (isOpen && !KeyCodec.whole.has(key)) continue;
     // One object per line, because the result may not fit into memory.
     if (asJson) {
-      const row = flags.keysOnly === true ? jsonOfBytes({ key }, flags.base64) : jsonOfEntry(entry, flags.base64);
+      const row = flags.keysOnly === true ? bytesToJson({ key }, flags.base64) : entryToJson(entry, flags.base64);
       await write(`${JSON.stringify(row)}\n`);
     } else await write(`${showKey(key, flags)}${flags.keysOnly === true ? '' : `\t${showValue(entry, flags)}`}\n`);
     if (++count === limit) break;
@@ -168,7 +168,7 @@ async function watch(client: SkerryClient, key: string | undefined, flags: Watch
     [change.type, showKey(change.key, flags), ...(change.type === 'set' ? [showValue(change, flags)] : [])].join('\t');
   const asJson = (change: KeyChange): string => {
     const { type, key } = change;
-    const entry = type === 'set' ? jsonOfEntry(change, flags.base64) : jsonOfBytes({ key }, flags.base64);
+    const entry = type === 'set' ? entryToJson(change, flags.base64) : bytesToJson({ key }, flags.base64);
     return JSON.stringify({ type, ...entry });
   };
   const formatLine = wantsJson() ? asJson : asText;
@@ -281,9 +281,9 @@ export function kvCommand(): Command {
     .addOption(consistencyOption())
     .run(async (client, key: string, flags: KvReadFlags) => {
       const bytes = await resolveKey(client, key, flags);
-      const there = await client.exists(bytes, { consistency: flags.consistency });
-      await print({ ...jsonOfBytes({ key: bytes }, flags.base64), exists: there }, `${there}\n`);
-      if (!there) process.exitCode = exitCodes.notFound;
+      const exists = await client.exists(bytes, { consistency: flags.consistency });
+      await print({ ...bytesToJson({ key: bytes }, flags.base64), exists }, `${exists}\n`);
+      if (!exists) process.exitCode = exitCodes.notFound;
     });
   const count_ = withRangeOptions(verb('count', 'count keys, without transferring them')).run(count);
   const scan_ = withRangeOptions(verb('scan', 'list keys and values, in the order of their shards'))

@@ -3,7 +3,7 @@ import { pipeline } from 'node:stream/promises';
 import type { Command } from 'commander';
 import type { KeyEntry, SkerryClient } from '../../client/index.js';
 import { isLock } from '../../client/locks/is_lock.js';
-import { jsonOfEntry } from '../byte_text.js';
+import { entryToJson } from '../byte_text.js';
 import { keysCommand } from '../command_context.js';
 import { parsePrefixArgument, type SyntaxFlags, withLiteralOption } from '../key_arguments.js';
 import { exportPageRows, importLineBytesMax } from '../limits.js';
@@ -22,9 +22,9 @@ interface ExportFlags extends SyntaxFlags {
 export async function* readLines(entries: AsyncIterable<KeyEntry>, base64 = false): AsyncGenerator<string> {
   for await (const entry of entries) {
     if (isLock(entry)) continue;
-    const line = JSON.stringify(jsonOfEntry(entry, base64));
+    const line = JSON.stringify(entryToJson(entry, base64));
     // JSON escapes a control character as six characters, but in base64 every entry fits the line limit.
-    yield `${line.length > importLineBytesMax ? JSON.stringify(jsonOfEntry(entry, true)) : line}\n`;
+    yield `${line.length > importLineBytesMax ? JSON.stringify(entryToJson(entry, true)) : line}\n`;
   }
 }
 

@@ -11,7 +11,7 @@ import type { ImportedEntry } from '../import/record_mapping.js';
 import { withLiteralOption } from '../key_arguments.js';
 import { importBytesInFlightMax, transferInFlightMax } from '../limits.js';
 import { message, ProgressBar, write } from '../output.js';
-import { sayWhatIsRead } from '../standard_input.js';
+import { printInputPrompt } from '../standard_input.js';
 import { codecName, formatStoredValue, withCodecOptions } from '../value_codecs.js';
 
 /** `skerry kv import` writes the entries that src/cli/import reads. */
@@ -20,7 +20,7 @@ import { codecName, formatStoredValue, withCodecOptions } from '../value_codecs.
 async function importFrom(client: SkerryClient | null, file: string | undefined, flags: ImportFlags): Promise<void> {
   const fileBytes = file === undefined ? 0 : (await stat(file)).size;
   const input = file === undefined ? process.stdin : createReadStream(file);
-  if (file === undefined) sayWhatIsRead('records');
+  if (file === undefined) printInputPrompt('records');
   const report = new ImportReport();
   const progress = new ProgressBar(client === null ? 'records checked' : 'records imported', 0);
   const count = (): void =>

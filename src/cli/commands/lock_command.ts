@@ -86,9 +86,9 @@ async function run(
 async function supervise(child: ChildCommand, name: string, lost: AbortSignal, graceMs: number): Promise<number> {
   const stopWatchdog = child.startWatchdog(graceMs);
   try {
-    if ((await child.endedUnless(lost)) !== null && child.isRunning()) {
+    if ((await child.waitForExit(lost)) !== null && child.isRunning()) {
       message(`the command has exited; the lock ${name} is held until the processes that it started have exited`);
-      await child.allEndedUnless(lost);
+      await child.waitForAll(lost);
     }
     if (!lost.aborted) return await child.ended;
     await child.terminate(graceMs);

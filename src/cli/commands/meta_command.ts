@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import { codecTags, formatValue, parseValue } from '../../base/text_form/values.js';
 import type { MetaClient, MetaEntry } from '../../client/index.js';
-import { jsonOfBytes } from '../byte_text.js';
+import { bytesToJson } from '../byte_text.js';
 import { type ClientCommand, metadataCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { message, print, printJson, table, wantsJson, writeValue } from '../output.js';
@@ -45,7 +45,7 @@ export function metaCommand(): Command {
     .run(async (meta, key: string, flags: MetaReadFlags) => {
       const entry = await meta.get(key, flags);
       if (entry === null) throw new CommandError(exitCodes.notFound, `no value at key ${key}`);
-      if (wantsJson()) await printJson(jsonOf(entry));
+      if (wantsJson()) await printJson(toJson(entry));
       else await writeValue(entry.value);
     });
   const set = writing('set', 'write a value')
@@ -66,21 +66,21 @@ export function metaCommand(): Command {
   const exists = reading('exists', `check whether a key has a value; exit code ${exitCodes.notFound} if it has none`)
     .argument('<key>')
     .run(async (meta, key: string, flags: MetaReadFlags) => {
-      const there = await meta.exists(key, flags);
-      await print({ key, exists: there }, `${there}\n`);
-      if (!there) process.exitCode = exitCodes.notFound;
+      const exists = await meta.exists(key, flags);
+      await print({ key, exists }, `${exists}\n`);
+      if (!exists) process.exitCode = exitCodes.notFound;
     });
   const list = reading('list', 'list entries by key')
     .argument('[prefix]', 'only keys that begin with it', '')
     .run(async (meta, prefix: string, flags: MetaReadFlags) => {
       const entries: MetaEntry[] = [];
       for await (const entry of meta.list(prefix, flags)) entries.push(entry);
-      await print(entries.map(jsonOf), table(entries, entryColumns));
+      await print(entries.map(toJson), table(entries, entryColumns));
     });
   const description = 'read and write the metadata table: small values for configuration and service discovery';
   return noun('meta', description, [get, set, remove, exists, list, del]);
 }
 
-function jsonOf({ key, value, version }: MetaEntry): object {
-  return { ...jsonOfBytes({ key: Buffer.from(key, 'utf8'), value }), version };
+function toJson({ key, value, version }: MetaEntry): object {
+  return { ...bytesToJson({ key: Buffer.from(key, 'utf8'), value }), version };
 }

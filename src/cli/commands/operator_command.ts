@@ -1,13 +1,13 @@
 import type { Command } from 'commander';
 import { type Operator, OperatorState } from '../../gen/skerry/v1/admin.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
-import { type Column, nameOfValue, printRows } from '../output.js';
+import { type Column, enumName, printRows } from '../output.js';
 
 export type OperatorView = ReturnType<typeof operatorView>;
 
 /** An operator as the CLI prints it. `endedAgeMs` is null while it is running. */
 export function operatorView(operator: Operator) {
-  return { ...operator, state: nameOfValue(OperatorState, operator.state), endedAgeMs: operator.endedAgeMs ?? null };
+  return { ...operator, state: enumName(OperatorState, operator.state), endedAgeMs: operator.endedAgeMs ?? null };
 }
 
 export const operatorColumns: readonly Column<OperatorView>[] = [

@@ -1,10 +1,10 @@
 import type { Command } from 'commander';
 import { MemberRole, type MemberStatus } from '../../gen/skerry/v1/members.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
-import { type Column, message, nameOfValue, printJson, printRows, wantsJson } from '../output.js';
+import { type Column, message, enumName, printJson, printRows, wantsJson } from '../output.js';
 
 function memberView(member: MemberStatus) {
-  return { ...member, role: nameOfValue(MemberRole, member.role) };
+  return { ...member, role: enumName(MemberRole, member.role) };
 }
 
 const memberColumns: readonly Column<ReturnType<typeof memberView>>[] = [

@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander';
 import type { Operator } from '../../gen/skerry/v1/admin.js';
 import type { AdminClient } from '../../client/index.js';
-import { bytesOfText } from '../byte_text.js';
+import { textToBytes } from '../byte_text.js';
 import { parseKeyArgument } from '../key_arguments.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
@@ -75,7 +75,7 @@ export function shardCommand(): Command {
     'split',
     'split a shard in two, near its middle or at a key',
     (admin, shard, { at, atHex, wait }) => {
-      const splitKey = atHex === undefined ? parseKeyArgument(at ?? '') : bytesOfText(atHex, 'hex');
+      const splitKey = atHex === undefined ? parseKeyArgument(at ?? '') : textToBytes(atHex, 'hex');
       if (splitKey.length === 0 && (at ?? atHex) !== undefined) {
         throw new CommandError(
           exitCodes.usage,

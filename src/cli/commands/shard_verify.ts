@@ -6,29 +6,29 @@ import { forEachBounded } from '../../client/bounded.js';
 import { wholeNumber, withAdmin } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { verifyInFlightMax } from '../limits.js';
-import { type Column, message, nameOfValue, printRows } from '../output.js';
+import { type Column, message, enumName, printRows } from '../output.js';
 
 /** `skerry shard verify`: compares the checksums of a shard's replicas at the same log index. */
 
 type VerifyView = ReturnType<typeof verifyView>;
 
 export function verifyView({ shardId, outcome, index, replicas }: VerifyShardResponse) {
-  return { shardId, outcome: nameOfValue(VerifyOutcome, outcome), index, replicas: replicas.map(replicaView) };
+  return { shardId, outcome: enumName(VerifyOutcome, outcome), index, replicas: replicas.map(replicaView) };
 }
 
 function replicaView({ state, checksum, ...replica }: ReplicaCheck) {
   return {
     ...replica,
-    state: nameOfValue(ReplicaCheckState, state),
+    state: enumName(ReplicaCheckState, state),
     checksum: state === ReplicaCheckState.UNCHECKED ? '' : checksum.toString(16).padStart(8, '0'),
   };
 }
 
 /** Lists the replicas that differ or were not checked, with the reason. */
 function exceptions({ replicas }: VerifyView): string {
-  const strange = replicas.filter((r) => r.state !== 'agrees');
-  if (strange.length === 0) return '-';
-  return strange
+  const mismatched = replicas.filter((r) => r.state !== 'agrees');
+  if (mismatched.length === 0) return '-';
+  return mismatched
     .map((r) => `${r.replicaId} on store ${r.storeId}: ${r.state === 'unchecked' ? `unchecked, ${r.reason}` : r.state}`)
     .join('; ');
 }

@@ -2,7 +2,7 @@ import { formatKey } from '../../base/text_form/keys.js';
 import type { ShardStatus } from '../../gen/skerry/v1/admin.js';
 import { Partitioning, ReplicaRole } from '../../gen/skerry/v1/meta.js';
 import { operatorView } from './operator_command.js';
-import { bytesForPeople, type Column, nameOfValue } from '../output.js';
+import { formatSize, type Column, enumName } from '../output.js';
 
 export type ShardView = ReturnType<typeof shardView>;
 
@@ -13,7 +13,7 @@ export function shardView(status: ShardStatus) {
   return {
     shardId: shard?.shardId ?? 0,
     keyspace: status.keyspace,
-    partitioning: nameOfValue(Partitioning, shard?.partitioning ?? 0),
+    partitioning: enumName(Partitioning, shard?.partitioning ?? 0),
     startKey: Buffer.from(shard?.startKey ?? []).toString('hex'),
     endKey: Buffer.from(shard?.endKey ?? []).toString('hex'),
     epoch: { confVer: shard?.epoch?.confVer ?? 0, version: shard?.epoch?.version ?? 0 },
@@ -26,7 +26,7 @@ export function shardView(status: ShardStatus) {
       return {
         replicaId,
         storeId,
-        role: nameOfValue(ReplicaRole, role),
+        role: enumName(ReplicaRole, role),
         down: progress?.down ?? false,
         pending: progress?.pending ?? false,
       };
@@ -67,7 +67,7 @@ export const shardColumns: readonly Column<ShardView>[] = [
   { title: 'VOTERS', value: (s) => storesWith(s, (role) => role !== 'learner') },
   { title: 'LEARNERS', value: (s) => storesWith(s, (role) => role === 'learner') },
   { title: 'KEYS', value: (s) => s.approximateKeys },
-  { title: 'SIZE', value: (s) => bytesForPeople(s.approximateBytes) },
+  { title: 'SIZE', value: (s) => formatSize(s.approximateBytes) },
   { title: 'OPERATOR', value: (s) => s.operator?.kind ?? '-' },
 ];
 

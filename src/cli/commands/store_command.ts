@@ -6,7 +6,7 @@ import { type Store, StoreState } from '../../gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { drainCheckMs } from '../limits.js';
-import { bytesForPeople, type Column, message, nameOfValue, printRows } from '../output.js';
+import { formatSize, type Column, message, enumName, printRows } from '../output.js';
 import { storeInspectCommand } from './store_inspect.js';
 import { storeSalvageCommand } from './store_salvage.js';
 import { whyCommand } from './why_command.js';
@@ -16,7 +16,7 @@ export type StoreView = ReturnType<typeof storeView>;
 export function storeView({ replicaCount, leaderCount, ...store }: Store) {
   return {
     ...store,
-    state: nameOfValue(StoreState, store.state),
+    state: enumName(StoreState, store.state),
     labels: Object.fromEntries(store.labels.map(({ key, value }) => [key, value])),
     replicas: replicaCount,
     leaders: leaderCount,
@@ -29,8 +29,8 @@ export const storeColumns: readonly Column<StoreView>[] = [
   { title: 'STATE', value: (s) => (s.diskFull ? `${s.state}, disk full` : s.state) },
   { title: 'LEADERS', value: (s) => s.leaders },
   { title: 'REPLICAS', value: (s) => s.replicas },
-  { title: 'USED', value: (s) => bytesForPeople(s.usedBytes) },
-  { title: 'CAPACITY', value: (s) => bytesForPeople(s.capacityBytes) },
+  { title: 'USED', value: (s) => formatSize(s.usedBytes) },
+  { title: 'CAPACITY', value: (s) => formatSize(s.capacityBytes) },
   { title: 'HEARTBEAT', value: (s) => (s.lastHeartbeatAgeMs < 0 ? '-' : `${s.lastHeartbeatAgeMs} ms ago`) },
   {
     title: 'LABELS',
@@ -45,7 +45,7 @@ function drainView(drain: GetDrainResponse) {
   const { store, leaders, replicas, bytes, measured, replicasPerS, bytesPerS, remainingMs } = drain;
   return {
     storeId: store?.storeId ?? 0,
-    state: nameOfValue(StoreState, store?.state ?? StoreState.UNSPECIFIED),
+    state: enumName(StoreState, store?.state ?? StoreState.UNSPECIFIED),
     leaders,
     replicas,
     bytes,
@@ -61,9 +61,9 @@ const drainColumns: readonly Column<ReturnType<typeof drainView>>[] = [
   { title: 'STATE', value: (d) => d.state },
   { title: 'LEADERS', value: (d) => d.leaders },
   { title: 'REPLICAS', value: (d) => d.replicas },
-  { title: 'BYTES', value: (d) => bytesForPeople(d.bytes) },
+  { title: 'BYTES', value: (d) => formatSize(d.bytes) },
   { title: 'REPLICAS/S', value: (d) => d.replicasPerS?.toFixed(2) ?? 'unknown' },
-  { title: 'BYTES/S', value: (d) => (d.bytesPerS === null ? 'unknown' : bytesForPeople(d.bytesPerS)) },
+  { title: 'BYTES/S', value: (d) => (d.bytesPerS === null ? 'unknown' : formatSize(d.bytesPerS)) },
   { title: 'TIME LEFT', value: (d) => (d.remainingMs === null ? 'unknown' : `${Math.ceil(d.remainingMs / 1_000)} s`) },
 ];
 
@@ -90,7 +90,7 @@ async function isDrained(admin: AdminClient, storeId: number, leadersOnly: boole
 }
 
 /** Describes the next step after a completed drain. */
-function whatFollows(storeId: number, leadersOnly: boolean): string {
+function describeNextStep(storeId: number, leadersOnly: boolean): string {
   const next = leadersOnly ? `later: skerry store drain ${storeId} --cancel` : `then: skerry store remove ${storeId}`;
   return `store ${storeId} may be stopped; ${next}`;
 }
@@ -114,13 +114,13 @@ export function storeCommand(): Command {
       if (flags.status === true) {
         const drain = drainView(await admin.getDrain(storeId));
         await printRows([drain], drainColumns);
-        if (drain.state === 'draining' && drain.replicas === 0) message(whatFollows(storeId, false));
+        if (drain.state === 'draining' && drain.replicas === 0) message(describeNextStep(storeId, false));
         return;
       }
       const store = storeView(await admin.drainStore(storeId, flags.cancel ?? false, flags.leadersOnly ?? false));
       if (flags.wait === true && flags.cancel !== true) {
         while (!(await isDrained(admin, storeId, flags.leadersOnly ?? false))) await setTimeout(drainCheckMs);
-        message(whatFollows(storeId, flags.leadersOnly ?? false));
+        message(describeNextStep(storeId, flags.leadersOnly ?? false));
         return;
       }
       await printRows([store], storeColumns);

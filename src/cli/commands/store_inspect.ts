@@ -10,11 +10,11 @@ import type { InspectedSegment, LogInspection, LogReport } from '../../raftlog/o
 import { decodeInspected, inspectRaftLog } from '../../raftlog/opening/inspect_log.js';
 import { RaftLogError } from '../../raftlog/log_error.js';
 import { formatKey } from '../../base/text_form/keys.js';
-import { jsonOfBytes } from '../byte_text.js';
+import { bytesToJson } from '../byte_text.js';
 import { wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { keyPreviewBytesMax, losingShardsShownMax } from '../limits.js';
-import { bytesForPeople, printJson, table, wantsJson, write, type Column } from '../output.js';
+import { formatSize, printJson, table, wantsJson, write, type Column } from '../output.js';
 import { plural } from '../../base/plural.js';
 
 /** `skerry store inspect DIR` shows a stopped store's data directory without modifying it. */
@@ -47,7 +47,7 @@ const shardColumns: readonly Column<InspectedGroup>[] = [
   { title: 'TERM', value: (g) => g.hardState?.term ?? '-' },
   { title: 'VOTE', value: (g) => g.hardState?.vote ?? '-' },
   { title: 'COMMIT', value: (g) => g.hardState?.commit ?? '-' },
-  { title: 'BYTES', value: (g) => bytesForPeople(g.bytes) },
+  { title: 'BYTES', value: (g) => formatSize(g.bytes) },
   { title: 'STATE', value: (g) => (g.damaged ? 'DAMAGED' : 'ok') },
 ];
 
@@ -105,9 +105,9 @@ function entryJson({ content, ...entry }: DecodedEntry): object {
 }
 
 function commandJson(command: InspectedCommand): object {
-  if (command.kind === 'split') return { ...command, ...jsonOfBytes({ splitKey: command.splitKey }) };
+  if (command.kind === 'split') return { ...command, ...bytesToJson({ splitKey: command.splitKey }) };
   if (command.kind !== 'write') return command;
-  return { ...command, mutations: command.mutations.map((m) => ({ ...m, ...jsonOfBytes({ key: m.key }) })) };
+  return { ...command, mutations: command.mutations.map((m) => ({ ...m, ...bytesToJson({ key: m.key }) })) };
 }
 
 function engineView(directory: string) {
@@ -158,7 +158,7 @@ async function printInspected({ directory, identity, raftLog, engine }: Inspecte
       : `cluster ${identity.clusterId}, store ${identity.storeId}, incarnation ${identity.incarnation}, format ${identity.formatVersion}, directory id ${identity.directoryId}`;
   await write(`${directory}\n${who}\n\n${table(raftLog.segments, segmentColumns)}\n`);
   await write(`${table(raftLog.groups, shardColumns)}\n${describeCorruption(raftLog).join('\n')}\n`);
-  await write(`engine: ${plural(engine.files, 'file')}, ${bytesForPeople(engine.bytes)}; its rows are not read\n`);
+  await write(`engine: ${plural(engine.files, 'file')}, ${formatSize(engine.bytes)}; its rows are not read\n`);
 }
 
 async function printEntries(inspection: LogInspection, shardId: number, json: boolean): Promise<void> {

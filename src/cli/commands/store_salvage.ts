@@ -7,7 +7,7 @@ import { Partitioning } from '../../gen/skerry/v1/meta.js';
 import type { SalvageReport } from '../../salvage/index.js';
 import { SalvageError, type SalvageErrorCode } from '../../salvage/salvage_error.js';
 import { CommandError, exitCodes } from '../command_errors.js';
-import { type Column, message, nameOfValue, print, ProgressBar, table } from '../output.js';
+import { type Column, message, enumName, print, ProgressBar, table } from '../output.js';
 import { rangeText } from './shard_view.js';
 import { plural } from '../../base/plural.js';
 
@@ -34,7 +34,7 @@ function salvageView({ backup, ranges, transactions, warnings }: SalvageReport) 
     entries: ranges.reduce((sum, { entries }) => sum + entries, 0),
     ranges: ranges.map((range) => ({
       ...range,
-      partitioning: nameOfValue(Partitioning, range.partitioning),
+      partitioning: enumName(Partitioning, range.partitioning),
       startKey: range.startKey.toString('hex'),
       endKey: range.endKey.toString('hex'),
     })),

@@ -4,7 +4,7 @@ import { formatString } from '../../base/text_form/literals.js';
 import { codecTagMax, codecTags } from '../../base/text_form/values.js';
 import { SkerryError } from '../../client/index.js';
 import { KeyCodec, type KeyPart, toParts } from '../../client/kv/key_codec.js';
-import { bytesOfText } from '../byte_text.js';
+import { textToBytes } from '../byte_text.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { parseKeyArgument, type SyntaxFlags } from '../key_arguments.js';
 import { chosenTag, type CodecFlags, encodeContent, type TaggedValue } from '../value_codecs.js';
@@ -120,7 +120,7 @@ export class RecordMapping {
       const isTextForm = record.format === 'csv' && prefix === null && encoding === 'utf8';
       const key = isTextForm
         ? parseKeyArgument(text, { literal: this.#flags.literal === true })
-        : bytesOfText(text, encoding);
+        : textToBytes(text, encoding);
       return prefix === null ? key : Buffer.concat([prefix, key]);
     }
     // The codec rejects parts of any other type.
@@ -133,11 +133,11 @@ export class RecordMapping {
     const field = name === undefined ? record.fields : record.fields.get(name);
     if (field === null) return null;
     const ownTag = this.#readTag(record);
-    if (typeof field === 'string' && ownTag !== undefined) return { value: bytesOfText(field, encoding), tag: ownTag };
+    if (typeof field === 'string' && ownTag !== undefined) return { value: textToBytes(field, encoding), tag: ownTag };
     const tag = ownTag ?? chosenTag(this.#flags) ?? (typeof field === 'string' ? codecTags.bytes : codecTags.json);
     const isJsonString = tag === codecTags.json && record.format === 'json' && encoding === 'utf8';
     const content =
-      typeof field === 'string' && !isJsonString ? bytesOfText(field, encoding) : Buffer.from(record.toJson(name));
+      typeof field === 'string' && !isJsonString ? textToBytes(field, encoding) : Buffer.from(record.toJson(name));
     const value = encodeContent(content, tag);
     if (typeof value === 'string') throw invalid(`the value ${value}`);
     return { value, tag };

@@ -102,7 +102,7 @@ async function run(flags: PlaygroundFlags, print: (text: string) => void, aborte
     aborted.throwIfAborted();
     if (flags.exec !== undefined) {
       const child = await ChildCommand.start(flags.exec, null, cluster.environment);
-      if ((await child.endedUnless(aborted)) === null) await child.terminate(stopGraceMs);
+      if ((await child.waitForExit(aborted)) === null) await child.terminate(stopGraceMs);
       return await child.ended;
     }
     await tour(cluster, aborted);

@@ -26,6 +26,6 @@ export function sampleCities(): SampleCity[] {
   );
 }
 
-export function keyOfCity({ country, cityId }: SampleCity): string {
+export function cityKey({ country, cityId }: SampleCity): string {
   return `city/${country}/${cityId}`;
 }

@@ -6,7 +6,7 @@ import { ProgressBar, write } from '../output.js';
 import { shardView, type ShardView } from '../commands/shard_view.js';
 import { transferInFlightMax } from '../limits.js';
 import type { LocalCluster } from '../../local_cluster/local_cluster.js';
-import { keyOfCity, sampleCities } from './sample_cities.js';
+import { cityKey, sampleCities } from './sample_cities.js';
 
 /** The tour imports sample data, reads some of it back, moves a replica, and suggests commands to try. */
 export async function tour(cluster: LocalCluster, aborted: AbortSignal): Promise<void> {
@@ -15,7 +15,7 @@ export async function tour(cluster: LocalCluster, aborted: AbortSignal): Promise
   aborted.addEventListener('abort', giveUp, { once: true });
   try {
     await importCities(client);
-    await readSomeBack(client);
+    await readSamples(client);
     await cluster.withAdmin((admin) => moveOneReplica(cluster, admin, client));
     await cluster.withAdmin(async (admin) => {
       await say('\nThe cluster now (skerry cluster status):\n');
@@ -25,7 +25,7 @@ export async function tour(cluster: LocalCluster, aborted: AbortSignal): Promise
     aborted.removeEventListener('abort', giveUp);
     client.close();
   }
-  await write(whatNext(cluster));
+  await write(printNextSteps(cluster));
   if (!aborted.aborted) await new Promise((resolve) => aborted.addEventListener('abort', resolve, { once: true }));
 }
 
@@ -38,13 +38,13 @@ async function importCities(client: SkerryClient): Promise<void> {
   await say(`\nImporting ${cities.length.toLocaleString('en')} fictional cities, each a durable write:`);
   const progress = new ProgressBar('cities imported', cities.length);
   await forEachBounded(cities, transferInFlightMax, async (city) => {
-    await client.set(keyOfCity(city), JSON.stringify(city));
+    await client.set(cityKey(city), JSON.stringify(city));
     progress.add(1);
   });
   progress.finish();
 }
 
-async function readSomeBack(client: SkerryClient): Promise<void> {
+async function readSamples(client: SkerryClient): Promise<void> {
   await say('\nReading some of it back:');
   const key = 'city/IS/1';
   const value = await client.get(key);
@@ -93,7 +93,7 @@ function listLocations(shard: ShardView): string {
  * at the same time, so it may begin to move the chosen shard first; then the next shard is tried.
  */
 async function movingTo(admin: AdminClient, target: number): Promise<{ before: ShardView; from: number }> {
-  let refusal: unknown = new Error('there is no shard without a replica on the new store');
+  let lastError: unknown = new Error('there is no shard without a replica on the new store');
   for await (const { route } of admin.listShards('default')) {
     const before = shardView(await admin.getShard(route?.shard?.shardId ?? 0));
     const from = before.replicas.find((r) => r.storeId !== before.leaderStoreId)?.storeId;
@@ -102,17 +102,17 @@ async function movingTo(admin: AdminClient, target: number): Promise<{ before: S
       const move = { shardId: before.shardId, fromStoreId: from, toStoreId: target, wait: true };
       const { state, reason } = await admin.moveReplica(move);
       if (state === OperatorState.SUCCESS) return { before, from };
-      refusal = new Error(`the move of shard ${before.shardId} did not succeed: ${reason}`);
+      lastError = new Error(`the move of shard ${before.shardId} did not succeed: ${reason}`);
     } catch (error) {
       const taken = error instanceof SkerryError && ['FAILED_PRECONDITION', 'ALREADY_EXISTS'].includes(error.code);
       if (!taken) throw error;
-      refusal = error;
+      lastError = error;
     }
   }
-  throw refusal;
+  throw lastError;
 }
 
-function whatNext(cluster: LocalCluster): string {
+function printNextSteps(cluster: LocalCluster): string {
   // Suggest killing the second store, because Redis clients of the playground connect to the first.
   // With fewer than three stores, the shards would lose their quorum.
   const victim = cluster.stores.length >= 3 ? cluster.stores[1] : undefined;

@@ -103,12 +103,12 @@ export class ReadSnapshot {
     const core = this.#core;
     const failures: unknown[] = [];
     const storeCall = { ...limits, time: { ...limits.time, timeoutMs: snapshotStoreTimeoutMs } };
-    const ask = (source: Source, request: StoreRequest): Promise<ReadSnapshotResult | null> =>
+    const callSource = (source: Source, request: StoreRequest): Promise<ReadSnapshotResult | null> =>
       this.#call(source, request, storeCall).catch((error: unknown) => (failures.push(error), null));
     this.#sources = storesIn(core, this.#span).map((storeId) => ({ storeId, spans: [] }));
     const opened = new Map<Source, number>();
     const opening = this.#sources.map(async (source) => {
-      const result = await ask(source, { $case: 'open', value: true });
+      const result = await callSource(source, { $case: 'open', value: true });
       if (result !== null) opened.set(source, result.revision);
     });
     await untilTrueOrAllDone(opening, () => opened.size > 0);
@@ -118,7 +118,7 @@ export class ReadSnapshot {
     this.revision = highest([atLeast, ...opened.values()]);
     await callShards(core, this.#span, { $case: 'close', value: this.revision }, limits);
     const sealing = this.#sources.map(async (source) => {
-      const spans = (await ask(source, { $case: 'seal', value: this.revision }))?.spans ?? [];
+      const spans = (await callSource(source, { $case: 'seal', value: this.revision }))?.spans ?? [];
       source.spans = spans.map(({ startKey, endKey }) => ({
         startKey: Buffer.from(startKey),
         endKey: Buffer.from(endKey),

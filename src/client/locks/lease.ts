@@ -305,8 +305,11 @@ export class Lease implements AsyncDisposable {
 const never: ClockReading = { nowMs: Infinity, wallMs: Infinity };
 
 /** Returns the minimum of each clock separately. */
-function earliest(moments: readonly ClockReading[]): ClockReading {
-  return moments.reduce((a, b) => ({ nowMs: Math.min(a.nowMs, b.nowMs), wallMs: Math.min(a.wallMs, b.wallMs) }), never);
+function earliest(readings: readonly ClockReading[]): ClockReading {
+  return readings.reduce(
+    (a, b) => ({ nowMs: Math.min(a.nowMs, b.nowMs), wallMs: Math.min(a.wallMs, b.wallMs) }),
+    never,
+  );
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */

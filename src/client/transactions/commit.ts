@@ -76,10 +76,10 @@ export function isLargeCommit({ mutations, checks }: CommitRequest): boolean {
  * it blocks other writes, because those may fill the queues. With `failsOnLockConflict`, an operation fails
  * on a lock.
  */
-export function bypassQueues(core: OperationSink, givesWay = false): OperationSink {
+export function bypassQueues(core: OperationSink, failsOnLockConflict = false): OperationSink {
   const { keyspace, runtime } = core;
   const submit: OperationSink['submit'] = (operation, signal) => {
-    operation.failsOnLockConflict ||= givesWay;
+    operation.failsOnLockConflict ||= failsOnLockConflict;
     core.submitStep(operation, signal);
   };
   return {

@@ -140,12 +140,12 @@ function mutationWeight(mutation: Mutation): number {
 
 /** Splits a shard's items into commands that apply quickly. All items of a key stay in one command. */
 function splitGroup({ mutations, checks }: WriteContent, group: readonly number[]): number[][] {
-  const byKey = new Map<string, { readonly places: number[]; bytes: number }>();
+  const byKey = new Map<string, { readonly indexes: number[]; bytes: number }>();
   for (const at of group) {
     const mutation = mutations[at];
     const name = (mutation ?? checks[at - mutations.length])?.key.toString('latin1') ?? '';
-    const item = byKey.get(name) ?? { places: [], bytes: 0 };
-    item.places.push(at);
+    const item = byKey.get(name) ?? { indexes: [], bytes: 0 };
+    item.indexes.push(at);
     item.bytes += mutation === undefined ? name.length : mutationWeight(mutation);
     byKey.set(name, item);
   }
@@ -156,12 +156,12 @@ function splitGroup({ mutations, checks }: WriteContent, group: readonly number[
     bytes += item.bytes;
     if (
       last !== undefined &&
-      last.length + item.places.length <= limits.preparedKeysMax &&
+      last.length + item.indexes.length <= limits.preparedKeysMax &&
       bytes <= limits.preparedBytesMax
     ) {
-      last.push(...item.places);
+      last.push(...item.indexes);
     } else {
-      chunks.push(item.places);
+      chunks.push(item.indexes);
       bytes = item.bytes;
     }
   }

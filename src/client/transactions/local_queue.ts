@@ -88,7 +88,7 @@ export class LocalQueue {
   #checkTimes(): void {
     const nowMs = this.#runtime.nowMs();
     for (const waiter of this.#waiters) if (waiter.deadlineMs <= nowMs) this.#fail(waiter, contentionError());
-    for (const [turn, lapsesMs] of this.#holdDeadlines) if (lapsesMs <= nowMs) this.leave(turn);
+    for (const [turn, deadlineMs] of this.#holdDeadlines) if (deadlineMs <= nowMs) this.leave(turn);
   }
 
   #fail(waiter: Waiter, error: SkerryError): void {

@@ -17,7 +17,7 @@ const area = 0xff;
 
 /** The exclusive upper bound of all entry keys. */
 export const entriesEnd: Buffer = Buffer.of(area);
-export const nowhere: Buffer = Buffer.of(area, 0);
+export const unusedKey: Buffer = Buffer.of(area, 0);
 export const messagesPrefix: Buffer = Buffer.of(area, 1);
 export const denoQueueLayout = new QueueLayout(messagesPrefix, Buffer.of(area, 2), denoNotificationKeys);
 

@@ -183,8 +183,8 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
   }
 
   /** Runs a full compaction. This blocks all other calls, so it runs only when space is scarce. */
-  async reclaimSpace(scarce: boolean): Promise<void> {
-    if (!scarce || !this.#mayReclaim) return;
+  async reclaimSpace(isSpaceLow: boolean): Promise<void> {
+    if (!isSpaceLow || !this.#mayReclaim) return;
     this.#mayReclaim = false;
     await this.queued(() => callAsync((done) => this.#db.compactRange(firstKey, afterAllKeys, done)));
   }
@@ -314,7 +314,8 @@ async function toDevOperations(db: DevDatabase, payload: Buffer): Promise<DevOpe
       const copied = operations.map((earlier) => earlier.key).filter((earlier) => inRange(earlier, key, value));
       const all = { start: key, end: value, limit: Infinity, maxBytes: Infinity, reverse: false, valueBytesMax: 0 };
       const { rows } = await withIterator(db, false, (iterator) => readPage(iterator, all), false);
-      for (const gone of [...rows.map((row) => row.key), ...copied]) operations.push({ type: 'del', key: gone });
+      for (const deletedKey of [...rows.map((row) => row.key), ...copied])
+        operations.push({ type: 'del', key: deletedKey });
     }
   }
   return operations;

@@ -191,8 +191,8 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     return this.#request({ kind: 'diskBytes' }, null, ({ numbers }) => numbers?.[0] ?? 0);
   }
 
-  async reclaimSpace(scarce: boolean): Promise<void> {
-    while (await this.#request({ kind: 'reclaim', scarce }, null, ({ numbers }) => numbers?.[0] === 1));
+  async reclaimSpace(isSpaceLow: boolean): Promise<void> {
+    while (await this.#request({ kind: 'reclaim', isSpaceLow }, null, ({ numbers }) => numbers?.[0] === 1));
   }
 
   /** Waits for all pending requests, so that nothing uses the database while it is being closed. */

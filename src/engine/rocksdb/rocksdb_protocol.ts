@@ -40,7 +40,7 @@ export type StorageCall =
   | { readonly kind: 'closeLoader'; readonly loader: number }
   | { readonly kind: 'closeView'; readonly view: number }
   /** Returns numbers [more], which is 1 if there is more to do. */
-  | { readonly kind: 'reclaim'; readonly scarce: boolean }
+  | { readonly kind: 'reclaim'; readonly isSpaceLow: boolean }
   /** The id of an openView request becomes the view's id. diskBytes returns numbers [bytes]. */
   | { readonly kind: 'openView' | 'diskBytes' | 'sync' | 'close' };
 

@@ -77,7 +77,7 @@ class Storage {
   readonly #views = new Map<number, RocksdbView>();
   readonly #loaders = new Map<number, RowUnpacker>();
   #replies: StorageReply[] = [];
-  #isMarked = false;
+  #isMarkedCorrupt = false;
   #failure: NonNullable<StorageReply['error']> | null = null;
 
   /** The merged writes waiting for flushWrites(). Either this list or `reads` is always empty. */
@@ -165,7 +165,7 @@ class Storage {
         this.#read(id, () => ({ numbers: [directoryBytes(this.#directory)] }));
         return;
       case 'reclaim':
-        this.#handleReclaim(id, call.scarce);
+        this.#handleReclaim(id, call.isSpaceLow);
         return;
       case 'sync':
         this.#syncs.push(id);
@@ -229,11 +229,11 @@ class Storage {
     return { numbers: [loader.finish()] };
   }
 
-  #handleReclaim(id: number, scarce: boolean): void {
+  #handleReclaim(id: number, isSpaceLow: boolean): void {
     this.#flushReads();
     this.#flushWrites();
     let more = false;
-    if (this.#failure === null) this.#guard(() => (more = this.#reclaimer.step(scarce)));
+    if (this.#failure === null) this.#guard(() => (more = this.#reclaimer.step(isSpaceLow)));
     this.#finish(id, { numbers: [Number(more)] });
   }
 
@@ -392,8 +392,8 @@ class Storage {
 
   /** On a corruption error, marks the database so that the next start rebuilds it (rebuild.ts). */
   #recordCorruption(error: unknown): void {
-    if (this.#isMarked || error instanceof EngineError || toErrorCode(error) !== 'corruption') return;
-    this.#isMarked = true;
+    if (this.#isMarkedCorrupt || error instanceof EngineError || toErrorCode(error) !== 'corruption') return;
+    this.#isMarkedCorrupt = true;
     markCorrupt(this.#directory);
   }
 

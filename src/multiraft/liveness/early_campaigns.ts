@@ -170,11 +170,11 @@ export class EarlyCampaigns {
   /** Returns the voters that can take over: all except the old leader and replicas on failed hosts. */
   #votersLeft(peer: Peer): number[] {
     const leaderId = peer.leaderId();
-    const isThere = (id: number): boolean => {
+    const isReachable = (id: number): boolean => {
       const hostId = peer.findHost(id);
       return id === peer.replicaId || hostId === 0 || !this.#isLost(hostId);
     };
-    return peer.confState.voters.filter((id) => id !== leaderId && isThere(id));
+    return peer.confState.voters.filter((id) => id !== leaderId && isReachable(id));
   }
 
   #createHostLoss(slices: number): HostLoss {

@@ -78,8 +78,8 @@ export class Collector {
     // The bytes of entries that groups have discarded. Each one adds eight bytes of credit, which is meant to
     // cover the whole log when an eighth of it is garbage.
     const released = addedBytes - needed - this.#movedBytes;
-    const earned = this.#log.writer.batchBytes.sum + released * 8 + first.sizeBytes;
-    const credit = earned - (this.#movedBytes + this.#idleBytes) * 2;
+    const allowedBytes = this.#log.writer.batchBytes.sum + released * 8 + first.sizeBytes;
+    const credit = allowedBytes - (this.#movedBytes + this.#idleBytes) * 2;
     return isWorthwhile && cost <= credit;
   }
 

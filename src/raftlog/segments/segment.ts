@@ -196,7 +196,7 @@ export class SegmentFiles {
   }
 
   /** The size of the files outside the log: spares and segments that are being recycled. */
-  get bytesBesides(): number {
+  get overheadBytes(): number {
     return this.spares.length * this.#segmentBytes + this.recyclingBytes;
   }
 

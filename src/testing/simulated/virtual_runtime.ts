@@ -13,7 +13,7 @@ export interface Timer {
 /** The BTree methods used here. The package's own type does not resolve under every module resolution. */
 interface Timers {
   minKey(): Timer | undefined;
-  set(timer: Timer, isThere: true): boolean;
+  set(timer: Timer, isPresent: true): boolean;
   delete(timer: Timer): boolean;
 }
 

@@ -17,18 +17,18 @@ import { peekFirstBytes, SocketServer, type SocketServerOptions } from './socket
 import { checkPeerCertificate } from './tls_acceptor.js';
 
 export interface HttpServerOptions extends Omit<SocketServerOptions, 'accept' | 'protocols'> {
-  readonly answer: RequestListener;
+  readonly onRequest: RequestListener;
   /**
-   * If true, `answer` must check certificates itself with checkPeerCertificate(). Otherwise, TLS connections
-   * without a valid certificate are closed.
+   * If true, `onRequest` must check certificates itself with checkPeerCertificate(). Otherwise, TLS
+   * connections without a valid certificate are closed.
    */
   readonly verifiesCertificates?: boolean;
 }
 
 /** Serves HTTP, or HTTPS if `tls` is set. @throws AddressInUseError, BindError */
 export function startHttpServer(options: HttpServerOptions): Promise<SocketServer> {
-  const { tls, answer, verifiesCertificates = false } = options;
-  const http = httpOverSockets(answer);
+  const { tls, onRequest, verifiesCertificates = false } = options;
+  const http = httpOverSockets(onRequest);
   return SocketServer.start({
     ...options,
     protocols: ['http/1.1'],
@@ -67,7 +67,7 @@ export interface HttpExchange {
   readonly hasResponded: () => boolean;
   /** Resolves when the response has been sent or the client has disconnected. */
   readonly closed: Promise<void>;
-  answer(status: number, type: string): Writable;
+  onRequest(status: number, type: string): Writable;
   /** Aborts the response in a way that the client can detect. */
   readonly cut: () => void;
 }
@@ -86,7 +86,7 @@ export function startHttpExchanges(
     handle({
       ...{ method, url, headers, socket, body: request, closed: waitForClose(response) },
       hasResponded: () => response.headersSent,
-      answer: (status, type) => response.writeHead(status, { 'content-type': type }),
+      onRequest: (status, type) => response.writeHead(status, { 'content-type': type }),
       cut: () => void response.destroy(),
     });
   });
@@ -105,7 +105,7 @@ export function startHttpExchanges(
     handle({
       ...{ method, url, headers, socket: session.socket, body: stream, closed: waitForClose(stream) },
       hasResponded: () => stream.headersSent,
-      answer: (status, type) => {
+      onRequest: (status, type) => {
         if (!stream.closed) stream.respond({ ':status': status, 'content-type': type });
         return stream;
       },

@@ -100,7 +100,7 @@ export function startMetricsServer(
     tls,
     logger,
     connectionsMax: metricsConnectionsMax,
-    answer: (request, response) => {
+    onRequest: (request, response) => {
       if (request.url !== '/metrics') {
         response.writeHead(404).end('see /metrics\n');
         return;

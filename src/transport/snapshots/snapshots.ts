@@ -8,7 +8,7 @@ import {
   snapshotChunkBytesMax,
   snapshotParkedMs,
   snapshotResumePauseMs,
-  snapshotResumesFruitlessMax,
+  snapshotResumesWithoutProgressMax,
   snapshotResumeWaitMs,
   snapshotsParkedMax,
 } from '../limits.js';
@@ -72,7 +72,7 @@ export class Snapshots {
       } catch (error) {
         failedAttempts = outgoing.acked > acked ? 0 : failedAttempts + 1;
         const canResume = error instanceof SnapshotInterruptedError && outgoing.wasAccepted;
-        if (!canResume || failedAttempts > snapshotResumesFruitlessMax) throw error;
+        if (!canResume || failedAttempts > snapshotResumesWithoutProgressMax) throw error;
         await this.#untilUp(peer, error);
         const { logger } = this.#context;
         logger.info({ peer: peer.hostId, chunks: outgoing.acked }, 'resuming the snapshot on a new stream');

@@ -137,8 +137,8 @@ await world.test(t, 'wrong use gets a typed error', async (t, kv) => {
 
 await t.test('a snapshot is kept while its client lives, and released when it has died', async (t) => {
   const runtime = world.newProcess();
-  const [dying, kv] = await world.resolve(Promise.all([connect(world.options(runtime)), connect(world.options())]));
-  const [, kept] = await world.resolve(Promise.all([dying.snapshot(), kv.snapshot()]));
+  const [crashing, kv] = await world.resolve(Promise.all([connect(world.options(runtime)), connect(world.options())]));
+  const [, kept] = await world.resolve(Promise.all([crashing.snapshot(), kv.snapshot()]));
   runtime.kill();
   await world.clock.advance(readSnapshotIdleMs + 5_000);
   t.equal(openSnapshots(world), 3, 'one snapshot is left on each store');

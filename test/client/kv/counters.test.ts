@@ -6,7 +6,7 @@ import { SimWorld } from '../support/sim_world.js';
 
 const world = await SimWorld.start({ splitKeys: ['m'] });
 const shardId = must(world.shardIds()[0], 'the shard of the keys below m');
-const patient = { timeoutMs: 50_000 };
+const longTimeout = { timeoutMs: 50_000 };
 
 function times<T>(count: number, call: (at: number) => Promise<T>): Promise<T[]> {
   return Promise.all(Array.from({ length: count }, (_, at) => call(at)));
@@ -39,7 +39,7 @@ function mixedWrites(kv: Kv, key: string): Promise<unknown>[] {
 }
 
 await world.test(t, 'concurrent increments share Raft entries, and each returns its own value', async (t, kv) => {
-  const { result, entries, writes } = await measured(() => times(3_000, () => kv.increment('a', 1, patient)));
+  const { result, entries, writes } = await measured(() => times(3_000, () => kv.increment('a', 1, longTimeout)));
   t.same(result, upTo(3_000));
   t.equal(writes, 3_000, 'every increment reaches the store');
   t.ok(entries <= 20, `${entries} entries`);
@@ -100,7 +100,7 @@ await world.test(t, 'a retried run of increments is applied once, and returns it
   await using kv = await connect(world.options(world.newProcess(), 'cut-off'));
   await kv.set('hh', 1);
   world.cutAnswers('cut-off');
-  const pending = times(200, () => kv.increment('h', 1, patient));
+  const pending = times(200, () => kv.increment('h', 1, longTimeout));
   const mixed = Promise.all(mixedWrites(kv, 'i'));
   await world.pass(100);
   world.leaderOf(shardId).kill();

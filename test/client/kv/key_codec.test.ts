@@ -159,7 +159,7 @@ t.test('the three kinds of key are distinct, and strings are stored as plain UTF
 });
 
 t.test('an invalid key is rejected with a reason', async (t) => {
-  const refusals: readonly (readonly [unknown, string])[] = [
+  const rejections: readonly (readonly [unknown, string])[] = [
     [[], 'KEY_EMPTY'],
     [[NaN], 'OUT_OF_RANGE'],
     [[2n ** 1016n], 'OUT_OF_RANGE'],
@@ -175,7 +175,7 @@ t.test('an invalid key is rejected with a reason', async (t) => {
     [Array.from({ length: keyBytesMax }, () => 2n ** 1015n), 'KEY_TOO_LARGE'],
     [Array.from({ length: keyBytesMax }, () => 1), 'KEY_TOO_LARGE'],
   ];
-  for (const [key, reason] of refusals)
+  for (const [key, reason] of rejections)
     t.equal(
       reasonOf(() => whole.encode(key as Key)),
       reason,

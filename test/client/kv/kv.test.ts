@@ -212,11 +212,11 @@ await world.test(t, 'a list continues after a cursor, in both directions', async
     }
     t.strictSame((await keysOf(kv, { prefix }, { reverse, after: stopped.cursor })).length, 9);
   }
-  const stranger = (key: Key): string => KeyCodec.whole.encode(key).toString('base64url');
+  const foreignCursor = (key: Key): string => KeyCodec.whole.encode(key).toString('base64url');
   const bounds = { start: ['page', 3], end: ['page', 6] };
-  t.equal((await keysOf(kv, bounds, { after: stranger(['page', 0]) })).length, 3, 'a cursor never widens a range');
-  t.equal((await keysOf(kv, bounds, { after: stranger(['page', 9]), reverse: true })).length, 3);
-  t.strictSame(await keysOf(kv, { prefix }, { after: stranger(['z']) }), []);
+  t.equal((await keysOf(kv, bounds, { after: foreignCursor(['page', 0]) })).length, 3, 'a cursor never widens a range');
+  t.equal((await keysOf(kv, bounds, { after: foreignCursor(['page', 9]), reverse: true })).length, 3);
+  t.strictSame(await keysOf(kv, { prefix }, { after: foreignCursor(['z']) }), []);
 });
 
 await world.test(t, 'a typed subspace has its own keys and validated values', async (t, kv) => {

@@ -32,12 +32,12 @@ await world.test(t, 'a range watch delivers typed entries with their keys, also 
   const flags = kv.at('flag').typed(codecs.text);
   await flags.set('a', 'on');
   await flags.set('z', 'off');
-  const told = new Map<string, string>();
+  const received = new Map<string, string>();
   const changes = flags.watch({});
   for (let list = await take(changes); list.length > 0; list = await take(changes)) {
-    for (const change of list) if (change.type === 'set') told.set(String(change.entry.key), change.entry.value);
+    for (const change of list) if (change.type === 'set') received.set(String(change.entry.key), change.entry.value);
   }
-  t.strictSame([...told].sort(), [
+  t.strictSame([...received].sort(), [
     ['a', 'on'],
     ['z', 'off'],
   ]);
@@ -52,11 +52,11 @@ await world.test(t, 'a write across two shards is delivered with a single revisi
   const changes = kv.watch({ prefix: ['flag'] });
   while ((await take(changes)).length > 0);
   const result = await kv.atomic().set(['flag', 'b'], 1).set(['flag', 'y'], 2).delete(['flag', 'a']).commit();
-  const told: Change<unknown>[] = [];
-  while (told.length < 3) told.push(...(await take(changes)));
+  const received: Change<unknown>[] = [];
+  while (received.length < 3) received.push(...(await take(changes)));
   const revision = result.ok ? result.revision : null;
   t.match(
-    told
+    received
       .map((change) =>
         change.type === 'set' ? [change.entry.value, change.entry.revision] : [change.type, change.revision],
       )

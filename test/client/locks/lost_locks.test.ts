@@ -15,13 +15,13 @@ for (const how of ['pause', 'sleep'] as const) {
     const kv: Kv = await connect(world.options(process));
     const lock = await kv.lock(['stalled', how], { ttl });
     const { signal } = lock;
-    let heard = false;
-    signal.addEventListener('abort', () => (heard = true));
+    let wasNotified = false;
+    signal.addEventListener('abort', () => (wasNotified = true));
     process[how]();
     // This is the first code that the holder runs when it resumes.
     const seen = new Promise((resolve) => {
       process.run(() => {
-        t.equal(heard, false, 'no timer has run yet');
+        t.equal(wasNotified, false, 'no timer has run yet');
         resolve(signal.aborted);
       });
     });
@@ -29,7 +29,7 @@ for (const how of ['pause', 'sleep'] as const) {
     t.ok(next.token > lock.token);
     process.resume();
     t.equal(await seen, true);
-    t.equal(heard, true);
+    t.equal(wasNotified, true);
     t.throws(() => signal.throwIfAborted(), { code: 'ABORTED' });
     t.match(await kv.atomic().holding(lock).set(['written'], 'late').commit(), { ok: false });
     t.match(await other.atomic().holding(next).set(['written'], 'now').commit(), { ok: true });

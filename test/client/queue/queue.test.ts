@@ -222,11 +222,11 @@ await world.test(t, 'no message is lost when a consumer dies and a store is kill
   const seen = new Set<unknown>();
   let deliveries = 0;
   const options = { concurrency: 8, visibilityTimeout: 8_000 };
-  const dying = await connect(world.options());
+  const crashing = await connect(world.options());
   const { handler, started } = hangingHandler();
-  dying.queue('faults').consume(handler, options);
+  crashing.queue('faults').consume(handler, options);
   await started;
-  dying.raw.close();
+  crashing.raw.close();
   const clients = await Promise.all(Array.from({ length: 16 }, () => connect(world.options())));
   const handle = async ({ value }: Delivery<unknown>): Promise<void> => {
     seen.add(value);
@@ -238,5 +238,5 @@ await world.test(t, 'no message is lost when a consumer dies and a store is kill
   t.equal(seen.size, messageCount);
   t.equal(deliveries, messageCount, 'an election is shorter than the visibility timeout');
   t.equal(await kv.queue('faults').deadLetters.count(), 0);
-  await Promise.all([dying, ...clients].map((client) => client.close()));
+  await Promise.all([crashing, ...clients].map((client) => client.close()));
 });

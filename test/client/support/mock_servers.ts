@@ -301,13 +301,13 @@ export class MockServers {
     let broken = false;
     for (const op of request.ops) {
       this.operations.push({ op, storeId });
-      const trick = this.fault(op, storeId);
-      if (trick === 'ignore') continue;
-      if (trick === 'breakBefore') broken = true;
-      else if (trick === 'breakAfter') {
+      const fault = this.fault(op, storeId);
+      if (fault === 'ignore') continue;
+      if (fault === 'breakBefore') broken = true;
+      else if (fault === 'breakAfter') {
         this.#answer(op, storeId);
         broken = true;
-      } else if (trick !== null) results.push({ id: op.id, result: { $case: 'error', value: trick } });
+      } else if (fault !== null) results.push({ id: op.id, result: { $case: 'error', value: fault } });
       else results.push({ id: op.id, result: this.#answer(op, storeId) });
     }
     if (broken) stream.break();

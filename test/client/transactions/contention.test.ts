@@ -123,7 +123,7 @@ test('an update inside an update of the same key does not deadlock', async (t) =
 });
 
 test('a reservation delays writers while its client lives, and only briefly afterwards', async (t) => {
-  const doomed = await newClient();
+  const crashing = await newClient();
   let attempts = 0;
   await new Promise<void>((reserved) => {
     const change = async (): Promise<number> => {
@@ -131,10 +131,10 @@ test('a reservation delays writers while its client lives, and only briefly afte
       reserved();
       return new Promise(() => undefined);
     };
-    void doomed.update('a', change);
+    void crashing.update('a', change);
   });
   await t.rejects(other.set('a', 3, { timeoutMs: 2 * reservationMs }), { code: /DEADLINE_EXCEEDED|UNDETERMINED/ });
-  doomed.raw.close();
+  crashing.raw.close();
   await t.resolves(other.set('a', 4, { timeoutMs: 2 * reservationMs }));
 });
 

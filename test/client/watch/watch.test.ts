@@ -14,7 +14,7 @@ function described(change: KeyChange): string {
 
 /** Consumes a watch and records all its events. An empty list is recorded as `-`. */
 class Consumer {
-  readonly told: string[] = [];
+  readonly received: string[] = [];
   readonly last = new Map<string, string>();
   problem: string | null = null;
   readonly done: Promise<void>;
@@ -27,16 +27,16 @@ class Consumer {
   }
 
   take(): string[] {
-    return this.told.splice(0);
+    return this.received.splice(0);
   }
 
   async #run(changes: Changes): Promise<void> {
     for await (const list of changes) {
-      if (list.length === 0) this.told.push('-');
+      if (list.length === 0) this.received.push('-');
       for (const change of list) {
         const name = change.key.toString();
-        this.told.push(described(change));
-        if (change.revision <= (this.revisions.get(name) ?? -1)) this.told.push(`${name} went back`);
+        this.received.push(described(change));
+        if (change.revision <= (this.revisions.get(name) ?? -1)) this.received.push(`${name} went back`);
         this.revisions.set(name, change.revision);
         if (change.type === 'set') this.last.set(name, change.value.toString());
         else this.last.delete(name);
@@ -93,7 +93,7 @@ t.test('a watch reports an expiry exactly once', async (t) => {
   await world.resolve(client.set('a', '1', { expireInMs: 5_000 }));
   await world.clock.advance(4_000);
   t.same(one.take(), ['a delete', 'a=1']);
-  await world.clock.until(() => one.told.length > 0, 'the entry expires', 10_000);
+  await world.clock.until(() => one.received.length > 0, 'the entry expires', 10_000);
   await world.clock.advance(5_000);
   t.same(one.take(), ['a expire']);
   t.same(all.take(), ['-', 'a=1', 'a expire']);
@@ -188,15 +188,15 @@ t.test('a watch survives splits, merges, leader changes and store failures', asy
   victim.boot();
   await world.clock.advance(3_000);
   await check('after it came back');
-  t.equal([...all.told, ...one.told].filter((told) => told.endsWith('went back')).length, 0);
+  t.equal([...all.received, ...one.received].filter((received) => received.endsWith('went back')).length, 0);
   client.close();
   writer.close();
 });
 
 /** Returns the deletions that were reported for keys that did not exist. Keys are single letters. */
-function goneTwice(told: readonly string[]): string[] {
+function deletedTwice(received: readonly string[]): string[] {
   const there = new Set<string>();
-  return told.filter((change) => {
+  return received.filter((change) => {
     const key = change.slice(0, 1);
     if (change.includes('=')) there.add(key);
     else return key !== '-' && !there.delete(key);
@@ -242,9 +242,9 @@ t.test('after merges a watch has no more parts than there are shards', async (t)
     if (value !== null) left.set(key, value.toString());
   }
   t.same(new Map([...all.last].sort()), left);
-  t.same(goneTwice(all.told), []);
-  t.equal(all.told.filter((told) => told.endsWith('went back')).length, 0);
-  t.equal(all.told.filter((told) => told === '-').length, 1);
+  t.same(deletedTwice(all.received), []);
+  t.equal(all.received.filter((received) => received.endsWith('went back')).length, 0);
+  t.equal(all.received.filter((received) => received === '-').length, 1);
   client.close();
   writer.close();
 });
@@ -256,12 +256,12 @@ t.test('a stalled consumer gets the latest states, with bounded memory', async (
   const changes = client.watch({ prefix: 'k', fullScan: true });
   t.same(await world.resolve(changes.next()), { done: false, value: [] }, 'there is nothing');
   for (let i = 0; i < 100; i++) await world.resolve(writer.set(`k${i % 3}`, `${i}`));
-  const told: string[] = [];
-  while (told.at(-1) !== 'k0=99') {
+  const received: string[] = [];
+  while (received.at(-1) !== 'k0=99') {
     const { value = [] } = await world.resolve(changes.next());
-    told.push(...value.map(described));
+    received.push(...value.map(described));
   }
-  t.ok(told.length < 40, 'states in between were merged');
+  t.ok(received.length < 40, 'states in between were merged');
   client.close();
   writer.close();
 });
@@ -299,18 +299,18 @@ t.test('ending a watch frees it on the client and on the stores', async (t) => {
 t.test('a watch whose range is unreachable fails after its timeout', async (t) => {
   const world = await SimWorld.start({ shards: 1 });
   const client = await world.connect();
-  const patient = new Consumer(client.watch('a'));
-  const hasty = new Consumer(client.watch('a', { timeoutMs: 2_000 }));
+  const longTimeout = new Consumer(client.watch('a'));
+  const shortTimeout = new Consumer(client.watch('a', { timeoutMs: 2_000 }));
   await world.clock.advance(100);
   for (const store of world.cluster.stores) store.kill();
   await world.clock.advance(20_000);
-  t.equal(hasty.problem, 'DEADLINE_EXCEEDED');
+  t.equal(shortTimeout.problem, 'DEADLINE_EXCEEDED');
   for (const store of world.cluster.stores) store.boot();
   await world.clock.advance(10_000);
   const writer = await world.connect();
   await world.resolve(writer.set('a', 'again'));
   await world.clock.advance(1_000);
-  t.equal(patient.last.get('a'), 'again');
+  t.equal(longTimeout.last.get('a'), 'again');
   client.close();
   writer.close();
 });

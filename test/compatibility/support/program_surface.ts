@@ -35,8 +35,8 @@ export async function listSettings(
   const { stderr } = await runNode([programPath(root, program), '--config', file], {}, scratch);
   if (!stderr.includes('unknown key no_such_key')) throw new Error(`${program} names no unknown key: ${stderr}`);
   return keys.flatMap((key) => {
-    const complaint = new RegExp(`unknown key ${key}(?:; did you mean (\\S+)\\?)?$`, 'm').exec(stderr);
-    const name = complaint === null ? key : complaint[1];
+    const unknownKey = new RegExp(`unknown key ${key}(?:; did you mean (\\S+)\\?)?$`, 'm').exec(stderr);
+    const name = unknownKey === null ? key : unknownKey[1];
     return name?.replace('.', '_') === key ? [`${program} ${name}`] : [];
   });
 }

@@ -14,8 +14,8 @@ function propose(group: PlacementGroup, command: PlacementCommand): Promise<numb
 async function addKeyspace(group: PlacementGroup): Promise<{ storeId: number; keyspaceId: number }> {
   const about = { address: 's:1', labels: [], version: '', engine: '', directoryId: 's' };
   const storeId = await propose(group, { kind: 'registerStore', storeId: 0, ...about });
-  const wish = { name: 'new', partitioning: Partitioning.HASH, replicaCount: 1, initialShards: 1 };
-  const keyspaceId = await propose(group, { kind: 'createKeyspace', ...wish });
+  const request = { name: 'new', partitioning: Partitioning.HASH, replicaCount: 1, initialShards: 1 };
+  const keyspaceId = await propose(group, { kind: 'createKeyspace', ...request });
   const whole = { startKey: Buffer.alloc(0), endKey: Buffer.alloc(0), storeIds: [storeId] };
   await propose(group, { kind: 'addShards', keyspaceId, shards: [whole] });
   return { storeId, keyspaceId };

@@ -19,7 +19,7 @@ class Group {
   readonly acknowledged = new Map<number, number>();
   readonly lastIndex = new Map<number, number>();
   /** The members that were reported as belonging to a different group. */
-  readonly strangers: number[] = [];
+  readonly unknownMembers: number[] = [];
   readonly #size: number;
   #directories = 0;
 
@@ -71,8 +71,14 @@ class Group {
     try {
       const sendIntroduction = (id: number, request: MembersMeetRequest): Promise<MembersMeetResponse> =>
         this.#ask(id, request);
-      const stranger = (id: number): void => void this.strangers.push(id);
-      const takesPart = await introduce({ ...self, lastIndex, others, sendIntroduction, onUnknownMember: stranger });
+      const onUnknownMember = (id: number): void => void this.unknownMembers.push(id);
+      const takesPart = await introduce({
+        ...self,
+        lastIndex,
+        others,
+        sendIntroduction,
+        onUnknownMember: onUnknownMember,
+      });
       return takesPart ? 'takes part' : 'waits';
     } catch (error) {
       if (!(error instanceof MemberDirectoryError)) throw error;
@@ -137,7 +143,7 @@ t.test('new members do not form a group while a member in their list belongs to 
   group.start(1, 8);
   for (const id of [2, 3]) group.start(id);
   for (const id of [2, 3]) t.equal(await group.introduce(id), 'waits');
-  t.same(group.strangers, [1, 1]);
+  t.same(group.unknownMembers, [1, 1]);
   // Restart member 1 with the corrected member list.
   group.start(1);
   for (const id of [1, 2, 3]) t.equal(await group.introduce(id), 'takes part');
@@ -150,7 +156,7 @@ t.test('a single member needs no introduction', async (t) => {
 });
 
 /** A sequence of phases: a bit mask of the running members, and the member that then loses its disk. */
-const spells = fc.array(fc.record({ up: fc.nat(31), loses: fc.nat(5) }), { maxLength: 10 });
+const periods = fc.array(fc.record({ up: fc.nat(31), loses: fc.nat(5) }), { maxLength: 10 });
 const sizes = fc.constantFrom(3, 5);
 
 /** Runs exactly the members in the mask `up`, and introduces each once. Returns the outcomes by id. */
@@ -171,7 +177,7 @@ t.test('a second directory never participates under an id while a majority of th
   let wiped = 0;
   let refused = 0;
   await fc.assert(
-    fc.asyncProperty(sizes, spells, async (size, given) => {
+    fc.asyncProperty(sizes, periods, async (size, given) => {
       const group = new Group(size);
       const lost = new Set<number>();
       for (const { up, loses } of given) {
@@ -193,7 +199,7 @@ t.test('a second directory never participates under an id while a majority of th
 
 t.test('all members participate once all are running, regardless of the order of their first starts', async (t) => {
   await fc.assert(
-    fc.asyncProperty(sizes, spells, async (size, given) => {
+    fc.asyncProperty(sizes, periods, async (size, given) => {
       const group = new Group(size);
       for (const { up } of given) await run(group, idsOf(size), up);
       for (let round = 0; round < size; round++) await run(group, idsOf(size), 31);

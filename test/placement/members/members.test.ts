@@ -22,12 +22,12 @@ t.test('three members agree on one cluster, and each of them serves requests', a
   t.same([...addresses], [leader.name], 'by its address');
   for (const store of cluster.stores) store.connect(cluster.channel(leader));
 
-  const wish = { name: 'through-another', partitioning: Partitioning.HASH, shards: 8, wait: true };
-  const created = await cluster.call(AdminService.createKeyspace, wish, one);
+  const request = { name: 'through-another', partitioning: Partitioning.HASH, shards: 8, wait: true };
+  const created = await cluster.call(AdminService.createKeyspace, request, one);
   t.equal(created.error, undefined, 'a write through another member is passed on');
   t.equal(created.keyspace?.state, KeyspaceState.READY);
-  const found = await cluster.call(PlacementService.getKeyspace, { name: wish.name }, two);
-  t.equal(found.keyspace?.name, wish.name, 'a member that may lag behind looks again before it says no');
+  const found = await cluster.call(PlacementService.getKeyspace, { name: request.name }, two);
+  t.equal(found.keyspace?.name, request.name, 'a member that may lag behind looks again before it says no');
   const { keyspaceId } = must(found.keyspace, 'the keyspace');
   for (const member of [one, two]) {
     await cluster.until('it knows every leader by its mirror', async () => {
@@ -67,18 +67,18 @@ t.test('when the leader stops another takes over, and nothing is lost', async (t
 t.test('a member that is down is a health issue until it is back', async (t) => {
   const cluster = await ScriptedCluster.start(1, {}, 3);
   const { group } = cluster;
-  const away = must(group.others[0], 'a follower');
+  const disconnected = must(group.others[0], 'a follower');
   const problems = async (): Promise<readonly string[]> => {
     const { findings, cures } = await cluster.call(AdminService.getClusterStatus, {});
     return findings.map((finding, i) => `${finding}; ${cures[i] ?? ''}`);
   };
   await cluster.until('all is well', async () => (await problems()).length === 0);
-  away.powerCut();
+  disconnected.powerCut();
   await cluster.until('it is missed', async () => (await problems()).length > 0);
   t.match(await problems(), [
-    `placement member ${away.memberId} at ${away.name} does not respond: start it again; skerry-placement --config`,
+    `placement member ${disconnected.memberId} at ${disconnected.name} does not respond: start it again; skerry-placement --config`,
   ]);
-  away.boot();
+  disconnected.boot();
   await cluster.until('all is well again', async () => (await problems()).length === 0);
 });
 
@@ -104,10 +104,13 @@ t.test('a member without a quorum fails writes within the deadline, and still se
 t.test('a member that was down catches up from the log', async () => {
   const cluster = await ScriptedCluster.start(0, {}, 3);
   const { group } = cluster;
-  const away = must(group.others[0], 'a follower');
-  away.powerCut();
+  const disconnected = must(group.others[0], 'a follower');
+  disconnected.powerCut();
   await cluster.addStore('x');
-  away.boot();
-  await cluster.until('it runs again', () => away.state === 'running');
-  await cluster.until('it knows the store', () => group.memberOf(away).state.stores.atAddress('x:1') !== undefined);
+  disconnected.boot();
+  await cluster.until('it runs again', () => disconnected.state === 'running');
+  await cluster.until(
+    'it knows the store',
+    () => group.memberOf(disconnected).state.stores.atAddress('x:1') !== undefined,
+  );
 });

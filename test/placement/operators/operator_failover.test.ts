@@ -69,11 +69,11 @@ class Stage {
       this.cluster.placements.find(({ member }) => member === leader),
       'its machine',
     );
-    this.#stayAway(machine);
+    this.#keepDisconnected(machine);
     await this.clock.until(() => this.cluster.placementLeader() !== null, 'another member leads');
   }
 
-  #stayAway(machine: PlacementMachine): void {
+  #keepDisconnected(machine: PlacementMachine): void {
     // Keep its supervisor from restarting it.
     machine.boot = () => undefined;
     machine.kill();
@@ -85,7 +85,7 @@ class Stage {
 
   /** Waits until the operator has finished in any state, and returns its entry in the history. */
   async ended(operatorId: number): Promise<Operator> {
-    for (let looks = 0; looks < 600; looks++) {
+    for (let polls = 0; polls < 600; polls++) {
       const found = (await this.operators(true)).find((o) => o.operatorId === operatorId);
       if (found?.endedAgeMs !== undefined) return found;
       await this.clock.advance(100);

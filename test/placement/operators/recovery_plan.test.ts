@@ -91,7 +91,7 @@ function planOf(
   });
 }
 
-function inShort({ recoveries, unrecoverable }: RecoveryPlan): string[] {
+function summarize({ recoveries, unrecoverable }: RecoveryPlan): string[] {
   return [
     ...recoveries.map((r) => `${r.record.shardId} from store ${r.record.storeId}`),
     ...unrecoverable.map((u) => `${u.shardId}: ${u.reason}`),
@@ -102,7 +102,7 @@ t.test('chooses the surviving replica with the most up-to-date log, comparing te
   const shard = shardOf({ replicas: '1 2 3 4 5', confVer: 7 });
   const three = shardOf({ replicas: '1 2 4 5 3l', confVer: 7 });
   t.same(
-    inShort(planOf(stateOf(shard), [held(1, shard, [3, 10]), held(2, shard, [3, 9])])),
+    summarize(planOf(stateOf(shard), [held(1, shard, [3, 10]), held(2, shard, [3, 9])])),
     [],
     'three of five are left',
   );
@@ -111,27 +111,27 @@ t.test('chooses the surviving replica with the most up-to-date log, comparing te
     term: 9,
     index: 15,
   });
-  t.same(inShort(plan), ['1 from store 2']);
+  t.same(summarize(plan), ['1 from store 2']);
   t.match(plan.recoveries[0], { missingEntriesMin: 5, voters: 4, votersLeft: 2, lastTerm: 4, lastIndex: 10 });
   t.match(plan.recoveries[0]?.record, { epoch: { confVer: 1_000_007, version: 1 }, term: 1_000_009 });
 });
 
 t.test('a learner can be chosen if no voter is left, but a replica that lost data cannot', async (t) => {
   const shard = shardOf({ replicas: '4 5 1l' });
-  t.same(inShort(planOf(stateOf(shard), [held(1, shard, [3, 9])])), ['1 from store 1']);
+  t.same(summarize(planOf(stateOf(shard), [held(1, shard, [3, 9])])), ['1 from store 1']);
   const reason = '1: no usable replica is left';
-  t.same(inShort(planOf(stateOf(shard), [held(1, shard, [3, 9], { unusable: true })])), [reason]);
-  t.same(inShort(planOf(stateOf(shardOf({ replicas: '4 5' })), [])), [reason]);
+  t.same(summarize(planOf(stateOf(shard), [held(1, shard, [3, 9], { unusable: true })])), [reason]);
+  t.same(summarize(planOf(stateOf(shardOf({ replicas: '4 5' })), [])), [reason]);
   const damaged = shardOf({ replicas: '1 2 4' });
   const replicas = [held(1, damaged, [3, 9], { unusable: true }), held(2, damaged, [3, 8])];
-  t.same(inShort(planOf(stateOf(damaged), replicas)), ['1 from store 2'], 'damage counts as loss');
+  t.same(summarize(planOf(stateOf(damaged), replicas)), ['1 from store 2'], 'damage counts as loss');
 });
 
 t.test('in a joint configuration, both halves need a majority', async (t) => {
   const shard = shardOf({ replicas: '1 2 3i 4o' });
-  t.same(inShort(planOf(stateOf(shard), [held(1, shard, [3, 9])])), [], '2 of 3, and 3 of 3');
+  t.same(summarize(planOf(stateOf(shard), [held(1, shard, [3, 9])])), [], '2 of 3, and 3 of 3');
   const worse = shardOf({ replicas: '1 4o 5o 2i 3i' });
-  t.same(inShort(planOf(stateOf(worse), [held(1, worse, [3, 9]), held(2, worse, [3, 8])])), ['1 from store 1']);
+  t.same(summarize(planOf(stateOf(worse), [held(1, worse, [3, 9]), held(2, worse, [3, 8])])), ['1 from store 1']);
 });
 
 t.test('the newest known configuration determines the voters', async (t) => {
@@ -139,7 +139,7 @@ t.test('the newest known configuration determines the voters', async (t) => {
   const old = shardOf({ replicas: '1 2 3', confVer: 5 });
   const now = shardOf({ replicas: '1 4 5', confVer: 9 });
   const plan = planOf(stateOf(now), [held(1, old, [3, 9])]);
-  t.same(inShort(plan), ['1 from store 1']);
+  t.same(summarize(plan), ['1 from store 1']);
   t.equal(plan.recoveries[0]?.record.epoch.confVer, 1_000_009);
 });
 
@@ -147,14 +147,14 @@ t.test('handles splits that only placement or only the replica knows about', asy
   const whole = shardOf({ replicas: '1 4 5', version: 1 });
   const left = shardOf({ replicas: '1 4 5', version: 2, end: 'm' });
   const right = shardOf({ id: 2, replicas: '1 4 5', version: 2, start: 'm' });
-  t.same(inShort(planOf(stateOf(left, right), [held(1, whole, [3, 9])])), [
+  t.same(summarize(planOf(stateOf(left, right), [held(1, whole, [3, 9])])), [
     '1: the replica on store 1 missed a split or a merge of the shard',
     '2: no usable replica is left',
   ]);
   const both = [held(1, left, [3, 9]), held(1, right, [3, 9])];
-  t.same(inShort(planOf(stateOf(whole), both)), ['1 from store 1', '2 from store 1'], 'placement hears of it now');
+  t.same(summarize(planOf(stateOf(whole), both)), ['1 from store 1', '2 from store 1'], 'placement hears of it now');
   const strange = [held(1, right, [3, 9])];
-  t.same(inShort(planOf(stateOf(whole), strange)), [
+  t.same(summarize(planOf(stateOf(whole), strange)), [
     '1: no usable replica is left',
     '2: its key range overlaps that of shard 1',
   ]);
@@ -162,11 +162,11 @@ t.test('handles splits that only placement or only the replica knows about', asy
 
 t.test('does not recover a shard that is being merged or that has a leader', async (t) => {
   const merging = shardOf({ replicas: '1 4 5', merging: true });
-  t.same(inShort(planOf(stateOf(merging), [held(1, merging, [3, 9])])), ['1: a merge of the shard was in progress']);
+  t.same(summarize(planOf(stateOf(merging), [held(1, merging, [3, 9])])), ['1: a merge of the shard was in progress']);
   const shard = shardOf({ replicas: '1 4 5' });
   const facts = { state: stateOf(shard), deadStoreIds: new Set([4, 5]), replicas: [held(1, shard, [3, 9])] };
   const led = planRecovery({ ...facts, hasLiveLeader: () => true, lastKnown: () => ({ term: 0, index: 0 }) });
-  t.same(inShort(led), []);
+  t.same(summarize(led), []);
 });
 
 t.test('a choice is kept while its store exists, survives a restart, and ends with the shard’s report', async (t) => {
@@ -179,7 +179,7 @@ t.test('a choice is kept while its store exists, survives a restart, and ends wi
   t.same(state.apply(decodeCommand(encodeCommand({ kind: 'buryStores', storeIds: [4, 5] }))), { ok: true, value: 2 });
   t.same(state.apply(command), { ok: true, value: 1 });
   t.equal(state.stores.get(4)?.state, 'tombstone');
-  t.same(inShort(planOf(state, replicas)), [], 'it is not planned again');
+  t.same(summarize(planOf(state, replicas)), [], 'it is not planned again');
   const other = { ...record, storeId: 2, replicaId: 12 };
   t.same(
     state.apply({ kind: 'recoverShards', shards: [other] }),
@@ -240,7 +240,7 @@ t.test('a chosen replica that found a split in the tail of its log is chosen aga
   );
   const shards = second.recoveries.map((r) => r.record);
   t.same(state.apply({ kind: 'recoverShards', shards }), { ok: true, value: 2 });
-  t.same(inShort(planOf(state, after)), [], 'each is chosen once');
+  t.same(summarize(planOf(state, after)), [], 'each is chosen once');
 });
 
 t.test('among equally up-to-date replicas, an outgoing voter is chosen last', async (t) => {

@@ -15,7 +15,7 @@ function smallShards(count: number, initialShards: number): FixedView {
   return fixedView({ stores: [{}, {}, {}], shards, initialShards });
 }
 
-function finding({ context, shards }: FixedView, shardId: number) {
+function checkResult({ context, shards }: FixedView, shardId: number) {
   const shard = must(
     shards.find((s) => s.shardId === shardId),
     'a shard',
@@ -24,7 +24,7 @@ function finding({ context, shards }: FixedView, shardId: number) {
 }
 
 function planned(fixed: FixedView, shardId: number): OperatorPlan {
-  const result = finding(fixed, shardId);
+  const result = checkResult(fixed, shardId);
   if (result.kind !== 'plan') throw new Error(`${result.kind}, not a plan`);
   return result.plan;
 }
@@ -39,7 +39,7 @@ t.test('merges in progress count, so that a keyspace never drops below its initi
   const fixed = smallShards(6, 4);
   start(fixed, planned(fixed, 1), 1);
   start(fixed, planned(fixed, 3), 2);
-  t.equal(finding(fixed, 5).kind, 'healthy', 'the fifth and the sixth shard are the third and fourth from now on');
+  t.equal(checkResult(fixed, 5).kind, 'healthy', 'the fifth and the sixth shard are the third and fourth from now on');
 });
 
 t.test('both shards of a merge get a cooldown, which is shorter after a failure', async (t) => {
@@ -50,13 +50,13 @@ t.test('both shards of a merge get a cooldown, which is shorter after a failure'
   const failed = start(fixed, planned(fixed, 5), 2);
   transition(failed, 'timeout', '', nowMs);
   fixed.operators.finish(failed, nowMs);
-  const restOf = (shardId: number): number => {
-    const result = finding(fixed, shardId);
+  const cooldownOf = (shardId: number): number => {
+    const result = checkResult(fixed, shardId);
     return result.kind === 'resting' && result.blocker.kind === 'resting' ? result.blocker.untilMs - nowMs : 0;
   };
-  t.equal(restOf(2), shardSizesDefault.restMs);
-  t.equal(restOf(5), 5 * 60_000);
-  t.match(finding(fixed, 3), { kind: 'plan', plan: { steps: [{ targetShardId: 4 }] } }, 'others do not');
+  t.equal(cooldownOf(2), shardSizesDefault.restMs);
+  t.equal(cooldownOf(5), 5 * 60_000);
+  t.match(checkResult(fixed, 3), { kind: 'plan', plan: { steps: [{ targetShardId: 4 }] } }, 'others do not');
 });
 
 t.test('limits concurrent merges, except those of administrators', async (t) => {

@@ -57,8 +57,8 @@ t.test('the replicas of a dead store are rebuilt elsewhere, but only after the g
   t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster comes to rest');
   t.equal(cluster.state.shards.idsOn(2).size, 0, 'the dead store holds nothing any more');
   for (const shard of cluster.state.shards.all()) t.equal(shard.replicas.length, 3);
-  const living = [1, 3, 4].map((id) => cluster.leadersPerStore().get(id) ?? 0);
-  t.ok(Math.max(...living) - Math.min(...living) <= 2, `leaders are even: ${living.join(' ')}`);
+  const survivors = [1, 3, 4].map((id) => cluster.leadersPerStore().get(id) ?? 0);
+  t.ok(Math.max(...survivors) - Math.min(...survivors) <= 2, `leaders are even: ${survivors.join(' ')}`);
 });
 
 t.test('without a spare store, the shards of a dead store are blocked until it returns', async (t) => {

@@ -7,7 +7,7 @@ import { SlowStores } from '../../../placement/view/slow_stores.js';
 import { StoreReport } from '../../../src/gen/skerry/v1/placement.js';
 
 /** Reports a high sync latency for `slowIds` and zero for the others, for long enough to take effect. */
-function hear(slow: SlowStores, slowIds: readonly number[], stores: number, fromMs: number): number {
+function report(slow: SlowStores, slowIds: readonly number[], stores: number, fromMs: number): number {
   const untilMs = fromMs + Math.max(slowAfterMs, healthyAfterMs);
   for (const nowMs of [fromMs, untilMs]) {
     for (let storeId = 1; storeId <= stores; storeId++)
@@ -21,30 +21,30 @@ const found = (slow: SlowStores, stores: number): number[] =>
 
 t.test('a store is slow after a period of high sync latency, and healthy after a longer period of low latency', (t) => {
   const slow = new SlowStores();
-  const nowMs = hear(slow, [2], 3, 0);
+  const nowMs = report(slow, [2], 3, 0);
   t.same(found(slow, 3), [2]);
-  hear(slow, [], 3, nowMs);
+  report(slow, [], 3, nowMs);
   t.same(found(slow, 3), []);
   t.end();
 });
 
 t.test('if many stores are slow, none counts as slow, so that leaders do not concentrate on the others', (t) => {
   const slow = new SlowStores();
-  let nowMs = hear(slow, [1, 2, 3], 4, 0);
+  let nowMs = report(slow, [1, 2, 3], 4, 0);
   t.same(found(slow, 4), [], 'three of four');
-  nowMs = hear(slow, [1, 2], 4, nowMs);
+  nowMs = report(slow, [1, 2], 4, nowMs);
   t.same(found(slow, 4), [], 'two of four');
-  hear(slow, [1], 4, nowMs);
+  report(slow, [1], 4, nowMs);
   t.same(found(slow, 4), [1], 'one is worth leaving');
   const six = new SlowStores();
-  hear(six, [1, 2], 6, 0);
+  report(six, [1, 2], 6, 0);
   t.same(found(six, 6), [1, 2], 'and so are two of six');
   t.end();
 });
 
 t.test('with one or two stores, one may be slow', (t) => {
   const slow = new SlowStores();
-  hear(slow, [1], 2, 0);
+  report(slow, [1], 2, 0);
   t.same(found(slow, 2), [1]);
   t.end();
 });
@@ -57,17 +57,17 @@ t.test('a slow store that was removed does not keep the next one from counting a
     const rest = { labels: [], version: '1', engine: 'memory', directoryId: address };
     t.ok(state.apply({ kind: 'registerStore', storeId: 0, address, ...rest }).ok);
   }
-  const saysSlow = (storeId: number): void => {
+  const reportSlow = (storeId: number): void => {
     for (const waitMs of [0, slowAfterMs]) {
       view.setTime(view.nowMs + waitMs);
       view.storeHeartbeat(storeId, StoreReport.create({ fsyncP99Us: slowSyncUs }));
     }
   };
-  saysSlow(1);
+  reportSlow(1);
   t.ok(view.isSlow(1));
   t.ok(state.apply({ kind: 'removeStore', storeId: 1 }).ok);
   view.trackStore(1);
-  saysSlow(2);
+  reportSlow(2);
   t.ok(view.isSlow(2));
   t.end();
 });

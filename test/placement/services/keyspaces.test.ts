@@ -152,10 +152,10 @@ t.test('watchers get all routes first, and then each change', async (t) => {
   );
   const seen = frames.length;
   await cluster.call(AdminService.transferLeader, { shardId, storeId, wait: true });
-  const news = (): WatchRoutesResponse['routes'] => frames.slice(seen).flatMap((f) => f.routes);
-  await cluster.until('the new leader is told', () => news().some((r) => r.leaderStoreId === storeId));
+  const newRoutes = (): WatchRoutesResponse['routes'] => frames.slice(seen).flatMap((f) => f.routes);
+  await cluster.until('the new leader is told', () => newRoutes().some((r) => r.leaderStoreId === storeId));
   t.ok(
-    news().every((r) => r.shard?.shardId === shardId),
+    newRoutes().every((r) => r.shard?.shardId === shardId),
     'and nothing else',
   );
 });

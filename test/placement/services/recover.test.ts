@@ -47,8 +47,8 @@ t.test('a plan is applied once it is confirmed, and its dead stores cannot rejoi
   t.same(unrecoverable, []);
   t.match(shards[0], { storeId: 1, lastIndex: 9, voters: 3, votersLeft: 1 });
   const request = { deadStoreIds: [2, 3], planId, confirmation, wait: true };
-  const unsure = await cluster.call(RecoverService.apply, { ...request, confirmation: 'yes' });
-  t.equal(reasonOf(unsure.error), 'invalidArgument NOT_CONFIRMED');
+  const unconfirmed = await cluster.call(RecoverService.apply, { ...request, confirmation: 'yes' });
+  t.equal(reasonOf(unconfirmed.error), 'invalidArgument NOT_CONFIRMED');
   const stale = await cluster.call(RecoverService.apply, { ...request, planId: 'other' });
   t.equal(reasonOf(stale.error), 'failedPrecondition PLAN_CHANGED');
   t.equal((await plan(cluster, [2, 3])).planId, planId, 'a refusal changes nothing');

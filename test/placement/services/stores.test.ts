@@ -29,41 +29,41 @@ t.test('rejects a store whose Raft timing differs from that of the connected sto
   const cluster = await ScriptedCluster.start(2);
   const [first, second] = [cluster.store(1), cluster.store(2)];
   const usual = { tickMs: 100, electionTicks: 10, leases: true };
-  const refusalOf = async (raftTiming: RaftTiming): Promise<string> =>
+  const rejectionOf = async (raftTiming: RaftTiming): Promise<string> =>
     reasonOf((await register(cluster, { address: 'c:1', directoryId: 'c', raftTiming })).error);
   first.raftTiming = usual;
   first.connect(cluster.channel());
-  const refusal = 'failedPrecondition RAFT_TIMING_DIFFERS';
-  await cluster.until('its report is heard', async () => (await refusalOf({ ...usual, tickMs: 20 })) === refusal);
-  t.equal(await refusalOf({ ...usual, electionTicks: 5 }), refusal);
+  const rejection = 'failedPrecondition RAFT_TIMING_DIFFERS';
+  await cluster.until('its report is heard', async () => (await rejectionOf({ ...usual, tickMs: 20 })) === rejection);
+  t.equal(await rejectionOf({ ...usual, electionTicks: 5 }), rejection);
   const { error } = await register(cluster, {
     address: 'c:1',
     directoryId: 'c',
     raftTiming: { ...usual, leases: false },
   });
-  t.equal(reasonOf(error), refusal);
+  t.equal(reasonOf(error), rejection);
   t.match(error?.message, /raft\.leases false, store 1 has .* give this store the settings of the others/);
-  t.equal(await refusalOf(usual), 'none');
+  t.equal(await rejectionOf(usual), 'none');
   second.raftTiming = { ...usual, tickMs: 20 };
   second.connect(cluster.channel());
-  await cluster.until('its session is refused', () => reasonOf(second.responses.at(-1)?.error) === refusal);
+  await cluster.until('its session is refused', () => reasonOf(second.responses.at(-1)?.error) === rejection);
   first.disconnect();
   const other = { ...usual, tickMs: 20 };
-  await cluster.until('without any store another one can begin', async () => (await refusalOf(other)) === 'none');
+  await cluster.until('without any store another one can begin', async () => (await rejectionOf(other)) === 'none');
 });
 
 t.test('a store is identified by its directory, and a different directory is rejected', async (t) => {
   const cluster = await ScriptedCluster.start(0);
   const request = { address: 'a:1', directoryId: 'd1' };
-  const refusalOf = async (part: Partial<RegisterStoreRequest>): Promise<string> =>
+  const rejectionOf = async (part: Partial<RegisterStoreRequest>): Promise<string> =>
     reasonOf((await register(cluster, { ...request, ...part })).error);
   t.equal((await register(cluster, request)).storeId, 1);
   t.equal((await register(cluster, { ...request, address: 'a:2' })).storeId, 1);
-  t.equal(await refusalOf({ storeId: 1, directoryId: 'd2' }), 'failedPrecondition DIRECTORY_MISMATCH');
-  t.equal(await refusalOf({ storeId: 9 }), 'storeNotFound');
-  t.equal(await refusalOf({ address: '' }), 'invalidArgument ADDRESS_EMPTY');
+  t.equal(await rejectionOf({ storeId: 1, directoryId: 'd2' }), 'failedPrecondition DIRECTORY_MISMATCH');
+  t.equal(await rejectionOf({ storeId: 9 }), 'storeNotFound');
+  t.equal(await rejectionOf({ address: '' }), 'invalidArgument ADDRESS_EMPTY');
   for (const address of ['0.0.0.0:4100', '[::]:4100']) {
-    t.equal(await refusalOf({ address }), 'invalidArgument ADDRESS_WILDCARD');
+    t.equal(await rejectionOf({ address }), 'invalidArgument ADDRESS_WILDCARD');
   }
   t.same(await addresses(cluster), ['a:2']);
 });
@@ -85,25 +85,25 @@ t.test('the address of a store that is connected and advertises it is not given 
 
 t.test('a leader does not reassign an address before the stores have had time to report', async (t) => {
   const cluster = await ScriptedCluster.start(0);
-  const refusalOf = async (directoryId: string): Promise<string> =>
+  const rejectionOf = async (directoryId: string): Promise<string> =>
     reasonOf((await register(cluster, { address: 'a:1', directoryId })).error);
-  t.equal(await refusalOf('d1'), 'none');
-  t.equal(await refusalOf('d1'), 'none', 'its own it may have');
-  t.equal(await refusalOf('d2'), 'placementUnavailable');
-  await cluster.until('the store has had its time to connect', async () => (await refusalOf('d2')) === 'none');
+  t.equal(await rejectionOf('d1'), 'none');
+  t.equal(await rejectionOf('d1'), 'none', 'its own it may have');
+  t.equal(await rejectionOf('d2'), 'placementUnavailable');
+  await cluster.until('the store has had its time to connect', async () => (await rejectionOf('d2')) === 'none');
 });
 
 t.test('rejects the session of an unregistered store without affecting other sessions', async (t) => {
   const cluster = await ScriptedCluster.start(1);
-  const refusals: string[] = [];
+  const rejections: string[] = [];
   const stream = cluster.channel().duplex(PlacementService.storeSession, {
-    frame: ({ error }) => void refusals.push(reasonOf(error)),
+    frame: ({ error }) => void rejections.push(reasonOf(error)),
     closed: () => undefined,
   });
   const frame = PlacementService.storeSession.requestDeserialize(Buffer.alloc(0));
   stream.write({ ...frame, clusterId: cluster.clusterId, storeId: 77 });
-  await cluster.until('it is refused', () => refusals.length > 0);
-  t.same(refusals, ['storeNotFound']);
+  await cluster.until('it is refused', () => rejections.length > 0);
+  t.same(rejections, ['storeNotFound']);
   t.equal(cluster.store(1).ended, false);
 });
 
@@ -215,7 +215,7 @@ t.test('a store that holds a removed replica is told to destroy it', async (t) =
   await cluster.call(AdminService.moveReplica, move);
   const store = cluster.store(victim.storeId);
   store.connect(cluster.channel(), [{ shardId, replicaId: victim.replicaId, epoch, keyspaceId }]);
-  const told = () => store.commands.map((c) => c.command).find((c) => c?.$case === 'destroyReplica');
-  await cluster.until('it is told', () => told() !== undefined);
-  t.match(told()?.value, { shardId, replicaId: victim.replicaId });
+  const received = () => store.commands.map((c) => c.command).find((c) => c?.$case === 'destroyReplica');
+  await cluster.until('it is told', () => received() !== undefined);
+  t.match(received()?.value, { shardId, replicaId: victim.replicaId });
 });

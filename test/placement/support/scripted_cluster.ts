@@ -21,8 +21,8 @@ type Settings = Partial<LeaderWorkSettings>;
 
 export const withoutBalance: Settings = { balanceBlocker: () => ({ kind: 'switchedOff' }) };
 
-const lookMs = 50;
-const looksMax = 10_000;
+const pollMs = 50;
+const pollsMax = 10_000;
 
 /** Real placement members and scripted stores, on a virtual clock. */
 export class ScriptedCluster {
@@ -92,9 +92,9 @@ export class ScriptedCluster {
 
   /** Advances the clock until the condition holds. */
   async until(what: string, holds: () => boolean | Promise<boolean>): Promise<void> {
-    for (let looks = 0; !(await holds()); looks++) {
-      if (looks === looksMax) throw new Error(`never: ${what}`);
-      await this.group.clock.advance(lookMs);
+    for (let polls = 0; !(await holds()); polls++) {
+      if (polls === pollsMax) throw new Error(`never: ${what}`);
+      await this.group.clock.advance(pollMs);
     }
   }
 

@@ -38,31 +38,35 @@ export class LetteredNode extends RawNode {
   /** The messages that advance() will step, or null if no Ready is outstanding. */
   #onAdvance: readonly Message[] | null = null;
   /** The state reported by the last Ready. */
-  #told: Pick<RaftStatus, 'leaderId' | 'role' | 'term' | 'vote'>;
+  #reported: Pick<RaftStatus, 'leaderId' | 'role' | 'term' | 'vote'>;
 
   constructor(config: RaftConfig, storage: RaftStorage) {
     super(config, config, storage);
     this.id = config.id;
     this.#isAsync = config.asyncStorageWrites;
-    this.#told = this.status();
+    this.#reported = this.status();
   }
 
   override ready(): LetteredReady {
     assert(this.#onAdvance === null, 'raft: advance() comes before the next ready()');
-    const ready = this.#withNews(super.ready());
+    const ready = this.#withStatusChanges(super.ready());
     const deferred = [...ready.messagesAfterSync, ...this.#storedLetter(ready)];
     if (this.#isAsync) return { ...ready, messages: [...ready.messages, ...this.#workOf(ready, deferred)] };
     this.#onAdvance = [...deferred.filter((m) => m.to === this.id), ...this.#appliedLetter(ready.committedEntries)];
     return { ...ready, messages: [...ready.messages, ...deferred.filter((m) => m.to !== this.id)] };
   }
 
-  #withNews(ready: Ready): LetteredReady {
+  #withStatusChanges(ready: Ready): LetteredReady {
     const { leaderId, role } = this;
-    const told = this.#told;
-    const { term, vote } = ready.hardState ?? told;
-    this.#told = { leaderId, role, term, vote };
-    const softState = leaderId === told.leaderId && role === told.role ? null : { leaderId, role };
-    return { ...ready, softState, mustSync: ready.entries.length > 0 || term !== told.term || vote !== told.vote };
+    const reported = this.#reported;
+    const { term, vote } = ready.hardState ?? reported;
+    this.#reported = { leaderId, role, term, vote };
+    const softState = leaderId === reported.leaderId && role === reported.role ? null : { leaderId, role };
+    return {
+      ...ready,
+      softState,
+      mustSync: ready.entries.length > 0 || term !== reported.term || vote !== reported.vote,
+    };
   }
 
   /** Reports that the work of the last Ready is done. */

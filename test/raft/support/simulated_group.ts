@@ -235,12 +235,12 @@ export class SimulatedGroup {
       const peer = this.#peers[m.to - 1];
       if (peer?.node === null || peer?.node === undefined) continue;
       this.#hash = (Math.imul(this.#hash, 31) + m.type * 7919 + m.index * 31 + m.term + m.to) >>> 0;
-      if (this.#options.seed % 2 === 0 || !this.#takeUsual(peer.node, m)) peer.node.step(m);
+      if (this.#options.seed % 2 === 0 || !this.#tryFastPath(peer.node, m)) peer.node.step(m);
     }
   }
 
   /** Uses the fast path for heartbeats and responses with no new information, as a host does. */
-  #takeUsual(node: LetteredNode, { type, from, to, term, commit, context }: Message): boolean {
+  #tryFastPath(node: LetteredNode, { type, from, to, term, commit, context }: Message): boolean {
     if (type === MsgType.MsgHeartbeatResp) return node.tryHeartbeatResponseFastPath(from, term, context);
     if (type !== MsgType.MsgHeartbeat || !node.repeatHeartbeat(from, term, commit)) return false;
     this.#counts.shortWays++;

@@ -163,8 +163,8 @@ for (const withRestart of [false, true]) {
     t.match(await repair(world, true), repaired);
     t.equal(await problems(world), '');
     await kv.set('b', 1, { expireIn: 10_000 });
-    const lifeMs = must((await kv.get('b')).expiresAt, 'an expiry') - world.newProcess().wallMs();
-    t.ok(lifeMs > 9_000 && lifeMs <= 10_000, `${lifeMs} ms`);
+    const ttlMs = must((await kv.get('b')).expiresAt, 'an expiry') - world.newProcess().wallMs();
+    t.ok(ttlMs > 9_000 && ttlMs <= 10_000, `${ttlMs} ms`);
   });
 }
 

@@ -125,10 +125,10 @@ t.test('the store stops reading from a client until it reads its responses', asy
   const requestBytes = 256 * 1024;
   const count = 256;
   for (let id = 1; id <= count; id++) stream.write(request(id, requestBytes));
-  let [seen, still] = [-1, 0];
-  while (still < 20) {
+  let [seen, unchangedPolls] = [-1, 0];
+  while (unchangedPolls < 20) {
     await new Promise((resolve) => setTimeout(resolve, 10));
-    still = port.executed === seen && seen * port.answerBytes >= streamReplyBytesMax ? still + 1 : 0;
+    unchangedPolls = port.executed === seen && seen * port.answerBytes >= streamReplyBytesMax ? unchangedPolls + 1 : 0;
     seen = port.executed;
   }
   t.ok(seen < count, `${seen} were taken`);
@@ -169,14 +169,14 @@ t.test('a silent client is disconnected after the keepalive timeout', async (t) 
   // The first interval does not count as silent, because it had traffic.
   for (let i = 0; i < clientKeepalive.silentIntervalsMax; i++) tick();
   socket.write(frame(request(2)));
-  let heard = 0;
+  let received = 0;
   await new Promise<void>((resolve) => {
     socket.on('data', (chunk: Buffer) => {
-      heard += chunk.length;
+      received += chunk.length;
       if (port.executed === 2) resolve();
     });
   });
-  t.ok(heard > 0, 'it is not given up one interval before');
+  t.ok(received > 0, 'it is not given up one interval before');
   for (let i = 0; i <= clientKeepalive.silentIntervalsMax; i++) tick();
   await closed;
 });

@@ -1,10 +1,10 @@
 import t from 'tap';
 import type { TimerHandle } from '../../../src/base/runtime.js';
 import type { WheelEntry } from '../../../src/base/timing_wheel.js';
-import { DeadlineWheel, type Due } from '../../../store/kv/kv_call.js';
+import { DeadlineWheel, type DeadlineEntry } from '../../../store/kv/kv_call.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 
-class Probe implements Due {
+class Probe implements DeadlineEntry {
   wheelNext: WheelEntry | null = null;
   wheelPrevious: WheelEntry | null = null;
   dueTick = -1;

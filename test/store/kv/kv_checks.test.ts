@@ -11,7 +11,7 @@ import { delRange, set, testShard } from '../support/machine_driver.js';
 
 const touch = (key: string): Mutation => ({ kind: 'touch', key: Buffer.from(key), expireInMs: 1_000 });
 
-function judge(mutations: readonly Mutation[], more: Partial<WriteCommand> = {}): TypedError | null {
+function validate(mutations: readonly Mutation[], more: Partial<WriteCommand> = {}): TypedError | null {
   const shard = testShard();
   const keys = new ShardKeys(shard);
   const head = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [] };
@@ -21,10 +21,10 @@ function judge(mutations: readonly Mutation[], more: Partial<WriteCommand> = {})
 t.test('a settle step with mutations or checks is rejected', async (t) => {
   const settle = TransactionStep.fromPartial({ step: { $case: 'settle', value: { settlements: [] } } });
   const transaction = Buffer.from(TransactionStep.encode(settle).finish());
-  t.equal(judge([], { transaction }), null);
-  t.match(judge([set('a', '1')], { transaction }), { detail: { value: { reason: 'MALFORMED' } } });
+  t.equal(validate([], { transaction }), null);
+  t.match(validate([set('a', '1')], { transaction }), { detail: { value: { reason: 'MALFORMED' } } });
   const checks = [{ key: Buffer.from('a'), revision: 0 }];
-  t.match(judge([], { transaction, checks }), { detail: { value: { reason: 'MALFORMED' } } });
+  t.match(validate([], { transaction, checks }), { detail: { value: { reason: 'MALFORMED' } } });
 });
 
 t.test('a commit may list only valid keys, because others could never be resolved', async (t) => {
@@ -32,7 +32,7 @@ t.test('a commit may list only valid keys, because others could never be resolve
     const primaryKey = Buffer.from('a');
     const value = { id: { sessionId: 1, number: 1 }, primaryKey, earliest: 0, latest: 0, keys: [Buffer.from(key)] };
     const transaction = Buffer.from(TransactionStep.encode({ step: { $case: 'commit', value } }).finish());
-    return judge([set('a', '1')], { transaction });
+    return validate([set('a', '1')], { transaction });
   };
   t.equal(outcome('b'.repeat(keyBytesMax)), null);
   t.match(outcome('b'.repeat(keyBytesMax + 1)), { detail: { value: { reason: 'KEY_TOO_LARGE' } } });
@@ -41,14 +41,14 @@ t.test('a commit may list only valid keys, because others could never be resolve
 
 t.test('a write may touch a limited number of entries, each only once', async (t) => {
   const touches = Array.from({ length: fullEntryReadsMax - 1 }, (_, at) => touch(`k${at}`));
-  t.equal(judge([...touches, set('a', '1')]), null);
-  t.match(judge([...touches, touch('a'), touch('b')]), { detail: { value: { reason: 'BATCH_TOO_LARGE' } } });
-  t.match(judge([...touches, set('k7', '1')]), { detail: { value: { reason: 'KEY_TWICE' } } });
-  t.equal(judge([touch('a'), set('b', '1'), set('b', '2')]), null);
+  t.equal(validate([...touches, set('a', '1')]), null);
+  t.match(validate([...touches, touch('a'), touch('b')]), { detail: { value: { reason: 'BATCH_TOO_LARGE' } } });
+  t.match(validate([...touches, set('k7', '1')]), { detail: { value: { reason: 'KEY_TWICE' } } });
+  t.equal(validate([touch('a'), set('b', '1'), set('b', '2')]), null);
 });
 
 t.test('the number of range deletes in a write is limited', async (t) => {
   const ranges = Array.from({ length: deletedRangesMax }, (_, at) => delRange(`${at}`, `${at}x`));
-  t.equal(judge(ranges), null);
-  t.match(judge([...ranges, delRange('y', 'z')]), { detail: { value: { reason: 'BATCH_TOO_LARGE' } } });
+  t.equal(validate(ranges), null);
+  t.match(validate([...ranges, delRange('y', 'z')]), { detail: { value: { reason: 'BATCH_TOO_LARGE' } } });
 });

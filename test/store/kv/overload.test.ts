@@ -62,8 +62,8 @@ async function flood(
   count: number,
   perStream: number,
   one: WireOp = op,
-): Promise<{ refusals: ServerIsBusy[]; served: number }> {
-  const refusals: ServerIsBusy[] = [];
+): Promise<{ rejections: ServerIsBusy[]; served: number }> {
+  const rejections: ServerIsBusy[] = [];
   let served = 0;
   let load = new Load();
   for (let i = 0; i < count; i++) {
@@ -75,21 +75,21 @@ async function flood(
       }
       const { detail } = decodeErrorResult(body);
       if (detail?.$case !== 'serverIsBusy') throw new Error(`refused with ${detail?.$case ?? 'nothing'}`);
-      refusals.push(detail.value);
+      rejections.push(detail.value);
     };
     kv.execute(one, { identity: anonymous, load, respond });
   }
   kv.flush();
-  await world.clock.until(() => served + refusals.length === count, 'everything is answered');
-  return { refusals, served };
+  await world.clock.until(() => served + rejections.length === count, 'everything is answered');
+  return { rejections, served };
 }
 
 t.test('rejects a client above its in-flight limit with a retry delay, and accepts the retry', async (t) => {
   const parts = await oneShard();
-  const { refusals, served } = await flood(parts, streamOpsMax + 3, streamOpsMax + 3);
+  const { rejections, served } = await flood(parts, streamOpsMax + 3, streamOpsMax + 3);
   t.equal(served, streamOpsMax, 'what was taken in is served');
   t.same(
-    refusals.map(({ limit, retryAfterMs }) => [limit, retryAfterMs]),
+    rejections.map(({ limit, retryAfterMs }) => [limit, retryAfterMs]),
     [1, 2, 3].map(() => ['stream_in_flight', busyRetryAfterMs]),
   );
   t.equal(parts.kv.counters.busy, 3);
@@ -100,10 +100,10 @@ t.test('rejects a client above its in-flight limit with a retry delay, and accep
 
 t.test('rejects all clients of a shard above its in-flight limit, with a retry delay', async (t) => {
   const parts = await oneShard();
-  const { refusals, served } = await flood(parts, shardOpsMax + 2, streamOpsMax);
+  const { rejections, served } = await flood(parts, shardOpsMax + 2, streamOpsMax);
   t.equal(served, shardOpsMax);
   t.same(
-    refusals.map(({ limit, retryAfterMs }) => [limit, retryAfterMs]),
+    rejections.map(({ limit, retryAfterMs }) => [limit, retryAfterMs]),
     [1, 2].map(() => ['shard_in_flight', busyRetryAfterMs]),
   );
   await parts.world.close();
@@ -118,8 +118,8 @@ t.test('rejects operations on an idle shard when the store is at its in-flight l
     if (admission.admit(null, 100 + Math.floor(i / perShard), 10) !== null) refused++;
   }
   t.equal(refused, 0);
-  const { refusals } = await flood(parts, 1, 1);
-  t.match(must(refusals[0], 'a refusal'), { limit: 'store_in_flight', retryAfterMs: busyRetryAfterMs });
+  const { rejections } = await flood(parts, 1, 1);
+  t.match(must(rejections[0], 'a refusal'), { limit: 'store_in_flight', retryAfterMs: busyRetryAfterMs });
   admission.release(null, 100, 10);
   t.equal((await flood(parts, 1, 1)).served, 1, 'room that is given back is used');
   await parts.world.close();
@@ -148,12 +148,12 @@ t.test(
     const count = 4 * writeWindowOpsMin;
     const slow = writeDelayTargetMs / 2 + 50;
     world.network.setDefaultPolicy({ ...healthyLink, delayMinMs: slow, delayMaxMs: slow });
-    t.equal((await flood(parts, count, count, writeOp)).refusals.length, 0, 'nobody knows yet');
+    t.equal((await flood(parts, count, count, writeOp)).rejections.length, 0, 'nobody knows yet');
     t.equal(writes.opsMax, count / 2, 'half of what was under way');
-    const { refusals, served } = await flood(parts, count, count, writeOp);
+    const { rejections, served } = await flood(parts, count, count, writeOp);
     t.equal(served, count / 2);
-    t.equal(refusals.length, count / 2);
-    const [first] = refusals;
+    t.equal(rejections.length, count / 2);
+    const [first] = rejections;
     t.match(first, { limit: 'write_delay' });
     t.ok(must(first, 'a refusal').retryAfterMs >= writeDelayTargetMs);
     t.ok(must(first, 'a refusal').retryAfterMs <= busyRetryAfterMsMax);

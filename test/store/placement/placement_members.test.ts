@@ -75,7 +75,7 @@ t.test('concurrent failures at one member advance to the next member only once',
 t.test('a shard lookup switches members if one fails or does not know the shard', async (t) => {
   const members = new PlacementCalls(['gone:1', 'stranger:1', 'b:1'], new VirtualRuntime(new VirtualClock(), 1));
   const asked: string[] = [];
-  const nobody = (): never => t.fail('nobody asks for that') as never;
+  const unexpectedCall = (): never => t.fail('nobody asks for that') as never;
   const connector = {
     getShardById: (address: string): Promise<GetShardByIdResponse> => {
       asked.push(address);
@@ -83,7 +83,7 @@ t.test('a shard lookup switches members if one fails or does not know the shard'
       const route = address === 'b:1' ? ShardRoute.create() : undefined;
       return Promise.resolve(GetShardByIdResponse.create({ route }));
     },
-    ...{ bootstrap: nobody, registerStore: nobody, openSession: nobody, close: nobody },
+    ...{ bootstrap: unexpectedCall, registerStore: unexpectedCall, openSession: unexpectedCall, close: unexpectedCall },
   };
   const ask = (): Promise<GetShardByIdResponse> => members.findShard(connector, GetShardByIdRequest.create());
   await t.rejects(ask(), /no connection/);

@@ -24,14 +24,14 @@ import { PlacementSession } from '../../../store/placement/placement_session.js'
 import type { Replicas } from '../../../store/replicas/replicas.js';
 import { KnownAddresses } from '../../../store/placement/known_addresses.js';
 import { ShardReports } from '../../../store/placement/shard_reports.js';
-import { standingStill } from '../../support/standing_still.js';
+import { startSilentServer } from '../../support/silent_server.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { initialClusterVersion } from '../../../src/base/cluster_version.js';
 import { RecordedVersion } from '../../../store/placement/recorded_version.js';
 
 const reportIntervalMs = 1_000;
 
-function nobody(): never {
+function unexpectedCall(): never {
   throw new Error('not asked for here');
 }
 
@@ -40,9 +40,12 @@ function sessionOf(
   members: PlacementCalls,
   runtime: Runtime,
   connector: PlacementConnector,
-  { logger, fatal }: { logger: Logger; fatal: (error: unknown) => void } = { logger: silentLogger, fatal: nobody },
+  { logger, fatal }: { logger: Logger; fatal: (error: unknown) => void } = {
+    logger: silentLogger,
+    fatal: unexpectedCall,
+  },
 ): PlacementSession {
-  const transport = { setPeer: nobody, removePeer: nobody };
+  const transport = { setPeer: unexpectedCall, removePeer: unexpectedCall };
   const known = new KnownAddresses({
     storesChanged: () => undefined,
     storeId: 7,
@@ -50,7 +53,7 @@ function sessionOf(
     transport,
     logger: silentLogger,
     members,
-    registration: { address: '', recorded: nobody },
+    registration: { address: '', recorded: unexpectedCall },
   });
   const none = { machines: () => [].values(), quarantined: () => [].values() } as unknown as Replicas;
   return new PlacementSession({
@@ -62,12 +65,12 @@ function sessionOf(
     members,
     connector,
     reports: new ShardReports(none, runtime),
-    executor: { execute: nobody },
+    executor: { execute: unexpectedCall },
     reportIntervalMs,
     storeReport: () => StoreReport.create({ membersVersion: known.membersVersion }),
     addresses: known,
-    catalog: { update: nobody },
-    registration: { recorded: nobody },
+    catalog: { update: unexpectedCall },
+    registration: { recorded: unexpectedCall },
     access: { update: () => Promise.resolve(false) },
     fatal,
   });
@@ -88,9 +91,9 @@ class Line {
     };
     const connector = {
       openSession,
-      bootstrap: nobody,
-      registerStore: nobody,
-      getShardById: nobody,
+      bootstrap: unexpectedCall,
+      registerStore: unexpectedCall,
+      getShardById: unexpectedCall,
       close: () => undefined,
     };
     this.session = sessionOf(new PlacementCalls(['a:1'], runtime), runtime, connector);
@@ -148,7 +151,7 @@ t.test('a store counts as connected only after placement has responded', async (
 
 t.test('a store switches members when one accepts the connection but never responds', async (t) => {
   const runtime = nodeRuntime();
-  const silent = await standingStill(t);
+  const silent = await startSilentServer(t);
   let heard: (storeId: number) => void = () => undefined;
   const hears = new Promise<number>((resolve) => (heard = resolve));
   const storeSession = (call: ServerDuplexStream<StoreSessionRequest, StoreSessionResponse>): void => {
@@ -181,10 +184,10 @@ t.test('a member of another cluster is logged and skipped, even if its address i
   const asked: string[] = [];
   const warnings: object[] = [];
   const fatals: unknown[] = [];
-  const refusal = { error: clusterMismatch(1, 2) };
+  const rejection = { error: clusterMismatch(1, 2) };
   const answers = new Map<string, Partial<StoreSessionResponse>>([
     ['remembered:1', { leaderAddress: 'its-leader:1' }],
-    ['its-leader:1', refusal],
+    ['its-leader:1', rejection],
   ]);
   const openSession: PlacementConnector['openSession'] = (address, handlers) => {
     asked.push(address);
@@ -195,15 +198,21 @@ t.test('a member of another cluster is logged and skipped, even if its address i
     });
     return { write: () => true, cancel: () => undefined };
   };
-  const connector = { openSession, bootstrap: nobody, registerStore: nobody, getShardById: nobody, close: nobody };
+  const connector = {
+    openSession,
+    bootstrap: unexpectedCall,
+    registerStore: unexpectedCall,
+    getShardById: unexpectedCall,
+    close: unexpectedCall,
+  };
   const logger = { ...silentLogger, error: (fields: object) => void warnings.push(fields) };
   const session = sessionOf(members, runtime, connector, { logger, fatal: (error) => void fatals.push(error) });
   session.start();
   await clock.advance(60_000);
   t.same(asked.slice(0, 4), ['configured:1', 'remembered:1', 'its-leader:1', 'configured:1']);
   t.same(fatals, []);
-  t.same(warnings, [{ address: 'its-leader:1', problem: refusal.error.message }], 'told once');
-  answers.set('configured:1', refusal);
+  t.same(warnings, [{ address: 'its-leader:1', problem: rejection.error.message }], 'told once');
+  answers.set('configured:1', rejection);
   await clock.advance(60_000);
   t.same(fatals, []);
   t.ok(warnings.some((fields) => 'address' in fields && fields.address === 'configured:1'));
@@ -222,7 +231,13 @@ t.test('a session tries the other of two members next, even if other calls switc
     runtime.after(10, () => members.leave(members.current));
     return { write: () => true, cancel: () => undefined };
   };
-  const connector = { openSession, bootstrap: nobody, registerStore: nobody, getShardById: nobody, close: nobody };
+  const connector = {
+    openSession,
+    bootstrap: unexpectedCall,
+    registerStore: unexpectedCall,
+    getShardById: unexpectedCall,
+    close: unexpectedCall,
+  };
   const session = sessionOf(members, runtime, connector);
   session.start();
   await clock.advance(20_000);

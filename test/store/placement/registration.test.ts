@@ -13,8 +13,8 @@ interface World {
   readonly registration: Registration;
   readonly members: PlacementCalls;
   /** The addresses that the store registered. */
-  readonly told: readonly string[];
-  readonly refusals: readonly PlacementRejection[];
+  readonly reported: readonly string[];
+  readonly rejections: readonly PlacementRejection[];
 }
 
 /** A store at s:1 whose registrations fail with these errors and then succeed. */
@@ -22,8 +22,8 @@ function worldOf(errors: readonly TypedError[], clusterVersion = { active: 2, re
   const clock = new VirtualClock();
   const runtime = new VirtualRuntime(clock, 1);
   const members = new PlacementCalls(['p:1'], runtime);
-  const told: string[] = [];
-  const refusals: PlacementRejection[] = [];
+  const reported: string[] = [];
+  const rejections: PlacementRejection[] = [];
   const registration = new Registration({
     runtime,
     logger: silentLogger,
@@ -31,14 +31,14 @@ function worldOf(errors: readonly TypedError[], clusterVersion = { active: 2, re
     connector: {
       bootstrap: () => Promise.resolve({ error: undefined, clusterId: 7, clusterVersion }),
       registerStore: (_member, { address, clusterId }) => {
-        told.push(address);
-        return Promise.resolve({ error: errors[told.length - 1], clusterId, storeId: 3 });
+        reported.push(address);
+        return Promise.resolve({ error: errors[reported.length - 1], clusterId, storeId: 3 });
       },
     },
     store: () => RegisterStoreRequest.create({ address: 's:1' }),
-    onRejected: (refusal) => void refusals.push(refusal),
+    onRejected: (rejection) => void rejections.push(rejection),
   });
-  return { clock, registration, members, told, refusals };
+  return { clock, registration, members, reported, rejections };
 }
 
 t.test('a new store gets its ids', async (t) => {
@@ -52,48 +52,48 @@ t.test('a new store gets its ids', async (t) => {
 
 for (const version of [0, 4]) {
   t.test(`a new store does not register with a cluster of version ${version}`, async (t) => {
-    const { clock, registration, told } = worldOf([], { active: version, required: version });
+    const { clock, registration, reported } = worldOf([], { active: version, required: version });
     const message = new RegExp(`supports cluster versions 1 to 3, but the cluster has version ${version}`);
     await t.rejects(clock.resolve(registration.waitForIds()), message);
-    t.same(told, []);
+    t.same(reported, []);
   });
 }
 
 t.test('a store registers again when placement has a different address for it', async (t) => {
-  const { clock, registration, told } = worldOf([]);
+  const { clock, registration, reported } = worldOf([]);
   registration.recorded('s:1');
   await clock.advance(10);
-  t.same(told, []);
+  t.same(reported, []);
   registration.recorded('');
   registration.recorded('');
   await clock.advance(10);
-  t.same(told, ['s:1'], 'once at a time');
+  t.same(reported, ['s:1'], 'once at a time');
   registration.recorded('elsewhere:1');
   await clock.advance(10);
-  t.same(told, ['s:1', 's:1']);
+  t.same(reported, ['s:1', 's:1']);
 });
 
 t.test('a store retries while its address is taken, and treats any other rejection as permanent', async (t) => {
-  const { clock, registration, told, refusals } = worldOf([
+  const { clock, registration, reported, rejections } = worldOf([
     failedPrecondition('ADDRESS_TAKEN'),
     failedPrecondition('STORE_TOMBSTONE'),
   ]);
   registration.reportAddress();
   await clock.advance(addressTakenRetryMs - 1);
-  t.equal(told.length, 1);
-  t.same(refusals, []);
+  t.equal(reported.length, 1);
+  t.same(rejections, []);
   await clock.advance(2);
-  t.equal(told.length, 2);
-  t.match(refusals, [{ typed: { detail: { value: { reason: 'STORE_TOMBSTONE' } } } }]);
+  t.equal(reported.length, 2);
+  t.match(rejections, [{ typed: { detail: { value: { reason: 'STORE_TOMBSTONE' } } } }]);
 });
 
 t.test('a registered store skips members of another cluster, whether remembered or configured', async (t) => {
   for (const error of [clusterMismatch(7, 8), failedPrecondition('NOT_BOOTSTRAPPED')]) {
-    const { clock, registration, members, told, refusals } = worldOf([error, error]);
+    const { clock, registration, members, reported, rejections } = worldOf([error, error]);
     members.learn(MemberList.create({ version: 1, members: [{ memberId: 1, address: 'remembered:1' }] }));
     members.leave('p:1');
     registration.reportAddress();
     await clock.advance(10_000);
-    t.same([told.length, refusals.length], [3, 0], error.message);
+    t.same([reported.length, rejections.length], [3, 0], error.message);
   }
 });

@@ -10,17 +10,17 @@ function world(): {
   const shard = { shardId: 7, readCount: 0, writeCount: 0 };
   const loads = new ShardLoads({ nowMs: () => nowMs });
   const run = (seconds: number, readsPerS: number, writesPerS: number): number => {
-    let worthTelling = 0;
+    let significant = 0;
     for (let second = 0; second < seconds; second++) {
       nowMs += 1_000;
       shard.readCount += readsPerS;
       shard.writeCount += writesPerS;
       loads.sample(shard);
       if (!loads.hasChanged(7)) continue;
-      worthTelling++;
+      significant++;
       loads.report(7);
     }
-    return worthTelling;
+    return significant;
   };
   return { loads, run };
 }

@@ -47,7 +47,7 @@ async function untilMerged(world: StoreWorld): Promise<void> {
 }
 
 /** Repeats the request as placement does, because a store rejects it while a replica lags. */
-async function untilMergedByAsking(world: StoreWorld): Promise<void> {
+async function requestUntilMerged(world: StoreWorld): Promise<void> {
   for (let asked = 0; asked < 20 && ![1, 2, 3].every((id) => isMerged(world, id)); asked++) {
     await ask(world);
     await world.clock.advance(1_000);
@@ -60,7 +60,7 @@ async function untilMergedByAsking(world: StoreWorld): Promise<void> {
  * Leaves a merge prepared but stuck. A store crashes just after the check for lagging replicas, so the merge
  * cannot commit. It is rolled back only after a timeout or a cancellation.
  */
-async function untilItWaits(world: StoreWorld, leader = 1): Promise<void> {
+async function untilMergeWaits(world: StoreWorld, leader = 1): Promise<void> {
   await ask(world);
   await world.crashStore(3);
   await world.clock.until(() => descriptor(world, leader, 2)?.merge?.into !== undefined, 'the source waits');
@@ -88,7 +88,7 @@ t.test('a shard is merged into its neighbour on every store, wherever their lead
 
 t.test('a prepared source serves nothing, and serves again after a missing replica aborts the merge', async (t) => {
   const world = await twoShards();
-  await untilItWaits(world);
+  await untilMergeWaits(world);
   t.same(await world.get(1, 'x', { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
   t.same(await world.write(1, [set('x', '9')], {}, { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
   t.same(await world.get(1, 'a'), { value: '1' }, 'the target serves its own keys');
@@ -97,7 +97,7 @@ t.test('a prepared source serves nothing, and serves again after a missing repli
   t.match(descriptor(world, 1, 1), { endKey: Buffer.from('m'), epoch: { version: 2 } }, 'the target ruled it out');
   t.same(await world.write(await world.leaderOf(2), [set('x', '9')], {}, { shardId: 2 }), applied);
   await world.startStore(3);
-  await untilMergedByAsking(world);
+  await requestUntilMerged(world);
   t.same(await world.get(await world.leaderOf(1), 'x'), { value: '9' });
   await world.close();
 });
@@ -110,7 +110,7 @@ async function cancel(world: StoreWorld, epoch: Shard['epoch']): Promise<number>
 t.test('a prepared merge is rolled back on request, wherever the leaders are', async (t) => {
   for (const rightLeader of [1, 2]) {
     const world = await twoShards(rightLeader);
-    await untilItWaits(world, rightLeader);
+    await untilMergeWaits(world, rightLeader);
     const beganAtMs = world.clock.nowMs;
     await cancel(world, descriptor(world, rightLeader, 2)?.epoch);
     await world.clock.until(() => descriptor(world, rightLeader, 2)?.merge?.into === undefined, 'it is taken back');
@@ -121,7 +121,7 @@ t.test('a prepared merge is rolled back on request, wherever the leaders are', a
     await world.startStore(3);
     await world.clock.advance(2 * mergeRollbackAfterMs);
     t.same(await world.get(await world.leaderOf(2), 'x', { shardId: 2 }), { value: '9' }, 'and it is not begun again');
-    await untilMergedByAsking(world);
+    await requestUntilMerged(world);
     t.same(await world.get(await world.leaderOf(1), 'x'), { value: '9' }, 'unless asked for');
     await world.close();
   }
@@ -140,13 +140,13 @@ t.test('a merge that has not begun cannot begin after it was canceled', async (t
   await cancel(world, epoch);
   await world.clock.advance(1_000);
   t.match(descriptor(world, leader, 2), { epoch: { version: 2 } }, 'given up twice is given up once');
-  await untilMergedByAsking(world);
+  await requestUntilMerged(world);
   await world.close();
 });
 
 t.test('a merge cannot be rolled back until the target has a quorum again', async (t) => {
   const world = await twoShards();
-  await untilItWaits(world);
+  await untilMergeWaits(world);
   // The source has two of three left, the target one.
   await world.clock.resolve(world.store(2).store.replicas.destroy(1, 12));
   await cancel(world, descriptor(world, 1, 2)?.epoch);

@@ -216,16 +216,16 @@ t.test('a store reports a failure for checksums above its concurrency limit', as
       value: { shardId, checkId, bytesPerSecond: 64 * 1024 },
     });
   for (let checkId = 1; checkId <= 5; checkId++) ask(checkId);
-  const heard = (): { checkId: number; failure: string }[] =>
+  const received = (): { checkId: number; failure: string }[] =>
     world.placement.frames.filter((f) => f.storeId === leader).flatMap((f) => f.checksums);
-  await world.clock.until(() => heard().length === 5, 'five answers', 200_000);
+  await world.clock.until(() => received().length === 5, 'five answers', 200_000);
   t.match(
-    heard().filter((c) => c.failure !== ''),
+    received().filter((c) => c.failure !== ''),
     [{ checkId: 5, failure: 'the store is already computing 4 checksums' }],
   );
   t.match(world.store(leader).store.checksums.stats, { running: 0, finished: 4, failed: 1 });
   ask(6);
-  await world.clock.until(() => heard().length === 6, 'there is room again');
+  await world.clock.until(() => received().length === 6, 'there is room again');
   await world.close();
 });
 

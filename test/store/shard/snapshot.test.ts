@@ -153,7 +153,7 @@ t.test('a crash at any step of an installation leaves the old state or is finish
   const fresh = [...(await allRows((await installed(snapshot, chunks)).engine))];
   let steps = 0;
   for (let failAt = 0, done = false; !done; failAt++) {
-    for (const luck of [0, 0.5, 0.999]) {
+    for (const randomValue of [0, 0.5, 0.999]) {
       const failing = new FailingEngine();
       const before = new MachineDriver(failing, testShard());
       await before.entry(write([set('b', 'old-b'), set('x', 'old-x')]));
@@ -167,9 +167,9 @@ t.test('a crash at any step of an installation leaves the old state or is finish
         if (!(error instanceof PowerLoss)) throw error;
       }
       steps = Math.max(steps, failing.steps);
-      const engine = failing.crash(() => luck);
+      const engine = failing.crash(() => randomValue);
       const record = must(await recordOf(engine, 1), 'a record');
-      const what = `crash at step ${failAt}, luck ${luck}`;
+      const what = `crash at step ${failAt}, luck ${randomValue}`;
       if (record.state === ReplicaState.INSTALLING) {
         t.equal(record.stagedFile, 'snapshot-1', what);
         const { replicaId, appliedIndex, appliedTerm } = record;

@@ -16,7 +16,7 @@ import { StoreWorld } from '../support/store_world.js';
 const stagedFile = 'snapshot-7';
 const path = `/staging/${stagedFile}`;
 
-type Harm = (bytes: Buffer) => void;
+type Corruption = (bytes: Buffer) => void;
 
 /** The chunks of a one-row snapshot of shard 1, or invalid bytes. */
 function chunks(good: boolean): Buffer[] {
@@ -32,10 +32,10 @@ async function writeStaged(disk: Disk, name: string, stage: readonly Buffer[]): 
 
 /**
  * Restarts store 3 after a power failure during the installation of a snapshot of shard 1. The store also has
- * a replica of shard 2. `stage` is the staged content, or null if the file is missing. `harm` corrupts the
+ * a replica of shard 2. `stage` is the staged content, or null if the file is missing. `corrupt` modifies the
  * file.
  */
-async function afterCrash(stage: readonly Buffer[] | null, harm: Harm = () => undefined): Promise<StoreWorld> {
+async function afterCrash(stage: readonly Buffer[] | null, corrupt: Corruption = () => undefined): Promise<StoreWorld> {
   const world = await StoreWorld.start(3);
   await world.create(
     world.shard(1, [1, 2, 3], { endKey: Buffer.from('m') }),
@@ -47,7 +47,7 @@ async function afterCrash(stage: readonly Buffer[] | null, harm: Harm = () => un
   const { shard, applied } = must(store.replicas.machine(1), 'a replica');
   if (stage !== null) {
     await world.clock.resolve(writeStaged(disk, stagedFile, stage));
-    harm(disk.contents(path));
+    corrupt(disk.contents(path));
   }
   const batch = engine.newBatch();
   const position = { appliedIndex: applied.index + 10, appliedTerm: applied.term };
@@ -94,7 +94,7 @@ function shardFrom(world: StoreWorld, shardId: number, startKey: Buffer, endKey 
   return world.shard(shardId, [1, 2, 3], { startKey, endKey });
 }
 
-const harms: readonly (readonly [string, readonly Buffer[] | null, Harm])[] = [
+const corruptions: readonly (readonly [string, readonly Buffer[] | null, Corruption])[] = [
   ['is gone', null, () => undefined],
   [
     'has a flipped bit in a chunk',
@@ -106,9 +106,9 @@ const harms: readonly (readonly [string, readonly Buffer[] | null, Harm])[] = [
   ['holds no rows', chunks(false), () => undefined],
 ];
 
-for (const [what, stage, harm] of harms) {
+for (const [what, stage, corrupt] of corruptions) {
   t.test(`when its staged file ${what}, that replica is quarantined, and the store starts`, async (t) => {
-    const world = await afterCrash(stage, harm);
+    const world = await afterCrash(stage, corrupt);
     for (let restart = 0; restart < 2; restart++) {
       t.same(world.store(3).fatals, []);
       t.same(world.quarantinedOn(3), [13], `after ${restart} more restarts`);

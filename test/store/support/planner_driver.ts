@@ -32,7 +32,7 @@ export class PlannerDriver {
   readonly scrubber: Scrubber;
   readonly #world: StoreWorld;
   readonly #planner: Planner;
-  #heard = 0;
+  #framesHandled = 0;
 
   constructor(world: StoreWorld, replicaCount: number, bytesPerSecond = 64 * 1024 * 1024, sizes = shardSizesDefault) {
     this.#world = world;
@@ -90,13 +90,14 @@ export class PlannerDriver {
   #tick(): void {
     this.view.setTime(this.#world.clock.nowMs);
     const { frames } = this.#world.placement;
-    for (; this.#heard < frames.length; this.#heard++) this.#hear(must(frames[this.#heard], 'a frame'));
+    for (; this.#framesHandled < frames.length; this.#framesHandled++)
+      this.#handleFrame(must(frames[this.#framesHandled], 'a frame'));
     this.#planner.tick();
     this.scrubber.tick();
   }
 
   /** Forgets the shards that were merged into others. */
-  #forgetGone(): void {
+  #forgetRemoved(): void {
     for (const shardId of this.state.takeChanges().shards) {
       if (this.state.shards.get(shardId) !== undefined) continue;
       this.#planner.shardRemoved(shardId);
@@ -105,7 +106,7 @@ export class PlannerDriver {
     }
   }
 
-  #hear(frame: StoreSessionRequest): void {
+  #handleFrame(frame: StoreSessionRequest): void {
     const { storeId, store, shards, noLongerLed, results, checksums } = frame;
     if (this.state.stores.get(storeId) === undefined) {
       const record = { storeId, address: `store-${storeId}`, labels: [], version: '', engine: '' };
@@ -122,7 +123,7 @@ export class PlannerDriver {
       const known = this.state.shards.get(shard.shardId);
       if (known === undefined || epochIsNewer(epoch, known.epoch)) {
         this.state.apply({ kind: 'updateShards', shards: [shard] });
-        this.#forgetGone();
+        this.#forgetRemoved();
       }
       this.#planner.shardChanged(shard.shardId);
     }

@@ -93,7 +93,7 @@ export class FakePlacement {
         });
         return {
           write: (request) => {
-            if (open && this.reachable) this.#hear(request);
+            if (open && this.reachable) this.#handleRequest(request);
             return true;
           },
           cancel: () => {
@@ -119,7 +119,7 @@ export class FakePlacement {
     session.frame({ ...StoreSessionResponse.create(), clusterVersion: { active: version, required: version } });
   }
 
-  #hear(request: StoreSessionRequest): void {
+  #handleRequest(request: StoreSessionRequest): void {
     this.frames.push(request);
     for (const report of request.shards) {
       const shardId = report.shard?.shardId ?? 0;

@@ -32,7 +32,7 @@ export const anyKeys: ScanOp = {
  */
 export class WatchingClient {
   /** The received events, by watch id. */
-  readonly heard = new Map<number, string[]>();
+  readonly received = new Map<number, string[]>();
   readonly revisions: number[] = [];
   /** Set to false to apply backpressure. */
   writable = true;
@@ -44,7 +44,7 @@ export class WatchingClient {
     this.stream = new BatchStream(kv, {
       identity: anonymous,
       write: (frame) => {
-        for (const result of decodeBatchResponse(frame)) this.#hear(result);
+        for (const result of decodeBatchResponse(frame)) this.#handleResult(result);
         return this.writable;
       },
       pause: () => undefined,
@@ -55,7 +55,7 @@ export class WatchingClient {
 
   /** Opens a watch. `allow` is the credit that is granted after the first result. */
   watch(id: number, range: Partial<ScanOp>, allow = 1_000, change: Partial<WireOp> = {}): void {
-    this.heard.set(id, []);
+    this.received.set(id, []);
     this.#send({ ...head, id, kind: OpKind.watch, body: encodeScanOp({ ...anyKeys, ...range }), ...change });
     if (allow > 0) this.#allowLater.set(id, allow);
   }
@@ -66,7 +66,7 @@ export class WatchingClient {
 
   /** Returns the events of a watch since the last call. */
   take(id: number): string[] {
-    return this.heard.get(id)?.splice(0) ?? [];
+    return this.received.get(id)?.splice(0) ?? [];
   }
 
   readonly #allowLater = new Map<number, number>();
@@ -75,15 +75,15 @@ export class WatchingClient {
     this.stream.frame(encodeBatchRequest(this.#kv.clusterId, this.#kv.storeId, [op]));
   }
 
-  #hear({ id, kind, body }: WireResult): void {
-    const heard = this.heard.get(id);
-    if (kind === ResultKind.error) heard?.push(decodeErrorResult(body).detail?.$case ?? 'an error');
+  #handleResult({ id, kind, body }: WireResult): void {
+    const received = this.received.get(id);
+    if (kind === ResultKind.error) received?.push(decodeErrorResult(body).detail?.$case ?? 'an error');
     if (kind !== ResultKind.watch) return;
     const { changes, sinceRevision } = decodeWatchResult(body);
-    if (sinceRevision > 0 || changes.length === 0) heard?.push('read');
+    if (sinceRevision > 0 || changes.length === 0) received?.push('read');
     for (const { key, row } of changes) {
       const cause = readTombstoneCause(row);
-      heard?.push(
+      received?.push(
         cause === null ? `${key.toString()}=${decodeRow(row).value.toString()}` : `${key.toString()} ${cause}`,
       );
       this.revisions.push(readRevision(row));

@@ -239,6 +239,6 @@ t.test('a partitioned leader opens no watch once a new leader has accepted a wri
   t.ok(leads(1), 'it does not know');
   await world.write(leads(2) ? 2 : 3, [set('a', 'new')]);
   client.watch(1, {});
-  await world.clock.until(() => client.heard.get(1)?.length === 1, 'an answer');
+  await world.clock.until(() => client.received.get(1)?.length === 1, 'an answer');
   t.same(client.take(1), ['notLeader']);
 });

@@ -39,7 +39,7 @@ export class RawStream extends EventEmitter {
   readonly socket: Socket;
   /** Resolves to how the peer closed the stream. */
   readonly over: Promise<RawEnd>;
-  #refusal: string | null = null;
+  #rejection: string | null = null;
   /** Frames of data that next() has not returned; several may come in one read. */
   readonly #received: Buffer[] = [];
 
@@ -47,16 +47,16 @@ export class RawStream extends EventEmitter {
   constructor(socket: Socket) {
     super();
     this.socket = socket;
-    const taker: FrameHandler = {
+    const handler: FrameHandler = {
       preamble: () => undefined,
       frame: (frameKind, payload) => {
-        if (frameKind === 'refusal') this.#refusal = payload.toString();
+        if (frameKind === 'refusal') this.#rejection = payload.toString();
         if (frameKind !== 'data') return;
         this.#received.push(payload);
         this.emit('data', payload);
       },
     };
-    const parser = new FrameParser(taker, frameBytesMax);
+    const parser = new FrameParser(handler, frameBytesMax);
     socket.on('data', (chunk: Buffer) => parser.push(chunk));
     socket.on('error', () => undefined);
     const alive = setInterval(() => {
@@ -65,7 +65,9 @@ export class RawStream extends EventEmitter {
     this.over = new Promise((resolve) => {
       socket.once('close', () => clearInterval(alive));
       socket.once('close', () =>
-        resolve(this.#refusal === null ? { kind: 'closed', reason: '' } : { kind: 'refused', reason: this.#refusal }),
+        resolve(
+          this.#rejection === null ? { kind: 'closed', reason: '' } : { kind: 'refused', reason: this.#rejection },
+        ),
       );
     });
   }

@@ -101,7 +101,7 @@ export interface Host {
   readonly address: string;
   readonly transport: TcpTransport;
   readonly server: GrpcServer;
-  readonly heard: Recorder;
+  readonly recorder: Recorder;
   stop(): Promise<void>;
 }
 
@@ -120,19 +120,19 @@ export async function startHost(options: HostOptions): Promise<Host> {
     acceptFrames: transport.acceptor(),
     closeGraceMs: 50,
   });
-  const heard = new Recorder();
-  transport.start(heard);
+  const recorder = new Recorder();
+  transport.start(recorder);
   const stop = async (): Promise<void> => {
     await transport.close();
     await server.close();
   };
-  return { hostId: options.hostId, address: `127.0.0.1:${server.port}`, transport, server, heard, stop };
+  return { hostId: options.hostId, address: `127.0.0.1:${server.port}`, transport, server, recorder, stop };
 }
 
 /** Gives each host the other's address and waits until both report the connection as up. */
 export async function join(a: Host, b: Host): Promise<void> {
   const upFor = (host: Host, peer: number): Promise<void> =>
-    host.heard.untilTrue(() => host.transport.isConnected(peer));
+    host.recorder.untilTrue(() => host.transport.isConnected(peer));
   a.transport.setPeer(b.hostId, b.address);
   b.transport.setPeer(a.hostId, a.address);
   await Promise.all([upFor(a, b.hostId), upFor(b, a.hostId)]);

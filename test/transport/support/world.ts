@@ -10,7 +10,7 @@ import { Recorder } from './two_hosts.js';
 
 export interface Member {
   readonly transport: MemoryTransport;
-  readonly heard: Recorder;
+  readonly recorder: Recorder;
 }
 
 /** Hosts 1..n that know each other, on one virtual clock. */
@@ -37,8 +37,8 @@ export class World {
       network: this.network,
       address: `memory:${hostId}`,
     });
-    const member = { transport, heard: new Recorder() };
-    transport.start(member.heard);
+    const member = { transport, recorder: new Recorder() };
+    transport.start(member.recorder);
     return member;
   }
 

@@ -114,13 +114,13 @@ export class MemoryNetwork {
 
   /** For MemoryTransport: opens a stream from one host to another. */
   open(from: number, to: number, address: string, kind: HostStreamKind): FrameStream {
-    const forth = new MemoryLink(this.#world(from, to), kind === 'exchange');
+    const forward = new MemoryLink(this.#world(from, to), kind === 'exchange');
     const back = new MemoryLink(this.#world(to, from), kind === 'exchange');
-    const [dialler, acceptor] = [new MemoryStream(forth), new MemoryStream(back)];
-    const connection: MemoryConnection = { from, to, kind, dialler, acceptor, links: [forth, back] };
+    const [dialler, acceptor] = [new MemoryStream(forward), new MemoryStream(back)];
+    const connection: MemoryConnection = { from, to, kind, dialler, acceptor, links: [forward, back] };
     this.#connections.add(connection);
     if (this.#isCut(from, to) || this.#isCut(to, from)) this.#watchContact(connection);
-    forth.join(dialler, (packet) => {
+    forward.join(dialler, (packet) => {
       this.#deliver(to, () => {
         if (packet.kind === 'open') this.#acceptAt(address, connection);
         else acceptor.receive(packet);
@@ -131,7 +131,7 @@ export class MemoryNetwork {
       this.#deliver(from, () => dialler.receive(packet));
       if (packet.kind === 'close') this.#connections.delete(connection);
     });
-    forth.send({ kind: 'open' });
+    forward.send({ kind: 'open' });
     return dialler;
   }
 

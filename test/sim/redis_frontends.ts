@@ -33,7 +33,7 @@ const counter = 'counter';
 /** A key that only SET and GET access. */
 const register = 'register';
 
-interface Kept extends Transaction {
+interface RecordedTransaction extends Transaction {
   endedMs: number;
   hadNoEffect: boolean;
 }
@@ -47,18 +47,18 @@ interface Kept extends Transaction {
  * - Each queued element is popped once, and the counter counts each increment once.
  * - The register is linearizable, including the local reads of a frontend whose store leads the shard.
  */
-export class RedisFronts {
+export class RedisFrontends {
   committed = 0;
   readonly #around: MachineEnvironment;
   readonly #stores: readonly StoreMachine[];
   readonly #plan: Plan;
   readonly #prng: Prng;
   readonly #history = new HistoryRecorder();
-  readonly #transactions: Kept[] = [];
+  readonly #transactions: RecordedTransaction[] = [];
   readonly #added = new Set<number>();
   readonly #taken = new Set<number>();
   /** The number of pops and increments with an unknown outcome. */
-  #openTakings = 0;
+  #openPops = 0;
   #counted = 0;
   #openCounts = 0;
   #lastElement = 0;
@@ -77,7 +77,7 @@ export class RedisFronts {
   }
 
   start(): void {
-    for (let at = 0; at < this.#plan.redisFronts; at++) {
+    for (let at = 0; at < this.#plan.redisFrontends; at++) {
       this.#lanes += 2;
       this.#live(this.#newClient(at), this.#stores[at]).catch((error: unknown) =>
         this.#around.unexpected(error as Error),
@@ -92,8 +92,8 @@ export class RedisFronts {
 
   /** Compares the clients' observations with the final state. All writes must have stopped. */
   async check(): Promise<void> {
-    if (this.#plan.redisFronts === 0) return;
-    const client = this.#newClient(this.#plan.redisFronts);
+    if (this.#plan.redisFrontends === 0) return;
+    const client = this.#newClient(this.#plan.redisFrontends);
     const front = await this.#around.clock.resolve(Front.open(client));
     const contents = new Map<string, Content>();
     const last = front.run([...groups.flatMap(typesOf), queue, counter], async (keys) => {
@@ -120,7 +120,7 @@ export class RedisFronts {
     const twice = left.find((element) => this.#taken.has(element));
     if (twice !== undefined) throw new SafetyError(`element ${twice} was taken from the queue, and is there`);
     const lost = [...this.#added].filter((element) => !this.#taken.has(element) && !left.includes(element));
-    if (lost.length > this.#openTakings) throw new SafetyError(`the queue has lost ${lost.join()}`);
+    if (lost.length > this.#openPops) throw new SafetyError(`the queue has lost ${lost.join()}`);
   }
 
   #checkCounter(count: number): void {
@@ -157,7 +157,14 @@ export class RedisFronts {
     const name = `${client.name} ${[...appends.values()].join()}`;
     const contents = new Map<string, Content>();
     const reads = new Map<string, readonly number[]>();
-    const kept: Kept = { name, reads, appends, beganMs: clock.nowMs, endedMs: Infinity, hadNoEffect: false };
+    const kept: RecordedTransaction = {
+      name,
+      reads,
+      appends,
+      beganMs: clock.nowMs,
+      endedMs: Infinity,
+      hadNoEffect: false,
+    };
     this.#transactions.push(kept);
     const reply = await front.run(seen.flatMap(typesOf), async (keys) => {
       for (const group of seen) contents.set(group, await contentOf(keys, group));
@@ -178,10 +185,10 @@ export class RedisFronts {
   /** Runs concurrent commands. Those for the same slot are batched into one write. */
   async #single({ prng, name, number }: SimClient, front: Front): Promise<void> {
     const tasks = Array.from({ length: prng.int(1, 4) }, () => {
-      const dice = prng.random();
-      if (dice < 0.2) return this.#count(front);
-      if (dice < 0.4) return this.#add(front);
-      return dice < 0.6 ? this.#take(front) : this.#useRegister(number, front, prng.chance(0.4));
+      const roll = prng.random();
+      if (roll < 0.2) return this.#count(front);
+      if (roll < 0.4) return this.#add(front);
+      return roll < 0.6 ? this.#take(front) : this.#useRegister(number, front, prng.chance(0.4));
     });
     this.#around.log(`${name} ${(await Promise.all(tasks)).join(', ')}`);
   }
@@ -218,7 +225,7 @@ export class RedisFronts {
   async #take(front: Front): Promise<string> {
     const reply = await front.run([queue], (keys) => call(keys, 'LPOP', queue));
     if (reply instanceof RedisError) {
-      if (isOpen(reply)) this.#openTakings++;
+      if (isOpen(reply)) this.#openPops++;
     } else if (reply !== null) {
       const element = numberOf(reply);
       if (this.#taken.has(element)) throw new SafetyError(`element ${element} was taken from the queue twice`);

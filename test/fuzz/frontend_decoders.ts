@@ -16,7 +16,7 @@ const write = deno.AtomicWrite.fromPartial({
 const reading = deno.SnapshotRead.fromPartial({ ranges: [{ start: key, end: Buffer.of(0xff), limit: 1 }] });
 
 /** Catches Deno KV rejections by class, because their error name is also that of unexpected errors. */
-function unlessRefused(decode: (bytes: Buffer) => unknown): Decoder['decode'] {
+function unlessRejected(decode: (bytes: Buffer) => unknown): Decoder['decode'] {
   return (bytes) => {
     try {
       return decode(bytes);
@@ -27,32 +27,32 @@ function unlessRefused(decode: (bytes: Buffer) => unknown): Decoder['decode'] {
   };
 }
 
-export const frontDecoders: readonly Decoder[] = [
+export const frontendDecoders: readonly Decoder[] = [
   {
     name: 'Redis requests',
     samples: [Buffer.from('*2\r\n$3\r\nGET\r\n$1\r\nk\r\n*1\r\n$4\r\nPING\r\n'), Buffer.from('SET "a b" \'c\'\r\n')],
     decode: (bytes) => [...new RequestParser(() => undefined).read(bytes)],
-    refusals: ['RedisError'],
+    rejections: ['RedisError'],
   },
   {
     name: 'Redis pattern',
     samples: [Buffer.from('us?r:*[a-f^]\\*'), Buffer.from('[^a-]*')],
     decode: (bytes) => new Pattern(bytes).matches(Buffer.from('user:7')),
-    refusals: ['RedisError'],
+    rejections: ['RedisError'],
   },
-  { name: 'Deno KV key', samples: [key], decode: unlessRefused(decodeKey), refusals: [] },
+  { name: 'Deno KV key', samples: [key], decode: unlessRejected(decodeKey), rejections: [] },
   {
     name: 'Deno KV write',
     samples: [Buffer.from(deno.AtomicWrite.encode(write).finish())],
     isMessage: true,
-    decode: unlessRefused((bytes) => decodeWrite(deno.AtomicWrite.decode(bytes))),
-    refusals: ['Error', 'RangeError'],
+    decode: unlessRejected((bytes) => decodeWrite(deno.AtomicWrite.decode(bytes))),
+    rejections: ['Error', 'RangeError'],
   },
   {
     name: 'Deno KV read',
     samples: [Buffer.from(deno.SnapshotRead.encode(reading).finish())],
     isMessage: true,
-    decode: unlessRefused((bytes) => decodeRanges(deno.SnapshotRead.decode(bytes))),
-    refusals: ['Error', 'RangeError'],
+    decode: unlessRejected((bytes) => decodeRanges(deno.SnapshotRead.decode(bytes))),
+    rejections: ['Error', 'RangeError'],
   },
 ];

@@ -21,12 +21,12 @@ import { type GrpcServer, startGrpcServer } from '../../src/transport/port/grpc_
 
 /** Tests the limits on the requests and the memory use of unauthenticated gRPC clients. */
 
-/** A server that hands each request to `heard`, and then ends the call as ABORTED. */
-async function serve(t: Tap, heard: (request: unknown) => void): Promise<GrpcServer> {
+/** A server that passes each request to `received`, and then ends the call as ABORTED. */
+async function serve(t: Tap, received: (request: unknown) => void): Promise<GrpcServer> {
   const implementation: UntypedServiceImplementation = {};
   for (const name of ['batchWrite', 'createKeyspace', 'setKeyspacePolicy', 'plan']) {
     implementation[name] = (call: { request: unknown }, callback: (error: { code: number }) => void) => {
-      heard(call.request);
+      received(call.request);
       callback({ code: status.ABORTED });
     };
   }
@@ -60,20 +60,20 @@ function field(number: number, content: Buffer): Buffer {
 }
 
 t.test('a request with too many elements is rejected before it is fully decoded', async (t) => {
-  let heard = 0;
-  const server = await serve(t, () => heard++);
+  let received = 0;
+  const server = await serve(t, () => received++);
   const empty = (number: number): Buffer => Buffer.alloc(requestNumbersMax + 2, Buffer.from([number * 8 + 2, 0]));
   t.equal(await send(t, server, batchWrite, empty(2)), status.INTERNAL, 'mutations');
   t.equal(await send(t, server, setPolicy, field(3, empty(2))), status.INTERNAL, 'rules within a policy');
   const bytes = field(2, Buffer.alloc(requestNumbersMax + 1, 1));
   t.equal(await send(t, server, '/skerry.v1.Recover/Plan', bytes), status.INTERNAL, 'packed numbers');
   t.equal(await send(t, server, setPolicy, bytes), status.ABORTED, 'a long text has no elements');
-  t.equal(heard, 1);
+  t.equal(received, 1);
 });
 
 t.test('the largest legal requests pass', async (t) => {
-  const heard: unknown[] = [];
-  const server = await serve(t, (request) => heard.push(request));
+  const received: unknown[] = [];
+  const server = await serve(t, (request) => received.push(request));
   const key = Buffer.alloc(100, 'k');
   const mutation = { key, op: { $case: 'set', value: key }, tag: 7, expireInMs: 1e9, expiresAtMs: 0 } as const;
   const write = BatchWriteRequest.create();
@@ -84,16 +84,16 @@ t.test('the largest legal requests pass', async (t) => {
   t.equal(await send(t, server, batchWrite, Buffer.from(BatchWriteRequest.encode(write).finish())), status.ABORTED);
   const create = Buffer.from(CreateKeyspaceRequest.encode(keyspace).finish());
   t.equal(await send(t, server, '/skerry.v1.Admin/CreateKeyspace', create), status.ABORTED);
-  t.match(heard, [{ mutations: { length: commandOpsMax } }, { splitKeys: { length: hashShardsMax } }]);
+  t.match(received, [{ mutations: { length: commandOpsMax } }, { splitKeys: { length: hashShardsMax } }]);
 });
 
 t.test('compressed requests are refused: a few bytes could become many megabytes', async (t) => {
-  let heard = 0;
-  const server = await serve(t, () => heard++);
+  let received = 0;
+  const server = await serve(t, () => received++);
   const bytes = Buffer.alloc(1024 * 1024);
   const gzip = { 'grpc.default_compression_algorithm': 2 };
   t.equal(await send(t, server, batchWrite, field(9, bytes), gzip), status.UNIMPLEMENTED);
-  t.equal(heard, 0);
+  t.equal(received, 0);
 });
 
 /** Opens a raw HTTP/2 session that receives no response data until its window is opened. */

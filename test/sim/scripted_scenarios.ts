@@ -28,14 +28,14 @@ interface Stage {
   readonly leader: StoreMachine;
 }
 
-const closeCalls = [writesBehindSplit, repairAfterWrongTime, moveToHungStore];
+const scenarios = [writesBehindSplit, repairAfterWrongTime, moveToHungStore];
 
 /** @throws SafetyError, LivenessError */
-export async function playCloseCall(cluster: SimCluster, seed: number): Promise<void> {
-  const play = closeCalls[seed % (2 * closeCalls.length)];
-  if (play === undefined) return;
+export async function runScriptedScenario(cluster: SimCluster, seed: number): Promise<void> {
+  const scenario = scenarios[seed % (2 * scenarios.length)];
+  if (scenario === undefined) return;
   const { clock, environment } = cluster;
-  environment.log(`close call: ${play.name}`);
+  environment.log(`scripted scenario: ${scenario.name}`);
   await cluster.createKeyspace(keyspace, { splitKeys: [], replicas: 3 });
   const admin = await clock.resolve(cluster.admin());
   const client = new SimClient('close-caller', clientNumber, environment, seed);
@@ -44,7 +44,7 @@ export async function playCloseCall(cluster: SimCluster, seed: number): Promise<
   const shard = must(cluster.shards().at(-1), 'the shard of the latest keyspace');
   const leading = () => cluster.running().find(({ store }) => store.multi.group(shard.shardId)?.isLeader() === true);
   await clock.until(() => leading() !== undefined, 'the shard has a leader');
-  await play({ cluster, admin, client, kv, shard, leader: must(leading(), 'its leader').machine });
+  await scenario({ cluster, admin, client, kv, shard, leader: must(leading(), 'its leader').machine });
 }
 
 /**

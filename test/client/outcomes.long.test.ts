@@ -81,11 +81,11 @@ t.test('a write gets a new sequence number if its old one expired before any att
 t.test('an invalid-argument error from a store is final, and means that no attempt was applied', async (t) => {
   const { cluster, client } = await setUp(t);
   let asked = 0;
-  const refusal = failure('too large here', {
+  const rejection = failure('too large here', {
     $case: 'invalidArgument',
     value: { field: 'value', reason: 'VALUE_TOO_LARGE' },
   });
-  cluster.fault = () => (++asked === 1 ? 'breakBefore' : refusal);
+  cluster.fault = () => (++asked === 1 ? 'breakBefore' : rejection);
   const error = await errorOf(client.set('k', 'x'));
   t.equal(error.code, 'INVALID_ARGUMENT');
   t.equal(error.details['reason'], 'VALUE_TOO_LARGE');

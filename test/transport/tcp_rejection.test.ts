@@ -42,7 +42,7 @@ t.test('a host of another cluster is rejected, both sides log the reason, and th
     { reason: 'clusterMismatch', detail: 'host 1 belongs to cluster 7, host 2 to cluster 8' },
     { reason: 'refusedByPeer', detail: 'host 1 belongs to cluster 7, host 2 to cluster 8' },
   ]);
-  t.same([...a.heard.events, ...b.heard.events], []);
+  t.same([...a.recorder.events, ...b.recorder.events], []);
 });
 
 t.test('the dialling side validates the hello that it receives', async (t) => {
@@ -67,7 +67,7 @@ t.test('the dialling side validates the hello that it receives', async (t) => {
     const a = await startHost({ hostId: 1, logger });
     a.transport.setPeer(2, server.address);
     await done;
-    t.same(a.heard.events, []);
+    t.same(a.recorder.events, []);
     await a.stop();
     server.stop();
   }
@@ -118,8 +118,8 @@ t.test('the accepting side rejects mismatching hellos and garbage, and keeps ser
   }
   t.ok(a.transport.sendMessage(2, 1, appendMessage(1)));
   a.transport.flush();
-  await b.heard.until('message');
-  t.equal(b.heard.count('peerDown'), 0);
+  await b.recorder.until('message');
+  t.equal(b.recorder.count('peerDown'), 0);
 });
 
 t.test('garbage after the hello closes only that stream', async (t) => {
@@ -132,7 +132,7 @@ t.test('garbage after the hello closes only that stream', async (t) => {
     t.match((await nextEnvelope(stream)).hello, { fromId: 2, toId: 1, clusterId: 7 });
     stream.socket.write(bytes);
     t.match(await stream.over, { kind: 'closed' });
-    await b.heard.until('peerDown', round + 1);
+    await b.recorder.until('peerDown', round + 1);
   }
 });
 
@@ -155,9 +155,9 @@ t.test('a host with another framing version receives the local version and is re
   await once(server, 'listening');
   t.teardown(() => server.close());
   const logger = loggerInto([]);
-  const refusal = new Promise<object>((resolve) => (logger.error = resolve));
+  const rejection = new Promise<object>((resolve) => (logger.error = resolve));
   const a = await startHost({ hostId: 1, logger });
   t.teardown(() => a.stop());
   a.transport.setPeer(3, `127.0.0.1:${(server.address() as AddressInfo).port}`);
-  t.match(await refusal, { reason: 'refusedByPeer', detail: /framing version 2, this host version 1/ });
+  t.match(await rejection, { reason: 'refusedByPeer', detail: /framing version 2, this host version 1/ });
 });

@@ -9,7 +9,7 @@ import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
 /**
  * The bytes of unapplied entries to inspect. A log with more is assumed to contain a configuration change.
  */
-const lookBytes = 1024 * 1024;
+const scanBytes = 1024 * 1024;
 
 /**
  * Returns whether another disk can fail without any shard losing its majority. That requires that all earlier
@@ -26,11 +26,11 @@ export function mayLoseOne(cluster: SimCluster): boolean {
     expectedFaults.delete('damage');
   }
   const shards = newestDescriptors(cluster);
-  const isNews = (told: Shard): boolean => {
-    const known = shards.get(told.shardId);
-    return known === undefined || epochIsNewer(getEpoch(told), getEpoch(known));
+  const isNewer = (descriptor: Shard): boolean => {
+    const known = shards.get(descriptor.shardId);
+    return known === undefined || epochIsNewer(getEpoch(descriptor), getEpoch(known));
   };
-  if (shards.size === 0 || cluster.shards().some(isNews)) return false;
+  if (shards.size === 0 || cluster.shards().some(isNewer)) return false;
   if (cluster.stores.some(holdsUnappliedChange)) return false;
   return [...shards.values()].every((shard) => isWhole(cluster, shard));
 }
@@ -56,7 +56,7 @@ function holdsUnappliedChange({ store, raftLog }: StoreMachine): boolean {
     const from = Math.max(group.status().applied + 1, log.firstIndex());
     const to = log.lastIndex() + 1;
     if (from >= to) continue;
-    const entries = log.entries(from, to, lookBytes);
+    const entries = log.entries(from, to, scanBytes);
     if (typeof entries === 'string' || from + entries.length < to) return true;
     if (entries.some((entry) => entry.type !== EntryType.EntryNormal)) return true;
   }

@@ -13,7 +13,7 @@ const settings = {
 } as const;
 
 /** Handles a heartbeat or response through the fast path, if it qualifies. */
-function takeUsual({ node, outgoing }: Peer, m: Message): boolean {
+function tryFastPath({ node, outgoing }: Peer, m: Message): boolean {
   if (m.type === MsgType.MsgHeartbeatResp) return node.tryHeartbeatResponseFastPath(m.from, m.term, m.context);
   if (m.type !== MsgType.MsgHeartbeat || !node.repeatHeartbeat(m.from, m.term, m.commit)) return false;
   outgoing.push({ ...newMessage(MsgType.MsgHeartbeatResp, m.to, m.from), term: m.term, context: m.context });
@@ -43,7 +43,7 @@ t.test('the heartbeat fast path has the same effect as step()', (t) => {
     }
     stepped.settle(arrives);
     short.settle((m) => {
-      const isTaken = arrives(m) && takeUsual(short.peer(m.to), m);
+      const isTaken = arrives(m) && tryFastPath(short.peer(m.to), m);
       if (isTaken) taken++;
       return arrives(m) && !isTaken;
     });

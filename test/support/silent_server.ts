@@ -6,7 +6,7 @@ import type { Test } from 'tap';
  * Imitates a suspended process: the kernel accepts connections, but they get no response. After wake(), a
  * server on another port handles them.
  */
-export async function standingStill(
+export async function startSilentServer(
   test: Test,
 ): Promise<{ address: string; first: Promise<Socket>; wake(port: number): void }> {
   const sockets = new Set<Socket>();

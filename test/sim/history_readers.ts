@@ -52,7 +52,7 @@ interface FeedCopy {
  *
  * Rows with an expiry may be missing from any state, because expiry is not logged.
  */
-export class Historians {
+export class HistoryReaders {
   readonly #around: MachineEnvironment;
   readonly #plan: Plan;
   readonly #prng: Prng;

@@ -13,7 +13,7 @@ const wallRules = ['no-restricted-imports', 'no-restricted-syntax', 'no-restrict
 const { default: config } = (await import(pathToFileURL(resolve('eslint.config.js')).href)) as {
   default: readonly Linter.Config[];
 };
-const walls = config
+const rules = config
   .filter(({ files }) => files !== undefined)
   .map(({ files, ignores, rules = {} }): Linter.Config => ({
     ...(files === undefined ? {} : { files }),
@@ -24,7 +24,7 @@ const linter = new Linter({ configType: 'flat' });
 
 /** Returns the rules that a file with this code violates. */
 function broken(filename: string, code: string): (string | null)[] {
-  return linter.verify(code, walls, { filename }).map(({ ruleId, message }) => ruleId ?? message);
+  return linter.verify(code, rules, { filename }).map(({ ruleId, message }) => ruleId ?? message);
 }
 
 const forbiddenImports: Readonly<Record<string, readonly string[]>> = {
@@ -76,8 +76,8 @@ const impure = {
 
 t.test('pure folders have no clock, randomness, timer or promise', async (t) => {
   const pure = ['src/base', 'src/raft/log', 'src/wire', 'placement/state', 'placement/planning'];
-  const rooms = ['checkers', 'schedulers', 'rules'].map((room) => `placement/planning/${room}`);
-  for (const folder of [...pure, ...rooms]) {
+  const directories = ['checkers', 'schedulers', 'rules'].map((directory) => `placement/planning/${directory}`);
+  for (const folder of [...pure, ...directories]) {
     for (const [code, rule] of Object.entries(impure)) {
       t.same(broken(`${folder}/file.ts`, code), [rule], `${folder}: ${code}`);
     }
