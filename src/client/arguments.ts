@@ -122,7 +122,7 @@ export const scanOptionNames: ReadonlySet<string> = new Set([
 /** Rejects unknown options, which are most likely misspelled. */
 export function checkOptionNames(options: object, allowed: ReadonlySet<string>): void {
   if (options === noOptions) return;
-  checkIsObject(options, `{ ${[...allowed][0] ?? ''} }`);
+  if (!isObject(options)) checkIsObject(options, `{ ${[...allowed][0] ?? ''} }`);
   for (const name in options) {
     if (!allowed.has(name)) {
       throw invalidArgument(name, 'UNKNOWN_OPTION', `unknown option ${name}; known: ${[...allowed].join(', ')}`);
@@ -130,9 +130,13 @@ export function checkOptionNames(options: object, allowed: ReadonlySet<string>):
   }
 }
 
+function isObject(value: unknown): boolean {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
 /** Guards against JavaScript callers, which can pass anything, most often undefined. */
 export function checkIsObject(value: unknown, expected: string): void {
-  if (typeof value === 'object' && value !== null && !Array.isArray(value)) return;
+  if (isObject(value)) return;
   const actual = Array.isArray(value)
     ? 'an array'
     : value === undefined || value === null

@@ -113,9 +113,28 @@ function readU64(from: Buffer, at: number): number {
   return from.readUInt32BE(at) * twoTo32 + from.readUInt32BE(at + 4);
 }
 
-/** A revision as text that sorts as the number does: 20 hex digits. */
+const hexDigitCodes = Buffer.from('0123456789abcdef', 'latin1');
+
+/** Returns the character code of the hex digit that begins at a bit position. */
+function hexDigit(bits: number, position: number): number {
+  return hexDigitCodes[(bits >>> position) & 0xf] ?? 0;
+}
+
+/**
+ * Formats a revision as 20 hex digits, which sort as the number does. Every typed read and write calls it,
+ * and toString(16) is slow for numbers of more than 32 bits.
+ */
 export function revisionText(revision: number): string {
-  return revision.toString(16).padStart(20, '0');
+  const high = Math.floor(revision / twoTo32);
+  const low = revision - high * twoTo32;
+  const zero = hexDigit(0, 0);
+  // prettier-ignore
+  return String.fromCharCode(
+    zero, zero, zero, zero, zero, zero, hexDigit(high, 20), hexDigit(high, 16),
+    hexDigit(high, 12), hexDigit(high, 8), hexDigit(high, 4), hexDigit(high, 0),
+    hexDigit(low, 28), hexDigit(low, 24), hexDigit(low, 20), hexDigit(low, 16),
+    hexDigit(low, 12), hexDigit(low, 8), hexDigit(low, 4), hexDigit(low, 0),
+  );
 }
 
 /** Parses a revision. Returns null if the text is invalid. */

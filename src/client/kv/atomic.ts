@@ -96,8 +96,9 @@ export class Atomic<V = unknown> {
 
   set(key: Key, value: V, expiry?: CounterExpiry): this {
     const encoded = this.#scope.keys.encode(key);
-    const stored = this.#scope.values.encode(value);
-    return this.#add({ type: 'set', key: encoded, ...stored, ...this.#resolveTtl(encoded, expiry) });
+    const { tag, value: bytes } = this.#scope.values.encode(value);
+    const mutation = { type: 'set', key: encoded, tag, value: bytes } as const;
+    return this.#add(expiry === undefined ? mutation : { ...mutation, ...this.#resolveTtl(encoded, expiry) });
   }
 
   delete(key: Key): this {

@@ -140,15 +140,17 @@ export class Kv<V = unknown> implements AsyncDisposable {
    * `expireIn` or `lease`, the entry never expires.
    */
   async set(key: Key, value: V, options: WriteOptions = noOptions): Promise<Revision> {
-    const { expireIn, lease, ...call } = entryOptions(options);
+    const { expireIn, lease, timeoutMs, deadline, signal } = entryOptions(options);
     const { raw, keys, values } = this.#scope;
     if (lease !== undefined) {
-      const { revision } = await this.#write(this.atomic().set(key, value, { expireIn, lease }), call);
+      const write = this.atomic().set(key, value, { expireIn, lease });
+      const { revision } = await this.#write(write, { timeoutMs, deadline, signal });
       return revisionText(revision);
     }
     const { tag, value: bytes } = values.encode(value);
     const encoded = keys.encode(key);
-    const revision = await raw.set(encoded, bytes, { ...call, tag, ...toExpiryOptions(expireIn) });
+    const { expireInMs } = toExpiryOptions(expireIn);
+    const revision = await raw.set(encoded, bytes, { timeoutMs, deadline, signal, tag, expireInMs });
     this.#scope.leases.replaced(encoded, revision);
     return revisionText(revision);
   }

@@ -127,7 +127,7 @@ function createWrite(
   reject: (error: SkerryError) => void,
   conditions?: WriteConditions,
 ): WriteOperation {
-  const mutations = items.flatMap((i) => i.content ?? []);
+  const mutations = items.map((i) => i.content).filter((content) => content !== null);
   return new WriteOperation(createInit(context, items, reject), additionalKeys(items), mutations, resolve, conditions);
 }
 
