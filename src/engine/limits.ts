@@ -61,6 +61,9 @@ export const scanCheckpointsMax = 16_384;
 export const emptySpansMax = 1_024;
 /** How long a scan may skip tombstones before it yields to other requests. */
 export const scanHoldMs = 2;
+/** The rows and bytes that a scan reads in one iterator step. Such a step takes a fraction of slowStepMs. */
+export const scanStepRows = 32;
+export const scanStepBytes = 64 * 1024;
 /** An iterator step that takes this long is assumed to have skipped many tombstones. */
 export const slowStepMs = 1;
 /** The maximum number of remembered iterator steps that were slow once. */

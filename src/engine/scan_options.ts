@@ -50,6 +50,10 @@ export class PageRows {
     return this.rows.length >= limit || this.#bytes >= maxBytes || this.#cutBytes >= cutPageBytesMax;
   }
 
+  get rowsLeft(): number {
+    return this.#options.limit - this.rows.length;
+  }
+
   add(key: Buffer, whole: Buffer): void {
     let value = whole;
     if (whole.length > this.#valueBytesMax) {

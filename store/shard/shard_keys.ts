@@ -1,7 +1,7 @@
 import type { KeySpan } from '../../src/base/encoded_key.js';
-import { decodeKey, endOfPrefix, isBelow, partitioningHash, tokenBytes } from '../../src/base/encoded_key.js';
+import { endOfPrefix, isBelow, partitioningHash, tokenBytes } from '../../src/base/encoded_key.js';
 import { computeHashToken } from '../../src/base/slot.js';
-import { dataKey, dataRange, toEncodedKey, type RowRange } from '../../src/engine/keys.js';
+import { dataKey, dataRange, type RowRange } from '../../src/engine/keys.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 
 const noKey: Buffer = Buffer.alloc(0);
@@ -90,6 +90,6 @@ export class ShardKeys {
   }
 
   userKey(engineKey: Buffer): Buffer {
-    return decodeKey(this.#shard.partitioning, toEncodedKey(engineKey));
+    return engineKey.subarray(this.userKeyAt);
   }
 }

@@ -3,6 +3,8 @@ import type { RangePage, RangeScan, Row } from '../engine.js';
 import { rowBounds, type RowRange } from '../keys.js';
 import {
   scanHoldMs,
+  scanStepBytes,
+  scanStepRows,
   sizePiecesMax,
   sizeSliceBytes,
   sizeSliceRows,
@@ -62,6 +64,7 @@ export class RangeReader {
     let from = reverse ? end : start;
     let fromMs = nowMs;
     let isWide = false;
+    let isBatched = true;
     const foundNone = (to: Buffer, valueBytes: number): void => {
       const tookMs = nowMs - fromMs - valueBytes / valueBytesPerMs;
       if (isWide || tookMs >= slowStepMs)
@@ -81,26 +84,48 @@ export class RangeReader {
       const low = reverse ? this.#emptySpans.stopDown(start, end) : start;
       const high = reverse ? end : this.#emptySpans.stopUp(start, end);
       const values = options.valueBytesMax !== 0;
-      const iterator = this.#binding.iterator_init(this.#db, { ...allRows, gte: low, lt: high, reverse, values });
+      const bounds = { gte: low, lt: high, reverse, values, highWaterMarkBytes: scanStepBytes };
+      const iterator = this.#binding.iterator_init(this.#db, { ...allRows, ...bounds });
+      let wasSlow = false;
       try {
-        for (;;) {
-          const [key, value = emptyBuffer] = this.#binding.iterator_nextv_sync(iterator, 1).rows;
+        // The first row is read alone, because a run of tombstones most often precedes it.
+        for (let count = 1; ; count = isBatched ? Math.min(page.rowsLeft + 1, scanStepRows) : 1) {
+          const { rows: flat, finished } = this.#binding.iterator_nextv_sync(iterator, count);
           nowMs = this.#nowMs();
-          if (key === undefined) break;
-          foundNone(reverse ? keyAfter(key) : key, value.length);
-          if (page.isFull) return { rows: page.rows, next: reverse ? keyAfter(key) : key };
-          page.add(key, value);
+          wasSlow = count > 1 && nowMs - fromMs - sumLengths(flat) / valueBytesPerMs >= slowStepMs;
+          const [first, firstValue = emptyBuffer] = flat;
+          if (wasSlow || first === undefined) break;
+          if (count === 1) foundNone(reverse ? keyAfter(first) : first, firstValue.length);
+          let key = first;
+          for (let i = 0; i < flat.length; i += 2) {
+            key = flat[i] ?? emptyBuffer;
+            if (page.isFull) return { rows: page.rows, next: reverse ? keyAfter(key) : key };
+            page.add(key, flat[i + 1] ?? emptyBuffer);
+          }
           from = reverse ? key : keyAfter(key);
           fromMs = nowMs;
+          if (finished) break;
         }
       } finally {
         this.#binding.iterator_close(iterator);
+      }
+      if (wasSlow) {
+        // A batch does not show where its tombstones are, so its rows are read again one at a time.
+        isBatched = false;
+        fromMs = nowMs;
+        if (reverse) end = from;
+        else start = from;
+        continue;
       }
       isWide = true;
       if (reverse) end = low;
       else start = high;
     }
   }
+}
+
+function sumLengths(buffers: IteratorRows['rows']): number {
+  return buffers.reduce((sum, buffer) => sum + (buffer?.length ?? 0), 0);
 }
 
 /** Counts a bounded slice of [start, end), continuing past runs of tombstones. */
