@@ -13,7 +13,7 @@ import {
 import { SkerryError } from './errors.js';
 import { deletedKeysMax, scanPageRowsDefault, timeoutMsMax } from './limits.js';
 import { DeleteRangeOperation } from './router/operation.js';
-import { encodedRange, hasHashTag, scanRows } from './router/range_scan.js';
+import { encodedRange, hasHashTag, scanPages } from './router/range_scan.js';
 
 /** Deletes a range shard by shard. Each completed part determines where the next one begins. */
 export async function deleteRange(context: BatchContext, bounds: KeyBounds): Promise<void> {
@@ -65,7 +65,7 @@ function start(context: BatchContext, startKey: Buffer, endKey: Buffer, whole: b
 /** Scans for the keys and deletes them. A prefix without a hash tag is not a range in a hash keyspace. */
 async function deleteFound(context: BatchContext, bounds: KeyBounds): Promise<void> {
   const { core, deadlineMs, signal, consistency } = context;
-  const rows = scanRows(core, {
+  const pages = scanPages(core, {
     ...bounds,
     limit: Infinity,
     reverse: false,
@@ -85,9 +85,11 @@ async function deleteFound(context: BatchContext, bounds: KeyBounds): Promise<vo
     parts++;
   };
   try {
-    for await (const { key } of rows) {
-      keys.push(key);
-      if (keys.length === deletedKeysMax) await flush();
+    for await (const rows of pages) {
+      for (const { key } of rows) {
+        keys.push(Buffer.from(key));
+        if (keys.length === deletedKeysMax) await flush();
+      }
     }
     await flush();
   } catch (error) {

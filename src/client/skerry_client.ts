@@ -1,6 +1,13 @@
 import { partitioningHash } from '../base/encoded_key.js';
 import { scanRowsMax } from '../base/limits.js';
-import { anyRevision, type CopyOp, type CopyPage, type Mutation, type WriteResult } from '../wire/kv_codec.js';
+import {
+  anyRevision,
+  type CopyOp,
+  type CopyPage,
+  type KeyRow,
+  type Mutation,
+  type WriteResult,
+} from '../wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../wire/row_codec.js';
 import type {
   BatchWriteOptions,
@@ -27,7 +34,7 @@ import { copyOperation, existsOperation, getOperation } from './router/repeatabl
 import { deleteRange } from './delete_range.js';
 import { mutationBytes, readsValue, toWireMutation, type ClientMutation } from './mutations.js';
 import { countRows } from './router/range_count.js';
-import { scanRows } from './router/range_scan.js';
+import { scanPages } from './router/range_scan.js';
 import { parseSubject, Watch } from './watch/watch.js';
 import { type KeyChange, toMapKey } from './watch/watch_part.js';
 import { type ConnectOptions, toCoreOptions } from './connect_options.js';
@@ -365,9 +372,17 @@ export class SkerryClient {
    * `timeoutMs` applies to each page, and `deadline` to the whole scan.
    */
   async *scan(options: ScanOptions = noOptions): AsyncGenerator<KeyEntry, void, undefined> {
+    for await (const rows of this.scanPages(options)) {
+      // Rows are copied, because a view would keep the whole page in memory while any row is in use.
+      for (const { key, row } of rows) yield { key: Buffer.from(key), ...decodeRow(Buffer.from(row)) };
+    }
+  }
+
+  /** @internal Like scan(), but yields whole pages, whose rows are views of the response. */
+  async *scanPages(options: ScanOptions): AsyncGenerator<readonly KeyRow[], void, undefined> {
     if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.scanOptionNames);
-    const rows = scanRows(this.#core, {
+    yield* scanPages(this.#core, {
       ...check.parseBounds(options),
       fullScan: options.fullScan ?? true,
       after: options.after === undefined ? undefined : check.toKeyBytes(options.after, 'after'),
@@ -379,7 +394,6 @@ export class SkerryClient {
       time: this.#timeLimits(options),
       signal: options.signal,
     });
-    for await (const { key, row } of rows) yield { key, ...decodeRow(row) };
   }
 
   /**

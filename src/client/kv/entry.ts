@@ -38,10 +38,10 @@ export interface Scope extends LeaseHost {
   readonly consumers: Set<{ abort(): void }>;
 }
 
-/** Decodes an entry. The cast to T is unchecked unless there is a schema. */
-export function decodeEntry<T>({ values }: Scope, key: Key, stored: StoredEntry): Entry<T> {
+/** Decodes an entry. The cast to T is unchecked unless there is a schema. See ValueCodec for `isBorrowed`. */
+export function decodeEntry<T>({ values }: Scope, key: Key, stored: StoredEntry, isBorrowed = false): Entry<T> {
   const { expiresAtMs, revision } = stored;
-  const value = values.decode(stored) as T;
+  const value = values.decode(stored, isBorrowed) as T;
   return { key, value, revision: revisionText(revision), expiresAt: expiresAtMs === 0 ? null : expiresAtMs };
 }
 

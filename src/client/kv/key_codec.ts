@@ -80,6 +80,9 @@ const bigintBytesMax = 127;
 
 /** The extra bytes hold a separator, a type code and a number, which are written before the length check. */
 const scratch = Buffer.alloc(keyBytesMax + 16);
+/** Up to this length, a loop copies a key faster than a call into the runtime does. */
+const copyLoopBytesMax = 64;
+const numberBits = new DataView(new ArrayBuffer(8));
 const noBytes = Buffer.alloc(0);
 const loneSurrogate = /\p{Surrogate}/u;
 
@@ -185,7 +188,7 @@ export class KeyCodec {
     if (!isTuple)
       throw invalidArgument('key', 'WRONG_TYPE', 'a key must be a string, a Uint8Array or an array of parts');
     scratch[0] = tupleTag;
-    let at = Math.max(1, this.#root.copy(scratch));
+    let at = this.#root.length === 0 ? 1 : this.#root.copy(scratch);
     for (const part of parts) {
       at = writePart(part, at);
       if (at > keyBytesMax) throw keyTooLargeError();
@@ -217,11 +220,14 @@ export class KeyCodec {
     return this.#root.length > 0 ? encoded.subarray(0, -1) : encoded;
   }
 
-  /** @throws SkerryError UNREADABLE if the key was not written in this encoding */
+  /**
+   * Decodes a key. The result shares no memory with `encoded`.
+   * @throws SkerryError UNREADABLE if the key was not written in this encoding
+   */
   decode(encoded: Buffer): Key {
     if (this.#root.length > 0) return new PartReader(encoded, this.#root.length).readRemaining();
     if (encoded[0] === tupleTag) return new PartReader(encoded, 1).readRemaining();
-    return encoded[0] === bytesTag ? encoded.subarray(1) : decodeText(encoded, encoded);
+    return encoded[0] === bytesTag ? Buffer.from(encoded.subarray(1)) : decodeText(encoded, encoded);
   }
 }
 
@@ -236,7 +242,10 @@ export function toParts(key: Key): readonly KeyPart[] {
 }
 
 function written(end: number): Buffer {
-  return Buffer.from(scratch.subarray(0, end));
+  if (end > copyLoopBytesMax) return Buffer.from(scratch.subarray(0, end));
+  const key = Buffer.allocUnsafe(end);
+  for (let i = 0; i < end; i++) key[i] = scratch[i] ?? 0;
+  return key;
 }
 
 /** Returns the end offset of the part. Bytes that do not fit are dropped, and the caller rejects the key. */
@@ -331,15 +340,11 @@ class PartReader {
   #part(): KeyPart {
     switch (this.#bytes[this.#at++]) {
       case bytesCode:
-        return this.#escaped();
+        return Buffer.from(this.#escaped());
       case stringCode:
-        return decodeText(this.#escaped(), this.#bytes);
-      case numberCode: {
-        const bytes = Buffer.from(this.#take(8));
-        if (((bytes[0] ?? 0) & 0x80) === 0) invert(bytes, 0, 8);
-        else bytes[0] = (bytes[0] ?? 0) ^ 0x80;
-        return bytes.readDoubleBE();
-      }
+        return this.#text();
+      case numberCode:
+        return this.#number();
       case bigintCode:
         return this.#bigint();
       case falseCode:
@@ -349,6 +354,29 @@ class PartReader {
       default:
         throw undecodableKeyError(this.#bytes);
     }
+  }
+
+  /** Most parts are short ASCII strings, which are decoded without creating a view. */
+  #text(): string {
+    const bytes = this.#bytes;
+    let end = this.#at;
+    while ((bytes[end] ?? 0) > 0 && (bytes[end] ?? 0) < 0x80) end++;
+    if (bytes[end] !== 0 || bytes[end + 1] === 0xff) return decodeText(this.#escaped(), bytes);
+    const text = bytes.toString('latin1', this.#at, end);
+    this.#at = end + 1;
+    return text;
+  }
+
+  #number(): number {
+    const at = this.#at;
+    if (at + 8 > this.#bytes.length) throw undecodableKeyError(this.#bytes);
+    this.#at += 8;
+    const high = this.#bytes.readInt32BE(at);
+    const low = this.#bytes.readInt32BE(at + 4);
+    const isNegative = high >= 0;
+    numberBits.setInt32(0, isNegative ? ~high : high ^ (1 << 31));
+    numberBits.setInt32(4, isNegative ? ~low : low);
+    return numberBits.getFloat64(0);
   }
 
   #take(length: number): Buffer {
@@ -404,5 +432,5 @@ function keyTooLargeError(): SkerryError {
 function undecodableKeyError(key: Buffer): SkerryError {
   // The key is kept out of the message, because messages end up in logs.
   const message = 'a key (details.key) was written by another program: read it through kv.raw';
-  return new SkerryError('UNREADABLE', message, { details: { key } });
+  return new SkerryError('UNREADABLE', message, { details: { key: Buffer.from(key) } });
 }

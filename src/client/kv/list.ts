@@ -1,3 +1,4 @@
+import { decodeRow } from '../../wire/row_codec.js';
 import {
   checkOptionNames,
   validatePositiveInteger,
@@ -21,7 +22,8 @@ export interface ListOptions extends ReadOptions {
   readonly after?: string | null | undefined;
 }
 
-type Scan = (options: ScanOptions) => AsyncIterable<KeyEntry>;
+/** A source of rows. It yields single rows or whole pages, which may be views of a larger buffer. */
+type Scan = (options: ScanOptions) => AsyncIterable<KeyEntry | readonly KeyEntry[]>;
 
 const listOptionNames: ReadonlySet<string> = new Set(['limit', 'reverse', 'after', ...readOptionNames]);
 
@@ -34,11 +36,12 @@ export class List<T> implements AsyncIterable<Entry<T>> {
   readonly #range: KeyRange;
   readonly #options: ListOptions;
   readonly #scan: Scan;
-  #cursor: string | undefined;
+  /** During an iteration this is the last key, which is formatted only on request. */
+  #cursor: Buffer | string | undefined;
   #hasMore = true;
 
   /** `scan` is the source of the rows. The default reads the current entries. */
-  constructor(scope: Scope, range: KeyRange, options: ListOptions, scan: Scan = (one) => scope.raw.scan(one)) {
+  constructor(scope: Scope, range: KeyRange, options: ListOptions, scan: Scan = scanCurrent(scope)) {
     this.#scan = scan;
     this.#scope = scope;
     this.#range = range;
@@ -48,7 +51,7 @@ export class List<T> implements AsyncIterable<Entry<T>> {
 
   /** A URL-safe cursor for the last entry returned. Pass it as `after` to continue from there. */
   get cursor(): string | undefined {
-    return this.#cursor;
+    return Buffer.isBuffer(this.#cursor) ? this.#cursor.toString('base64url') : this.#cursor;
   }
 
   /**
@@ -59,38 +62,58 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     return this.#hasMore;
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<Entry<T>, void, undefined> {
-    for await (const row of this.#rows(false)) yield decodeEntry(this.#scope, this.#scope.keys.decode(row.key), row);
+  [Symbol.asyncIterator](): AsyncGenerator<Entry<T>, void, undefined> {
+    return this.#iterate(false, (row) => decodeEntry(this.#scope, this.#scope.keys.decode(row.key), row, true));
   }
 
   /** Iterates over the keys only, without transferring the values. */
-  async *keys(): AsyncGenerator<Key, void, undefined> {
-    for await (const row of this.#rows(true)) yield this.#scope.keys.decode(row.key);
+  keys(): AsyncGenerator<Key, void, undefined> {
+    return this.#iterate(true, (row) => this.#scope.keys.decode(row.key));
   }
 
-  async *#rows(keysOnly: boolean): AsyncGenerator<KeyEntry, void, undefined> {
+  /** Each row passes through only this one generator, because a generator costs several promises per item. */
+  async *#iterate<Item>(keysOnly: boolean, decode: (row: KeyEntry) => Item): AsyncGenerator<Item, void, undefined> {
     checkOptionNames(this.#options, listOptionNames);
     const { after, limit, ...options } = this.#options;
     const { keys, raw } = this.#scope;
     const range = keys.encodeRange(this.#range);
     let left = limit === undefined ? Infinity : validatePositiveInteger(limit, 'limit');
     // One entry beyond the limit shows whether another page exists.
-    const keyList = Math.min(left + 1, Number.MAX_SAFE_INTEGER);
+    const rowsMax = Math.min(left + 1, Number.MAX_SAFE_INTEGER);
     const end = range.end ?? (raw.isOrdered && range.prefix.length === 0 ? keys.ownKeysEnd : undefined);
     // An unbounded scan also returns internal keys, which must not count towards the limit.
     const isBounded = range.prefix.length > 0 || end !== undefined;
-    const most = isBounded ? { limit: keyList } : { pageSize: Math.min(keyList, scanPageRowsDefault) };
+    const most = isBounded ? { limit: rowsMax } : { pageSize: Math.min(rowsMax, scanPageRowsDefault) };
     const fullScan = range.fullScan ?? false;
     const scan = { ...options, ...range, end, ...most, keysOnly, fullScan, after: decodeCursor(after) };
     this.#hasMore = true;
-    for await (const row of this.#scan(scan)) {
-      if (!keys.has(row.key)) continue;
-      if (left-- === 0) return;
-      this.#cursor = row.key.toString('base64url');
-      yield row;
+    try {
+      for await (const found of this.#scan(scan)) {
+        for (const row of 'key' in found ? [found] : found) {
+          if (!keys.has(row.key)) continue;
+          if (left-- === 0) return;
+          this.#cursor = row.key;
+          yield decode(row);
+        }
+      }
+      this.#hasMore = false;
+    } finally {
+      // The key is a view, which would keep the last page in memory.
+      this.#cursor = this.cursor;
     }
-    this.#hasMore = false;
   }
+}
+
+/** Returns a source that reads the current entries page by page. */
+function scanCurrent({ raw }: Scope): Scan {
+  return async function* (options) {
+    for await (const rows of raw.scanPages(options)) {
+      yield rows.map(({ key, row }) => {
+        const { tag, revision, expiresAtMs, value } = decodeRow(row);
+        return { key, tag, revision, expiresAtMs, value };
+      });
+    }
+  };
 }
 
 /** A URL without a cursor yields null or an empty string, so both mean the first page. */

@@ -23,6 +23,8 @@ interface StoredValue {
 }
 
 const builtIn: ReadonlyMap<number, Codec<unknown>> = new Map(Object.values(codecs).map((codec) => [codec.tag, codec]));
+/** The codecs whose results never refer to the stored bytes. */
+const copyingCodecs = new Set<Codec<unknown>>([codecs.json, codecs.text, codecs.counter]);
 
 /**
  * Encodes values with one codec, and decodes each value with the codec that its tag identifies. Old entries
@@ -55,15 +57,20 @@ export class ValueCodec {
     const checked = this.#check(value, 'INVALID_ARGUMENT');
     try {
       const bytes = this.#codec.encode(checked);
-      return { tag: this.#codec.tag, value: Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength) };
+      const stored = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+      return { tag: this.#codec.tag, value: stored };
     } catch (cause) {
       const message = `the codec cannot encode the value: ${String(cause)}`;
       throw new SkerryError('INVALID_ARGUMENT', message, { cause, details: { field: 'value', reason: 'CODEC' } });
     }
   }
 
-  /** @throws SkerryError UNREADABLE */
-  decode({ tag, value }: StoredValue): unknown {
+  /**
+   * Decodes a value. `isBorrowed` means that its bytes are part of a larger buffer, which the result must not
+   * keep in memory.
+   * @throws SkerryError UNREADABLE
+   */
+  decode({ tag, value }: StoredValue, isBorrowed = false): unknown {
     const codec = tag === this.#codec.tag ? this.#codec : builtIn.get(tag);
     const details = { tag };
     if (codec === undefined) {
@@ -73,7 +80,7 @@ export class ValueCodec {
     }
     let decoded: unknown;
     try {
-      decoded = codec.decode(value);
+      decoded = codec.decode(isBorrowed && !copyingCodecs.has(codec) ? Buffer.from(value) : value);
     } catch (cause) {
       const message = `the codec cannot read a value with the tag ${tag}: ${String(cause)}`;
       throw new SkerryError('UNREADABLE', message, { cause, details });

@@ -24,9 +24,13 @@ interface ScanRequest extends KeyBounds {
 
 /**
  * Scans shards in the order of their encoded keys, one page at a time, and prefetches the next page. Each
- * page is a consistent snapshot, but the scan as a whole is not.
+ * page is a consistent snapshot, but the scan as a whole is not. The rows are views of the response, so copy
+ * those that you keep.
  */
-export async function* scanRows(core: OperationSink, request: ScanRequest): AsyncGenerator<KeyRow, void, undefined> {
+export async function* scanPages(
+  core: OperationSink,
+  request: ScanRequest,
+): AsyncGenerator<readonly KeyRow[], void, undefined> {
   const { partitioning } = core.keyspace;
   let range: KeySpan | null = encodedRange(partitioning, request);
   if (range !== null && request.after !== undefined) {
@@ -42,8 +46,7 @@ export async function* scanRows(core: OperationSink, request: ScanRequest): Asyn
     // Avoid an unhandled rejection if the prefetch fails before it is awaited, or after the caller has
     // stopped.
     pending?.catch(() => undefined);
-    // Rows are copied, because a view would keep the whole page in memory while any row is in use.
-    for (const row of page.rows) yield { key: Buffer.from(row.key), row: Buffer.from(row.row) };
+    yield page.rows;
   }
 }
 
