@@ -34,7 +34,7 @@
  * - The view (view/cluster_view.ts) is not replicated. It holds store heartbeats, shard leaders and
  *   replication progress. A new leader starts with the shard leaders that it mirrored from its predecessor
  *   (view/leader_mirror.ts), and learns the rest from the first frames of the store sessions. It starts no
- *   repairs until every store has had time to report (ClusterView.isSettled).
+ *   repairs until every store has had time to report (ClusterView.isWarmedUp).
  *
  * The stores are the source of truth for shards. Placement accepts a reported descriptor if its epoch is
  * newer, comparing version first and then confVer. It accepts a reported leader unless its term is older.

@@ -85,7 +85,9 @@ export const stepResendMs = 2_000;
 export const stepTimeoutMsShort = 60_000;
 /** A merge is rolled back if it has not completed this many milliseconds after its step began. */
 export const mergeTimeoutMs = stepTimeoutMsShort / 2;
-/** The timeout of a merge rollback, in milliseconds. After it, the stores finish when the target is back. */
+/**
+ * The timeout of a merge rollback, in milliseconds. After it, the stores complete the rollback themselves.
+ */
 export const rollbackTimeoutMs = stepTimeoutMsShort - mergeTimeoutMs;
 /** The timeout of a leader transfer, in milliseconds. It expires if the successor lags or is unreachable. */
 export const stepTimeoutMsTransfer = 15_000;
@@ -113,14 +115,19 @@ export const leadersComparedMax = 16;
  * that no other store can accept. The rest is reserved for the growth of its existing replicas.
  */
 export const filledShareMax = 0.85;
-/** Replicas move off a store that uses this fraction of its capacity. The gap above prevents oscillation. */
+/**
+ * Replicas move off a store that uses this fraction of its capacity. The gap to the balancing limit prevents
+ * oscillation.
+ */
 export const relievedShareMin: number = 0.9;
 /**
- * Replicas also move off a store whose disk has been full for this many milliseconds. That is longer than a
- * store reports a full disk after a snapshot did not fit.
+ * Replicas also move off a store whose disk has been full for this many milliseconds. The delay ignores the
+ * brief reports of a full disk that follow a snapshot that did not fit.
  */
 export const fullDiskGraceMs = 60_000;
-/** For this many milliseconds afterwards, what the store used when it was full counts as its capacity. */
+/**
+ * For this many milliseconds after a disk was full, the store's usage at that time counts as its capacity.
+ */
 export const fullDiskMemoryMs = 30 * 60_000;
 /** How long a store may take to reclaim the space of a removed replica, in milliseconds. */
 export const reclaimDelayMs = 5 * 60_000;
@@ -149,7 +156,10 @@ export const hotStoreWorkMin = 2_000;
 export const hotTolerance = 0.2;
 /** The delay before a failed split or merge is retried, in milliseconds. */
 export const failedReshapeCooldownMs = 5 * 60_000;
-/** A keyspace is well spread if its shares differ by at most this fraction of the fair share. */
+/**
+ * A keyspace is evenly spread if its stores' replica counts differ by at most this fraction of the fair
+ * share.
+ */
 export const scatterTolerance = 0.25;
 
 /** Maximum concurrent consistency checks in the cluster, and therefore on any one store. */
@@ -188,11 +198,11 @@ export const recoverySkips = Object.freeze({
   ids: 2 ** 28,
   /** Versions of the access rules and of the member list. */
   versions: 1_000_000,
-  /** Ids of stores, keyspaces, users and tokens. People read these, so they stay short. */
+  /** Ids of stores, keyspaces, users and tokens. Users see these ids, so they are kept short. */
   records: 1_000,
   members: 10,
 });
-/** The stores are sent the counters when they have advanced by this much. */
+/** The leader sends the counters to the stores whenever one has advanced by this much. */
 export const catalogCounterStep: number = 2 ** 16;
 /** Maximum concurrent calls of a placement recovery to stores, and the timeout of each in milliseconds. */
 export const recoveryCallsMax = 16;

@@ -28,7 +28,10 @@ export const shardSessionsMax = 4_096;
 export const sessionIdleMs = 10 * 60_000;
 /** The interval at which a store looks for idle sessions, in milliseconds. */
 export const sessionSweepMs = 10_000;
-/** The shards whose sessions one sweep expires. Each may have to wake up, so the rest waits. */
+/**
+ * The shards whose sessions one sweep expires. Each may have to wake from hibernation, so the others wait for
+ * the next sweep.
+ */
 export const sessionExpiriesPerSweepMax = 256;
 /**
  * Applied sequences kept per session, far more than a client has in flight. Above this, the session's low
@@ -138,7 +141,7 @@ export const opOverheadBytes = 256;
 export const writeDelayTargetMs: number = 500;
 /** How often the write window is adjusted, in milliseconds. This spans several turns of a busy store. */
 export const writeDelayIntervalMs = 100;
-/** The smallest write window. So few writes do not form a queue, even on a slow disk. */
+/** The minimum write window. It is too small to cause queueing, even on a slow disk. */
 export const writeWindowOpsMin: number = 256;
 /** How much the write window grows per interval while latency is within the target. */
 export const writeWindowGrowthOps = 64;
@@ -195,7 +198,9 @@ export const copyPageBytesMax: number = 4 * 1024 * 1024;
 export const pageRowsMax = 4_096;
 /** Bytes of a page of a snapshot; the last row may exceed it. Two are in memory: one is sent, one is read. */
 export const snapshotPageBytesMax = 1024 * 1024;
-/** How long an accepted snapshot offer reserves its range before the snapshot has arrived, milliseconds. */
+/**
+ * How long an accepted snapshot offer reserves its range before the snapshot has arrived, in milliseconds.
+ */
 export const snapshotClaimMs = 30_000;
 /** How long a store rejects new replicas after a snapshot did not fit on its disk, in milliseconds. */
 export const snapshotPauseMs = 30_000;
@@ -205,7 +210,7 @@ export const catalogPageRowsMax = 4_096;
 export const catalogPageBytesMax = 1024 * 1024;
 /** Maximum replicas in one page for a placement recovery. With the longest keys, that is about 8 MiB. */
 export const replicasPerPageMax = 1_024;
-/** How often a store repeats that it calls the placement service of another cluster, in milliseconds. */
+/** How often a store logs that its placement address belongs to another cluster, in milliseconds. */
 export const foreignPlacementLogMs = 60_000;
 
 /** The backoff between rounds of attempts over the placement members, in milliseconds. */
@@ -224,7 +229,10 @@ export const droppedKeyspacesMax = 64;
 export const tombstonesPerBatchMax = 128;
 /** Concurrent queries to placement about stale replicas. The others wait for the next check. */
 export const staleQueriesMax = 32;
-/** How long a replica must be silent before it is reported as down, milliseconds: two elections. */
+/**
+ * How long a replica must be silent before it is reported as down, in milliseconds. It allows for two
+ * elections.
+ */
 export const replicaDownMs = 4_000;
 /** Entries that a replica may be behind before it is reported as pending. */
 export const pendingEntries = 1_024;
@@ -247,9 +255,9 @@ export const diskWatchMs = 1_000;
 export const expiryCheckMs = 1_000;
 export const sizeRefreshMs = 1_000;
 export const mergeCheckMs = 100;
-/** How often the engine is asked to free the space of deleted rows, milliseconds. */
+/** How often the engine is asked to free the space of deleted rows, in milliseconds. */
 export const reclaimSpaceMs = 5_000;
-/** How long a stopping store waits until others have taken over its leaderships, milliseconds. */
+/** How long a stopping store waits until others have taken over its leaderships, in milliseconds. */
 export const leaveTimeoutMs = 2_000;
 /** The polling interval for conditions that have no notification, in milliseconds. */
 export const pollMs = 20;

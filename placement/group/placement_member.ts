@@ -145,7 +145,7 @@ export class PlacementMember {
       mayBeRemoved: () => this.leaderId() === 0 || !this.#isInGroup(),
       learned: (list) => this.learnMembers(list),
       otherGroup: ({ generation = 0, nextMemberId }) => {
-        // A member without a state does not know its generation, but only a later one has passed its id.
+        // A member without a state does not know its generation, but only a later one has allocated its id.
         const isLater = machine.applied === null ? nextMemberId > memberId : generation > this.state.generation;
         if (isLater) this.#supersede();
       },
@@ -321,7 +321,10 @@ export class PlacementMember {
     return this.#authenticator;
   }
 
-  /** The leader's work, or null unless this member leads and has applied all entries of earlier terms. */
+  /**
+   * The leader's tasks, or null unless this member is the leader and has applied all entries of earlier
+   * terms.
+   */
   get leading(): LeaderWork | null {
     return this.#work;
   }

@@ -22,7 +22,7 @@ const snapshotFormatVersion = 1;
 
 /**
  * The applied position as it is stored. `format` is the required cluster version, which makes every older
- * binary refuse the rows: that of version 1 opens format 1 only.
+ * binary reject the rows, because the binary of version 1 opens only format 1.
  */
 interface AppliedRecord extends SnapshotMeta {
   readonly format: number;

@@ -29,7 +29,7 @@ export interface KeyspaceProgressOptions {
  * - It resends the commands when a store reconnects or when there is no progress.
  * - It detects when every shard has a leader.
  *
- *   unnamed ──create commands sent──▶ waiting ──a leader reports──▶ done
+ *   not started ──create commands sent──▶ waiting ──a leader reports──▶ done
  */
 export class KeyspaceProgress {
   readonly #creations = new Map<number, Creation>();

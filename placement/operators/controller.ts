@@ -209,7 +209,8 @@ export class OperatorController {
   }
 
   /**
-   * Whether a deleted shard was merged, which is so if its target exists. Otherwise its keyspace was dropped.
+   * Whether a deleted shard was merged, which is the case if its target exists. Otherwise its keyspace was
+   * dropped.
    */
   #hasMerged({ targetShardId }: StepOf<'mergeShards'>): boolean {
     const { state } = this.#options.view;

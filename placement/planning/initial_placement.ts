@@ -138,7 +138,8 @@ function toStores(bins: readonly Bin[]): StoreRecord[] {
 }
 
 /**
- * Maximum passes of the two evening steps below. Each pass reduces the imbalance, and a few usually suffice.
+ * Maximum passes of the two balancing steps below. Each pass reduces the imbalance, and a few usually
+ * suffice.
  */
 const balancingPassesMax = 16;
 

@@ -16,7 +16,7 @@ export interface MemberStorage {
   readonly log: RaftLog;
 }
 
-/** What a surviving member knows. */
+/** The state that is read from a surviving member. */
 export interface Survivor {
   /** The state after the member's whole log. */
   readonly state: ClusterState;

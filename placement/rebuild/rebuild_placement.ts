@@ -14,8 +14,8 @@ import { fenceStores, type StoreSurvey, surveyStores } from './store_survey.js';
  *
  *   survey the stores ─▶ plan ─▶ fence the stores ─▶ survey them again ─▶ new state ─▶ data directory
  *
- * A fenced store ignores all earlier generations, so the second survey sees the last thing that the old group
- * has done to it. A store accepts each generation only once, so at most one of two concurrent recoveries
+ * A fenced store ignores all earlier generations, so the second survey sees every change that the old group
+ * has made to it. A store accepts each generation only once, so at most one of two concurrent recoveries
  * succeeds. An interrupted recovery is simply repeated, and then starts yet another generation.
  */
 export interface RebuildOptions {
@@ -29,7 +29,7 @@ export interface RebuildOptions {
   readonly member: RebuildInput['member'];
 }
 
-/** What a recovery would do, for the operator to review. */
+/** What a recovery would do, for the administrator to review. */
 export interface PlacementRecoveryPlan {
   readonly planId: string;
   readonly clusterId: number;
@@ -157,7 +157,8 @@ function describePlan({ survivor, survey, member }: RebuildInput, rebuilt: Rebui
     }))
     .sort((a, b) => a.keyspaceId - b.keyspaceId);
   const { required, users, roles, tokens } = state.access.rules;
-  // The id covers what the operator decides on. It omits the shards, which change while splits finish.
+  // The plan id is a hash of what the administrator confirms. It omits the shards, which change while splits
+  // finish.
   const decisive = [
     [state.clusterId, member.address, survivor === null, absentStoreIds, rebuilt.renamedKeyspaceIds, required],
     stores.map(({ storeId }) => storeId),

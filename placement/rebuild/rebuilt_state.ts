@@ -38,9 +38,10 @@ export interface RebuiltState {
  *
  * - The records come from the survivor or from the stores' catalog, whichever is newer.
  * - The shards come from the replicas and the survivor (reconcile_shards.ts).
- * - The metadata table and the scrub findings come from the survivor. Operators are not resumed: the checkers
+ * - The metadata table and the scrub results come from the survivor. Operators are not resumed: the checkers
  *   finish or undo what they left behind.
- * - Every counter skips the ids that the lost members may have allocated without a trace (INV-43).
+ * - Every counter skips the ids that the lost members may have allocated without any store learning of it
+ *   (INV-43).
  *
  * @throws PlacementRecoveryError
  */
@@ -229,8 +230,8 @@ function skippedKeyspaceIds(source: ClusterState, state: ClusterState, nextKeysp
 }
 
 /**
- * Plans new shards for the ranges of an unfinished keyspace that no store has created yet. The caller must
- * have heard from all stores, because an absent one might hold such a range.
+ * Plans new shards for the ranges of an unfinished keyspace that no store has created yet. All stores must
+ * have responded, because an absent one might hold such a range.
  */
 function planMissingShards(state: ClusterState): void {
   const upStoreIds = [...state.stores.all()]

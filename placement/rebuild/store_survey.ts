@@ -12,7 +12,7 @@ import { ClusterState } from '../state/cluster_state.js';
 import { restoreRow } from '../state/rows.js';
 import { PlacementRecoveryError } from './recovery_error.js';
 
-/** What one store knows. */
+/** The state that one store reports in a survey. */
 export interface SurveyedStore extends RegisterStoreRequest {
   readonly clusterVersion: ClusterVersion;
   readonly memberList: MemberList | undefined;

@@ -15,7 +15,7 @@ import { type CheckedReplica, differenceLine, compareChecksums, type ScrubVerdic
  *
  * Every replica computes its checksum at the same log index, so writes continue during a check. An
  * inconsistency is only reported, because an administrator must decide which replica is correct. Results are
- * stored in the placement state (ClusterState.findings), so they survive a change of the leader.
+ * stored in the placement state (ClusterState.scrubResults), so they survive a change of the leader.
  */
 export interface ScrubberOptions {
   readonly view: ClusterView;

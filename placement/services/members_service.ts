@@ -14,7 +14,7 @@ import type { PlacementMember } from '../group/placement_member.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { atLeader, clusterFault, type LeaderContext, local, timeoutError, serve } from './unary.js';
 
-/** Requests about the placement group's members. The leader's Membership carries out the changes. */
+/** Requests about the placement group's members. The leader's Membership class carries out the changes. */
 export function membersService(member: PlacementMember): MembersServer {
   const methods = MembersService;
   return {

@@ -188,7 +188,7 @@ export function serve<Q extends object, A extends UnaryReply>(
 function createContext(member: PlacementMember, call: UnaryCall<unknown>): UnaryContext {
   const { runtime } = member.options;
   const deadline = Number(call.getDeadline());
-  // A deadline is a time on the wall clock. The rest is measured on the monotonic clock.
+  // A deadline is a time on the wall clock. The remaining time is measured on the monotonic clock.
   const leftMs = Number.isFinite(deadline) ? deadline - runtime.wallMs() : requestTimeoutMsDefault;
   const untilMs = runtime.nowMs() + Math.min(leftMs, requestTimeoutMsMax);
   return {

@@ -2,9 +2,9 @@ import type { StoreReport } from '../../src/gen/skerry/v1/placement.js';
 import { fullDiskGraceMs, fullDiskMemoryMs, reclaimDelayMs, relievedShareMin } from '../limits.js';
 
 interface DiskHistory {
-  /** Since when the store has reported a full disk without interruption, or null. */
+  /** The time since which the store has continuously reported a full disk, or null. */
   fullSinceMs: number | null;
-  /** What the store used when its disk had last been full for a long time, and when that was. */
+  /** The store's usage when its disk was last full for a long time, and the time of that measurement. */
   lastFull: { readonly usedBytes: number; readonly atMs: number } | null;
   /** The recent maximum of the size of the store's replicas. */
   peak: { readonly bytes: number; readonly atMs: number };

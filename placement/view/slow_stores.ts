@@ -9,7 +9,7 @@ const slowPartMax = 1 / 3;
 
 interface Record {
   slow: boolean;
-  /** Since when the reports have contradicted `slow`, or -1 if the last report agreed with it. */
+  /** The time since which the reports have contradicted `slow`, or -1 if the last report agreed with it. */
   sinceMs: number;
 }
 

@@ -109,7 +109,7 @@ export async function findBaseBackups(target: BackupTarget, keyspaces: readonly 
   return bases;
 }
 
-/** Removes the segments that none of the remaining backups can be rolled forward with. */
+/** Removes the segments that are not needed to roll any remaining backup forward. */
 export async function pruneArchive(target: BackupTarget, remaining: readonly Manifest[]): Promise<void> {
   const oldestRevisions = new Map<string, number>();
   for (const { clusterId, keyspaces } of remaining) {

@@ -41,7 +41,7 @@ export class Archiver {
   readonly #cluster: BackupCluster;
   readonly #target: BackupTarget;
   readonly #options: ArchiverOptions;
-  /** By keyspace id, like the cuts of the newest backup. */
+  /** Indexed by keyspace id, like the cuts of the newest backup. */
   readonly #keyspaces = new Map<number, ArchivedKeyspace>();
   readonly #cuts = new Map<number, Cut>();
   readonly #loops: Promise<void>[] = [];
@@ -55,7 +55,7 @@ export class Archiver {
   }
 
   /**
-   * Runs until the signal. Failures after the first backup are logged and retried.
+   * Runs until the signal is aborted. Failures after the first backup are logged and retried.
    * @throws BackupError NO_HISTORY, the failure of the first backup, or the failure to archive the last
    * changes
    */
@@ -84,7 +84,10 @@ export class Archiver {
     return this.#runningBackup;
   }
 
-  /** Waits for another backup at the location, which may be the one that this command's last run left. */
+  /**
+   * Waits for another backup at the location, which may be an unfinished backup of this command's previous
+   * run.
+   */
   async #createFirstBackup(): Promise<void> {
     const { log, signal } = this.#options;
     for (;;) {

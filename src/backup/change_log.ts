@@ -52,7 +52,7 @@ export class LogHold {
     this.#id = id;
     this.after = after;
     this.#timer = options.runtime.every(holdRenewalMs, () => {
-      // A failed renewal is not fatal. If the hold lapses, reading the log fails.
+      // A failed renewal is not fatal. If the hold expires, reading the log fails.
       this.#renewing ??= history
         .hold({ id, ttlMs: holdTtlMs }, timeout)
         .then(

@@ -27,8 +27,8 @@ import { pause } from './pause.js';
 import { saveAccess, saveMetadata } from './saved_settings.js';
 
 /**
- * How often a running backup saves its checkpoint, in milliseconds. The checkpoint is a partial manifest that
- * serves as a checkpoint and as a heartbeat.
+ * How often a running backup saves its checkpoint, in milliseconds. The checkpoint is a partial manifest. It
+ * lets the next run resume, and serves as a heartbeat.
  */
 const checkpointIntervalMs = 10_000;
 /** How many milliseconds to wait for the checkpoint of a concurrently started backup to appear. */

@@ -59,7 +59,7 @@ export const version1Only: VersionRange = Object.freeze({ min: 1, max: 1 });
 
 /**
  * While this key exists in the metadata table, placement does not raise the cluster version. A metadata key
- * can be written to a cluster of version 1, so an operator can set the hold before upgrading any server.
+ * can be written to a cluster of version 1, so an administrator can set the hold before upgrading any server.
  */
 export const versionHoldKey = 'skerry/cluster-version/hold';
 

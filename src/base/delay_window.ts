@@ -3,9 +3,9 @@ import { assert } from './assert.js';
 export interface DelayWindowLimits {
   /** The target latency, in milliseconds. The window shrinks while latency stays above it. */
   readonly targetMs: number;
-  /** How often the window is adjusted, milliseconds. */
+  /** How often the window is adjusted, in milliseconds. */
   readonly intervalMs: number;
-  /** The smallest window. So few operations are not considered a queue. */
+  /** The minimum window. This many operations in flight are never treated as a queue. */
   readonly opsMin: number;
   /** The initial window. */
   readonly opsFirst: number;

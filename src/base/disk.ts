@@ -7,9 +7,9 @@
  * writeThrough(), the state of the file is unknown, and the caller must not retry.
  */
 export interface Disk {
-  /** Opens for reading and writing; `create` makes the file if it is not there. */
+  /** Opens a file for reading and writing. With `create`, a missing file is created. */
   open(path: string, options: { create: boolean }): Promise<DiskFile>;
-  /** Names in a directory, sorted; an absent directory has none. */
+  /** Returns the sorted names in a directory, or an empty list if the directory does not exist. */
   list(directory: string): Promise<string[]>;
   makeDirectory(directory: string): Promise<void>;
   rename(from: string, to: string): Promise<void>;

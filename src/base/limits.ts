@@ -19,7 +19,7 @@ export const fullEntryReadBytes: number = commandBytesMax / fullEntryReadsMax;
  * the shards' clocks. It allows for an election. All stores and clients of a cluster need the same value.
  */
 export const transactionMsMax: number = 5_000;
-/** The most to which a large transaction may extend transactionMsMax. */
+/** The upper limit to which a large transaction may extend transactionMsMax. */
 export const transactionLifetimeMsMax = 60_000;
 /** Ranges that one step of a transaction locks. A transaction may have many steps. */
 export const lockedRangesMax = 256;
@@ -27,9 +27,12 @@ export const lockedRangesMax = 256;
 export const reservedKeysMax = commandOpsMax;
 /** How long a reservation lasts without renewal, and thus how long a dead client delays others. */
 export const reservationMs = 1_000;
-/** Writes that may follow the first one in a write run: a quarter of what a shard remembers of a session. */
+/**
+ * Maximum writes after the first in a write run (a batch of queued writes to the same keys). It is a quarter
+ * of the sequence numbers that a shard keeps per session.
+ */
 export const followingWritesMax = 1_023;
-/** Bytes of a write run with more than one write. It is one Raft entry, whose usual limit this is. */
+/** Maximum bytes of a write run with more than one write. It equals the usual size limit of a Raft entry. */
 export const writeRunBytesMax = 1024 * 1024;
 /** The size of a gRPC frame in either direction. It holds the largest command with its framing. */
 export const frameBytesMax = 64 * 1024 * 1024;
@@ -45,12 +48,14 @@ export const hashShardsMax = 16_384;
 export const hashShardsDefault = 16;
 /** The longest TTL, in milliseconds: a hundred years. */
 export const expireInMsMax = 100 * 366 * 24 * 60 * 60 * 1000;
-/** The latest time at which an entry may expire, milliseconds since the Unix epoch: the year 2200. */
+/** The latest time at which an entry may expire, in milliseconds since the Unix epoch: the year 2200. */
 export const expiresAtMsMax = 7_258_118_400_000;
 /** The shortest and the longest retention of a keyspace's history, in milliseconds. */
 export const retainMsMin = 1_000;
 export const retainMsMax = 366 * 24 * 60 * 60 * 1000;
-/** The steps in which history is dropped, in milliseconds. Each step wakes a shard that has been written. */
+/**
+ * The interval at which old history is trimmed, in milliseconds. Each trim wakes a shard that has had writes.
+ */
 export function historyStepMs(retainMs: number): number {
   return Math.max(1_000, retainMs / 16);
 }
@@ -60,7 +65,7 @@ export const holdTtlMsMax = 24 * 60 * 60 * 1000;
 export const readSnapshotIdleMs = 60_000;
 /** The longest keyspace name. */
 export const keyspaceNameBytesMax = 128;
-/** Addresses of placement members that a client or a store knows at a time. */
+/** Maximum placement member addresses that a client or a store keeps. */
 export const placementMembersMax = 32;
 /** The size of an access token. Skerry's tokens have about 50 bytes. */
 export const tokenBytesMax = 256;
@@ -70,7 +75,7 @@ export const placementCallTimeoutMs = 3_000;
 export const scrubBytesPerSecondMin = 64 * 1024;
 /** The resolution of operation deadlines, in milliseconds. */
 export const wheelTickMs = 10;
-/** Slots of a timing wheel; a power of two. Longer deadlines go round more than once. */
+/** Slots of a timing wheel; a power of two. Longer deadlines take more than one rotation. */
 export const wheelSlots = 1_024;
 
 assert(commandBytesMax * 2 <= frameBytesMax, 'a command of the largest size fits a frame with its framing');

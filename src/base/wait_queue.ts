@@ -1,7 +1,7 @@
 import { assert } from './assert.js';
 import { type Footprint, writesIntoRange } from './footprint.js';
 
-/** A place in a WaitQueue. */
+/** An entry in a WaitQueue. */
 export class Claim {
   readonly footprint: Footprint;
   /** Called when a claim that had to wait is granted. It must not change the queue synchronously. */

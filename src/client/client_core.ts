@@ -66,7 +66,7 @@ export class ClientCore implements RouterPort, TransactionPort {
   readonly runtime: Runtime;
   /** True if placement's last response said that the keyspace does not exist. */
   isDropped = false;
-  /** Called each time that placement says so. */
+  /** Called each time placement reports that the keyspace does not exist. */
   onDropped: () => void = () => undefined;
   readonly #placement: PlacementClient;
   readonly #router: Router;

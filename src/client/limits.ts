@@ -91,7 +91,7 @@ export const memberConnectMs = 500;
 export const readyWaitMs = 1_000;
 /** The backoff after a lock conflict. The first delay is about the duration of a transaction. */
 export const lockDelays: DelayBounds = { firstMs: 4, maxMs: 128 };
-/** A two-phase commit reserves its keys after this many attempts have met a lock. */
+/** A two-phase commit reserves its keys after this many attempts have hit a lock. */
 export const conflictsBeforeReserving = 2;
 /** The keys that one transaction may change, and also those that it may read outside of ranges. */
 export const transactionKeysMax = 131_072;
@@ -99,7 +99,9 @@ export const transactionKeysMax = 131_072;
 export const transactionBytesMax = 80 * 1024 * 1024;
 /** The values that one transaction may read by key. They stay in memory until it ends. */
 export const transactionReadBytesMax = 256 * 1024 * 1024;
-/** The writes between two range reads that a transaction inserts into its sorted writes one by one. */
+/**
+ * Up to this many new writes are inserted into a transaction's sorted write buffer. More cause a full sort.
+ */
 export const sortedInsertionsMax = 1_024;
 /** The lists and counts of one transaction. Their entries are not limited. */
 export const transactionRangesMax = 4_096;
@@ -120,9 +122,9 @@ export const reservationRenewalMs = reservationMs / 4;
 export const localHoldMsMax = 1_000;
 /** How often the deadlines of waiting transactions are checked. */
 export const localQueueCheckMs = 50;
-/** The transactions that may wait for their turn in one client. */
+/** Maximum transactions that may wait for keys in one client. */
 export const waitingTransactionsMax = 250_000;
-/** A transaction that has lost this often to other clients despite its reservations also backs off. */
+/** A transaction also backs off after this many conflicts with other clients despite its reservations. */
 export const conflictsWithoutBackoffMax = 2;
 /** A retry fetches the keys of its last attempt in one round trip, unless there are more than this. */
 export const prefetchedKeysMax = 64;

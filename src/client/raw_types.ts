@@ -27,7 +27,7 @@ export interface WriteRequest {
 
 export interface RawTransactionOptions extends OperationOptions {
   /**
-   * Keys that the transaction will read and write. It waits for its turn on them before its first attempt.
+   * Keys that the transaction will read and write. It queues for them before its first attempt.
    */
   readonly keys?: readonly KeyLike[] | undefined;
   /** See WriteRequest. */

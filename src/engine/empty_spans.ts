@@ -7,7 +7,7 @@ import { keyAfter } from './scan_options.js';
 
 /** A range [start, end) that contains no live row. */
 interface EmptySpan extends RowRange {
-  /** The value of remembering this span, apart from any fences in it. */
+  /** The value of remembering this span, apart from any checkpoints in it. */
   readonly benefit: number;
 }
 
@@ -26,12 +26,13 @@ export interface ScanProgress {
  * compaction, and an iterator skips a run of them in one uninterruptible call. Two structures limit the
  * length of such calls and avoid repeating them:
  *
- * - Fences are scan checkpoints: a sample of about one in scanCheckpointStride deleted keys. A range is read
- *   from fence to fence, and the scan can pause at each one.
- * - Empty spans (`spans`) are ranges that contain a fence and in which a scan found no row. Readers skip
+ * - Scan checkpoints are a sample of about one in scanCheckpointStride deleted keys. A range is read from
+ *   checkpoint to checkpoint, and the scan can pause at each one.
+ * - Empty spans (`spans`) are ranges that contain a checkpoint and in which a scan found no row. Readers skip
  *   them. They are exact, because every write is recorded here and a put into a span splits it.
  *
- * Keys deleted before a restart have no fences, so a span that was slow to scan twice is also remembered.
+ * Keys deleted before a restart have no checkpoints, so a span that was slow to scan twice is also
+ * remembered.
  */
 export class EmptySpans {
   /** The progress of all paused scans. */
@@ -109,7 +110,10 @@ export class EmptySpans {
     return span !== undefined && Buffer.compare(key, span.end) <= 0 ? span.start : key;
   }
 
-  /** Returns where one step of a forward scan stops: at the next fence or span after `start`, or at `end`. */
+  /**
+   * Returns where one step of a forward scan stops: at the next checkpoint or span after `start`, or at
+   * `end`.
+   */
   stopUp(start: Buffer, end: Buffer): Buffer {
     const checkpoint = this.#checkpoints[countUpTo(this.#checkpoints, start, identity)];
     const span = this.#spans[countUpTo(this.#spans, start, getStart)]?.start;
@@ -126,8 +130,8 @@ export class EmptySpans {
   /** Records that scanning [start, end) found no row. The span is kept if skipping it saves enough time. */
   found(start: Buffer, end: Buffer, tookMs: number, hasCheckpoint: boolean): void {
     if (hasCheckpoint && tookMs < iteratorCostMs) {
-      // The range has too few tombstones to need fences. Also drop the fence at the end, which may precede a
-      // row.
+      // The range has too few tombstones to need checkpoints. Also drop the checkpoint at the end, which may
+      // precede a row.
       const first = countBelow(this.#checkpoints, start, identity);
       this.#checkpoints.splice(first, countUpTo(this.#checkpoints, end, identity) - first);
       return;
@@ -189,7 +193,7 @@ function rewind(progress: ScanProgress, key: Buffer): void {
 
 /** The approximate cost of creating an iterator. A span that is scanned faster is not worth skipping. */
 const iteratorCostMs = 0.1;
-/** The initial `worth` of a slow span. It is halved each time the span is split. */
+/** The initial `benefit` of a slow span. It is halved each time the span is split. */
 const slowSpanBenefit = 64;
 
 const identity = (key: Buffer): Buffer => key;

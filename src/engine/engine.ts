@@ -73,8 +73,8 @@ export interface Engine {
   diskBytes(): Promise<number>;
   /**
    * Reclaims the disk space of deleted rows in the background. Call it periodically. It writes up to one
-   * write buffer, and is nearly free if there is nothing to reclaim. With `isSpaceLow`, it also pursues small
-   * gains.
+   * write buffer, and is nearly free if there is nothing to reclaim. With `isSpaceLow`, it also reclaims
+   * small amounts.
    */
   reclaimSpace(isSpaceLow: boolean): Promise<void>;
   close(): Promise<void>;

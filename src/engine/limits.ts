@@ -53,9 +53,11 @@ export const harperGetSliceKeys = 32;
 /** Bytes of one of RocksDB's own LOG files with the harper binding, which keeps five. */
 export const harperInfoLogBytes = 1024 * 1024;
 
-/** One in this many deleted keys becomes a scan checkpoint (fence). Skipping that many takes under 1 ms. */
+/** One in this many deleted keys becomes a scan checkpoint. Skipping that many takes under 1 ms. */
 export const scanCheckpointStride = 512;
-/** The maximum number of fences. Above it, every other one is dropped and scans block the thread longer. */
+/**
+ * The maximum number of checkpoints. Above it, every other one is dropped and scans block the thread longer.
+ */
 export const scanCheckpointsMax = 16_384;
 /** The maximum number of known empty spans. Above it, some are evicted and must be rediscovered. */
 export const emptySpansMax = 1_024;

@@ -23,7 +23,7 @@ export const engineSelectionSchema = z.object({
     ),
 });
 
-/** What the selection needs of a data directory. */
+/** The part of a data directory that the engine selection uses. */
 interface EngineDirectory {
   readonly enginePath: string;
   /** Absent in new directories, and in those of the development engine or of releases with one binding. */

@@ -64,7 +64,7 @@ export class SpaceReclaimer {
 
   #shouldReclaim(isSpaceLow: boolean): boolean {
     if (this.#cooldownCalls > 0) this.#cooldownCalls--;
-    // A flush or compaction is under way. It may be enough, and another full buffer would stall writes.
+    // A flush or compaction is in progress. It may be enough, and another full buffer would stall writes.
     if (busyProperties.some((name) => this.#property(name) > 0)) return false;
     const { largeRanges } = this.#applier;
     if (!isSpaceLow) {

@@ -57,7 +57,7 @@ export class ValueCache {
   /** Bytes used of each slab. */
   readonly #ends: number[];
   #head = 0;
-  /** Indexed by slot. A place is 1 + the entry's offset across all slabs in 8-byte units, or 0 if free. */
+  /** Indexed by slot. A position is 1 + the entry's offset across all slabs in 8-byte units, or 0 if free. */
   readonly #hashes: Uint32Array;
   readonly #offsets: Uint32Array;
   readonly #bucketMask: number;
@@ -274,7 +274,7 @@ export class ValueCache {
     this.#ends[this.#head] = kept;
   }
 
-  /** Returns the slot that points to this place, or -1 if the entry was overwritten or removed. */
+  /** Returns the slot that points to this position, or -1 if the entry was overwritten or removed. */
   #findSlotByOffset(hash: number, offset: number): number {
     const first = (hash & this.#bucketMask) * ways;
     for (let slot = first; slot < first + ways; slot++) if (this.#offsets[slot] === offset) return slot;

@@ -9,7 +9,7 @@
  *
  *      transport          callers               ticker           log and engine
  *          │ messages,       │ propose,            │ one timer,       │ synced,
- *          │ beats           │ readIndex           │ awake groups     │ applied
+ *          │ heartbeats      │ readIndex           │ awake groups     │ applied
  *          ▼                 ▼                     ▼                  ▼
  *      ┌─────────────────────────────────────────────────────────────────────┐
  *      │ the group's core  ──▶  dirty set  ──▶  one turn is scheduled        │    peer.ts, turn.ts
@@ -18,7 +18,7 @@
  *          │  2. per dirty group: batch its proposals into one entry and its     peer.ts, proposals.ts,
  *          │     reads into one round, then take the Ready                       reads.ts
  *          ├─ 3. appends of all groups ─▶ one log write ─▶ one sync ─▶ step 1    turn_writer.ts
- *          ├─ 4. messages and beats ─▶ one frame per host                        outbox.ts
+ *          ├─ 4. messages, heartbeats ─▶ one frame per host                      outbox.ts
  *          └─ 5. committed entries of all groups ─▶ one engine batch             apply_loop.ts
  *                ─▶ outcomes to proposers, reads released, effects
  *

@@ -37,8 +37,8 @@ export const hostLimits = Object.freeze({
   /** Unsynced bytes in the log. Above it, appends from other hosts are dropped, which slows their leaders. */
   unsyncedBytes: 256 * 1024 * 1024,
   /**
-   * Bytes of earlier writes that a critically full disk accepts in order to reach the deletes behind them.
-   * Further ones are dropped. It is a quarter of what such a disk has left of the default reserve.
+   * Bytes of writes that a critically full disk still accepts, because deletes may follow them in the log.
+   * Further writes are dropped. The limit is a quarter of the default reserve that such a disk has left.
    */
   criticalBacklogBytes: 32 * 1024 * 1024,
   /** Concurrent outgoing snapshots, each of which holds an engine view and uses I/O. Others are queued. */

@@ -218,7 +218,7 @@ export class MultiRaft {
     return added?.replicaId === to ? added : null;
   };
 
-  /** Stops a group that lost data in the log or the engine. A damage mark in the log is preserved. */
+  /** Stops a group that lost data in the log or the engine. The log keeps its `damaged` mark. */
   #quarantine(groupId: number): void {
     const peer = this.#peers.get(groupId);
     if (peer === undefined) return;

@@ -31,7 +31,7 @@ type CompactionOptions = Readonly<typeof defaultCompaction>;
 /** The host's default settings. Hosts with a different RaftTiming refuse to connect to each other. */
 export const defaultOptions = {
   tickMs: 100,
-  /** Ticks between a leader's heartbeats; also the interval of the host's host heartbeats. */
+  /** Ticks between a leader's heartbeats; also the interval of the coalesced host heartbeats. */
   heartbeatTicks: 2,
   /** The minimum election timeout in ticks. The core randomizes it up to twice this value. */
   electionTicks: 10,

@@ -18,7 +18,7 @@ export interface RangeSink {
 }
 
 /**
- * Reads a range from the first replica. If that meets corruption, it finds the readable rows on both sides of
+ * Reads a range from the first replica. If that hits corruption, it finds the readable rows on both sides of
  * it, and reads the part in between from the next replica.
  */
 export async function readRange(
@@ -39,7 +39,7 @@ export async function readRange(
   if (readUpTo.compare(range.start) > 0) sink.covered({ start: range.start, end: readUpTo }, replica);
   if (stop === null || readUpTo.compare(range.end) >= 0) return;
   const rest = { start: stop.at, end: range.end };
-  // A backward scan that meets no corruption contradicts the forward scan, so none of the rest is trusted.
+  // A backward scan that hits no corruption contradicts the forward scan, so none of the rest is trusted.
   const resumeAt = (unprepared === null ? (await scan(engine, rest, true))?.at : null) ?? range.end;
   const failure = `${source.path}: ${errorMessage(stop.error)}`;
   const gapEnd = resumeAt.compare(stop.at) > 0 ? resumeAt : keyAfter(stop.at);
@@ -62,7 +62,7 @@ async function scan(
     const error = await catchEngineError(reading);
     if (error !== null) {
       if (limit === 1) return { at: reverse ? end : start, error };
-      // A page that meets corruption returns none of its rows, so smaller pages get closer to it.
+      // A page that hits corruption returns none of its rows, so smaller pages get closer to it.
       limit >>= 1;
       continue;
     }

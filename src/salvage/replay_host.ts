@@ -15,8 +15,8 @@ import type { Engine } from '../engine/engine.js';
 const ignore = (): undefined => undefined;
 
 /**
- * Takes the place of the store for the state machines of one stopped store. It keeps track of the replicas
- * that splits create and merges absorb. There are no peers, leaders or clients to notify.
+ * Stands in for the store as the host of the state machines of one stopped store. It keeps track of the
+ * replicas that splits create and merges absorb. There are no peers, leaders or clients to notify.
  */
 export class ReplayHost implements ShardHost<ShardStateMachine> {
   readonly storeId: number;

@@ -2,7 +2,7 @@ import { toConfState, getEpoch } from '../../store/shard/descriptor.js';
 import { type CommitPoint, findCommitPoint } from './commit_point.js';
 import type { StoppedReplica, StoppedStore } from './stopped_store.js';
 
-/** A replica that has applied all that it can. */
+/** A replica that has applied as much of its log as possible. */
 export interface ReplayedReplica extends StoppedReplica {
   /** Why it may lack acknowledged writes, or null if it has them all. */
   readonly lag: string | null;

@@ -94,7 +94,7 @@ async function replayMembers(all: readonly StoppedMember[], warn: (text: string)
   let lastIndex = point.indexIn(log);
   for await (const { index, type, data } of log.entries(applied.index + 1, log.last.index)) {
     if (index > lastIndex) break;
-    // Another set of members decided on the entries after a membership change, so none can be ruled out.
+    // Entries after a membership change had a different quorum, so any of them may be committed.
     if (type !== EntryType.EntryNormal) lastIndex = log.last.index;
     else for (const command of decode(data)) state.apply(command);
   }

@@ -29,7 +29,7 @@ export interface EntryStamp {
   readonly timeEpoch: number;
 }
 
-/** A stamp with nothing but a time, as in cluster version 1. */
+/** A stamp that has only a time, as in cluster version 1. */
 export function plainStamp(timeMs: number): EntryStamp {
   return { timeMs, clusterVersion: 1, shardTimeMs: 0, timeEpoch: 0 };
 }

@@ -1,4 +1,4 @@
-/** Malformed bytes. The only error that a decoder of this folder throws. */
+/** Malformed bytes. It is the only error that the decoders in this directory throw. */
 export class WireError extends Error {
   override readonly name = 'WireError';
 }

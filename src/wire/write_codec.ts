@@ -124,7 +124,7 @@ export interface WriteResult {
   readonly revision: number;
   /** The indexes of the checks that failed. */
   readonly failedChecks: readonly number[];
-  /** One for each mutation, if a report was wanted. */
+  /** One result for each mutation, if the client requested them. */
   readonly findings: readonly MutationResult[];
   /** For a transaction status query, the keys that the transaction has locked in other shards. */
   readonly lockedKeys?: readonly Buffer[];

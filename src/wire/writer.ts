@@ -78,7 +78,7 @@ export class Writer {
     this.#buffer[this.#pos++] = tag;
   }
 
-  /** A number's field; nothing when it is zero. */
+  /** Writes a varint field, or nothing if the value is zero. */
   numberField(tag: number, value: number): void {
     if (value === 0) return;
     this.tag(tag);
@@ -89,43 +89,43 @@ export class Writer {
     if (value) this.numberField(tag, 1);
   }
 
-  /** A packed field of numbers; nothing when there are none. */
+  /** Writes a packed field of numbers, or nothing if the list is empty. */
   numbersField(tag: number, values: readonly number[]): void {
     if (values.length === 0) return;
     this.messageHeader(tag, varintsSize(values));
     for (const value of values) this.varint(value);
   }
 
-  /** A length-delimited field, written even when it is empty. */
+  /** Writes a length-delimited field, even if it is empty. */
   bytesField(tag: number, value: Uint8Array): void {
     this.tag(tag);
     this.varint(value.length);
     this.raw(value);
   }
 
-  /** A plain proto3 bytes field; nothing when it is empty. */
+  /** Writes a plain proto3 bytes field, or nothing if it is empty. */
   plainBytesField(tag: number, value: Buffer): void {
     if (value.length !== 0) this.bytesField(tag, value);
   }
 
-  /** An `optional bytes` field; nothing when it is null. */
+  /** Writes an `optional bytes` field, or nothing if it is null. */
   optionalBytesField(tag: number, value: Buffer | null): void {
     if (value !== null) this.bytesField(tag, value);
   }
 
-  /** Tag and length of a nested message; its fields follow. */
+  /** Writes the tag and length of a nested message. The caller then writes its fields. */
   messageHeader(tag: number, sizeBytes: number): void {
     this.tag(tag);
     this.varint(sizeBytes);
   }
 
-  /** Bytes as they are. */
+  /** Writes raw bytes, without a tag or a length. */
   raw(value: Uint8Array): void {
     this.#buffer.set(value, this.#pos);
     this.#pos += value.length;
   }
 
-  /** The full buffer. The size computed first and the bytes written must agree. */
+  /** Returns the buffer. The bytes written must match the size that was computed in advance. */
   finish(): Buffer {
     assert(this.#pos === this.#buffer.length, () => `wrote ${this.#pos} bytes of ${this.#buffer.length}`);
     return this.#buffer;

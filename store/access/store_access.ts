@@ -38,7 +38,7 @@ export class StoreAccess {
   readonly #changed: () => void;
   #expiry: TimerHandle | null = null;
 
-  /** The `changed` callback must close whatever open connections are no longer allowed to do. */
+  /** The `changed` callback must end the open operations, such as watches, that are no longer authorized. */
   constructor(engine: Engine, runtime: Runtime, changed: () => void) {
     this.#engine = engine;
     this.#runtime = runtime;

@@ -10,8 +10,8 @@
  * The shard's time (store/shard/shard_clock.ts) never goes back, so an expired entry stays expired under
  * every leader. If a wrong time reaches a shard anyway, time_repair.ts sets it back.
  *
- * Limitation: a starting store has only its wall clock to go by. If a majority restarts with wrong clocks,
- * the cluster time steps to that time.
+ * Limitation: a starting store has only its own wall clock as a reference. If a majority restarts with wrong
+ * clocks, the cluster time steps to that time.
  */
 import { must } from '../../src/base/assert.js';
 import type { Runtime } from '../../src/base/runtime.js';
@@ -56,7 +56,7 @@ export class ClusterClock implements ClockExchange {
   readonly #lastReceived = new Map<number, { sentMs: number; generation: number; atMs: number }>();
   /** The cluster time minus elapsedMs(), or null until it has been verified. */
   #offsetMs: number | null = null;
-  /** True if the offset goes back to a majority of three or more stores. */
+  /** True if the offset was derived from a majority of three or more stores. */
   #isConfirmed = false;
   #highestPeerRevision = 0;
   #markVerified: () => void = () => undefined;
@@ -93,7 +93,7 @@ export class ClusterClock implements ClockExchange {
     return offsetMs + deviationMs - (this.#offsetMs ?? offsetMs);
   }
 
-  /** The highest revision of any store, as far as this store has heard. */
+  /** The highest revision of any store, according to the samples that this store has received. */
   get highestKnownRevision(): number {
     return Math.max(this.highestRevision, this.#highestPeerRevision);
   }
@@ -162,7 +162,10 @@ export class ClusterClock implements ClockExchange {
     if (hasJumped && this.#isConfirmed && Math.abs(this.wallErrorMs) <= clockAgreementMs) this.trusted.accept();
   }
 
-  /** Follows the wall clock because an operator says that it is right. Old samples would outvote it. */
+  /**
+   * Follows the wall clock because an administrator has confirmed that it is correct. Old samples would
+   * outvote it.
+   */
   acceptWallClock(): void {
     this.trusted.accept();
     this.#peers.clear();
@@ -184,7 +187,7 @@ export class ClusterClock implements ClockExchange {
     const offsets = [this.trusted.offsetMs, ...knownClocks.map((peer) => peer.offsetMs)].sort((a, b) => a - b);
     const voters = offsets.length + silentCount;
     if (voters < storesForMajority) {
-      // No majority can tell which clock is wrong. The slower one does less harm.
+      // Without a majority, it is unknown which clock is wrong. Use the slower one, which only delays expiry.
       const hasAllSamples = (listed !== null && silentCount === 0) || this.#hasWaited;
       const adopted = listed === null ? confirmedOffset(knownClocks) : null;
       this.#offsetMs = adopted ?? (hasAllSamples ? must(offsets[0], 'the own clock') : null);
@@ -194,7 +197,7 @@ export class ClusterClock implements ClockExchange {
     const wrongMax = (voters - 1) >> 1;
     const assumed = this.#hasWaited ? Math.min(wrongMax, wrongClocksAssumedMax) : wrongMax;
     const agreed = silentCount === 0 ? offsets[wrongMax] : agreedOffset(offsets, assumed);
-    // Without a majority now, one that this store or a peer saw earlier still holds.
+    // If there is no majority now, use a time that a majority confirmed earlier to this store or to a peer.
     this.#offsetMs = agreed ?? (this.#isConfirmed ? this.#offsetMs : confirmedOffset(knownClocks));
     this.#isConfirmed = this.#offsetMs !== null;
   }
@@ -205,8 +208,9 @@ export class ClusterClock implements ClockExchange {
 }
 
 /**
- * If at most `wrongMax` of the sorted offsets are wrong, a right one is at or below `offsets[wrongMax]`, and
- * a right one is at or above its counterpart at the other end. Returns the lower of the two if they agree.
+ * If at most `wrongMax` of the sorted offsets are wrong, a correct one is at or below `offsets[wrongMax]`,
+ * and a correct one is at or above its counterpart at the other end. Returns the lower of the two if they
+ * agree.
  */
 function agreedOffset(offsets: readonly number[], wrongMax: number): number | null {
   const [one, other] = [offsets[wrongMax], offsets[offsets.length - 1 - wrongMax]];
@@ -214,7 +218,7 @@ function agreedOffset(offsets: readonly number[], wrongMax: number): number | nu
   return Math.min(one, other);
 }
 
-/** The lowest cluster time that a peer has had confirmed by a majority; null if none has. */
+/** The lowest majority-confirmed cluster time that a peer reports, or null if there is none. */
 function confirmedOffset(peers: readonly PeerClock[]): number | null {
   const offsets = peers
     .filter(({ sample }) => sample.clusterTimeMs > 0)

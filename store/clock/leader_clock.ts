@@ -5,7 +5,7 @@ import type { ShardClock } from '../shard/shard_clock.js';
 import type { ClusterClock } from './cluster_clock.js';
 import { slewRate } from './limits.js';
 
-/** What a leader needs from its store to stamp log entries. */
+/** The store's clock, as a leader uses it to stamp log entries. */
 export interface TimeSource {
   readonly runtime: Pick<Runtime, 'nowMs'>;
   readonly clock: Pick<ClusterClock, 'isVerified' | 'nowMs'>;
@@ -15,14 +15,14 @@ export interface TimeSource {
 /**
  * The time that the leader of a shard puts on its log entries. It is not replicated and lasts for one term.
  *
- * Normally it is the cluster time. If that is unverified, or behind the shard's time, the leader counts on
- * from the shard's time with its monotonic clock, so that entries still expire. It counts slightly too
- * slowly, which lets the cluster time catch up. It starts counting when its term begins, because an earlier
+ * Normally it is the cluster time. If that is unverified, or behind the shard's time, the leader extrapolates
+ * from the shard's time with its monotonic clock, so that entries still expire. The extrapolation runs
+ * slightly slow, which lets the cluster time catch up. It starts when the term begins, because an earlier
  * leader may have written entries whose lifetime began only then.
  */
 export class LeaderClock {
   readonly #source: TimeSource;
-  /** The counted time minus the slowed monotonic clock. */
+  /** The extrapolated time minus the slowed monotonic clock. */
   #baseMs = -Infinity;
   #epoch = 0;
 

@@ -11,14 +11,14 @@ import type { StoreParts } from '../store_parts.js';
 import { repairRetryMs, repairRewriteBytesMax, concurrentRepairsMax } from './limits.js';
 
 interface RepairPreparationOptions extends Pick<StoreParts, 'engine' | 'runtime' | 'logger'> {
-  /** Asks the replicas whose next entry was held back again. */
+  /** Retries the replicas whose next entry was not ready to apply. */
   readonly retryHeld: () => void;
   readonly onCorruption: (shardId: number, replicaId: number) => void;
   readonly fatal: (error: unknown) => void;
 }
 
 interface Preparation {
-  /** The applied index for which it holds. */
+  /** The applied index for which the preparation is valid. */
   readonly index: number;
   /** Null while the scan is still running. */
   rows: readonly Row[] | null;
@@ -83,7 +83,7 @@ export class RepairPreparation implements RepairHost<ShardStateMachine> {
     if (!this.#isStopped) retryHeld();
   }
 
-  /** Returns null if the replica has moved on, for example because it received a snapshot. */
+  /** Returns null if the replica's applied index has changed, for example because it received a snapshot. */
   async #scan(machine: ShardStateMachine, index: number, timeMs: number): Promise<Row[] | null> {
     const { engine, logger } = this.#options;
     const isWaiting = (): boolean => !this.#isStopped && machine.hasRows && machine.applied.index === index;

@@ -18,8 +18,8 @@ export class RevisionBounds {
 
   /**
    * Allows revisions up to `aheadMs` after the cluster time. After a wrong time the revisions of a cluster
-   * stay in the future, and transactions must still pass them between shards, so those that exist are allowed
-   * too. That is not so in cluster version 1, where revisions decide expiry.
+   * stay in the future, and transactions must still pass them between shards, so revisions that already exist
+   * are allowed too. This does not apply in cluster version 1, where revisions decide expiry.
    */
   allows(revision: number, aheadMs: number): boolean {
     if (revision === 0) return true;

@@ -28,7 +28,7 @@ interface TimeRepairOptions extends Pick<StoreParts, 'runtime' | 'logger'> {
  */
 export class TimeRepair {
   readonly #options: TimeRepairOptions;
-  /** Requests run one after the other. */
+  /** Requests run sequentially. */
   readonly #requests = pLimit(1);
   readonly #shards = pLimit(concurrentRepairsMax);
   #latestRepairId = 0;
@@ -86,7 +86,7 @@ export class TimeRepair {
   }
 
   /**
-   * A repair has no effect while a transaction holds locks, so new transactions are kept out until it is
+   * A repair has no effect while a transaction holds locks, so new transactions are blocked until it is
    * done.
    */
   async #repair(machine: ShardStateMachine): Promise<void> {
@@ -98,7 +98,7 @@ export class TimeRepair {
     while (this.#isAhead(machine, clockAgreementMs) && runtime.nowMs() < deadlineMs) {
       const group = replicas.group(shardId);
       if (group !== undefined && !machine.locks.hasLocks) {
-        // An idle shard's time lags behind its leader's count, and a repair can only set it back.
+        // An idle shard's time lags behind its leader's clock, and a repair can only set it back.
         await new Promise<ProposalOutcome>((resolve) => proposeWrite(group, [], resolve));
         const command = { $case: 'repairTime', value: { timeMs: clock.nowMs(), timeEpoch } } as const;
         await new Promise<ProposalOutcome>((resolve) => proposeAdmin(group, command, resolve));

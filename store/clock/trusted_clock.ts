@@ -2,12 +2,12 @@ import type { Runtime } from '../../src/base/runtime.js';
 import { clockCheckMs, clockJumpMsMin, slewDistanceMsMax, slewRate } from './limits.js';
 
 /**
- * This store's wall clock without its jumps. It is set from the wall clock at startup and then advances with
- * the monotonic clock. It follows a small change of the wall clock gradually, and a large one only through
- * accept().
+ * This store's wall clock with its jumps filtered out. It is set from the wall clock at startup and then
+ * advances with the monotonic clock. It follows a small change of the wall clock gradually, and a large one
+ * only through accept().
  *
  * The monotonic clock stops while the machine is suspended, which looks like a forward jump. The system's
- * uptime keeps counting, so whatever it has counted beyond the monotonic clock is time that has passed. The
+ * uptime keeps counting, so its lead over the monotonic clock is the duration of the suspensions. The
  * uptime is expensive to read, so a suspension that a backward step of the wall clock cancels out is noticed
  * only by the next slew(). Until then this clock is behind, which delays expiry.
  */
@@ -52,7 +52,7 @@ export class TrustedClock {
   /** Moves this clock toward the wall clock. Call it every `clockCheckMs`. */
   slew(): void {
     const nowMs = this.#runtime.nowMs();
-    // After a stall the adjustment must not be made up all at once.
+    // Limit the adjustment after a stall, so that the clock does not jump.
     const limitMs = slewRate * Math.min(nowMs - this.#slewedAtMs, 2 * clockCheckMs);
     this.#slewedAtMs = nowMs;
     this.#examineJump();

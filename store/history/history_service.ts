@@ -242,7 +242,7 @@ export class HistoryService {
     proposeWrite(group, [], () => this.shardChanged(machine.shardId));
   }
 
-  /** Calls `check` after changes to the replica. Returns the function that ends this. */
+  /** Calls `check` after changes to the replica. Returns a function that unsubscribes. */
   #subscribe(machine: ShardStateMachine, check: () => void): () => void {
     const { shardId, changes } = machine;
     const known = this.#waiters.get(shardId);

@@ -8,7 +8,7 @@ export const holdsMax = 16;
 export const holdIdLengthMax = 128;
 /** Inherited logs that a shard refers to, about 30 bytes each. Above this, the oldest changes are dropped. */
 export const inheritedStreamsMax = 4_096;
-/** Revision marks per shard. Merges can add up more, in which case every second one is left out. */
+/** Revision marks per shard. If a merge exceeds the limit, every second mark is dropped. */
 export const revisionMarksMax = 64;
 /** How often leaders check their retention and the store deletes dropped changes, in milliseconds. */
 export const retentionCheckMs = 1_000;

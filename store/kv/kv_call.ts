@@ -12,7 +12,7 @@ import type { LockConflict } from '../transactions/lock_table.js';
 import type { StoreAdmission, Load } from './store_admission.js';
 import type { EncodedRange } from '../../src/gen/skerry/v1/kv.js';
 
-/** Something with a deadline. */
+/** An entry of the deadline wheel. */
 export interface DeadlineEntry extends WheelEntry {
   /** Called when the deadline has passed, after the entry has been removed from the wheel. */
   expire(): void;
@@ -92,7 +92,7 @@ export type KvCounters = typeof noKvCounts;
 /** Called when a request hits a lock, whose coordinator may have crashed. */
 export type LockListener = (machine: ShardStateMachine, conflict: LockConflict) => void;
 
-/** What all calls share. */
+/** The state that all calls share. */
 export interface KvCallContext {
   readonly admission: StoreAdmission;
   readonly deadlines: DeadlineWheel;
@@ -163,8 +163,8 @@ export class KvCall implements DeadlineEntry {
    * stays, its coordinator may have crashed (lock_resolver.ts). The call then fails with `keyLocked`, and the
    * client retries.
    *
-   * A call on many keys could meet a new lock after each wait. From its second wait on, it therefore keeps
-   * new locks off `engineKeys` and `range`.
+   * A call on many keys could hit a new lock after each wait. From its second wait on, it therefore reserves
+   * `engineKeys` and `range`, which blocks new locks on them.
    */
   waitForLock(conflict: LockConflict, retry: () => void, engineKeys: readonly Buffer[], range?: EncodedRange): void {
     if (this.isDone) return;
@@ -186,7 +186,8 @@ export class KvCall implements DeadlineEntry {
     };
     const timeout = { ...notInWheel, expire };
     context.deadlines.add(timeout, lockWaitMs);
-    // A scan reports the locks that existed when it began. If this one is gone, no release would wake it.
+    // A scan reports the locks that existed when it began. If this lock was already released, nothing would
+    // wake the call.
     recheck();
   }
 }

@@ -115,7 +115,7 @@ export function checkVersion({ mutations, step }: ShardWrite, { active, required
   const [feature, version] = keepsExpiry
     ? ['keepExpiry', keepExpiryVersion]
     : ['this transaction', interactiveTransactionVersion];
-  // The client may have learned of the raise before this store.
+  // The client may have learned of the new cluster version before this store.
   if (required >= version) return serverIsBusy('cluster_version', busyRetryAfterMs);
   const problem = `${feature} needs cluster version ${version}, but the cluster has version ${active}`;
   return failedPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);

@@ -27,7 +27,7 @@ type ShardSize = Pick<RangeSize, 'bytes' | 'keys'>;
 
 /** The time constant of the moving average of the load, in milliseconds. */
 const loadMemoryMs = 10_000;
-/** The shortest time between two measurements, milliseconds. */
+/** The shortest time between two measurements, in milliseconds. */
 const loadCheckMs = 500;
 /** The absolute (operations per second) and relative change in load that triggers a new report. */
 const loadChangeMin = 20;
@@ -126,7 +126,7 @@ export class ShardReports {
   readonly #unreported = new Set<number>();
   readonly #sizes = new Map<number, ShardSize>();
   readonly #loads: ShardLoads;
-  /** When each unresponsive replica fell silent, by shard and replica. */
+  /** When each unresponsive replica stopped responding, by shard and replica. */
   readonly #silent = new Map<number, Map<number, number>>();
   #cursor: IterableIterator<ShardStateMachine> | null = null;
   /** Shards that were reported with a lagging replica. A move waits for the report that it has caught up. */

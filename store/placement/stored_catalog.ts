@@ -51,7 +51,7 @@ export class StoredCatalog {
 
   /**
    * Returns the whole catalog, or null if there is none. A copy that lost rows to corruption counts as none,
-   * because a recovery would take its missing keyspaces for dropped ones.
+   * because a recovery would mistake its missing keyspaces for dropped ones.
    * @throws EngineError
    */
   async read(): Promise<CatalogUpdate | null> {

@@ -16,7 +16,7 @@ export interface LocalReplicaState {
   readonly machine?: ShardStateMachine;
 }
 
-/** What merges need from the store's replicas. */
+/** The part of the store's replica set that merges use. */
 interface MergeReplicas {
   readonly storeId: number;
   readonly engine: Engine;

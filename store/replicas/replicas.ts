@@ -65,7 +65,10 @@ class ReplicaEntries {
 interface Arrival {
   readonly machine: ShardStateMachine;
   readonly fromHost: number;
-  /** The entry that was created for it. If the shard now has another entry, this arrival is obsolete. */
+  /**
+   * The entry that was created for the new replica. If the shard now has another entry, the creation is
+   * obsolete.
+   */
   readonly entry: ReplicaEntry;
 }
 
@@ -170,7 +173,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
       if (isLost(entry)) yield { shardId, replicaId: entry.replicaId };
   }
 
-  /** The state machine of a replica here, quarantined or not. */
+  /** Returns the state machine of a local replica, even if it is quarantined. */
   findLocalMachine(shardId: number, replicaId: number): ShardStateMachine | undefined {
     const held = this.held(shardId);
     return held?.replicaId === replicaId ? held.machine : undefined;
@@ -194,7 +197,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     }
   }
 
-  /** Notes a tombstone found on disk. */
+  /** Registers a tombstone found on disk. */
   addTombstone(shardId: number, replicaId: number): void {
     this.#entries.set(shardId, { kind: 'tombstone', replicaId });
   }

@@ -116,7 +116,7 @@ export class StaleReplicas {
     return localMachine === undefined || getEpoch(localMachine.shard).version >= getEpoch(holder).version;
   }
 
-  /** Runs after the previous one has ended, so that no replica is destroyed twice. */
+  /** Runs after the previous call has finished, so that no replica is destroyed twice. */
   #destroyDropped(): Promise<void> {
     this.#destroying = this.#destroying.then(async () => {
       const { replicas, logger } = this.#options;

@@ -27,7 +27,7 @@ export function findRepair(shard: WriteTarget, commands: readonly Command[]): Re
   return null;
 }
 
-/** Sets the time back. `rows` were written under the wrong time, and keep their remaining lifetime. */
+/** Sets the time back. `rows` were written under the wrong time, and keep their remaining TTL. */
 export function applyRepair(shard: WriteTarget, timeMs: number, rows: readonly Row[] | null, ctx: ApplyContext): void {
   const { clock } = shard.sessions;
   const leadMs = clock.timeMs - timeMs;

@@ -187,7 +187,7 @@ export class RowChanges implements ChangeListener {
     return this.#cleared.some(({ start, end }) => inRange(key, start, end));
   }
 
-  /** A copy that later notes do not change. */
+  /** Returns a copy that later changes do not affect. */
   copy(): RowChanges {
     return new RowChanges(this.baseIndex, new Map(this.#byKey), [...this.#cleared]);
   }

@@ -14,7 +14,7 @@ import type { ShardHistory } from '../../src/gen/skerry/v1/history.js';
  * started from a snapshot or a split. Eviction therefore uses no clock, and the age of a session is the log
  * index of its last use.
  *
- *   ackedBelow   the low watermark (floor): every sequence below it has been acknowledged or forgotten
+ *   ackedBelow   the low watermark: every sequence below it has been acknowledged or forgotten
  *   applied      sequences at or above the watermark that were applied
  *   refused      sequences at or above the watermark that were not applied and must never be
  *
@@ -69,7 +69,7 @@ interface Session extends Omit<
   reports: { readonly sequence: number; readonly findings: MutationResult[] }[];
 }
 
-/** What the table needs to know of a write. */
+/** The fields of a write that deduplication uses. */
 export type SessionWrite = Omit<WriteCommand, 'mutations' | 'checks'>;
 
 /** A row to write, or to delete if the record is null. */

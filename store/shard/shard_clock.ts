@@ -17,7 +17,7 @@ export interface ShardInstant {
 }
 
 /**
- * The replicated clock of a shard. It has two numbers.
+ * The replicated clock of a shard. It consists of a revision and a time.
  *
  * - The revision is a hybrid logical clock. Every write raises it, and so do the stamps on log entries and
  *   the revisions of other shards. It orders writes and never decreases.
@@ -66,7 +66,7 @@ export class ShardClock implements ShardInstant {
     if (revision >= this.revision) this.revision = revision + 1;
   }
 
-  /** Sets the time back. The caller must have deleted every entry that has expired, or it would return. */
+  /** Sets the time back. The caller must have deleted every entry that has expired, or it would reappear. */
   setBack(timeMs: number): void {
     assert(timeMs > 0 && timeMs < this.timeMs, 'a repair sets the time back');
     this.#ownTimeMs = timeMs;
@@ -79,7 +79,10 @@ export class ShardClock implements ShardInstant {
   }
 }
 
-/** The clock of a merged shard. It takes the later of both numbers, so that neither goes back for any key. */
+/**
+ * The clock of a merged shard. It takes the higher revision and the later time, so that neither goes back for
+ * any key.
+ */
 export function mergeClocks(target: ClockRecord, source: ClockRecord): ClockRecord {
   const clocks = [new ShardClock(target), new ShardClock(source)];
   const hasOwnTime = clocks.some((clock) => clock.hasOwnTime);

@@ -7,7 +7,10 @@ import type { LockTable } from '../transactions/lock_table.js';
 import type { ChecksumRequest } from './checksums.js';
 import type { SessionTable } from './session_table.js';
 
-/** What a shard needs from its store. `Machine` is the state machine, whose module imports this one. */
+/**
+ * The interface through which a shard calls its store. `Machine` is the state machine, whose module imports
+ * this one.
+ */
 export interface ShardHost<Machine> extends SnapshotHost {
   readonly storeId: number;
   /**
@@ -31,7 +34,7 @@ export interface ShardHost<Machine> extends SnapshotHost {
   takeChecksum(request: ChecksumRequest): void;
 }
 
-/** What a shard needs from its store to merge (merge_rules.ts). */
+/** The store's support for merges (merge_rules.ts). */
 export interface MergeHost<Machine> {
   /** Whether the local replica of the source has applied enough of its log for the merge. */
   readiness(source: Shard, into: MergingInto): Readiness;
@@ -47,7 +50,7 @@ export interface MergeHost<Machine> {
   installed(taken: readonly Machine[]): void;
 }
 
-/** What a shard needs from its store to set its time back (store/clock/repair_preparation.ts). */
+/** The store's support for time repairs (store/clock/repair_preparation.ts). */
 export interface RepairHost<Machine> {
   /**
    * Whether the replica's expired rows are deleted. If not, this starts the work, and the entry is retried.

@@ -81,7 +81,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
   writeCount = 0;
   /** Every change to this replica's rows passes through here. */
   readonly changes = new AppliedChanges();
-  /** True while the leader keeps new transactions out, so that it can repair the shard's time. */
+  /** True while the leader blocks new transactions, so that it can repair the shard's time. */
   isAwaitingRepair = false;
   readonly #host: ShardHost<ShardStateMachine>;
   /** Null unless this replica is the leader. */

@@ -92,7 +92,7 @@ function decode(bytes: Buffer, keys: ShardKeys): ShardWrite {
 }
 
 /**
- * What a client's write does to the rows of its shard. It depends only on the rows and on the shard's
+ * The effect of a client's write on the rows of its shard. It depends only on the rows and on the shard's
  * clock, so every replica computes the same result.
  */
 

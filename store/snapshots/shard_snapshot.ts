@@ -118,7 +118,7 @@ export interface ShardTables {
   readonly locks: readonly Row[];
 }
 
-/** What the snapshot code needs from the store. */
+/** The part of the store that the snapshot code uses. */
 export interface SnapshotHost {
   readonly engine: Engine;
   readonly ttlIndex: TtlIndex;

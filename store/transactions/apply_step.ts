@@ -192,8 +192,8 @@ function resolveLock(
     rows.delete(key);
     return;
   }
-  // A lifetime begins at the commit, which lies between the prepare step and now. The commit revision says
-  // when, unless it has run ahead of the time.
+  // A TTL starts at the commit, which happened between the prepare step and now. The commit revision gives
+  // that time, unless revisions have run ahead of the clock.
   const commitTimeUs = now.hasOwnTime ? Math.min(Math.max(revision, prepareTimeUs(lock)), now.timeUs) : revision;
   const head = encodeRowHeader(
     write.tag,

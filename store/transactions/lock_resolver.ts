@@ -34,16 +34,16 @@ interface LockResolverOptions extends Pick<
   'clusterId' | 'storeId' | 'runtime' | 'logger' | 'members' | 'connector'
 > {
   readonly replicas: Pick<Replicas, 'ranges' | 'machine' | 'group'>;
-  /** Executes an operation here. */
+  /** Executes an operation on this store. */
   readonly execute: (payload: Buffer) => Promise<Buffer>;
-  /** Executes it at another store. */
+  /** Executes an operation on another store. */
   readonly forward: (storeId: number, payload: Buffer, timeoutMs: number) => Promise<Buffer>;
 }
 
 /**
  * Resolves the locks and commit records that a crashed coordinator left behind. It gets the transaction's
  * status from the primary shard, then commits or rolls back the locks in the order of docs/protocol.md. It
- * runs when a request meets an old lock, and in the background (lock_sweeper.ts), which retries failures.
+ * runs when a request hits an old lock, and in the background (lock_sweeper.ts), which retries failures.
  */
 export class LockResolver {
   readonly #options: LockResolverOptions;
@@ -88,7 +88,8 @@ export class LockResolver {
     const { runtime } = this.#options;
     const ageMs = runtime.wallMs() - revision / 1000;
     if (ageMs > limitMs) return true;
-    // If a clock was set back, the lock's age is unknown, so it is measured from the first sighting.
+    // If a clock was set back, the lock's age is unknown, so it is measured from when the lock was first
+    // seen.
     const sinceMs = this.#firstSeenMs.get(name);
     if (sinceMs !== undefined) return runtime.nowMs() - sinceMs > limitMs;
     if (ageMs >= 0) return false;
@@ -113,7 +114,7 @@ export class LockResolver {
     const primaryKey = record === undefined ? Buffer.from(first.lock.primaryKey) : userKey(record);
     // After this revision the transaction can no longer commit.
     const deadline = revision + transactionLifetimeMs(first.lock) * 1000;
-    // A transaction with a longer lifetime is only asked for its status until that has passed.
+    // For a transaction with an extended lifetime, only its status is checked until that lifetime has passed.
     const isOverdue = lifetimeMs === undefined || this.#isOlderThan(transactionName(id), revision, lifetimeMs);
     const statusQuery = { id, primaryKey, revision, lifetimeMs, clock: isOverdue ? deadline : 0 };
     const status = statusFromResult(
@@ -121,8 +122,9 @@ export class LockResolver {
     );
     if (status.kind === 'pending') return;
     const commitRevision = status.kind === 'committed' ? status.revision : 0;
-    // A read lock may belong to a commit that needed no record, or whose record was deleted. Its shard passes
-    // the commit deadline, so that the next write of the key gets a higher revision than that commit.
+    // A read lock may belong to a commit that needed no record, or whose record was deleted. Its shard's
+    // revision is raised above the commit deadline, so that the next write of the key gets a higher revision
+    // than that commit.
     const clock = status.kind === 'committed' ? status.revision : deadline;
     const resolve = async (settlements: Settlement[]): Promise<void> => {
       const key = encodeKey(partitioning, Buffer.from(must(settlements[0], 'a settlement').key));
@@ -150,7 +152,7 @@ export class LockResolver {
     for (const key of status.keys) {
       if (!resolved.has(key.toString('latin1'))) await resolve([{ id, key, revision: commitRevision }]);
     }
-    // The record goes last: without it the remaining locks would be rolled back.
+    // The record is deleted last, because without it the remaining locks would be rolled back.
     await resolve([{ id, key: primaryKey, revision: commitRevision }]);
   }
 

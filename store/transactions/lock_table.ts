@@ -139,7 +139,7 @@ export class LockTable {
     return lock === undefined || locks.length < keyLocksMax ? null : { key, lock };
   }
 
-  /** Whether a lock is still there. */
+  /** Whether a lock still exists. */
   has({ key, lock }: LockConflict): boolean {
     const row = this.#at(key);
     return (

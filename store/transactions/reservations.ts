@@ -34,12 +34,13 @@ type ReadNow = (call: KvCall, encodedKey: Uint8Array) => Buffer | null;
  * The fair wait queues of the shards that this store leads. A transaction that has lost a conflict reserves
  * its keys here before it reads them again. Other writes to those keys then wait until it has committed.
  *
- * Reservations exist only in the leader's memory, so they cost no Raft round. They decide who goes next, and
- * nothing else: isolation comes from the checks and locks of the commit. A reservation ends when its
+ * Reservations exist only in the leader's memory, so they cost no Raft round. They only order the waiting
+ * transactions. Isolation comes from the checks and locks of the commit. A reservation ends when its
  * transaction releases it or stops renewing it, so a dead client delays others for at most reservationMs.
  *
  * Two kinds of writes never wait here, which rules out deadlocks. A write of a transaction that has a
- * reservation passes. A step of two-phase commit without one fails, because it may hold locks elsewhere.
+ * reservation proceeds immediately. A step of two-phase commit without one fails, because it may hold locks
+ * elsewhere.
  */
 export class Reservations {
   readonly #runtime: Pick<Runtime, 'nowMs'>;
@@ -77,14 +78,15 @@ export class Reservations {
   }
 
   /**
-   * Calls `propose` when it is the write's turn, or fails the call. Claims that are still waiting do not stop
-   * a write, because it cannot delay them, and the transaction that they wait for may be waiting for it.
+   * Calls `propose` when no granted claim blocks the write, or fails the call. Claims that are still waiting
+   * do not stop a write, because it cannot delay them, and the transaction that they wait for may be waiting
+   * for it.
    */
   admit(call: KvCall, write: ShardWrite, propose: () => void): void {
     const queue = this.#queues.get(call.op.shardId);
     const { step } = write;
     const footprint = {
-      // Read locks would keep a waiting writer out, just as write locks keep a reader out.
+      // Read locks would block a waiting writer, just as write locks block a reader.
       reads: takesLocks(step) ? toMapKeys(write.checkKeys) : emptyKeySet,
       ranges: step?.content.$case === 'lockRanges' ? step.content.value.ranges.map(footprintRange) : [],
       writes: toMapKeys(write.keys),
@@ -101,7 +103,7 @@ export class Reservations {
     if (reservation !== undefined) this.#end(reservation);
   }
 
-  /** Keeps new locks off the keys of a call that has repeatedly waited for locks, until it is complete. */
+  /** Blocks new locks on the keys of a call that has repeatedly waited for locks, until it is complete. */
   protect(call: KvCall, engineKeys: readonly Buffer[], ranges: readonly EncodedRange[]): void {
     const reads = toMapKeys(engineKeys);
     const writes = call.op.kind === OpKind.write ? reads : emptyKeySet;

@@ -96,7 +96,7 @@ export class StoreWatch {
     if (this.bytes > watchedBytesMax && this.#changes.size > 1) this.requireReread();
   }
 
-  /** Drops the changes: the client has to read its keys again. */
+  /** Drops the pending changes, so the client must reread its keys. */
   requireReread(): void {
     this.#mustRead = true;
     this.#changes = null;
@@ -134,7 +134,7 @@ type Index = Map<string, Set<StoreWatch>>;
 
 /**
  * The watches of one shard, indexed by key and by prefix. A change is looked up under its key and under each
- * watched prefix length. Ranges without a prefix are filed under the keyspace's prefix, so every change is
+ * watched prefix length. Ranges without a prefix are indexed under the keyspace's prefix, so every change is
  * compared with all of them.
  */
 export class ShardWatches implements ChangeListener {

@@ -4,7 +4,8 @@ import { lineError } from './source_record.js';
 export type ExpiryUnit = 's' | 'ms';
 
 /**
- * In milliseconds this is 1973, and in seconds it is the year 5138. A smaller number is hardly milliseconds.
+ * In milliseconds this is 1973, and in seconds it is the year 5138. A smaller number is unlikely to be in
+ * milliseconds.
  */
 const plausibleMsMin = 1e11;
 const isoTime = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[-+]\d\d:?\d\d)$/;

@@ -31,7 +31,7 @@ export class ImportReport {
   }
 
   ignoreField(name: string): void {
-    // One more than is shown tells that the list is incomplete.
+    // Keep one more item than is shown, to detect that the list is incomplete.
     if (this.#ignoredFields.size <= importReportItemsMax) this.#ignoredFields.add(name);
   }
 

@@ -36,7 +36,7 @@ export async function* decodeInput(input: AsyncIterable<Buffer>, label?: string)
   const { head, all } = await lookAhead(input, (chunks) => Buffer.concat(chunks).length >= encodingSampleBytes);
   const encoding = chooseEncoding(Buffer.concat(head), label);
   const strict = new TextDecoder(encoding, { fatal: true });
-  // The strict decoder does not say where it fails. This one marks the place.
+  // The strict decoder does not say where it fails. This one marks the position.
   const lenient = new TextDecoder(encoding);
   let line = 1;
   let last = '';

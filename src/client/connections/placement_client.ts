@@ -84,7 +84,8 @@ export class PlacementClient {
   }
 
   /**
-   * Returns the active cluster version. It never falls, so a known version of `requested` or more suffices.
+   * Returns the active cluster version. It never decreases, so a known version of `requested` or more
+   * suffices.
    */
   async activeVersion(requested: number, deadlineMs: number): Promise<number> {
     if (this.#activeVersion >= requested) return this.#activeVersion;

@@ -44,7 +44,8 @@ export interface FeedBatch {
  * after the snapshot's revision.
  *
  * A feed that is interrupted during its snapshot takes a new one of the remaining keys. Each span of keys
- * then continues from the revision of its own snapshot, so there is neither a gap nor a step back.
+ * then continues from the revision of its own snapshot, so no change is skipped and no key goes back to an
+ * older value.
  */
 export class ChangeFeed {
   readonly #core: ClientCore;

@@ -22,7 +22,7 @@ export interface LogBatch {
   readonly resolved: number;
 }
 
-/** Some keys, and the revision up to which their changes have been delivered. */
+/** A key span, and the revision up to which their changes have been delivered. */
 export interface SpanPosition extends KeySpan {
   readonly after: number;
 }
@@ -75,7 +75,8 @@ interface Part {
  * An unordered reader passes on what each shard returns. An ordered one holds a change back until all shards
  * have resolved its revision, and closes that revision in the shards that are idle.
  *
- * Requests are started only while the consumer asks for a batch and a part has room, which bounds memory.
+ * Requests are started only while the consumer asks for a batch and a part has free buffer space, which
+ * bounds memory.
  */
 export class ChangeReader {
   /** The retention of the shard that responded last, in milliseconds. */

@@ -8,7 +8,7 @@ import type { SpanPosition } from './change_reader.js';
 import { noKey, type Selection } from './history_calls.js';
 import { cursorSpansMax } from './limits.js';
 
-/** Where a feed stands. */
+/** The position of a change feed. */
 export interface FeedPosition {
   /** Adjacent spans from the start of the feed's range. */
   readonly spans: readonly SpanPosition[];

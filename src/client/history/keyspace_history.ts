@@ -31,7 +31,10 @@ export interface HistoryHold {
   readonly id: string;
   /** How long the hold lasts unless it is renewed, in milliseconds. At most 24 hours. */
   readonly ttlMs: number;
-  /** The changes above this revision are kept. By default the position stays, or is now for a new hold. */
+  /**
+   * The changes above this revision are kept. By default, an existing hold keeps its position, and a new hold
+   * starts at the current revision.
+   */
   readonly keepAfter?: number | undefined;
 }
 

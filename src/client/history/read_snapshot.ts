@@ -215,7 +215,7 @@ export class ReadSnapshot {
     } else void this.close(lost(`it was not read for ${snapshotUnusedMsMax / 60_000} minutes`));
   }
 
-  /** A failure shows at the next read, if that needs the store. */
+  /** A failure is reported by the next read that needs this store. */
   async #notifyAll(request: StoreRequest): Promise<void> {
     await Promise.allSettled(this.#sources.map((source) => this.#call(source, request, storeLimits)));
   }
@@ -234,7 +234,8 @@ export class ReadSnapshot {
 }
 
 /**
- * Returns the stores with a replica in the span, from a random one on, so that snapshots spread their reads.
+ * Returns the stores with a replica in the span, starting at a random one, so that snapshots spread their
+ * reads.
  */
 function storesIn(core: ClientCore, { startKey, endKey }: KeySpan): number[] {
   const shards = core.shards();
@@ -257,7 +258,7 @@ function untilTrueOrAllDone(work: readonly Promise<void>[], condition: () => boo
   });
 }
 
-/** Returns the most telling reason why some keys have no replica in the snapshot. */
+/** Returns the most informative reason why some keys have no replica in the snapshot. */
 function cannotOpen(failures: readonly unknown[]): unknown {
   const isFull = (error: unknown): boolean => hasReason(error, 'TOO_MANY_SNAPSHOTS');
   const final = failures.find((error) => !isTransient(error) && !isFull(error) && !hasReason(error, 'SNAPSHOT_LOST'));

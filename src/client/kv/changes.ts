@@ -38,7 +38,7 @@ export interface RangeDeletion {
 export interface ChangeBatch<T> {
   /** It may be empty, if only the cursor has advanced. */
   readonly changes: readonly FeedChange<T>[];
-  /** Pass it as `after` to continue behind this batch. It is URL-safe. */
+  /** Pass it as `after` to continue after this batch. It is URL-safe. */
   readonly cursor: string;
   /** True if the changes are existing entries, from the snapshot with which the feed starts. */
   readonly initial: boolean;

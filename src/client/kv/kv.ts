@@ -164,8 +164,8 @@ export class Kv<V = unknown> implements AsyncDisposable {
 
   /**
    * Performs a read-modify-write as a transaction on one key. `change` receives the current value, or null if
-   * there is none, and returns the new value, or null to delete the entry. Concurrent updates of a key take
-   * turns, and `change` is called again after a conflict. A counter stays a counter if the new value is a
+   * there is none, and returns the new value, or null to delete the entry. Concurrent updates of a key are
+   * queued, and `change` is called again after a conflict. A counter stays a counter if the new value is a
    * whole number. Without `expireIn`, `lease` or `keepExpiry`, the new entry never expires.
    */
   async update<T extends V = V>(

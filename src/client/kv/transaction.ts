@@ -160,7 +160,9 @@ export class Transaction<V = unknown> extends ReadOnlyTransaction<V> {
     return this;
   }
 
-  /** An atomic write validates and encodes the mutations, so that both kinds of writes accept the same. */
+  /**
+   * An atomic write validates and encodes the mutations, so that both kinds of writes accept the same input.
+   */
   #add(build: (write: Atomic<V>) => Atomic<V>): this {
     const { mutations, leased } = build(new Atomic(this.scope)).content;
     const { state } = this;

@@ -32,7 +32,10 @@ const consumeOptionNames: ReadonlySet<string> = new Set([
   'onError',
 ]);
 
-/** These bytes follow the name. They are no type codes of key parts, so a longer name cannot contain them. */
+/**
+ * These bytes follow the name. They differ from all type codes of key parts, so a longer name cannot contain
+ * them.
+ */
 const messagesTag = Buffer.from('m');
 const notificationsTag = Buffer.from('n');
 

@@ -84,7 +84,7 @@ export class KeyQueues<T extends QueuedWrite> {
 
   /**
    * Yields the writes that are queued behind this one for its first key, in order. It stops at a write that
-   * also waits for another write than its predecessor.
+   * also waits for a write other than its predecessor.
    */
   *successors(write: T): Generator<T, void> {
     let previous: QueuedWrite = write;

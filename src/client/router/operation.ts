@@ -189,7 +189,10 @@ export class WriteOperation extends Operation {
    * write fails.
    */
   coordinate: ((groups: readonly (readonly number[])[]) => void) | null = null;
-  /** True during two-phase commit. The write keeps its queue positions even if its caller has an error. */
+  /**
+   * True during two-phase commit. The write keeps its queue positions even if its caller has already received
+   * an error.
+   */
   isCoordinated = false;
   readonly #mutations: readonly Mutation[];
   readonly #conditions: WriteConditions;

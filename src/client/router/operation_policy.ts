@@ -9,8 +9,8 @@ import type { FailureKind } from './retry_table.js';
 export type KeyGroups = readonly (readonly number[])[];
 
 /**
- * What a kind of operation needs beyond routing and retries. The router calls these methods at the stages of
- * an operation, in about this order.
+ * The hooks with which a kind of operation extends routing and retries. The router calls these methods at the
+ * stages of an operation, in about this order.
  */
 export interface OperationPolicy<T extends Operation = Operation> {
   /** Returns true if the policy holds the operation back, and will start it later. */

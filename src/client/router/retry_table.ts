@@ -41,7 +41,7 @@ export const retryTable: Readonly<Record<FailureKind, RetryRule>> = Object.freez
   keyNotInShard: rule('refresh', true, 'STALE_ROUTE'),
   storeNotMatch: rule('refresh', true, 'STALE_ROUTE'),
   serverIsBusy: rule('backOff', true, 'SERVER_BUSY'),
-  // A transaction step fails instead of backing off (Operation.givesWay).
+  // A transaction step fails instead of backing off (Operation.failsOnLockConflict).
   keyLocked: rule('backOff', true, 'KEY_LOCKED'),
   diskFull: rule('backOff', true, 'DISK_FULL'),
   // The deadline passed on the store's clock first, and the store proposed nothing.

@@ -14,7 +14,7 @@ interface Checkpoint {
 const checkpointMs = recentRetryMsMax / 3;
 
 /**
- * Knows which writes of a session are recent. A shard can deduplicate the retry of such a write even if it
+ * Tracks which writes of a session are recent. A shard can deduplicate the retry of such a write even if it
  * has no record of the session, because a record of the first attempt could not have expired yet.
  *
  * It keeps two checkpoints instead of a time for each write. It reads both clocks, because the monotonic one

@@ -24,7 +24,7 @@ interface WritePolicyContext {
 }
 
 /**
- * What writes need beyond routing and retries:
+ * The policy for writes, which adds the following to routing and retries:
  *
  * - Deduplication. A write gets a sequence number of the session, and keeps it while an attempt may have been
  *   applied (session.ts).
@@ -57,7 +57,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     if (write.sessionEntry.sequence > 0) this.#writes.assign(write);
   }
 
-  /** The transaction later calls the router's goOn() or concluded(). */
+  /** The transaction later calls the router's retryWrite() or finishWrite(). */
   coordinate(write: WriteOperation, groups: KeyGroups): boolean {
     if (write.coordinate === null || write.maybeApplied) return false;
     this.#writes.renumber(write);

@@ -63,7 +63,7 @@ export class CommitAttempt {
   /** The fields that all steps share. A lifetime is sent only if it differs from the default. */
   readonly #head: { readonly id: TransactionId; readonly primaryKey: Buffer; readonly lifetimeMs?: number };
   readonly #clock: number;
-  /** What may be locked, because a step was sent for it. */
+  /** The parts and ranges that may be locked, because a step was sent for them. */
   readonly #sentParts: CommitPart[] = [];
   readonly #sentRanges: PrefixedSpan[] = [];
   readonly #results: PartResult[] = [];
@@ -238,7 +238,10 @@ export class CommitAttempt {
     return checkTransactionStatus(this.#port, { ...this.#head, revision: this.#earliest, clock: 0 }, deadlineMs);
   }
 
-  /** Whether the caller has an error and the shard's low watermark has passed the commit (see Session). */
+  /**
+   * Whether the caller has received an error and the shard's low watermark has passed the commit (see
+   * Session).
+   */
   #isAbandoned(): boolean {
     return this.#write.done && this.#lastStep?.sessionEntry.node === null;
   }

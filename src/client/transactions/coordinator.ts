@@ -13,8 +13,8 @@ import type { TransactionPort } from './steps.js';
 /**
  * Drives the two-phase commit of one write, attempt by attempt, until its deadline (commit_attempt.ts).
  *
- * An attempt that meets a lock rolls back. Among many small writes, a large one would always meet one, so
- * after a few attempts the write reserves its keys. New locks then stay off them until it has committed.
+ * An attempt that hits a lock rolls back. Among many small writes, a large one would always hit a lock, so
+ * after a few attempts the write reserves its keys. Other transactions then wait until it has committed.
  */
 export class Coordinator {
   readonly #port: TransactionPort;
@@ -77,7 +77,7 @@ export class Coordinator {
         return { kind: 'failed', error };
       }
     }
-    // Under a reservation, only locks that existed before it can be in the way, and they go soon.
+    // Under a reservation, only locks that existed before it can block the write, and they are released soon.
     const pauses = this.#reservation === null ? attempts - 1 : Math.max(0, attempts - 2 * conflictsBeforeReserving);
     await sleep(runtime, backoffMs(pauses, lockDelays, runtime.random()));
     return outcome;

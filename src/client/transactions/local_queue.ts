@@ -14,16 +14,17 @@ interface Waiter {
 }
 
 /**
- * Makes the conflicting transactions of one client take turns, so that they do not invalidate each other.
+ * Serializes the conflicting transactions of one client, so that they do not invalidate each other. A turn is
+ * a transaction's in-memory latch on its keys.
  *
- * A turn lapses after localHoldMsMax if others are waiting, unless it is extended. A callback that waits for
+ * A turn expires after localHoldMsMax if others are waiting, unless it is extended. A callback that waits for
  * another transaction on the same key therefore causes a conflict, not a deadlock.
  */
 export class LocalQueue {
   readonly #runtime: Runtime;
   readonly #queue = new WaitQueue();
   readonly #waiters = new Set<Waiter>();
-  /** The time at which each turn lapses. */
+  /** The time at which each turn expires. */
   readonly #holdDeadlines = new Map<Claim, number>();
   readonly #signals = new Signals<Waiter>((waiter, cause) => this.#fail(waiter, abortedError(cause)));
   /** Runs only while there are waiters. */

@@ -88,7 +88,7 @@ export class LockReleaser {
     await within(this.#port.runtime, resolveWaitMs, finish());
   }
 
-  /** Makes isResolved() wait for `work`. */
+  /** Makes waitUntilResolved() wait for `work`. */
   async track<T>(work: Promise<T>): Promise<T> {
     this.#unfinished.add(work);
     try {

@@ -9,7 +9,7 @@ import { fetchPage, rangeAfter } from '../router/range_scan.js';
 import type { ScanPage } from '../router/repeatable_operations.js';
 import type { PrefixedSpan } from './commit_plan.js';
 
-/** What a transaction has learned about a range. It is validated at commit, under a range lock. */
+/** A range read of a transaction. It is validated at commit, under a range lock. */
 export interface RangeRead {
   /** The whole range that the caller asked for. */
   readonly requested: PrefixedSpan;

@@ -15,7 +15,7 @@ interface FetchedKey {
   readonly row: DecodedRow | null;
 }
 
-/** What a transaction has read from the stores. Keys are indexed by their encoded form as latin1 strings. */
+/** The read set of a transaction. Keys are indexed by their encoded form as latin1 strings. */
 export class ReadSet {
   /** The keys that the commit validates. */
   readonly keys = new Map<string, FetchedKey>();

@@ -24,7 +24,7 @@ interface ShardFootprint {
 }
 
 /**
- * A transaction's places in the wait queues of shard leaders (store/transactions/reservations.ts). While it
+ * A transaction's entries in the wait queues of shard leaders (store/transactions/reservations.ts). While it
  * holds them, the leaders delay other writes to the keys that it reads.
  *
  * A reservation is not replicated, and only makes the commit likely to succeed. The commit still validates
@@ -72,7 +72,7 @@ export class Reservation {
     }
   }
 
-  /** The number that the transaction's writes carry, so that the leaders let them pass. */
+  /** The number that the transaction's writes carry, so that the leaders do not delay them. */
   get number(): number {
     return this.#id.number;
   }

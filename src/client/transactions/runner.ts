@@ -35,7 +35,7 @@ export interface TransactionRequest<T> extends Pick<CommitRequest, 'report' | 'a
   readonly requestTimeoutMs?: number | undefined;
 }
 
-/** What a transaction holds from one attempt to the next. */
+/** The state that a transaction keeps from one attempt to the next. */
 interface Progress {
   /** What the earlier attempts read and wrote, or null if nothing is known yet. */
   footprint: Footprint | null;
@@ -59,7 +59,7 @@ export class TransactionRunner {
   readonly #local: LocalQueue;
   /** Keys for which another client has competed, with the time until which they are reserved in advance. */
   readonly #contended = new Map<string, number>();
-  /** Rows that a transaction has just committed. They save its successor a read. */
+  /** Rows that a transaction has just committed. The next queued transaction uses them instead of reading. */
   readonly #handedOver = new Map<string, { readonly key: Buffer; readonly row: DecodedRow | null }>();
 
   constructor(core: ClientCore) {
@@ -105,7 +105,7 @@ export class TransactionRunner {
     // waiting for one of them.
     const isRenewed = progress.remoteConflicts > 0;
     if (isRenewed) this.#local.extend(progress.claim, deadlineMs);
-    // Written keys count as read, because the write locks of others would keep the commit out.
+    // Written keys count as read, because the write locks of others would block the commit.
     const exclusive = { ...footprint, reads: new Set([...footprint.reads, ...footprint.writes]) };
     progress.reservation = await Reservation.acquire(this.core, exclusive, {
       deadlineMs,
@@ -143,7 +143,7 @@ export class TransactionRunner {
       mutations = await transaction.mutations();
     } catch (error) {
       transaction.end();
-      // The exception may be the result of reads that were never true together.
+      // The exception may be the result of reads that are not a consistent snapshot.
       if (isFatal(error) || (await validate())) throw error;
       return null;
     }
@@ -168,7 +168,7 @@ export class TransactionRunner {
     }
     if (reservation === undefined && this.#handOver(transaction, mutations, revision) && checks.length > 1) {
       // The requests that resolve this commit's locks are sent in the next turn. The successor needs no read,
-      // so its commit would otherwise overtake them and meet the locks.
+      // so its commit would otherwise overtake them and hit the locks.
       await new Promise<void>((resolve) => this.core.runtime.nextTurn(resolve));
     }
     return { value, revision: mutations.length === 0 ? 0 : revision, findings };

@@ -17,7 +17,7 @@ import { statusFromResult, type TransactionStatus } from '../../wire/transaction
 
 /** The steps of two-phase commit, as router operations. docs/protocol.md describes their order. */
 
-/** What a transaction needs from its client. */
+/** The part of the client that a transaction uses. */
 export interface TransactionPort {
   readonly runtime: Runtime;
   /** The id of the client's session, which is open before any write is sent. */

@@ -17,7 +17,9 @@ export interface BufferedKey {
 
 /** An entry after buffered mutations. Its revision is 0 if the value has changed. */
 interface PendingRow extends DecodedRow {
-  /** The TTL that counts from the commit, if the expiry came from one. `expiresAtMs` is then an estimate. */
+  /**
+   * The TTL, measured from the commit, if the expiry was given as a TTL. `expiresAtMs` is then an estimate.
+   */
   readonly expireInMs?: number;
 }
 
@@ -25,7 +27,7 @@ interface PendingRow extends DecodedRow {
 export class WriteBuffer {
   readonly keys = new Map<string, BufferedKey>();
   #bytes = 0;
-  /** The keys in order, from the first range read on. It is out of date for the names in `#unsorted`. */
+  /** The sorted keys, built at the first range read. The keys in `#unsorted` are not merged in yet. */
   #sorted: BufferedKey[] | null = null;
   readonly #unsorted = new Set<string>();
   /** The earlier state of each changed key. It is kept only once there is a savepoint. */

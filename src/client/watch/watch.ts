@@ -172,7 +172,8 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
       return subject.keys.map((key) => {
         const startKey = this.core.encodedKey(key);
         const span = { startKey, endKey: Buffer.concat([startKey, Buffer.alloc(1)]) };
-        // Pretend that an entry was already reported, so that a missing key produces an event too.
+        // Treat the key as if an entry had already been reported, so that a missing key produces an event
+        // too.
         return new WatchPart(this, span, key, new Map([[toMapKey(key), subject.sinceRevision ?? 0]]));
       });
     }

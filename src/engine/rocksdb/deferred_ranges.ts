@@ -100,7 +100,7 @@ export class DeferredRanges {
     this.#enforceLimit();
   }
 
-  /** Deletes one slice. The ranges take turns, so that small ones do not wait for large ones. */
+  /** Deletes one slice. The ranges are served round-robin, so that small ones do not wait for large ones. */
   step(): void {
     if (this.#ranges.length === 0) return;
     const at = this.#steps++ % this.#ranges.length;

@@ -121,7 +121,7 @@ class Connection {
         writeBufferSize:
           memtableMemoryBudget === undefined ? writeBufferBytesDefault : Math.ceil(memtableMemoryBudget / 4),
         maxWriteBufferNumber: memtableMemoryBudget === undefined ? 2 : 4,
-        // The smallest history of flushed write buffers; 0 would select the largest.
+        // Keep as few flushed write buffers in memory as possible. The value 0 would select the maximum.
         maxWriteBufferSizeToMaintain: 1,
         parallelismThreads: parallelism,
         infoLogLevel: infoLogLevelWarn,
@@ -145,7 +145,7 @@ class Connection {
   }
 
   property(name: string): string {
-    // SpaceReclaimer then waits until the tombstones that it is to flush have been written.
+    // SpaceReclaimer then waits until the tombstones that it must flush have been written.
     if (name === 'rocksdb.compaction-pending' && this.#deferred.current.length > 0) return '1';
     return this.#database.getDBProperty(name) ?? '';
   }

@@ -5,7 +5,7 @@ import { EngineError, type EngineErrorCode } from '../engine.js';
 /**
  * The interface between the storage thread and RocksDB. It is a subset of the native functions of
  * @nxtedition/rocksdb 12.2.12, which has no types (see its binding.cc); harper_binding.ts implements it too.
- * Do not use nxtedition's `unsafe` reads: their buffers end the process if they outlive the database.
+ * Do not use nxtedition's `unsafe` reads: their buffers crash the process if they outlive the database.
  */
 interface Opaque<Name extends string> {
   readonly __opaque: Name;

@@ -10,7 +10,7 @@ import { cutChunks, nextStart, packedBytes, packRows } from '../packed_rows.js';
 export interface StorageRequest {
   readonly id: number;
   readonly call: StorageCall;
-  /** The request's buffers, packed by packBuffers(). Ask documents them for each kind. */
+  /** The request's buffers, packed by packBuffers(). StorageCall documents them for each kind. */
   readonly packed?: ArrayBufferLike;
 }
 

@@ -60,7 +60,9 @@ export class RangeReader {
     let nowMs = this.#nowMs();
     /** The time spent skipping tombstones. */
     let lostMs = 0;
-    /** The key and time since which no row was found. `isWide` is true if a fence was crossed since then. */
+    /**
+     * The key and time since which no row was found. `isWide` is true if a checkpoint was crossed since then.
+     */
     let from = reverse ? end : start;
     let fromMs = nowMs;
     let isWide = false;

@@ -128,7 +128,7 @@ export class Hibernation {
       leaderId === sleepRequest.from &&
       term === sleepRequest.term &&
       lastIndex === sleepRequest.commit;
-    // A follower's decision does not depend on the other members, so none is treated as away.
+    // A follower's decision does not depend on the other members, so none is treated as disconnected.
     if (!isCurrent || !peer.isIdle(() => false)) this.wake(true);
     else if (!this.asleep) this.#sleep();
   }
@@ -184,8 +184,8 @@ export class Hibernation {
   }
 
   /**
-   * Returns true for a replica on a failed host. A replica with an unknown host is never away, because its
-   * recovery could not be detected.
+   * Returns true for a replica on a failed host. A replica with an unknown host never counts as disconnected,
+   * because its recovery could not be detected.
    */
   isDisconnected(id: number): boolean {
     const hostId = this.#peer.findHost(id);

@@ -17,10 +17,10 @@ const suspicionElections = 6;
  * Time is measured in ticks, so that after an event loop stall this host first processes the queued host
  * heartbeats.
  *
- * Beats also report whether the sender's disk is full or stalled. Leaderships are not transferred to such
- * hosts. A host whose disk is still stalled after it has had an election timeout to transfer its leaderships
- * becomes suspect: messages from its leaders are ignored so that other replicas get elected. The suspicion
- * expires after a while, because a slow leader is better than none.
+ * Host heartbeats also report whether the sender's disk is full or stalled. Leaderships are not transferred
+ * to such hosts. A host whose disk is still stalled after it has had an election timeout to transfer its
+ * leaderships becomes suspect: messages from its leaders are ignored so that other replicas get elected. The
+ * suspicion expires after a while, because a slow leader is better than none.
  */
 export class HostLiveness {
   /** Hosts whose disks are stalled. */

@@ -26,7 +26,7 @@ type ReadingHost = Pick<HostContext, 'tick' | 'options' | 'counters'>;
 /**
  * Batches one group's linearizable reads and tracks them through three stages:
  *
- *     request ─▶ gathering ─▶ asked (waits for the read index) ─▶ indexed (waits for apply) ─▶ done
+ *     request ─▶ collecting ─▶ in flight (waits for the read index) ─▶ indexed (waits for apply) ─▶ done
  *
  * A read can join a round only before the round starts, so its read index is never older than the request
  * (INV-10). This object is created on the first read and released when the group hibernates.

@@ -61,7 +61,7 @@ export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMac
   unreachable(replicaId: number): void;
   /** Reports that this replica's data or log is corrupt. */
   reportCorruption(): void;
-  /** Returns true if the replica has no work that needs ticks (INV-64), ignoring members that are away. */
+  /** Returns true if the replica has no work that needs ticks (INV-64), ignoring disconnected members. */
   isIdle(isDisconnected: (replicaId: number) => boolean): boolean;
   /** Called on hibernation to release the memory that only an active group needs. */
   trim(): void;

@@ -27,13 +27,13 @@ interface ApplyJob {
   needsOwnPass: boolean;
 }
 
-/** The keys that a group's state machine wants to read. */
+/** The keys that a group's state machine has declared that it will read. */
 interface KeysToRead {
   readonly peer: Replica;
   readonly keys: readonly Buffer[];
 }
 
-/** What a pass evaluates, with the values that it reads. */
+/** The jobs that a pass evaluates, with the values that they read. */
 interface Prepared {
   readonly jobs: readonly ApplyJob[];
   readonly overlay: Overlay;

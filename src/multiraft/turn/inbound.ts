@@ -151,9 +151,9 @@ export class Inbound implements TransportHandlers {
   }
 
   /**
-   * A critically full disk takes entries only for a group that has no quorum without it, so that elections
+   * A critically full disk accepts entries only for a group that has no quorum without it, so that elections
    * and deletes can commit. The leader of such a group accepts no more writes, but those that are already in
-   * its log come before the deletes. A limited amount of them is therefore taken too.
+   * its log come before the deletes. A limited amount of them is therefore accepted too.
    */
   #fitsOnDisk(groupId: number, { entries }: Message): boolean {
     const host = this.#host;

@@ -75,7 +75,7 @@ export class Outbox {
     this.#host.wake();
   }
 
-  /** Responds to a heartbeat that took the fast path (Peer.takeUsual). */
+  /** Responds to a heartbeat that took the fast path (Peer.tryHeartbeatFastPath). */
   respond(hostId: number, { groupId, from, to, term, context, sleep }: GroupHeartbeat): void {
     const beat = this.#heartbeatsFor(hostId);
     beat.responses.push({ groupId, from: to, to: from, term, commit: 0, context, sleep });

@@ -205,7 +205,7 @@ export abstract class Machine {
     const booting = this.state === 'booting';
     this.kill();
     this.expectedFaults.delete('failedSync');
-    // If the process rejects a corrupt data directory at startup, an operator would replace the disk.
+    // If the process rejects a corrupt data directory at startup, an administrator would replace the disk.
     if (booting && this.expectedFaults.has('damage')) this.loseDisk();
     this.environment.clock.addTimer(restartAfterMs, () => this.boot());
   }

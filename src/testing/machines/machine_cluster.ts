@@ -63,7 +63,7 @@ export class MachineCluster {
     return this.placements.filter((machine) => !machine.wasRemoved);
   }
 
-  /** Returns the placement addresses that an operator would configure for a process that starts now. */
+  /** Returns the placement addresses that an administrator would configure for a process that starts now. */
   protected placementSeeds(): string[] {
     return this.placementMachines().map((machine) => machine.name);
   }

@@ -67,7 +67,10 @@ export class PlacementMachine extends Machine {
   #isRecovered = false;
   /** The contents of the identity file of a member that has joined. */
   #joined: { readonly clusterId: number } | null = null;
-  /** Only a recovery follows the loss of a disk here, so the members skip the handshake of directories. */
+  /**
+   * In the simulation, a lost disk is always followed by a recovery, so members do not register their
+   * directories.
+   */
   readonly #directories = new MemberDirectories(
     { kind: 'placement', format: 1, memberId: 0, directoryId: this.name, takesPart: true, firstDirectories: [] },
     () => Promise.resolve(),

@@ -90,7 +90,8 @@ export class StoreMachine extends Machine {
   }
 
   /**
-   * An operator would reuse the machine of a removed store with an empty disk. Any other rejection is fatal.
+   * An administrator would reuse the machine of a removed store with an empty disk. Any other rejection is
+   * fatal.
    */
   #onRejected(runtime: VirtualRuntime, error: PlacementRejection): void {
     if (error.typed.detail?.$case !== 'failedPrecondition') {

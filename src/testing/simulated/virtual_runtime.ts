@@ -167,7 +167,7 @@ export class VirtualRuntime implements Runtime {
     return this.#clock.wallOriginMs + Math.floor(this.#clock.nowMs * this.#rate) + this.#wallStepMs;
   }
 
-  /** Steps the wall clock, as an operator or NTP would. */
+  /** Steps the wall clock, as an administrator or NTP would. */
   stepWall(ms: number): void {
     this.#wallStepMs += ms;
   }

@@ -116,7 +116,7 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
 
 /**
  * Destroys a connection on which nothing arrives, although a live client acknowledges the keepalive pings.
- * grpc-js gives up the session, but Node.js keeps the socket until the client has read all bytes or, after a
+ * grpc-js closes the session, but Node.js keeps the socket until the client has read all bytes or, after a
  * GOAWAY, has closed its side. Intervals are counted, so a pause of this process does not count as silence.
  */
 function destroyWhenSilent(socket: Socket, runtime: Runtime): void {
