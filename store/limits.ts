@@ -271,6 +271,10 @@ export const suffixBytesMax = 1024 * 1024;
 export const partialSizeMin: number = 128 * 1024 * 1024;
 /** Shards whose size is refreshed per interval. With fewer shards, the initial count of each is faster. */
 export const sizeRefreshShardsMax = 32;
+/** In addition, each interval measures this many shards with the most new writes. */
+export const sizeRefreshBusiestMax = 8;
+/** The time per interval that may be spent waiting for the initial counts of shards. */
+export const sizeCountMsMax = 100;
 /**
  * Expired entries removed per page, which takes under a millisecond of the event loop. The pause after a page
  * lasts `expiryPauseMs` or as long as the page took, whichever is longer.

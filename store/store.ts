@@ -1,9 +1,6 @@
 import { type ClusterVersion, supportedVersions } from '../src/base/cluster_version.js';
 import { type Runtime, type TimerHandle, sleep } from '../src/base/runtime.js';
 import { toError } from '../src/base/thrown.js';
-import { dataRange } from '../src/engine/keys.js';
-import { isCorruptionError } from '../src/engine/engine.js';
-import type { Shard } from '../src/gen/skerry/v1/meta.js';
 import type { StoreReport } from '../src/gen/skerry/v1/placement.js';
 import { chooseTransferTarget } from '../src/multiraft/host.js';
 import { MultiRaft } from '../src/multiraft/multiraft.js';
@@ -23,16 +20,7 @@ import { LogRetention } from './history/log_retention.js';
 import { KvService } from './kv/kv_service.js';
 import { LockResolver } from './transactions/lock_resolver.js';
 import { LockSweeper } from './transactions/lock_sweeper.js';
-import {
-  leaveTimeoutMs,
-  mergeCheckMs,
-  partialSizeMin,
-  pollMs,
-  sessionSweepMs,
-  sizeRefreshMs,
-  sizeRefreshShardsMax,
-  staleReplicaMs,
-} from './limits.js';
+import { leaveTimeoutMs, mergeCheckMs, pollMs, sessionSweepMs, sizeRefreshMs, staleReplicaMs } from './limits.js';
 import { loadReplicas } from './replicas/load_replicas.js';
 import { MergeDriver } from './replicas/merge_driver.js';
 import { KnownAddresses } from './placement/known_addresses.js';
@@ -41,7 +29,7 @@ import { ReplicaRecovery } from './replicas/replica_recovery.js';
 import { Replicas } from './replicas/replicas.js';
 import { ShardReports } from './placement/shard_reports.js';
 import { StoredCatalog } from './placement/stored_catalog.js';
-import type { ShardStateMachine } from './shard/shard_state_machine.js';
+import { SizeRefresher } from './size_refresher.js';
 import { StaleReplicas } from './replicas/stale_replicas.js';
 import type { StoreParts } from './store_parts.js';
 
@@ -69,7 +57,6 @@ export class Store {
   readonly lockSweeper: LockSweeper;
   readonly diskWatch: DiskWatch;
   #timers: readonly TimerHandle[] = [];
-  #sizeCursor: IterableIterator<ShardStateMachine> | null = null;
   #failed = false;
 
   /** Loads what is on disk. Sends and serves nothing before start(). */
@@ -176,6 +163,11 @@ export class Store {
     const { runtime } = this.#parts;
     this.#scanRevisions();
     const sessionSweeper = new SessionSweeper({ ...this.#parts, replicas: this.replicas });
+    const sizeRefresher = new SizeRefresher({
+      ...this.#parts,
+      replicas: this.replicas,
+      measured: (shardId, size) => this.#reports.setSize(shardId, size),
+    });
     this.#timers = [
       runtime.every(clockCheckMs, () => this.clock.tick()),
       runtime.every(shardClockScanMs, () => this.#scanRevisions()),
@@ -183,7 +175,7 @@ export class Store {
       runtime.every(staleReplicaMs / 2, () => this.#staleReplicas.checkDroppedKeyspaces()),
       runtime.every(mergeCheckMs, () => this.#merges.advance()),
       runtime.every(sessionSweepMs, () => sessionSweeper.sweep()),
-      runtime.every(sizeRefreshMs, () => this.#refreshSizes()),
+      runtime.every(sizeRefreshMs, () => void sizeRefresher.refresh()),
     ];
   }
 
@@ -275,40 +267,6 @@ export class Store {
     const { clock } = this;
     for (const { revision } of this.replicas.machines())
       clock.highestRevision = Math.max(clock.highestRevision, revision);
-  }
-
-  /** Refreshes the sizes of the next few shards that this store leads. A full round takes many calls. */
-  #refreshSizes(): void {
-    this.#sizeCursor ??= this.replicas.machines();
-    const queries = Math.max(1, Math.floor(sizeRefreshShardsMax / Math.max(1, this.multi.leaderCount)));
-    for (let queried = 0; queried < sizeRefreshShardsMax;) {
-      const next = this.#sizeCursor.next();
-      if (next.done === true) {
-        this.#sizeCursor = null;
-        return;
-      }
-      const { shardId, replicaId } = next.value;
-      if (this.replicas.group(shardId)?.isLeader() !== true) continue;
-      queried++;
-      this.#measure(next.value.shard, queries).catch((error: unknown) => {
-        this.#parts.logger.debug({ shardId, err: error }, 'cannot read the size of a shard');
-        if (isCorruptionError(error)) this.replicas.reportCorruption(shardId, replicaId);
-      });
-    }
-  }
-
-  /**
-   * Reports the size of a shard. After startup, the engine needs many calls to count a whole shard. A partial
-   * count would look like a small shard, which placement would merge, so it is reported only if it is large.
-   */
-  async #measure({ shardId, keyspaceId, startKey, endKey }: Shard, queries: number): Promise<void> {
-    const { start, end } = dataRange(keyspaceId, startKey, endKey);
-    for (let queried = 0; queried < queries; queried++) {
-      const size = await this.#parts.engine.approximateSize(start, end);
-      if (!size.complete && size.bytes < partialSizeMin) continue;
-      this.#reports.setSize(shardId, size);
-      return;
-    }
   }
 
   #fail(error: unknown): void {

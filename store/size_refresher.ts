@@ -1,0 +1,99 @@
+import type { Logger } from '../src/base/logger.js';
+import type { Runtime } from '../src/base/runtime.js';
+import { type Engine, isCorruptionError, type RangeSize } from '../src/engine/engine.js';
+import { dataRange } from '../src/engine/keys.js';
+import { partialSizeMin, sizeCountMsMax, sizeRefreshBusiestMax, sizeRefreshShardsMax } from './limits.js';
+import type { Replicas } from './replicas/replicas.js';
+import type { ShardStateMachine } from './shard/shard_state_machine.js';
+
+interface SizeRefresherOptions {
+  readonly runtime: Pick<Runtime, 'nowMs'>;
+  readonly logger: Logger;
+  readonly engine: Pick<Engine, 'approximateSize'>;
+  readonly replicas: Replicas;
+  readonly measured: (shardId: number, size: RangeSize) => void;
+}
+
+/**
+ * Estimates the sizes of the shards that this store leads, from which placement decides splits and merges.
+ *
+ * Each refresh first measures the shards with the most new writes, so that a growing shard splits on time
+ * however many shards the store has. It then continues a round-robin pass over all shards.
+ *
+ * The engine must count the rows of a shard once after every start, which takes many estimates. They are made
+ * one at a time and within a time budget, so that counting does not slow down the reads of clients.
+ */
+export class SizeRefresher {
+  readonly #options: SizeRefresherOptions;
+  /** The write count of each shard when it was last measured. */
+  readonly #measuredWrites = new WeakMap<ShardStateMachine, number>();
+  /** The shards that the current pass has not reached yet, with the next one last. */
+  #pass: ShardStateMachine[] = [];
+  /** The time that this refresh has spent on shards that are not fully counted. */
+  #countingMs = 0;
+  #isRunning = false;
+
+  constructor(options: SizeRefresherOptions) {
+    this.#options = options;
+  }
+
+  /** Measures the next shards, unless the previous call is still running. Never rejects. */
+  async refresh(): Promise<void> {
+    if (this.#isRunning) return;
+    this.#isRunning = true;
+    this.#countingMs = 0;
+    const led = [...this.#options.replicas.machines()].filter((machine) => this.#isLed(machine));
+    const estimatesMax = Math.max(1, Math.floor(sizeRefreshShardsMax / Math.max(1, led.length)));
+    const busiest = this.#findBusiest(led);
+    for (const machine of busiest) await this.#measure(machine, estimatesMax);
+    if (this.#pass.length === 0) this.#pass = led.reverse();
+    for (let left = sizeRefreshShardsMax; left > 0; left--) {
+      const machine = this.#pass.pop();
+      if (machine === undefined) break;
+      if (!busiest.includes(machine)) await this.#measure(machine, estimatesMax);
+      if (this.#countingMs >= sizeCountMsMax) break;
+    }
+    this.#isRunning = false;
+  }
+
+  #isLed(machine: ShardStateMachine): boolean {
+    const { replicas } = this.#options;
+    return replicas.machine(machine.shardId) === machine && replicas.group(machine.shardId)?.isLeader() === true;
+  }
+
+  #findBusiest(led: readonly ShardStateMachine[]): ShardStateMachine[] {
+    const newWrites = (machine: ShardStateMachine): number =>
+      machine.writeCount - (this.#measuredWrites.get(machine) ?? 0);
+    return led
+      .filter((machine) => newWrites(machine) > 0)
+      .sort((a, b) => newWrites(b) - newWrites(a))
+      .slice(0, sizeRefreshBusiestMax);
+  }
+
+  /**
+   * Reports the size of a shard. A partial count would look like a small shard, which placement would merge,
+   * so it is reported only if it is large.
+   */
+  async #measure(machine: ShardStateMachine, estimatesMax: number): Promise<void> {
+    if (!this.#isLed(machine)) return;
+    const { runtime, engine, logger, replicas, measured } = this.#options;
+    const { shardId, replicaId, shard } = machine;
+    const { start, end } = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
+    this.#measuredWrites.set(machine, machine.writeCount);
+    try {
+      for (let left = estimatesMax; left > 0; left--) {
+        const beganMs = runtime.nowMs();
+        const size = await engine.approximateSize(start, end);
+        if (!size.complete) this.#countingMs += runtime.nowMs() - beganMs;
+        if (size.complete || size.bytes >= partialSizeMin) {
+          measured(shardId, size);
+          return;
+        }
+        if (this.#countingMs >= sizeCountMsMax) return;
+      }
+    } catch (error) {
+      logger.debug({ shardId, err: error }, 'cannot read the size of a shard');
+      if (isCorruptionError(error)) replicas.reportCorruption(shardId, replicaId);
+    }
+  }
+}

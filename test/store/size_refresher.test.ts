@@ -1,0 +1,63 @@
+import t from 'tap';
+import { silentLogger } from '../../src/base/logger.js';
+import { sizeCountMsMax, sizeRefreshShardsMax } from '../../store/limits.js';
+import type { Replicas } from '../../store/replicas/replicas.js';
+import { SizeRefresher } from '../../store/size_refresher.js';
+
+/** A store that leads `count` shards, whose estimates each take `estimateMs`. */
+function leadShards(count: number, { complete = true, estimateMs = 0 } = {}) {
+  const noKey = Buffer.alloc(0);
+  const machines = Array.from({ length: count }, (_, shardId) => ({
+    shardId,
+    writeCount: 0,
+    shard: { keyspaceId: shardId + 1, startKey: noKey, endKey: noKey },
+  }));
+  const replicas = {
+    machines: () => machines.values(),
+    machine: (shardId: number) => machines[shardId],
+    group: () => ({ isLeader: () => true }),
+  } as unknown as Replicas;
+  const seen = { nowMs: 0, estimates: 0, inFlight: 0, inFlightMax: 0, measured: [] as number[] };
+  const approximateSize = async () => {
+    seen.estimates++;
+    seen.inFlightMax = Math.max(seen.inFlightMax, ++seen.inFlight);
+    await Promise.resolve();
+    seen.inFlight--;
+    seen.nowMs += estimateMs;
+    return { bytes: 1, keys: 1, complete };
+  };
+  const refresher = new SizeRefresher({
+    runtime: { nowMs: () => seen.nowMs },
+    logger: silentLogger,
+    engine: { approximateSize },
+    replicas,
+    measured: (shardId) => void seen.measured.push(shardId),
+  });
+  return { machines, seen, refresher };
+}
+
+t.test('a growing shard among 10,000 is measured in every refresh', async (t) => {
+  const { machines, seen, refresher } = leadShards(10_000);
+  for (let round = 0; round < 3; round++) {
+    for (const machine of machines) machine.writeCount += machine.shardId === 9_000 ? 1_000 : 1;
+    seen.measured = [];
+    await refresher.refresh();
+    t.equal(seen.measured[0], 9_000);
+    t.ok(seen.measured.length <= 2 * sizeRefreshShardsMax, 'the work of a refresh is bounded');
+  }
+});
+
+t.test('every shard is measured once per pass, even without writes', async (t) => {
+  const { seen, refresher } = leadShards(3 * sizeRefreshShardsMax);
+  for (let round = 0; round < 3; round++) await refresher.refresh();
+  t.same(seen.measured, [...Array(3 * sizeRefreshShardsMax).keys()]);
+});
+
+t.test('counting after a start makes one estimate at a time and stops at its time budget', async (t) => {
+  const { seen, refresher } = leadShards(8, { complete: false, estimateMs: sizeCountMsMax / 5 });
+  await Promise.all([refresher.refresh(), refresher.refresh()]);
+  t.match(seen, { estimates: 5, inFlightMax: 1 });
+  t.same(seen.measured, [], 'a small partial count is not reported');
+  await refresher.refresh();
+  t.equal(seen.estimates, 10, 'the next refresh has a new budget');
+});
