@@ -55,8 +55,19 @@ class UnaryCall {
 
   write(mutations: Mutation[], checks: Check[] = [], report = false): Promise<Outcome<WriteResult>> {
     const { sessionId, sequence, ackedBelow, retry } = this.#header;
-    const command = { sessionId, sequence, ackedBelow, retry, mutations, checks, report };
-    const body = encodeGenerated(WriteCommand, { ...command, partOf: [], transaction: undefined, after: 0 });
+    const command = {
+      sessionId,
+      sequence,
+      ackedBelow,
+      retry,
+      mutations,
+      checks,
+      report,
+      partOf: [],
+      transaction: undefined,
+      after: 0,
+    };
+    const body = encodeGenerated(WriteCommand, command);
     const [first] = mutations;
     const key = first?.key ?? checks[0]?.key ?? Buffer.alloc(0);
     const find = (): number => (first?.op?.$case === 'deleteRange' ? this.shardFrom(key) : this.findShard(key));
@@ -91,7 +102,8 @@ class UnaryCall {
     return new Promise((resolve) => {
       const respond = (_op: Pick<WireOp, 'id'>, resultKind: ResultKind, result: Buffer): void =>
         resolve(resultKind === ResultKind.error ? { error: decodeErrorResult(result) } : { value: decode(result) });
-      service.execute(op, { ...requester, load: null, respond });
+      const { identity, tokenHash = null, admitted = null } = requester;
+      service.execute(op, { identity, tokenHash, admitted, load: null, respond });
       service.flush();
     });
   }
@@ -120,15 +132,16 @@ type UnaryHandlers = Pick<
 function unaryHandlers(service: KvService): UnaryHandlers {
   return {
     set: unary(service, async (kv, { key, value, tag, expireInMs }) => {
-      return toSetResponse(await kv.write([{ ...plain, key, op: { $case: 'set', value }, tag, expireInMs }]));
+      return toSetResponse(await kv.write([{ key, op: { $case: 'set', value }, tag, expireInMs, expiresAtMs: 0 }]));
     }),
     delete: unary(service, async (kv, { key }) => {
       return toSetResponse(await kv.write([{ ...plain, key, op: { $case: 'delete', value: true } }]));
     }),
     get: unary(service, async (kv, { key }) => {
       const { error, value } = await kv.execute(OpKind.get, asBuffer(key), () => kv.findShard(key), decodeValueResult);
-      const entry = value === undefined || value === null ? null : decodeRow(value);
-      return { error, ...(entry ?? noEntry), value: entry?.value };
+      if (value === undefined || value === null) return { error, ...noEntry };
+      const { revision, expiresAtMs, tag, value: bytes } = decodeRow(value);
+      return { error, revision, expiresAtMs, tag, value: bytes };
     }),
     exists: unary(service, async (kv, { key }) => {
       const { error, value } = await kv.execute(
@@ -169,7 +182,7 @@ function unaryHandlers(service: KvService): UnaryHandlers {
 }
 
 const plain: Omit<Mutation, 'key' | 'op'> = { tag: 0, expireInMs: 0, expiresAtMs: 0 };
-const noEntry = { revision: 0, expiresAtMs: 0, tag: 0 };
+const noEntry = { revision: 0, expiresAtMs: 0, tag: 0, value: undefined };
 
 function toSetResponse({ error, value }: Outcome<WriteResult>): SetResponse {
   return { error, revision: value?.revision ?? 0 };
