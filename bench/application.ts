@@ -1,5 +1,6 @@
 import { must } from '../src/base/assert.js';
 import { formatGoals, type Goal } from './support/load/goals.js';
+import { listedRows } from './support/load/operations.js';
 import { type LoadCase, measureInRounds, summarizeCases } from './support/load/rounds.js';
 import { buildGoPrograms, type Skerry, type System, Systems } from './support/load/systems.js';
 import { requireEtcd } from './support/peers/etcd_target.js';
@@ -8,7 +9,7 @@ import { formatTable } from './support/report.js';
 import { parseSelection, UsageError, workload } from './support/workload.js';
 import { mixes } from './support/ycsb.js';
 
-const scenarioNames = ['uncontended', 'transfer', 'update', 'increment', 'ycsb'] as const;
+const scenarioNames = ['uncontended', 'connections', 'scan', 'transfer', 'update', 'increment', 'ycsb'] as const;
 type ScenarioName = (typeof scenarioNames)[number];
 
 const lengths = {
@@ -21,7 +22,7 @@ const specs = {
   mixes: { kind: 'text', about: 'YCSB workloads to run', default: Object.keys(mixes).join(',') },
   against: { kind: 'text', about: 'a git revision or a built checkout to compare with', default: '' },
   peer: { kind: 'text', about: "also run the transfers with etcd's STM", default: '', among: ['', 'etcd'] },
-  length: { kind: 'text', about: 'short (2 minutes) or long (10 minutes)', default: 'long', among: ['short', 'long'] },
+  length: { kind: 'text', about: 'short, or about five times as long', default: 'long', among: ['short', 'long'] },
   rounds: { kind: 'integer', about: 'rounds; 0 follows --length', default: 0, min: 0, max: 1_000 },
   seconds: { kind: 'number', about: 'seconds per case and round; 0 follows --length', default: 0, min: 0, max: 3_600 },
   keys: { kind: 'integer', about: 'preloaded keys; 0 follows --length', default: 0, min: 0, max: 100_000_000 },
@@ -48,8 +49,8 @@ interface Scenario {
  * settings, tuple keys and JSON values, in an ordered keyspace that starts as one shard. It covers contended
  * keys, transfers between accounts and YCSB, and prints the ratios for which the project has goals.
  *
- * `--against` adds another build as the baseline of the transfers and the uncontended calls. `--peer etcd`
- * adds etcd's STM with its Go client to the transfers.
+ * `--against` adds another build as the baseline of the scenarios up to `transfer`. `--peer etcd` adds
+ * etcd's STM with its Go client to the transfers.
  */
 export const run = workload('application', specs, async (options, report) => {
   const chosen = parseSelection('only', options.only, scenarioNames);
@@ -65,13 +66,14 @@ export const run = workload('application', specs, async (options, report) => {
     await requireEtcd();
     buildGoPrograms('load');
   }
-  const root = options.against !== '' && runsAny('uncontended', 'transfer') ? prepareCheckout(options.against) : null;
+  const needsBaseline = options.against !== '' && runsAny('uncontended', 'connections', 'scan', 'transfer');
+  const root = needsBaseline ? prepareCheckout(options.against) : null;
 
   await using systems = new Systems();
   const skerry = await systems.startSkerry();
   const baseline = root === null ? null : await systems.startSkerry({ root });
   const setup = { skerry, baseline, etcd: needsEtcd ? await systems.startEtcd() : null, keys, mixNames };
-  for (const system of runsAny('uncontended', 'increment', 'ycsb') ? [skerry, baseline] : []) {
+  for (const system of runsAny('uncontended', 'connections', 'scan', 'increment', 'ycsb') ? [skerry, baseline] : []) {
     if (system !== null) await must(system.generators[0], 'a load generator').fill('fill', { keys, valueBytes });
   }
   const measured: Scenario[] = [];
@@ -90,18 +92,46 @@ function loadCase(name: string, system: System, operation: string, callers: numb
   return { name, generators: system.generators, serverPids: system.serverPids, operation, callers, keys, valueBytes };
 }
 
+/** A load that runs on this build and on the baseline, and the goal for the ratio of their rates. */
+interface Comparison extends Pick<LoadCase, 'name' | 'operation' | 'callers' | 'clientPerCaller'> {
+  readonly atLeast: number;
+}
+
+function compareWithBaseline({ skerry, baseline, keys }: Setup, comparisons: readonly Comparison[]): Scenario {
+  const pairs = comparisons.map(({ name, operation, callers, clientPerCaller, atLeast }) => ({
+    own: { ...loadCase(name, skerry, operation, callers, keys), clientPerCaller },
+    other: baseline && { ...loadCase(`${name}, baseline`, baseline, operation, callers, keys), clientPerCaller },
+    atLeast,
+  }));
+  return {
+    cases: pairs.flatMap(({ own, other }) => (other === null ? [own] : [own, other])),
+    goals: pairs.map(({ own, other, atLeast }) => ({
+      of: own.name,
+      to: other?.name ?? { needs: '--against' },
+      atLeast,
+    })),
+  };
+}
+
 const scenarios: Readonly<Record<ScenarioName, (setup: Setup) => Scenario | Promise<Scenario>>> = {
-  uncontended({ skerry, baseline, keys }) {
-    const calls = Object.entries({ 'set()': 'put', 'get()': 'get', 'atomic()': 'atomic' });
-    const pairs = calls.map(([call, operation]) => ({
-      own: loadCase(`uncontended ${call}`, skerry, operation, 256, keys),
-      other: baseline && loadCase(`uncontended ${call}, baseline`, baseline, operation, 256, keys),
-    }));
-    return {
-      cases: pairs.flatMap(({ own, other }) => (other === null ? [own] : [own, other])),
-      goals: pairs.map(({ own, other }) => ({ of: own.name, to: other?.name ?? { needs: '--against' }, atLeast: 1 })),
-    };
-  },
+  uncontended: (setup) =>
+    compareWithBaseline(setup, [
+      { name: 'uncontended set()', operation: 'put', callers: 256, atLeast: 1 },
+      { name: 'uncontended get()', operation: 'get', callers: 256, atLeast: 1 },
+      { name: 'uncontended atomic()', operation: 'atomic', callers: 256, atLeast: 1 },
+    ]),
+
+  connections: (setup) =>
+    compareWithBaseline(setup, [
+      { name: 'set() from 200 clients', operation: 'put', callers: 200, clientPerCaller: true, atLeast: 1 },
+      { name: 'get() from 200 clients', operation: 'get', callers: 200, clientPerCaller: true, atLeast: 1 },
+    ]),
+
+  scan: (setup) =>
+    compareWithBaseline(setup, [
+      { name: `list() of ${listedRows} rows`, operation: 'list', callers: 4, atLeast: 1 },
+      { name: 'short scans (YCSB E)', operation: 'YCSB E', callers: 64, atLeast: 1 },
+    ]),
 
   transfer({ skerry, baseline, etcd }) {
     const [callers, accounts] = [64, 10];

@@ -18,10 +18,16 @@ function bench(command: string, env: NodeJS.ProcessEnv = {}): Promise<{ code: un
 
 t.test('the application benchmark runs the selected scenarios against another checkout', async (t) => {
   const { code, output } = await bench(
-    'application --only uncontended,transfer,ycsb --mixes D,E --keys 2000 --rounds 1 --seconds 0.1 --against .',
+    'application --only uncontended,scan,transfer,ycsb --mixes D,E --keys 2000 --rounds 1 --seconds 0.1 --against .',
   );
   t.equal(code, 0, output);
-  for (const name of ['uncontended atomic\\(\\), baseline', 'transfers, baseline', 'YCSB D', 'YCSB E']) {
+  for (const name of [
+    'uncontended atomic\\(\\), baseline',
+    'list\\(\\) of 2000 rows',
+    'transfers, baseline',
+    'YCSB D',
+    'YCSB E',
+  ]) {
     t.match(output, new RegExp(`^${name}.* 0$`, 'm'), `${name} has no failed calls`);
   }
   t.match(output, /^transfers, .* not measured: needs --peer etcd$/m);

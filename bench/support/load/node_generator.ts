@@ -1,5 +1,6 @@
 import { createHistogram } from 'node:perf_hooks';
 import { createInterface } from 'node:readline';
+import { must } from '../../../src/base/assert.js';
 import type * as client from '../../../src/client/index.js';
 import { microsecondsSince } from '../drive.js';
 import { type Operation, Operations } from './operations.js';
@@ -13,14 +14,25 @@ const [moduleUrl = '', placement = ''] = process.argv.slice(2);
 const { connect } = (await import(moduleUrl)) as typeof client;
 const kv = await connect({ placement: [placement] });
 const operations = new Operations(kv);
+const ownClients: client.Kv[] = [];
 console.log('transaction' in kv ? 'ready with transactions' : 'ready');
 for await (const line of createInterface({ input: process.stdin })) {
   const request = loadRequest.parse(JSON.parse(line));
-  const result = await runCallers(request, operations.create(request));
+  const result =
+    request.clientPerCaller === true
+      ? await runWithOwnClients(request)
+      : await runCallers(request, operations.create(request));
   await operations.verify(request);
   console.log(JSON.stringify(result));
 }
-await kv.close();
+await Promise.all([kv, ...ownClients].map((one) => one.close()));
+
+/** Gives each caller its own client, as separate application processes would have. */
+async function runWithOwnClients(request: LoadRequest): Promise<LoadResult> {
+  while (ownClients.length < request.callers) ownClients.push(await connect({ placement: [placement] }));
+  const own = ownClients.map((one) => new Operations(one).create(request));
+  return runCallers(request, (key, caller) => must(own[caller], 'a client for each caller')(key, caller));
+}
 
 async function runCallers(request: LoadRequest, operation: Operation): Promise<LoadResult> {
   const startMs = performance.now() + request.settleSeconds * 1000;

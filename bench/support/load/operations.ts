@@ -17,6 +17,9 @@ interface Transactional {
   ): Promise<void>;
 }
 
+/** The number of rows that one `list` operation reads. */
+export const listedRows = 2_000;
+
 /** The operations of the Node.js load generator, written as an application would write them. */
 export class Operations {
   readonly #kv: Kv;
@@ -51,6 +54,8 @@ export class Operations {
             .commit();
           if (!ok) throw new Error('the check of an absent key failed');
         };
+      case 'list':
+        return (key) => this.#list(Math.min(key, Math.max(0, request.keys - listedRows)), listedRows);
       case 'update':
         return () => kv.update<number>(['updated'], (old) => (old ?? 0) + 1);
       case 'increment':
@@ -112,14 +117,19 @@ export class Operations {
           return kv.set(['user', chooser.insert()], record);
         case 'readModifyWrite':
           return kv.update<object>(['user', chooser.record()], (old) => ({ ...old, f1: record['f2'] }));
-        case 'scan': {
-          const range = { prefix: ['user'], start: ['user', chooser.record()] };
-          const values: unknown[] = [];
-          for await (const { value } of kv.list(range, { limit: chooser.scanRows() })) values.push(value);
-          return values;
-        }
+        case 'scan':
+          return this.#list(chooser.record(), chooser.scanRows());
       }
     };
+  }
+
+  /** Reads up to `limit` records, and returns their number. */
+  async #list(first: number, limit: number): Promise<number> {
+    let rows = 0;
+    for await (const { value } of this.#kv.list({ prefix: ['user'], start: ['user', first] }, { limit })) {
+      if (value !== null) rows++;
+    }
+    return rows;
   }
 }
 

@@ -10,6 +10,8 @@ export const loadRequest = z.object({
   operation: z.string(),
   /** The number of callers. Each starts its next call when the previous one has finished. */
   callers: z.number(),
+  /** If true, each caller of the Node.js generator has its own client and connections. */
+  clientPerCaller: z.boolean().optional(),
   keys: z.number(),
   valueBytes: z.number(),
   /** How long the load runs before the measured interval begins. */

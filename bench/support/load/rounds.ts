@@ -5,7 +5,10 @@ import type { LoadGenerator } from './generator.js';
 import type { LoadRequest } from './protocol.js';
 
 /** One load on one system. */
-export interface LoadCase extends Pick<LoadRequest, 'operation' | 'callers' | 'keys' | 'valueBytes'> {
+export interface LoadCase extends Pick<
+  LoadRequest,
+  'operation' | 'callers' | 'clientPerCaller' | 'keys' | 'valueBytes'
+> {
   /** The name of the case in the report. */
   readonly name: string;
   /** The generators, among which the callers are divided equally. */
@@ -45,9 +48,9 @@ export async function measureInRounds(cases: readonly LoadCase[], schedule: Sche
 }
 
 async function measure(load: LoadCase, settle: number, seconds: number): Promise<Figures> {
-  const { operation, keys, valueBytes, generators } = load;
+  const { operation, keys, valueBytes, generators, clientPerCaller } = load;
   const callers = Math.ceil(load.callers / generators.length);
-  const request = { operation, keys, valueBytes, callers, settleSeconds: settle, seconds };
+  const request = { operation, keys, valueBytes, callers, clientPerCaller, settleSeconds: settle, seconds };
   const pids = [...load.serverPids, ...generators.map(({ pid }) => pid)];
   const before = { own: sum(pids.map(cpuSeconds)), machine: machineCpuSeconds(), ms: performance.now() };
   const results = await Promise.all(generators.map((generator) => generator.run(request)));
