@@ -291,7 +291,7 @@ assert(scrubResultsPerCommandMax <= inconsistenciesMax, 'the recorded operators 
 assert(drainSampleMs < drainMeasureMs && drainMeasureMs < drainWindowMs, 'a rate is computed from several samples');
 assert(recordsPerCommandMax <= journalBacklogMax, 'the pending changes fit in a few commands');
 assert(shardsPerCommandMax <= hashShardsMax, 'a keyspace is made of several commands');
-assert(healthyAfterMs > slowAfterMs, 'a store is slow for longer than it takes to become slow');
+assert(healthyAfterMs > slowAfterMs, 'a slow store takes longer to recover than to be marked as slow');
 assert(idPoolLowWater < idPoolSize && idPoolSize <= idsPerCallMax, 'the id pool is filled by one call');
 assert(routesPerPageDefault <= routesPerPageMax && shardsPerPageDefault <= shardsPerPageMax, 'pages fit');
 assert(accessWaitMs < placementCallTimeoutMs, 'the response arrives before the timeout');

@@ -308,7 +308,8 @@ export class PlacementServer {
     const { clusterId, transportId, members } = cluster;
     const another = found !== null && found.transportId !== undefined && found.transportId !== transportId;
     if (another || (found?.joinedClusterId !== undefined && found.joinedClusterId !== clusterId)) {
-      const message = `${config.dataDir} belongs to another cluster than ${config.join.join(', ')} (cluster ${clusterId})`;
+      const message =
+        `${config.dataDir} belongs to a different cluster ` + `than ${config.join.join(', ')} (cluster ${clusterId})`;
       throw new MemberDirectoryError(`${message}: use an empty directory`);
     }
     const memberId = found?.memberId ?? cluster.memberId;

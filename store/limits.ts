@@ -320,12 +320,15 @@ assert(
   checksumsInFlightMax + copiesMax <= openViewsMax / 2,
   'checksums and copies leave half of the views to snapshots',
 );
-assert(engineBacklogBytesMax <= writeBacklogBytesMax / 2, 'writes are refused well before the engine gives up');
+assert(
+  engineBacklogBytesMax <= writeBacklogBytesMax / 2,
+  'writes are rejected well before the engine backlog is fatal',
+);
 assert(2 * commandOpsMax <= getManyKeysMax, 'the keys of two of the largest reads fit one call of the engine');
 assert(valueBytesMax + keyBytesMax < replyBytesMax + frameBytesMax, 'one result always fits a reply frame');
 assert(snapshotsLoadingMax <= openLoadersMax, 'each loading snapshot has a loader');
-assert(snapshotChunkBytesMax * 4 <= snapshotLoadBytesMax, 'the engine works on some chunks while others come');
+assert(snapshotChunkBytesMax * 4 <= snapshotLoadBytesMax, 'several snapshot chunks can be in flight');
 assert(valueBytesMax <= fetchBytesMax && fetchBytesMax <= frameBytesMax / 2, 'the values of one fetch fit a response');
-assert(watchedBytesMax <= watchedBytesTotalMax, 'the changes of one watch fit the bound of all');
+assert(watchedBytesMax <= watchedBytesTotalMax, 'the limit of one watch is within the limit of all watches');
 assert(scanBytesMax < streamReplyBytesMax, 'one scan page does not stop a stream by itself');
 assert(sessionIdleMs >= 3 * recentRetryMsMax, 'the record of a recent write has not expired');

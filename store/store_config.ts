@@ -4,7 +4,9 @@ import { isWildcard, parseHostPort, wildcardProblem } from '../src/transport/por
 import { cacheBytesDefault, cacheBytesMin } from '../src/engine/limits.js';
 import { engineSelectionSchema } from '../src/engine/open_engine.js';
 
-const hostPort = z.string().refine((text) => parseHostPort(text) !== null, 'must be host:port, the port at most 65535');
+const hostPort = z
+  .string()
+  .refine((text) => parseHostPort(text) !== null, 'must be host:port, with a port of at most 65535');
 
 const integer = z.number().int();
 const bytes = integer.positive();
@@ -16,10 +18,10 @@ export const storeConfigSchema = z.object({
   advertiseAddress: hostPort
     .optional()
     .describe('host:port at which clients and other stores connect to this store; defaults to the listen address'),
-  placement: z.array(hostPort).min(1, 'names at least one member').describe('addresses of the placement members'),
+  placement: z.array(hostPort).min(1, 'must name at least one member').describe('addresses of the placement members'),
   dataDir: z.string().min(1, 'must not be empty').describe('directory in which the store keeps its data'),
   labels: z
-    .record(z.string().min(1), z.string().min(1, 'a label has a value: key=value'))
+    .record(z.string().min(1), z.string().min(1, 'a label must have the form key=value'))
     .default({})
     .describe('labels that describe the location of the store, for example host=h1,zone=a'),
   metricsAddress: hostPort
@@ -76,7 +78,8 @@ export const storeConfigSchema = z.object({
         .min(50)
         .optional()
         .describe(
-          'sync delay after which the store transfers its leaderships, in milliseconds; defaults to two election timeouts',
+          'sync delay after which the store transfers its leaderships, ' +
+            'in milliseconds; defaults to two election timeouts',
         ),
       segmentBytes: bytes.default(64 * 1024 * 1024).describe('size of a Raft log segment, in bytes'),
       cacheBytes: bytes.default(128 * 1024 * 1024).describe('size of the cache of recent log entries, in bytes'),

@@ -174,7 +174,8 @@ function readIdentity(path: string): StoreIdentity | null {
   const expectedVersion = requiredFormatVersion(identity);
   if (identity.formatVersion !== expectedVersion) {
     throw new StoreDirectoryError(
-      `data directory ${path} has format version ${identity.formatVersion}; this program reads version ${expectedVersion}: ` +
+      `data directory ${path} has format version ${identity.formatVersion}; ` +
+        `this program reads version ${expectedVersion}: ` +
         'use the version of Skerry that wrote it, or start with an empty data directory',
     );
   }

@@ -6,7 +6,10 @@ const fieldNames = ['minute', 'hour', 'day of month', 'month', 'day of week'] as
 export function cronProblem(expression: string): string | null {
   const fields = expression.trim().split(/\s+/);
   if (fields.length !== fieldNames.length) {
-    return `"${expression}" is not a cron expression of five fields (minute hour day month weekday), such as "0 2 * * *"`;
+    return (
+      `"${expression}" is not a cron expression of five fields ` +
+      '(minute hour day month weekday), such as "0 2 * * *"'
+    );
   }
   // Checks each field alone, with `*` in all others, so that the error can name it.
   for (const [at, name] of fieldNames.entries()) {

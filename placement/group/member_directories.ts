@@ -175,9 +175,12 @@ function directoryMismatchError(memberId: number, isOther: boolean): TypedError 
   const what = isOther
     ? `placement member ${memberId} has already run with a different data directory`
     : `the data directory of placement member ${memberId} is an old copy`;
-  const remedy = `run skerry placement member remove ${memberId}, then member add HOST:PORT, and start it with --join and an empty directory`;
+  const remedy =
+    `run skerry placement member remove ${memberId}, ` +
+    'then member add HOST:PORT, and start it with --join and an empty directory';
   return failedPrecondition(
     isOther ? 'DIRECTORY_MISMATCH' : 'DIRECTORY_RESTORED',
-    `${what}; starting with this directory could lose acknowledged writes. Restore the latest directory, or replace the member: ${remedy}`,
+    `${what}; starting with this directory could lose acknowledged writes. ` +
+      `Restore the latest directory, or replace the member: ${remedy}`,
   );
 }

@@ -196,7 +196,7 @@ function planShards(work: LeaderWork, { name, startKeys, rules }: KeyspaceSpec):
   const stores = loads.map((load) => load.store);
   const placed = placeInitially({ seed: name, shards: startKeys.length, rules, loads });
   const rejection = placed === null ? tooFewStores(stores, rules) : checkPlacementRules(stores, rules);
-  if (placed === null || rejection !== null) throw new TypedFailure(must(rejection, 'a refusal'));
+  if (placed === null || rejection !== null) throw new TypedFailure(must(rejection, 'a rejection'));
   return startKeys.map((startKey, i) => ({
     startKey,
     endKey: startKeys[i + 1] ?? Buffer.alloc(0),
@@ -235,7 +235,9 @@ function checkPlacementRules(
 ): TypedError | null {
   const values = distinctValues(stores, spread);
   if (values < spreadOver) {
-    const message = `the policy requires ${spreadOver} values of ${spread}, but the stores that may hold voters have only ${values}`;
+    const message =
+      `the policy requires ${spreadOver} values of ${spread}, ` +
+      `but the stores that may hold voters have only ${values}`;
     return failedPrecondition('TOO_FEW_PLACES', message);
   }
   if (stores.some((store) => hasLabels(store, leaderOn))) return null;
@@ -251,6 +253,7 @@ function tooFewStores(stores: readonly StoreRecord[], { voters: replicaCount, vo
   const labels = votersOn.length === 0 ? '' : ` with ${labelsText(votersOn)}`;
   return failedPrecondition(
     'TOO_FEW_STORES',
-    `${replicaCount} replicas need as many hosts, and only ${have}${labels} ${stores.length === 1 ? 'is' : 'are'} ready: start more stores, or use fewer --replicas`,
+    `${replicaCount} replicas need as many hosts, but only ${have}${labels} ` +
+      `${stores.length === 1 ? 'is' : 'are'} ready: start more stores, or use fewer --replicas`,
   );
 }

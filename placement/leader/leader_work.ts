@@ -113,7 +113,7 @@ export class LeaderWork {
     this.#ids = new IdPool((count) => this.#refillIds(count));
     const toLog = {
       propose: (command: PlacementCommand) => proposer.tryPropose(command),
-      failed: (error: unknown) => this.#failed(error, 'could not write to the log: trying again'),
+      failed: (error: unknown) => this.#failed(error, 'could not write to the placement log; retrying'),
     };
     this.#descriptors = new LogQueue({
       ...toLog,

@@ -55,7 +55,9 @@ export class MemberRemovals {
 function storesNotNotified(memberId: number, storeIds: readonly number[]): TypedError {
   const named = storeIds.slice(0, storesNamedMax).join(', ');
   const more = storeIds.length > storesNamedMax ? ` and ${storeIds.length - storesNamedMax} more` : '';
-  const message = `placement member ${memberId} cannot be removed until these stores know the address of a remaining voter: ${named}${more}`;
+  const message =
+    `placement member ${memberId} cannot be removed until these ` +
+    `stores know the address of a remaining voter: ${named}${more}`;
   return failedPrecondition('STORES_NOT_TOLD', message, storeIds);
 }
 

@@ -94,7 +94,10 @@ export function describeBlockingReason(blocker: BlockingReason, nowMs: number): 
     case 'label':
       return `${blocker.label} requires ${blocker.wanted}, which the stores do not provide`;
     case 'tolerance':
-      return `within tolerance: ${formatScore(blocker.larger)} and ${formatScore(blocker.smaller)} differ by no more than ${formatScore(blocker.tolerance)}`;
+      return (
+        `within tolerance: ${formatScore(blocker.larger)} and ${formatScore(blocker.smaller)} ` +
+        `differ by no more than ${formatScore(blocker.tolerance)}`
+      );
     case 'noNeighbour':
       return describeNeighbours(blocker.rejected);
     case 'resting':

@@ -38,7 +38,10 @@ function findProblem(view: ClusterView, loads: StoreLoads, keyspace: KeyspaceRec
     });
     const labels = on.length === 0 ? '' : ` with ${labelsText(on)}`;
     const reason = rejected.length === 0 ? '' : ` (${describeRejections(rejected)})`;
-    return `keyspace ${keyspace.name} needs ${count} hosts${labels} for its replicas, and only ${hosts} would be left${reason}`;
+    return (
+      `keyspace ${keyspace.name} needs ${count} hosts${labels} for its replicas, ` +
+      `but only ${hosts} would be left${reason}`
+    );
   }
   return null;
 }

@@ -91,7 +91,9 @@ function explainReplicas({ planning, balance }: ExplainContext, shard: ShardReco
     else if (best === null || replicaScore(target) < replicaScore(best)) best = target;
   }
   if (best === null) return { by, wants: '', blocker: { kind: 'noCandidate', rejected } };
-  const wants = `move a replica from store ${source.store.storeId} to store ${best.store.storeId}, if the scheduler selects this shard`;
+  const wants =
+    `move a replica from store ${source.store.storeId} to store ${best.store.storeId}, ` +
+    'if the scheduler selects this shard';
   const blocker = pairBlocker(planning, source, best, fairShare(stores, storeUsage));
   return { by, wants: blocker?.kind === 'tolerance' ? '' : wants, blocker };
 }

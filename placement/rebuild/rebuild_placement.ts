@@ -111,7 +111,8 @@ async function collectInput({ dial, seeds, found, member, runtime }: RebuildOpti
   // A member that was restarted on an empty disk has created a new cluster without stores. It is discarded.
   const survivor = found !== null && found.state.metaRecord.nextStoreId > 1 ? found : null;
   if (survivor === null && seeds.length === 0) {
-    const message = 'the data directory knows no stores: name any store of the cluster with --stores HOST:PORT';
+    const message =
+      'the data directory has no record of any store: name any store of the cluster with --stores HOST:PORT';
     throw new PlacementRecoveryError('INVALID_TARGET', message);
   }
   const survey = await surveyStores(dial, seeds, survivor?.state ?? null);
@@ -189,10 +190,13 @@ function listWarnings(
   const restore = 'skerry backup restore --from LOCATION --metadata --no-entries';
   const warnings = [
     !hasSurvivor
-      ? `the metadata table cannot be recovered from the stores; afterwards, restore it from the last backup: ${restore}`
-      : `the metadata table comes from this member, which ${isSurvivorBehind ? 'has missed changes' : 'may have missed the last changes'}`,
+      ? 'the metadata table cannot be recovered from the stores; ' +
+        `afterwards, restore it from the last backup: ${restore}`
+      : 'the metadata table comes from this member, ' +
+        `which ${isSurvivorBehind ? 'has missed changes' : 'may have missed the last changes'}`,
     'running operators and the operator history are discarded',
-    'changes to keyspaces, stores and access rules are lost if they reached neither this member nor a store that responds',
+    'changes to keyspaces, stores and access rules are lost if ' +
+      'they reached neither this member nor a store that responds',
   ];
   if (absentStoreIds.length > 0) {
     warnings.push(
@@ -201,7 +205,8 @@ function listWarnings(
   }
   for (const { name } of keyspaces.filter(({ gaps }) => gaps > 0)) {
     warnings.push(
-      `some keys of keyspace ${name} are in no shard that was found; they are unavailable until their stores return; if the keyspace was still being created, drop it`,
+      `some keys of keyspace ${name} are in no shard that was found; ` +
+        'they are unavailable until their stores return; if the keyspace was still being created, drop it',
     );
   }
   for (const id of renamedKeyspaceIds) {

@@ -95,7 +95,9 @@ function newestRecords({ survivor, survey: { catalog, stores } }: RebuildInput):
   const active = Math.max(...versions.map((version) => version.active));
   const salvage = 'stop the stores and read their data with skerry store salvage';
   if (active < placementRecoveryVersion) {
-    const problem = `placement recovery needs cluster version ${placementRecoveryVersion}, but the cluster has version ${active}`;
+    const problem =
+      `placement recovery needs cluster version ${placementRecoveryVersion}, ` +
+      `but the cluster has version ${active}`;
     throw new PlacementRecoveryError(
       'VERSION_UNSUPPORTED',
       `${problem}: bring back a majority of the members, or ${salvage}`,

@@ -78,7 +78,9 @@ export async function surveyStores(
   }
   if (stores.size === 0) {
     const tried = [...failures].map(([address, problem]) => `${address} (${problem})`).join(', ');
-    const message = `no store responds${tried === '' ? '' : ` at ${tried}`}: start the stores, and name one with --stores HOST:PORT`;
+    const message =
+      `no store responds${tried === '' ? '' : ` at ${tried}`}: ` +
+      'start the stores, and name one with --stores HOST:PORT';
     throw new PlacementRecoveryError('STORE_UNAVAILABLE', message);
   }
   return { clusterId, stores: [...stores.values()].sort((a, b) => a.storeId - b.storeId), catalog, failures };
@@ -102,7 +104,8 @@ export async function fenceStores(
   };
   const problems = (await Promise.all(stores.map((store) => limit(fence, store)))).flat();
   if (problems.length === 0) return;
-  const message = `the recovery is incomplete, because it could not be recorded on ${problems.join(', ')}: run it again`;
+  const message =
+    'the recovery is incomplete, ' + `because it could not be recorded on ${problems.join(', ')}: run it again`;
   throw new PlacementRecoveryError('STORE_UNAVAILABLE', message);
 }
 

@@ -169,7 +169,8 @@ function findMissingStoreIssues({ state, options }: PlacementMember, work: Leade
   for (const clusterId of [...new Set(foreign.map((store) => store.clusterId))].slice(0, listedIssuesMax)) {
     const addresses = foreign.filter((store) => store.clusterId === clusterId).map(({ address }) => address);
     const named = addresses.slice(0, listedIssuesMax).join(',');
-    const problem = `stores of cluster ${clusterId} (${named}) are calling this placement service of cluster ${state.clusterId}`;
+    const problem =
+      `stores of cluster ${clusterId} (${named}) are calling ` + `this placement service of cluster ${state.clusterId}`;
     found.push({
       text: `${problem}: correct their configuration or, if placement lost its data, stop it and recover it`,
       cure: `skerry recover placement plan --config placement.yaml --stores ${named}`,
@@ -228,12 +229,14 @@ function findClockIssues(storeId: number, { jumpMs, unverified, shardsAhead, lea
     found.push({ text, cure: 'skerry cluster repair-time --accept-clocks' });
   }
   if (unverified) {
-    const problem = `store ${storeId} rejects writes with an expiry because no majority of the stores agrees on the time`;
+    const problem =
+      `store ${storeId} rejects writes with an expiry ` + 'because no majority of the stores agrees on the time';
     found.push({ text: `${problem}: correct their clocks, or start the missing stores`, cure: 'skerry store list' });
   }
   if (shardsAhead > 0) {
     const count = shardsAhead === 1 ? '1 shard' : `${shardsAhead} shards`;
-    const text = `store ${storeId} leads ${count} whose time is up to ${seconds(leadMsMax)} s ahead of the cluster time`;
+    const text =
+      `store ${storeId} leads ${count} whose time is up ` + `to ${seconds(leadMsMax)} s ahead of the cluster time`;
     found.push({ text, cure: 'skerry cluster repair-time' });
   }
   return found;

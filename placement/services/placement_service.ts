@@ -222,7 +222,8 @@ function checkOwner({ address, directoryId }: RegisterStoreRequest, work: Leader
   if (owner === undefined || owner.directoryId === directoryId || owner.state === 'tombstone') return;
   const { storeId } = owner;
   if (work.advertises(storeId, address)) {
-    const message = `store ${storeId} is connected and advertises ${address}: give this store an advertise_address of its own`;
+    const message =
+      `store ${storeId} is connected and advertises ${address}: ` + 'give this store an advertise_address of its own';
     rejectPrecondition('ADDRESS_TAKEN', message, [storeId]);
   }
   // A new leader does not know yet which stores are connected. The store retries.

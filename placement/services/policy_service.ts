@@ -36,7 +36,8 @@ export function checkPolicy(policy: PlacementPolicy | undefined): PlacementRules
   }
   const learnerCount = learners.reduce((sum, l) => sum + l.count, 0);
   if (learners.some((l) => l.count < 1) || learnerCount > replicaCountMax) {
-    const message = `a shard can have at most ${replicaCountMax} learners, and each learner rule needs a count of at least 1`;
+    const message =
+      `a shard can have at most ${replicaCountMax} learners, ` + 'and each learner rule needs a count of at least 1';
     rejectArgument('policy.learners', 'LEARNERS_OUT_OF_RANGE', message);
   }
   for (const rules of [votersOn, leaderOn, ...learners.map((l) => l.on)]) checkLabels(rules);

@@ -34,7 +34,8 @@ const services: Readonly<Record<string, Readonly<Partial<Record<AccessRequiremen
   Access: { admin: 'Get Change' },
   Admin: {
     'cluster-read':
-      'ListKeyspaces ListShards GetShard WhyShard ListStores GetDrain WhyStore ListSchedules ListOperators GetClusterStatus',
+      'ListKeyspaces ListShards GetShard WhyShard ListStores ' +
+      'GetDrain WhyStore ListSchedules ListOperators GetClusterStatus',
     cluster:
       'SplitShard MergeShards VerifyShard AddReplica MoveReplica RemoveReplica PromoteLearner TransferLeader ' +
       'DrainStore RemoveStore CancelOperator RepairTime',

@@ -162,7 +162,7 @@ export class Archiver {
     do {
       try {
         await this.#archive(keyspace);
-        if (failures > 0) log(`archiving keyspace ${keyspace.name} works again`);
+        if (failures > 0) log(`archiving keyspace ${keyspace.name} has resumed`);
         failures = 0;
       } catch (error) {
         if (error instanceof SkerryError && error.code === 'KEYSPACE_NOT_FOUND') {

@@ -211,7 +211,8 @@ export function unboundedError(): SkerryError {
 export function validateValue(value: ValueLike, field = 'value'): Buffer {
   const bytes = toBytes(value, field);
   if (bytes.length <= valueBytesMax) return bytes;
-  const message = `the value has ${bytes.length} bytes; at most ${valueBytesMax} are allowed: split it across several keys`;
+  const message =
+    `the value has ${bytes.length} bytes; ` + `at most ${valueBytesMax} are allowed: split it across several keys`;
   throw invalidArgument(field, 'VALUE_TOO_LARGE', message);
 }
 

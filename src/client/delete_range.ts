@@ -32,7 +32,7 @@ export async function deleteRange(context: BatchContext, bounds: KeyBounds): Pro
       throw failureAfter(parts, error);
     });
     if (end.length === 0 || (endKey.length > 0 && end.compare(endKey) >= 0)) return;
-    assert(end.compare(startKey) > 0, 'a part of a range moves up');
+    assert(end.compare(startKey) > 0, 'each part of a range deletion advances the start key');
     startKey = end;
   }
 }
@@ -58,7 +58,7 @@ function start(context: BatchContext, startKey: Buffer, endKey: Buffer, whole: b
       assert(at.length > 0, 'a shard follows');
       return [start(context, key, at, true), start(context, at, end, true)];
     },
-    (outcomes) => must(unwrapResults(outcomes).at(-1), 'the end of the rest'),
+    (outcomes) => must(unwrapResults(outcomes).at(-1), 'the end of the remaining range'),
   );
 }
 

@@ -196,12 +196,12 @@ assert((keyQueueSlots & (keyQueueSlots - 1)) === 0, 'the table of keys has a pow
 assert(batchBytesTarget + commandBytesMax <= frameBytesMax, 'a full frame and the largest command fit a frame');
 assert(batchKeysMax >= atomicBatchKeysMax, 'an atomic batch is no larger than other batches');
 assert(inFlightBytesMax >= commandBytesMax, 'the largest command may be in flight');
-assert(inFlightOpsLimit + batchKeysMax <= outstandingSlotsMax, 'what may be in flight has slots');
-assert(inFlightOpsMax <= inFlightOpsLimit, 'the default may be chosen');
-assert(waitingBytesMax >= inFlightBytesMax, 'what may be in flight may wait');
+assert(inFlightOpsLimit + batchKeysMax <= outstandingSlotsMax, 'a stream has a slot for every operation in flight');
+assert(inFlightOpsMax <= inFlightOpsLimit, 'the default in-flight limit is within the maximum');
+assert(waitingBytesMax >= inFlightBytesMax, 'the queue holds at least as many bytes as may be in flight');
 assert(
   inFlightOpsMin <= inFlightOpsInitial && inFlightOpsInitial <= inFlightOpsMax,
-  'what is in flight first is allowed',
+  'the initial window is within the in-flight limits',
 );
 assert(reconnectFirstMs <= reconnectMaxMs, 'delays grow');
 assert(2 * leaseRenewalShare < leaseHeldShare, 'a lease outlives a renewal that fails');

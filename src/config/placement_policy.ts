@@ -45,7 +45,8 @@ export function parsePolicy(text: string): PlacementPolicy {
   if (!result.success) {
     const problems = result.error.issues.map(
       (issue) =>
-        `line ${findLine(document, lines, issue.path)}: ${issue.path.join('.') || 'policy'}: ${describeSchemaIssue(issue)}`,
+        `line ${findLine(document, lines, issue.path)}: ` +
+        `${issue.path.join('.') || 'policy'}: ${describeSchemaIssue(issue)}`,
     );
     throw new PolicyError(problems.join('\n'));
   }

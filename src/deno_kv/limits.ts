@@ -51,4 +51,4 @@ export const watchPingMs = 5_000;
 
 assert(denoKeyBytesMax + 32 <= keyBytesMax, 'a key with its versionstamp fits a key of the store');
 assert(writeBytesMax < requestBytesMax && requestBytesMax < commandBytesMax, 'the largest write fits a request');
-assert(checksMax + 2 * mutationsMax <= commandOpsMax, 'a write and what it looks at fit a command');
+assert(checksMax + 2 * mutationsMax <= commandOpsMax, 'the mutations and checks of a write fit a command');

@@ -268,7 +268,7 @@ export class LocalCluster {
     await this.withAdmin(async (admin) => {
       const existing = (await admin.listKeyspaces()).some((keyspace) => keyspace.name === name);
       if (!existing) await admin.createKeyspace(name, { ...options, replicas, wait: true });
-      await this.#until(`keyspace ${name} has leaders everywhere`, () => leadersAreSpread(admin, name));
+      await this.#until(`keyspace ${name} has a leader for every shard`, () => leadersAreSpread(admin, name));
     });
   }
 
@@ -286,7 +286,9 @@ export class LocalCluster {
       return layout.parse(JSON.parse(await readFile(join(this.dataDir, 'playground.json'), 'utf8')));
     } catch (error) {
       if (hasCode(error, 'ENOENT')) return null;
-      throw new Error(`${this.dataDir}/playground.json cannot be used`, { cause: error });
+      throw new Error(`${this.dataDir}/playground.json is unreadable or invalid: use an empty data directory`, {
+        cause: error,
+      });
     }
   }
 

@@ -89,8 +89,11 @@ export const transfersPerTickMax = 256;
 /** The number of groups that compaction checks before it yields to the event loop. */
 export const compactionSliceGroupsMax = 256;
 
-assert(commandBytesMax <= hostLimits.groupProposalBytes, 'the largest command fits an idle group');
-assert(hostLimits.groupProposalBytes <= hostLimits.hostProposalBytes, 'one group cannot take more than all');
+assert(commandBytesMax <= hostLimits.groupProposalBytes, 'the largest command fits the limits of an idle group');
+assert(
+  hostLimits.groupProposalBytes <= hostLimits.hostProposalBytes,
+  'the limits of one group are within those of the host',
+);
 assert(
   (hostLimits.hostProposalBytes + hostLimits.unsyncedBytes) * 1.5 <= logBytesHardMaxDefault * (1 - nearlyFullShare),
   'the entries in flight still fit when the log starts rejecting proposals',

@@ -116,7 +116,7 @@ export class MultiRaft {
     const running = this.#peers.get(groupId);
     if (running !== undefined) {
       const fits = bootstrap !== undefined && !running.isInitialized && running.replicaId === spec.replicaId;
-      assert(fits && !running.storage.isInstalling, `group ${String(groupId)} is already here`);
+      assert(fits && !running.storage.isInstalling, `group ${String(groupId)} already exists on this host`);
       void this.stopGroup(groupId);
     }
     assert(!this.#host.closed, 'no group is added to a closed host');

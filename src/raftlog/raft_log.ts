@@ -207,7 +207,8 @@ export class RaftLog {
       const { sizeBytes, liveBytes } = this.#host.table;
       throw new RaftLogError(
         'full',
-        `the Raft log holds ${sizeBytes} bytes (${liveBytes} needed) of at most ${this.#hardMaxBytes}: compact or drop groups`,
+        `the Raft log holds ${sizeBytes} bytes (${liveBytes} needed) of at most ${this.#hardMaxBytes}: ` +
+          'compact or drop groups',
       );
     }
     return this.#writer.synced();

@@ -173,7 +173,7 @@ class Connection {
       createConnection: () => this.#socket,
       settings: { enablePush: false, initialWindowSize: receiveWindowBytes },
     });
-    this.#schedule(connectAttemptMs, () => this.#destroy(`${connectAttemptMs} ms without an answer`));
+    this.#schedule(connectAttemptMs, () => this.#destroy(`${connectAttemptMs} ms without a response`));
     this.#session.on('error', (error: Error) => this.#destroy(describeError(error)));
     this.#session.once('connect', () => {
       // Node.js also emits this event on a destroyed session.
@@ -305,7 +305,7 @@ class Connection {
     this.#isIdle = this.#calls.size === 0;
     this.#schedule(this.#isIdle ? idlePingIntervalMs : pingIntervalMs, () => {
       this.#isIdle = false;
-      this.#schedule(pingTimeoutMs, () => this.#destroy('no answer to a ping'));
+      this.#schedule(pingTimeoutMs, () => this.#destroy('no response to a ping'));
       // Node.js may have destroyed the session without having reported it yet.
       if (this.#session.destroyed) return;
       this.#session.ping((error) => {

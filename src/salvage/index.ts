@@ -86,7 +86,10 @@ function checkSources(sources: readonly SourceDirectory[]): void {
 }
 
 function differentClusters(one: string, other: string): SalvageError {
-  return new SalvageError('INVALID', `${one} and ${other} belong to different clusters: pass those of one cluster`);
+  return new SalvageError(
+    'INVALID',
+    `${one} and ${other} belong to different clusters: pass the directories of only one cluster`,
+  );
 }
 
 class SalvageRun {

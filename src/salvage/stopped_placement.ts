@@ -79,7 +79,10 @@ async function loadMember(source: SourceDirectory, log: StoppedLog, workPath: st
 async function replayMembers(all: readonly StoppedMember[], warn: (text: string) => void): Promise<PlacementCopy> {
   const clusterIds = new Set(all.map(({ state }) => state.clusterId).filter((id) => id !== 0));
   if (clusterIds.size > 1) {
-    throw new SalvageError('INVALID', 'the placement members belong to different clusters: pass those of one cluster');
+    throw new SalvageError(
+      'INVALID',
+      'the placement members belong to different clusters: pass the directories of only one cluster',
+    );
   }
   // A recovery of the placement service starts a new log, which supersedes those of earlier generations.
   const newest = Math.max(...all.map(({ state }) => getGeneration(state)));

@@ -32,7 +32,7 @@ function reject(reason: string, message: string): HandshakeRejection {
 /** Validates the hello that a dialled host sent in reply. */
 export function checkHelloReply(self: HostIdentity, peerId: number, hello: Hello | null): HandshakeRejection | null {
   if (hello !== null && hello.clusterId === self.clusterId && hello.fromId !== peerId) {
-    return reject('hostMismatch', `dialled host ${peerId}, host ${hello.fromId} answered`);
+    return reject('hostMismatch', `dialled host ${peerId}, but host ${hello.fromId} responded`);
   }
   return checkHello(self, hello);
 }
@@ -41,7 +41,10 @@ export function checkHelloReply(self: HostIdentity, peerId: number, hello: Hello
 export function checkDialler(self: HostIdentity, hello: Hello | null): HandshakeRejection | null {
   const rejection = checkHello(self, hello);
   if (rejection !== null || hello === null || hello.fromId < self.hostId) return rejection;
-  return reject('wrongDirection', `host ${hello.fromId} dialled host ${self.hostId}, but the lower id dials`);
+  return reject(
+    'wrongDirection',
+    `host ${hello.fromId} dialled host ${self.hostId}, but only the host with the lower id may dial`,
+  );
 }
 
 export function checkHello(self: HostIdentity, hello: Hello | null): HandshakeRejection | null {
@@ -55,7 +58,7 @@ export function checkHello(self: HostIdentity, hello: Hello | null): HandshakeRe
     const message = `${from} speaks protocol version ${hello.protocolVersion}, ${own} version ${protocolVersion}`;
     return reject('protocolMismatch', message);
   }
-  if (toId !== self.hostId) return reject('hostMismatch', `${from} asked for host ${toId}, this is ${self.hostId}`);
+  if (toId !== self.hostId) return reject('hostMismatch', `${from} asked for host ${toId}, but this is ${self.hostId}`);
   if (fromId === 0 || fromId === self.hostId) return reject('hostMismatch', `${from} cannot be a peer of ${own}`);
   const conflict = timingConflict(from, raftTiming, own, self.raftTiming);
   return conflict === null ? null : reject('timingMismatch', conflict);

@@ -190,7 +190,7 @@ export class RemoteHost {
     });
     this.#writeHello();
     this.#timer = this.#context.runtime.after(handshakeTimeoutMs, () => {
-      this.#logOutage(`no answer within ${handshakeTimeoutMs} ms`);
+      this.#logOutage(`no response within ${handshakeTimeoutMs} ms`);
       this.#fail(false);
     });
   }

@@ -20,4 +20,4 @@ export const frameOpsMax = 8_192;
 
 assert(commandOpsMax * 16 <= frameItemsMax, 'a frame has room for many of the largest commands');
 assert(scanRowsMax * 2 <= frameItemsMax, 'the largest page can be decoded');
-assert(frameItemsMax * 2 <= frameBytesMax, 'the limit on elements is reached before the one on bytes, or never');
+assert(frameItemsMax * 2 <= frameBytesMax, 'the limit on elements is reached before the limit on bytes, or never');

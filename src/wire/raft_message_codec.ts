@@ -60,7 +60,7 @@ export function raftMessageSize(groupId: number, message: Message): number {
 }
 
 export function writeRaftMessage(writer: Writer, groupId: number, message: Message): void {
-  assert(isWireType(message.type), () => `message type ${message.type} does not leave its process`);
+  assert(isWireType(message.type), () => `message type ${message.type} is local and cannot be sent`);
   writer.numberField(messageTypeTag, message.type);
   writer.numberField(messageShardTag, groupId);
   writer.numberField(messageFromTag, message.from);
@@ -110,7 +110,7 @@ export function readRaftMessage(reader: Reader): GroupMessage {
     else if (tag === messageContextTag) message.context = reader.varint();
     else reader.skip(tag);
   }
-  if (!isWireType(type)) throw new WireError(`message type ${type} does not belong on the wire`);
+  if (!isWireType(type)) throw new WireError(`message type ${type} is not valid on the wire`);
   message.type = type;
   if (entries !== null) message.entries = entries;
   return { groupId, message };

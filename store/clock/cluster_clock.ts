@@ -190,7 +190,7 @@ export class ClusterClock implements ClockExchange {
       // Without a majority, it is unknown which clock is wrong. Use the slower one, which only delays expiry.
       const hasAllSamples = (listed !== null && silentCount === 0) || this.#hasWaited;
       const adopted = listed === null ? confirmedOffset(knownClocks) : null;
-      this.#offsetMs = adopted ?? (hasAllSamples ? must(offsets[0], 'the own clock') : null);
+      this.#offsetMs = adopted ?? (hasAllSamples ? must(offsets[0], 'the offset of the local clock') : null);
       this.#isConfirmed = false;
       return;
     }

@@ -108,7 +108,8 @@ export class ReadSnapshots {
     if (request.$case === 'release') return this.#close(name).then(() => ({}));
     if (request.$case === 'open' && !this.#open.has(name)) {
       if (this.#open.size >= readSnapshotsMax) {
-        const message = `the store already has ${readSnapshotsMax} open snapshots: close those that are no longer needed`;
+        const message =
+          `the store already has ${readSnapshotsMax} open snapshots: ` + 'close those that are no longer needed';
         return failedPrecondition('TOO_MANY_SNAPSHOTS', message);
       }
       this.#begin(name, keyspaceId, span);
@@ -142,7 +143,8 @@ export class ReadSnapshots {
 
   /** The leaders have already resolved the revision, but a follower applies its entries a little later. */
   async #seal({ parts, revision: viewRevision }: OpenSnapshot, revision: number): Promise<Outcome> {
-    if (revision < viewRevision) return invalidArgument('seal', 'OUT_OF_RANGE', 'the view is newer than this revision');
+    if (revision < viewRevision)
+      return invalidArgument('seal', 'OUT_OF_RANGE', 'the snapshot was opened after the requested revision');
     const { runtime } = this.#options;
     const untilMs = runtime.nowMs() + sealWaitMs;
     for (let waiting = parts; waiting.length > 0;) {

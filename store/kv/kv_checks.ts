@@ -89,10 +89,10 @@ export function checkWrite(
     );
   }
   if (mutations.length + checks.length > commandOpsMax) {
-    return invalidMutation('BATCH_TOO_LARGE', `a write has at most ${commandOpsMax} mutations and checks`);
+    return invalidMutation('BATCH_TOO_LARGE', `a write can have at most ${commandOpsMax} mutations and checks`);
   }
   if (mutations.filter(({ kind }) => kind === 'deleteRange').length > deletedRangesMax) {
-    return invalidMutation('BATCH_TOO_LARGE', `a write deletes at most ${deletedRangesMax} ranges`);
+    return invalidMutation('BATCH_TOO_LARGE', `a write can delete at most ${deletedRangesMax} ranges`);
   }
   if (hasDuplicateKey(mutations)) {
     return invalidMutation('KEY_TWICE', 'a write can change the counter or expiry of a key only once');
@@ -101,7 +101,7 @@ export function checkWrite(
     const what = `where an expiry change or a swap counts as at least ${fullEntryReadBytes}`;
     return invalidMutation(
       'BATCH_TOO_LARGE',
-      `the keys and values of a write have at most ${commandBytesMax} bytes, ${what}`,
+      `the keys and values of a write can have at most ${commandBytesMax} bytes, ${what}`,
     );
   }
   return null;
@@ -127,7 +127,7 @@ function invalidMutation(reason: string, message: string): TypedError {
 
 /** The error for a write that exceeds the size limit before it is decoded. */
 export function writeTooLarge(): TypedError {
-  return invalidMutation('BATCH_TOO_LARGE', `a write has at most ${writeBytesMax} bytes when encoded`);
+  return invalidMutation('BATCH_TOO_LARGE', `a write can have at most ${writeBytesMax} bytes when encoded`);
 }
 
 /** Validates the fields that are stored in the row header. */

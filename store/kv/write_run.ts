@@ -26,7 +26,7 @@ export function followingCommands(
 ): Command[] | TypedError {
   const { followingWrites = [] } = op;
   if (followingWrites.length > followingWritesMax || contentBytes(op) > writeRunBytesMax) {
-    const message = `a write run has at most ${followingWritesMax + 1} writes and ${writeRunBytesMax} bytes`;
+    const message = `a write run can have at most ${followingWritesMax + 1} writes and ${writeRunBytesMax} bytes`;
     return invalidArgument('following_writes', 'BATCH_TOO_LARGE', message);
   }
   const commands: Command[] = [];
@@ -35,7 +35,8 @@ export function followingCommands(
     const write = new ShardWrite(decodeWriteCommand(bytes), keys);
     if (!mayFollow(previous, write)) {
       const message =
-        'a write run allows only sets, deletes and counter operations on the same keys, of one session and in sequence order';
+        'a write run allows only sets, deletes and counter operations on the same keys, ' +
+        'of one session and in sequence order';
       return invalidArgument('following_writes', 'MALFORMED', message);
     }
     if (!isAcceptable(write)) break;

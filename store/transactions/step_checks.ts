@@ -62,10 +62,10 @@ function checkSizes({ content, keys, lockedRanges }: KeyedStep): TypedError | nu
   const reserved = content.$case === 'reserve' ? [...content.value.reads, ...content.value.writes] : [];
   const ranges = stepRanges(content);
   if (Math.max(others.length, keys.length) > commandOpsMax || reserved.length + ranges.length > reservedKeysMax) {
-    return invalidStep('BATCH_TOO_LARGE', `a transaction step has at most ${commandOpsMax} keys`);
+    return invalidStep('BATCH_TOO_LARGE', `a transaction step can have at most ${commandOpsMax} keys`);
   }
   if (lockedRanges.length > lockedRangesMax) {
-    return invalidStep('BATCH_TOO_LARGE', `a transaction step locks at most ${lockedRangesMax} ranges`);
+    return invalidStep('BATCH_TOO_LARGE', `a transaction step can lock at most ${lockedRangesMax} ranges`);
   }
   if (others.some(({ length }) => length === 0)) return invalidArgument('key', 'KEY_EMPTY', 'a key must not be empty');
   const bounds = [...reserved, ...ranges.flatMap(({ startKey, endKey, prefix }) => [startKey, endKey, prefix])];

@@ -158,7 +158,7 @@ t.test('the archiver survives failures and restarts without a gap, and archives 
   failures = 2;
   await raw.set('a', '1');
   await first.caughtUp();
-  t.match(first.messages.slice(1), [/will be retried: the disk is full/, /the disk is full/, /works again/]);
+  t.match(first.messages.slice(1), [/will be retried: the disk is full/, /the disk is full/, /has resumed/]);
   await raw.set('a', '2');
   await first.stop();
   t.same(await restore('latest'), ['a=2 0 0']);

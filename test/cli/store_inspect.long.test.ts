@@ -150,7 +150,7 @@ t.test('a corrupt log causes a failure that names the shards, and is not modifie
   const before = fingerprint(path);
   const text = await runSkerry(['store', 'inspect', path]);
   t.equal(text.code, exitCodes.failure);
-  t.match(text.stdout.toString(), /damage: segment 1 at \d+, hits shard 1\n/);
+  t.match(text.stdout.toString(), /damage: segment 1 at \d+, affects shard 1\n/);
   t.match(text.stdout.toString(), /cannot vote or lead until restored from other replicas: shard 1\n/);
   t.equal(fingerprint(path), before);
 });

@@ -157,7 +157,7 @@ const logFaults: readonly Mutant[] = [
     'INV-3: a match beyond the log is a broken invariant',
     'replication',
     'roles/leader',
-    '  assert(index <= core.log.lastIndex(), () => `raft: ${String(peer.id)} has an entry that its leader has not`);\n',
+    '  assert(index <= core.log.lastIndex(), () => `raft: ${String(peer.id)} has an entry that its leader lacks`);\n',
     '',
   ),
   mutant(

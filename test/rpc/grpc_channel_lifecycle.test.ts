@@ -98,7 +98,7 @@ t.test('a connection that completes after its attempt timed out does not crash t
   const connected = channel.connected(60_000);
   timers.advance(connectAttemptMs);
   finishLookups();
-  t.match(await connected, /without an answer/);
+  t.match(await connected, /without a response/);
   await released();
   const again = channel.connected(60_000);
   finishLookups();

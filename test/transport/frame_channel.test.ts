@@ -146,7 +146,7 @@ t.test('a stream reports its closure once with the reason, and not at all after 
   });
   const channel = channelTo(t, address);
   for (const [reason, end] of [
-    [/the other side ended it/, (socket: Socket) => void socket.end()],
+    [/the other side closed the stream/, (socket: Socket) => void socket.end()],
     [/ECONNRESET|closed/, (socket: Socket) => void socket.resetAndDestroy()],
     [/in the middle of a frame/, (socket: Socket) => void socket.end(encodeFrameHeader('data', 10))],
     [/exceeds the limit/, (socket: Socket) => void socket.write(encodeFrameHeader('data', frameBytesMax + 1))],
@@ -182,7 +182,7 @@ t.test('a stream is closed if its connection was lost before it was opened', asy
   const received = new Received(channel);
   t.same(received.reasons, [], 'not from within the call');
   await received.until(() => received.reasons.length > 0);
-  t.match(received.reasons, [/the other side ended it/]);
+  t.match(received.reasons, [/the other side closed the stream/]);
 });
 
 t.test('a server that does not read causes backpressure until it reads again', async (t) => {

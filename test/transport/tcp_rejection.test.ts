@@ -93,7 +93,7 @@ t.test('the accepting side rejects mismatching hellos and garbage, and keeps ser
     [envelope({ hello: hello({ clusterId: 99 }) }), /cluster 99/],
     [envelope({ hello: hello({ clusterId: 0 }) }), /cluster 0/],
     [envelope({ hello: hello({ toId: 5 }) }), /asked for host 5/],
-    [envelope({ hello: hello({ fromId: 3 }) }), /the lower id dials/],
+    [envelope({ hello: hello({ fromId: 3 }) }), /only the host with the lower id may dial/],
     [envelope({ hello: hello({ fromId: 2 }) }), /cannot be a peer/],
     [envelope({ hello: hello({ fromId: 0 }) }), /cannot be a peer/],
     [envelope({ hello: hello({ protocolVersion: 0 }) }), /protocol version 0/],

@@ -58,6 +58,8 @@ function hottestTransfer(
     kind: 'move-hot-leader',
     source: 'scheduler',
     steps: [{ kind: 'transferLeader', storeId: to }],
-    reason: `it has ${Math.round(best.work)} operations per second; store ${source.store.storeId} has ${Math.round(source.work)}, store ${to} ${Math.round(best.successor.work)}`,
+    reason:
+      `it has ${Math.round(best.work)} operations per second; store ${source.store.storeId} ` +
+      `has ${Math.round(source.work)}, store ${to} ${Math.round(best.successor.work)}`,
   };
 }

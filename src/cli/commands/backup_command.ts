@@ -59,7 +59,8 @@ function verifyCommand(): Command {
       }
       const archive = segments > 0 ? `, and ${plural(segments, 'archive segment')}` : '';
       message(
-        `backup ${backup.name} is intact: ${plural(result.entries, 'entry', 'entries')} in ${plural(result.chunks, 'chunk')}${archive}`,
+        `backup ${backup.name} is intact: ` +
+          `${plural(result.entries, 'entry', 'entries')} in ${plural(result.chunks, 'chunk')}${archive}`,
       );
     });
 }

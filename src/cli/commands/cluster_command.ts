@@ -84,7 +84,8 @@ export function clusterText(view: ClusterReport): string {
     `version    ${versionSummary(view.clusterVersion)}`,
     `placement  ${members.join(', ')}`,
     `keyspaces  ${keyspaces.length === 0 ? 'none' : keyspaces.join(', ')}`,
-    `shards     ${view.shards}, ${view.shardsWithoutLeader} without a leader, ${view.shardsUnderReplicated} under-replicated`,
+    `shards     ${view.shards}, ${view.shardsWithoutLeader} without a leader, ` +
+      `${view.shardsUnderReplicated} under-replicated`,
     `operators  ${view.operatorsRunning} running`,
     `health     ${view.health}`,
   ];
@@ -102,7 +103,8 @@ export function clusterCommand(): Command {
     });
   const health = adminCommand('health')
     .description(
-      `list the cluster's problems; exit code ${exitCodes.failure} if there are any, ${exitCodes.notKnownYet} if that is not known yet`,
+      `list the cluster's problems; exit code ${exitCodes.failure} if there are any, ` +
+        `${exitCodes.notKnownYet} if that is not known yet`,
     )
     .run(async (admin) => {
       const view = clusterView(await admin.clusterStatus());

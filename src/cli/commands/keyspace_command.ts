@@ -103,7 +103,7 @@ function policyCommand(): Command {
       const plan = flags.plan ?? false;
       const changes = await admin.setKeyspacePolicy(keyspace, await readPolicy(flags.file), plan);
       await print({ plan, changes }, changes.length === 0 ? 'nothing to change\n' : `${changes.join('\n')}\n`);
-      message(plan ? 'nothing was changed' : `the policy of ${keyspace} is in force`);
+      message(plan ? 'nothing was changed' : `the policy of ${keyspace} is now in effect`);
     });
   const get = adminCommand('get')
     .description("show a keyspace's policy")

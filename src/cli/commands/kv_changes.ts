@@ -60,7 +60,7 @@ function changeToJson(change: LoggedChange, partitioning: number, base64?: boole
 export function changesCommand(): Command {
   return withLiteralOption(keysCommand('changes'))
     .description('print every change as JSON Lines; the keyspace must keep a history')
-    .option('--prefix <prefix>', 'only keys that begin with this')
+    .option('--prefix <prefix>', 'only keys that begin with this prefix')
     .option('--after <cursor>', 'continue after a cursor that was printed earlier, or after a revision; default: now')
     .option('--snapshot', 'without --after: print the existing entries first')
     .option('--transactions', 'print whole transactions between two cursors, in revision order')

@@ -86,7 +86,10 @@ interface RangeFlags extends KvReadFlags {
 
 function withRangeOptions<C extends Command>(command: C): C {
   return command
-    .option('--prefix <prefix>', 'only keys that begin with this; in a hash keyspace all keys are read to find them')
+    .option(
+      '--prefix <prefix>',
+      'only keys that begin with this prefix; in a hash keyspace all keys are read to find them',
+    )
     .option('--start <key>', 'first key (ordered keyspaces)')
     .option('--end <key>', 'end of the range, not included (ordered keyspaces)')
     .addOption(consistencyOption());
@@ -232,7 +235,7 @@ export function kvCommand(): Command {
         ...parseExpiry(flags),
       } as const;
       const { findings } = await writeIf(client, sum, flags);
-      await write(`${codecs.counter.decode(must(findings[0], 'what the sum made').counter)}\n`);
+      await write(`${codecs.counter.decode(must(findings[0], 'the new value of the counter').counter)}\n`);
     });
   const get_ = verb('get', 'write the raw bytes of a value to standard output')
     .argument('<key>')
@@ -252,7 +255,7 @@ export function kvCommand(): Command {
     });
   const remove = withConditions(verb('delete', 'delete a key, or all keys with a prefix'))
     .argument('[key]')
-    .option('--prefix <prefix>', 'delete all keys that begin with this')
+    .option('--prefix <prefix>', 'delete all keys that begin with this prefix')
     .option('--full-scan', 'scan a whole hash keyspace to find the keys with the prefix')
     .option('--dry-run', 'with --prefix: only count the keys')
     .option('--stdin', 'delete the keys on the lines of standard input, as kv scan --keys-only prints them')
@@ -294,7 +297,7 @@ export function kvCommand(): Command {
     .run(scan);
   const watch_ = verb('watch', 'print the current state of a key, or of all keys with a prefix, then every change')
     .argument('[key]')
-    .option('--prefix <prefix>', 'watch all keys that begin with this')
+    .option('--prefix <prefix>', 'watch all keys that begin with this prefix')
     .option('--full-scan', 'scan a whole hash keyspace to find the keys with the prefix')
     .option('--limit <changes>', 'exit after this many lines', wholeNumber(1))
     .action((key: string | undefined, flags: WatchFlags, command: Command) => {

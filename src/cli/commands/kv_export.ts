@@ -49,7 +49,7 @@ export function exportCommand(): Command {
   return withLiteralOption(keysCommand('export'))
     .description('write all records as lines of {"key": "...", "value": "..."}')
     .argument('[file]', 'default: standard output')
-    .option('--prefix <prefix>', 'only keys that begin with this; a hash keyspace is scanned in full')
+    .option('--prefix <prefix>', 'only keys that begin with this prefix; a hash keyspace is scanned in full')
     .option('--base64', 'write every key and value in base64')
     .run((client, file: string | undefined, flags: ExportFlags) => exportTo(client, file, flags));
 }

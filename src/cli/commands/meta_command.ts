@@ -71,7 +71,7 @@ export function metaCommand(): Command {
       if (!exists) process.exitCode = exitCodes.notFound;
     });
   const list = reading('list', 'list entries by key')
-    .argument('[prefix]', 'only keys that begin with it', '')
+    .argument('[prefix]', 'only keys that begin with this prefix', '')
     .run(async (meta, prefix: string, flags: MetaReadFlags) => {
       const entries: MetaEntry[] = [];
       for await (const entry of meta.list(prefix, flags)) entries.push(entry);

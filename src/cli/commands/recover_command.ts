@@ -63,7 +63,8 @@ export function recoverCommand(): Command {
       await printRows(found.shards, [...columns, ...recoveryColumns]);
       if (found.unrecoverable.length > 0) await printRows(found.unrecoverable, [...columns, ...unrecoverableColumns]);
       message(
-        `plan ${found.planId}: recovers ${plural(found.shards.length, 'shard')}, cannot recover ${found.unrecoverable.length}`,
+        `plan ${found.planId}: recovers ${plural(found.shards.length, 'shard')}, ` +
+          `cannot recover ${found.unrecoverable.length}`,
       );
       message(
         'writes that only the dead stores have will be lost, and these stores can never rejoin; to apply the plan:',

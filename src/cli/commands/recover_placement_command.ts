@@ -89,7 +89,8 @@ function formatPlan(plan: PlacementRecoveryPlan): string {
     `cluster   ${plan.clusterId}`,
     `source    ${source}`,
     `group     member ${member.memberId} at ${member.address}`,
-    `access    ${access.required ? 'required' : 'open'}; ${plural(access.users, 'user')}, ${plural(access.roles, 'role')}, ${plural(access.tokens, 'token')}`,
+    `access    ${access.required ? 'required' : 'open'}; ` +
+      `${plural(access.users, 'user')}, ${plural(access.roles, 'role')}, ${plural(access.tokens, 'token')}`,
     `metadata  ${plural(plan.metadataEntries, 'entry', 'entries')}`,
   ];
   const warnings = plan.warnings.map((warning) => `warning: ${warning}\n`).join('');

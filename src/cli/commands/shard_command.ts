@@ -44,7 +44,7 @@ function changing(
       if (flags.wait && operator.state !== 'success') {
         throw new CommandError(
           exitCodes.failure,
-          `operator ${operator.operatorId} ended as ${operator.state}: ${operator.reason}`,
+          `operator ${operator.operatorId} finished with the state ${operator.state}: ${operator.reason}`,
         );
       }
       message(flags.wait ? 'done' : `operator ${operator.operatorId} is running`);

@@ -132,12 +132,15 @@ function describeCorruption({ identityGood, tail, losses, damagedStretches, miss
   if (missing !== null) lines.push(`THE LOG CANNOT BE OPENED: ${missing}`);
   if (tail?.state === 'torn') {
     lines.push(
-      `torn tail: segment ${tail.segment} at ${tail.offset}, ${tail.tornBytes} B; the store truncates it on startup (it was never acknowledged, or the disk lost it)`,
+      `torn tail: segment ${tail.segment} at ${tail.offset}, ${tail.tornBytes} B; ` +
+        'the store truncates it on startup (it was never acknowledged, or the disk lost it)',
     );
   }
   if (tail?.state === 'open') lines.push('the store did not close its log: it was killed, or the power failed');
   for (const { segment, offset, groupIds } of losses) {
-    lines.push(`damage: segment ${segment} at ${offset}, hits ${groupIds === null ? 'all shards' : shards(groupIds)}`);
+    lines.push(
+      `damage: segment ${segment} at ${offset}, affects ${groupIds === null ? 'all shards' : shards(groupIds)}`,
+    );
   }
   if (damagedStretches > losses.length) lines.push(`damage: ${damagedStretches - losses.length} more stretches`);
   const lost = groups.filter((g) => g.damaged).map((g) => g.groupId);
@@ -155,7 +158,8 @@ async function printInspected({ directory, identity, raftLog, engine }: Inspecte
   const who =
     identity === null
       ? 'no identity: no store ever started in it'
-      : `cluster ${identity.clusterId}, store ${identity.storeId}, incarnation ${identity.incarnation}, format ${identity.formatVersion}, directory id ${identity.directoryId}`;
+      : `cluster ${identity.clusterId}, store ${identity.storeId}, incarnation ${identity.incarnation}, ` +
+        `format ${identity.formatVersion}, directory id ${identity.directoryId}`;
   await write(`${directory}\n${who}\n\n${table(raftLog.segments, segmentColumns)}\n`);
   await write(`${table(raftLog.groups, shardColumns)}\n${describeCorruption(raftLog).join('\n')}\n`);
   await write(`engine: ${plural(engine.files, 'file')}, ${formatSize(engine.bytes)}; its rows are not read\n`);

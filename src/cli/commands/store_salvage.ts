@@ -60,7 +60,8 @@ async function printReport(view: SalvageView): Promise<void> {
   if (committed + rolledBack > 0) message(`unfinished transactions: ${committed} committed, ${rolledBack} rolled back`);
   if (undetermined > 0) {
     message(
-      `warning: ${plural(undetermined, 'transaction was', 'transactions were')} rolled back because the shard that decides them is incomplete`,
+      `warning: ${plural(undetermined, 'transaction was', 'transactions were')} ` +
+        'rolled back because their primary shard is incomplete',
     );
   }
   const count = (status: string): number => view.ranges.filter((range) => range.status === status).length;

@@ -71,7 +71,8 @@ async function moveOneReplica(cluster: LocalCluster, admin: AdminClient, client:
   const after = shardView(await admin.getShard(before.shardId));
   await say(`  skerry shard move-replica ${before.shardId} --from ${from} --to ${target}`);
   await say(
-    `  shard ${before.shardId} before: ${listLocations(before)}\n  shard ${before.shardId} after:  ${listLocations(after)}`,
+    `  shard ${before.shardId} before: ` +
+      `${listLocations(before)}\n  shard ${before.shardId} after:  ${listLocations(after)}`,
   );
   const rows = await countOf(client.scan({ keysOnly: true, pageSize: 10_000 }));
   await say(`  all shards together still have ${rows.toLocaleString('en')} keys`);
@@ -85,7 +86,10 @@ async function countOf(rows: AsyncIterator<unknown>): Promise<number> {
 
 function listLocations(shard: ShardView): string {
   const stores = shard.replicas.map((r) => r.storeId).join(', ');
-  return `replicas on stores ${stores}; leader on ${shard.leaderStoreId}; epoch ${shard.epoch.confVer}.${shard.epoch.version}`;
+  return (
+    `replicas on stores ${stores}; leader on ${shard.leaderStoreId}; ` +
+    `epoch ${shard.epoch.confVer}.${shard.epoch.version}`
+  );
 }
 
 /**
@@ -119,7 +123,8 @@ function printNextSteps(cluster: LocalCluster): string {
   const crash =
     victim === undefined
       ? ''
-      : `  kill -9 ${victim.pid}        # ${victim.name}; then keep reading and writing, and run: skerry cluster health\n`;
+      : `  kill -9 ${victim.pid}        # ${victim.name}; ` +
+        'then keep reading and writing, and run: skerry cluster health\n';
   const exports = Object.entries(cluster.environment)
     .filter(([, value]) => value !== '')
     .map(([name, value]) => `  export ${name}=${value}`);

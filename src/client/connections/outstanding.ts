@@ -22,7 +22,7 @@ export class OutstandingOperations {
 
   put(operation: Operation): void {
     const slot = this.#free.pop() ?? this.#operations.length;
-    assert(slot < outstandingSlotsMax, 'admission bounds what is outstanding');
+    assert(slot < outstandingSlotsMax, 'admission control bounds the outstanding operations');
     this.#operations[slot] = operation;
     this.#uses[slot] = (this.#uses[slot] ?? 0) + 1;
   }

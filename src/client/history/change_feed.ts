@@ -118,7 +118,8 @@ export class ChangeFeed {
     if (statuses.every(({ logFrom }) => logFrom !== undefined))
       return highest(statuses.map(({ revision }) => revision));
     const { name } = this.#core.keyspace;
-    const message = `keyspace ${name} keeps no history: turn it on with \`skerry keyspace history set ${name} --retain 24h\``;
+    const message =
+      `keyspace ${name} keeps no history: ` + `turn it on with \`skerry keyspace history set ${name} --retain 24h\``;
     throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'HISTORY_OFF' } });
   }
 

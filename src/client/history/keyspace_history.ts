@@ -94,7 +94,8 @@ export class KeyspaceHistory {
       const statuses = await this.#statuses(limits);
       if (statuses.every((status) => status.retainMs === retainMs)) return summarize(statuses);
     }
-    const message = 'the shards keep getting another retention: is someone else setting it at the same time?';
+    const message =
+      'the retention could not be set on all shards: check that no other client is changing it, and retry';
     throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'RETENTION_CONTENDED' } });
   }
 

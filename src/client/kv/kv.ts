@@ -214,7 +214,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
     checkOptionNames(options, incrementOptionNames);
     const { expireIn, lease, keepExpiry, ...call } = options;
     const { findings } = await this.#write(this.atomic().sum(key, by, { expireIn, lease, keepExpiry }), call);
-    return codecs.counter.decode(must(findings[0], 'what the sum made').counter);
+    return codecs.counter.decode(must(findings[0], 'the new value of the counter').counter);
   }
 
   /**
@@ -231,7 +231,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
   }
 
   async #writeAndCheckFound(write: Atomic<V>, options?: OperationOptions): Promise<boolean> {
-    return must((await this.#write(write, options)).findings[0], 'what the write found').found;
+    return must((await this.#write(write, options)).findings[0], 'the result of the mutation').found;
   }
 
   async #write(write: Atomic<V>, options?: OperationOptions): Promise<Extract<WriteAnswer, { ok: true }>> {

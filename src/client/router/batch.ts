@@ -68,7 +68,7 @@ export function makeSplittable<R, Whole extends Operation>(
       return parts.map((part) => part.operation);
     };
   });
-  return { operation: must<Operation>(created, 'the promise has made its operation'), result };
+  return { operation: must<Operation>(created, 'the promise executor has created its operation'), result };
 }
 
 /** Returns a function that creates one part for each group of items by calling `start`. */

@@ -106,7 +106,7 @@ export class KeyQueues<T extends QueuedWrite> {
 
   /** Replaces a started write by its parts. Each group contains indexes into [key, ...moreKeys]. */
   divide(write: T, groups: readonly (readonly number[])[], parts: readonly T[]): void {
-    assert(write.blockedQueues === 0, 'a write is divided when it is under way');
+    assert(write.blockedQueues === 0, 'a write is divided only after it has started');
     const nodes = [write, ...(write.moreKeyNodes ?? [])];
     for (const [at, part] of parts.entries()) {
       const own = [part, ...part.moreKeys.map((key) => createNode(key, part))];
@@ -163,7 +163,7 @@ export class KeyQueues<T extends QueuedWrite> {
     if (before === node) this.#heads[slot] = by ?? nextKey;
     else {
       while (before !== null && before.nextKey !== node) before = before.nextKey;
-      assert(before !== null, 'the first place of a key is in the table');
+      assert(before !== null, 'the head node of a key is in the table');
       before.nextKey = by ?? nextKey;
     }
     clear(node);

@@ -36,7 +36,7 @@ function toFailureCause(failure: LastFailure | null): SkerryError | undefined {
 const describeWait: Readonly<Record<Operation['state'], string>> = {
   waiting: 'it was still waiting for an in-flight slot or for an earlier write to its key',
   routing: 'it was still waiting for its route; are the placement members reachable?',
-  backoff: 'no store could serve it; skerry cluster health says why',
+  backoff: 'no store could serve it; run skerry cluster health for details',
   sent: 'it was waiting for a response',
   coordinated: 'its keys span several shards, and not all of them had responded',
   done: 'it had already finished',

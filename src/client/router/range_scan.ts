@@ -123,11 +123,11 @@ export function rangeAfter(page: ScanPage, range: KeySpan, reverse: boolean): Ke
   const { startKey, endKey } = range;
   if (reverse) {
     const next = page.more ? page.nextKey : page.shard.startKey;
-    assert(endKey.length === 0 || next.compare(endKey) < 0, 'a page of a reverse scan moves down');
+    assert(endKey.length === 0 || next.compare(endKey) < 0, 'each page of a reverse scan lowers the end key');
     return next.length === 0 || next.compare(startKey) <= 0 ? null : { startKey, endKey: Buffer.from(next) };
   }
   const next = page.more ? page.nextKey : page.shard.endKey;
-  assert(next.length === 0 || next.compare(startKey) > 0, 'a page of a scan moves up');
+  assert(next.length === 0 || next.compare(startKey) > 0, 'each page of a scan advances the start key');
   const isDone = next.length === 0 || (endKey.length > 0 && next.compare(endKey) >= 0);
   return isDone ? null : { startKey: Buffer.from(next), endKey };
 }

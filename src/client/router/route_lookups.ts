@@ -32,7 +32,7 @@ export class RouteLookups {
    * startNext().
    */
   done(): Operation[] {
-    assert(this.#inFlight, 'a look-up is under way');
+    assert(this.#inFlight, 'a lookup is in progress');
     this.#inFlight = false;
     return [...this.#now];
   }

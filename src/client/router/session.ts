@@ -163,7 +163,7 @@ export class Session {
   }
 
   #insert(write: SequencedWrite, shardId: number): void {
-    assert(write.sequence > 0, 'a write is numbered before it is placed');
+    assert(write.sequence > 0, 'a write is numbered before it is assigned to a shard');
     let list = this.#shards.get(shardId);
     if (list === undefined) {
       list = new OutstandingList();

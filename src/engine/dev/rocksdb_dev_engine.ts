@@ -77,7 +77,8 @@ export async function loadDevBinding(name = packageName): Promise<DevModule> {
     throw new EngineError(
       'unsupported',
       `the development engine cannot run on this ${platform} system: the optional package "${name}" could not be ` +
-        `loaded (${errorMessage(error)}); install it, or use the default engine ("kind: rocksdb") where that has a binary`,
+        `loaded (${errorMessage(error)}); ` +
+        'install it, or use the default engine ("kind: rocksdb") where that has a binary',
       { cause: error },
     );
   }

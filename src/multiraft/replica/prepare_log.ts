@@ -13,7 +13,8 @@ export class ReplicaDataLostError extends Error {
 
   constructor(groupId: number, detail: string) {
     super(
-      `shard ${String(groupId)} lost data on this store: ${detail}. Remove this replica and let the placement service create a new one, or restore the data directory`,
+      `shard ${String(groupId)} lost data on this store: ${detail}. ` +
+        'Remove this replica and let the placement service create a new one, or restore the data directory',
     );
   }
 }

@@ -53,7 +53,7 @@ function handleRejection(core: Core, peer: Progress, m: Message): void {
 }
 
 function handleAcknowledgement(core: Core, leadership: Leadership, peer: Progress, index: number): void {
-  assert(index <= core.log.lastIndex(), () => `raft: ${String(peer.id)} has an entry that its leader has not`);
+  assert(index <= core.log.lastIndex(), () => `raft: ${String(peer.id)} has an entry that its leader lacks`);
   const isNew = peer.acknowledge(index);
   // An accepted probe has found where the logs match, even if `match` did not advance.
   if (!isNew && !(peer.state === 'probe' && peer.match === index)) return;

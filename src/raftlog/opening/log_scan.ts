@@ -81,7 +81,8 @@ export async function openSegments(source: LogSource, directory: string, names: 
       if (!belongs || !follows || (await file.size()) !== sizeBytes) {
         throw new RaftLogError(
           'segmentForeign',
-          `${name} is not segment ${parsed.sequence} of this log: it was renamed or truncated, or belongs to another log`,
+          `${name} is not segment ${parsed.sequence} of this log: ` +
+            'it was renamed or truncated, or belongs to another log',
         );
       }
       const segment = new Segment(sequence, base, sizeBytes, segmentSeed(logId, sequence));

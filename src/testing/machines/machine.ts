@@ -117,7 +117,7 @@ export abstract class Machine {
 
   /** Pauses the event loop. The clocks keep running. */
   pause(): void {
-    this.#stall('stands still', (runtime) => runtime.pause());
+    this.#stall('is paused', (runtime) => runtime.pause());
   }
 
   /** Suspends the whole machine, which also stops its monotonic clock. */

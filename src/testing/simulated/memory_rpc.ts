@@ -181,7 +181,7 @@ class Connection {
         this.host.runtime.isPaused ||
         this.#runtime.isPaused;
       this.#missed = silent ? this.#missed + 1 : 0;
-      if (this.#missed >= keepaliveChecksMax) this.break('no answer to keepalive');
+      if (this.#missed >= keepaliveChecksMax) this.break('no response to a keepalive');
       else this.#watchContact();
     });
   }
@@ -235,7 +235,7 @@ class MemoryChannel implements RpcChannel {
       };
       const failed = (reason: string, failure: RpcFailure = 'failed'): void =>
         finish(() => reject(new RpcError(failure, reason)));
-      const timer = this.#runtime.after(leftMs, () => failed(`no answer within ${options.timeoutMs} ms`, 'deadline'));
+      const timer = this.#runtime.after(leftMs, () => failed(`no response within ${options.timeoutMs} ms`, 'deadline'));
       const call = new ServerCall(line, { ...this.#headers, ...options.headers }, leftMs, {
         frame: (reply) => finish(() => resolve(method.responseDeserialize(reply))),
         onEnd: failed,

@@ -180,7 +180,8 @@ export class TcpStream implements FrameStream {
   }
 
   #handleEnd(): void {
-    if (this.#parser.isBetweenFrames()) this.#handleClose({ kind: 'ended', reason: 'the other side ended it' });
+    if (this.#parser.isBetweenFrames())
+      this.#handleClose({ kind: 'ended', reason: 'the other side closed the stream' });
     else this.#handleClose({ kind: 'failed', reason: 'the connection closed in the middle of a frame' });
     this.#finish();
   }

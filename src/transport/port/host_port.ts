@@ -18,7 +18,10 @@ export function isWildcard(address: string): boolean {
 }
 
 export function wildcardProblem(address: string): string {
-  return `${address} is a wildcard address and cannot be dialled: specify an address at which others can reach this server`;
+  return (
+    `${address} is a wildcard address and cannot be dialled: ` +
+    'specify an address at which others can reach this server'
+  );
 }
 
 /** Replaces port 0 in an address with the port that the server actually bound. */
@@ -52,7 +55,9 @@ export async function listenAt(server: Server, address: string, logger: Logger):
   if (target === null) throw new BindError(`cannot listen at ${address}: it is not host:port`);
   await new Promise<void>((resolve, reject) => {
     server.once('error', (error) => {
-      const inUse = `address ${address} is in use by another process: stop that process, or configure another address (port 0 takes a free one)`;
+      const inUse =
+        `address ${address} is in use by another process: ` +
+        'stop that process, or configure another address (port 0 takes a free one)';
       if (hasCode(error, 'EADDRINUSE')) reject(new AddressInUseError(inUse));
       else reject(new BindError(`cannot listen at ${address}: ${error.message}`));
     });

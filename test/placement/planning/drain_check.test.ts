@@ -16,7 +16,7 @@ t.test('a drain needs as many other hosts as there are replicas, and explains wh
   t.equal(rejection({ stores: [{}, {}, {}, {}], shards: [onThree] }, 1), undefined);
   t.match(
     rejection({ stores: [{}, {}, {}], shards: [onThree] }, 1),
-    /needs 3 hosts for its replicas, and only 2 would be left$/,
+    /needs 3 hosts for its replicas, but only 2 would be left$/,
   );
   const dead = rejection({ stores: [{}, {}, {}, { state: 'lost' }], shards: [onThree] }, 1);
   t.match(dead, /2 would be left \(store 4 cannot be reached\)/);
@@ -30,7 +30,7 @@ t.test('a drain needs as many other hosts as there are replicas, and explains wh
 t.test('a drain needs enough stores with the labels of the policy', (t) => {
   const rules = { ...plainRules(3), votersOn: [{ key: 'disk', values: ['ssd'] }] };
   const missing = rejection({ stores: [ssd, ssd, ssd, {}, {}], shards: [onThree], rules }, 1);
-  t.match(missing, /needs 3 hosts with disk=ssd for its replicas, and only 2 would be left/);
+  t.match(missing, /needs 3 hosts with disk=ssd for its replicas, but only 2 would be left/);
   t.equal(rejection({ stores: [ssd, ssd, ssd, {}, {}], shards: [onThree], rules }, 4), undefined);
   t.equal(rejection({ stores: [ssd, ssd, ssd, ssd], shards: [onThree], rules }, 1), undefined);
   t.end();

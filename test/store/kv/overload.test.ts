@@ -119,7 +119,7 @@ t.test('rejects operations on an idle shard when the store is at its in-flight l
   }
   t.equal(refused, 0);
   const { rejections } = await flood(parts, 1, 1);
-  t.match(must(rejections[0], 'a refusal'), { limit: 'store_in_flight', retryAfterMs: busyRetryAfterMs });
+  t.match(must(rejections[0], 'a rejection'), { limit: 'store_in_flight', retryAfterMs: busyRetryAfterMs });
   admission.release(null, 100, 10);
   t.equal((await flood(parts, 1, 1)).served, 1, 'room that is given back is used');
   await parts.world.close();
@@ -155,8 +155,8 @@ t.test(
     t.equal(rejections.length, count / 2);
     const [first] = rejections;
     t.match(first, { limit: 'write_delay' });
-    t.ok(must(first, 'a refusal').retryAfterMs >= writeDelayTargetMs);
-    t.ok(must(first, 'a refusal').retryAfterMs <= busyRetryAfterMsMax);
+    t.ok(must(first, 'a rejection').retryAfterMs >= writeDelayTargetMs);
+    t.ok(must(first, 'a rejection').retryAfterMs <= busyRetryAfterMsMax);
     t.equal(kv.admission.rejections.write_delay, count / 2);
     t.equal((await flood(parts, count, count)).served, count, 'reads are taken');
     t.equal(writes.ops, 0, 'nothing is left under way');

@@ -140,14 +140,14 @@ export class MemoryStream implements FrameStream {
 
   end(): void {
     if (this.#isClosed) return;
-    this.#link.send({ kind: 'close', close: { kind: 'ended', reason: 'the other side ended it' } });
+    this.#link.send({ kind: 'close', close: { kind: 'ended', reason: 'the other side closed the stream' } });
   }
 
   destroy(rejection?: string): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#listener = null;
-    const timedOut: StreamClose = { kind: 'failed', reason: 'the stream was given up' };
+    const timedOut: StreamClose = { kind: 'failed', reason: 'the stream was aborted' };
     this.#link.send({
       kind: 'close',
       close: rejection === undefined ? timedOut : { kind: 'refused', reason: rejection },

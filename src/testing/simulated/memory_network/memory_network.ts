@@ -32,7 +32,7 @@ interface MemoryNetworkOptions {
   readonly deliver?: (hostId: number, receive: () => void) => void;
 }
 
-const lostContact: StreamClose = { kind: 'failed', reason: 'nothing came for too long' };
+const lostContact: StreamClose = { kind: 'failed', reason: 'no data was received before the timeout' };
 
 /**
  * An in-process network of hosts for the simulator. All randomness and all delays come from the Runtime, so a
