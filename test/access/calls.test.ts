@@ -332,7 +332,7 @@ t.test('every operation is authorized against all keys that it touches', async (
   for (const [name, [kind, body, letters]] of Object.entries(operations)) {
     t.equal(await lettersAt(leader, kind, body), letters, name);
     // A follower authorizes before it forwards, because the leader does not know the original user.
-    t.equal(await lettersAt(follower, kind, body), letters, `${name}, asked of a follower`);
+    t.equal(await lettersAt(follower, kind, body), letters, `${name}, sent to a follower`);
     if (kind === OpKind.watch) continue;
     const letter = await world.resolve(letterAt(leader, { shardId, kind, body }, deleted));
     t.equal(letter, 'D', `${name}, by the certificate of a user that there is not`);

@@ -42,7 +42,7 @@ t.test('a user does what its roles grant, and a request that is only partly allo
   t.equal(await guarded.outcome(() => client.write({ mutations: [set('a3'), set('b3')] })), 'PERMISSION_DENIED');
   t.same(await world.resolve(client.batchGet(['a3', 'b3', 'h3', 'z3'])), [null, null, null, null]);
   t.equal(await guarded.outcome(() => client.deleteRange({ start: 'a1', end: 'n' })), 'PERMISSION_DENIED');
-  t.equal((await world.resolve(client.get('a1')))?.toString(), 'x', 'nothing of the range is gone');
+  t.equal((await world.resolve(client.get('a1')))?.toString(), 'x', 'no key of the range was deleted');
   t.equal(await guarded.outcome(() => client.deleteRange({ prefix: 'a' })), 'ok');
   t.equal(await world.resolve(client.get('a1')), null);
   client.close();

@@ -35,7 +35,7 @@ t.test('a range is covered only if all of its keys are', async (t) => {
   t.ok(reach.hasRange(Buffer.from('a'), Buffer.from('b')));
   t.notOk(reach.hasRange(Buffer.from('a'), Buffer.from('b\0')));
   t.notOk(reach.hasRange(Buffer.from('a'), Buffer.alloc(0)));
-  t.ok(reach.hasRange(Buffer.from([0xff]), Buffer.alloc(0)), 'nothing comes behind it');
+  t.ok(reach.hasRange(Buffer.from([0xff]), Buffer.alloc(0)), 'no key sorts after it');
 });
 
 t.test('a keyspace grant applies only to that keyspace, and a global grant applies to all', async (t) => {

@@ -79,6 +79,6 @@ t.test('an expired token is rejected, including for callers that have already au
   t.equal(changes, 0);
   await clock.advance(20);
   t.equal(outcomeOf(access, ada), 'unauthenticated');
-  t.equal(changes, 1, 'what is open is looked at');
+  t.equal(changes, 1, 'open connections are authorized again');
   access.stop();
 });

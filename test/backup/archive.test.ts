@@ -57,7 +57,7 @@ async function setUp(t: Test, retainMs = hourMs) {
   return { cluster, saved, raw, target, id, restore, startWriter, startArchiver, countPeriods };
 }
 
-t.test('every archived moment can be restored, by time or revision and for a prefix', async (t) => {
+t.test('every archived point in time can be restored, by time or revision and for a prefix', async (t) => {
   const { cluster, raw, restore, startWriter } = await setUp(t);
   await raw.set('order/old', 'in the backup');
   const writer = await startWriter();
@@ -106,7 +106,7 @@ t.test('a time selects the last earlier cut if revisions have run ahead of the t
   t.same([await restore({ timeMs }), await restore('latest')], [['a=1 0 0'], ['a=2 0 0']]);
 });
 
-t.test('an idle keyspace adds no files, verify finds damage, and pruning follows the backups', async (t) => {
+t.test('an idle keyspace adds no files, verify finds corruption, and pruning follows the backups', async (t) => {
   const { cluster, saved, raw, target, id, restore, startWriter } = await setUp(t);
   const writer = await startWriter();
   for (const value of ['1', '2', '3', null, null, null]) {

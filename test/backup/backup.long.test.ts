@@ -77,7 +77,7 @@ t.test('a backup of a busy cluster contains all previously acknowledged writes',
   const copy = await entriesOf('copy');
   for (const [key, value] of before) if (copy.get(key) !== value) t.fail(`${key} is ${copy.get(key) ?? 'missing'}`);
   t.match(restored.stderr, `restored ${copy.size} entries to copy`);
-  t.notOk(copy.has('key-0-short'), 'what has expired does not return');
+  t.notOk(copy.has('key-0-short'), 'expired entries are not restored');
   t.ok(copy.has('key-0-long'));
   const again = await backup('restore', '--from', place, '--keyspace', 'default', '--as', 'copy');
   t.match(again, { code: exitCodes.conflict, stderr: /ALREADY_EXISTS/ });
@@ -136,5 +136,7 @@ t.test('a failed backup is a health problem until the next one succeeds', async 
   t.match(await health(), /the last backup to .*file failed at/);
   rmSync(file);
   t.equal((await backup('create', '--to', file)).code, 0);
-  await eventually('the finding is gone', async () => ((await health()).includes('the last backup') ? null : true));
+  await eventually('the health issue is cleared', async () =>
+    (await health()).includes('the last backup') ? null : true,
+  );
 });

@@ -42,7 +42,7 @@ for (const [kind, keyspace] of [
   ['an ordered', { splitKeys: ['{c}', '{e}'] }],
   ['a hash', { hash: true, shards: 3 }],
 ] as const) {
-  t.test(`full, incremental and resumed backups of ${kind} keyspace are one cut`, async (t) => {
+  t.test(`full, incremental and resumed backups of ${kind} keyspace are consistent snapshots`, async (t) => {
     const { cluster, saved } = await clusterFor(t, { keyspace });
     const { raw } = await cluster.connect();
     const groups = ['{a}', '{b}', '{c}', '{d}', '{e}', '{f}'];
@@ -95,7 +95,7 @@ t.test('a throttled backup outlasts its views and its first hold', async (t) => 
   t.ok((await restoreAndList(saved, target, plan)).join() === (await listEntries(raw)).join());
 });
 
-t.test('Redis and Deno KV data are one cut', async (t) => {
+t.test('the backup of Redis and Deno KV data is a consistent snapshot', async (t) => {
   const { cluster, saved } = await clusterFor(t);
   const { connection } = cluster;
   await saved.admin.createKeyspace('redis', { hash: true, shards: 4, replicas: 1, wait: true });

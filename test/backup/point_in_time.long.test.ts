@@ -145,7 +145,7 @@ async function checkRestore(t: Test, target: BackupTarget, plan: RestorePlan, wh
   await admin.dropKeyspace(name);
 }
 
-t.test('snapshots and the change feed are right while the cluster changes', async (t) => {
+t.test('snapshots and the change feed are correct while the cluster changes', async (t) => {
   t.match(await skerry('keyspace', 'history', 'set', 'bank', '--retain', '1h'), { code: 0 });
   const archiver = startSkerry(['backup', 'create', '--to', archive, '--continuous', '--archive-interval', '1000'], {
     env,

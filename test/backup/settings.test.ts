@@ -46,7 +46,7 @@ t.test('users are restored with their roles and tokens, and existing users are u
   t.same(
     rules.tokens.map(({ user, hash }) => [user, Buffer.from(hash)]),
     [['web', hashToken(token)]],
-    'the token that was made there counts here',
+    'a token of the original cluster is valid in the restored one',
   );
   t.match(await clock.resolve(restoreAccess(other, saved)), { users: 0, tokens: 0 }, 'it can be repeated');
   t.same((await clock.resolve(other.accessRules())).tokens[0]?.hash, none, 'only a backup asks for hashes');

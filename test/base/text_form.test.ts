@@ -48,7 +48,7 @@ t.test('every key is one printable line that parses to the same bytes', async ()
   );
 });
 
-t.test('accepts tuples as JSON and JavaScript write them, and takes other text for a string', async (t) => {
+t.test('accepts tuples as JSON and JavaScript write them, and treats other text as a string', async (t) => {
   for (const typed of ['["user",7]', "[ 'user', 7.0 ]", 'tuple("user", 7)']) {
     t.same(Buffer.from(parseKey(typed)), encode(['user', 7]), typed);
   }

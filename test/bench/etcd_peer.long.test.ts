@@ -54,7 +54,7 @@ t.test('starts three members from the PATH, sends all puts and gets to the leade
   t.equal(target.name, 'etcd 0.0.0-fake');
   const value = Buffer.from([0, 1, 255, 7]);
   for (let i = 0; i < 10; i++) await target.put(`key-${i}`, value);
-  t.same(await target.get('key-3'), value, 'bytes come back as they were');
+  t.same(await target.get('key-3'), value, 'bytes round-trip unchanged');
   t.equal(await target.get('no such key'), null);
   const counters = await target.counters();
   for (const name of ['CPU client', 'CPU etcd 1', 'CPU etcd 2', 'CPU etcd 3']) {
@@ -66,7 +66,7 @@ t.test('starts three members from the PATH, sends all puts and gets to the leade
     { name: 'm2', puts: 10, ranges: 2, keys: 10 },
     { name: 'm3', puts: 0, ranges: 0, keys: 0 },
   ]);
-  t.notOk(readdirSync(tmpdir()).includes(target.dataDir.slice(tmpdir().length + 1)), 'its data is gone');
+  t.notOk(readdirSync(tmpdir()).includes(target.dataDir.slice(tmpdir().length + 1)), 'its data is removed');
 });
 
 async function checkTransactionAndLease(t: Test, target: Target): Promise<void> {
@@ -146,7 +146,7 @@ t.test('alternates the same load between two targets, and reports both and their
   );
   await compare(args);
   await etcd.stop();
-  t.same(names, ['other', etcd.name, 'other'], 'one run of each in turn, and the other way round');
+  t.same(names, ['other', etcd.name, 'other'], 'the targets alternate, in both orders');
   const report = JSON.parse(readFileSync(file, 'utf8')) as {
     groups: Record<string, Record<string, number>[]>;
     notes: string[];

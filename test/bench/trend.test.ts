@@ -13,7 +13,7 @@ t.test('finds the growth under a sawtooth pattern and ignores the warm-up', (t) 
   }
   t.ok(Math.abs(flat.slopePerMinute(2)) < 0.1);
   t.ok(Math.abs(growing.slopePerMinute(2) - 5) < 0.1);
-  t.ok(flat.slopePerMinute(0) > 50, 'the first minutes count when they are asked for');
+  t.ok(flat.slopePerMinute(0) > 50, 'the first minutes are included on request');
   t.equal(flat.mean(2), 2_004.5);
   t.equal(flat.max, 2_009);
   t.ok(Number.isNaN(new Trend().slopePerMinute(0)), 'nothing is known without samples');

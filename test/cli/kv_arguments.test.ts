@@ -64,7 +64,7 @@ t.test('a value that the codec of the entry cannot hold is stored as bytes, unle
   await t.rejects(set(String(2n ** 63n), { codec: codecs.counter.tag }), /at most 64 bits/);
 });
 
-t.test('a new entry has bytes, and what kv get printed is never taken for a text form', async (t) => {
+t.test('a new entry has bytes, and what kv get printed is never parsed as a text form', async (t) => {
   await raw.delete(key);
   t.strictSame(await set('false'), Buffer.from('false'));
   t.strictSame(await set('false', { json: true }), false);

@@ -39,7 +39,7 @@ t.test('skerry placement member remove names the stores that would be cut off, a
   store.connect(channel);
   t.teardown(() => store.disconnect());
   const allReported = async (): Promise<boolean> => (await admin.listStores()).every((s) => s.lastHeartbeatAgeMs >= 0);
-  await until('the store is heard', allReported);
+  await until('the store has reported', allReported);
 
   const remove = (memberId: number, ...flags: string[]): Promise<Ended> =>
     runSkerry(['placement', 'member', 'remove', `${memberId}`, ...flags], {
@@ -64,7 +64,7 @@ t.test('skerry placement member remove names the stores that would be cut off, a
   t.not((await remove(two)).code, exitCodes.ok, 'force was for that one');
   await until('the store is sent the list without it', () => store.listSent >= 5);
   store.membersVersion = store.listSent;
-  await until('placement hears that the store knows the members', async () => {
+  await until('the store reports that it knows the members', async () => {
     const run = await remove(two);
     if (run.code !== exitCodes.ok) t.match(run.stderr, /cannot be removed until/);
     return run.code === exitCodes.ok;

@@ -61,14 +61,14 @@ t.test('the examples in the documentation', async (t) => {
   });
 
   for (const [page, [, program]] of programs) {
-    await t.test(`${page}: TypeScript runs as it stands`, async (t) => {
+    await t.test(`${page}: the TypeScript examples run unchanged`, async (t) => {
       t.match(await run(process.execPath, [join(directory, program)]), { code: 0, stderr: '' });
     });
   }
 
   for (const page of ['README.md', 'docs/command_line.md']) {
     await t.test(
-      `${page}: the shell runs all but what needs a shard, a file or an administrator of that name`,
+      `${page}: the shell examples run, except those that need a specific shard, file or administrator`,
       async (t) => {
         const script = blocks(page, 'sh').find((block) => block.includes('SKERRY_PLACEMENT=')) ?? '';
         const lines = here(script).replace('--to backups', `--to ${t.testdir()}/backups`).split('\n');

@@ -64,12 +64,13 @@ for (const seed of [1, 2, 3]) {
     // Count the applied sequence numbers over all shards. A split copies the session table, so each must
     // appear once.
     const effects = cluster.writes.filter((w) => w.tookEffect).map((w) => w.command.sequence);
-    t.equal(new Set(effects).size, effects.length, 'no sequence took effect twice');
+    t.equal(new Set(effects).size, effects.length, 'no sequence was applied twice');
     t.equal(effects.length, rounds * 60, 'and every write did once');
     for (const { command } of cluster.writes) {
-      if (command.ackedBelow > command.sequence) t.fail(`floor ${command.ackedBelow} above ${command.sequence}`);
+      if (command.ackedBelow > command.sequence)
+        t.fail(`low watermark ${command.ackedBelow} above ${command.sequence}`);
     }
-    t.ok(cluster.floorsHeld, 'no retry came below a floor that its shard had been told');
+    t.ok(cluster.floorsHeld, 'no retry was below a low watermark that its shard had received');
     t.ok(client.stats().retries > 50, `${client.stats().retries} retries, ${splits} splits`);
   });
 }

@@ -31,7 +31,7 @@ for (const storeProtocol of ['tcp', 'grpc'] as const) {
     await client.set('k', 'v');
     t.equal(faults.length, 0);
     t.same(await client.get('k'), Buffer.from('v'));
-    t.same([...cluster.applied.values()], [1], 'it took effect once');
+    t.same([...cluster.applied.values()], [1], 'it was applied once');
   });
 }
 
@@ -146,7 +146,7 @@ t.test('a prefix scan reads every shard, or only one if the prefix has a hash ta
   const refused = await errorOf(client.scan({ prefix: 'a/', fullScan: false }).next());
   t.equal(refused.details['reason'], 'NEEDS_FULL_SCAN');
   t.match(refused.message, /fullScan.*hash tag.*ordered keyspace/s, 'it names the cures');
-  t.equal(cluster.operations.length, 1, 'nothing was asked for it');
+  t.equal(cluster.operations.length, 1, 'no request was sent for it');
   t.equal(
     (await client.scan({ prefix: '{a}', fullScan: false }).next()).done,
     false,

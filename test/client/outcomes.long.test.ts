@@ -240,7 +240,7 @@ t.test('a queued operation still times out at its deadline', async (t) => {
   ]);
   t.equal(first.code, 'UNDETERMINED');
   t.equal(second.code, 'DEADLINE_EXCEEDED', 'it was never sent');
-  t.equal(cluster.applied.size, cluster.shards.size, 'nothing took effect but what came before');
+  t.equal(cluster.applied.size, cluster.shards.size, 'only the earlier write was applied');
   const key = keyIn(cluster, 100);
   cluster.fault = () => null;
   await client.set(key, 'x');

@@ -151,7 +151,7 @@ t.test(
     const done = world.count('done');
     t.ok(done >= 0.9 * 2_000 * seconds, `${done} of ${2_000 * seconds} possible`);
     t.equal(world.wastedAttempts, 0, 'once the client knows the rate nothing is served in vain');
-    t.ok(world.count('CLIENT_OVERLOADED') >= 3_000 * seconds, 'most of the rest was refused by the client');
+    t.ok(world.count('CLIENT_OVERLOADED') >= 3_000 * seconds, 'the client rejected most of the other operations');
     t.ok(world.slowestMs <= 2_000 + 10);
   },
 );
@@ -163,7 +163,7 @@ for (const [clients, servedPerMs] of [
   [8, 2],
 ] as const) {
   t.test(
-    `${clients} clients that ask for three times what a store serves (${servedPerMs} a millisecond) leave no queue there that outlasts their time`,
+    `${clients} clients at three times a store's capacity (${servedPerMs} per ms) build no queue that outlasts their timeouts`,
     async (t) => {
       const world = new World(clients);
       const seconds = 6;
@@ -173,7 +173,7 @@ for (const [clients, servedPerMs] of [
       }
       const possible = servedPerMs * 1_000 * seconds;
       t.ok(world.tookMs.length >= 0.9 * possible, `${world.tookMs.length} of ${possible} possible`);
-      t.equal(world.wastedAttempts, 0, 'nothing was served for nobody');
+      t.equal(world.wastedAttempts, 0, 'no operation was served after its caller gave up');
       const late = world.tookMs.slice(-possible / 2).sort((a, b) => a - b);
       const p99 = must(late[Math.floor(late.length * 0.99)], 'the 99th percentile');
       t.ok(p99 < 1_000, `once the clients know the store, 99% take less than a second: ${p99} ms`);
@@ -238,7 +238,7 @@ t.test(
     for (let ms = 0; ms < 10_000; ms++) {
       for (let i = 0; i < 3; i++) world.write(10_000);
       world.refuse('write_delay', 50);
-      if (ms === 9_900) t.equal(world.outcomes.size, 0, 'nobody is refused while there is time');
+      if (ms === 9_900) t.equal(world.outcomes.size, 0, 'no operation is rejected while it can meet its deadline');
     }
     const triesMax = overloadTriesMax + 10 * overloadTriesPerSecond + inFlightOpsInitial;
     t.ok(world.sent <= triesMax, `${world.sent} were sent for 30,000 operations`);

@@ -90,8 +90,8 @@ t.test('a member that drops packets delays a call by less than a second', async 
       return 'no connection';
     },
     unary: (called) => Promise.resolve(called.responseDeserialize(Buffer.alloc(0))),
-    serverStream: () => t.fail('no stream was asked for') as never,
-    duplex: () => t.fail('no stream was asked for') as never,
+    serverStream: () => t.fail('no stream was requested') as never,
+    duplex: () => t.fail('no stream was requested') as never,
     close: () => undefined,
   }));
   const limits = { deadlineMs: virtual.nowMs() + 30_000, repeatable: true };
@@ -121,8 +121,8 @@ t.test('an attempt that the deadline cuts short does not hide the earlier failur
       return timeoutMs < handshakeMs ? 'no connection in time' : 'its certificate has expired';
     },
     unary: () => t.fail('there is no connection') as never,
-    serverStream: () => t.fail('no stream was asked for') as never,
-    duplex: () => t.fail('no stream was asked for') as never,
+    serverStream: () => t.fail('no stream was requested') as never,
+    duplex: () => t.fail('no stream was requested') as never,
     close: () => undefined,
   }));
   for (let limitMs = 1_000; limitMs < 1_400; limitMs += 10) {
@@ -141,7 +141,7 @@ t.test('a non-repeatable call is not retried once it may have been applied', asy
   t.equal((await members.call(method, request, limits)).firstId, 7, 'the next call goes to the next member');
   const elsewhere = membersOf(t, ['127.0.0.1:1', good.address]);
   const reply = await elsewhere.call(method, request, { deadlineMs: within(30_000), repeatable: false });
-  t.equal(reply.firstId, 7, 'but where nothing was sent another member may be asked');
+  t.equal(reply.firstId, 7, 'another member may be tried if nothing was sent');
 });
 
 t.test('an error that any member would return is final', async (t) => {
@@ -216,7 +216,7 @@ t.test('the consistency constants match the protocol', async (t) => {
 });
 
 t.test('a client with a cluster id skips members of other clusters', async (t) => {
-  const unexpectedCall = (): never => t.fail('no stream was asked for') as never;
+  const unexpectedCall = (): never => t.fail('no stream was requested') as never;
   const dial: Dial = (address) => ({
     connected: () => Promise.resolve(null),
     unary: ({ responseDeserialize }) => {

@@ -64,7 +64,7 @@ t.test('calls fail while there is no keyspace, and a scan does not continue in t
   await t.rejects(collect(scan), { code: 'KEYSPACE_NOT_FOUND' });
 });
 
-t.test('an idle client moves by itself, and a pinned one never does', async (t) => {
+t.test('an idle client switches to the new keyspace automatically, and a pinned one never does', async (t) => {
   const [idle, pinned] = [await open('idle'), await open('pinned', true)];
   const before = idle.keyspaceId;
   await recreate('idle');

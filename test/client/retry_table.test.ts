@@ -2,7 +2,7 @@ import t from 'tap';
 import { classifyFailure, retryTable, toSkerryError } from '../../src/client/router/retry_table.js';
 import { Error as ErrorReply } from '../../src/gen/skerry/v1/error.js';
 
-t.test('every typed error of the protocol has a row', async (t) => {
+t.test('every typed error of the protocol has a row in the retry table', async (t) => {
   // Field numbers of the oneof; an unknown one leaves the detail empty.
   for (let field = 2; field <= 19; field++) {
     const reply = ErrorReply.decode(

@@ -141,7 +141,7 @@ t.test('a shard that has moved is looked up once for all affected operations', a
   cluster.publishQuietly();
   await Promise.all(Array.from({ length: 200 }, (_, i) => client.set(`k${i}`, `${i}`)));
   t.equal(cluster.values.size, 201);
-  t.ok((cluster.calls.get('listRoutes') ?? 0) <= 2, `${cluster.calls.get('listRoutes') ?? 0} look-ups`);
+  t.ok((cluster.calls.get('listRoutes') ?? 0) <= 2, `${cluster.calls.get('listRoutes') ?? 0} lookups`);
 });
 
 t.test('operations without a cached route share lookups', async (t) => {
@@ -150,7 +150,10 @@ t.test('operations without a cached route share lookups', async (t) => {
   const late = await SkerryClient.connect({ placement: cluster.placement });
   t.teardown(() => late.close());
   await Promise.all(Array.from({ length: 100 }, (_, i) => late.set(`k${i}`, '')));
-  t.ok((cluster.calls.get('listRoutes') ?? 0) <= 2, 'the first one asks, the others wait and ask together');
+  t.ok(
+    (cluster.calls.get('listRoutes') ?? 0) <= 2,
+    'the first operation starts a lookup, and the others share the next one',
+  );
   t.equal(client.stats().lookUps, 0);
 });
 
@@ -215,7 +218,7 @@ t.test('a killed store costs one round of errors, and the others take over', asy
   await Promise.all(Array.from({ length: 100 }, (_, i) => client.set(`k${i}`, 'b')));
   const { failures } = client.stats();
   const first = (failures.connectionLost ?? 0) + (failures.unreachable ?? 0);
-  t.ok(first <= 100, `${first} operations met the dead store`);
+  t.ok(first <= 100, `${first} operations were sent to the dead store`);
   await Promise.all(Array.from({ length: 100 }, (_, i) => client.set(`k${i}`, 'c')));
   const after = client.stats().failures;
   t.equal((after.connectionLost ?? 0) + (after.unreachable ?? 0), first, 'and none later');
@@ -265,7 +268,7 @@ t.test('a batch whose outcome is not known survives a split between its keys', a
   t.equal((await client.get('a'))?.toString(), '1');
   t.equal((await client.get('z'))?.toString(), '1');
   const retried = cluster.writes.filter((w) => w.command.retry);
-  t.same(new Set(retried.map((w) => w.shardId)), new Set([100, 200]), 'each side was asked for its part');
+  t.same(new Set(retried.map((w) => w.shardId)), new Set([100, 200]), 'each shard received its part');
 });
 
 t.test('follower reads are spread over voters, and stale reads over all replicas', async (t) => {

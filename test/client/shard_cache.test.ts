@@ -92,7 +92,7 @@ t.test('a shard that was split off initially inherits the leader store of its pa
   cache.applyLeader(1, 2, 6);
   cache.applyShard(shard(2, 'g', '', 2));
   t.equal(cache.byId(2)?.leaderStoreId, 2);
-  t.equal(cache.applyLeader(2, 3, 6), true, 'and any real news of its leader replaces the guess');
+  t.equal(cache.applyLeader(2, 3, 6), true, 'a reported leader replaces the guess');
   t.equal(cache.byId(2)?.leaderStoreId, 3);
 });
 
@@ -107,9 +107,9 @@ t.test('only a newer term replaces a known leader', async (t) => {
   t.equal(cache.byId(1)?.leaderStoreId, 2, 'only the one that is thought to lead can deny it');
   cache.invalidateLeader(1, 2);
   t.equal(cache.byId(1)?.leaderStoreId, 0);
-  t.equal(cache.applyLeader(1, 3, 6), true, 'what is not known may be filled in at the same term');
+  t.equal(cache.applyLeader(1, 3, 6), true, 'an unknown leader may be filled in at the same term');
   t.equal(cache.applyLeader(1, 9, 8), false, 'a store without a replica cannot lead');
-  t.equal(cache.applyLeader(1, 1, 7), true, 'nor does its term count');
+  t.equal(cache.applyLeader(1, 1, 7), true, 'its term is ignored too');
 });
 
 t.test('an evicted shard leaves a gap', async (t) => {
@@ -120,7 +120,7 @@ t.test('an evicted shard leaves a gap', async (t) => {
   t.equal(cache.forget(2), null);
   cache.checkInvariants();
   t.equal(cache.find(Buffer.from('e')), null);
-  t.same(idsOf(cache.applyShard(shard(2, 'd', '', 1))), [], 'and may come back at the same epoch');
+  t.same(idsOf(cache.applyShard(shard(2, 'd', '', 1))), [], 'it can be cached again at the same epoch');
 });
 
 /** Returns every shard descriptor that exists at some point during a series of splits. */

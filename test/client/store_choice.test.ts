@@ -90,7 +90,7 @@ t.test('a lost store is redialed immediately, and then with backoff until it res
   t.equal(dialsWithin(20 * reconnectMaxMs, 10 * reconnectMaxMs), 10);
   stores.connected(1);
   stores.lost(1, longMs);
-  t.equal(dialsWithin(longMs, reconnectMaxMs), 0, 'it had not answered');
+  t.equal(dialsWithin(longMs, reconnectMaxMs), 0, 'it had not responded');
   stores.connected(1);
   stores.recordResponse(1);
   stores.lost(1, 2 * longMs);

@@ -38,9 +38,9 @@ t.test('responses while the queue is empty are ignored, because they measure dem
 t.test('the first measurement starts at the first response, so a busy event loop causes no rejections', async (t) => {
   const time = new WaitingTime();
   time.begin(0);
-  t.equal(time.expectedMs(10_000, 60_000), 0, 'no answer could be read yet');
+  t.equal(time.expectedMs(10_000, 60_000), 0, 'no response could be read yet');
   time.recordResponse(60_000);
-  t.equal(time.expectedMs(10_000, 60_000 + responseRateIntervalMs), 0, 'nor does the first one say how fast');
+  t.equal(time.expectedMs(10_000, 60_000 + responseRateIntervalMs), 0, 'the first response gives no rate');
   for (let n = 0; n < 50; n++) time.recordResponse(60_000 + responseRateIntervalMs - 1);
   t.equal(time.expectedMs(10_000, 60_000 + responseRateIntervalMs), (10_000 / 50) * responseRateIntervalMs);
 });
@@ -63,7 +63,7 @@ function serviceOf(samples: number, tookMs: number): ServiceTime {
 t.test('the minimum latency is known after a window with enough samples', async (t) => {
   t.equal(serviceOf(serviceSamplesMin, 300).fastestMs(serviceWindowMs - 1), 0, 'not before its end');
   t.equal(serviceOf(serviceSamplesMin, 300).fastestMs(serviceWindowMs), 300);
-  t.equal(serviceOf(serviceSamplesMin - 1, 300).fastestMs(serviceWindowMs), 0, 'nor from a few');
+  t.equal(serviceOf(serviceSamplesMin - 1, 300).fastestMs(serviceWindowMs), 0, 'a few samples give no estimate');
 });
 
 t.test('a faster response counts immediately, and old samples expire', async (t) => {

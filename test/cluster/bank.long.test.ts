@@ -74,53 +74,56 @@ class Teller {
   }
 }
 
-t.test('a bank keeps its total while stores are killed, shards are split and leaders moved', async (t) => {
-  const cluster = await clusterFor(t, { stores: 3 });
-  await cluster.createKeyspace('default', { shards: shardCount });
-  const connect = (): Promise<SkerryClient> =>
-    SkerryClient.connect({ placement: cluster.placement, timeoutMs: 30_000 });
-  const clients = await Promise.all([connect(), connect(), connect()]);
-  t.teardown(() => clients.forEach((client) => client.close()));
-  const [auditor] = clients;
-  const opening = Array.from({ length: accounts }, (_, i) => add(accountOf(i), openingBalance));
-  await auditor.write({ mutations: opening }, { timeoutMs: 60_000 });
-  const total = openingBalance * BigInt(accounts);
-  t.equal(await audit(auditor), total);
+t.test(
+  'the total of all bank accounts is preserved while stores are killed, shards are split and leaders moved',
+  async (t) => {
+    const cluster = await clusterFor(t, { stores: 3 });
+    await cluster.createKeyspace('default', { shards: shardCount });
+    const connect = (): Promise<SkerryClient> =>
+      SkerryClient.connect({ placement: cluster.placement, timeoutMs: 30_000 });
+    const clients = await Promise.all([connect(), connect(), connect()]);
+    t.teardown(() => clients.forEach((client) => client.close()));
+    const [auditor] = clients;
+    const opening = Array.from({ length: accounts }, (_, i) => add(accountOf(i), openingBalance));
+    await auditor.write({ mutations: opening }, { timeoutMs: 60_000 });
+    const total = openingBalance * BigInt(accounts);
+    t.equal(await audit(auditor), total);
 
-  const admin = await AdminClient.connect({ placement: cluster.placementAddresses, timeoutMs: 60_000 });
-  t.teardown(() => admin.close());
-  const prng = new Prng(7);
-  const endMs = performance.now() + minutes * 60_000;
-  let refused = 0;
-  for (let round = 0; performance.now() < endMs; round++) {
-    const closing = new AbortController();
-    const working = Array.from({ length: tellers }, (_, i) => {
-      return new Teller(clients[i % clients.length] ?? auditor, round * tellers + i);
-    });
-    const work = Promise.all(working.map((teller) => teller.work(closing.signal)));
-    const shards = await shardsOf(admin, 'default');
-    const changes = Array.from({ length: 4 }, async () => {
-      const shard = shards[prng.int(0, shards.length - 1)];
-      if (shard === undefined) return;
-      const stores = storesOf(shard);
-      const id = shardId(shard);
-      if (prng.chance(0.5))
-        await admin.transferLeader({ shardId: id, storeId: stores[prng.int(0, 2)] ?? 0, wait: false });
-      else await admin.splitShard({ shardId: id, splitKey: Buffer.alloc(0), wait: false });
-    });
-    refused += (await Promise.allSettled(changes)).filter(({ status }) => status === 'rejected').length;
-    const victim = cluster.stores[round % cluster.stores.length];
-    await victim?.kill('SIGKILL');
-    await new Promise((resolve) => setTimeout(resolve, pauseMs));
-    await victim?.start();
-    await new Promise((resolve) => setTimeout(resolve, pauseMs));
-    closing.abort();
-    await work;
-    const count = (of: (teller: Teller) => number): number => working.reduce((sum, one) => sum + of(one), 0);
-    t.equal(await audit(auditor), total, `round ${round}: ${count((one) => one.transfers)} transfers`);
-    t.ok(count((one) => one.transfers) > 0, 'money moves');
-  }
-  t.comment(
-    `${(await shardsOf(admin, 'default')).length} shards in the end; ${refused} changes of shards were refused`,
-  );
-});
+    const admin = await AdminClient.connect({ placement: cluster.placementAddresses, timeoutMs: 60_000 });
+    t.teardown(() => admin.close());
+    const prng = new Prng(7);
+    const endMs = performance.now() + minutes * 60_000;
+    let refused = 0;
+    for (let round = 0; performance.now() < endMs; round++) {
+      const closing = new AbortController();
+      const working = Array.from({ length: tellers }, (_, i) => {
+        return new Teller(clients[i % clients.length] ?? auditor, round * tellers + i);
+      });
+      const work = Promise.all(working.map((teller) => teller.work(closing.signal)));
+      const shards = await shardsOf(admin, 'default');
+      const changes = Array.from({ length: 4 }, async () => {
+        const shard = shards[prng.int(0, shards.length - 1)];
+        if (shard === undefined) return;
+        const stores = storesOf(shard);
+        const id = shardId(shard);
+        if (prng.chance(0.5))
+          await admin.transferLeader({ shardId: id, storeId: stores[prng.int(0, 2)] ?? 0, wait: false });
+        else await admin.splitShard({ shardId: id, splitKey: Buffer.alloc(0), wait: false });
+      });
+      refused += (await Promise.allSettled(changes)).filter(({ status }) => status === 'rejected').length;
+      const victim = cluster.stores[round % cluster.stores.length];
+      await victim?.kill('SIGKILL');
+      await new Promise((resolve) => setTimeout(resolve, pauseMs));
+      await victim?.start();
+      await new Promise((resolve) => setTimeout(resolve, pauseMs));
+      closing.abort();
+      await work;
+      const count = (of: (teller: Teller) => number): number => working.reduce((sum, one) => sum + of(one), 0);
+      t.equal(await audit(auditor), total, `round ${round}: ${count((one) => one.transfers)} transfers`);
+      t.ok(count((one) => one.transfers) > 0, 'money moves');
+    }
+    t.comment(
+      `${(await shardsOf(admin, 'default')).length} shards in the end; ${refused} changes of shards were refused`,
+    );
+  },
+);

@@ -162,7 +162,7 @@ const programs = [
 ] as const;
 for (const [probe, command] of programs) {
   const skip = spawnSync(probe, { shell: true }).status === 0 ? false : `NOT TESTED: "${probe}" does not work here`;
-  t.test(`"${command}" finds nothing wrong`, { skip }, async (t) => {
+  t.test(`"${command}" reports no problems`, { skip }, async (t) => {
     const { status, stderr } = spawnSync(command, { cwd: packageRoot, encoding: 'utf8', shell: true });
     t.same({ status, stderr }, { status: 0, stderr: '' });
   });

@@ -96,7 +96,10 @@ t.test('stores and placement members export the required metrics and follow the 
   t.ok(sum('skerry_reads_total') >= 32, 'and the reads');
   t.ok(sum('skerry_raftlog_syncs_total') > 0 && sum('skerry_entries_applied_total') > 0);
   t.equal(sum('skerry_leaders'), 6);
-  t.ok(sum('skerry_entries_committed_total') >= sum('skerry_entries_applied_total'), 'what was applied had come');
+  t.ok(
+    sum('skerry_entries_committed_total') >= sum('skerry_entries_applied_total'),
+    'every applied entry was received first',
+  );
   for (const page of stores) {
     const syncs = sampleOf(page, 'skerry_raftlog_syncs_total');
     t.equal(sampleOf(page, 'skerry_raftlog_sync_seconds_count'), syncs, 'every sync is in the histogram');
@@ -104,7 +107,7 @@ t.test('stores and placement members export the required metrics and follow the 
     t.ok(sampleOf(page, 'skerry_raftlog_sync_seconds_sum') > 0);
     t.equal(sampleOf(page, 'skerry_raftlog_batch_bytes_sum'), sampleOf(page, 'skerry_raftlog_written_bytes_total'));
   }
-  for (const page of stores) t.notMatch(page, /shard(_id)?="/, 'nothing is told per shard');
+  for (const page of stores) t.notMatch(page, /shard(_id)?="/, 'no metric has a shard label');
 
   const dashboard = JSON.parse(readFileSync(`${packageRoot}/deploy/grafana/skerry.json`, 'utf8')) as {
     readonly panels: readonly { readonly title: string; readonly targets?: readonly { readonly expr: string }[] }[];

@@ -63,7 +63,7 @@ async function powerCuts(t: Test, disk: LoopDisk): Promise<void> {
     await eventually('all stores end', () => (cluster.stores.some((store) => store.running) ? null : true));
     await load.stop();
     disk.restorePower();
-    t.not(contentOf(witness), `cut ${cut}`, 'what was not synced is gone: the cut is a real one');
+    t.not(contentOf(witness), `cut ${cut}`, 'unsynced data is lost, so the power cut is effective');
     for (const name of names) {
       const run = await runSkerry(['store', 'inspect', join(dataDir, name)]);
       t.equal(run.code, 0, `cut ${cut}: ${name} is whole, as store inspect sees it ${run.stderr}`);

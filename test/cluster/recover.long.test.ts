@@ -32,7 +32,7 @@ t.test(
       const [one, two] = cluster.stores;
       const dead = [one?.ready.storeId ?? 0, two?.ready.storeId ?? 0];
       const rejection = await admin.planRecovery(dead).catch((error: unknown) => error);
-      t.match(rejection, { details: { reason: 'STORE_ALIVE' } }, 'stores that run are not given up');
+      t.match(rejection, { details: { reason: 'STORE_ALIVE' } }, 'running stores cannot be declared dead');
       const before = await shardsOf(admin, keyspace);
       const lost = before.filter((s) => storesOf(s).filter((id) => dead.includes(id)).length === 2).map(shardId);
       t.ok(lost.length > 0, `${lost.length} of ${shards} shards have two of three voters there`);

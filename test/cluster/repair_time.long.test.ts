@@ -52,7 +52,7 @@ async function until(holds: () => Promise<boolean>): Promise<void> {
   while (!(await holds())) await setTimeout(300);
 }
 
-await t.test('the command line reports and repairs shards that a year-ahead cluster wrote', async (t) => {
+await t.test('the command line reports and repairs shards that were written with clocks one year ahead', async (t) => {
   const wrong = await startStores(yearMs);
   const before = await connect({ placement: [placement], timeoutMs: 60_000, connectTimeoutMs: 60_000 });
   const revision = await before.set('session', 1, { expireIn: 3_600_000 });

@@ -131,7 +131,7 @@ t.test('revoking a key rejects that user and closes its open connections, withou
     t.ok(await client?.set('key/leaked', 'x'));
   }
   await appendFile(revokedPath(certificates), await readFile(certificatePaths(certificates, 'user-ada').cert));
-  await eventually('the open connection is of no use', async () => {
+  await eventually('the open connection is rejected too', async () => {
     const outcome = await thief?.get('key/leaked').catch((error: unknown) => error);
     return outcome instanceof SkerryError ? true : null;
   });

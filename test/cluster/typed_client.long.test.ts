@@ -11,50 +11,53 @@ interface User {
   readonly name: string;
 }
 
-t.test('sessions, conflicts, a lock with fencing, live flags and a leader', async (t) => {
-  const cluster = await clusterFor(t);
-  await using kv: Kv = await connect({ placement: cluster.placement });
+t.test(
+  'sessions, conflicts, a lock with fencing, watched flags and leader election work on a real cluster',
+  async (t) => {
+    const cluster = await clusterFor(t);
+    await using kv: Kv = await connect({ placement: cluster.placement });
 
-  const key = ['user', 7];
-  t.match(await kv.get<User>(key), { value: null, revision: null });
-  await kv.set(key, { name: 'Ada' });
-  const { value, revision } = await kv.get<User>(key);
-  t.same(value, { name: 'Ada' });
-  const next = { name: 'Grace' };
-  t.match(await kv.atomic().check({ key, revision }).set(key, next).commit(), { ok: true });
-  const late = await kv.atomic().check({ key, revision }).set(key, { name: 'Eve' }).commit();
-  t.match(late, { ok: false, conflicts: [key] }, 'a conflict is a result, not an exception');
-  t.same((await kv.get(key)).value, next);
+    const key = ['user', 7];
+    t.match(await kv.get<User>(key), { value: null, revision: null });
+    await kv.set(key, { name: 'Ada' });
+    const { value, revision } = await kv.get<User>(key);
+    t.same(value, { name: 'Ada' });
+    const next = { name: 'Grace' };
+    t.match(await kv.atomic().check({ key, revision }).set(key, next).commit(), { ok: true });
+    const late = await kv.atomic().check({ key, revision }).set(key, { name: 'Eve' }).commit();
+    t.match(late, { ok: false, conflicts: [key] }, 'a conflict is a result, not an exception');
+    t.same((await kv.get(key)).value, next);
 
-  await kv.set(['session', 'a'], { user: 7 }, { expireIn: 30 * 60_000 });
-  const { expiresAt } = await kv.get(['session', 'a']);
-  t.ok((expiresAt ?? 0) > Date.now());
+    await kv.set(['session', 'a'], { user: 7 }, { expireIn: 30 * 60_000 });
+    const { expiresAt } = await kv.get(['session', 'a']);
+    t.ok((expiresAt ?? 0) > Date.now());
 
-  const schema = async (): Promise<unknown> => (await kv.get('schema')).value;
-  const lock = await kv.lock('migrate');
-  t.match(await kv.atomic().holding(lock).set('schema', 7).commit(), { ok: true });
-  t.equal(await schema(), 7);
-  // The lock is deleted before its holder has noticed.
-  await kv.locks.delete('migrate');
-  t.match(await kv.atomic().holding(lock).set('schema', 8).commit(), { ok: false });
-  t.equal(await schema(), 7, 'the write of a lock that was lost has no effect');
+    const schema = async (): Promise<unknown> => (await kv.get('schema')).value;
+    const lock = await kv.lock('migrate');
+    t.match(await kv.atomic().holding(lock).set('schema', 7).commit(), { ok: true });
+    t.equal(await schema(), 7);
+    // The lock is deleted before its holder has noticed.
+    await kv.locks.delete('migrate');
+    t.match(await kv.atomic().holding(lock).set('schema', 8).commit(), { ok: false });
+    t.equal(await schema(), 7, 'the write of a lock that was lost has no effect');
 
-  const flags = new Map<string, unknown>();
-  for await (const changes of kv.watch({ prefix: ['flags'] })) {
-    for (const change of changes) if (change.type === 'set') flags.set(String(change.entry.key), change.entry.value);
-    // An empty list marks the end of the initial state. Every later change is delivered.
-    if (changes.length === 0) await kv.set(['flags', 'beta'], true);
-    if (flags.size > 0) break;
-  }
-  t.same([...flags], [['flags,beta', true]]);
+    const flags = new Map<string, unknown>();
+    for await (const changes of kv.watch({ prefix: ['flags'] })) {
+      for (const change of changes) if (change.type === 'set') flags.set(String(change.entry.key), change.entry.value);
+      // An empty list marks the end of the initial state. Every later change is delivered.
+      if (changes.length === 0) await kv.set(['flags', 'beta'], true);
+      if (flags.size > 0) break;
+    }
+    t.same([...flags], [['flags,beta', true]]);
 
-  const terms: string[] = [];
-  for await (const term of kv.lead('scheduler')) {
-    terms.push(term.token);
-    t.equal(term.signal.aborted, false);
-    if (terms.length === 2) break;
-    await term.resign();
-    t.equal(term.signal.aborted, true);
-  }
-  t.ok((terms[1] ?? '') > (terms[0] ?? ''), 'a later term has a later token');
-});
+    const terms: string[] = [];
+    for await (const term of kv.lead('scheduler')) {
+      terms.push(term.token);
+      t.equal(term.signal.aborted, false);
+      if (terms.length === 2) break;
+      await term.resign();
+      t.equal(term.signal.aborted, true);
+    }
+    t.ok((terms[1] ?? '') > (terms[0] ?? ''), 'a later term has a later token');
+  },
+);

@@ -49,7 +49,7 @@ t.test('watchers receive the latest values across kills, splits, moves and leade
   })();
   const more = (): Promise<true> => {
     const goal = written + 200;
-    return eventually('writes go on', () => (written >= goal ? true : null));
+    return eventually('writes continue', () => (written >= goal ? true : null));
   };
 
   await more();

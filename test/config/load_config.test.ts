@@ -108,7 +108,7 @@ t.test('the variables that Kubernetes sets for Skerry Services are ignored', asy
   const links = { ...linksOf('SKERRY_STORE'), ...linksOf('SKERRY_STORE_METRICS'), ...linksOf('SKERRY_STORE_0') };
   t.equal(load(['--placement', 'p'], { ...links, SKERRY_STORE_DATA_DIR: '/d' }).dataDir, '/d');
   const given = problemsOf(() => load([], { SKERRY_STORE_PORT: '4100' }));
-  t.match(given[0], /^environment: unknown key SKERRY_STORE_PORT/, 'a port that a person gives is a mistake');
+  t.match(given[0], /^environment: unknown key SKERRY_STORE_PORT/, 'a port that a user sets is an error');
   for (const schema of [storeConfigSchema, placementConfigSchema]) {
     const taken = configKeys(schema).filter((key) => isServiceLink(`X_${key.environment}`, 'tcp://10.0.0.1:1'));
     t.same(taken, [], 'no key is spelled as such a variable');

@@ -84,7 +84,7 @@ t.test('sum, min and max work on unsigned integers', async (t) => {
     .commit();
   t.equal(await value(), 2n ** 64n - 1n);
   await kv.atomic().sum(key, 3n).commit();
-  t.equal(await value(), 2n, 'a sum begins anew past its end');
+  t.equal(await value(), 2n, 'a sum wraps around on overflow');
   await kv
     .atomic()
     .max(key, 2n ** 63n)

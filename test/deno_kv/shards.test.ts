@@ -107,7 +107,7 @@ function follow(model: Model, { checks, changes }: Write, versionstamp: string):
   return 'done';
 }
 
-t.test('writes, checks, lists and versionstamps', async (t) => {
+t.test('writes, checks, lists and versionstamps match a model across shards', async (t) => {
   const model: Model = new Map();
   let last = '';
   const rowsOf = (from: string, to: string): unknown[] =>

@@ -219,7 +219,7 @@ t.test('every pod is restricted, and has its own scheduling settings', { skip },
   }
 });
 
-t.test('the backup job writes to a lasting destination as its own user', { skip }, async (t) => {
+t.test('the backup job writes to a persistent destination as its own user', { skip }, async (t) => {
   const enabled = 'tls.issuer.name=ca,backup.enabled=true';
   const pod = renderPod('backup', `${enabled},backup.existingClaim=nfs,backup.extraArgs={--parallel,1}`);
   const command = 'node bin/skerry.js backup create --to /backups --incremental --keep 14 --parallel 1';
@@ -234,29 +234,39 @@ t.test('the backup job writes to a lasting destination as its own user', { skip 
   t.throws(() => renderPod('backup', ownSecrets), /set tls.secrets.backup/);
 });
 
-t.test('a pod with a new template is ready once the cluster is, and a restarted pod at once', { skip }, async (t) => {
-  const folder = t.testdir();
-  writeFileSync(join(folder, 'node'), '#!/bin/sh\n[ "$2 $3" = "cluster wait" ] && exit "$WAIT_CODE"', { mode: 0o755 });
-  const server = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const port = String((server.address() as AddressInfo).port);
-  const command = renderPod('store', 'tls.insecure=true')?.containers[0]?.readinessProbe?.exec?.command ?? [];
-  const [program = '', ...args] = command.map((word) =>
-    word === '9100' ? port : word.replaceAll('/data/', `${folder}/`),
-  );
-  const isReady = (revision: string, isHealthy: boolean): boolean => {
-    const env = { PATH: `${folder}:${process.env['PATH']}`, POD_REVISION: revision, WAIT_CODE: isHealthy ? '0' : '4' };
-    return spawnSync(program, args, { env }).status === 0;
-  };
-  t.same(
-    [isReady('a', false), isReady('a', true), isReady('a', false), isReady('b', false)],
-    [false, true, true, false],
-  );
-  await once(server.close(), 'close');
-  t.notOk(isReady('a', true), 'the server must be listening');
-  const unchecked = specsOf('StatefulSet', 'tls.insecure=true,waitForHealth=false').get('db-store');
-  t.has(unchecked, {
-    minReadySeconds: 30,
-    template: { spec: { containers: [{ readinessProbe: { tcpSocket: { port: 9100 } } }] } },
-  });
-});
+t.test(
+  'a pod with a new template is ready once the cluster is, and a restarted pod immediately',
+  { skip },
+  async (t) => {
+    const folder = t.testdir();
+    writeFileSync(join(folder, 'node'), '#!/bin/sh\n[ "$2 $3" = "cluster wait" ] && exit "$WAIT_CODE"', {
+      mode: 0o755,
+    });
+    const server = createServer((socket) => socket.destroy()).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    const port = String((server.address() as AddressInfo).port);
+    const command = renderPod('store', 'tls.insecure=true')?.containers[0]?.readinessProbe?.exec?.command ?? [];
+    const [program = '', ...args] = command.map((word) =>
+      word === '9100' ? port : word.replaceAll('/data/', `${folder}/`),
+    );
+    const isReady = (revision: string, isHealthy: boolean): boolean => {
+      const env = {
+        PATH: `${folder}:${process.env['PATH']}`,
+        POD_REVISION: revision,
+        WAIT_CODE: isHealthy ? '0' : '4',
+      };
+      return spawnSync(program, args, { env }).status === 0;
+    };
+    t.same(
+      [isReady('a', false), isReady('a', true), isReady('a', false), isReady('b', false)],
+      [false, true, true, false],
+    );
+    await once(server.close(), 'close');
+    t.notOk(isReady('a', true), 'the server must be listening');
+    const unchecked = specsOf('StatefulSet', 'tls.insecure=true,waitForHealth=false').get('db-store');
+    t.has(unchecked, {
+      minReadySeconds: 30,
+      template: { spec: { containers: [{ readinessProbe: { tcpSocket: { port: 9100 } } }] } },
+    });
+  },
+);

@@ -126,7 +126,7 @@ void t.test(
       });
     }
     t.equal(crashes, 6, 'the batch takes six writes: redo row, points, range, point, range, points with the redo row');
-    t.equal(states.size, 1, 'once the redo row is written, the batch as a whole comes to be');
+    t.equal(states.size, 1, 'once the redo row is written, the whole batch is applied');
     const [state = ''] = states;
     const expected = ['applied=7', `${key(20).toString()}=new`];
     for (let i = 0; i < 3; i++) expected.push(`${key(count / 2 + i).toString()}=old`);

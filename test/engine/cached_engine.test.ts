@@ -86,7 +86,7 @@ void t.test('a read that started before a range delete does not cache the delete
   await answer(100);
   await read;
   t.not(now(engine, 'a'), '1');
-  t.ok((now(engine, 'a') ?? null) === null, 'gone, or to be asked for');
+  t.ok((now(engine, 'a') ?? null) === null, 'the value is absent or not cached');
 });
 
 void t.test('the cache serves nothing after the engine fails or is closed', async (t) => {

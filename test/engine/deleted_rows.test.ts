@@ -127,7 +127,7 @@ for (const reverse of [false, true]) {
     t.ok(rows.passed - before <= atOnceMax);
     rows.delete(middle);
     t.same(page(rows, reader, 1, reverse)[0], keys);
-    t.ok(rows.passed - before <= 2 * atOnceMax, 'and what lies around it is still known');
+    t.ok(rows.passed - before <= 2 * atOnceMax, 'the surrounding spans are still known');
     t.end();
   });
 }
@@ -170,7 +170,7 @@ t.test('a size count does bounded work regardless of the number of tombstones', 
   t.end();
 });
 
-t.test('a few repeatedly deleted rows leave no fences or empty spans after a scan', (t) => {
+t.test('a few repeatedly deleted rows leave no scan checkpoints or empty spans after a scan', (t) => {
   const rows = new TombstoneBinding(100);
   const reader = readerOf(rows);
   for (let i = 0; i < 200 * scanCheckpointStride; i++) {
@@ -229,7 +229,7 @@ t.test('scans miss no row under random writes and deletes, and the span count is
   t.end();
 });
 
-t.test('fences are thinned out and empty spans are evicted above their limits', (t) => {
+t.test('scan checkpoints are thinned out and empty spans are evicted above their limits', (t) => {
   const stretches = new EmptySpans();
   const key = Buffer.alloc(4);
   for (let i = 0; i < 1.5 * scanCheckpointsMax * scanCheckpointStride; i++) {

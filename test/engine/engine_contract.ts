@@ -99,7 +99,7 @@ function testOrder(test: Define): void {
     t.equal((await answer)[0]?.toString(), 'value');
   });
 
-  test('an empty batch, an empty getMany and a repeated key are fine', async (t, { engine }) => {
+  test('an empty batch, an empty getMany and a repeated key are accepted', async (t, { engine }) => {
     await engine.write(engine.newBatch());
     t.same(await engine.getMany([]), []);
     await put(engine, { a: '1' });
@@ -257,7 +257,7 @@ const numbered = (i: number): string => `key${String(i).padStart(6, '0')}`;
 
 function testRanges(test: Define): void {
   for (const count of [10, deleteRangePointsMax, deleteRangePointsMax + 1, 3 * deleteRangePointsMax]) {
-    test(`deleteRange of ${count} keys takes effect at its place in the batch`, async (t, { engine }) => {
+    test(`deleteRange of ${count} keys takes effect at its position in the batch`, async (t, { engine }) => {
       await fill(engine, count + 2);
       const batch = engine.newBatch();
       batch.put(bytes('key000001a'), bytes('goes'));

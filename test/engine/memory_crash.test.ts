@@ -97,7 +97,7 @@ void t.test('a failed write is latched', async (t) => {
       () => 'ok',
       (error: unknown) => (error instanceof EngineError ? error.code : String(error)),
     );
-  t.equal(await code(engine.getMany([key])), 'ok', 'reads go on until a write has failed');
+  t.equal(await code(engine.getMany([key])), 'ok', 'reads continue until a write has failed');
   t.equal(await code(put(engine, 2)), 'io');
   t.equal(await code(put(engine, 3)), 'io');
   t.equal(await code(engine.sync()), 'io');

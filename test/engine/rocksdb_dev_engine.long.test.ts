@@ -36,7 +36,11 @@ const missing = await loadDevBinding().then(
 );
 
 if (missing !== null) {
-  t.test('the contract of engines', { skip: `THE DEVELOPMENT ENGINE IS NOT TESTED: ${missing}` }, () => undefined);
+  t.test(
+    'satisfies the engine contract',
+    { skip: `THE DEVELOPMENT ENGINE IS NOT TESTED: ${missing}` },
+    () => undefined,
+  );
 } else {
   testEngineContract(async () => {
     let own = engine ?? (await open());
@@ -71,7 +75,7 @@ if (missing !== null) {
     await rejectsWith(t, own.getMany([]), 'busy');
     await views[0]?.close();
     await read;
-    await t.resolves(own.openView(), 'there is room for another');
+    await t.resolves(own.openView(), 'another view can be opened');
   });
 }
 

@@ -135,7 +135,7 @@ void t.test('a corrupt table file fails the affected reads, and a restart salvag
     engine = await open(path);
     const { rows } = await engine.scan(all);
     t.ok(rows.length < count && rows.length > count - 20, `${rows.length} of ${count} rows are left`);
-    const lost = must(readLostRows(path), 'it is known what is lost');
+    const lost = must(readLostRows(path), 'the lost range is recorded');
     const left = new Set(rows.map((row) => row.key.toString()));
     for (let i = 0; i < count; i++) {
       const isLost = Buffer.compare(key(i), lost.start) >= 0 && Buffer.compare(key(i), lost.end) < 0;

@@ -53,7 +53,7 @@ void t.test('above cachedRangesMax range deletes, only entries older than the ol
   const cache = new ValueCache(cacheBytesMin);
   cache.put(bytes('before'), value);
   for (let i = 0; i <= cachedRangesMax; i++) cache.dropRange(bytes('x'), bytes('y'));
-  t.equal(cache.get(bytes('before')), undefined, 'no range holds it, but nobody knows any more');
+  t.equal(cache.get(bytes('before')), undefined, 'the entry is dropped although no tracked range contains it');
   cache.put(bytes('after'), value);
   for (let i = 0; i < cachedRangesMax; i++) cache.dropRange(bytes('x'), bytes('y'));
   t.same(cache.get(bytes('after')), value);
@@ -86,8 +86,8 @@ void t.test('a full bucket evicts an entry and never returns a wrong value', (t)
     if (found === null) known++;
     else wrong ||= found !== undefined;
   }
-  t.notOk(wrong, 'what is known is right');
-  t.equal(known, cache.size, 'what the table counts is what it finds');
+  t.notOk(wrong, 'every cached value is correct');
+  t.equal(known, cache.size, 'the entry count matches the table');
   t.ok(known > 100);
   t.end();
 });

@@ -62,7 +62,7 @@ t.test('sessions: a session survives a server crash, and concurrent changes are 
   t.equal(await get(`${two}/logout`), 'bye\n');
   t.equal(await get(two), '\n');
   t.equal(await get(two, `session=${'x'.repeat(43)}`), '\n');
-  t.notMatch(await skerry('kv', 'scan'), /xxxxx/, 'nobody chooses the id of a session');
+  t.notMatch(await skerry('kv', 'scan'), /xxxxx/, 'a client cannot choose the id of a session');
 });
 
 t.test('one_job: another process takes over when the leader dies, and nothing is counted twice', async (t) => {
@@ -162,5 +162,5 @@ t.test('redis_app: a Redis application keeps its sessions when its store is kill
   t.same(await Promise.all(carts), ['apple\n', 'pear\n', 'plum\n']);
   t.equal(await (await get('/time')).text(), time, 'the cache, too');
   const statuses = await Promise.all(Array.from({ length: 201 }, async () => (await get('/time')).status));
-  t.ok(statuses.includes(429), 'the limit counts what came before');
+  t.ok(statuses.includes(429), 'the limit includes the earlier requests');
 });

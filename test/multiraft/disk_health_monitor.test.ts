@@ -43,8 +43,12 @@ t.test('a host with a stalled disk transfers its leaderships and does not campai
   t.equal(multiRaft.leaderCount, 0);
   t.ok(multiRaft.stats().syncAgeMs >= 2_000);
   const handedOverMs = cluster.clock.nowMs;
-  t.match(await cluster.clock.resolve(outcome), { status: 'undetermined' }, 'it cannot apply what it has not on disk');
-  t.ok(cluster.clock.nowMs - handedOverMs <= 200, 'and says so at once: whoever leads now can tell');
+  t.match(
+    await cluster.clock.resolve(outcome),
+    { status: 'undetermined' },
+    'it cannot apply entries that are not on its disk',
+  );
+  t.ok(cluster.clock.nowMs - handedOverMs <= 200, 'it reports that immediately, so the caller can ask the new leader');
   const leader = cluster.leaderHost(1);
   t.equal(await cluster.clock.resolve(cluster.read(leader, 1, 'a')), '1', 'the others have it');
   const elections = multiRaft.stats().electionsStarted;
@@ -130,7 +134,7 @@ t.test('if all disks stall, leaders stay in place and resume when the disks reco
   const outcome = cluster.set(cluster.group(1, 1), 'a', '1');
   await cluster.clock.advance(5_000);
   for (const hostId of [1, 2, 3]) t.equal(cluster.host(hostId).multiRaft.stats().diskStalled, true);
-  t.same(leaders(cluster), [1, 1, 1, 1, 1, 1], 'there is nobody better');
+  t.same(leaders(cluster), [1, 1, 1, 1, 1, 1], 'there is no better leader');
   for (const release of releases) release();
   t.match(await cluster.clock.resolve(outcome), { status: 'applied' });
   await cluster.clock.advance(5_000);
@@ -156,7 +160,11 @@ t.test('a host with a full disk transfers its leaderships to hosts with space', 
   // Wait until its beats have reported this.
   await cluster.clock.advance(500);
   cluster.host(1).multiRaft.setDiskSpaceLevel('full');
-  await cluster.clock.until(() => leaders(cluster).every((id) => id === 3), 'all are where there is room', 1_500);
+  await cluster.clock.until(
+    () => leaders(cluster).every((id) => id === 3),
+    'all leaders are on hosts with free space',
+    1_500,
+  );
   const { handovers, diskStalls } = cluster.host(1).multiRaft.stats();
   t.same({ handovers, diskStalls }, { handovers: groups.length, diskStalls: 0 });
   t.match(await cluster.clock.resolve(cluster.set(cluster.group(3, 1), 'a', '1')), { status: 'applied' });
@@ -187,7 +195,7 @@ t.test('groups without a transfer target do not starve the transfers of other gr
   for (const hostId of [2, 3]) cluster.host(hostId).multiRaft.setDiskSpaceLevel('full');
   await cluster.clock.advance(500);
   cluster.host(1).multiRaft.setDiskSpaceLevel('full');
-  await cluster.clock.until(() => cluster.leaderHost(last) === 4, 'it is where there is room');
+  await cluster.clock.until(() => cluster.leaderHost(last) === 4, 'the leader is on a host with free space');
   t.equal(cluster.host(1).multiRaft.leaderCount, last - 1, 'the others have nowhere to go');
   await cluster.close();
 });

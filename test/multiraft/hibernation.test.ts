@@ -58,7 +58,7 @@ t.test('an idle group hibernates on every replica, keeps its leader, and sends n
     };
   }
   await cluster.clock.advance(60_000);
-  t.ok(rows.length > 1_000, 'beats go on');
+  t.ok(rows.length > 1_000, 'host heartbeats continue');
   t.ok(
     rows.every((count) => count === 0),
     'without a row for any group',
@@ -98,7 +98,7 @@ t.test('a group hibernates while a member’s host is down, and catches it up wh
   await cluster.clock.advance(untilAsleepMs);
   t.same(sleepersOf(cluster, 1), [1, 2]);
   await cluster.startHost(3);
-  await cluster.clock.until(() => cluster.group(3, 1).leaderId() === 11, 'it hears its leader');
+  await cluster.clock.until(() => cluster.group(3, 1).leaderId() === 11, 'it receives heartbeats from its leader');
   await cluster.clock.until(() => sleepersOf(cluster, 1).length === 3, 'all sleep', 2_000 + untilAsleepMs);
   t.equal(cluster.group(3, 1).status().applied, cluster.group(1, 1).status().applied);
   t.equal(cluster.leaderHost(1), 1);
@@ -114,14 +114,14 @@ t.test('a hibernating leader catches up a follower after a partition heals', asy
     cluster.network.cut(3, other);
   }
   await cluster.clock.advance(electionTicks * tickMs * 3);
-  t.same(sleepersOf(cluster, 1), [1, 2], 'the cut-off member looks for a leader');
+  t.same(sleepersOf(cluster, 1), [1, 2], 'the partitioned member campaigns');
   await write(cluster, 1, 'missed');
   await cluster.clock.advance(untilAsleepMs);
   t.same(sleepersOf(cluster, 1), [1, 2]);
   cluster.network.healAll();
   await cluster.clock.until(() => sleepersOf(cluster, 1).length === 3, 'all sleep', 4_000 + untilAsleepMs);
   t.equal(cluster.group(3, 1).status().applied, cluster.group(1, 1).status().applied);
-  t.equal(cluster.leaderGroup(1).term(), term, 'it deposed nobody');
+  t.equal(cluster.leaderGroup(1).term(), term, 'it did not depose the leader');
   await cluster.close();
 });
 
@@ -276,7 +276,7 @@ for (const [state, ticksMax] of [
     t.equal(elections(cluster) - before, count);
     t.equal(sumOfTerms(cluster, groups) - terms, count);
     const second = groups.filter((groupId) => cluster.leaderHost(groupId) === 2).length;
-    t.equal(second, count / 2, 'whose turn it was: they take turns by group');
+    t.equal(second, count / 2, 'the first-ranked replica wins, and ranks rotate by group');
     await cluster.close();
   });
 }

@@ -54,7 +54,7 @@ t.test('the regular coalesced heartbeats keep renewing the lease', async (t) => 
   }
   t.same(reads(cluster), { ...before.reads, byLease: before.reads.byLease + 300 });
   const beats = cluster.host(1).multiRaft.stats().beatsSent - before.beats;
-  t.equal(beats, (2 * 3_000) / (heartbeatTicks * tickMs), 'one beat per interval and host');
+  t.equal(beats, (2 * 3_000) / (heartbeatTicks * tickMs), 'one host heartbeat per interval and host');
   await cluster.close();
 });
 
@@ -279,7 +279,7 @@ t.test('a voter’s promise starts when the heartbeat arrives, not at its last t
     leftMs = voter.core.promiseLeft;
     if (leftMs === promiseMs && beforeMs !== promiseMs) heardAtMs.push(cluster.clock.nowMs);
   }
-  t.ok(heardAtMs.length >= 8, 'promises are made in full');
+  t.ok(heardAtMs.length >= 8, 'a promise lasts for its full duration');
   t.ok(
     heardAtMs.every((ms) => sentAtMs.has(ms - latencyMs)),
     'each begins when a heartbeat arrives',
@@ -304,11 +304,11 @@ t.test('the lease clock expires leases and detects stalls', async (t) => {
   t.notOk(lease.covers(0), 'it ends');
   const sentMs = clock.nowMs;
   await clock.advance(tickMs + promiseMs - leaseMs + 1);
-  t.notOk(lease.covers(sentMs), 'found by the look at the clock, before any tick');
+  t.notOk(lease.covers(sentMs), 'the clock check detects it before any tick');
   lease.tickBegins();
   t.equal(lease.stalls, 1, 'one stall is counted once');
   await clock.advance(1);
-  t.ok(lease.covers(clock.nowMs), 'what is sent after it counts');
+  t.ok(lease.covers(clock.nowMs), 'a later round grants a lease');
 });
 
 t.test('a jump between the monotonic and wall clocks invalidates existing leases', async (t) => {
@@ -332,7 +332,7 @@ t.test('a jump between the monotonic and wall clocks invalidates existing leases
   t.notOk(await survives(() => runtime.stepWall(marginMs)), 'the time was set forwards');
   t.notOk(await survives(() => runtime.stepWall(-marginMs)), 'the time was set backwards');
   t.equal(lease.stalls, 3);
-  t.ok(await survives(() => clock.advance(marginMs)), 'time that both clocks count costs nothing');
+  t.ok(await survives(() => clock.advance(marginMs)), 'time that passes on both clocks invalidates no lease');
   const suspensions = async (): Promise<void> => {
     for (let slept = 0; slept < marginMs; slept += marginMs / 10) {
       await sleep(marginMs / 10);

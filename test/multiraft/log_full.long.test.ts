@@ -56,7 +56,7 @@ t.test('a leader with a nearly full log rejects proposals but serves reads until
   t.equal(await cluster.clock.resolve(cluster.read(1, 1, 'k7')), value);
   t.same(fatals, []);
   release();
-  await cluster.clock.until(() => !log.stats().underPressure, 'there is room again');
+  await cluster.clock.until(() => !log.stats().underPressure, 'the log has space again');
   t.equal(await writeUntilRefused(cluster, 1, 100), null);
   await cluster.waitForCaughtUp(1);
   await cluster.close();
@@ -98,7 +98,7 @@ t.test('a burst that overflows the log is held, leadership moves, and requests c
   await fillAlmost(cluster, 1, 1);
   const outcomes = burst(cluster, 1);
   await cluster.clock.advance(500);
-  t.ok(lastIndex(cluster, 1) < lastIndex(cluster, 2), 'the others have what the full log has not');
+  t.ok(lastIndex(cluster, 1) < lastIndex(cluster, 2), 'the other replicas have the entries that the full log lacks');
   t.ok(log.stats().diskBytes <= hardMax);
   await cluster.clock.until(() => cluster.leaderHost(1) > 1, 'another host leads');
   t.equal(await cluster.clock.resolve(cluster.read(cluster.leaderHost(1), 1, 'burst199')), value);
@@ -157,7 +157,7 @@ t.test('removing a group discards its records that are waiting for log space', a
   t.ok(lastIndex(cluster, 1) < lastIndex(cluster, 2), 'they wait');
   await cluster.clock.resolve(multiRaft.removeGroup(1));
   await cluster.clock.resolve(outcomes);
-  await cluster.clock.until(() => !log.stats().underPressure, 'its entries make room');
+  await cluster.clock.until(() => !log.stats().underPressure, 'dropping its entries frees space');
   await cluster.clock.advance(5_000);
   t.same(fatals, []);
   release();

@@ -189,13 +189,13 @@ t.test('bootstrapping a group replaces its uninitialized peer and keeps the term
   const second = await cluster.clock.resolve(cluster.addReplica(host, { ...member, replicaId: 13 }, { bootstrap }));
   host.callbacks = {};
   t.not(first, second);
-  t.equal(second.term(), cluster.group(1, 1).term(), 'the term that the leader had told it');
+  t.equal(second.term(), cluster.group(1, 1).term(), 'it keeps the term that it received from the leader');
   await cluster.waitForCaughtUp(1);
   t.equal(cluster.group(3, 1).status().applied, cluster.leaderGroup(1).status().applied);
   await cluster.close();
 });
 
-t.test('a change is settled only by an entry appended after it was applied', async (t) => {
+t.test('a change counts as durably committed only through an entry appended after it was applied', async (t) => {
   const cluster = await Cluster.start();
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -256,5 +256,5 @@ t.test('a learner that restarts alone applies what its log says is committed', a
     if (multiRaft.stats().entriesApplied > 0) behind++;
     await cluster.close();
   }
-  t.ok(behind > 0, 'some engines had lost what was applied');
+  t.ok(behind > 0, 'some engines had lost applied entries');
 });

@@ -75,7 +75,7 @@ t.test('the frame rate of idle hosts does not depend on the number of groups', a
   };
   const few = await rate(2);
   const many = await rate(40);
-  t.ok(few >= 20 && few <= 45, `${few} frames in 4 seconds: a beat per 200 ms and answers to the other's`);
+  t.ok(few >= 20 && few <= 45, `${few} frames in 4 seconds: a heartbeat per 200 ms, plus responses`);
   t.equal(many, few);
 });
 
@@ -134,7 +134,7 @@ t.test('done is never called from within propose or readIndex', async (t) => {
   group.readIndex(count);
   t.equal(calls, 2);
   await cluster.clock.settle();
-  t.equal(calls, 4, 'a closed host answers, too');
+  t.equal(calls, 4, 'a closed host also calls back');
 });
 
 t.test('closing settles every waiting proposal and read exactly once', async (t) => {
@@ -160,7 +160,7 @@ t.test('closing settles every waiting proposal and read exactly once', async (t)
   t.same(
     outcomes.map(({ status }) => status).sort(),
     ['dropped', 'undetermined'],
-    'what was proposed may still commit, what was not cannot',
+    'a proposed command may still commit, and a queued one cannot',
   );
   t.match(failures, [{ reason: 'stopped' }]);
   cluster.network.healAll();
@@ -206,7 +206,7 @@ t.test('a failed disk is reported once and nothing is acknowledged after it', as
     .propose({ kind: 'write', bytes: Buffer.from('{"op":"set","key":"a","value":"1"}') }, (o) => (outcome = o));
   await cluster.clock.advance(2_000);
   t.equal(outcome, null);
-  t.equal(host.fatals.length, 2, 'the log and the host each say so once');
+  t.equal(host.fatals.length, 2, 'the log and the host each report it once');
   await cluster.clock.resolve(host.multiRaft.close());
   t.match(outcome, { status: 'undetermined' });
 });

@@ -28,7 +28,7 @@ t.test('all reads of a turn share one round of heartbeats', async (t) => {
   await cluster.clock.resolve(Promise.all(Array.from({ length: 50 }, () => cluster.read(1, 1, 'a'))), 20);
   t.equal(multiRaft.stats().reads - before.reads, 50);
   t.equal(multiRaft.stats().readRounds - before.readRounds, 1);
-  t.ok((transport.stats()[0]?.framesSent ?? 0) - frames <= 2, 'at most one frame and a regular beat');
+  t.ok((transport.stats()[0]?.framesSent ?? 0) - frames <= 2, 'at most one frame and a regular heartbeat');
   await cluster.close();
 });
 
@@ -125,7 +125,7 @@ t.test('the Reads queue', async (t) => {
     t.same(take(), ['a ok']);
     t.notOk(reads.isEmpty, 'b came after the round started');
     reads.onReadState({ context: 1, index: 20 });
-    t.same(take(), [], 'a round is answered once');
+    t.same(take(), [], 'a round completes once');
   });
 
   t.test('a leader change fails the rounds in flight and keeps the other reads', async (t) => {

@@ -50,7 +50,7 @@ t.test('a partitioned leader stops serving reads before another leader can be el
     await cluster.clock.advance(5);
   }
   t.ok(servedToMs > 0 && servedToMs < cluster.clock.nowMs);
-  t.ok(old.isLeader(), 'it has not heard of the other one');
+  t.ok(old.isLeader(), 'it does not know of the new leader');
   t.notOk(old.readsNow());
   await cluster.close();
 });
@@ -86,7 +86,7 @@ t.test('readsNow() is false while a committed entry is not yet applied', async (
   };
   const swapped = cluster.cas(cluster.group(1, 1), 'a', 'old', 'new');
   t.match(await cluster.clock.resolve(swapped), { status: 'applied', result: true });
-  t.same(answers, [false], 'asked while the swap read its key');
+  t.same(answers, [false], 'it was called while the swap read its key');
   t.ok(cluster.group(1, 1).readsNow());
   await cluster.close();
 });

@@ -54,7 +54,7 @@ t.test('a new replica is created by its first message and initialized from a sna
       .disk.paths()
       .filter((path) => path.startsWith('/staging')),
     [],
-    'the staged file is gone',
+    'the staged file is removed',
   );
   await setMany(cluster, 1, 7, 3);
   await cluster.waitForCaughtUp(1);
@@ -151,12 +151,12 @@ t.test('the log is compacted only after an engine sync', async (t) => {
   const applied = (events[0] ?? '').split(' ').slice(1).map(Number);
   for (const [i, record] of (compacts[0] ?? []).entries()) {
     if (record.kind !== 'compact') throw new Error('not a compact record');
-    t.ok(record.index <= (applied[i] ?? 0), `${record.index} is behind what was applied`);
+    t.ok(record.index <= (applied[i] ?? 0), `${record.index} is below the applied index`);
   }
   await cluster.close();
 });
 
-t.test('a leader keeps what an active follower lacks, within bounds', async (t) => {
+t.test('a leader retains the entries that an active follower lacks, up to a limit', async (t) => {
   const cluster = await Cluster.start({ options: { ...eager, inflightMessagesMax: 1 } });
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
@@ -172,7 +172,7 @@ t.test('a leader keeps what an active follower lacks, within bounds', async (t) 
   await cluster.clock.advance(600);
   await cluster.startHost(3);
   await cluster.waitForCaughtUp(1);
-  t.equal(cluster.machine(3, 1).installs, 0, 'the log was enough for a follower that was hardly away');
+  t.equal(cluster.machine(3, 1).installs, 0, 'a briefly disconnected follower catches up from the log');
   await cluster.close();
 });
 
@@ -265,7 +265,7 @@ t.test('a snapshot in an unsupported format is rejected before it is staged', as
   );
   for (const machine of senders) machine.snapshotFormatVersion = 1;
   await cluster.waitForCaughtUp(1);
-  t.equal(await cluster.machine(4, 1).get('k4'), '4', 'one that it reads is taken');
+  t.equal(await cluster.machine(4, 1).get('k4'), '4', 'a snapshot in a supported format is accepted');
   await cluster.close();
 });
 
@@ -288,7 +288,7 @@ t.test('when space is short, the older of two incoming snapshots has priority', 
   };
   await Promise.all(groups.map((groupId) => addLearner(cluster, groupId, 4)));
   for (const groupId of groups) await cluster.waitForCaughtUp(groupId);
-  t.equal(refused, 1, 'only one was given up, and it came again');
+  t.equal(refused, 1, 'only one was aborted, and it was sent again');
   for (const groupId of groups) t.equal(cluster.machine(4, groupId).installs, 1);
   t.same(cluster.host(4).fatals, []);
   await cluster.close();

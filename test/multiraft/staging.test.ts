@@ -107,7 +107,7 @@ t.test('a disk error is reported to a sender that is waiting', async (t) => {
   t.notOk(await isSettled(past));
   goOn(new Error('EIO'));
   await t.rejects(past, /EIO/);
-  await t.rejects(writer.write(Buffer.from('more')), /EIO/, 'and so does whoever comes after');
+  await t.rejects(writer.write(Buffer.from('more')), /EIO/, 'later writers get the error too');
   await t.rejects(writer.finish(), /EIO/);
   disk.intercept = null;
   await writer.abort();

@@ -64,7 +64,7 @@ async function startTour(t: Test, cwd: string): Promise<string> {
   return printed;
 }
 
-t.test('the packages', { skip: await projects.skip() }, async (t) => {
+t.test('the packed packages install and run', { skip: await projects.skip() }, async (t) => {
   const [client = '', full = ''] = await projects.pack(t);
 
   await t.test('the client has no dependencies and is small', async (t) => {

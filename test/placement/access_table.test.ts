@@ -39,7 +39,7 @@ t.test(
     t.equal(change(state, token('ada', 'one', 5_000)), 1);
     t.equal(change(state, token('ada', 'two')), 2);
     t.equal(change(state, user('bob')), 0);
-    t.equal(change(state, required), needsAdmin, 'nobody would get in again');
+    t.equal(change(state, required), needsAdmin, 'it would lock out all users');
     t.equal(change(state, required, byToken('bob', 0)), needsAdmin);
     t.equal(change(state, required, byToken('ada', 1), 6_000), needsAdmin, 'the token has expired');
     t.notOk(state.access.rules.required);
@@ -50,7 +50,7 @@ t.test(
     t.equal(change(state, { $case: 'deleteToken', value: 1 }, byToken('ada', 2)), 0);
     t.equal(change(state, user('bob', 'admin'), byToken('ada', 2)), 0);
     t.equal(change(state, { $case: 'deleteUser', value: 'ada' }, byToken('bob', 0)), 0, 'another administrator may');
-    t.same(state.access.rules.tokens, [], 'her tokens went with her');
+    t.same(state.access.rules.tokens, [], 'the tokens of a deleted user are revoked');
   },
 );
 

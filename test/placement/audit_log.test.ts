@@ -53,5 +53,5 @@ t.test('a log file may be renamed at any time', async (t) => {
     ['bob'],
   );
   auditTo(join(path, 'no', 'folder'), silentLogger)(entry);
-  t.notOk(existsSync(join(path, 'no')), 'a log that cannot be written stops nobody');
+  t.notOk(existsSync(join(path, 'no')), 'a log that cannot be written fails no call');
 });

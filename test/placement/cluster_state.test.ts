@@ -91,7 +91,7 @@ t.test('rejects new stores above the limit', async (t) => {
   const state = new ClusterState();
   for (let i = 0; i < storesMax; i++) ok(state.apply(registration(`d${i}`)));
   t.equal(rejection(state.apply(registration('one-more'))), 'TOO_MANY_STORES');
-  t.equal(ok(state.apply(registration('d7'))), 8, 'known ones come back');
+  t.equal(ok(state.apply(registration('d7'))), 8, 'known stores can still register');
 });
 
 t.test('a store becomes a tombstone only when it is drained and empty, and stays one', async (t) => {
@@ -347,7 +347,7 @@ t.test('a merged shard replaces its source, and a delayed report does not bring 
   t.equal(state.shards.at(1, Buffer.from('g'))?.shardId, 7);
   t.equal(ok(state.apply({ kind: 'updateShards', shards: [late] })), 0, 'a report from before the merge');
   t.equal(state.shards.get(4), undefined);
-  t.equal(state.shards.findMergeTarget(4)?.shardId, 7, 'whoever still has a replica of it hears where it went');
+  t.equal(state.shards.findMergeTarget(4)?.shardId, 7, 'a store that still has its replica learns the merge target');
   t.equal(state.shards.findMergeTarget(1), undefined);
   t.ok(state.shards.idsOn(1).has(7));
   t.notOk(state.shards.idsOn(1).has(4));

@@ -57,7 +57,11 @@ t.test('the remaining time is unknown while the drain makes no progress', (t) =>
   passMs(drainMeasureMs);
   t.equal(watch.progress(1)?.remainingMs, 90_000);
   passMs(drainWindowMs + drainSampleMs);
-  t.match(watch.progress(1), { perSecond: { replicas: 0 }, remainingMs: null }, 'what left long ago does not count');
+  t.match(
+    watch.progress(1),
+    { perSecond: { replicas: 0 }, remainingMs: null },
+    'old progress does not count toward the rate',
+  );
   t.end();
 });
 

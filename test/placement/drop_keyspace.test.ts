@@ -118,7 +118,11 @@ t.test('drops a keyspace while its shards move, split and merge and a store is d
   await t.rejects(clock.resolve(admin.dropKeyspace(keyspaceName)), { code: 'KEYSPACE_NOT_FOUND' });
   const askedFor = (id: number): Promise<string | undefined> => stage.errorOfShard(shardId, id);
   t.equal(await askedFor(keyspaceId), 'keyspaceNotFound');
-  t.equal(await askedFor(keyspaceId + 1), 'shardNotFound', 'one that may be about to come was not dropped');
+  t.equal(
+    await askedFor(keyspaceId + 1),
+    'shardNotFound',
+    'an id that may not be applied here yet does not count as dropped',
+  );
   await stage.untilGone(keyspaceId);
   t.same(await clock.resolve(admin.listOperators(false, 0)), [], 'nothing is done to its shards any more');
 

@@ -43,7 +43,7 @@ class Creation {
     this.progress = new KeyspaceProgress({
       view: this.view,
       send: (storeId, command) => {
-        assert(command.$case === 'createShards', 'it only tells stores to create');
+        assert(command.$case === 'createShards', 'it sends only create commands');
         const list = this.#named.get(storeId) ?? [];
         list.push(...command.value.shards.map((shard) => shard.shardId));
         this.#named.set(storeId, list);
@@ -61,7 +61,7 @@ class Creation {
   /** Returns the shards that the stores were told to create, which are the same for all three. */
   takeNamed(): number[] {
     const [first = [], ...others] = [...this.#named.values()];
-    for (const other of others) assert(other.join() === first.join(), 'every store is told the same');
+    for (const other of others) assert(other.join() === first.join(), 'every store gets the same command');
     this.#named = new Map();
     return first;
   }

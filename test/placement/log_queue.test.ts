@@ -64,7 +64,7 @@ t.test('retries items that were not committed, and keeps only the newest item pe
   queue.flush();
   queue.add(1, 'new');
   await flush();
-  t.same(sent.slice(2), [['old'], ['new']], 'also one that came while the older one was on its way');
+  t.same(sent.slice(2), [['old'], ['new']], 'including an item that was added while the older one was in flight');
 });
 
 t.test('above the backlog limit, drops the oldest droppable item', async (t) => {

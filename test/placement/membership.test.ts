@@ -55,7 +55,7 @@ t.test('a group of one grows to three, and then survives the loss of its first m
   t.equal(
     (await clock.resolve(late.get('before')))?.value.toString(),
     '1',
-    'whoever talked to the group knows the others',
+    'a client that contacted the group knows the other members',
   );
 });
 
@@ -66,13 +66,13 @@ t.test('a removed leader transfers leadership first, its process exits, and its 
   const others = group.others;
   const admin = await group.admin(must(others[0], 'another member'));
   await clock.resolve(admin.removeMember(old.memberId, true));
-  await clock.until(() => old.wasRemoved, 'it hears that it was removed');
+  await clock.until(() => old.wasRemoved, 'it learns that it was removed');
   await group.untilLed();
   await group.untilVoters(others);
   await clock.resolve(admin.removeMember(old.memberId, true), 1_000);
   old.wasRemoved = false;
   old.boot();
-  await clock.until(() => old.wasRemoved, 'a directory of a removed member is of no use any more');
+  await clock.until(() => old.wasRemoved, 'the directory of a removed member is rejected');
   const joined = await grow(group);
   t.equal(joined.memberId, 4);
   const list = await clock.resolve(admin.listMembers());
@@ -148,7 +148,7 @@ t.test('a process that has not been added cannot join', async (t) => {
   let rejection = '';
   group.onUnexpected = (error) => (rejection = error.message);
   nonMember.boot();
-  await group.clock.until(() => rejection !== '', 'it is refused');
+  await group.clock.until(() => rejection !== '', 'it is rejected');
   t.match(rejection, /has not been added/);
   const admin = await group.admin();
   t.equal(await group.clock.resolve(admin.addMember(nonMember.name)), 2);
@@ -219,7 +219,7 @@ t.test(
     await clock.resolve(meta.set('after', '2'));
     await clock.until(
       () => group.memberOf(disconnected).state.metadata.get('after') !== undefined,
-      'it has what was written since',
+      'it has the later writes',
     );
     t.equal(group.memberOf(disconnected).state.metadata.get('before')?.value.toString(), '1');
   },
@@ -298,7 +298,7 @@ class RandomChanges {
       for (const machine of again) await group.clock.resolve(this.#add(machine));
     }
     try {
-      await group.clock.until(() => this.#isInOrder(), 'the group is as its records say', 120_000);
+      await group.clock.until(() => this.#isInOrder(), 'the configuration matches the records', 120_000);
     } catch (error) {
       throw new Error(this.#describe(), { cause: error });
     }
@@ -404,17 +404,14 @@ class RandomChanges {
 }
 
 for (let seed = 1; seed <= 12; seed++) {
-  t.test(
-    `turmoil ${seed}: members are added and removed under faults, and no acknowledged write is lost`,
-    async (t) => {
-      const prng = new Prng(seed);
-      const group = await PlacementGroup.start(prng.int(0, 1) === 0 ? 1 : 3);
-      group.net.setConditions(5, 0.02);
-      const randomChanges = new RandomChanges(group, prng);
-      for (let step = 0; step < 30; step++) await randomChanges.step(`step ${step}`);
-      await randomChanges.converge();
-      t.ok(randomChanges.ackedCount > 5, `${randomChanges.ackedCount} acknowledged`);
-      t.same(randomChanges.lost(), []);
-    },
-  );
+  t.test(`seed ${seed}: members are added and removed under faults, and no acknowledged write is lost`, async (t) => {
+    const prng = new Prng(seed);
+    const group = await PlacementGroup.start(prng.int(0, 1) === 0 ? 1 : 3);
+    group.net.setConditions(5, 0.02);
+    const randomChanges = new RandomChanges(group, prng);
+    for (let step = 0; step < 30; step++) await randomChanges.step(`step ${step}`);
+    await randomChanges.converge();
+    t.ok(randomChanges.ackedCount > 5, `${randomChanges.ackedCount} acknowledged`);
+    t.same(randomChanges.lost(), []);
+  });
 }

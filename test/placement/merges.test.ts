@@ -55,7 +55,7 @@ t.test('manually split shards that stay small are merged again, down to the init
  * operator may still be running, or a neighbour may not have reported yet.
  */
 async function untilExplained(cluster: ScriptedCluster, pattern: RegExp): Promise<void> {
-  await cluster.until(`why says ${pattern.source}`, async () => {
+  await cluster.until(`shard why reports ${pattern.source}`, async () => {
     const [first] = await shardsOf(cluster);
     const request = { shardId: first?.shardId ?? 0 };
     const { decisions } = await cluster.call(AdminService.whyShard, request);

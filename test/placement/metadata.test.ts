@@ -78,7 +78,7 @@ t.test('at its size limit, the table accepts only writes that do not make it lar
   t.ok(state.metadata.bytes > metadataBytesMax - metadataValueBytesMax - 16);
   t.equal(rejectionOf(set(state, 'k0', large)), 'none', 'as large as before');
   t.equal(rejectionOf(set(state, 'k0', '')), 'none');
-  t.equal(rejectionOf(set(state, `k${count}`, large)), 'none', 'there is room again');
+  t.equal(rejectionOf(set(state, `k${count}`, large)), 'none', 'the log has space again');
   t.end();
 });
 
@@ -181,7 +181,7 @@ t.test('rejects oversized keys and values with specific errors, and limits pages
     for await (const { value } of meta.list('large/')) bytes += value.length;
   };
   await clock.resolve(all());
-  t.equal(bytes, count * metadataValueBytesMax, 'and all values come, over several');
+  t.equal(bytes, count * metadataValueBytesMax, 'all values arrive, in several pages');
 });
 
 t.test('entries survive a failover and a restart', async (t) => {
@@ -207,7 +207,7 @@ t.test('without a quorum, only stale reads succeed', async (t) => {
   await clock.resolve(meta.set('a', '1'));
   await clock.resolve(meta.get('a'));
   for (const machine of group.machines) if (machine !== survivor) machine.powerCut();
-  await clock.until(() => group.memberOf(survivor).leaderId() === 0, 'the survivor knows that nobody leads');
+  await clock.until(() => group.memberOf(survivor).leaderId() === 0, 'the survivor knows that there is no leader');
   t.equal((await clock.resolve(meta.get('a', { stale: true })))?.value.toString(), '1');
   t.equal(await rejection(clock.resolve(meta.get('a'))), 'PLACEMENT_UNAVAILABLE');
   // An attempt that was still waiting for a leader at the deadline has an unknown outcome.
@@ -227,5 +227,5 @@ t.test('a forwarded write whose response is lost is undetermined, and is not ret
   t.equal(await clock.resolve(outcome), 'UNDETERMINED');
   group.net.healAll();
   const version = (await clock.resolve(meta.get('a')))?.version ?? 0;
-  t.ok(version <= 2, 'it took effect once at most');
+  t.ok(version <= 2, 'it was applied at most once');
 });

@@ -28,9 +28,9 @@ t.test('a replica that its store reports as corrupt is replaced, and its store i
   t.match((await status()).findings, [`store ${damaged.storeId} has 1 replica that lost data`]);
   const destroys = (): unknown[] =>
     damaged.commands.flatMap(({ command }) => (command?.$case === 'destroyReplica' ? [command.value] : []));
-  await cluster.until('the store is told', () => destroys().length > 0);
+  await cluster.until('the store gets the command', () => destroys().length > 0);
   t.match(destroys()[0], { shardId, replicaId });
   damaged.quarantined = [];
   await cluster.until('no finding is left', async () => (await status()).findings.length === 0);
-  t.pass('nothing is left to say');
+  t.pass('no health issue remains');
 });

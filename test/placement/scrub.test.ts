@@ -40,7 +40,7 @@ function replicas(...sums: readonly (number | string | null)[]): CheckedReplica[
 const short = (verdict: ScrubVerdict): string =>
   `${verdict.outcome}: ${verdict.replicas.map((r) => r.state).join(' ')}`;
 
-t.test('only a majority can identify the odd replica', async (t) => {
+t.test('only a majority can identify the replica that differs', async (t) => {
   const cases: readonly (readonly [readonly (number | string | null)[], string])[] = [
     [[7, 7, 7], 'consistent: agrees agrees agrees'],
     [[7, 8, 7], 'inconsistent: agrees odd agrees'],
@@ -169,7 +169,7 @@ t.test('rejects requests above the queue limit', async (t) => {
   t.notOk(checks.includes(null));
   t.equal(scrubber.request(2), null);
   answer(() => 7);
-  t.not(scrubber.request(2), null, 'there is room again');
+  t.not(scrubber.request(2), null, 'the log has space again');
 });
 
 t.test(
@@ -265,7 +265,7 @@ t.test('inconsistencies are persisted in the state until the shard is consistent
   };
   t.same(record(1, 7, 8, 7), { ok: true, value: 1 });
   t.same(record(2, 7, 7, 8), { ok: true, value: 1 });
-  t.same(record(99, 7, 8, 7), { ok: true, value: 0 }, 'a shard that is gone');
+  t.same(record(99, 7, 8, 7), { ok: true, value: 0 }, 'a deleted shard');
   const copy = new ClusterState();
   const rows = changedRows(state, state.takeChanges());
   for (const { key, value } of rows) if (value !== null) restoreRow(copy, key, value);
@@ -304,6 +304,6 @@ t.test('the state records no further inconsistencies above the limit', async (t)
       findings: shardIds.map((shardId) => ({ shardId, verdict: compareChecksums(shardId, []) })),
     });
   t.same(found(...[...state.shards.all()].map(({ shardId }) => shardId)), { ok: true, value: inconsistenciesMax });
-  t.same(found(1), { ok: true, value: 1 }, 'what is known may change');
+  t.same(found(1), { ok: true, value: 1 }, 'an existing record may be updated');
   t.equal(state.scrubResults.size, inconsistenciesMax);
 });

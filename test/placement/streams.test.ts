@@ -142,7 +142,7 @@ t.test('batches the changes of a turn into one frame, and coalesces them for a s
   watcher?.drained();
   t.equal(sink.frames[0]?.routes[0]?.term, 5, 'it gets the latest');
   t.same(sink.routes(), [5], 'once');
-  t.same(foreign.routes(), [], 'watchers of other keyspaces hear nothing');
+  t.same(foreign.routes(), [], 'watchers of other keyspaces receive nothing');
 });
 
 t.test('closes the stream of a watcher whose backlog exceeds the limit', async (t) => {

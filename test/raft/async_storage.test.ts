@@ -215,8 +215,8 @@ void t.test('a follower does not deliver committed entries before they are on it
   const peer = follower();
   peer.node.step(append(1, [0, 0], [1, 1], 2));
   peer.handleReadys();
-  t.equal(peer.node.commit, 2, 'the leader says so');
-  t.equal(peer.applyQueue.length, 0, 'after a crash the log would end before what was applied');
+  t.equal(peer.node.commit, 2, 'the leader has committed it');
+  t.equal(peer.applyQueue.length, 0, 'after a crash the log would end before the applied index');
   peer.sync();
   peer.handleReadys();
   t.strictSame(

@@ -68,7 +68,7 @@ void t.test('consecutive configurations have overlapping quorums with every tran
     }),
     { numRuns: 300 },
   );
-  t.ok(Math.min(...Object.values(seen)) > 10, `every way was taken: ${JSON.stringify(seen)}`);
+  t.ok(Math.min(...Object.values(seen)) > 10, `every transition type was covered: ${JSON.stringify(seen)}`);
 });
 
 void t.test('the overlap check detects configurations with disjoint quorums', async (t) => {

@@ -73,7 +73,11 @@ void t.test('a replica gives one vote per term (Raft §5.2)', (t) => {
   ask(3, 6);
   t.strictSame(answerTo(peer, 3), { granted: false, term: 6 }, 'another candidate of the term');
   ask(2, 6);
-  t.strictSame(answerTo(peer, 2), { granted: true, term: 6 }, 'the same one again, its answer may be lost');
+  t.strictSame(
+    answerTo(peer, 2),
+    { granted: true, term: 6 },
+    'the same candidate gets the vote again, because the response may be lost',
+  );
   t.strictSame(peer.storage.hardState, { term: 6, vote: 2, commit: 0 });
   peer.restart();
   ask(3, 6);
@@ -150,7 +154,7 @@ void t.test('a candidate with an older or shorter log gets no vote (Raft §5.4.1
   t.end();
 });
 
-void t.test('a candidate that hears a leader of its term follows it', (t) => {
+void t.test('a candidate that hears from a leader of its term follows it', (t) => {
   for (const type of [MsgType.MsgApp, MsgType.MsgHeartbeat, MsgType.MsgSnap]) {
     const peer = followerAtTerm5();
     peer.node.campaign();
@@ -235,7 +239,7 @@ void t.test('a rejected pre-vote of a higher term lets the pre-candidate catch u
   t.end();
 });
 
-void t.test('under CheckQuorum voters that hear a leader ignore candidates (thesis §4.2.3)', (t) => {
+void t.test('under CheckQuorum voters that hear from a leader ignore candidates (thesis §4.2.3)', (t) => {
   const group = new Group(3);
   group.elect(1);
   group.peer(3).node.campaign();
@@ -255,7 +259,7 @@ void t.test('a leader without an active quorum steps down (thesis §6.2)', (t) =
   const group = new Group(3);
   const leader = group.elect(1);
   leader.tick(electionTick);
-  t.equal(leader.node.role, 'leader', 'both were heard in the first interval');
+  t.equal(leader.node.role, 'leader', 'both responded in the first interval');
   leader.node.step(message(MsgType.MsgHeartbeatResp, 2, 1, { term: 1 }));
   leader.tick(electionTick);
   t.equal(leader.node.role, 'leader', 'itself and one other are a quorum');
@@ -276,7 +280,7 @@ void t.test('a candidate stuck at a higher term rejoins under CheckQuorum', (t) 
   t.ok(stuck.node.term > leader.node.term);
   leader.tick(2);
   group.settle();
-  t.ok(leader.node.term >= stuck.node.term, 'the answer to a heartbeat told the leader of the term');
+  t.ok(leader.node.term >= stuck.node.term, 'the heartbeat response notified the leader of the term');
   t.end();
 });
 

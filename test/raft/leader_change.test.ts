@@ -31,11 +31,11 @@ void t.test('a partitioned leader serves no read after a new leader is elected, 
       for (const id of [2, 3]) group.peer(id).tick();
       if (i >= electionTick) next.node.campaign();
       group.settle(undefined, [2, 3]);
-      if (group.peer(2).node.leaderId === 2) t.notOk(served(old, i + 1), 'somebody else leads');
+      if (group.peer(2).node.leaderId === 2) t.notOk(served(old, i + 1), 'another replica leads');
     }
     t.equal(next.node.role, 'leader');
     group.propose(2, 'newer', [2, 3]);
-    t.notOk(served(old, 999), 'it would not see what was written since');
+    t.notOk(served(old, 999), 'it would miss the later writes');
     next.node.readIndex(1);
     group.settle(undefined, [2, 3]);
     t.strictSame(answers(next), [[1, next.node.commit]]);
@@ -82,7 +82,7 @@ void t.test('the old leader has no lease when a leadership transfer forces an el
   group.work(old);
   // No message reaches the old leader from now on, so it does not learn the result.
   group.settle(without(), [2, 3]);
-  t.equal(group.peer(2).node.role, 'leader', 'at once, in spite of all promises');
+  t.equal(group.peer(2).node.role, 'leader', 'immediately, despite the promises not to vote');
   t.notOk(served(old, 2), 'thesis §6.4.1: the lease ended with the wish to hand over');
   t.end();
 });
@@ -123,7 +123,7 @@ void t.test('a late response to an earlier read with the same context is ignored
   reader.node.step(late);
   t.strictSame(answers(reader), [], 'it is of an earlier term');
   reader.node.step({ ...late, term: reader.node.term });
-  t.strictSame(answers(reader), [], 'and not from the leader that was asked');
+  t.strictSame(answers(reader), [], 'the result does not come from the old leader');
   group.settle();
   t.strictSame(answers(reader), [[5, group.peer(2).node.commit]]);
   t.end();

@@ -70,7 +70,7 @@ void t.test('probing with hints finds the last common entry with about one probe
     }),
     { numRuns: 500 },
   );
-  t.ok(rejections > 100, `${rejections} probes were refused`);
+  t.ok(rejections > 100, `${rejections} probes were rejected`);
 });
 
 void t.test('appending after a successful probe makes the logs match, and is idempotent', async (t) => {

@@ -292,7 +292,7 @@ void t.test('a joint configuration is left after an aborted leadership transfer'
   leader.node.proposeConfChange(changeOf([['remove', 3]], ConfChangeTransition.JointImplicit));
   leader.node.transferLeader(2);
   group.settle((m) => m.type !== MsgType.MsgTimeoutNow);
-  t.ok(leader.node.confState.autoLeave, 'the change to leave was refused during the transfer');
+  t.ok(leader.node.confState.autoLeave, 'the change to leave was rejected during the transfer');
   leader.tick(electionTick);
   group.settle();
   t.strictSame(leader.node.confState, voters(1, 2));
@@ -310,7 +310,7 @@ void t.test('the change to leave a joint configuration is proposed once', (t) =>
   const changes = leader.applied.filter((e) => e.type !== EntryType.EntryNormal);
   const empty = leader.applied.filter((e) => e.type === EntryType.EntryNormal && e.data.length === 0);
   t.equal(changes.length, 2, 'into it and out of it');
-  t.equal(empty.length, 1, 'the first of the term, and no refused change');
+  t.equal(empty.length, 1, 'the first entry of the term, and no rejected change');
   t.end();
 });
 
@@ -336,7 +336,7 @@ void t.test('while joint, a leader needs both halves to be active (thesis §4.3,
   };
   roleAfterResponses(2, 4);
   t.equal(roleAfterResponses(2, 4), 'leader');
-  t.equal(roleAfterResponses(4, 5), 'follower', 'nobody of the outgoing half');
+  t.equal(roleAfterResponses(4, 5), 'follower', 'no voter of the outgoing half is active');
   t.end();
 });
 

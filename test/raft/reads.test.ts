@@ -15,12 +15,12 @@ function answers(peer: Peer): [number, number][] {
   return peer.readStates.splice(0).map(({ context, index }) => [context, index]);
 }
 
-void t.test('a leader serves a read once a quorum has answered a round that began after it', (t) => {
+void t.test('a leader serves a read once a quorum has acknowledged a round that began after it', (t) => {
   const group = new Group(3);
   const leader = group.elect(1);
   leader.node.readIndex(7);
   leader.work();
-  t.strictSame(answers(leader), [], 'not before the round is answered');
+  t.strictSame(answers(leader), [], 'not before the round is confirmed');
   group.settle(without(3));
   t.strictSame(answers(leader), [[7, leader.node.commit]]);
   t.end();
@@ -64,7 +64,7 @@ void t.test('responses to an earlier round do not confirm a later read', (t) => 
   t.strictSame(
     answers(leader).map(([context]) => context),
     [2],
-    'the next heartbeat asks again',
+    'the next heartbeat starts a new round',
   );
   t.end();
 });
@@ -108,7 +108,7 @@ void t.test('no read is served before an entry of the leader’s own term is com
   t.end();
 });
 
-void t.test('a follower’s read is answered by its leader', (t) => {
+void t.test('a follower’s read is confirmed by its leader', (t) => {
   for (const options of [{}, lease]) {
     const group = new Group(3, options);
     group.elect(1);
@@ -188,7 +188,7 @@ void t.test('a follower fails its reads when its leader changes or is forgotten'
     t.strictSame(answers(follower), [[8, -1]]);
     follower.node.step(message(MsgType.MsgReadIndexResp, 1, 2, { term: follower.node.term, context: 8, index: 1 }));
     follower.work();
-    t.strictSame(answers(follower), [], 'a late answer is not a second one');
+    t.strictSame(answers(follower), [], 'a late response produces no second result');
   }
   t.end();
 });
@@ -303,7 +303,7 @@ void t.test('a voter keeps its promise to a leader across terms and restarts, an
   };
   t.equal(ask(), 'silent', 'the leader of term 1 may still have its lease');
   voter.restart();
-  t.equal(ask(), 'silent', 'a restart forgets whom it heard, not that it may have');
+  t.equal(ask(), 'silent', 'a restarted replica assumes that it made a promise');
   voter.tick(electionTick);
   t.equal(ask(), 'voted');
   t.end();
@@ -349,7 +349,7 @@ void t.test('a response from an earlier replica with the same id does not confir
   leader.outgoing.length = 0;
   leader.tick(heartbeatTick);
   group.settle(without(2));
-  t.equal(answers(leader).length, 1, 'its answer to the next round does');
+  t.equal(answers(leader).length, 1, 'its response to the next round counts');
   t.end();
 });
 

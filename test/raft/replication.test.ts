@@ -79,7 +79,7 @@ void t.test('a follower commits no further than an append proves (Raft §5.3)', 
   const entries = [normal(1, 2)];
   agreeing.node.step(message(MsgType.MsgApp, 2, 1, { term: 2, index: 1, logTerm: 1, entries, commit: 9 }));
   t.equal(agreeing.node.lastIndex, 4);
-  t.equal(agreeing.node.commit, 2, 'entries 3 and 4 may be somebody else’s');
+  t.equal(agreeing.node.commit, 2, 'entries 3 and 4 may come from another leader');
   agreeing.node.step(message(MsgType.MsgApp, 2, 1, { term: 2, index: 3, logTerm: 1, commit: 9 }));
   t.equal(agreeing.node.commit, 3);
   t.end();
@@ -91,7 +91,7 @@ void t.test('a heartbeat commits nothing in a log that is not the leader’s', (
   t.equal(peer.node.commit, 1, 'the last entry is of an earlier term');
   peer.node.step(message(MsgType.MsgApp, 2, 1, { term: 2, index: 1, logTerm: 1, entries: [normal(2, 2)] }));
   peer.node.step(message(MsgType.MsgHeartbeat, 2, 1, { term: 2, commit: 9 }));
-  t.equal(peer.node.commit, 2, 'no further than the log goes');
+  t.equal(peer.node.commit, 2, 'the commit index stays within the log');
   t.end();
 });
 
@@ -117,7 +117,7 @@ void t.test('an old append does not truncate what came after it', (t) => {
   t.end();
 });
 
-void t.test('an append below the commit index is answered with the commit index', (t) => {
+void t.test('an append below the commit index is acknowledged with the commit index', (t) => {
   const peer = followerWith([1, 1, 1], 3);
   peer.node.step(message(MsgType.MsgApp, 2, 1, { term: 1, index: 1, logTerm: 1, entries: [normal(1, 2)] }));
   const answer = lastAnswer(peer);

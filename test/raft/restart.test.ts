@@ -48,7 +48,7 @@ void t.test('term, vote and commit survive; role and leader do not', (t) => {
   t.match(after, { term: before.term, vote: before.vote, commit: before.commit, applied: before.applied });
   t.equal(after.role, 'follower');
   t.equal(after.leaderId, 0);
-  t.notOk(peer.node.hasReady(), 'nothing new to say');
+  t.notOk(peer.node.hasReady(), 'there is no new Ready');
   t.end();
 });
 
@@ -272,7 +272,7 @@ void t.test('a snapshot that was not stored before a crash is sent again', (t) =
     group.collect(behind);
     for (const m of group.network.splice(0)) if (m.to === 1) leader.node.step(m);
   }
-  t.equal(behind.node.commit, 6, 'it took the snapshot');
+  t.equal(behind.node.commit, 6, 'it installed the snapshot');
   behind.restart();
   t.match(behind.node.status(), { commit: before.commit, applied: before.applied, lastIndex: before.lastIndex });
   leader.node.reportSnapshot(3, false);

@@ -18,7 +18,8 @@ t.test('a tick that returns false produces no Ready', (t) => {
       const fired = peer.node.tick();
       if (fired) due++;
       else quiet++;
-      if (!fired && peer.node.hasReady()) t.fail(`tick ${String(i)} of ${String(peer.id)} made a Ready in silence`);
+      if (!fired && peer.node.hasReady())
+        t.fail(`tick ${String(i)} of ${String(peer.id)} returned false but produced a Ready`);
     }
     // Forwarded reads and long partitions cause elections, quorum checks and read timeouts.
     if (prng.chance(0.2)) group.peer(prng.int(1, 3)).node.readIndex(i + 1);
@@ -55,7 +56,7 @@ t.test('takeMessages() returns messages only when there is no other work', (t) =
     [MsgType.MsgHeartbeatResp],
   );
   for (const m of answers) leader.step(m);
-  t.same(leader.takeMessages(), [], 'the answer asks for nothing');
+  t.same(leader.takeMessages(), [], 'the response causes no further work');
 
   leader.propose(Buffer.from('x'));
   for (let i = 0; i < heartbeatTick; i++) leader.tick();

@@ -160,7 +160,7 @@ void t.test('a transfer voids the lease, for the rest of the term once the targe
     group.settle((m) => m.type !== MsgType.MsgTimeoutNow);
   }
   t.equal(leader.node.role, 'leader');
-  t.equal(leader.node.status().leadTransferee, 0, 'given up');
+  t.equal(leader.node.status().leadTransferee, 0, 'the transfer is aborted');
   t.notOk(servedAtOnce(), 'the target may still campaign with forced votes');
   group.settle((m) => m.type !== MsgType.MsgTimeoutNow);
   t.ok(leader.readStates.length > 0, 'reads take rounds then');

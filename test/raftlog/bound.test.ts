@@ -47,25 +47,25 @@ t.test('a full log rejects entries but accepts compactions, and then accepts ent
   t.notOk(log.stats().underPressure);
   const last = await fill(log, 1);
   t.ok(last > 50, `${last} entries`);
-  t.ok(log.stats().underPressure, 'the owner was told');
-  t.ok(log.nearlyFull, 'and so was whoever makes entries');
+  t.ok(log.stats().underPressure, 'the owner was notified');
+  t.ok(log.nearlyFull, 'proposals are throttled too');
   t.notOk(log.take([append(1, entry(last + 1, 1, 'x'.repeat(segmentBytes)))]));
   t.ok(log.stats().diskBytes <= bounded.logBytesHardMax);
-  t.equal(log.group(1)?.lastIndex(), last, 'a refused write changed nothing');
+  t.equal(log.group(1)?.lastIndex(), last, 'a rejected write changed nothing');
   await t.rejects(log.write([create(3), append(2, entry(1, 1, 'y'.repeat(segmentBytes)))]), {
     name: 'RaftLogError',
     code: 'full',
   });
-  t.equal(log.group(3), undefined, 'none of its records was taken');
+  t.equal(log.group(3), undefined, 'none of its records was added');
   const hardState = { term: 4, vote: 9, commit: 0 };
   await log.write([{ kind: 'append', groupId: 2, hardState, entries: [] }]);
-  t.same(log.group(2)?.hardState, hardState, 'votes are still taken');
+  t.same(log.group(2)?.hardState, hardState, 'votes are still accepted');
   await log.write([{ kind: 'compact', groupId: 1, index: last, term: 1 }]);
   for (let n = 0; n < 100; n++) await turn();
   t.notOk(log.stats().underPressure, 'it clears by itself');
   t.notOk(log.nearlyFull);
   const more = await fill(log, last + 1);
-  t.ok(more - last > 50, 'there is as much room as before');
+  t.ok(more - last > 50, 'there is as much space as before');
   await log.close();
   const again = await openLog(disk, bounded);
   t.equal(again.group(1)?.lastIndex(), more);
@@ -115,7 +115,7 @@ t.test('the files never exceed the hard limit under a random workload', async (t
     for (let id = 1; id <= groups; id++) await readAll(log, id);
     await log.close();
   }
-  t.ok(rejections > 20, `${rejections} writes were refused`);
+  t.ok(rejections > 20, `${rejections} writes were rejected`);
 });
 
 t.test('a few groups that pin old segments are relocated even if nearly all of the log is live', async (t) => {

@@ -27,7 +27,7 @@ void t.test('twelve hundred idle groups do not keep a busy log from shrinking, a
     if (i % 10 === 0) await new Promise<void>((resolve) => setImmediate(resolve));
     segmentsMax = Math.max(segmentsMax, log.stats().segments);
   }
-  t.ok(log.stats().bytesWritten > 20 * 65_536, 'the log went round');
+  t.ok(log.stats().bytesWritten > 20 * 65_536, 'segments were recycled');
   t.ok(segmentsMax <= 8, `${segmentsMax} segments at most`);
   t.ok(log.stats().diskBytes <= 12 * 65_536, `${log.stats().diskBytes} bytes on disk`);
   const spares = disk.paths().filter((path) => path.endsWith('.spare')).length;

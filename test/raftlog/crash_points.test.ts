@@ -116,11 +116,11 @@ async function steps(): Promise<{ changes: number; disk: MemoryDisk; batches: nu
 t.test('the script exercises rollover, recycling and relocation', async (t) => {
   const { disk, batches } = await steps();
   const spares = disk.paths().filter((path) => path.endsWith('.spare')).length;
-  t.ok((disk.counts.get('rename') ?? 0) > 8, 'segments are made and recycled');
+  t.ok((disk.counts.get('rename') ?? 0) > 8, 'segments are created and recycled');
   t.ok(spares > 0 && (disk.counts.get('unlink') ?? 0) > 0, 'some are kept, the large one is given back');
   t.notOk(
     disk.paths().some((path) => path.endsWith('0001.log')),
-    'the segment that group 2 pinned is gone',
+    'the segment that group 2 pinned is freed',
   );
   t.ok(batches > calls.length * 0.7, `${batches} batches`);
   const log = must(await opened(disk), 'log');
@@ -148,7 +148,7 @@ for (const how of ['powerCut', 'killProcess'] as const) {
       const before = await describe(again);
       end(disk, how);
       const last = must(await opened(disk), 'log');
-      t.equal(await describe(last), before, `step ${k}: what was written after it is there`);
+      t.equal(await describe(last), before, `step ${k}: later writes are kept`);
       await last.close();
     }
     t.ok(changes > 150, `${changes} steps`);

@@ -106,7 +106,7 @@ void t.test('a torn tail is truncated and the log accepts new writes', async (t)
     const second = await openLog(disk.mount());
     const found = await readAll(second, 1);
     t.equal(found[0], '1:kept');
-    t.equal(second.group(2)?.lastIndex(), found.length - 1, 'a batch is there as a whole or not at all');
+    t.equal(second.group(2)?.lastIndex(), found.length - 1, 'a batch is atomic');
     t.equal(second.damaged.size, 0);
     await second.write([append(1, entry(found.length + 1, 2, 'after'))]);
     disk.powerCut();

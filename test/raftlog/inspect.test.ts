@@ -130,7 +130,7 @@ t.test('with any flipped byte, an inspection agrees with recovery and changes no
       const reported = report.groups.filter((g) => g.damaged).map((g) => g.groupId);
       const found = [...log.damaged].sort((a, b) => a - b);
       if (reported.join() !== found.join())
-        t.fail(`flip at ${path}:${at}: told ${reported.join()}, found ${found.join()}`);
+        t.fail(`flip at ${path}:${at}: reported ${reported.join()}, found ${found.join()}`);
       if (found.length > 0) {
         damaged++;
         t.ok(report.damagedStretches > 0, 'the damaged stretch is named');

@@ -23,7 +23,7 @@ void t.test('records that do not fit into the open batch go into the next one', 
   await Promise.all([1, 2, 3].map((i) => log.write([append(1, entry(i, 1, half))])));
   t.equal(log.stats().syncs - before, 3);
   await Promise.all([4, 5, 6].map((i) => log.write([append(1, entry(i, 1, 'small'))])));
-  t.equal(log.stats().syncs - before, 5, 'the first goes out at once, the others share a batch');
+  t.equal(log.stats().syncs - before, 5, 'the first is written immediately, and the others share a batch');
   await log.close();
 });
 
@@ -52,7 +52,7 @@ void t.test('reads merge nearby entries up to a size limit, forwards and within 
   t.same(runs([2000, 100], [2200, 100], [2400, 100]), [3]);
   t.same(runs([2000, 100], [2117 + readGapBytesMax, 100]), [2], 'a small gap is read over');
   t.same(runs([2000, 100], [2118 + readGapBytesMax, 100]), [1, 1], 'a large one is skipped');
-  t.same(runs([2400, 100], [2000, 100]), [1, 1], 'moved entries lie behind later ones');
+  t.same(runs([2400, 100], [2000, 100]), [1, 1], 'relocated entries are stored after newer ones');
   t.same(runs([2000, readBytesMax - 200], [2000 + readBytesMax, 100]), [1, 1]);
   t.same(runs([(100 << 20) - 200, 100], [100 << 20, 100]), [1, 1], 'another segment, another file');
   t.end();

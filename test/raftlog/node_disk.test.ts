@@ -121,7 +121,7 @@ void t.test('a read can fill a given buffer and returns only the part that was r
   const into = Buffer.alloc(16, 0x2e);
   t.equal((await file.read(2, 4, into)).toString(), '2345');
   t.equal((await file.read(8, 16, into)).toString(), '89');
-  t.equal(into.toString().slice(0, 4), '8945', 'the rest of the memory is as it was');
+  t.equal(into.toString().slice(0, 4), '8945', 'the rest of the buffer is unchanged');
   await file.close();
 });
 
@@ -147,7 +147,7 @@ for (const [name, newDisk] of disks) {
       const file = await disk.open(join(directory, 'first'), { create: true });
       if (writesThrough) await file.writeThrough([Buffer.from('first')], 0);
       const closing = file.close();
-      await t.rejects(file.close(), AssertionError, 'while the first close is under way');
+      await t.rejects(file.close(), AssertionError, 'while the first close is in progress');
       await closing;
       // On the real disk, these files reuse the numbers of the closed descriptors.
       const others: DiskFile[] = [];

@@ -46,7 +46,7 @@ void t.test('writes made during a sync are merged into one batch', async (t) => 
   const before = log.stats().syncs;
   const rest = [];
   for (let i = 2; i <= 50; i++) rest.push(log.write([append(1, entry(i, 1, `v${i}`))]));
-  t.equal(log.group(1)?.lastIndex(), 50, 'memory changes at once');
+  t.equal(log.group(1)?.lastIndex(), 50, 'the in-memory state changes immediately');
   release();
   await Promise.all([first, ...rest]);
   t.equal(log.stats().syncs - before, 2);

@@ -85,7 +85,7 @@ t.test('all directories give a complete backup, and stay unchanged', async (t) =
   t.same(describeFiles(all), before);
 });
 
-t.test('one store gives what it has, and the command reports the rest', async (t) => {
+t.test('a single store yields its own replicas, and the command reports the missing ranges', async (t) => {
   const args = ['store', 'salvage', second, '--to', join(parent, 'one'), '--output', 'json'];
   const { code, stdout, stderr } = await runSkerry(args);
   const { complete, ranges } = JSON.parse(stdout.toString()) as SalvageView;

@@ -53,7 +53,7 @@ export class SimCluster extends MachineCluster {
       const admin = await this.admin(by);
       for (const [one] of changes) {
         const { storesBehind } = await admin.changeAccess(one);
-        assert(storesBehind.length === 0, 'all stores are there and hear of it');
+        assert(storesBehind.length === 0, 'all stores are running and have reported');
       }
       admin.close();
     };

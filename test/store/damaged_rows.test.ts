@@ -44,8 +44,8 @@ for (const [name, access] of Object.entries(ways)) {
     const besides = world.submit(3, OpKind.get, Buffer.from('n'), { ...stale, shardId: 2 });
     await access(world, 3);
     t.same(world.quarantinedOn(3), [13]);
-    t.same(world.store(3).fatals, [], 'the store goes on');
-    t.same(await world.clock.resolve(besides), { value: '2' }, 'what was read with it is answered');
+    t.same(world.store(3).fatals, [], 'the store keeps running');
+    t.same(await world.clock.resolve(besides), { value: '2' }, 'the other reads of the same fetch succeed');
     t.match(await world.get(3, 'a', stale), { error: 'shardNotFound' });
     t.match(await world.get(await world.leaderOf(1), 'a'), { value: /1|3/ }, 'the others serve it');
     await world.close();

@@ -45,9 +45,9 @@ t.test(
     const world = await oneShard();
     await leave(world, all, diskReserveBytes * 0.8);
     const leader = await world.leaderOf(1);
-    t.match(lastReport(world, leader), { diskFull: true }, 'placement is told');
+    t.match(lastReport(world, leader), { diskFull: true }, 'placement is notified');
     t.same(await world.write(leader, [set('b', '1')]), { error: 'diskFull' });
-    t.same(await world.write(leader, [del('a'), set('b', '1')]), { error: 'diskFull' }, 'nor half of a write');
+    t.same(await world.write(leader, [del('a'), set('b', '1')]), { error: 'diskFull' }, 'no partial write is applied');
     t.same(await world.get(leader, 'a'), { value: '1' });
     t.match(await world.write(leader, [del('a')]), { applied: true });
     t.same(await world.get(leader, 'a'), { value: null });
@@ -65,7 +65,7 @@ t.test('writes are accepted again once space is free', async (t) => {
   const leader = await world.leaderOf(1);
   t.same(await world.write(leader, [set('b', '1')]), { error: 'diskFull' });
   await leave(world, all, diskReserveBytes + 1);
-  t.same(await world.write(leader, [set('b', '1')]), { error: 'diskFull' }, 'a byte does not make it flap');
+  t.same(await world.write(leader, [set('b', '1')]), { error: 'diskFull' }, 'one freed byte does not change the state');
   await leave(world, all, plenty);
   t.match(await world.write(leader, [set('b', '1')]), { applied: true });
   t.match(lastReport(world, leader), { diskFull: false });
@@ -82,7 +82,7 @@ t.test(
     await leave(world, follower, diskReserveBytes * 0.8);
     t.match(await world.write(leader, [set('b', '1')]), { applied: true });
     await world.clock.advance(500);
-    t.equal(indexOf(follower), indexOf(leader), 'it takes what the leader has');
+    t.equal(indexOf(follower), indexOf(leader), 'it accepts the entries of the leader');
     await leave(world, follower, diskReserveBytes * 0.3);
     const before = indexOf(follower);
     for (let i = 0; i < 5; i++) t.match(await world.write(leader, [set('c', String(i))]), { applied: true });

@@ -50,12 +50,12 @@ async function lead(world: StoreWorld, storeId: number): Promise<void> {
   await world.clock.until(leads, `store ${storeId} leads`);
 }
 
-t.test('expired entries and their hints are removed from every replica, and live ones stay', async (t) => {
+t.test('expired entries and their TTL index rows are removed from every replica, and live ones stay', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [setFor('a', 2_000), setFor('b', 9_000), set('c', 'v'), setFor('d', 2_000), setFor('e', 2_000)]);
   await world.write(1, [touch('d', 8_000), del('e'), touch('c', 2_500)]);
   await world.clock.advance(500);
-  t.same(hints(world), [5, 5, 5], 'a renewed entry keeps its hint');
+  t.same(hints(world), [5, 5, 5], 'a renewed entry keeps its TTL index row');
   await world.clock.advance(5_000);
   t.same(rows(world), ['bd', 'bd', 'bd']);
   t.same(hints(world), [2, 2, 2]);
@@ -65,7 +65,7 @@ t.test('expired entries and their hints are removed from every replica, and live
   await world.close();
 });
 
-t.test('an entry that is set repeatedly has few hints and expires on time', async (t) => {
+t.test('an entry that is set repeatedly has few TTL index rows and expires on time', async (t) => {
   const world = await StoreWorld.withShard();
   const suspend = async (ms: number): Promise<void> => {
     for (const { runtime } of world.stores.values()) runtime.sleep();
@@ -101,7 +101,7 @@ t.test('entries expire in time although the wall clock of the leader was set bac
   await world.close();
 });
 
-t.test('hints move with a replica to another store and are removed from the old one', async (t) => {
+t.test('TTL index rows move with a replica to another store and are removed from the old one', async (t) => {
   const world = await StoreWorld.withShard(4);
   await world.write(1, [setFor('a', 20_000), set('b', 'v'), setFor('c', 20_000)]);
   const change = async (role: ReplicaRole, replicaId: number, storeId: number): Promise<void> => {
@@ -119,7 +119,7 @@ t.test('hints move with a replica to another store and are removed from the old 
   await world.close();
 });
 
-t.test('hints that only a follower has are processed while the shard is idle', async (t) => {
+t.test('TTL index rows that only a follower has are processed while the shard is idle', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [setFor('a', 30_000), set('b', 'v')]);
   await world.clock.advance(500);
@@ -155,7 +155,7 @@ t.test('an entry that is written during its removal survives', async (t) => {
   await world.close();
 });
 
-t.test('an entry that is locked is not removed, and its hint is kept', async (t) => {
+t.test('an entry that is locked is not removed, and its TTL index row is kept', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [setFor('a', 2_000)]);
   const id = { sessionId: 7, number: 1 };
@@ -201,7 +201,7 @@ t.test('mass expiry is swept in small pages with pauses, outside the Raft log', 
   await world.close();
 });
 
-t.test('a store that lost its hints to corruption rebuilds them', async (t) => {
+t.test('a store that lost its TTL index to corruption rebuilds it', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [setFor('a', 20_000), set('b', 'v')]);
   await world.clock.advance(500);

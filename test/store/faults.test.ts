@@ -199,7 +199,7 @@ async function run(seed: number): Promise<StoreWorld> {
     await world.clock.advance(prng.int(50, 1_500));
   }
   await faults.repair();
-  await world.clock.until(() => left === 0, `seed ${seed}: every client comes through`, 120_000);
+  await world.clock.until(() => left === 0, `seed ${seed}: every client finishes`, 120_000);
   if (failures[0] !== undefined) throw new Error(`seed ${seed}`, { cause: failures[0] });
   const fatals = [...world.stores.values()].flatMap((store) => store.fatals);
   if (fatals[0] !== undefined) throw new Error(`seed ${seed}: a store failed`, { cause: fatals[0] });
@@ -209,7 +209,7 @@ async function run(seed: number): Promise<StoreWorld> {
 for (const seed of [1, 2, 3, 4]) {
   t.test(`acknowledged writes are read back under faults, splits and moves (seed ${seed})`, async (t) => {
     const world = await run(seed);
-    t.pass('every client came through');
+    t.pass('every client finished');
     await world.close();
   });
 }

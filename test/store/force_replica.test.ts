@@ -46,9 +46,9 @@ t.test('a replica that lost its peers recovers alone with all its data', async (
   t.same(await world.get(1, 'a'), { value: '2' }, 'a retry of before does nothing');
   force(world);
   await world.clock.advance(1_000);
-  t.same(await world.get(1, 'a'), { value: '2' }, 'asked again it is left as it is');
+  t.same(await world.get(1, 'a'), { value: '2' }, 'a repeated command changes nothing');
   const report = world.placement.reports.get(1);
-  t.match(report, { shard: { epoch, replicas: [{ replicaId: 11, storeId: 1 }] } }, 'placement hears of it');
+  t.match(report, { shard: { epoch, replicas: [{ replicaId: 11, storeId: 1 }] } }, 'placement receives the report');
   t.ok((report?.term ?? 0) > term);
   t.same([...world.placement.failures.values()], []);
   await world.close();

@@ -19,7 +19,7 @@ t.test('a key is found in the shard whose range holds it', async (t) => {
   t.equal(index.find(1, key(''))?.shardId, 1);
   t.equal(index.find(1, key('c\xff'))?.shardId, 1);
   t.equal(index.find(1, key('d'))?.shardId, 2);
-  t.equal(index.find(1, key('h')), undefined, 'a hole belongs to nobody');
+  t.equal(index.find(1, key('h')), undefined, 'a gap belongs to no shard');
   t.equal(index.find(1, key('zzz'))?.shardId, 3);
   t.equal(index.find(2, key('d')), undefined, 'another keyspace');
 });

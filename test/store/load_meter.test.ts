@@ -15,7 +15,7 @@ t.test('a report covers the load since the previous one', async (t) => {
   const first = meter.report(3_000, lag);
   t.match(first, { readsPerS: 20, writesPerS: 10, eventLoopLagP99Us: 7 });
   t.equal(delayAtQuantile(first?.writeBuckets ?? [], 0.99), 4);
-  t.equal(meter.report(3_001, lag), first, 'a moment later it says the same');
+  t.equal(meter.report(3_001, lag), first, 'a report shortly afterwards repeats the figures');
   const idle = meter.report(4_000, lag);
   t.match(idle, { readsPerS: 0, writesPerS: 0 });
   t.equal(delayAtQuantile(idle?.writeBuckets ?? [], 0.99), null);

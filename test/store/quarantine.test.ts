@@ -70,13 +70,13 @@ t.test('a quarantined replica neither votes nor acknowledges, however often its 
       await world.startStore(3);
     }
     t.same(world.quarantinedOn(3), [13], `after ${restart} restarts`);
-    t.same(await write(world, 'c', String(restart)), { applied: true, current: null }, 'the others go on');
+    t.same(await write(world, 'c', String(restart)), { applied: true, current: null }, 'the other shards continue');
   }
   await world.crashStore(2);
   const leader = world.store(1).store.multi.group(shardId);
   await world.clock.until(() => leader?.isLeader() === false, 'one of three does not lead');
   await world.clock.advance(10_000);
-  t.equal(leader?.isLeader(), false, 'nor is it elected with the vote of the damaged one');
+  t.equal(leader?.isLeader(), false, 'the corrupt replica does not vote for it');
   await world.startStore(2);
   t.same(await world.get(await world.leaderOf(shardId), 'c'), { value: '2' });
   await world.close();
@@ -100,7 +100,11 @@ t.test('a leader that reads a corrupt log entry stops immediately, and another r
   const outcome = await world.clock.resolve(
     new Promise((resolve) => group.propose({ kind: 'write', bytes: Buffer.from('x') }, resolve)),
   );
-  t.match(outcome, { status: 'dropped', reason: 'stopped' }, 'who still holds the peer is told that it has ended');
+  t.match(
+    outcome,
+    { status: 'dropped', reason: 'stopped' },
+    'a caller that still holds the peer learns that it has stopped',
+  );
   t.not(await world.leaderOf(shardId), first);
   t.same(await world.get(await world.leaderOf(shardId), 'a'), { value: 'the damaged one' });
   await world.crashStore(first);
@@ -120,11 +124,11 @@ t.test('with three stores, a corrupt replica is rebuilt on its own store', async
   t.ok((world.store(3).store.replicas.machine(shardId)?.replicaId ?? 0) >= 10_000, 'it is another replica');
   await world.crashStore(await world.leaderOf(shardId));
   const leader = await world.leaderOf(shardId);
-  t.same(await world.get(leader, 'a'), { value: 'the damaged one' }, 'with it, another store can be away again');
+  t.same(await world.get(leader, 'a'), { value: 'the damaged one' }, 'the shard tolerates a store failure again');
   t.same(await write(world, 'd', '1'), { applied: true, current: null });
   await world.crashStore(3);
   await world.startStore(3);
-  t.same(world.quarantinedOn(3), [], 'the tombstone took the damage mark with it');
+  t.same(world.quarantinedOn(3), [], 'the tombstone cleared the damaged mark');
   t.same(await world.get(await world.leaderOf(shardId), 'd'), { value: '1' });
   await world.close();
 });
@@ -134,7 +138,7 @@ t.test('with a fourth store, a corrupt replica is replaced there and dropped fro
   const placement = new PlannerDriver(world, 3);
   await placement.until(() => placement.finished.length > 0, 'the repair ends');
   t.match(placement.finished, [{ plan: { kind: 'replace-damaged-replica' }, state: 'success' }]);
-  await world.clock.until(() => world.quarantinedOn(3).length === 0, 'store 3 asks, and drops its replica');
+  await world.clock.until(() => world.quarantinedOn(3).length === 0, 'store 3 queries placement and drops its replica');
   t.same(rolesOf(world, 4), ['1 voter', '2 voter', '4 voter']);
   t.same(await world.get(await world.leaderOf(shardId), 'a'), { value: 'the damaged one' });
   await world.close();
@@ -168,7 +172,7 @@ t.test('a destroyed replica that a leader still writes to is reported, so that p
     world.placement.frames.some(
       (f) => f.storeId === 4 && f.store?.quarantined.some((q) => q.replicaId === 99) === true,
     );
-  await world.clock.until(reported, 'the store says that the replica has to be replaced');
+  await world.clock.until(reported, 'the store reports that the replica must be replaced');
   t.equal(world.store(4).store.replicas.machine(shardId), undefined);
   await world.close();
 });
@@ -182,7 +186,7 @@ t.test('a replica that was removed during a partition asks placement and destroy
   await world.changeReplicas([{ replicaId: 99, storeId: 4, role: ReplicaRole.UNSPECIFIED }]);
   const gone = (): boolean => world.store(4).store.replicas.machine(shardId) === undefined;
   await world.clock.until(gone, 'the learner removes itself');
-  t.ok(world.placement.questions.includes(shardId), 'it asked placement');
+  t.ok(world.placement.questions.includes(shardId), 'it queried placement');
   await world.close();
 });
 
@@ -196,9 +200,9 @@ t.test('a removed replica is destroyed only when no power failure can make its v
   const reportedBefore = world.placement.reports.get(shardId)?.shard?.epoch?.confVer;
   await world.changeReplicas([{ replicaId: 10 + disconnected, storeId: disconnected, role: ReplicaRole.UNSPECIFIED }]);
   await world.clock.until(() => epochOf(leader).confVer === 2, 'the leader has applied the change');
-  t.equal(world.placement.reports.get(shardId)?.shard?.epoch?.confVer, reportedBefore, 'placement is not told yet');
+  t.equal(world.placement.reports.get(shardId)?.shard?.epoch?.confVer, reportedBefore, 'placement is not notified yet');
   const isReported = (): boolean => world.placement.reports.get(shardId)?.shard?.epoch?.confVer === 2;
-  await world.clock.until(isReported, 'placement is told');
+  await world.clock.until(isReported, 'placement is notified');
   const gone = (): boolean => world.store(disconnected).store.replicas.machine(shardId) === undefined;
   await world.clock.until(gone, 'the removed replica is destroyed');
   // All stores lose their unsynced data, which may include the fact that the change is committed.

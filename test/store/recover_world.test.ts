@@ -54,7 +54,7 @@ async function plan(world: StoreWorld, driver: PlannerDriver, deadStoreIds: read
       for (const part of frame.surveys) surveys.received(frame.storeId, part);
     }
     return survey.missing.size === 0;
-  }, 'all stores have answered');
+  }, 'all stores have responded');
   const replicas: readonly SurvivingReplica[] = survey.replicas;
   return planRecovery({
     state: driver.state,
@@ -107,7 +107,7 @@ t.test(
     await driver.until(() => {
       recovery.tick();
       return driver.state.recoveries.size === 0;
-    }, 'the chosen replicas go on');
+    }, 'the chosen replicas serve again');
     const isWhole = (): boolean =>
       [...driver.state.shards.all()].every(
         (shard) => shard.replicas.length === 3 && shard.replicas.every((r) => [3, 4, 5].includes(r.storeId)),
@@ -176,7 +176,7 @@ t.test('a shard whose split was not committed when the others were lost: both ha
   await driver.until(() => {
     recovery.tick();
     return driver.state.recoveries.size === 0;
-  }, 'both go on');
+  }, 'both halves serve again');
   for (const [at, key] of ['a', 'm'].entries())
     t.same(await world.get(1, key, { shardId: at + 1 }), { value: 'before' });
   await world.close();

@@ -272,7 +272,7 @@ t.test('a replica is added by snapshot and replaces another, which is destroyed'
   await changeReplicas(world, []);
   t.same([...world.placement.failures], []);
   t.match(world.placement.reports.get(1)?.shard?.epoch, { confVer: 4 });
-  await world.clock.until(() => world.store(3).store.replicas.machine(1) === undefined, 'the old replica is gone');
+  await world.clock.until(() => world.store(3).store.replicas.machine(1) === undefined, 'the old replica is destroyed');
   t.same(await world.get(4, 'k7', { consistency: Consistency.FOLLOWER }), { value: 'v7' });
   const leader = await world.leaderOf(1);
   t.same(await world.write(leader, [set('k0', 'again')], { sessionId: 5, sequence: 1, retry: true }), applied);
@@ -286,7 +286,7 @@ t.test('a replica can return to a store, and delayed messages to the old replica
   await world.write(1, [set('a', '1')]);
   const replicas = world.store(3).store.replicas;
   await changeReplicas(world, [{ role: ReplicaRole.UNSPECIFIED, replicaId: 13, storeId: 3 }]);
-  await world.clock.until(() => replicas.machine(1) === undefined, 'the replica is gone');
+  await world.clock.until(() => replicas.machine(1) === undefined, 'the replica is destroyed');
   const learner = (replicaId: number): ReplicaChange => ({ role: ReplicaRole.LEARNER, replicaId, storeId: 3 });
   await changeReplicas(world, [learner(5)]);
   t.match(world.placement.reports.get(1)?.shard?.replicas, { length: 2 }, 'no later replica has a lower id');
@@ -389,7 +389,7 @@ t.test('a replica that was removed while its store was down asks placement and d
   await changeReplicas(world, [{ role: ReplicaRole.UNSPECIFIED, replicaId: 13, storeId: 3 }]);
   await world.startStore(3);
   t.not(world.store(3).store.replicas.machine(1), undefined, 'it does not know yet');
-  await world.clock.until(() => world.store(3).store.replicas.machine(1) === undefined, 'it is gone');
+  await world.clock.until(() => world.store(3).store.replicas.machine(1) === undefined, 'it is destroyed');
   t.ok(world.placement.questions.includes(1));
   await world.stopStore(3);
   await world.startStore(3);
@@ -401,7 +401,7 @@ t.test('a replica that was removed while its store was down asks placement and d
 t.test('repeated commands are harmless, and invalid ones report an error', async (t) => {
   const world = await StoreWorld.withShard();
   await world.create(world.shard(1, [1, 2, 3]));
-  t.same([...world.placement.failures], [], 'creating what is there is no failure');
+  t.same([...world.placement.failures], [], 'creating an existing shard succeeds');
   const overlapping = world.shard(7, [1], { startKey: Buffer.from('q') });
   const expected: [number, string][] = [
     [

@@ -53,7 +53,7 @@ t.test('an unknown format version or a corrupt identity is rejected with advice'
     writeFileSync(join(path, 'identity'), content);
     t.throws(() => StoreDirectory.open(path), StoreDirectoryError);
   }
-  t.notOk(existsSync(join(path, 'lock')), 'a refusal leaves no lock');
+  t.notOk(existsSync(join(path, 'lock')), 'a rejected open leaves no lock');
 });
 
 t.test(

@@ -43,7 +43,7 @@ t.test('a process cluster survives faults and leaves no processes or files behin
     t.same(await read(), [null, null]);
     await third?.stall();
   }
-  t.equal(await servers(), 0, 'also none that stood still');
+  t.equal(await servers(), 0, 'including the paused one');
   t.same(readdirSync(temporary), []);
 });
 

@@ -35,13 +35,13 @@ t.test('changed files are loaded once the certificate and the key match', async 
       rename(`${world.at}/new`, certificatePaths(world.at, 'store')[file]),
     );
   await replace('key');
-  t.equal(world.files.current(), before, 'not looked at again yet');
+  t.equal(world.files.current(), before, 'the files are not checked again yet');
   for (let polls = 0; polls < 2; polls++) {
     world.nowMs += 1_000;
     t.equal(world.files.current(), before, 'a new key alone is not used');
   }
   t.match(world.problems, [/cannot load the certificate, key and CA/]);
-  t.equal(world.problems.length, 1, 'it is told once');
+  t.equal(world.problems.length, 1, 'it is reported once');
   await replace('cert');
   world.nowMs += 1_000;
   const after = world.files.current();

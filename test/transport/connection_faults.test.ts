@@ -147,7 +147,7 @@ t.test('an idle HTTP/2 connection stays open only while its client acknowledges 
   t.ok(socket.destroyed);
 });
 
-t.test('a stream that is ended before the other side has answered releases its socket', async (t) => {
+t.test('a stream that is ended before the other side has responded releases its socket', async (t) => {
   const dialler = new TlsDialler(new TlsFiles({ ca, ...user }, runtime, () => undefined), 'any');
   const socket = dial((await startSilentServer(t)).address, dialler);
   t.teardown(() => void socket.destroy());

@@ -39,7 +39,7 @@ t.test(
     for (let i = 0; i < limit; i++) outcomes.push(await outcome(port, 'client'));
     const served = outcomes.filter((o) => o === 'served').length;
     t.ok(served > limit / 2 && served < limit, `${served} are served`);
-    t.equal(outcomes.lastIndexOf('served'), served - 1, 'those that came first');
+    t.equal(outcomes.lastIndexOf('served'), served - 1, 'the earliest connections are accepted');
     t.equal(await outcome(port, 'exchange'), 'served');
     child.send(32);
     t.equal(await answer(child), 32, 'files that can be opened');

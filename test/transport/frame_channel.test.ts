@@ -115,7 +115,11 @@ t.test('a failed connection attempt reports the reason', async (t) => {
   await once(gone, 'close');
   t.match(await channelTo(t, unusedAddress).connected(waitMs), /no connection to .*ECONNREFUSED/);
   t.match(await channelTo(t, 'no address').connected(waitMs), /no address is not host:port/);
-  t.match(await channelTo(t, free).connected(50), /no connection to .* within 50 ms/, 'accepted, and nothing said');
+  t.match(
+    await channelTo(t, free).connected(50),
+    /no connection to .* within 50 ms/,
+    'the server accepts the connection but sends nothing',
+  );
   const http = await listening(t, (socket) => void socket.end('HTTP/1.1 400 Bad Request\r\n\r\n'));
   t.match(await channelTo(t, http).connected(waitMs), /does not use the Skerry protocol/);
   const host = await listening(t, (socket) => void socket.write(encodePreamble('exchange')));
@@ -157,7 +161,7 @@ t.test('a stream reports its closure once with the reason, and not at all after 
     end(must(sockets.at(-1), 'a connection'));
     await received.until(() => received.reasons.length > 0);
     t.match(received.reasons, [reason]);
-    t.equal(received.stream.write(Buffer.from('x')), true, 'goes nowhere');
+    t.equal(received.stream.write(Buffer.from('x')), true, 'the frame is discarded');
     const socket = must(sockets.at(-1), 'a connection');
     if (!socket.closed) await once(socket, 'close');
     t.equal(received.reasons.length, 1);
@@ -237,5 +241,5 @@ t.test('the connection to a silent store is closed after the configured number o
   await received.until(() => received.reasons.length > 0);
   t.match(received.reasons, [/received no data for 1500 ms/]);
   await over;
-  t.ok(sentBytes > preambleBytes, 'it said that it lives, meanwhile');
+  t.ok(sentBytes > preambleBytes, 'it sent keepalives meanwhile');
 });

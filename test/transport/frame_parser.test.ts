@@ -113,7 +113,7 @@ t.test('incomplete frames use bounded memory, and small frames still pass', asyn
   large.push(Buffer.alloc(500));
   small.push(Buffer.alloc(100));
   t.throws(() => large.push(Buffer.alloc(1)), { name: 'FramingError', message: /too many clients/ });
-  t.throws(() => third.push(Buffer.alloc(300)), { name: 'FramingError' }, 'it is too large for what is left');
+  t.throws(() => third.push(Buffer.alloc(300)), { name: 'FramingError' }, 'it exceeds the remaining budget');
   for (const broken of [large, third]) broken.drop();
   small.push(Buffer.alloc(300));
   small.push(Buffer.alloc(500));

@@ -9,7 +9,7 @@ t.test(
   async (t) => {
     const clock = new VirtualClock();
     const limiter = new RateLimiter(new VirtualRuntime(clock, 1), 1_000_000);
-    t.equal(limiter.take(50_000), 0, 'the first may go at once');
+    t.equal(limiter.take(50_000), 0, 'the first is sent immediately');
     t.equal(limiter.take(1_000), 50 - snapshotBurstMs, 'the next one waits until the debt is paid');
     await clock.advance(10_000);
     let waitedMs = 0;

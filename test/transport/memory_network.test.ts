@@ -61,7 +61,7 @@ t.test('the same seed gives the same run, another seed another one', async (t) =
   t.same(await history(42), first);
   t.notSame(await history(43), first);
   t.ok(new Set(first).size < 100, 'some were dropped');
-  t.ok(new Set(first).size < first.length, 'some came twice');
+  t.ok(new Set(first).size < first.length, 'some were duplicated');
   t.notSame(
     first,
     [...first].sort((x, y) => x - y),
@@ -100,7 +100,7 @@ t.test('a short partition delays messages, and a long one disconnects both ends 
   await world.run(1_100);
   t.equal(a.recorder.count('peerDown'), 1);
   t.equal(b.recorder.count('peerDown'), 1);
-  t.notOk(a.transport.sendMessage(2, 1, appendMessage(2)), 'nothing is taken while disconnected');
+  t.notOk(a.transport.sendMessage(2, 1, appendMessage(2)), 'no message is accepted while disconnected');
   await world.run(5_000);
   t.equal(a.recorder.count('peerUp'), 1, 'still apart');
   world.network.heal(1, 2);

@@ -71,12 +71,12 @@ t.test('a client whose first bytes come one by one is served', async (t) => {
   const preface = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
   await writeSlowly(socket, Buffer.from(`${preface}\0\0\0\x04\0\0\0\0\0`, 'latin1'));
   const [settings] = (await once(socket, 'data')) as [Buffer];
-  t.equal(settings[3], 4, 'the server answers with its settings');
+  t.equal(settings[3], 4, 'the server responds with its settings');
   socket.destroy();
   const session = connectHttp2(`http://127.0.0.1:${server.port}`);
   const stream = session.request({ ':path': '/nothing', ':method': 'POST' });
   const [headers] = (await once(stream, 'response')) as [Record<string, unknown>];
-  t.ok(Number(headers[':status']) >= 200, 'what is no gRPC is told so');
+  t.ok(Number(headers[':status']) >= 200, 'a request that is not gRPC gets an HTTP status');
   stream.resume();
   session.destroy();
 });

@@ -124,7 +124,7 @@ t.test('the requests of unfinished calls use bounded memory', async (t) => {
   t.ok(answers.length < calls.length, 'the first ones are kept');
   for (const stream of calls) stream.close();
   await new Promise((resolve) => session.ping(resolve));
-  t.equal(await send(t, server, batchWrite, large.subarray(5)), status.ABORTED, 'calls that are over make room');
+  t.equal(await send(t, server, batchWrite, large.subarray(5)), status.ABORTED, 'finished calls release their memory');
 });
 
 t.test('reflection stops reading requests while its responses are unread', async (t) => {
@@ -138,14 +138,14 @@ t.test('reflection stops reading requests while its responses are unread', async
   // These calls follow all the requests, and their responses have no body that would need a window.
   for (let i = 0; i < 20; i++) await once(call(session, '/nothing').end(), 'response');
   const answered = asked().length;
-  t.ok(answered > 0 && answered < 100, `${answered} answers wait`);
+  t.ok(answered > 0 && answered < 100, `${answered} responses are waiting`);
 
   const parser = new MessageParser(frameBytesMax);
   let answers = 0;
   stream.on('data', (chunk: Buffer) => (answers += parser.push(chunk).length));
   session.settings({ initialWindowSize: flowControlWindowBytes });
   await once(stream, 'end');
-  t.equal(answers, questions, 'the others are answered later');
+  t.equal(answers, questions, 'the others get their responses later');
 });
 
 t.test('the health service does not store unknown service names', async (t) => {

@@ -78,7 +78,7 @@ t.test('a slow sink limits the sender to the flow control window', async (t) => 
   t.equal(sink.outcome, null, 'a write in progress is waited for');
   writes[1]?.();
   await world.run(100);
-  t.equal(sink.outcome, null, 'what came is kept for a while');
+  t.equal(sink.outcome, null, 'the received part is kept for a while');
   await world.run(snapshotParkedMs);
   t.equal(sink.outcome, 'aborted');
 });
@@ -195,7 +195,7 @@ t.test('a snapshot resumes where it was interrupted, whichever side dialled', as
     }
     await world.run(10_000);
     t.equal(sent.outcome, 'sent');
-    t.equal(heads, 1, 'the handler was asked once');
+    t.equal(heads, 1, 'the handler was called once');
     t.same(sink.chunks, chunks, 'each chunk came once and in order');
     t.ok((seen[0] ?? 0) > 10 && (seen[1] ?? 0) > (seen[0] ?? 0) && (seen[2] ?? 0) > (seen[1] ?? 0), seen.join());
     t.equal(sink.outcome, 'finished');
@@ -298,7 +298,7 @@ t.test('a sender aborts after repeated interruptions without progress', async (t
   t.equal(sinks.length, snapshotResumesWithoutProgressMax + 1);
   t.ok(
     sinks.every(({ outcome }) => outcome === 'aborted'),
-    'nothing is kept where nothing came',
+    'nothing is kept if no chunk arrived',
   );
   t.equal(reads, 1, 'a chunk that was read is kept');
   t.equal(source.closes, 1);
@@ -319,7 +319,7 @@ t.test('a partial snapshot is discarded for another one of its group, or when th
   await a.transport.close();
   await world.run(100);
   const outcomes = groups.map((groupId) => sinks.get(groupId)?.[0]?.outcome);
-  t.same(outcomes.sort(), ['aborted', ...groups.slice(1).map(() => null)].sort(), 'the oldest went');
+  t.same(outcomes.sort(), ['aborted', ...groups.slice(1).map(() => null)].sort(), 'the oldest was dropped');
   const kept = groups.find((groupId) => sinks.get(groupId)?.[0]?.outcome === null) ?? 0;
   const successor = await world.start(1, 2);
   await world.run(1_000);

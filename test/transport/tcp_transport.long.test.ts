@@ -101,7 +101,7 @@ t.test('three hosts have exactly one connection per pair, and one more for a sna
   t.same(
     hosts.map((host) => connectionsTo(host.server.port)),
     [1, 1, 2],
-    'the lower id dials, but a snapshot comes on a connection of its sender',
+    'the lower id dials, but the sender of a snapshot opens its own connection',
   );
   release();
   await sent;
@@ -115,7 +115,7 @@ t.test('a restarted peer reconnects with its new incarnation', async (t) => {
   await join(a, b);
   await b.stop();
   await a.recorder.until('peerDown');
-  t.notOk(a.transport.sendMessage(2, 1, appendMessage(1)), 'nothing is taken for a host that is away');
+  t.notOk(a.transport.sendMessage(2, 1, appendMessage(1)), 'no message is accepted for a disconnected host');
   const again = await startHost({ hostId: 2, incarnation: 2, address: b.address });
   t.teardown(() => again.stop());
   await a.recorder.until('peerUp', 2);
@@ -171,7 +171,7 @@ t.test('a silent connection is detected and re-established', async (t) => {
   t.same(
     b.recorder.events.map((event) => event.type),
     ['peerUp', 'peerDown', 'peerUp'],
-    'the accepting side too hears of the end before the new beginning',
+    'the accepting side also sees peerDown before peerUp',
   );
 });
 
@@ -248,7 +248,7 @@ t.test('messages for a peer that does not read are queued within limits and late
   stream.socket.resume();
   await all;
   t.same(groups[0], [1]);
-  t.same(groups[sent - 1]?.slice(0, 51), [1, ...Array<number>(50).fill(2)], 'what gathered came together');
+  t.same(groups[sent - 1]?.slice(0, 51), [1, ...Array<number>(50).fill(2)], 'the queued messages were sent together');
   t.ok(groups.length <= sent + 3, `in ${groups.length} frames`);
   t.equal(a.recorder.count('peerDown'), 0);
 });

@@ -293,7 +293,7 @@ t.test('a revoked key is rejected in every certificate, and its open connections
   await appendFile(revoked, await readFile(certificatePaths(old, 'user-ada').cert));
   t.match(await ended, /closed|ended|reset/i);
   t.match(await frameTo(address, ada), /the key of this certificate was revoked/);
-  t.equal(await frameTo(address, store), 'hello', 'others go on');
+  t.equal(await frameTo(address, store), 'hello', 'other users are not affected');
   // In the other direction, a client rejects a server whose key is revoked.
   const withRevocation = { ...ada, revoked: certificatePaths(ours, 'store').cert };
   t.match(await frameTo(address, withRevocation), /its key was revoked/);

@@ -64,5 +64,5 @@ t.test('incomplete gRPC messages use bounded memory', async (t) => {
   t.equal(await send(other, message(10_000, 200)), 'taken', 'complete messages do not count');
   large.close();
   await once(large, 'close');
-  t.equal(await send(call(first), message(10_000, 390)), 'taken', 'what has ended makes room');
+  t.equal(await send(call(first), message(10_000, 390)), 'taken', 'finished calls release their memory');
 });

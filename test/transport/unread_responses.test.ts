@@ -38,5 +38,5 @@ t.test('new calls fail before unread responses can exhaust memory', async (t) =>
   idle.destroy();
   let last: status = status.UNKNOWN;
   while (last === status.UNKNOWN) last = await ask();
-  t.equal(last, status.OK, 'there is room once the server has heard of it');
+  t.equal(last, status.OK, 'capacity is released once the server sees the cancellation');
 });

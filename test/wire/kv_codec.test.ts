@@ -190,7 +190,7 @@ t.test('batch requests are byte for byte those of the generated code, both ways'
   t.end();
 });
 
-t.test('one operation by itself is a BatchOp', (t) => {
+t.test('a single operation is encoded as a BatchOp', (t) => {
   fc.assert(
     fc.property(op, ({ ours, theirs }) => {
       same(wire.encodeOp(ours), gen.BatchOp.encode(theirs).finish());

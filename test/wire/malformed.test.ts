@@ -103,7 +103,7 @@ t.test('a known field with another wire type counts as unknown', (t) => {
   t.end();
 });
 
-t.test('groups are refused', (t) => {
+t.test('protobuf groups are rejected', (t) => {
   t.throws(() => wire.decodeOp(Buffer.from([(14 << 3) | 3, (14 << 3) | 4])), {
     name: 'WireError',
     message: /wire type/,

@@ -184,7 +184,7 @@ function toGenEnvelope(e: wire.Envelope): gen.Envelope {
   };
 }
 
-t.test('envelopes mean the same to the generated code, both ways', (t) => {
+t.test('envelopes are compatible with the generated code in both directions', (t) => {
   fc.assert(
     fc.property(envelope, (e) => {
       const ours = encodeEnvelope(e);
@@ -318,7 +318,7 @@ function genFrame(f: wire.SnapshotFrame): NonNullable<gen.SnapshotFrame['frame']
   }
 }
 
-t.test('snapshot frames mean the same to the generated code, both ways', (t) => {
+t.test('snapshot frames are compatible with the generated code in both directions', (t) => {
   fc.assert(
     fc.property(snapshotFrame, (f) => {
       const ours = encodeSnapshotFrame(f);
@@ -332,7 +332,7 @@ t.test('snapshot frames mean the same to the generated code, both ways', (t) => 
   t.end();
 });
 
-t.test('a snapshot frame without content, or a head without its MsgSnap, is malformed', (t) => {
+t.test('a snapshot frame without content, or a header without its MsgSnap, is malformed', (t) => {
   t.throws(() => decodeSnapshotFrame(Buffer.alloc(0)), { name: 'WireError' });
   const head = gen.SnapshotFrame.encode(
     gen.SnapshotFrame.create({ frame: { $case: 'head', value: { snapshotId: 1 } } }),

@@ -135,7 +135,7 @@ await world.test(t, 'wrong use gets a typed error', async (t, kv) => {
   t.match(await errorOf(kv.snapshot({ signal: AbortSignal.abort() })), { code: 'ABORTED' });
 });
 
-await t.test('a snapshot is kept while its client lives, and released when it has died', async (t) => {
+await t.test('a snapshot is kept while its client is running, and released after the client crashes', async (t) => {
   const runtime = world.newProcess();
   const [crashing, kv] = await world.resolve(Promise.all([connect(world.options(runtime)), connect(world.options())]));
   const [, kept] = await world.resolve(Promise.all([crashing.snapshot(), kv.snapshot()]));

@@ -90,7 +90,7 @@ await world.test(t, 'concurrent updates from several clients are not lost', asyn
   await Promise.all(Array.from({ length: 20 }, (_, i) => add(i % 2 === 0 ? kv : other)));
   const last = await kv.update<number>('sum', async (old) => Promise.resolve((old ?? 0) * 2), { expireIn: 5_000 });
   t.equal(last.value, 40);
-  t.strictSame(last, await kv.get('sum'), 'it returns what is there now');
+  t.strictSame(last, await kv.get('sum'), 'it returns the current entry');
   t.match(await kv.update('sum', () => null), { value: null, revision: null });
   t.equal((await kv.get('sum')).value, null);
   t.match(await kv.update('sum', () => null), { value: null, revision: null });

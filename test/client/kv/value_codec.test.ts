@@ -30,7 +30,7 @@ t.test('each codec has the tag from the row format, and round-trips its values',
     const stored = values.encode(value);
     t.equal(stored.tag, tag);
     t.strictSame(values.decode(stored), value);
-    t.strictSame(byJson.decode(stored), value, 'a client with another codec goes by the tag');
+    t.strictSame(byJson.decode(stored), value, 'a client with another codec decodes by the tag');
   }
   t.strictSame(codecs.counter.encode(258n), Buffer.from([0, 0, 0, 0, 0, 0, 1, 2]));
 });
@@ -85,7 +85,7 @@ t.test('a value that cannot be stored is rejected before it is sent', async (t) 
   }
   t.equal(errorOf(() => byJson.decode({ tag: 1, value: Buffer.from('{') })).code, 'UNREADABLE');
   const own = Object.assign(new Map([['a', 1]]), { toJSON: () => ({ a: 1 }) });
-  t.same(byJson.decode(byJson.encode({ own })), { own: { a: 1 } }, 'what says itself how it is kept');
+  t.same(byJson.decode(byJson.encode({ own })), { own: { a: 1 } }, 'a value with toJSON() controls its own encoding');
 });
 
 t.test('a schema validates each value on write and on read', async (t) => {

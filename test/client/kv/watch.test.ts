@@ -11,7 +11,7 @@ const world = await SimWorld.start({ splitKeys: [KeyCodec.whole.encode(['flag', 
 
 async function take<T>(changes: Changes<T>): Promise<readonly Change<T>[]> {
   const { value } = await changes.next();
-  return must(value ?? null, 'the watch goes on');
+  return must(value ?? null, 'the watch continues');
 }
 
 await world.test(t, 'a watch can start from the revision that get() returned', async (t, kv) => {

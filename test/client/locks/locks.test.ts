@@ -32,7 +32,7 @@ await world.test(t, 'a lock has one holder, and the next caller gets it on relea
 await world.test(t, 'a write that is conditional on a lock fails once the lock is lost', async (t, kv) => {
   const lock = await kv.lock(['job', 7]);
   t.match(await kv.atomic().holding(lock).set(['schema'], 7).commit(), { ok: true });
-  t.equal(await kv.locks.delete(['job', 7]), true, 'an administrator takes it away');
+  t.equal(await kv.locks.delete(['job', 7]), true, 'an administrator revokes it');
   t.strictSame(await kv.atomic().holding(lock).set(['schema'], 8).commit(), { ok: false, conflicts: [['job', 7]] });
   t.equal((await kv.get(['schema'])).value, 7);
   await world.pass(15_000);
@@ -103,7 +103,7 @@ await world.test(t, 'an abandoned call leaves no entries behind', async (t, kv) 
   await lock.release();
   const beforeMs = world.clock.nowMs;
   await using next = await kv.lock('given up');
-  t.ok(next.token > lock.token && world.clock.nowMs - beforeMs < 1_000, 'nobody is in the line');
+  t.ok(next.token > lock.token && world.clock.nowMs - beforeMs < 1_000, 'the wait queue is empty');
   for (const ttl of [999, leaseTtlMsMax + 1]) {
     t.equal((await errorOf(kv.lock('x', { ttl }))).details['field'], 'ttl');
     t.equal((await errorOf(kv.lease({ ttl }))).details['field'], 'ttl');
@@ -185,7 +185,7 @@ for (const [title, waiters] of [
     const beforeMs = world.clock.nowMs;
     for (const client of others) await client.close();
     await world.pass(1_000);
-    t.ok(electedMs < beforeMs + 1_000, 'who comes next leads at once');
+    t.ok(electedMs < beforeMs + 1_000, 'the next candidate is elected immediately');
     await kv.close();
     t.strictSame(new Set(await Promise.all([...ends, last])), new Set(['CLIENT_CLOSED']));
   });

@@ -106,7 +106,7 @@ await world.test(t, 'a waiter whose acquiring write got no response does not wai
   cutAtNextWrite(kv, 'waited');
   await held.release();
   await world.pass(1_000);
-  t.ok((await other.locks.get(['waited'])).revision, 'it was taken');
+  t.ok((await other.locks.get(['waited'])).revision, 'the lock was acquired');
   await world.pass(1_000);
   world.cluster.net.healAll();
   const healedMs = world.clock.nowMs;

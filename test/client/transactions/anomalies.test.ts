@@ -21,7 +21,7 @@ t.test('G0, dirty write: the writes of two transactions do not interleave', asyn
   }
 });
 
-t.test('G1a, aborted read: nobody sees the writes of a transaction that rolls back', async (t) => {
+t.test('G1a, aborted read: no reader sees the writes of a transaction that rolls back', async (t) => {
   const failure = new Error('rejected');
   const aborted = kv.transaction(async (tx) => {
     tx.set('a', 99);
@@ -32,7 +32,7 @@ t.test('G1a, aborted read: nobody sees the writes of a transaction that rolls ba
   t.same(await values(), [10, 20]);
 });
 
-t.test('G1b, intermediate read: nobody sees a value that the transaction overwrites', async (t) => {
+t.test('G1b, intermediate read: no reader sees a value that the transaction overwrites', async (t) => {
   await kv.transaction(async (tx) => {
     tx.set('a', 99);
     t.equal((await other.get('a')).value, 10);

@@ -76,7 +76,7 @@ t.test('a transaction that holds a lost lock fails without a retry', async (t) =
   t.same([attempts, (await kv.get('a')).value], [1, 1]);
 });
 
-t.test('an entry that a transaction writes with a lease lives as long as the lease', async (t) => {
+t.test('an entry that a transaction writes with a lease expires with the lease', async (t) => {
   const lease = await kv.lease({ ttl: 1_000 });
   await kv.transaction((tx) => void tx.set('a', 1, { lease }).set('x', 1, { lease }).set('x', 2));
   await cluster.advance(3_000);

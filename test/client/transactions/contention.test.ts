@@ -38,7 +38,7 @@ test('200 updates of one key in one client take one attempt each', async (t) => 
   t.equal((await kv.get('a')).value, 200);
 });
 
-test('updates of one key from eight clients take turns', async (t) => {
+test('updates of one key from eight clients are queued fairly', async (t) => {
   const clients = await times(8, () => newClient());
   let attempts = 0;
   await times(200, async (at) => clients[at % 8]?.update('a', (old) => (attempts++, (old ?? 0) + 1)));
@@ -76,20 +76,20 @@ for (const [kind, shards] of [
   ['across shards', 'ahnu'],
   ['in one shard', 'a'],
 ] as const) {
-  test(`a large write ${kind} gets its turn among small transactions`, async (t) => {
+  test(`a large write ${kind} is not starved by small transactions`, async (t) => {
     const write = kv.atomic();
     for (const shard of shards) for (let at = 0; at < 50; at++) write.set(`${shard}${at}`, 2);
     t.ok((await beside(smallWrite, () => write.commit({ timeoutMs: 1_000 }))).ok);
   });
 }
 
-test('a transaction that reads a busy range gets its turn', async (t) => {
+test('a transaction that reads a busy range is not starved', async (t) => {
   const read = () => kv.transaction((tx) => collect(tx.list({ start: 'a', end: 'v' })), { timeoutMs: 1_000 });
   const entries = await beside(smallWrite, read);
   t.equal(entries.length % 2, 0, 'it sees whole writes');
 });
 
-test('a write gets its turn among transactions that keep locking its range', async (t) => {
+test('a write is not starved by transactions that keep locking its range', async (t) => {
   const count = async (at: number) => {
     await world.pass((at % 8) / 10);
     return other.transaction((tx) => tx.count({}), { readOnly: true });
@@ -97,7 +97,7 @@ test('a write gets its turn among transactions that keep locking its range', asy
   await t.resolves(beside(count, () => times(5, (at) => kv.set(`h${at}`, 1, { timeoutMs: 1_000 }))));
 });
 
-test('a transaction that lost a conflict also gets the keys that it only writes', async (t) => {
+test('a transaction that lost a conflict also reserves the keys that it only writes', async (t) => {
   const conflicts = [once(() => other.set('p', 1)), once(() => other.set('p', 2))];
   const write = () =>
     kv.transaction(
@@ -122,7 +122,7 @@ test('an update inside an update of the same key does not deadlock', async (t) =
   t.equal((await kv.update('a', (old) => nested().then(() => (old ?? 0) + 1))).value, 11);
 });
 
-test('a reservation delays writers while its client lives, and only briefly afterwards', async (t) => {
+test('a reservation delays writers while its client is running, and only briefly afterwards', async (t) => {
   const crashing = await newClient();
   let attempts = 0;
   await new Promise<void>((reserved) => {

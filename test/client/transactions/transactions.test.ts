@@ -45,7 +45,7 @@ t.test('a write across shards is applied in all of them, with one revision', asy
   const answer = await world.resolve(
     client.write({ mutations: [set('a', '1'), set('h', '2'), set('n', '3'), set('z', '4')] }),
   );
-  t.same(await world.resolve(textsOf(client, 'a', 'h', 'n', 'z')), ['1', '2', '3', '4'], 'at once');
+  t.same(await world.resolve(textsOf(client, 'a', 'h', 'n', 'z')), ['1', '2', '3', '4'], 'immediately');
   const entries = await world.resolve(client.getEntries(['a', 'h', 'n', 'z']));
   t.same(new Set(entries.map((entry) => entry?.revision)), new Set([revisionOf(answer)]));
   const later = await world.resolve(client.set('h', '5'));
@@ -96,14 +96,14 @@ t.test('a client that closes gracefully leaves no locks or records', async (t) =
     { key: 'n', revision: 0 },
     { key: 'z', revision: 0 },
   ];
-  t.equal(await leftAfter({ ...both, checks: refused }), 0, 'a write that was refused');
+  t.equal(await leftAfter({ ...both, checks: refused }), 0, 'a rejected write');
 
   const client = await world.connect();
   const begun = client.write({ mutations: [set('a', '2'), set('z', '2')] });
   await world.clock.until(() => leftIn(world) > 0, 'the write has locks');
   await world.resolve(client.settled());
   client.close();
-  t.equal(leftIn(world), 0, 'a write that was under way');
+  t.equal(leftIn(world), 0, 'a write that was in flight');
   t.ok((await begun).ok);
 });
 

@@ -51,7 +51,7 @@ t.test('lists keys by prefix across all shards', async (t) => {
   t.equal(first.entries.length, rowsShownMax);
   t.ok(
     first.entries.every(({ value }) => value === null),
-    'nobody asked for values',
+    'values were not requested',
   );
   const second = page(await look({ from: first.next }));
   t.equal(second.next, '');

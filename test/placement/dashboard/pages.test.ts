@@ -68,7 +68,7 @@ t.test('a drain is not a health issue unless it is blocked', async (t) => {
     return drains[0]?.replicas === 0;
   });
   must(second, 'another store').disconnect();
-  await cluster.until('nothing can take its place', async () => {
+  await cluster.until('no store can replace it', async () => {
     const { problems } = await look(cluster, 'overview');
     return problems.some(({ cure }) => cure.startsWith('skerry shard why'));
   });

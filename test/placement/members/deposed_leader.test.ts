@@ -50,7 +50,10 @@ t.test('a new leader forgets the leaders of shards that were dropped while it wa
   member.leaders.set(shardId, { leaderReplicaId: replicas[0]?.replicaId ?? 0, leaderStoreId: storeId, term: 6 });
   member.feed.routeChanged(shardId);
   const followers = group.others.map((machine) => group.memberOf(machine));
-  await clock.until(() => followers.every(({ leaders }) => leaders.countOn(storeId) === 1), 'all have heard of it');
+  await clock.until(
+    () => followers.every(({ leaders }) => leaders.countOn(storeId) === 1),
+    'all members have applied it',
+  );
   await propose(group, { kind: 'dropKeyspace', keyspaceId });
   old.sleep();
   await clock.until(() => group.leader !== old, 'another member leads');

@@ -135,7 +135,7 @@ t.test('rejects a directory that lacks acknowledged entries; a participating dir
   group.start(3);
   group.stop(1);
   group.stop(2);
-  t.equal(await group.introduce(3), 'takes part', 'nobody is there to notice');
+  t.equal(await group.introduce(3), 'takes part', 'no member is running to detect it');
 });
 
 t.test('new members do not form a group while a member in their list belongs to a different group', async (t) => {

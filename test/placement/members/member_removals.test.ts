@@ -106,10 +106,10 @@ t.test('the last report of a store counts until the store is down or removed', (
   const world = new World(2, 4);
   world.heartbeat(1, 0);
   world.heartbeat(2, world.listVersion);
-  t.same(world.uninformed(1, 2), [1, 3, 4], 'one that is not heard yet knows nothing');
+  t.same(world.uninformed(1, 2), [1, 3, 4], 'a store that has not reported knows no members');
   world.state.apply({ kind: 'buryStores', storeIds: [4] });
   world.view.setTime(times.storeDownMs);
-  t.same(world.uninformed(1, 2), [1, 3], 'the second is silent, and knows what it knew');
+  t.same(world.uninformed(1, 2), [1, 3], 'the last report of the silent store still counts');
   world.view.setTime(times.storeDownMs + 1);
   t.same(world.uninformed(1, 2), []);
   world.heartbeat(3, 0);
@@ -177,7 +177,7 @@ t.test('the message names a few stores, and the detail lists all of them', async
   const stores = storesNamedMax + 3;
   const world = new World(2, stores);
   const error: unknown = await world.removals.remove(1, { voters: [1, 2], force: false }).catch((e: unknown) => e);
-  assert(error instanceof TypedFailure, 'a typed refusal');
+  assert(error instanceof TypedFailure, 'a typed error');
   t.match(error.typed.message, /placement member 1 cannot be removed until .*: 1, 2, .*, 16 and 3 more$/);
   const { detail } = error.typed;
   t.equal(detail?.$case === 'failedPrecondition' ? detail.value.storeIds.length : 0, stores);

@@ -27,7 +27,7 @@ t.test('three members agree on one cluster, and each of them serves requests', a
   t.equal(created.error, undefined, 'a write through another member is passed on');
   t.equal(created.keyspace?.state, KeyspaceState.READY);
   const found = await cluster.call(PlacementService.getKeyspace, { name: request.name }, two);
-  t.equal(found.keyspace?.name, request.name, 'a member that may lag behind looks again before it says no');
+  t.equal(found.keyspace?.name, request.name, 'a member that may lag catches up before it reports a miss');
   const { keyspaceId } = must(found.keyspace, 'the keyspace');
   for (const member of [one, two]) {
     await cluster.until('it knows every leader by its mirror', async () => {
@@ -43,8 +43,12 @@ t.test('three members agree on one cluster, and each of them serves requests', a
 
   const asked = group.machines.map((m) => cluster.begin(PlacementService.getKeyspace, { name: 'default' }, m));
   const answers = await group.clock.resolve(Promise.all(asked));
-  t.same(new Set(answers.map((a) => a.error)), new Set([undefined]), 'the first to ask for it have it made');
-  t.same(new Set(answers.map((a) => a.keyspace?.keyspaceId)).size, 1, 'once, whoever is asked');
+  t.same(new Set(answers.map((a) => a.error)), new Set([undefined]), 'the first request creates it');
+  t.same(
+    new Set(answers.map((a) => a.keyspace?.keyspaceId)).size,
+    1,
+    'it is created once, whichever member gets the request',
+  );
 });
 
 t.test('when the leader stops another takes over, and nothing is lost', async (t) => {
@@ -94,7 +98,7 @@ t.test('a member without a quorum fails writes within the deadline, and still se
   t.equal(reasonOf(refused.error), 'placementUnavailable');
   t.equal((await lookUp()).keyspace?.name, 'alone');
   const status = await cluster.call(AdminService.getClusterStatus, {}, survivor);
-  t.equal(status.error, undefined, 'the status is answered without a leader too');
+  t.equal(status.error, undefined, 'the status is available without a leader too');
   t.ok(
     status.findings.some((f) => f.includes('no placement leader')),
     status.findings.join('\n'),

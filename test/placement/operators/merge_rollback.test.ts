@@ -61,11 +61,15 @@ t.test('a merge that may have started is canceled once it is rolled back, and lo
   t.same(sentKinds, ['mergeShard']);
   t.equal(controller.cancel(operator.operatorId, 'enough'), operator);
   t.match(operator, { state: 'running', reason: 'rolling back: enough' });
-  t.same(sentKinds, ['mergeShard', 'cancelMerge'], 'although nobody has heard of its beginning');
+  t.same(sentKinds, ['mergeShard', 'cancelMerge'], 'although no report shows that it has started');
   report(2, true);
   controller.commandResult(operator.commandId, failedPrecondition('OF_ANY_KIND'));
   pass(stepResendMs);
-  t.same(sentKinds, ['mergeShard', 'cancelMerge', 'cancelMerge'], 'the store is asked until it has done it');
+  t.same(
+    sentKinds,
+    ['mergeShard', 'cancelMerge', 'cancelMerge'],
+    'the command is resent until the store has executed it',
+  );
   t.equal(operators.onShard(2), operator);
   t.equal(controller.cancel(operator.operatorId, 'really'), operator, 'canceled twice is canceled once');
   report(3, false);

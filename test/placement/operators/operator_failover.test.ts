@@ -205,7 +205,7 @@ t.test(
     t.equal(
       await stage.clock.resolve(outcome),
       'UNDETERMINED',
-      'the member that was asked died: the client does not ask again',
+      'the contacted member crashed, and the client does not retry',
     );
     const ended = await stage.ended(must(running, 'an operator').operatorId);
     t.equal(ended.state, OperatorState.SUCCESS, ended.reason);

@@ -157,7 +157,7 @@ t.test('an operator survives a round trip through its record, with times convert
   t.same({ ...back, plan: 0 }, { ...operator, plan: 0, createdAtMs: -4_400, stepStartedAtMs: 100 });
   t.equal(later.nowMs - back.createdAtMs, 4_500, 'it is as old as it is');
   const ahead = must(fromRecord(through, { nowMs: 100, wallMs: 5 }), 'an operator');
-  t.equal(ahead.createdAtMs, 100, 'nothing lies in the future, whatever the clocks say');
+  t.equal(ahead.createdAtMs, 100, 'no time is in the future, even with clock skew');
   t.end();
 });
 
@@ -283,7 +283,7 @@ t.test('an operator of an earlier leader continues at its step, unless another o
   t.equal(controller.resume(taken), true);
   t.equal(controller.resume(operatorOf(8)), false);
   controller.shardChanged(shardId);
-  t.same(sentKinds, [], 'not before a look at what the stores have reported');
+  t.same(sentKinds, [], 'not before the reports of the stores are checked');
   controller.tick();
   t.same(sentKinds, ['transferLeader']);
   t.equal(operators.byOperatorId(9), taken);

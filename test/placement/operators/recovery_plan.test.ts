@@ -152,7 +152,11 @@ t.test('handles splits that only placement or only the replica knows about', asy
     '2: no usable replica is left',
   ]);
   const both = [held(1, left, [3, 9]), held(1, right, [3, 9])];
-  t.same(summarize(planOf(stateOf(whole), both)), ['1 from store 1', '2 from store 1'], 'placement hears of it now');
+  t.same(
+    summarize(planOf(stateOf(whole), both)),
+    ['1 from store 1', '2 from store 1'],
+    'placement receives the report',
+  );
   const strange = [held(1, right, [3, 9])];
   t.same(summarize(planOf(stateOf(whole), strange)), [
     '1: no usable replica is left',
@@ -184,7 +188,7 @@ t.test('a choice is kept while its store exists, survives a restart, and ends wi
   t.same(
     state.apply({ kind: 'recoverShards', shards: [other] }),
     { ok: true, value: 0 },
-    'nor given to another replica',
+    'it is not reassigned to another replica',
   );
   const copy = new ClusterState();
   for (const { key, value } of changedRows(state, state.takeChanges()))
@@ -196,7 +200,7 @@ t.test('a choice is kept while its store exists, survives a restart, and ends wi
   t.equal(state.recoveries.size, 0);
   t.ok(
     changedRows(state, state.takeChanges()).some((row) => row.value === null),
-    'its row is gone',
+    'its row is deleted',
   );
   t.same(state.apply(command), { ok: true, value: 0 }, 'and a late command does not begin it again');
 });

@@ -22,14 +22,14 @@ function clusterOf(stores: number, shards: number, replicaCount = 3): SimCluster
 t.test('a cluster that is balanced from the start gets no operators', async (t) => {
   const cluster = clusterOf(3, 256);
   cluster.run(200);
-  t.equal(cluster.finished.length, 0, 'no operator was made');
+  t.equal(cluster.finished.length, 0, 'no operator was created');
   t.ok(spread(cluster.leadersPerStore()) <= 1);
 });
 
 t.test('a fourth store takes its share with the fewest moves, and no shard moves twice', async (t) => {
   const cluster = clusterOf(3, 300);
   cluster.addStore();
-  t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster comes to rest');
+  t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster converges');
   const replicas = cluster.replicasPerStore();
   t.ok(spread(replicas) <= 2, `replicas are even: ${[...replicas.values()].join(' ')}`);
   const least = 300 * 3 * (1 / 4);
@@ -42,7 +42,7 @@ t.test('a fourth store takes its share with the fewest moves, and no shard moves
 t.test('a larger store takes a larger share', async (t) => {
   const cluster = clusterOf(4, 200);
   cluster.addStore({}, 2_000);
-  t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster comes to rest');
+  t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster converges');
   const replicas = cluster.replicasPerStore();
   // There are 600 replicas and weights 1, 1, 1, 1 and 2, but a store holds at most one replica per shard.
   t.ok(Math.abs((replicas.get(5) ?? 0) - 200) <= 4, `${replicas.get(5)} replicas on the larger store`);
@@ -54,7 +54,7 @@ t.test('the replicas of a dead store are rebuilt elsewhere, but only after the g
   cluster.kill(2);
   cluster.run(30);
   t.equal(totalArrivals(cluster), 0, 'nothing is rebuilt within the grace time');
-  t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster comes to rest');
+  t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster converges');
   t.equal(cluster.state.shards.idsOn(2).size, 0, 'the dead store holds nothing any more');
   for (const shard of cluster.state.shards.all()) t.equal(shard.replicas.length, 3);
   const survivors = [1, 3, 4].map((id) => cluster.leadersPerStore().get(id) ?? 0);
@@ -75,7 +75,7 @@ t.test('without a spare store, the shards of a dead store are blocked until it r
 t.test('draining empties a store of leaders and replicas', async (t) => {
   const cluster = clusterOf(4, 100);
   cluster.apply({ kind: 'setStoreState', storeId: 3, state: 'draining' });
-  t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster comes to rest');
+  t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster converges');
   t.equal(cluster.state.shards.idsOn(3).size, 0);
   t.equal(cluster.view.leaders.countOn(3), 0);
   for (const shard of cluster.state.shards.all()) t.equal(shard.replicas.length, 3);
@@ -87,7 +87,7 @@ t.test('a store that stops being drained is filled again', async (t) => {
   cluster.runUntilQuiet(20_000);
   cluster.apply({ kind: 'setStoreState', storeId: 3, state: 'up' });
   // Shards that balancing moved have a cooldown, but those that a drain moved do not.
-  t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster comes to rest');
+  t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster converges');
   t.ok(spread(cluster.replicasPerStore()) <= 2, [...cluster.replicasPerStore().values()].join(' '));
 });
 
@@ -97,7 +97,7 @@ t.test('leaders that an outage concentrated are spread again', async (t) => {
   cluster.run(20);
   t.equal(cluster.view.leaders.countOn(1), 0, 'the others took over');
   cluster.revive(1);
-  t.not(cluster.runUntilQuiet(5_000), -1, 'the cluster comes to rest');
+  t.not(cluster.runUntilQuiet(5_000), -1, 'the cluster converges');
   t.ok(spread(cluster.leadersPerStore()) <= 1, [...cluster.leadersPerStore().values()].join(' '));
 });
 
@@ -110,7 +110,7 @@ for (const busyFirst of [true, false]) {
     // Two steps, so that the store receives the leaders in shard order.
     for (const storeId of [2, 1]) cluster.leadAll(storeId);
     t.equal(cluster.view.leaders.countOn(1), 60);
-    t.not(cluster.runUntilQuiet(5_000), -1, 'the cluster comes to rest');
+    t.not(cluster.runUntilQuiet(5_000), -1, 'the cluster converges');
     t.ok(spread(cluster.leadersPerStore()) <= 1, [...cluster.leadersPerStore().values()].join(' '));
     t.ok(cluster.transfers <= 30, `${cluster.transfers} transfers`);
     const busy = [...cluster.view.leaders.ledBy(1)].filter(
@@ -129,7 +129,7 @@ t.test('balancing does not oscillate over 1,000 rounds', async (t) => {
     for (const store of cluster.stores.values()) store.capacityBytes = 1_000 + ((round * store.storeId) % 7);
     cluster.run(2);
   }
-  t.equal(cluster.finished.length, before, 'no operator was made');
+  t.equal(cluster.finished.length, before, 'no operator was created');
 });
 
 t.test('replicas stay on distinct hosts and in distinct zones through every move', async (t) => {
@@ -138,7 +138,7 @@ t.test('replicas stay on distinct hosts and in distinct zones through every move
   cluster.createKeyspace(60);
   cluster.run(8);
   cluster.addStore({ host: 'd', zone: 'zd' });
-  t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster comes to rest');
+  t.not(cluster.runUntilQuiet(20_000), -1, 'the cluster converges');
   for (const shard of cluster.state.shards.all()) {
     const stores = shard.replicas.flatMap((r) => cluster.state.stores.get(r.storeId) ?? []);
     t.equal(distinctHosts(stores), 3, `shard ${shard.shardId} is on three hosts`);

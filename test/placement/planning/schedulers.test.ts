@@ -16,9 +16,9 @@ t.test('limits bound the changes in flight per store and in the cluster', async 
   const fixed = fixedView({ stores: [{}, {}, {}, {}], shards: Array.from({ length: 60 }, () => shard) });
   const planned = (scheduler: Scheduler, limits: Partial<typeof moveLimitsDefault>): number =>
     scheduler(fixed.context(limits)).length;
-  t.equal(planned(balanceReplicas, { movesPerStore: 2 }), 2, 'one store receives two at once');
+  t.equal(planned(balanceReplicas, { movesPerStore: 2 }), 2, 'one store receives two concurrently');
   t.equal(planned(balanceReplicas, { movesPerStore: 50, movesInCluster: 5 }), 5);
-  t.equal(planned(balanceLeaders, { transfersPerStore: 3 }), 3, 'one store gives three away at once');
+  t.equal(planned(balanceLeaders, { transfersPerStore: 3 }), 3, 'one store gives up three concurrently');
   t.equal(planned(balanceLeaders, { transfersPerStore: 50, transfersInCluster: 7 }), 7);
 });
 
@@ -63,7 +63,7 @@ t.test('a round continues where the last one stopped, and visits each shard once
   t.equal(first.next().value, 1);
   t.same([...cursors.through('x', set)], [2, 3, 1]);
   set.delete(2);
-  t.same([...cursors.through('x', set)], [3, 1], 'what was removed is not looked at');
+  t.same([...cursors.through('x', set)], [3, 1], 'removed shards are not visited');
 });
 
 t.test('a round stays within its budget, and the next round visits the rest', async (t) => {

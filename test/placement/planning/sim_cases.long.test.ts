@@ -26,7 +26,7 @@ t.test('a new store takes its share with the fewest moves', async (t) => {
 t.test('a drained store ends up empty, with almost no unnecessary moves', async (t) => {
   const found = report('drain', { stores: 5, shards: 100 });
   t.ok(found.moves <= found.leastMoves * 1.1, `${found.moves} moves, at least ${found.leastMoves}`);
-  t.ok(found.restAfterMs > 0, 'it comes to rest');
+  t.ok(found.restAfterMs > 0, 'it converges');
 });
 
 t.test('a lost rack is rebuilt with about as many moves as it had replicas', async (t) => {
@@ -51,7 +51,7 @@ t.test('hot shards that one store leads are spread without moving a replica', as
 
 t.test('shards of very different sizes converge, and none is moved twice', async (t) => {
   const found = report('skewed-sizes', { stores: 5, shards: 200 });
-  t.not(found.restAfterMs, -1, 'it comes to rest');
+  t.not(found.restAfterMs, -1, 'it converges');
   t.equal(found.movedTwice, 0);
   t.ok(found.byteSpread <= 0.15, `bytes within ${found.byteSpread}`);
 });

@@ -89,10 +89,10 @@ t.test('rejects invalid keyspace requests with typed errors', async (t) => {
   for (const [part, reason] of refused) t.equal(await create(part), reason);
   const askFor = (name: string) => cluster.call(PlacementService.getKeyspace, { name });
   const first = reasonOf((await askFor('default')).error);
-  t.equal(first, 'failedPrecondition TOO_FEW_STORES', 'the one that is made at its first use, too');
+  t.equal(first, 'failedPrecondition TOO_FEW_STORES', 'including the keyspace that is created on first use');
   t.equal(await create({ name: 'default', replicaCount: 1, shards: 2 }), 'none');
   const { keyspace } = await askFor('default');
-  t.equal(keyspace?.initialShards, 2, 'and one that somebody made before is taken as it is');
+  t.equal(keyspace?.initialShards, 2, 'an existing keyspace is used unchanged');
   t.equal(await create({ name: 'once', replicaCount: 1 }), 'none');
   t.equal(await create({ name: 'once', replicaCount: 1 }), 'alreadyExists');
   t.equal(reasonOf((await askFor('none')).error), 'keyspaceNotFound');
@@ -153,7 +153,9 @@ t.test('watchers get all routes first, and then each change', async (t) => {
   const seen = frames.length;
   await cluster.call(AdminService.transferLeader, { shardId, storeId, wait: true });
   const newRoutes = (): WatchRoutesResponse['routes'] => frames.slice(seen).flatMap((f) => f.routes);
-  await cluster.until('the new leader is told', () => newRoutes().some((r) => r.leaderStoreId === storeId));
+  await cluster.until('the new leader receives the reports', () =>
+    newRoutes().some((r) => r.leaderStoreId === storeId),
+  );
   t.ok(
     newRoutes().every((r) => r.shard?.shardId === shardId),
     'and nothing else',
@@ -172,9 +174,9 @@ t.test('the state survives a restart', async (t) => {
   await group.untilLed();
   t.equal(group.memberOf(machine).state.clusterId, cluster.clusterId);
   const isUnheard = async (): Promise<boolean> => (await cluster.call(AdminService.getClusterStatus, {})).storesUnheard;
-  t.equal(await isUnheard(), true, 'it does not call sound what it has not heard');
+  t.equal(await isUnheard(), true, 'the cluster is not reported as healthy before the stores report');
   for (const store of cluster.stores) store.connect(cluster.channel());
-  await cluster.until('all stores are heard', async () => !(await isUnheard()));
+  await cluster.until('all stores have reported', async () => !(await isUnheard()));
   const after = await cluster.shards('kept');
   t.same(
     after.map((s) => s.route?.shard),

@@ -51,7 +51,7 @@ t.test('a plan is applied once it is confirmed, and its dead stores cannot rejoi
   t.equal(reasonOf(unconfirmed.error), 'invalidArgument NOT_CONFIRMED');
   const stale = await cluster.call(RecoverService.apply, { ...request, planId: 'other' });
   t.equal(reasonOf(stale.error), 'failedPrecondition PLAN_CHANGED');
-  t.equal((await plan(cluster, [2, 3])).planId, planId, 'a refusal changes nothing');
+  t.equal((await plan(cluster, [2, 3])).planId, planId, 'a rejected request changes nothing');
 
   const applied = await cluster.call(RecoverService.apply, request);
   t.match(applied, { error: undefined, shards: 4, underWay: 0 });
@@ -81,15 +81,17 @@ t.test('a recovery that its store rejects is listed with the reason, and is retr
   const status = () => cluster.call(RecoverService.status, {});
   t.equal((await status()).shards.length, 4);
   const orders = () => left.commands.filter((c) => c.command?.$case === 'forceReplica');
-  await cluster.until('the store is told', () => orders().length >= 4);
+  await cluster.until('the store gets the command', () => orders().length >= 4);
   const commandId = orders()[0]?.commandId ?? 0;
   const error = {
     message: 'not now',
     detail: { $case: 'failedPrecondition' as const, value: { reason: 'FORCE', storeIds: [] } },
   };
   left.send({ results: [{ commandId, error }] });
-  await cluster.until('why is told', async () => (await status()).shards.some((s) => s.detail === 'not now'));
+  await cluster.until('the reason is reported', async () =>
+    (await status()).shards.some((s) => s.detail === 'not now'),
+  );
   left.ignored.delete('forceReplica');
-  await cluster.until('it is told again', async () => (await status()).shards.length === 0);
+  await cluster.until('the command is resent', async () => (await status()).shards.length === 0);
   t.pass();
 });

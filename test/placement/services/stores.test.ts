@@ -34,7 +34,10 @@ t.test('rejects a store whose Raft timing differs from that of the connected sto
   first.raftTiming = usual;
   first.connect(cluster.channel());
   const rejection = 'failedPrecondition RAFT_TIMING_DIFFERS';
-  await cluster.until('its report is heard', async () => (await rejectionOf({ ...usual, tickMs: 20 })) === rejection);
+  await cluster.until(
+    'its report is received',
+    async () => (await rejectionOf({ ...usual, tickMs: 20 })) === rejection,
+  );
   t.equal(await rejectionOf({ ...usual, electionTicks: 5 }), rejection);
   const { error } = await register(cluster, {
     address: 'c:1',
@@ -46,7 +49,7 @@ t.test('rejects a store whose Raft timing differs from that of the connected sto
   t.equal(await rejectionOf(usual), 'none');
   second.raftTiming = { ...usual, tickMs: 20 };
   second.connect(cluster.channel());
-  await cluster.until('its session is refused', () => reasonOf(second.responses.at(-1)?.error) === rejection);
+  await cluster.until('its session is rejected', () => reasonOf(second.responses.at(-1)?.error) === rejection);
   first.disconnect();
   const other = { ...usual, tickMs: 20 };
   await cluster.until('without any store another one can begin', async () => (await rejectionOf(other)) === 'none');
@@ -71,13 +74,13 @@ t.test('a store is identified by its directory, and a different directory is rej
 t.test('the address of a store that is connected and advertises it is not given to another one', async (t) => {
   const cluster = await ScriptedCluster.start(2);
   const [taken = '', free = ''] = await addresses(cluster);
-  await cluster.until('placement has heard of the stores', () => cluster.stores.every((s) => s.responses.length > 0));
+  await cluster.until('the stores have reported', () => cluster.stores.every((s) => s.responses.length > 0));
   const { error } = await register(cluster, { address: taken, directoryId: 'copy' });
   t.equal(reasonOf(error), 'failedPrecondition ADDRESS_TAKEN');
   t.match(error, { message: /advertise_address of its own/ });
   t.same(await addresses(cluster), [taken, free]);
   cluster.store(2).disconnect();
-  await cluster.until('a store that is gone leaves its address behind', async () => {
+  await cluster.until('the address of a disconnected store can be reassigned', async () => {
     return (await register(cluster, { address: free, directoryId: 'another' })).error === undefined;
   });
   t.same(await addresses(cluster), [taken, '', free]);
@@ -102,7 +105,7 @@ t.test('rejects the session of an unregistered store without affecting other ses
   });
   const frame = PlacementService.storeSession.requestDeserialize(Buffer.alloc(0));
   stream.write({ ...frame, clusterId: cluster.clusterId, storeId: 77 });
-  await cluster.until('it is refused', () => rejections.length > 0);
+  await cluster.until('it is rejected', () => rejections.length > 0);
   t.same(rejections, ['storeNotFound']);
   t.equal(cluster.store(1).ended, false);
 });
@@ -162,7 +165,7 @@ t.test('a running store that stays in maintenance is a health issue', async (t) 
     const { findings, cures } = await cluster.call(AdminService.getClusterStatus, {});
     return findings.map((text, i) => `${text}; ${cures[i]}`);
   };
-  await cluster.until('all is sound', async () => (await problems()).length === 0);
+  await cluster.until('the cluster is healthy', async () => (await problems()).length === 0);
   await cluster.call(AdminService.drainStore, { storeId: 2, leadersOnly: true });
   t.same(await problems(), [], 'it may be stopped in a moment');
   await cluster.until('it is found', async () => (await problems()).length > 0);
@@ -216,6 +219,6 @@ t.test('a store that holds a removed replica is told to destroy it', async (t) =
   const store = cluster.store(victim.storeId);
   store.connect(cluster.channel(), [{ shardId, replicaId: victim.replicaId, epoch, keyspaceId }]);
   const received = () => store.commands.map((c) => c.command).find((c) => c?.$case === 'destroyReplica');
-  await cluster.until('it is told', () => received() !== undefined);
+  await cluster.until('the store gets the command', () => received() !== undefined);
   t.match(received()?.value, { shardId, replicaId: victim.replicaId });
 });

@@ -63,7 +63,7 @@ export class MemoryRaftStorage implements RaftStorage {
 
   compact(index: number): void {
     const term = this.term(index);
-    assert(typeof term === 'number', 'storage: compacts what it has');
+    assert(typeof term === 'number', 'storage: only stored entries are compacted');
     this.#log.splice(0, index - this.#baseIndex);
     this.#baseIndex = index;
     this.#baseTerm = term;

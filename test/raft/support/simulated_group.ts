@@ -344,7 +344,7 @@ export class SimulatedGroup {
       assert(entry.index === applied.index + 1, 'entries are applied in order, once');
       const known = this.#truth[entry.index - 1];
       if (known === undefined) {
-        assert(this.#truth.length === entry.index - 1, 'nobody skips an entry');
+        assert(this.#truth.length === entry.index - 1, 'no replica skips an entry');
         this.#truth.push(entry);
       } else {
         const same = known.term === entry.term && known.data.equals(entry.data);
@@ -365,7 +365,7 @@ export class SimulatedGroup {
    */
   #checkRead(peer: SimPeer, context: number, index: number): void {
     const asked = peer.readsAsked.get(context);
-    assert(asked !== undefined, 'a read is answered once');
+    assert(asked !== undefined, 'a read completes once');
     peer.readsAsked.delete(context);
     if (index === -1) {
       this.#counts.readsFailed++;

@@ -138,7 +138,7 @@ t.test('a store accepts the correction of its clock because the others confirm i
   t.equal(clocks.at(0).clock.trusted.deviationMs, 0);
 });
 
-t.test('a suspension is time that has passed, not a jump', async (t) => {
+t.test('a suspension counts as elapsed time, not as a clock jump', async (t) => {
   const clocks = new Clocks([0, 0, 0]);
   await clocks.run(300);
   for (const { runtime } of clocks.running) runtime.sleep();

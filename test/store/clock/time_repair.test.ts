@@ -26,7 +26,7 @@ t.test('the revision is the time until the first entry of cluster version 2', as
   clock.advancePast(9_000_000);
   t.match(clock, { revision: 9_000_001, timeUs: 5_000_000 });
   clock.tick(plainStamp(3_000));
-  t.equal(clock.timeUs, 5_000_000, 'a leader that has not heard of version 2 does not join them again');
+  t.equal(clock.timeUs, 5_000_000, 'a leader that is still at version 1 does not join time and revision again');
   const legacy = { clock: 7_000_000, timeMs: 0, timeEpoch: 0 };
   t.same(mergeClocks(clock.toRecord(), legacy), { clock: 9_000_002, timeMs: 7_000, timeEpoch: 0 });
   t.same(mergeClocks(legacy, legacy), legacy);
@@ -86,7 +86,7 @@ t.test('a time that cluster version 1 wrote is repaired, and no replica shows an
 });
 
 t.test(
-  'a repair that shares its entry with writes, and a replica that crashes during it, come out the same',
+  'a repair that shares its entry with writes, and a replica that crashes during it, produce the same state',
   async (t) => {
     const world = await shardAhead(t);
     const { store } = world.store(1);

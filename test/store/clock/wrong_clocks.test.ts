@@ -143,7 +143,7 @@ for (const withRestart of [false, true]) {
     await world.pass(25_000);
     t.notOk(await has(kv, 'a/late'), 'an entry from the wrong time keeps its remaining lifetime');
   });
-  await t.test('users without admin rights can still write across shards afterwards', async (t) => {
+  await t.test('users without the admin grant can still write across shards afterwards', async (t) => {
     const { store } = must(world.cluster.running()[0], 'a store');
     const bounds = (active: number) => new RevisionBounds(store.clock, { current: { active } });
     const highest = store.clock.highestKnownRevision;

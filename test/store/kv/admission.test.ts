@@ -48,7 +48,7 @@ t.test('a shard or stream at its limit does not block others', async (t) => {
 t.test('a rejected operation uses no capacity', async (t) => {
   const admission = new StoreAdmission();
   const stream = new Load();
-  t.equal(admission.admit(stream, 1, shardBytesMax), null, 'the first of a shard is always taken');
+  t.equal(admission.admit(stream, 1, shardBytesMax), null, 'an idle shard always admits one operation');
   t.equal(admission.admit(stream, 1, 10), 'shard_in_flight');
   t.same([stream.ops, admission.store.ops], [1, 1]);
 });

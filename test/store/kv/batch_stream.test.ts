@@ -135,7 +135,7 @@ t.test('a blocked connection gets no frames until it drains, and then gets all r
   harness.answer(2);
   await harness.passEnds();
   t.equal(harness.frames.length, 1);
-  t.equal(harness.held, 3 * (resultOverheadBytes + encodeExistsResult(true).length), 'what it holds counts, too');
+  t.equal(harness.held, 3 * (resultOverheadBytes + encodeExistsResult(true).length), 'its queued results count too');
   harness.writable = true;
   harness.stream.drained();
   t.equal(harness.held, 0);
@@ -214,7 +214,7 @@ t.test('a malformed frame closes the stream with the reason', async (t) => {
   harness.stream.frame(Buffer.from([0xff, 0xff]));
   t.match(harness.events[0], /^end malformed frame: /);
   harness.send([1]);
-  t.same(harness.pending, [], 'nothing is taken after it');
+  t.same(harness.pending, [], 'no later frame is executed');
 });
 
 t.test('a client that has finished sending gets its responses before the stream closes', async (t) => {

@@ -131,11 +131,11 @@ t.test('the store stops reading from a client until it reads its responses', asy
     unchangedPolls = port.executed === seen && seen * port.answerBytes >= streamReplyBytesMax ? unchangedPolls + 1 : 0;
     seen = port.executed;
   }
-  t.ok(seen < count, `${seen} were taken`);
+  t.ok(seen < count, `${seen} were read`);
   stream.socket.resume();
   const ids: number[] = [];
   while (ids.length < count) ids.push(...(await nextIds(stream)));
-  t.equal(new Set(ids).size, count, 'all are answered in the end');
+  t.equal(new Set(ids).size, count, 'all get a response eventually');
 });
 
 t.test('a client that never reads is disconnected even while the store has paused reading', async (t) => {
@@ -153,7 +153,7 @@ t.test('a client that never reads is disconnected even while the store has pause
     ticks[0]?.();
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
-  t.ok(port.executed < count, `${port.executed} were taken`);
+  t.ok(port.executed < count, `${port.executed} were executed`);
 });
 
 t.test('a silent client is disconnected after the keepalive timeout', async (t) => {
@@ -176,7 +176,7 @@ t.test('a silent client is disconnected after the keepalive timeout', async (t) 
       if (port.executed === 2) resolve();
     });
   });
-  t.ok(received > 0, 'it is not given up one interval before');
+  t.ok(received > 0, 'it is still connected one interval earlier');
   for (let i = 0; i <= clientKeepalive.silentIntervalsMax; i++) tick();
   await closed;
 });

@@ -68,7 +68,7 @@ t.test('reads share the writes that advance the clock, and see a concurrent rene
   runtime.stepWall(-10_000);
   const renewed = world.write(1, [{ kind: 'touch', key: keyA, expireInMs: 60_000 }]);
   t.match(await renewed, { applied: true });
-  for (const read of reads) t.same(await read, { value: '1' }, 'the clock had gone back: it never had expired');
+  for (const read of reads) t.same(await read, { value: '1' }, 'the clock went back, so the entry never expired');
   const moves = store.multi.stats().entriesProposed - before;
   t.ok(moves <= 3, `${moves} entries for 50 reads`);
   await world.close();

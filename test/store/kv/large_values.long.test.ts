@@ -77,7 +77,7 @@ t.test('the unread responses of a slow client are bounded, and other clients are
   for (let i = 0; i < count; i++) slow.ask(OpKind.get, 'large');
   await world.clock.advance(1_000);
   const served = slow.answers.length;
-  t.ok(served > 0 && served * valueBytesMax < responseBytesMax, `${served} of ${count} were answered`);
+  t.ok(served > 0 && served * valueBytesMax < responseBytesMax, `${served} of ${count} got a response`);
 
   const other = new SlowClient(kv);
   other.ask(OpKind.get, 'small');
@@ -87,13 +87,17 @@ t.test('the unread responses of a slow client are bounded, and other clients are
 
   slow.ask(OpKind.get, 'small', 500);
   await world.clock.advance(1_000);
-  t.same(slow.answers.slice(served), ['deadlineExceeded'], 'what waits does so within its deadline');
+  t.same(slow.answers.slice(served), ['deadlineExceeded'], 'waiting reads are bounded by their deadlines');
 
   for (let i = 0; i < count; i++) {
     slow.take();
     await world.clock.advance(10);
   }
-  t.equal(slow.answers.filter((answer) => answer === 'value').length, count, 'all come once there is room');
+  t.equal(
+    slow.answers.filter((answer) => answer === 'value').length,
+    count,
+    'all responses arrive once there is capacity',
+  );
   await world.close();
 });
 
@@ -108,7 +112,7 @@ t.test('the values returned by failed compareAndSwaps count against the response
   }
   await world.clock.advance(1_000);
   const answered = client.answers.length;
-  t.ok(answered > 0 && answered * valueBytesMax < responseBytesMax, `${answered} of ${count} were answered`);
+  t.ok(answered > 0 && answered * valueBytesMax < responseBytesMax, `${answered} of ${count} got a response`);
   for (let i = 0; i < count; i++) {
     client.take();
     await world.clock.advance(10);
@@ -137,7 +141,7 @@ t.test('the keys returned by a transaction status query count against the respon
   const answered = client.answers.length;
   t.ok(
     answered > 0 && answered * keys.length * keyBytesMax < responseBytesMax,
-    `${answered} of ${count} were answered`,
+    `${answered} of ${count} got a response`,
   );
   for (let i = 0; i < count; i++) {
     client.take();

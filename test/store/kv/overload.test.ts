@@ -80,14 +80,14 @@ async function flood(
     kv.execute(one, { identity: anonymous, load, respond });
   }
   kv.flush();
-  await world.clock.until(() => served + rejections.length === count, 'everything is answered');
+  await world.clock.until(() => served + rejections.length === count, 'every operation gets a response');
   return { rejections, served };
 }
 
 t.test('rejects a client above its in-flight limit with a retry delay, and accepts the retry', async (t) => {
   const parts = await oneShard();
   const { rejections, served } = await flood(parts, streamOpsMax + 3, streamOpsMax + 3);
-  t.equal(served, streamOpsMax, 'what was taken in is served');
+  t.equal(served, streamOpsMax, 'admitted operations are served');
   t.same(
     rejections.map(({ limit, retryAfterMs }) => [limit, retryAfterMs]),
     [1, 2, 3].map(() => ['stream_in_flight', busyRetryAfterMs]),
@@ -121,7 +121,7 @@ t.test('rejects operations on an idle shard when the store is at its in-flight l
   const { rejections } = await flood(parts, 1, 1);
   t.match(must(rejections[0], 'a rejection'), { limit: 'store_in_flight', retryAfterMs: busyRetryAfterMs });
   admission.release(null, 100, 10);
-  t.equal((await flood(parts, 1, 1)).served, 1, 'room that is given back is used');
+  t.equal((await flood(parts, 1, 1)).served, 1, 'released capacity is reused');
   await parts.world.close();
 });
 
@@ -148,8 +148,8 @@ t.test(
     const count = 4 * writeWindowOpsMin;
     const slow = writeDelayTargetMs / 2 + 50;
     world.network.setDefaultPolicy({ ...healthyLink, delayMinMs: slow, delayMaxMs: slow });
-    t.equal((await flood(parts, count, count, writeOp)).rejections.length, 0, 'nobody knows yet');
-    t.equal(writes.opsMax, count / 2, 'half of what was under way');
+    t.equal((await flood(parts, count, count, writeOp)).rejections.length, 0, 'the outcome is not known yet');
+    t.equal(writes.opsMax, count / 2, 'half of the writes in flight');
     const { rejections, served } = await flood(parts, count, count, writeOp);
     t.equal(served, count / 2);
     t.equal(rejections.length, count / 2);
@@ -158,15 +158,15 @@ t.test(
     t.ok(must(first, 'a rejection').retryAfterMs >= writeDelayTargetMs);
     t.ok(must(first, 'a rejection').retryAfterMs <= busyRetryAfterMsMax);
     t.equal(kv.admission.rejections.write_delay, count / 2);
-    t.equal((await flood(parts, count, count)).served, count, 'reads are taken');
-    t.equal(writes.ops, 0, 'nothing is left under way');
+    t.equal((await flood(parts, count, count)).served, count, 'reads are admitted');
+    t.equal(writes.ops, 0, 'nothing is left in flight');
 
     world.network.setDefaultPolicy(healthyLink);
     for (let i = 0; i < 4; i++) {
       await world.clock.advance(writeDelayIntervalMs);
       t.equal((await flood(parts, 1, 1, writeOp)).served, 1);
     }
-    t.equal((await flood(parts, count, count, writeOp)).served, count, 'soon after as many as before are taken');
+    t.equal((await flood(parts, count, count, writeOp)).served, count, 'the window soon recovers to its earlier size');
     await world.close();
   },
 );

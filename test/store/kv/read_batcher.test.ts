@@ -72,7 +72,7 @@ t.test('a parked read is not starved under constant load', async (t) => {
   finished();
   await Promise.resolve();
   await Promise.resolve();
-  t.same(begun, [other, other], 'its client has no room: another one goes first');
+  t.same(begun, [other, other], 'its client has no capacity, so another read goes first');
   call.hasCapacity = true;
   for (let i = 0; i < 5; i++) {
     queue.add(other);

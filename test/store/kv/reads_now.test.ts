@@ -25,7 +25,11 @@ t.test('the leader serves cached values synchronously', async (t) => {
   await world.create(world.shard(1, [1, 2, 3]));
   await world.write(1, [set('a', '1')]);
   await world.clock.advance(1_000);
-  t.equal(answerNow(world, 2, OpKind.get, keyA, Consistency.STALE), null, 'a follower keeps only what is read');
+  t.equal(
+    answerNow(world, 2, OpKind.get, keyA, Consistency.STALE),
+    null,
+    'a follower caches only values that are read',
+  );
   await world.clock.advance(100);
   t.equal(answerNow(world, 2, OpKind.get, keyA, Consistency.STALE), ResultKind.get);
   t.equal(world.store(2).store.kv.counters.staleReads, 2, 'both ways count');
@@ -34,7 +38,7 @@ t.test('the leader serves cached values synchronously', async (t) => {
   t.equal(answerNow(world, 1, OpKind.batchGet, encodeKeyList([keyA])), ResultKind.rows);
   t.equal(answerNow(world, 1, OpKind.get, Buffer.from('b')), null, 'a value that is not in memory takes longer');
   t.equal(answerNow(world, 2, OpKind.get, keyA, Consistency.FOLLOWER), null, 'a follower asks its leader');
-  t.equal(world.store(1).store.kv.admission.store.ops, 1, 'only what waits is in flight');
+  t.equal(world.store(1).store.kv.admission.store.ops, 1, 'only waiting reads count as in flight');
   await world.close();
 });
 

@@ -47,7 +47,7 @@ t.test('a prefix scan in a hash keyspace takes few steps, even with a small limi
   t.equal(await scan('rare', 1), 1);
   t.ok(engine.steps < 12 + count / scanStepRowsMax, `${engine.steps} steps`);
   t.equal(await scan('many', 10), 10);
-  t.ok(engine.rows <= 40, `${engine.rows} rows were read for 10 that lie close`);
+  t.ok(engine.rows <= 40, `${engine.rows} rows were read to find 10 nearby ones`);
 });
 
 /** Returns rows for the first scan and none for the next, as when many deleted rows follow. */

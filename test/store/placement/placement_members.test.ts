@@ -75,7 +75,7 @@ t.test('concurrent failures at one member advance to the next member only once',
 t.test('a shard lookup switches members if one fails or does not know the shard', async (t) => {
   const members = new PlacementCalls(['gone:1', 'stranger:1', 'b:1'], new VirtualRuntime(new VirtualClock(), 1));
   const asked: string[] = [];
-  const unexpectedCall = (): never => t.fail('nobody asks for that') as never;
+  const unexpectedCall = (): never => t.fail('an unexpected call') as never;
   const connector = {
     getShardById: (address: string): Promise<GetShardByIdResponse> => {
       asked.push(address);

@@ -123,7 +123,7 @@ t.test('a store reports a new member list version immediately and in every later
   t.same(line.heard(), [4]);
   await line.receive(4);
   await line.receive(3);
-  t.same(line.heard(), [], 'no news');
+  t.same(line.heard(), [], 'the version is unchanged');
   await line.clock.advance(reportIntervalMs);
   t.same(line.heard(), [4]);
   await line.receive(6);
@@ -211,7 +211,7 @@ t.test('a member of another cluster is logged and skipped, even if its address i
   await clock.advance(60_000);
   t.same(asked.slice(0, 4), ['configured:1', 'remembered:1', 'its-leader:1', 'configured:1']);
   t.same(fatals, []);
-  t.same(warnings, [{ address: 'its-leader:1', problem: rejection.error.message }], 'told once');
+  t.same(warnings, [{ address: 'its-leader:1', problem: rejection.error.message }], 'it is logged once');
   answers.set('configured:1', rejection);
   await clock.advance(60_000);
   t.same(fatals, []);

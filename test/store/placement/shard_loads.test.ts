@@ -32,7 +32,7 @@ t.test('a steady load is reported accurately with few reports', (t) => {
   t.ok(Math.abs(readsPerS - 400) < 1, `${readsPerS} reads/s`);
   t.ok(Math.abs(writesPerS - 100) < 1, `${writesPerS} writes/s`);
   t.ok(reports >= 2 && reports <= 10, `${reports} reports`);
-  t.equal(run(60, 400, 100), 0, 'no news is no report');
+  t.equal(run(60, 400, 100), 0, 'an unchanged load is not reported');
   t.end();
 });
 

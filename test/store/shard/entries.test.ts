@@ -58,7 +58,7 @@ t.test('a write is applied if all checks pass, and otherwise lists the failed on
   t.match((await driver.entry(write([], { checks: [check('a', revision)] })))[0], { kind: 'written' }, 'checks alone');
 });
 
-t.test('a retried write with checks gets the answer of its first attempt, also after a restart', async (t) => {
+t.test('a retried write with checks gets the response of its first attempt, also after a restart', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   const one = { sessionId: 5, sequence: 1, checks: [check('a', 0)], report: true };
   const mutations = [set('a', '1'), fold('n', 'sum', 2n)];

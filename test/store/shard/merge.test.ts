@@ -69,9 +69,13 @@ t.test('the target’s descriptor shows whether a merge is open, committed, abor
   t.equal(findMergeOutcome(1, into, state(1, 1, [])), 'open');
   t.equal(findMergeOutcome(1, into, state(2, 1, [])), 'ruledOut', 'a split came first');
   t.equal(findMergeOutcome(1, into, state(1, 2, [])), 'ruledOut', 'a membership change came first');
-  t.equal(findMergeOutcome(1, into, state(9, 1, [1])), 'merged', 'and what it looks like since is of no matter');
+  t.equal(findMergeOutcome(1, into, state(9, 1, [1])), 'merged', 'later changes of the target do not matter');
   const many = Array.from({ length: mergedShardsMax }, (_, at) => 100 + at);
-  t.equal(findMergeOutcome(1, into, state(200, 1, many)), 'forgotten', 'past the bound nobody guesses');
+  t.equal(
+    findMergeOutcome(1, into, state(200, 1, many)),
+    'forgotten',
+    'the outcome is unknown once the merge is forgotten',
+  );
 });
 
 t.test('a prepared source rejects writes and splits until it is rolled back', async (t) => {
@@ -144,10 +148,10 @@ t.test('if ForbidMerge comes first, the target never absorbs the source, which s
   const [first, second] = await target.batch([[forbid], [commit]]);
   t.match([first, second], [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
   t.equal(target.machine.readiness([commit]), 'ownPass', 'a replica without the source need not wait for it');
-  t.same(target.host.merges.ended, [], 'the source was not taken');
+  t.same(target.host.merges.ended, [], 'the source was not absorbed');
   t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'ruledOut');
   const restarted = await target.restarted();
-  t.match(await restarted.entry(commit), [{ kind: 'refused', reason: 'epoch' }], 'nor does it after a restart');
+  t.match(await restarted.entry(commit), [{ kind: 'refused', reason: 'epoch' }], 'not after a restart either');
   t.equal(findMergeOutcome(1, into, snapshotOf(restarted)), 'ruledOut');
   const back = admin({ $case: 'rollbackMerge', value: { epoch: source.machine.shard.epoch } });
   t.match(await source.batch([[back], [back]]), [[{ kind: 'changed' }], [{ kind: 'refused' }]], 'once');
@@ -176,7 +180,11 @@ t.test('the rollback of one merge does not affect the next merge of the same sha
   await source.entry(admin({ $case: 'prepareMerge', value: { epoch, target: target.machine.shard } }));
   t.equal(source.machine.isMerging, true);
   t.match(await source.entry(old), [{ kind: 'refused', reason: 'epoch' }]);
-  t.match(await target.entry(commit), [{ kind: 'refused', reason: 'epoch' }], 'nor does the old commit take it in');
+  t.match(
+    await target.entry(commit),
+    [{ kind: 'refused', reason: 'epoch' }],
+    'the old commit does not absorb it either',
+  );
   t.match(await target.entry(forbid), [{ kind: 'refused', reason: 'epoch' }]);
   t.equal(source.machine.isMerging, true);
 });

@@ -113,8 +113,8 @@ t.test('a prepared merge is rolled back on request, wherever the leaders are', a
     await untilMergeWaits(world, rightLeader);
     const beganAtMs = world.clock.nowMs;
     await cancel(world, descriptor(world, rightLeader, 2)?.epoch);
-    await world.clock.until(() => descriptor(world, rightLeader, 2)?.merge?.into === undefined, 'it is taken back');
-    t.ok(world.clock.nowMs - beganAtMs < mergeRollbackAfterMs, 'before the stores would have given up by themselves');
+    await world.clock.until(() => descriptor(world, rightLeader, 2)?.merge?.into === undefined, 'it is rolled back');
+    t.ok(world.clock.nowMs - beganAtMs < mergeRollbackAfterMs, 'before the timeout of the stores');
     const target = descriptor(world, rightLeader, 1);
     t.match(target, { endKey: Buffer.from('m'), epoch: { version: 2 } }, 'the target ruled it out');
     t.same(await world.write(await world.leaderOf(2), [set('x', '9')], {}, { shardId: 2 }), applied);
@@ -122,7 +122,7 @@ t.test('a prepared merge is rolled back on request, wherever the leaders are', a
     await world.clock.advance(2 * mergeRollbackAfterMs);
     t.same(await world.get(await world.leaderOf(2), 'x', { shardId: 2 }), { value: '9' }, 'and it is not begun again');
     await requestUntilMerged(world);
-    t.same(await world.get(await world.leaderOf(1), 'x'), { value: '9' }, 'unless asked for');
+    t.same(await world.get(await world.leaderOf(1), 'x'), { value: '9' }, 'unless a merge is requested');
     await world.close();
   }
 });
@@ -135,11 +135,11 @@ t.test('a merge that has not begun cannot begin after it was canceled', async (t
   await world.clock.until(() => descriptor(world, leader, 2)?.epoch?.version === 2, 'the version moves');
   const value = { shardId: 2, epoch, targetShardId: 1 };
   const late = world.placement.command(leader, { $case: 'mergeShard', value });
-  await world.clock.until(() => world.placement.failures.has(late), 'the store answers');
-  t.equal(world.placement.failures.get(late), 'epochNotMatch', 'what was on its way comes too late');
+  await world.clock.until(() => world.placement.failures.has(late), 'the store responds');
+  t.equal(world.placement.failures.get(late), 'epochNotMatch', 'the delayed command has no effect');
   await cancel(world, epoch);
   await world.clock.advance(1_000);
-  t.match(descriptor(world, leader, 2), { epoch: { version: 2 } }, 'given up twice is given up once');
+  t.match(descriptor(world, leader, 2), { epoch: { version: 2 } }, 'aborting is idempotent');
   await requestUntilMerged(world);
   await world.close();
 });
@@ -154,7 +154,7 @@ t.test('a merge cannot be rolled back until the target has a quorum again', asyn
   t.not(descriptor(world, 1, 2)?.merge?.into, undefined, 'it waits');
   t.same(await world.get(await world.leaderOf(2), 'x', { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
   await world.startStore(3);
-  await world.clock.until(() => descriptor(world, 1, 2)?.merge?.into === undefined, 'it is taken back');
+  await world.clock.until(() => descriptor(world, 1, 2)?.merge?.into === undefined, 'it is rolled back');
   t.same(await world.get(await world.leaderOf(2), 'x', { shardId: 2 }), { value: '2' });
   t.match(descriptor(world, 1, 1), { endKey: Buffer.from('m') });
   await world.close();
@@ -247,7 +247,7 @@ t.test('a target replica whose local source was destroyed is quarantined, and th
   await ask(world);
   await world.clock.until(() => descriptor(world, 1, 2)?.merge?.into !== undefined, 'the source waits');
   await world.clock.advance(20);
-  t.equal(isMerged(world, 1), false, 'the target has not taken it in yet');
+  t.equal(isMerged(world, 1), false, 'the target has not absorbed it yet');
   await world.clock.resolve(world.store(3).store.replicas.destroy(2, 23));
   await world.clock.until(() => isMerged(world, 1) && isMerged(world, 2), 'the others have merged');
   await world.clock.advance(1_000);

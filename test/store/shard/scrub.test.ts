@@ -70,8 +70,12 @@ for (const [what, key, value] of corruptions) {
     t.same(statesOf(verdict), ['1 agrees', '2 odd', '3 agrees']);
     t.same([...placement.scrubber.inconsistent.keys()], [shardId]);
     await world.crashStore(1);
-    await placement.until(() => !placement.view.isConnected(1), 'store 1 counts as gone');
-    t.same(statesOf(await placement.verify(shardId)), ['1 unchecked', '2 differs', '3 differs'], 'two name nobody');
+    await placement.until(() => !placement.view.isConnected(1), 'store 1 counts as disconnected');
+    t.same(
+      statesOf(await placement.verify(shardId)),
+      ['1 unchecked', '2 differs', '3 differs'],
+      'two replicas cannot identify the wrong one',
+    );
     t.same([...placement.scrubber.inconsistent.keys()], [shardId]);
     await world.startStore(1);
     await write(world, key, 'written again');
@@ -118,7 +122,7 @@ t.test('a shard without a leader, and one with a single replica, are unchecked w
   t.equal((await placement.verify(shardId)).outcome, 'consistent');
   t.match(await placement.verify(2), { outcome: 'unchecked', replicas: [{ reason: /no other replica/ }] });
   for (const storeId of [1, 2, 3]) await world.crashStore(storeId);
-  await placement.until(() => !placement.view.isConnected(1), 'they count as gone');
+  await placement.until(() => !placement.view.isConnected(1), 'they count as disconnected');
   t.match(await placement.verify(shardId), { outcome: 'unchecked', index: 0 });
   await world.close();
 });
@@ -181,7 +185,7 @@ t.test('a store that restarts during a check is never reported as inconsistent',
   const placement = new PlannerDriver(world, 3, 256 * 1024);
   await placement.until(() => placement.state.shards.get(shardId) !== undefined, 'the shard is reported');
   const check = must(placement.scrubber.request(shardId), 'a check');
-  await placement.until(() => world.store(2).store.checksums.stats.running === 1, 'it is under way');
+  await placement.until(() => world.store(2).store.checksums.stats.running === 1, 'the check is running');
   const behind = (await world.leaderOf(shardId)) === 3 ? 2 : 3;
   await world.crashStore(behind);
   await world.startStore(behind);
@@ -218,14 +222,14 @@ t.test('a store reports a failure for checksums above its concurrency limit', as
   for (let checkId = 1; checkId <= 5; checkId++) ask(checkId);
   const received = (): { checkId: number; failure: string }[] =>
     world.placement.frames.filter((f) => f.storeId === leader).flatMap((f) => f.checksums);
-  await world.clock.until(() => received().length === 5, 'five answers', 200_000);
+  await world.clock.until(() => received().length === 5, 'five checksum reports', 200_000);
   t.match(
     received().filter((c) => c.failure !== ''),
     [{ checkId: 5, failure: 'the store is already computing 4 checksums' }],
   );
   t.match(world.store(leader).store.checksums.stats, { running: 0, finished: 4, failed: 1 });
   ask(6);
-  await world.clock.until(() => received().length === 6, 'there is room again');
+  await world.clock.until(() => received().length === 6, 'the log has space again');
   await world.close();
 });
 

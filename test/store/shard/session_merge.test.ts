@@ -24,7 +24,7 @@ t.test('each part of a write that a split separated is applied once, even after 
       if (tookEffect) continue;
       table.record(right, 21, took);
       t.equal(table.deduplicate(right), 'duplicate');
-      t.equal(table.deduplicate(retry(5, 2)), 'refused', 'the whole comes too late now');
+      t.equal(table.deduplicate(retry(5, 2)), 'refused', 'the original write is now rejected');
       t.equal(table.deduplicate(retry(5, 6, [2, 4])), 'duplicate', 'a part of the part');
     }
   }
@@ -61,7 +61,7 @@ t.test('after a merge, a session that was evicted and recreated still rejects un
   source.record(first(of(7), 3, 1), 10, took);
   source.record(first(of(9), 1, 1), 11, took);
   const merged = merge(target, source);
-  t.equal(merged.deduplicate(retry(of(7), 1)), 'expired', 'it took effect before the target dropped the session');
+  t.equal(merged.deduplicate(retry(of(7), 1)), 'expired', 'it was applied before the target dropped the session');
   t.same([merged.deduplicate(retry(of(7), 2)), merged.deduplicate(retry(of(7), 3))], ['duplicate', 'duplicate']);
   t.equal(merged.deduplicate(retry(of(9), 2)), 'apply', 'the target never dropped so young a session');
 });

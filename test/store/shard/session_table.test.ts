@@ -107,11 +107,11 @@ t.test('a session that was evicted and recreated does not apply a late retry aga
   const table = new SessionTable(small);
   table.record(first(of(5), 3, 3), 10, took);
   for (const id of [6, 7, 8]) table.record(first(of(id), 1), 10 + id, took);
-  t.equal(table.deduplicate(first(of(5), 4)), 'apply', 'a first attempt has not taken effect before');
+  t.equal(table.deduplicate(first(of(5), 4)), 'apply', 'a first attempt cannot have been applied before');
   table.record(first(of(5), 4, 3), 20, took);
-  t.equal(table.deduplicate(retry(of(5), 3)), 'expired', 'it took effect before the session was dropped');
+  t.equal(table.deduplicate(retry(of(5), 3)), 'expired', 'it was applied before the session was dropped');
   t.equal(table.deduplicate(retry(of(5), 4)), 'duplicate');
-  t.equal(table.deduplicate(retry(of(5), 5)), 'expired', 'nobody knows whether it took effect');
+  t.equal(table.deduplicate(retry(of(5), 5)), 'expired', 'its outcome is unknown');
   t.equal(table.deduplicate(first(of(5), 6)), 'apply');
   const rows = new Rows();
   rows.write(table.takeChanges());
@@ -154,7 +154,7 @@ t.test('eviction deletes the session’s row and updates the table’s own row',
     [of(1), true],
     [of(4), false],
   ]);
-  t.same(table.takeChanges(), [], 'each change is taken once');
+  t.same(table.takeChanges(), [], 'each change is returned once');
 });
 
 t.test('a user who invents sessions evicts only their own', async (t) => {
@@ -275,7 +275,7 @@ t.test('the copy for a split keeps its verdicts and uses the log indexes of the 
   );
 });
 
-t.test('a failed compare-and-swap is remembered until the client has its answer', async (t) => {
+t.test('a failed compare-and-swap is remembered until the client has its response', async (t) => {
   const table = new SessionTable();
   table.record(first(7, 4), 10, null);
   t.equal(table.deduplicate(first(7, 4)), 'refused');

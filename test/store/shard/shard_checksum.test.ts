@@ -166,7 +166,7 @@ t.test('a checksum fails if the replica’s record is at an unexpected index', a
   });
   replica.driver.host.onChecksum = (request) => elsewhere.take(request);
   await replica.driver.entry(checksum(1));
-  await replica.clock.until(() => replica.reports.length === 1, 'an answer');
+  await replica.clock.until(() => replica.reports.length === 1, 'a response');
   t.match(replica.reports, [{ failure: /the engine is at index \d+, the replica was at/ }]);
 });
 

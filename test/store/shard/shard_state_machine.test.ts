@@ -342,7 +342,7 @@ t.test('a replica that applies its own removal stops serving, and keeps its data
   t.match(await driver.confChange(remove, confState([12, 13])), { kind: 'changed' });
   t.equal(driver.machine.phase, 'leaving');
   t.match(await recordOf(driver.engine, 1), { state: ReplicaState.NORMAL, replicaId: 11 });
-  t.not(await driver.get('a'), null, 'it may have to vote, and what it has is what it votes for');
+  t.not(await driver.get('a'), null, 'it keeps its data, because it may still have to vote');
   driver.machine.markRemoved();
   t.equal(driver.machine.phase, 'removed');
   t.same(await driver.entry(write([set('b', '2')])), [{ kind: 'removed' }]);

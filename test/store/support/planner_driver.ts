@@ -82,7 +82,7 @@ export class PlannerDriver {
   /** Compares a shard's replicas. */
   async verify(shardId: number): Promise<ScrubVerdict> {
     await this.until(() => this.state.shards.get(shardId) !== undefined, 'the shard is reported');
-    const check = must(this.scrubber.request(shardId), 'a place in the queue');
+    const check = must(this.scrubber.request(shardId), 'a position in the queue');
     await this.until(() => check.verdict !== null, `a verdict on shard ${shardId}`, 600_000);
     return must(check.verdict, 'a verdict');
   }

@@ -70,6 +70,6 @@ t.test('orphaned locks are resolved before their commit record, and within the d
     }
     return world.clock.nowMs - begun;
   };
-  t.ok((await endedAfter()) <= transactionMsMax + 200, 'a clock that was set back makes nobody wait longer');
+  t.ok((await endedAfter()) <= transactionMsMax + 200, 'a clock that was set back does not delay the resolution');
   await world.close();
 });

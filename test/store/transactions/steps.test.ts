@@ -44,7 +44,7 @@ function revisionOf(outcome: WriteOutcome | undefined): number {
   return outcome.revision;
 }
 
-t.test('a prepared write is applied when it is settled, with the commit revision', async (t) => {
+t.test('a prepared write is applied when its lock is resolved, with the commit revision', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   driver.stampMs = 1_000;
   await driver.entry(write([set('b', 'old')]));
@@ -62,7 +62,7 @@ t.test('a prepared write is applied when it is settled, with the commit revision
   t.ok((await locksOf(driver.engine)).isEmpty, 'no row is left');
 });
 
-t.test('a rolled-back write is never applied, and settling twice has no effect', async (t) => {
+t.test('a rolled-back write is never applied, and resolving its lock twice has no effect', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(prepare([set('a', '1')]));
   await driver.entry(settle(0, 'a'), settle(9_000_000, 'a'));
@@ -144,12 +144,12 @@ t.test('a prepare step whose check fails locks nothing', async (t) => {
   t.ok(driver.machine.locks.isEmpty);
 });
 
-t.test('a status query finds the commit record until it is settled', async (t) => {
+t.test('a status query finds the commit record until it is resolved', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   driver.stampMs = 1_000;
   const [written] = await driver.entry(commit([set('primary', '1')], 3_000_000, ['x', 'y']));
   const revision = revisionOf(written);
-  t.ok(revision > 3_000_000, 'it is later than what was prepared');
+  t.ok(revision > 3_000_000, 'it is above the revision of the prepare step');
   t.match(await driver.entry(ask(1)), [
     { kind: 'status', status: { kind: 'committed', revision, keys: [Buffer.from('x'), Buffer.from('y')] } },
   ]);
@@ -197,7 +197,7 @@ t.test('a transaction must wait when the shard has reached the lock limit of clu
   }
   const [refused] = await driver.entry(prepare([set('one more', '')], {}, other));
   t.match(refused, { kind: 'locked', lock: { id } });
-  t.match(await driver.entry(write([set('one more', '')])), [{ kind: 'written' }], 'plain writes go on');
+  t.match(await driver.entry(write([set('one more', '')])), [{ kind: 'written' }], 'plain writes continue');
   await driver.entry(settle(0, 'key 0'));
   t.match(await driver.entry(prepare([set('another', '')], {}, other)), [{ kind: 'written' }]);
 });

@@ -85,7 +85,7 @@ t.test('in a hash keyspace, the prefix filter also applies to a single-key range
   client.watch(3, rangeOf('b1'));
   await world.clock.advance(50);
   for (const key of ['secret', 'b1', 'b2']) await world.write(1, [set(key, '1')]);
-  t.same(client.take(1), ['read'], 'whoever may read the prefix may not read this key');
+  t.same(client.take(1), ['read'], 'a grant on the prefix does not cover this key');
   t.same(client.take(2), ['read', 'b1=1']);
   t.same(client.take(3), ['read', 'b1=1']);
 });
@@ -117,9 +117,9 @@ t.test('pending changes above the limit are dropped, and the client rereads the 
   client.allow(2, 10);
   await world.clock.advance(1);
   t.same(client.take(1), ['read']);
-  t.same(client.take(2), [`k1=${value}`], 'another watch keeps what it has');
+  t.same(client.take(2), [`k1=${value}`], 'another watch keeps its pending changes');
   await world.write(1, [set('a', '1')]);
-  t.same(client.take(1), ['a=1'], 'and all later changes are told');
+  t.same(client.take(1), ['a=1'], 'all later changes are delivered');
 });
 
 t.test('a store limits the number of watches and the total size of pending changes', async (t) => {
@@ -138,7 +138,7 @@ t.test('a store limits the number of watches and the total size of pending chang
   for (const id of [1, 2]) client.allow(id, 10);
   await world.clock.advance(1);
   t.equal(client.take(1).length, 2);
-  t.same(client.take(2), ['read'], 'there was no room for its changes');
+  t.same(client.take(2), ['read'], 'its changes exceeded the limit');
 });
 
 t.test('a range delete makes the overlapping watches reread', async (t) => {
@@ -163,7 +163,7 @@ t.test('a blocked connection gets no events until it drains', async (t) => {
   const value = 'x'.repeat(7 * 1024 * 1024);
   for (let i = 0; i < 8; i++) await world.write(1, [set(`k${i % 2}`, `${i}${value}`)]);
   const { responseBytes } = world.store(1).store.kv.admission.store;
-  t.ok(responseBytes < responseBytesMax / 2 + 2 * value.length, 'a part of all room for answers');
+  t.ok(responseBytes < responseBytesMax / 2 + 2 * value.length, 'it counts against the response budget');
   client.take(1);
   client.writable = true;
   client.stream.drained();
@@ -172,7 +172,7 @@ t.test('a blocked connection gets no events until it drains', async (t) => {
   t.same(
     last.map((told) => told.slice(0, 4)),
     ['k0=6', 'k1=7'],
-    'the last states come',
+    'the latest states arrive',
   );
 });
 
@@ -239,6 +239,6 @@ t.test('a partitioned leader opens no watch once a new leader has accepted a wri
   t.ok(leads(1), 'it does not know');
   await world.write(leads(2) ? 2 : 3, [set('a', 'new')]);
   client.watch(1, {});
-  await world.clock.until(() => client.received.get(1)?.length === 1, 'an answer');
+  await world.clock.until(() => client.received.get(1)?.length === 1, 'a response');
   t.same(client.take(1), ['notLeader']);
 });
