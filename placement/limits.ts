@@ -348,3 +348,17 @@ export const versionQueryTimeoutMs = 2_000;
 export const firstVersionWaitMs = 1_000;
 /** How long one RepairTime call waits for the stores, in milliseconds. They continue afterwards. */
 export const timeRepairWaitMs = 120_000;
+
+/** The interval at which the leader compares keyspaces with their quotas and divides their rate limits. */
+export const allowanceIntervalMs = 500;
+/** The fraction of its storage quota from which a keyspace has a health warning. */
+export const quotaWarningShare = 0.8;
+/**
+ * How long a new leader waits for the sizes of all shards before it lets a keyspace that was at its quota
+ * write again. The wait is bounded because a shard without a leader never reports.
+ */
+export const quotaSizesWaitMs = 60_000;
+/** A store that is not throttled gets this multiple of its recent request rate, so that the rate can grow. */
+export const rateHeadroom = 1.1;
+/** The fraction of a rate limit that is divided evenly, so that an idle store can serve its first requests. */
+export const rateReserveShare = 0.05;

@@ -1,7 +1,8 @@
 import { Registry } from 'prom-client';
 import type { BackupReport } from '../src/base/backup_report.js';
+import type { KeyspaceLimitsStatus } from '../src/gen/skerry/v1/admin.js';
 import { ReplicaRole } from '../src/gen/skerry/v1/meta.js';
-import { type LabelledValues, createMeter } from '../src/transport/port/metrics.js';
+import { type LabelledValues, type Meter, createMeter } from '../src/transport/port/metrics.js';
 import type { PlacementMember } from './group/placement_member.js';
 import type { LeaderWork } from './leader/leader_work.js';
 import { archiveReports, backupReports } from './view/backup_reports.js';
@@ -74,7 +75,25 @@ export function placementRegistry(member: PlacementMember): Registry {
     ['outcome'],
   );
   gauge('store_replicas', 'Replicas by store and role.', () => replicasByStore(member), ['store', 'role']);
+  limitMetrics(createMeter(registry, 'skerry_placement'), member);
   return registry;
+}
+
+/** Only the leader knows the use of the limits. A keyspace has the series of the limits that it has. */
+function limitMetrics({ gauge }: Meter, member: PlacementMember): void {
+  type Field = keyof KeyspaceLimitsStatus;
+  const limitGauge = (name: string, help: string, limit: Field, field: Field): void => {
+    const values = (): LabelledValues =>
+      (member.leading?.allowances.limitedStatuses() ?? [])
+        .filter((status) => status[limit] > 0)
+        .map((status) => [{ keyspace: status.name }, status[field]]);
+    gauge(name, help, values, ['keyspace']);
+  };
+  limitGauge('keyspace_quota_bytes', 'Storage quota of a keyspace.', 'storageBytes', 'storageBytes');
+  limitGauge('keyspace_quota_used_bytes', 'Bytes that count towards the quota.', 'storageBytes', 'usedBytes');
+  const rate = 'requestsPerSecond';
+  limitGauge('keyspace_rate_limit', 'Requests per second that a keyspace may make.', rate, rate);
+  limitGauge('keyspace_rate_used', 'Requests per second that count towards the limit.', rate, 'admittedPerSecond');
 }
 
 function replicasByStore({ state, leaders }: PlacementMember): LabelledValues {

@@ -332,3 +332,12 @@ assert(valueBytesMax <= fetchBytesMax && fetchBytesMax <= frameBytesMax / 2, 'th
 assert(watchedBytesMax <= watchedBytesTotalMax, 'the limit of one watch is within the limit of all watches');
 assert(scanBytesMax < streamReplyBytesMax, 'one scan page does not stop a stream by itself');
 assert(sessionIdleMs >= 3 * recentRetryMsMax, 'the record of a recent write has not expired');
+
+/** The size estimates per interval for the shards of keyspaces with a quota, at about a millisecond each. */
+export const quotaEstimatesMax = 64;
+/** A keyspace may use its request rate for this long in one burst. */
+export const rateBurstMs = 1_000;
+/** The longest queue of retries under a rate limit. A client must be able to retry within its deadline. */
+export const rateRetryQueueMsMax = 2_000;
+/** Reports within this interval repeat the previous request rates, because a short sample would be noisy. */
+export const rateSampleMsMin = 500;

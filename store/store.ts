@@ -25,6 +25,7 @@ import { loadReplicas } from './replicas/load_replicas.js';
 import { MergeDriver } from './replicas/merge_driver.js';
 import { KnownAddresses } from './placement/known_addresses.js';
 import { PlacementSession } from './placement/placement_session.js';
+import { QuotaMeter } from './quotas/quota_meter.js';
 import { ReplicaRecovery } from './replicas/replica_recovery.js';
 import { Replicas } from './replicas/replicas.js';
 import { ShardReports } from './placement/shard_reports.js';
@@ -144,6 +145,7 @@ export class Store {
       storeReport: () => this.#report(),
       addresses: this.addresses,
       catalog: this.catalog,
+      limiters: this.kv.limiters,
       access,
       fatal,
     });
@@ -168,6 +170,12 @@ export class Store {
       replicas: this.replicas,
       measured: (shardId, size) => this.#reports.setSize(shardId, size),
     });
+    const quotaMeter = new QuotaMeter({
+      ...this.#parts,
+      replicas: this.replicas,
+      limiters: this.kv.limiters,
+      measured: (shardId, size) => this.#reports.setQuotaSize(shardId, size),
+    });
     this.#timers = [
       runtime.every(clockCheckMs, () => this.clock.tick()),
       runtime.every(shardClockScanMs, () => this.#scanRevisions()),
@@ -176,6 +184,7 @@ export class Store {
       runtime.every(mergeCheckMs, () => this.#merges.advance()),
       runtime.every(sessionSweepMs, () => sessionSweeper.sweep()),
       runtime.every(sizeRefreshMs, () => void sizeRefresher.refresh()),
+      runtime.every(sizeRefreshMs, () => void quotaMeter.measure()),
     ];
   }
 
@@ -257,6 +266,7 @@ export class Store {
       raftTiming: resolveRaftTiming(raft ?? {}),
       wallMs: Math.floor(runtime.wallMs()),
       clock: this.timeRepair.report(),
+      rates: this.kv.limiters.report(),
       supportedVersions,
       clusterVersion: this.#parts.clusterVersion.current,
       load: this.kv.load.report(runtime.nowMs(), eventLoopLagP99Us ?? ((): number => 0)),

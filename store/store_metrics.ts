@@ -23,6 +23,7 @@ export function storeMetrics(store: Store, raftLog: RaftLog, transport: StreamTr
   logMetrics(meter, raftLog);
   serviceMetrics(meter, store);
   diskMetrics(meter, store);
+  limitMetrics(meter, store);
   clockMetrics(meter, store);
   historyMetrics(meter, store);
   eventLoopLag(meter);
@@ -109,6 +110,20 @@ function diskMetrics({ gauge }: Meter, { diskWatch, kv }: Store): void {
   gauge('disk_free_bytes', 'Free space on the disk of the data directory.', () => diskWatch.freeBytes);
   gauge('disk_used_bytes', 'Bytes that this store uses.', () => diskWatch.usedBytes);
   gauge('disk_full', '1 while writes are refused because the disk is nearly full.', () => (kv.diskFull ? 1 : 0));
+}
+
+function limitMetrics({ counter }: Meter, { kv }: Store): void {
+  counter(
+    'keyspace_limit_rejections_total',
+    'Requests that were rejected by the storage quota or the rate limit of their keyspace.',
+    () =>
+      kv.limiters
+        .all()
+        .flatMap(({ name, rejections }) =>
+          Object.entries(rejections).map(([limit, count]) => [{ keyspace: name, limit }, count] as const),
+        ),
+    ['keyspace', 'limit'],
+  );
 }
 
 function historyMetrics({ counter, gauge }: Meter, { logRetention, kv }: Store): void {

@@ -68,6 +68,20 @@ groups:
         for: 15m
         labels: { severity: critical }
         annotations: { summary: 'shards have waited for a repair for 15 minutes' }
+      - alert: SkerryKeyspaceNearQuota
+        expr: max by (keyspace) (skerry_placement_keyspace_quota_used_bytes / skerry_placement_keyspace_quota_bytes) >= 0.8 < 1
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: 'keyspace {{ $labels.keyspace }} uses {{ $value | humanizePercentage }} of its quota' }
+      - alert: SkerryKeyspaceAtQuota
+        expr: max by (keyspace) (skerry_placement_keyspace_quota_used_bytes / skerry_placement_keyspace_quota_bytes) >= 1
+        labels: { severity: critical }
+        annotations: { summary: 'keyspace {{ $labels.keyspace }} is at its quota and rejects writes that add data' }
+      - alert: SkerryKeyspaceThrottled
+        expr: sum by (keyspace) (rate(skerry_keyspace_limit_rejections_total{limit="rate"}[5m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: 'keyspace {{ $labels.keyspace }} is throttled by its rate limit' }
       - alert: SkerryBackupFailed
         expr: max(skerry_placement_backups_failed) > 0
         labels: { severity: warning }

@@ -8,6 +8,7 @@ import { ClusterView, type StoreTimes } from '../view/cluster_view.js';
 import { ForeignStores } from '../view/foreign_stores.js';
 import { LoadHistory } from '../view/load_history.js';
 import {
+  allowanceIntervalMs,
   descriptorBacklogMax,
   scrubResultsPerCommandMax,
   loadSampleMs,
@@ -16,6 +17,7 @@ import {
 } from '../limits.js';
 import { CatalogFeed, type LogPosition } from './catalog_feed.js';
 import { DrainWatch } from './drain_watch.js';
+import { KeyspaceAllowances } from './keyspace_allowances.js';
 import { KeyspaceProgress } from './keyspace_progress.js';
 import { LogQueue } from './log_queue.js';
 import type { BlockingReason } from '../planning/blocking_reason.js';
@@ -83,6 +85,7 @@ export class LeaderWork {
   readonly view: ClusterView;
   readonly planner: Planner;
   readonly sessions: StoreSessions;
+  readonly allowances: KeyspaceAllowances;
   readonly scrubber: Scrubber;
   readonly drains: DrainWatch;
   readonly history: LoadHistory;
@@ -109,7 +112,9 @@ export class LeaderWork {
     this.history = new LoadHistory(this.view);
     this.removals = new MemberRemovals(this.view, (command) => proposer.propose(command));
     const catalog = new CatalogFeed(state(), options.applied);
-    this.sessions = new StoreSessions(runtime, state, options.memberList, (id) => this.view.sessionEnded(id), catalog);
+    this.allowances = new KeyspaceAllowances(this.view);
+    const feeds = { catalog, allowances: this.allowances };
+    this.sessions = new StoreSessions(runtime, state, options.memberList, (id) => this.view.sessionEnded(id), feeds);
     this.#ids = new IdPool((count) => this.#refillIds(count));
     const toLog = {
       propose: (command: PlacementCommand) => proposer.tryPropose(command),
@@ -163,6 +168,7 @@ export class LeaderWork {
     this.#timers.push(
       runtime.every(settings.patrolIntervalMs, () => this.#tick()),
       runtime.every(settings.scheduleIntervalMs, () => this.#schedule()),
+      runtime.every(allowanceIntervalMs, () => this.#updateAllowances()),
       runtime.every(loadSampleMs, () => this.history.sample(runtime.wallMs())),
     );
   }
@@ -258,6 +264,7 @@ export class LeaderWork {
     if (changes.access) this.sessions.accessChanged();
     if (changes.clusterVersion) this.sessions.versionChanged();
     for (const shardId of changes.targets) this.planner.shardChanged(shardId);
+    if (changes.keyspaces.size > 0) this.#updateAllowances();
     for (const keyspaceId of changes.keyspaces) {
       const keyspace = state.keyspaces.get(keyspaceId);
       if (keyspace !== undefined) {
@@ -310,6 +317,10 @@ export class LeaderWork {
     const change = { change: { $case: 'require', value: false } } as const;
     const author = { user: '', tokenId: 0, isServer: true };
     this.#background({ kind: 'changeAccess', change, author, wallMs: this.#options.runtime.wallMs() });
+  }
+
+  #updateAllowances(): void {
+    if (this.allowances.update()) this.sessions.allowancesChanged();
   }
 
   #schedule(): void {

@@ -3,6 +3,7 @@ import { placementUnavailable, type TypedError } from '../../src/base/wire_error
 import type { MemberList } from '../../src/gen/skerry/v1/members.js';
 import { type StoreCommand, StoreSessionResponse } from '../../src/gen/skerry/v1/placement.js';
 import type { AppliedRows, CatalogFeed } from './catalog_feed.js';
+import type { KeyspaceAllowances } from './keyspace_allowances.js';
 import { commandsPerFrameMax, sessionBacklogMax } from '../limits.js';
 import { storeToWire } from '../services/convert.js';
 import type { ClusterState } from '../state/cluster_state.js';
@@ -32,6 +33,8 @@ interface SessionState extends StoreSession {
   accessDue: boolean;
   /** True until the store has been sent the current cluster version. */
   versionDue: boolean;
+  /** True until the store has been sent its current allowances. */
+  allowancesDue: boolean;
   /** The keys of the catalog rows that the store has not been sent yet. */
   catalogDue: Set<string> | 'all';
   blocked: boolean;
@@ -48,6 +51,7 @@ export class StoreSessions {
   readonly #memberList: () => MemberList;
   readonly #onClosed: (storeId: number) => void;
   readonly #catalog: CatalogFeed;
+  readonly #allowances: Pick<KeyspaceAllowances, 'forStore'>;
 
   /** `onClosed` is called when a store's session closes. */
   constructor(
@@ -55,9 +59,10 @@ export class StoreSessions {
     state: () => ClusterState,
     memberList: () => MemberList,
     onClosed: (storeId: number) => void,
-    catalog: CatalogFeed,
+    feeds: { readonly catalog: CatalogFeed; readonly allowances: Pick<KeyspaceAllowances, 'forStore'> },
   ) {
-    this.#catalog = catalog;
+    this.#catalog = feeds.catalog;
+    this.#allowances = feeds.allowances;
     this.#runtime = runtime;
     this.#state = state;
     this.#memberList = memberList;
@@ -92,6 +97,7 @@ export class StoreSessions {
       membersDue: true,
       accessDue: true,
       versionDue: true,
+      allowancesDue: true,
       catalogDue: 'all',
       blocked: false,
       drained: () => {
@@ -142,6 +148,11 @@ export class StoreSessions {
     this.#scheduleFlush();
   }
 
+  allowancesChanged(): void {
+    for (const session of this.#byStore.values()) session.allowancesDue = true;
+    this.#scheduleFlush();
+  }
+
   /** Passes the changes of the catalog on to the stores. */
   rowsWritten(written: AppliedRows): void {
     const keys = this.#catalog.applied(written);
@@ -177,6 +188,7 @@ export class StoreSessions {
       session.membersDue ||
       session.accessDue ||
       session.versionDue ||
+      session.allowancesDue ||
       this.#isCatalogDue(session);
     while (!session.blocked && hasPendingUpdates()) {
       session.blocked = !session.sink.write(this.#frame(session));
@@ -199,6 +211,8 @@ export class StoreSessions {
     session.accessDue = false;
     const clusterVersion = session.versionDue ? state.clusterVersion : undefined;
     session.versionDue = false;
+    const allowances = session.allowancesDue ? this.#allowances.forStore(session.storeId) : undefined;
+    session.allowancesDue = false;
     const catalog = this.#isCatalogDue(session) ? this.#catalog.update(session.catalogDue) : undefined;
     if (catalog !== undefined) session.catalogDue = new Set();
     let count = 0;
@@ -206,7 +220,8 @@ export class StoreSessions {
       weight += commandWeight(session.queue[count]);
     }
     const commands = session.queue.splice(0, count);
-    return { error: undefined, commands, stores, leaderAddress: '', memberList, access, clusterVersion, catalog };
+    const updates = { stores, memberList, access, clusterVersion, catalog, allowances };
+    return { error: undefined, leaderAddress: '', commands, ...updates };
   }
 }
 

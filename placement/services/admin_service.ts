@@ -29,6 +29,7 @@ import {
 import { clusterStatus } from './cluster_status.js';
 import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from './convert.js';
 import { atLeader, type LeaderContext, local } from './unary.js';
+import { getLimits, setLimits } from './limits_service.js';
 import { checkPolicy, getPolicy, setPolicy } from './policy_service.js';
 import { decisionsToWire, drainStatus, verifyShard } from './admin_responses.js';
 import { explainShard, explainStore } from '../planning/explain.js';
@@ -115,6 +116,8 @@ export function adminService(member: PlacementMember): AdminServer {
     ),
     setKeyspacePolicy: atLeader(member, methods.setKeyspacePolicy, (request, ctx) => setPolicy(ctx, request)),
     getKeyspacePolicy: atLeader(member, methods.getKeyspacePolicy, ({ keyspace }) => getPolicy(member, keyspace)),
+    setKeyspaceLimits: atLeader(member, methods.setKeyspaceLimits, (request, ctx) => setLimits(ctx, request)),
+    getKeyspaceLimits: atLeader(member, methods.getKeyspaceLimits, ({ keyspace }, ctx) => getLimits(ctx, keyspace)),
     getClusterStatus: getClusterStatus(member),
     repairTime: atLeader(member, methods.repairTime, ({ acceptClocks }, ctx) => repairTime(ctx, acceptClocks)),
   };

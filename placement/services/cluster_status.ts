@@ -7,6 +7,7 @@ import { differenceLine } from '../scrub/verdict.js';
 import type { ShardRecord } from '../state/state_records.js';
 import { backupReports } from '../view/backup_reports.js';
 import { keyspaceToWire, storeToWire } from './convert.js';
+import { findLimitWarnings } from './limits_service.js';
 import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
 
 /** Maximum issues of one kind that are listed. The others are only counted. */
@@ -49,6 +50,7 @@ export function clusterStatus(
     clusterVersion: state.clusterVersion,
     versionHeld: state.isVersionHeld,
     versionBlockers: [...member.versionBlockers],
+    warnings: work === null ? [] : findLimitWarnings(work),
   };
 }
 

@@ -11,9 +11,9 @@ import type { KeyspaceRecord, ShardRecord, StoreRecord } from '../state/state_re
 /** Converts state records and observations to protobuf messages. */
 
 export function keyspaceToWire(keyspace: KeyspaceRecord): Keyspace {
-  const { keyspaceId, name, partitioning, replicaCount, initialShards, phase } = keyspace;
+  const { keyspaceId, name, partitioning, replicaCount, initialShards, phase, limits } = keyspace;
   const state = phase === 'ready' ? KeyspaceState.READY : KeyspaceState.CREATING;
-  return { keyspaceId, name, partitioning, replicaCount, initialShards, state };
+  return { keyspaceId, name, partitioning, replicaCount, initialShards, state, ...(limits && { limits }) };
 }
 
 export function buildRoute(shard: ShardRecord, leaders: LeaderTable): ShardRoute {

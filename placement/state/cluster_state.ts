@@ -127,6 +127,7 @@ export class ClusterState {
     abandonKeyspace: ({ keyspaceId }) => this.#dropKeyspace(this.keyspaces.findInPlanning(keyspaceId)),
     dropKeyspace: ({ keyspaceId }) => this.#dropKeyspace(this.keyspaces.find(keyspaceId)),
     setKeyspaceRules: (command) => this.#setKeyspaceRules(command),
+    setKeyspaceLimits: (command) => this.#setKeyspaceLimits(command),
     markKeyspaceReady: ({ keyspaceId }) => this.#markKeyspaceReady(keyspaceId),
     updateShards: ({ shards }) => shards.filter((shard) => this.#updateShard(shard)).length,
     allocateIds: ({ count }) => this.#allocate(count),
@@ -285,6 +286,15 @@ export class ClusterState {
   #setKeyspaceRules({ keyspaceId, rules }: StateCommand<'setKeyspaceRules'>): number {
     this.#putKeyspace({ ...this.keyspaces.find(keyspaceId), rules, replicaCount: rules.voters });
     return keyspaceId;
+  }
+
+  #setKeyspaceLimits(command: StateCommand<'setKeyspaceLimits'>): number {
+    const keyspace = this.keyspaces.find(command.keyspaceId);
+    const storageBytes = command.storageBytes ?? keyspace.limits?.storageBytes ?? 0;
+    const requestsPerSecond = command.requestsPerSecond ?? keyspace.limits?.requestsPerSecond ?? 0;
+    const limits = storageBytes === 0 && requestsPerSecond === 0 ? undefined : { storageBytes, requestsPerSecond };
+    this.#putKeyspace({ ...keyspace, limits });
+    return keyspace.keyspaceId;
   }
 
   #markKeyspaceReady(keyspaceId: number): number {

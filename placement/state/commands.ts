@@ -67,6 +67,16 @@ export type PlacementCommand =
   | { readonly kind: 'markKeyspaceReady'; readonly keyspaceId: number }
   /** Sets the keyspace's placement rules, including its replica count. Result: the keyspace id. */
   | { readonly kind: 'setKeyspaceRules'; readonly keyspaceId: number; readonly rules: PlacementRules }
+  /**
+   * Changes the limits that are present, and keeps the others. 0 removes a limit. It needs cluster version 4.
+   * Result: the keyspace id.
+   */
+  | {
+      readonly kind: 'setKeyspaceLimits';
+      readonly keyspaceId: number;
+      readonly storageBytes: number | undefined;
+      readonly requestsPerSecond: number | undefined;
+    }
   /** Accepts newer descriptors and the new shards of splits. Result: the number accepted. */
   | { readonly kind: 'updateShards'; readonly shards: readonly Shard[] }
   /** Result: the first of `count` ids. */

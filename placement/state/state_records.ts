@@ -1,5 +1,5 @@
 import type { ClusterVersion } from '../../src/base/cluster_version.js';
-import type { Epoch, Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { Epoch, KeyspaceLimits, Label, Partitioning, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { PlacementRules } from '../planning/rules/placement_rules.js';
 import type { IdRange } from './id_ranges.js';
 
@@ -31,6 +31,8 @@ export interface KeyspaceRecord {
   readonly phase: KeyspacePhase;
   /** If absent, each shard has `replicaCount` voters on any stores. */
   readonly rules?: PlacementRules;
+  /** Absent if the keyspace has neither a quota nor a rate limit. */
+  readonly limits?: Readonly<KeyspaceLimits> | undefined;
 }
 
 /** The last accepted descriptor of a shard. In a new shard, the first replica is the initial leader. */

@@ -38,8 +38,8 @@ const services: Readonly<Record<string, Readonly<Partial<Record<AccessRequiremen
       'GetDrain WhyStore ListSchedules ListOperators GetClusterStatus',
     cluster:
       'SplitShard MergeShards VerifyShard AddReplica MoveReplica RemoveReplica PromoteLearner TransferLeader ' +
-      'DrainStore RemoveStore CancelOperator RepairTime',
-    keyspace: 'GetKeyspacePolicy',
+      'DrainStore RemoveStore CancelOperator RepairTime SetKeyspaceLimits',
+    keyspace: 'GetKeyspacePolicy GetKeyspaceLimits',
     keyspaceAdmin: 'CreateKeyspace DropKeyspace SetKeyspacePolicy',
   },
   Dashboard: { 'cluster-read': 'Look' },

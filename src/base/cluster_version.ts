@@ -7,6 +7,7 @@
  *   1  revisions, expiry, transactions and access control
  *   2  expiry time is separate from revisions; log entries carry their cluster version
  *   3  range locks, large transactions, session expiry, history, and the catalog for placement recovery
+ *   4  storage quotas and request rate limits of keyspaces
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -27,7 +28,7 @@ export interface ClusterVersion {
 }
 
 /** The cluster versions that this binary supports. */
-export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 3 });
+export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 4 });
 
 /** The first version in which a shard's expiry time is separate from its revisions. */
 export const shardTimeVersion = 2;
@@ -49,6 +50,9 @@ export const keepExpiryVersion = 3;
 
 /** The first version with Redis databases other than 0, the rank index of sorted sets and consumer groups. */
 export const redisLayoutVersion = 3;
+
+/** The first version in which a keyspace can have a storage quota and a request rate limit. */
+export const keyspaceLimitsVersion = 4;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -155,6 +155,24 @@ export function diskFull(storeId: number): TypedError {
   return typed('diskFull', { storeId }, `the disk of store ${storeId} is nearly full: delete data, or add a store`);
 }
 
+/**
+ * The errors of keyspace limits use details that clients of earlier releases know. Those clients would treat
+ * a new detail as a write with an unknown outcome.
+ */
+export const quotaExceededReason = 'QUOTA_EXCEEDED';
+export const keyspaceRateLimit = 'keyspace_rate';
+
+export function quotaExceeded(keyspace: string, quotaBytes: number): TypedError {
+  const problem = `keyspace ${keyspace} has reached its storage quota of ${quotaBytes} bytes, so the write was rejected`;
+  const remedy = 'delete data, or raise the quota with `skerry keyspace limits set`';
+  return failedPrecondition(quotaExceededReason, `${problem}: ${remedy}`);
+}
+
+export function rateLimited(keyspace: string, requestsPerSecond: number, retryAfterMs: number): TypedError {
+  const problem = `keyspace ${keyspace} has reached its limit of ${requestsPerSecond} requests per second`;
+  return { ...serverIsBusy(keyspaceRateLimit, retryAfterMs), message: `${problem}; try again in ${retryAfterMs} ms` };
+}
+
 export function storeNotFound(storeId: number): TypedError {
   return typed('storeNotFound', { storeId }, `no store ${storeId}`);
 }

@@ -20,6 +20,7 @@ const byCode: Readonly<Record<SkerryErrorCode, number>> = {
   SERVER_BUSY: exitCodes.unavailable,
   KEY_LOCKED: exitCodes.unavailable,
   DISK_FULL: exitCodes.unavailable,
+  QUOTA_EXCEEDED: exitCodes.conflict,
   CLIENT_OVERLOADED: exitCodes.unavailable,
   UNDETERMINED: exitCodes.undetermined,
   ALREADY_EXISTS: exitCodes.conflict,

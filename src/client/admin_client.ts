@@ -6,6 +6,7 @@ import {
   type Decision,
   type GetClusterStatusResponse,
   type GetDrainResponse,
+  type KeyspaceLimitsStatus,
   type Operator,
   type PlacementPolicy,
   type RepairTimeResponse,
@@ -19,7 +20,7 @@ import { MembersService, type MemberStatus } from '../gen/skerry/v1/members.js';
 import type { RecoverApplyResponse, RecoverPlanResponse, ShardRecoveryStatus } from '../gen/skerry/v1/recover.js';
 import { RecoverService } from '../gen/skerry/v1/recover.js';
 import { type Keyspace, Partitioning, type Store } from '../gen/skerry/v1/meta.js';
-import { type KeyLike, validateTimeoutMs } from './arguments.js';
+import { checkOptionNames, type KeyLike, validateTimeoutMs, validateWholeNumber } from './arguments.js';
 import { createKeyspace, type KeyspaceCalls } from './create_keyspace.js';
 import { invalidArgument } from './errors.js';
 import { adminWaitMsMax, shardsPageMax } from './limits.js';
@@ -49,6 +50,16 @@ export interface CreateKeyspaceOptions {
   /** If true, the call resolves only when every shard has a leader. */
   readonly wait?: boolean | undefined;
 }
+
+/** Changes to the limits of a keyspace. An omitted limit stays as it is, and 0 removes a limit. */
+export interface KeyspaceLimitsOptions {
+  /** The storage quota: the uncompressed bytes of the entries, counted once regardless of the replica count. */
+  readonly storageBytes?: number | undefined;
+  /** The rate limit over all clients and stores. A request counts once for each key that it names. */
+  readonly requestsPerSecond?: number | undefined;
+}
+
+const limitNames: ReadonlySet<string> = new Set(['storageBytes', 'requestsPerSecond']);
 
 /**
  * A typed client for the Admin service, which any placement member serves.
@@ -274,6 +285,25 @@ export class AdminClient {
 
   async getKeyspacePolicy(keyspace: string): Promise<PlacementPolicy> {
     return must((await this.#read(AdminService.getKeyspacePolicy, { keyspace })).policy, 'a policy in the reply');
+  }
+
+  /**
+   * Sets the storage quota or the request rate limit of a keyspace. The call is safe to retry.
+   * @throws SkerryError KEYSPACE_NOT_FOUND, or FAILED_PRECONDITION VERSION_TOO_LOW below cluster version 4
+   */
+  async setKeyspaceLimits(keyspace: string, limits: KeyspaceLimitsOptions): Promise<KeyspaceLimitsStatus> {
+    checkOptionNames(limits, limitNames);
+    const { storageBytes, requestsPerSecond } = limits;
+    if (storageBytes !== undefined) validateWholeNumber(storageBytes, 'storageBytes', 0, Number.MAX_SAFE_INTEGER);
+    if (requestsPerSecond !== undefined) validateWholeNumber(requestsPerSecond, 'requestsPerSecond', 0, 2 ** 32 - 1);
+    const request = { keyspace, storageBytes, requestsPerSecond };
+    const { status } = await this.#call(AdminService.setKeyspaceLimits, request, this.#limits(true, false));
+    return must(status, 'a status in the reply');
+  }
+
+  /** Returns the limits of a keyspace, where 0 means unlimited, and how much of them it uses. */
+  async getKeyspaceLimits(keyspace: string): Promise<KeyspaceLimitsStatus> {
+    return must((await this.#read(AdminService.getKeyspaceLimits, { keyspace })).status, 'a status in the reply');
   }
 
   clusterStatus(): Promise<GetClusterStatusResponse> {

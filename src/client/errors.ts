@@ -12,7 +12,10 @@ import type { Error as ErrorReply } from '../gen/skerry/v1/error.js';
  * - PLACEMENT_UNAVAILABLE: no placement member responded in time.
  * - CLIENT_OVERLOADED: too many operations are queued in this client, or too many writes to the shard got no
  *   response.
- * - SERVER_BUSY: a store is overloaded, and its retry delay exceeds the time left. Nothing was applied.
+ * - SERVER_BUSY: a store is overloaded or the keyspace has reached its rate limit, and the retry delay exceeds
+ *   the time left. Nothing was applied.
+ * - QUOTA_EXCEEDED: the keyspace has reached its storage quota, and the write would add data. Nothing was
+ *   applied.
  * - KEY_LOCKED: an unfinished transaction had locked the key. It occurs only as the cause of another error.
  * - PERMISSION_DENIED: the user lacks the grant that the message names. Nothing was applied.
  * - UNAUTHENTICATED: the cluster requires a valid token or certificate. Nothing was applied.
@@ -33,6 +36,7 @@ export type SkerryErrorCode =
   | 'SERVER_BUSY'
   | 'KEY_LOCKED'
   | 'DISK_FULL'
+  | 'QUOTA_EXCEEDED'
   | 'CLUSTER_MISMATCH'
   | 'KEYSPACE_NOT_FOUND'
   | 'SHARD_NOT_FOUND'

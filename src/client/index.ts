@@ -49,7 +49,12 @@
  * Not implemented: a staleness bound for stale reads, a preference for nearby followers, and the case in
  * which a merge brings two parts of a split batch into one shard while their outcome is unknown.
  */
-export { AdminClient, type AdminOptions, type CreateKeyspaceOptions } from './admin_client.js';
+export {
+  AdminClient,
+  type AdminOptions,
+  type CreateKeyspaceOptions,
+  type KeyspaceLimitsOptions,
+} from './admin_client.js';
 export type {
   BatchWriteOptions,
   ConsistencyName,

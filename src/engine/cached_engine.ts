@@ -180,8 +180,8 @@ export class CachedEngine implements Engine {
     };
   }
 
-  approximateSize(start: Buffer, end: Buffer): Promise<RangeSize> {
-    return this.#inner.approximateSize(start, end);
+  approximateSize(start: Buffer, end: Buffer, thorough?: boolean): Promise<RangeSize> {
+    return this.#inner.approximateSize(start, end, thorough);
   }
 
   diskBytes(): Promise<number> {

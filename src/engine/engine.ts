@@ -68,8 +68,11 @@ export interface Engine {
    * written to until the loader is finished or closed. Rejects with `busy` if openLoadersMax are open.
    */
   openLoader(targets: readonly LoadTarget[]): Promise<EngineLoader>;
-  /** Estimates the size of [start, end). Each call scans only a bounded slice (size_map.ts). */
-  approximateSize(start: Buffer, end: Buffer): Promise<RangeSize>;
+  /**
+   * Estimates the size of [start, end). Each call scans only a bounded slice (size_map.ts). With `thorough`,
+   * it scans after smaller changes, so that repeated calls follow the size closely.
+   */
+  approximateSize(start: Buffer, end: Buffer, thorough?: boolean): Promise<RangeSize>;
   diskBytes(): Promise<number>;
   /**
    * Reclaims the disk space of deleted rows in the background. Call it periodically. It writes up to one

@@ -97,6 +97,8 @@ export const sizeRecheckKeys = 512;
 export const sizeRecheckEstimatesMax = 32;
 /** The size map samples one in this many writes on average. */
 export const sizeSampleStride = 16;
+/** After a thorough estimate, the size map tracks every put of at least this many bytes without sampling. */
+export const sizeTrackedPutBytes = 2_048;
 /** The maximum number of buckets in the size map, at about 200 bytes each. Above it, neighbors are merged. */
 export const sizeBucketsMax = 131_072;
 

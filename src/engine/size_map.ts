@@ -9,6 +9,7 @@ import {
   sizeRecheckEstimatesMax,
   sizeSmallBucketsMax,
   sizeSmallKeys,
+  sizeTrackedPutBytes,
 } from './limits.js';
 
 /** A counted part of a range. `next` is where to continue, or null at the end of the range. */
@@ -54,6 +55,8 @@ const emptyBuffer = Buffer.alloc(0);
 
 /** A bucket is recounted once its writes exceed this share of its content. */
 const churnShareMax = 0.25;
+/** The same share for a thorough estimate. */
+const thoroughChurnShareMax = 0.05;
 /** A recount whose relative error is at most this doubles the time until the next one. */
 const deviationMin = 0.1;
 /** The maximum factor by which recounts are delayed. */
@@ -77,6 +80,8 @@ const samplePutsMin = 256;
  *   create new keys.
  * - Sampling is unreliable for small buckets: deleting 90 rows may produce one sample or none. They are
  *   therefore recounted periodically as long as there are any writes.
+ * - Storage quotas need thorough estimates. From the first of those on, all deletes and large puts are
+ *   tracked without sampling, and such an estimate recounts any bucket in which a key was deleted.
  *
  * A counted range without writes costs nothing, and one whose keys are only overwritten costs little.
  */
@@ -87,6 +92,8 @@ export class SizeMap {
   readonly #prng = new Prng(1);
   #untilSample = 1;
   #writes = 0;
+  /** The write count at the first thorough estimate, or null if there has been none. */
+  #trackedSince: number | null = null;
 
   constructor(countSlice: CountSlice) {
     this.#countSlice = countSlice;
@@ -98,16 +105,18 @@ export class SizeMap {
 
   notePut(key: Buffer, value: Buffer): void {
     this.#writes++;
-    if (!this.#shouldSample()) return;
+    const isTracked = this.#trackedSince !== null && value.length >= sizeTrackedPutBytes;
+    if (!isTracked && !this.#shouldSample()) return;
+    const weight = isTracked ? 1 : sizeSampleStride;
     const bucket = this.#findBucket(key);
-    bucket.putKeys += sizeSampleStride;
-    bucket.putBytes += sizeSampleStride * (key.length + value.length);
+    bucket.putKeys += weight;
+    bucket.putBytes += weight * (key.length + value.length);
   }
 
   noteDelete(key: Buffer): void {
     this.#writes++;
-    if (!this.#shouldSample()) return;
-    this.#findBucket(key).deletedKeys += sizeSampleStride;
+    if (this.#trackedSince !== null) this.#findBucket(key).deletedKeys++;
+    else if (this.#shouldSample()) this.#findBucket(key).deletedKeys += sizeSampleStride;
   }
 
   /** Records that [start, end) was deleted. An empty `end` means unbounded. */
@@ -122,10 +131,11 @@ export class SizeMap {
     this.#buckets.splice(first, last - first, { ...emptyBucket(from, 'counted'), writesAtCount: this.#writes });
   }
 
-  estimate(start: Buffer, end: Buffer): RangeSize {
+  estimate(start: Buffer, end: Buffer, thorough = false): RangeSize {
     if (end.length > 0 && Buffer.compare(start, end) >= 0) return { bytes: 0, keys: 0, complete: true };
-    let small = this.#recountWorst(start, end, Infinity) ? sizeSmallBucketsMax : 0;
-    while (small > 0 && this.#recountWorst(start, end, sizeSmallKeys)) small--;
+    if (thorough) this.#trackedSince ??= this.#writes;
+    let small = this.#recountWorst(start, end, Infinity, thorough) ? sizeSmallBucketsMax : 0;
+    while (small > 0 && this.#recountWorst(start, end, sizeSmallKeys, false)) small--;
     this.#recheckSmall(start, end);
     const { first, last } = this.#cutOut(start, end);
     let bytes = 0;
@@ -150,13 +160,13 @@ export class SizeMap {
    * Counts a slice of the least certain bucket in [start, end). A finite `keysMax` restricts this to buckets
    * that had at most that many keys at their last count. Returns false if nothing was counted.
    */
-  #recountWorst(start: Buffer, end: Buffer, keysMax: number): boolean {
+  #recountWorst(start: Buffer, end: Buffer, keysMax: number, thorough: boolean): boolean {
     const { first, last } = this.#cutOut(start, end);
     let worst = -1;
     let worstScore = 0;
     for (let i = first; i < last; i++) {
       const bucket = must(this.#buckets[i], 'a bucket');
-      const score = this.#estimateUncertainty(bucket);
+      const score = this.#estimateUncertainty(bucket, thorough);
       const isEligible = keysMax === Infinity || (bucket.accuracy === 'counted' && bucket.keys <= keysMax);
       if (isEligible && score > worstScore) {
         worst = i;
@@ -191,12 +201,15 @@ export class SizeMap {
   }
 
   /** Returns the priority of recounting a bucket, or 0 if its estimate is good enough. */
-  #estimateUncertainty(bucket: Bucket): number {
+  #estimateUncertainty(bucket: Bucket, thorough: boolean): number {
     if (bucket.accuracy === 'unseen') return Number.MAX_VALUE;
     if (bucket.accuracy === 'guessed') return Number.MAX_SAFE_INTEGER + this.#estimateBytes(bucket);
     const rowBytes = bucket.keys === 0 ? 0 : bucket.bytes / bucket.keys;
     const churn = bucket.putBytes + bucket.deletedKeys * rowBytes;
-    return churn > bucket.bytes * churnShareMax * bucket.recountFactor ? churn : 0;
+    if (!thorough) return churn > bucket.bytes * churnShareMax * bucket.recountFactor ? churn : 0;
+    // Sampling may have missed the writes from before the tracking began.
+    if (bucket.writesAtCount < (this.#trackedSince ?? 0)) return churn + 1;
+    return bucket.deletedKeys > 0 || churn > bucket.bytes * thoroughChurnShareMax ? churn : 0;
   }
 
   /** Counts a slice of buckets [first, last) and replaces the covered part with one counted bucket. */

@@ -1,5 +1,6 @@
 import type { Runtime } from '../base/runtime.js';
 import { must } from '../base/assert.js';
+import { keyspaceRateLimit } from '../base/wire_errors.js';
 import { type SkerryClient, SkerryError, type SkerryErrorCode } from '../client/index.js';
 import type { RedisCommand } from './commands/command.js';
 import { checkWritable, RowTransaction, type RedisRow, type RowTransactionOptions } from './data/row_transaction.js';
@@ -8,6 +9,9 @@ import { keyRow, keyRowIn, nameOf } from './data/rows.js';
 import { commandMsMax, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
 import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
+
+/** The errors that one command of a batch can cause by itself. */
+const commandErrorCodes: ReadonlySet<SkerryErrorCode> = new Set(['INVALID_ARGUMENT', 'QUOTA_EXCEEDED']);
 
 interface SingleRow {
   readonly command: Pick<RedisCommand, 'readRow' | 'put'>;
@@ -196,7 +200,7 @@ export class SlotQueues {
     try {
       return await this.#transact(tasks, writesAhead, extend);
     } catch (error) {
-      const isClusterError = error instanceof SkerryError && error.code !== 'INVALID_ARGUMENT';
+      const isClusterError = error instanceof SkerryError && !commandErrorCodes.has(error.code);
       if (!isClusterError && tasks.length > 1) return this.#runEach(tasks);
       const isTooLarge = error instanceof SkerryError && error.details['reason'] === 'BATCH_TOO_LARGE';
       return isTooLarge && !writesAhead ? this.#run(tasks, true) : tasks.map(() => errorOf(error));
@@ -262,6 +266,8 @@ function runsExclusively({ slots, isExclusive = false }: Task): boolean {
 export function errorOf(error: unknown): RedisError {
   if (error instanceof RedisError) return error;
   if (!(error instanceof SkerryError)) return new RedisError(`ERR internal error: ${String(error)}`);
+  if (error.code === 'QUOTA_EXCEEDED') return new RedisError(`OOM command not allowed: ${error.message}`);
+  if (error.details['limit'] === keyspaceRateLimit) return new RedisError(`TRYAGAIN ${error.message}`);
   const kinds: Partial<Record<SkerryErrorCode, string>> = { UNDETERMINED: 'UNDETERMINED', INVALID_ARGUMENT: 'ERR' };
   return new RedisError(`${kinds[error.code] ?? 'CLUSTERDOWN'} ${error.message}`);
 }

@@ -8,6 +8,7 @@ import {
   diskFull,
   invalidArgument,
   keyLocked,
+  keyspaceRateLimit,
   serverIsBusy,
   sessionExpired,
   shardNotFound,
@@ -15,6 +16,7 @@ import {
   type TypedError,
   undetermined,
 } from '../../src/base/wire_errors.js';
+import { EngineError, isCorruptionError } from '../../src/engine/engine.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import type { Group, ProposalOutcome } from '../../src/multiraft/host.js';
 import { ForwardError } from '../../src/multiraft/turn/forwarding.js';
@@ -58,6 +60,8 @@ import {
 import { HistoryService } from '../history/history_service.js';
 import { ReadSnapshots } from '../history/read_snapshots.js';
 import { LoadMeter } from '../load_meter.js';
+import { type KeyspaceLimiter, KeyspaceLimiters } from '../quotas/keyspace_limiter.js';
+import { grows, mayGrow } from '../quotas/write_growth.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { getEpoch } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -109,6 +113,8 @@ export interface KvServiceOptions extends Pick<StoreParts, 'clusterId' | 'storeI
  *                                               │                              ├─ write ─▶ propose ─▶ apply
  *                                     forward or NotLeader                     └─ read ─▶ read index ─▶ rows
  *
+ * Admission includes the rate limit and the storage quota of the keyspace, if it has any (../quotas).
+ *
  * A read that can be served from memory takes a fast path before admission (KvReads.serveFromCache()).
  *
  * The first check that fails returns a typed error, which tells the client how to recover.
@@ -119,6 +125,7 @@ export class KvService {
   readonly counters = { ...noKvCounts };
   readonly load: LoadMeter;
   readonly admission = new StoreAdmission();
+  readonly limiters: KeyspaceLimiters;
   readonly deadlines: DeadlineWheel;
   readonly watches: Watches;
   readonly history: HistoryService;
@@ -147,6 +154,7 @@ export class KvService {
     this.#access = access;
     this.lockConflict = options.lockConflict;
     this.load = new LoadMeter(this.counters, runtime.nowMs());
+    this.limiters = new KeyspaceLimiters(runtime);
     this.deadlines = new DeadlineWheel(runtime);
     this.reservations = new Reservations(runtime, this.deadlines, ({ machine, group }, encodedKey) => {
       const key = machine.shardKeys.fromEncoded(encodedKey);
@@ -204,7 +212,11 @@ export class KvService {
     if (machine === undefined || group === undefined || machine.isMerging) return undefined;
     const engineKey = machine.shardKeys.engineKey(userKey);
     if (!machine.shardKeys.contains(engineKey)) return undefined;
-    return this.#reads.cachedRows(linearizableGet, machine, group, [engineKey])?.[0];
+    const limiter = this.limiters.find(keyspaceId);
+    if (limiter?.hasCapacity === false) return undefined;
+    const row = this.#reads.cachedRows(linearizableGet, machine, group, [engineKey])?.[0];
+    if (row !== undefined) limiter?.charge(1);
+    return row;
   }
 
   /**
@@ -213,7 +225,8 @@ export class KvService {
   execute(op: WireOp, caller: Caller): void {
     const error = this.#tryExecute(op, caller);
     if (error === null) return;
-    if (error.detail?.$case === 'serverIsBusy') this.counters.busy++;
+    // A keyspace at its rate limit does not mean that the store is overloaded.
+    if (error.detail?.$case === 'serverIsBusy' && error.detail.value.limit !== keyspaceRateLimit) this.counters.busy++;
     caller.respond(op, ResultKind.error, encodeErrorResult(error));
   }
 
@@ -275,29 +288,8 @@ export class KvService {
     const { shard, shardKeys: keys } = machine;
     const reads = this.#reads;
     switch (op.kind) {
-      case OpKind.write: {
-        // This check comes first, because rejections must be cheap under overload.
-        const waitMs = this.admission.writeRetryDelayMs();
-        if (waitMs > 0) return serverIsBusy('write_delay', waitMs);
-        if (op.body.length > writeBytesMax) return writeTooLarge();
-        const write = new ShardWrite(decodeWriteCommand(op.body), keys);
-        const invalid = this.#checkProposal(machine, write, permissions);
-        if (invalid !== null) return invalid;
-        const step = write.step?.content;
-        if (step?.$case === 'reserve') {
-          return this.#admit(op, caller, machine, group, (call) => this.reservations.execute(call, step.value));
-        }
-        const following =
-          op.followingWrites === undefined
-            ? noCommands
-            : followingCommands(op, write, keys, (one) => this.#checkProposal(machine, one, permissions) === null);
-        if ('message' in following) return following;
-        return this.#admit(op, caller, machine, group, (call) => {
-          this.counters.writes += 1 + following.length;
-          if (this.reservations.isIdle) this.#write(call, write, following);
-          else this.reservations.admit(call, write, () => this.#write(call, write, following));
-        });
-      }
+      case OpKind.write:
+        return this.#beginWrite(op, machine, group, caller, permissions);
       case OpKind.get:
       case OpKind.exists:
       case OpKind.batchGet: {
@@ -306,12 +298,14 @@ export class KvService {
         if (denied !== null) return denied;
         const engineKeys = checkKeys(shard, keys, userKeys);
         if (!Array.isArray(engineKeys)) return engineKeys;
+        const throttled = this.limiters.find(shard.keyspaceId)?.admit(userKeys.length) ?? null;
+        if (throttled !== null) return throttled;
         if (reads.serveFromCache(op, machine, group, userKeys, engineKeys, caller)) return null;
         return this.#admit(op, caller, machine, group, (call) => reads.read(call, userKeys, engineKeys));
       }
       case OpKind.scan: {
         const scan = decodeScanOp(op.body);
-        const rejection = findSpanError(permissions, shard, scan);
+        const rejection = findSpanError(permissions, shard, scan) ?? this.limiters.find(shard.keyspaceId)?.admit(1);
         return rejection ?? this.#admit(op, caller, machine, group, (call) => reads.scan(call, scan));
       }
       case OpKind.watch: {
@@ -341,6 +335,65 @@ export class KvService {
       case OpKind.unknown:
         return invalidArgument('op', 'MALFORMED', 'this store does not support this kind of operation');
     }
+  }
+
+  #beginWrite(
+    op: WireOp,
+    machine: ShardStateMachine,
+    group: Group,
+    caller: Caller,
+    permissions: Permissions | null,
+  ): TypedError | null {
+    // This check comes first, because rejections must be cheap under overload.
+    const waitMs = this.admission.writeRetryDelayMs();
+    if (waitMs > 0) return serverIsBusy('write_delay', waitMs);
+    if (op.body.length > writeBytesMax) return writeTooLarge();
+    const write = new ShardWrite(decodeWriteCommand(op.body), machine.shardKeys);
+    const limiter = this.limiters.find(machine.shard.keyspaceId);
+    const rejection = this.#checkProposal(machine, write, permissions) ?? limiter?.admitWrite(write) ?? null;
+    if (rejection !== null) return rejection;
+    const step = write.step?.content;
+    if (step?.$case === 'reserve') {
+      return this.#admit(op, caller, machine, group, (call) => this.reservations.execute(call, step.value));
+    }
+    const following =
+      op.followingWrites === undefined
+        ? noCommands
+        : followingCommands(
+            op,
+            write,
+            machine.shardKeys,
+            (one) => this.#checkProposal(machine, one, permissions) === null && (limiter?.admitFollowing(one) ?? true),
+          );
+    if ('message' in following) return following;
+    return this.#admit(op, caller, machine, group, (call) => {
+      if (limiter?.isQuotaReached === true && mayGrow(write)) this.#writeAtQuota(call, write, following, limiter);
+      else this.#startWrite(call, write, following);
+    });
+  }
+
+  #startWrite(call: KvCall, write: ShardWrite, following: readonly Command[]): void {
+    this.counters.writes += 1 + following.length;
+    if (this.reservations.isIdle) this.#write(call, write, following);
+    else this.reservations.admit(call, write, () => this.#write(call, write, following));
+  }
+
+  /** Starts a write to a keyspace at its quota, unless the write would increase its size. */
+  #writeAtQuota(call: KvCall, write: ShardWrite, following: readonly Command[], limiter: KeyspaceLimiter): void {
+    grows(this.#replicas.engine, write)
+      .then(
+        (isGrowing) => {
+          if (call.isDone) return;
+          if (isGrowing) call.fail(limiter.rejectForQuota());
+          else this.#startWrite(call, write, following);
+        },
+        (error: unknown) => {
+          if (!(error instanceof EngineError)) throw error;
+          if (isCorruptionError(error)) this.#replicas.reportCorruption(call.machine.shardId, call.machine.replicaId);
+          call.fail(serverIsBusy('engine_reads', busyRetryAfterMs));
+        },
+      )
+      .catch(this.#options.fatal);
   }
 
   #admit(

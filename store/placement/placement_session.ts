@@ -14,6 +14,7 @@ import type { StoreAccess } from '../access/store_access.js';
 import type { CommandExecutor } from './command_executor.js';
 import type { KnownAddresses } from './known_addresses.js';
 import { catchUpCheckMs, checksumReportsMax, reportDelayMs, sessionFrameShardsMax } from '../limits.js';
+import type { KeyspaceLimiters } from '../quotas/keyspace_limiter.js';
 import type { StoreParts } from '../store_parts.js';
 import type { ShardReports } from './shard_reports.js';
 import type { StoredCatalog } from './stored_catalog.js';
@@ -29,6 +30,7 @@ interface PlacementSessionOptions extends Pick<
   readonly access: Pick<StoreAccess, 'update'>;
   readonly registration: Pick<StoreParts['registration'], 'recorded'>;
   readonly catalog: Pick<StoredCatalog, 'update'>;
+  readonly limiters: Pick<KeyspaceLimiters, 'update'>;
   /** Called if the store has failed. */
   readonly fatal: (error: unknown) => void;
 }
@@ -168,6 +170,7 @@ export class PlacementSession {
     if (response.catalog !== undefined) this.#options.catalog.update(response.catalog).catch(fatal);
     if (response.memberList !== undefined) this.#reportWhenDurable(addresses.updateMembers(response.memberList));
     if (response.access !== undefined) this.#reportWhenDurable(access.update(response.access));
+    if (response.allowances !== undefined) this.#options.limiters.update(response.allowances);
     if (response.stores.length > 0) addresses.updateStores(response.stores).catch(fatal);
     for (const command of response.commands) this.#run(command);
   }

@@ -153,6 +153,15 @@ export class ShardReports {
     if (known === undefined || changedSignificantly(known, size)) this.#dirty.add(shardId);
   }
 
+  /** Like setSize(), for a shard whose size counts towards a quota. Any change is reported. */
+  setQuotaSize(shardId: number, size: ShardSize): void {
+    this.#sizes.set(shardId, size);
+    const known = this.#reported.get(shardId);
+    if (known?.size?.bytes === size.bytes) return;
+    if (known !== undefined) this.#reported.set(shardId, { ...known, size: undefined });
+    this.#dirty.add(shardId);
+  }
+
   /** Called for a new session, in which every shard that this store leads must be reported again. */
   reset(): void {
     this.#reported.clear();

@@ -67,6 +67,8 @@ const calls: Readonly<Record<string, string>> = {
   'Admin.WhyStore': 'UDDDD+++',
   'Admin.SetKeyspacePolicy': 'UDDDDD++',
   'Admin.GetKeyspacePolicy': 'U++D+D++',
+  'Admin.SetKeyspaceLimits': 'UDDDD+++',
+  'Admin.GetKeyspaceLimits': 'U++D+D++',
   'Admin.GetClusterStatus': 'UDDDD+++',
   'Dashboard.Look': 'UDDDD+++',
   'Members.List': 'UDDDD+++',

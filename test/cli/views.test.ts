@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { textToBytes, bytesToJson, entryToJson } from '../../src/cli/byte_text.js';
+import { parseQuota } from '../../src/cli/commands/limits_command.js';
 import { clusterView } from '../../src/cli/commands/cluster_command.js';
 import { CommandError, errorJson, chooseExitCode, exitCodes } from '../../src/cli/command_errors.js';
 import { formatSize, enumName, table } from '../../src/cli/output.js';
@@ -167,4 +168,10 @@ t.test('the documented exit codes match the code', async (t) => {
     documented,
     Object.entries(exitCodes).map(([name, code]) => [words(name), code]),
   );
+});
+
+t.test('a quota is a size with an optional unit, or none', async (t) => {
+  const sizes = ['4096', '10GB', '10G', '1.5 KiB', '2gi', 'none'];
+  t.same(sizes.map(parseQuota), [4_096, 1e10, 1e10, 1_536, 2 ** 31, 0]);
+  for (const text of ['0', '-1', '', 'GB', '10 apples', '1,5GB', '9999PB']) t.throws(() => parseQuota(text), /such as/);
 });

@@ -105,9 +105,9 @@ t.test('servers that are too old or too new are rejected with both versions', as
   const cluster = await ScriptedCluster.start(0);
   await cluster.group.clock.advance(3_000);
   const cases = [
-    [{}, /supports cluster version 0, but the cluster has version 3: upgrade/],
-    [{ raftTiming }, /supports cluster version 1, but the cluster has version 3: upgrade/],
-    [{ supportedVersions: { min: 4, max: 5 } }, /supports cluster versions 4 to 5, but the cluster has version 3/],
+    [{}, /supports cluster version 0, but the cluster has version 4: upgrade/],
+    [{ raftTiming }, /supports cluster version 1, but the cluster has version 4: upgrade/],
+    [{ supportedVersions: { min: 5, max: 6 } }, /supports cluster versions 5 to 6, but the cluster has version 4/],
   ] as const;
   for (const [part, message] of cases) {
     const { error } = await cluster.call(PlacementService.registerStore, { address: 'a:1', directoryId: 'a', ...part });
@@ -116,7 +116,7 @@ t.test('servers that are too old or too new are rejected with both versions', as
   }
   const { transportId } = cluster.group.memberOf(cluster.group.leader).options;
   const { error } = await cluster.call(MembersService.meet, { transportId, memberId: 2, directoryId: 'b' });
-  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 3/);
+  t.match(error?.message, /placement member 2 supports cluster version 1, but the cluster has version 4/);
 });
 
 t.test('a store that was rolled back gets no session', async (t) => {
@@ -142,4 +142,14 @@ t.test('a registration and a raise that race in the log never admit an old store
   const raiseFirst = new ClusterState();
   t.same(raiseFirst.apply(raise), { ok: true, value: 2 });
   t.notOk(raiseFirst.apply(old).ok);
+});
+
+t.test('keyspace limits are rejected until their cluster version is active', async (t) => {
+  const { cluster, release } = await heldCluster();
+  await cluster.addStore('store-1');
+  await cluster.call(AdminService.createKeyspace, { name: 'ks', replicaCount: 1 });
+  const set = () => cluster.call(AdminService.setKeyspaceLimits, { keyspace: 'ks', storageBytes: 1_000 });
+  t.equal(reasonOf((await set()).error), 'failedPrecondition VERSION_TOO_LOW');
+  await release();
+  t.match(await set(), { error: undefined, status: { storageBytes: 1_000 } });
 });

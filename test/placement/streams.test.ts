@@ -193,6 +193,11 @@ function commandNumber(commandId: number): StoreCommand {
   return { commandId, command: { $case: 'transferLeader', value: { shardId: 1, toReplicaId: 1 } } };
 }
 
+function feedsFor(state: ClusterState): ConstructorParameters<typeof StoreSessions>[4] {
+  const allowances = { forStore: () => ({ keyspaces: [] }) };
+  return { catalog: new CatalogFeed(state, { term: 1, index: 1 }), allowances };
+}
+
 t.test('sends the commands of a turn in bounded frames, and drops those above the backlog limit', async (t) => {
   const { runtime, turn } = turns();
   const state = stateWith(0);
@@ -201,7 +206,7 @@ t.test('sends the commands of a turn in bounded frames, and drops those above th
     () => state,
     noMembers,
     () => undefined,
-    new CatalogFeed(state, { term: 1, index: 1 }),
+    feedsFor(state),
   );
   const sink = new SessionSinkStub();
   const session = sessions.open(7, sink);
@@ -233,7 +238,7 @@ t.test('a store learns of removed stores, including those removed while it was d
     () => state,
     noMembers,
     () => undefined,
-    new CatalogFeed(state, { term: 1, index: 1 }),
+    feedsFor(state),
   );
   const sink = new SessionSinkStub();
   sessions.open(1, sink);
@@ -259,7 +264,7 @@ t.test('a frame holds fewer commands if they are large', async (t) => {
     () => stateWith(0),
     noMembers,
     () => undefined,
-    new CatalogFeed(stateWith(0), { term: 1, index: 1 }),
+    feedsFor(stateWith(0)),
   );
   const sink = new SessionSinkStub();
   sessions.open(7, sink);
@@ -280,7 +285,7 @@ t.test('a second session of a store replaces the first, and losing leadership re
     () => stateWith(0),
     noMembers,
     () => undefined,
-    new CatalogFeed(stateWith(0), { term: 1, index: 1 }),
+    feedsFor(stateWith(0)),
   );
   const first = new SessionSinkStub();
   const second = new SessionSinkStub();

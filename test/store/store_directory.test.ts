@@ -67,8 +67,8 @@ t.test(
     first.close();
     const second = StoreDirectory.open(path);
     t.match(second.identity, { formatVersion: 4, clusterVersion: { active: 1, required: 2 } });
-    second.recordClusterVersion({ active: 4, required: 4 });
+    second.recordClusterVersion({ active: 5, required: 5 });
     second.close();
-    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 3, but the cluster has version 4/);
+    t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 4, but the cluster has version 5/);
   },
 );

@@ -49,6 +49,8 @@ export function clusterView(status: GetClusterStatusResponse) {
     operatorsRunning: status.operatorsRunning,
     health: classifyHealth(status),
     findings: status.findings.map((problem, i): HealthIssue => ({ problem, command: status.cures[i] ?? '' })),
+    /** Conditions that need attention but leave the cluster healthy. */
+    warnings: status.warnings.map(({ problem, command }): HealthIssue => ({ problem, command })),
     /** True if the cluster has no TLS and is reachable from other machines. */
     insecure: status.insecure,
   };
@@ -59,11 +61,12 @@ const issueColumns: readonly Column<HealthIssue>[] = [
   { title: 'COMMAND', value: (f) => f.command },
 ];
 
-/** Returns the problems to display. An insecure setup is listed, but may be intended and is not unhealthy. */
-function listIssues({ findings, insecure }: ClusterReport): readonly HealthIssue[] {
-  if (!insecure) return findings;
+/** Returns the problems to display. Warnings and an insecure setup are listed, but are not unhealthy. */
+function listIssues({ findings, warnings, insecure }: ClusterReport): readonly HealthIssue[] {
+  const listed = [...findings, ...warnings.map((one) => ({ ...one, problem: `warning: ${one.problem}` }))];
+  if (!insecure) return listed;
   const problem = 'insecure: there is no TLS, so anyone who can reach a port has full control of the cluster';
-  return [...findings, { problem, command: 'skerry cert --hosts HOSTS' }];
+  return [...listed, { problem, command: 'skerry cert --hosts HOSTS' }];
 }
 
 function healthText(view: ClusterReport): string {
@@ -108,9 +111,9 @@ export function clusterCommand(): Command {
     )
     .run(async (admin) => {
       const view = clusterView(await admin.clusterStatus());
-      const { health, findings, insecure } = view;
+      const { health, findings, warnings, insecure } = view;
       const healthy = health === 'sound';
-      await print({ health, healthy, sound: healthy, findings, insecure }, healthText(view));
+      await print({ health, healthy, sound: healthy, findings, warnings, insecure }, healthText(view));
       if (health === 'not known yet')
         message('not all stores have reported to the placement leader yet: try again in a few seconds');
       process.exitCode = healthCodes[health];

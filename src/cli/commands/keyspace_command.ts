@@ -7,6 +7,7 @@ import { CommandError, exitCodes } from '../command_errors.js';
 import { parseKeyArgument } from '../key_arguments.js';
 import { type Column, message, enumName, print, printRows } from '../output.js';
 import { historyCommand } from './history_command.js';
+import { limitsCommand } from './limits_command.js';
 
 export function keyspaceView({ replicaCount, ...keyspace }: Keyspace) {
   return {
@@ -89,8 +90,8 @@ export function keyspaceCommand(): Command {
         await printRows([keyspaceView(keyspace)], columns);
       });
     });
-  const verbs = [create, drop, list, policyCommand(), historyCommand()];
-  return noun('keyspace', 'create, list and drop keyspaces, and set their policies and history', verbs);
+  const verbs = [create, drop, list, policyCommand(), historyCommand(), limitsCommand()];
+  return noun('keyspace', 'create, list and drop keyspaces, and set their policies, history and limits', verbs);
 }
 
 function policyCommand(): Command {

@@ -1,4 +1,5 @@
 import { SkerryError } from '../errors.js';
+import { queueTag } from '../kv/key_codec.js';
 
 /** A message of a native queue, with its value still encoded. */
 export interface StoredMessage {
@@ -47,4 +48,15 @@ export function decodeMessage(bytes: Buffer): { readonly message: StoredMessage;
     value: bytes.subarray(valueOffset),
   };
   return { message, isLeased: bytes[offsets.leased] === 1 };
+}
+
+/**
+ * Whether a row is one that consumers write: a message that has been claimed or has failed, or the empty
+ * notification that accompanies a dead letter. A new message is neither.
+ */
+export function isConsumerRow(key: Buffer, value: Buffer): boolean {
+  if (key[0] !== queueTag) return false;
+  if (value.length < offsets.error || value[0] !== formatVersion) return value.length === 0;
+  const hasFailed = value.readUInt32BE(offsets.failures) > 0 || value.readUInt16BE(offsets.errorLength) > 0;
+  return hasFailed || value[offsets.leased] === 1;
 }

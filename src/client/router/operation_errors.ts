@@ -4,6 +4,7 @@ import { type LastFailure, type Operation, WriteOperation } from './operation.js
 import type { OverloadRejection } from '../load/overload_budget.js';
 import { retryTable } from './retry_table.js';
 import { plural } from '../../base/plural.js';
+import { keyspaceRateLimit } from '../../base/wire_errors.js';
 
 /** Builds the errors that callers receive for failed operations. */
 
@@ -125,12 +126,17 @@ export function keysInSeveralShardsError(operation: Operation): SkerryError {
   });
 }
 
+const busyCauses: ReadonlyMap<string, string> = new Map([
+  [
+    'clock_unverified',
+    'a store rejects writes with a TTL until a majority of the stores agrees on the time (see `skerry cluster health`)',
+  ],
+  [keyspaceRateLimit, 'the keyspace has reached its request rate limit (see `skerry keyspace limits show`)'],
+]);
+
 /** The error for an operation that an overloaded store did not apply. */
 export function busyError(operation: Operation, { limit, retryAfterMs }: OverloadRejection): SkerryError {
-  const cause =
-    limit === 'clock_unverified'
-      ? 'a store rejects writes with a TTL until a majority of the stores agrees on the time (see `skerry cluster health`)'
-      : `a store has reached its limit ${limit}`;
+  const cause = busyCauses.get(limit) ?? `a store has reached its limit ${limit}`;
   const message = `${cause}: try again in ${retryAfterMs} ms; it did not take effect`;
   const details = { kind: 'serverIsBusy', limit, retryAfterMs, attempts: operation.attempts };
   return withoutStack(() => new SkerryError('SERVER_BUSY', message, { retryable: true, details }));

@@ -1,3 +1,4 @@
+import { quotaExceededReason } from '../../base/wire_errors.js';
 import type { Error as ErrorReply } from '../../gen/skerry/v1/error.js';
 import { flattenDetails, SkerryError, type SkerryErrorCode } from '../errors.js';
 
@@ -20,6 +21,8 @@ export type FailureKind =
   | 'connectionLost'
   /** The store could not be reached; the operation was not written to any stream. */
   | 'unreachable'
+  /** A failed precondition with the reason QUOTA_EXCEEDED. */
+  | 'quotaExceeded'
   /** An error of a type that this client does not know. */
   | 'unknown';
 
@@ -58,6 +61,7 @@ export const retryTable: Readonly<Record<FailureKind, RetryRule>> = Object.freez
   keyspaceNotFound: rule('fail', true, 'KEYSPACE_NOT_FOUND'),
   alreadyExists: rule('fail', true, 'ALREADY_EXISTS'),
   failedPrecondition: rule('fail', true, 'FAILED_PRECONDITION'),
+  quotaExceeded: rule('fail', true, 'QUOTA_EXCEEDED'),
   storeNotFound: rule('fail', true, 'STORE_NOT_FOUND'),
   operatorNotFound: rule('fail', true, 'OPERATOR_NOT_FOUND'),
   permissionDenied: rule('fail', true, 'PERMISSION_DENIED'),
@@ -67,7 +71,9 @@ export const retryTable: Readonly<Record<FailureKind, RetryRule>> = Object.freez
 
 /** Returns the row for an error reply. Error types from newer servers map to `unknown`. */
 export function classifyFailure(reply: ErrorReply): FailureKind {
-  const kind = reply.detail?.$case;
+  const { detail } = reply;
+  if (detail?.$case === 'failedPrecondition' && detail.value.reason === quotaExceededReason) return 'quotaExceeded';
+  const kind = detail?.$case;
   return kind !== undefined && kind in retryTable ? kind : 'unknown';
 }
 

@@ -43,3 +43,14 @@ export const denoMessageFormat: MessageFormat<Enqueue> = {
 export function enqueued(message: Enqueue): ClientMutation[] {
   return denoQueueLayout.enqueue(newMessageId(), message.deadlineMs, denoMessageFormat.encode(message, false));
 }
+
+/** Whether a row is a message that a listener holds. The row may be anything, such as a Redis key. */
+export function isLeasedDenoMessage(key: Buffer, value: Buffer): boolean {
+  if (!key.subarray(0, messagesPrefix.length).equals(messagesPrefix)) return false;
+  try {
+    return denoMessageFormat.decode(value).isLeased;
+  } catch {
+    // A value that is not an Enqueue is not a message.
+    return false;
+  }
+}

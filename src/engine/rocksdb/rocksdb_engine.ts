@@ -178,9 +178,10 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     };
   }
 
-  approximateSize(start: Buffer, end: Buffer): Promise<RangeSize> {
+  approximateSize(start: Buffer, end: Buffer, thorough = false): Promise<RangeSize> {
     assert(start.length <= engineKeyBytesMax && end.length <= engineKeyBytesMax, 'range bounds are engine keys');
-    return this.#request({ kind: 'size' }, [start, end], ({ numbers: [bytes = 0, keys = 0, complete] = [] }) => ({
+    const call = { kind: 'size', thorough } as const;
+    return this.#request(call, [start, end], ({ numbers: [bytes = 0, keys = 0, complete] = [] }) => ({
       bytes,
       keys,
       complete: complete === 1,

@@ -30,7 +30,7 @@ export type StorageCall =
   /** Sends start and end, and returns the result of packPage(). */
   | { readonly kind: 'pack'; readonly view: number; readonly limits: Omit<PackOptions, 'start' | 'end' | 'chunkBytes'> }
   /** Sends start and end, and returns numbers [bytes, keys, complete]. */
-  | { readonly kind: 'size' }
+  | { readonly kind: 'size'; readonly thorough: boolean }
   /** Sends the prefix, start and end of each target. The request's id becomes the loader's id. */
   | { readonly kind: 'openLoader'; readonly targets: readonly Pick<LoadTarget, 'tag' | 'keyBytes'>[] }
   /** Sends one chunk. */

@@ -157,7 +157,7 @@ class Storage {
         return;
       case 'size':
         this.#read(id, () => {
-          const { bytes, keys, complete } = this.#sizes.estimate(start, end);
+          const { bytes, keys, complete } = this.#sizes.estimate(start, end, call.thorough);
           return { numbers: [bytes, keys, Number(complete)] };
         });
         return;

@@ -150,6 +150,10 @@ export function nodeRow(storeId: number): Buffer {
   return row;
 }
 
+export function isNodeRow(row: Buffer): boolean {
+  return row.length === nodeRows.length + 4 && row.subarray(0, nodeRows.length).equals(nodeRows);
+}
+
 export function storeOfNodeRow(row: Buffer): number {
   return row.readUInt32BE(nodeRows.length);
 }

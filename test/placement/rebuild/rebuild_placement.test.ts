@@ -60,6 +60,8 @@ t.test('stores that contact a new, empty cluster keep serving, and it is rebuilt
   await admin((a) => a.createKeyspace('dropped', { wait: true }));
   await admin((a) => a.dropKeyspace('dropped'));
   await admin((a) => a.createKeyspace('pair', { policy: PlacementPolicy.fromPartial({ voters: 2 }), wait: true }));
+  await admin((a) => a.setKeyspaceLimits('pair', { storageBytes: 1, requestsPerSecond: 50 }));
+  await clock.resolve((await world.connect('pair')).set('k', 'v'));
   const keyspaces = await admin((a) => a.listKeyspaces());
   const policy = await admin((a) => a.getKeyspacePolicy('pair'));
   const client = await world.connect();
@@ -79,6 +81,9 @@ t.test('stores that contact a new, empty cluster keep serving, and it is rebuilt
   await clock.until(() => cluster.running().every((one) => one.store.session.connected), 'the stores reconnect');
   t.same(await admin((a) => a.listKeyspaces()), keyspaces);
   t.same(await admin((a) => a.getKeyspacePolicy('pair')), policy);
+  await clock.advance(3_000);
+  t.match(await admin((a) => a.getKeyspaceLimits('pair')), { storageBytes: 1, requestsPerSecond: 50 });
+  await t.rejects(clock.resolve((await world.connect('pair')).set('more', 'v')), { code: 'QUOTA_EXCEEDED' });
   checkCover(cluster.shards());
   const later = await world.connect();
   t.same(await clock.resolve(Promise.all([later.get('a'), later.get('z')])), [Buffer.from('1'), Buffer.from('2')]);

@@ -71,6 +71,7 @@ function sessionOf(
     addresses: known,
     catalog: { update: unexpectedCall },
     registration: { recorded: unexpectedCall },
+    limiters: { update: () => undefined },
     access: { update: () => Promise.resolve(false) },
     fatal,
   });

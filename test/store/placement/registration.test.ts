@@ -50,10 +50,10 @@ t.test('a new store gets its ids', async (t) => {
   });
 });
 
-for (const version of [0, 4]) {
+for (const version of [0, 5]) {
   t.test(`a new store does not register with a cluster of version ${version}`, async (t) => {
     const { clock, registration, reported } = worldOf([], { active: version, required: version });
-    const message = new RegExp(`supports cluster versions 1 to 3, but the cluster has version ${version}`);
+    const message = new RegExp(`supports cluster versions 1 to 4, but the cluster has version ${version}`);
     await t.rejects(clock.resolve(registration.waitForIds()), message);
     t.same(reported, []);
   });

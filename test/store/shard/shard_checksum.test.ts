@@ -176,6 +176,7 @@ t.test('unsent checksums are queued up to a limit, and the oldest are dropped', 
   let opened = false;
   const session = new PlacementSession({
     catalog: { update: () => Promise.resolve() },
+    limiters: { update: () => undefined },
     registration: { recorded: () => undefined },
     clusterVersion: new RecordedVersion(initialClusterVersion, () => undefined),
     clusterId: 1,

@@ -545,6 +545,43 @@ export interface GetKeyspacePolicyResponse {
   policy: PlacementPolicy | undefined;
 }
 
+/** SetKeyspaceLimitsRequest changes the limits that are present, and keeps the others. 0 removes a limit. */
+export interface SetKeyspaceLimitsRequest {
+  clusterId: number;
+  keyspace: string;
+  storageBytes?: number | undefined;
+  requestsPerSecond?: number | undefined;
+}
+
+/** SetKeyspaceLimitsResponse shows the limits after the change. */
+export interface SetKeyspaceLimitsResponse {
+  error: Error | undefined;
+  status: KeyspaceLimitsStatus | undefined;
+}
+
+/** GetKeyspaceLimitsRequest names a keyspace. */
+export interface GetKeyspaceLimitsRequest {
+  clusterId: number;
+  keyspace: string;
+}
+
+/** GetKeyspaceLimitsResponse shows the limits. */
+export interface GetKeyspaceLimitsResponse {
+  error: Error | undefined;
+  status: KeyspaceLimitsStatus | undefined;
+}
+
+/** KeyspaceLimitsStatus has the limits of a keyspace, and its use of them as the stores last reported it. */
+export interface KeyspaceLimitsStatus {
+  /** The limits, as in KeyspaceLimits. */
+  storageBytes: number;
+  requestsPerSecond: number;
+  usedBytes: number;
+  /** Requests that were admitted and rejected per second. They are measured only under a rate limit. */
+  admittedPerSecond: number;
+  throttledPerSecond: number;
+}
+
 /** GetClusterStatusRequest asks for the summary. */
 export interface GetClusterStatusRequest {
   clusterId: number;
@@ -577,6 +614,15 @@ export interface GetClusterStatusResponse {
   versionHeld: boolean;
   /** The servers that keep the cluster version from rising, one sentence each. */
   versionBlockers: string[];
+  /** Conditions that need attention but leave the cluster healthy. */
+  warnings: HealthWarning[];
+}
+
+/** HealthWarning is a condition that needs attention, such as a keyspace near its quota. */
+export interface HealthWarning {
+  problem: string;
+  /** A command that fixes it or gives more detail. */
+  command: string;
 }
 
 /** RepairTimeRequest starts a repair on all connected stores and waits for it. */
@@ -5213,6 +5259,407 @@ export const GetKeyspacePolicyResponse: MessageFns<GetKeyspacePolicyResponse> = 
   },
 };
 
+function createBaseSetKeyspaceLimitsRequest(): SetKeyspaceLimitsRequest {
+  return { clusterId: 0, keyspace: '', storageBytes: undefined, requestsPerSecond: undefined };
+}
+
+export const SetKeyspaceLimitsRequest: MessageFns<SetKeyspaceLimitsRequest> = {
+  encode(message: SetKeyspaceLimitsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.keyspace !== '') {
+      writer.uint32(18).string(message.keyspace);
+    }
+    if (message.storageBytes !== undefined) {
+      writer.uint32(24).uint64(message.storageBytes);
+    }
+    if (message.requestsPerSecond !== undefined) {
+      writer.uint32(32).uint32(message.requestsPerSecond);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SetKeyspaceLimitsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSetKeyspaceLimitsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.storageBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.requestsPerSecond = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SetKeyspaceLimitsRequest>): SetKeyspaceLimitsRequest {
+    return SetKeyspaceLimitsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SetKeyspaceLimitsRequest>): SetKeyspaceLimitsRequest {
+    const message = createBaseSetKeyspaceLimitsRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.keyspace = object.keyspace ?? '';
+    message.storageBytes = object.storageBytes ?? undefined;
+    message.requestsPerSecond = object.requestsPerSecond ?? undefined;
+    return message;
+  },
+};
+
+function createBaseSetKeyspaceLimitsResponse(): SetKeyspaceLimitsResponse {
+  return { error: undefined, status: undefined };
+}
+
+export const SetKeyspaceLimitsResponse: MessageFns<SetKeyspaceLimitsResponse> = {
+  encode(message: SetKeyspaceLimitsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    if (message.status !== undefined) {
+      KeyspaceLimitsStatus.encode(message.status, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SetKeyspaceLimitsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSetKeyspaceLimitsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.status = KeyspaceLimitsStatus.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SetKeyspaceLimitsResponse>): SetKeyspaceLimitsResponse {
+    return SetKeyspaceLimitsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SetKeyspaceLimitsResponse>): SetKeyspaceLimitsResponse {
+    const message = createBaseSetKeyspaceLimitsResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.status =
+      object.status !== undefined && object.status !== null
+        ? KeyspaceLimitsStatus.fromPartial(object.status)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseGetKeyspaceLimitsRequest(): GetKeyspaceLimitsRequest {
+  return { clusterId: 0, keyspace: '' };
+}
+
+export const GetKeyspaceLimitsRequest: MessageFns<GetKeyspaceLimitsRequest> = {
+  encode(message: GetKeyspaceLimitsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.keyspace !== '') {
+      writer.uint32(18).string(message.keyspace);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetKeyspaceLimitsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetKeyspaceLimitsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetKeyspaceLimitsRequest>): GetKeyspaceLimitsRequest {
+    return GetKeyspaceLimitsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetKeyspaceLimitsRequest>): GetKeyspaceLimitsRequest {
+    const message = createBaseGetKeyspaceLimitsRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.keyspace = object.keyspace ?? '';
+    return message;
+  },
+};
+
+function createBaseGetKeyspaceLimitsResponse(): GetKeyspaceLimitsResponse {
+  return { error: undefined, status: undefined };
+}
+
+export const GetKeyspaceLimitsResponse: MessageFns<GetKeyspaceLimitsResponse> = {
+  encode(message: GetKeyspaceLimitsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    if (message.status !== undefined) {
+      KeyspaceLimitsStatus.encode(message.status, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetKeyspaceLimitsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetKeyspaceLimitsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.status = KeyspaceLimitsStatus.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetKeyspaceLimitsResponse>): GetKeyspaceLimitsResponse {
+    return GetKeyspaceLimitsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetKeyspaceLimitsResponse>): GetKeyspaceLimitsResponse {
+    const message = createBaseGetKeyspaceLimitsResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.status =
+      object.status !== undefined && object.status !== null
+        ? KeyspaceLimitsStatus.fromPartial(object.status)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseKeyspaceLimitsStatus(): KeyspaceLimitsStatus {
+  return { storageBytes: 0, requestsPerSecond: 0, usedBytes: 0, admittedPerSecond: 0, throttledPerSecond: 0 };
+}
+
+export const KeyspaceLimitsStatus: MessageFns<KeyspaceLimitsStatus> = {
+  encode(message: KeyspaceLimitsStatus, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.storageBytes !== 0) {
+      writer.uint32(8).uint64(message.storageBytes);
+    }
+    if (message.requestsPerSecond !== 0) {
+      writer.uint32(16).uint32(message.requestsPerSecond);
+    }
+    if (message.usedBytes !== 0) {
+      writer.uint32(24).uint64(message.usedBytes);
+    }
+    if (message.admittedPerSecond !== 0) {
+      writer.uint32(33).double(message.admittedPerSecond);
+    }
+    if (message.throttledPerSecond !== 0) {
+      writer.uint32(41).double(message.throttledPerSecond);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KeyspaceLimitsStatus {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKeyspaceLimitsStatus();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.storageBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.requestsPerSecond = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.usedBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 33) {
+              break;
+            }
+
+            message.admittedPerSecond = reader.double();
+            continue;
+          }
+          case 5: {
+            if (tag !== 41) {
+              break;
+            }
+
+            message.throttledPerSecond = reader.double();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<KeyspaceLimitsStatus>): KeyspaceLimitsStatus {
+    return KeyspaceLimitsStatus.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<KeyspaceLimitsStatus>): KeyspaceLimitsStatus {
+    const message = createBaseKeyspaceLimitsStatus();
+    message.storageBytes = object.storageBytes ?? 0;
+    message.requestsPerSecond = object.requestsPerSecond ?? 0;
+    message.usedBytes = object.usedBytes ?? 0;
+    message.admittedPerSecond = object.admittedPerSecond ?? 0;
+    message.throttledPerSecond = object.throttledPerSecond ?? 0;
+    return message;
+  },
+};
+
 function createBaseGetClusterStatusRequest(): GetClusterStatusRequest {
   return { clusterId: 0 };
 }
@@ -5287,6 +5734,7 @@ function createBaseGetClusterStatusResponse(): GetClusterStatusResponse {
     clusterVersion: undefined,
     versionHeld: false,
     versionBlockers: [],
+    warnings: [],
   };
 }
 
@@ -5342,6 +5790,9 @@ export const GetClusterStatusResponse: MessageFns<GetClusterStatusResponse> = {
     }
     for (const v of message.versionBlockers) {
       writer.uint32(138).string(v!);
+    }
+    for (const v of message.warnings) {
+      HealthWarning.encode(v!, writer.uint32(146).fork()).join();
     }
     return writer;
   },
@@ -5495,6 +5946,14 @@ export const GetClusterStatusResponse: MessageFns<GetClusterStatusResponse> = {
             message.versionBlockers.push(reader.string());
             continue;
           }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.warnings.push(HealthWarning.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5532,6 +5991,74 @@ export const GetClusterStatusResponse: MessageFns<GetClusterStatusResponse> = {
         : undefined;
     message.versionHeld = object.versionHeld ?? false;
     message.versionBlockers = object.versionBlockers?.map((e) => e) || [];
+    message.warnings = object.warnings?.map((e) => HealthWarning.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseHealthWarning(): HealthWarning {
+  return { problem: '', command: '' };
+}
+
+export const HealthWarning: MessageFns<HealthWarning> = {
+  encode(message: HealthWarning, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.problem !== '') {
+      writer.uint32(10).string(message.problem);
+    }
+    if (message.command !== '') {
+      writer.uint32(18).string(message.command);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HealthWarning {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHealthWarning();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.problem = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.command = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<HealthWarning>): HealthWarning {
+    return HealthWarning.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<HealthWarning>): HealthWarning {
+    const message = createBaseHealthWarning();
+    message.problem = object.problem ?? '';
+    message.command = object.command ?? '';
     return message;
   },
 };
@@ -5986,6 +6513,30 @@ export const AdminService = {
       Buffer.from(GetKeyspacePolicyResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetKeyspacePolicyResponse => GetKeyspacePolicyResponse.decode(value),
   },
+  /** SetKeyspaceLimits sets a keyspace's storage quota and request rate limit. It needs cluster version 4. */
+  setKeyspaceLimits: {
+    path: '/skerry.v1.Admin/SetKeyspaceLimits' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: SetKeyspaceLimitsRequest): Buffer =>
+      Buffer.from(SetKeyspaceLimitsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): SetKeyspaceLimitsRequest => SetKeyspaceLimitsRequest.decode(value),
+    responseSerialize: (value: SetKeyspaceLimitsResponse): Buffer =>
+      Buffer.from(SetKeyspaceLimitsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): SetKeyspaceLimitsResponse => SetKeyspaceLimitsResponse.decode(value),
+  },
+  /** GetKeyspaceLimits shows a keyspace's limits and its use of them. */
+  getKeyspaceLimits: {
+    path: '/skerry.v1.Admin/GetKeyspaceLimits' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetKeyspaceLimitsRequest): Buffer =>
+      Buffer.from(GetKeyspaceLimitsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetKeyspaceLimitsRequest => GetKeyspaceLimitsRequest.decode(value),
+    responseSerialize: (value: GetKeyspaceLimitsResponse): Buffer =>
+      Buffer.from(GetKeyspaceLimitsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetKeyspaceLimitsResponse => GetKeyspaceLimitsResponse.decode(value),
+  },
   /** GetClusterStatus summarizes the cluster. */
   getClusterStatus: {
     path: '/skerry.v1.Admin/GetClusterStatus' as const,
@@ -6063,6 +6614,10 @@ export interface AdminServer extends UntypedServiceImplementation {
   setKeyspacePolicy: handleUnaryCall<SetKeyspacePolicyRequest, SetKeyspacePolicyResponse>;
   /** GetKeyspacePolicy shows a keyspace's policy. */
   getKeyspacePolicy: handleUnaryCall<GetKeyspacePolicyRequest, GetKeyspacePolicyResponse>;
+  /** SetKeyspaceLimits sets a keyspace's storage quota and request rate limit. It needs cluster version 4. */
+  setKeyspaceLimits: handleUnaryCall<SetKeyspaceLimitsRequest, SetKeyspaceLimitsResponse>;
+  /** GetKeyspaceLimits shows a keyspace's limits and its use of them. */
+  getKeyspaceLimits: handleUnaryCall<GetKeyspaceLimitsRequest, GetKeyspaceLimitsResponse>;
   /** GetClusterStatus summarizes the cluster. */
   getClusterStatus: handleUnaryCall<GetClusterStatusRequest, GetClusterStatusResponse>;
   /** RepairTime sets back every shard whose time is ahead of the cluster time. It is idempotent. */

@@ -85,7 +85,7 @@ export interface ClusterMismatch {
 
 /** ServerIsBusy means that a limit was reached. Nothing was proposed. Back off and retry. */
 export interface ServerIsBusy {
-  /** The limit that was reached. */
+  /** The limit that was reached. It is keyspace_rate for the request rate limit of a keyspace. */
   limit: string;
   retryAfterMs: number;
 }
@@ -120,7 +120,10 @@ export interface AlreadyExists {
 
 /** FailedPrecondition: the cluster's state does not allow the request. */
 export interface FailedPrecondition {
-  /** A stable reason, for example NOT_BOOTSTRAPPED, OPERATOR_RUNNING, TOO_FEW_STORES. */
+  /**
+   * A stable reason, for example NOT_BOOTSTRAPPED, OPERATOR_RUNNING, TOO_FEW_STORES. QUOTA_EXCEEDED means
+   * that a write was rejected because its keyspace has reached its storage quota.
+   */
   reason: string;
   /** The stores that cause the failure, if any. */
   storeIds: number[];

@@ -182,6 +182,16 @@ export interface Keyspace {
   replicaCount: number;
   state: KeyspaceState;
   initialShards: number;
+  /** Absent if the keyspace has no limits. */
+  limits?: KeyspaceLimits | undefined;
+}
+
+/** KeyspaceLimits keeps one keyspace from starving the others. A value of 0 means unlimited. */
+export interface KeyspaceLimits {
+  /** The storage quota: the uncompressed bytes of the entries, counted once regardless of the replica count. */
+  storageBytes: number;
+  /** The rate limit over all stores. A request counts once for each key that it names. */
+  requestsPerSecond: number;
 }
 
 /** Label is one name and value of a store, for example zone=a. */
@@ -845,7 +855,7 @@ export const ShardRoute: MessageFns<ShardRoute> = {
 };
 
 function createBaseKeyspace(): Keyspace {
-  return { keyspaceId: 0, name: '', partitioning: 0, replicaCount: 0, state: 0, initialShards: 0 };
+  return { keyspaceId: 0, name: '', partitioning: 0, replicaCount: 0, state: 0, initialShards: 0, limits: undefined };
 }
 
 export const Keyspace: MessageFns<Keyspace> = {
@@ -867,6 +877,9 @@ export const Keyspace: MessageFns<Keyspace> = {
     }
     if (message.initialShards !== 0) {
       writer.uint32(48).uint32(message.initialShards);
+    }
+    if (message.limits !== undefined) {
+      KeyspaceLimits.encode(message.limits, writer.uint32(58).fork()).join();
     }
     return writer;
   },
@@ -932,6 +945,14 @@ export const Keyspace: MessageFns<Keyspace> = {
             message.initialShards = reader.uint32();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.limits = KeyspaceLimits.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -955,6 +976,75 @@ export const Keyspace: MessageFns<Keyspace> = {
     message.replicaCount = object.replicaCount ?? 0;
     message.state = object.state ?? 0;
     message.initialShards = object.initialShards ?? 0;
+    message.limits =
+      object.limits !== undefined && object.limits !== null ? KeyspaceLimits.fromPartial(object.limits) : undefined;
+    return message;
+  },
+};
+
+function createBaseKeyspaceLimits(): KeyspaceLimits {
+  return { storageBytes: 0, requestsPerSecond: 0 };
+}
+
+export const KeyspaceLimits: MessageFns<KeyspaceLimits> = {
+  encode(message: KeyspaceLimits, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.storageBytes !== 0) {
+      writer.uint32(8).uint64(message.storageBytes);
+    }
+    if (message.requestsPerSecond !== 0) {
+      writer.uint32(16).uint32(message.requestsPerSecond);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KeyspaceLimits {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKeyspaceLimits();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.storageBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.requestsPerSecond = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<KeyspaceLimits>): KeyspaceLimits {
+    return KeyspaceLimits.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<KeyspaceLimits>): KeyspaceLimits {
+    const message = createBaseKeyspaceLimits();
+    message.storageBytes = object.storageBytes ?? 0;
+    message.requestsPerSecond = object.requestsPerSecond ?? 0;
     return message;
   },
 };

@@ -134,6 +134,20 @@ export interface StoreReport {
   clusterVersion: ClusterVersion | undefined;
   /** Absent if the store is of version 1. */
   clock: ClockReport | undefined;
+  /** Absent unless a keyspace with a rate limit has had requests. */
+  rates?: RateReport | undefined;
+}
+
+/** RateReport lists the recent requests to keyspaces with a rate limit. */
+export interface RateReport {
+  keyspaces: KeyspaceRate[];
+}
+
+/** KeyspaceRate has the requests to one keyspace that a store admitted and rejected per second. */
+export interface KeyspaceRate {
+  keyspaceId: number;
+  admittedPerSecond: number;
+  throttledPerSecond: number;
 }
 
 /** ClockReport describes the clock of a store and the time of the shards that it leads. */
@@ -423,6 +437,29 @@ export interface StoreSessionResponse {
   clusterVersion: ClusterVersion | undefined;
   /** From cluster version 3: the whole catalog in the first frame, and its changes afterwards. */
   catalog?: CatalogUpdate | undefined;
+  /** Sent in the first frame and after each change. */
+  allowances?: Allowances | undefined;
+}
+
+/** Allowances lists all keyspaces with limits. It replaces the previous list. */
+export interface Allowances {
+  keyspaces: KeyspaceAllowance[];
+}
+
+/** KeyspaceAllowance tells one store how to enforce the limits of a keyspace. */
+export interface KeyspaceAllowance {
+  keyspaceId: number;
+  name: string;
+  /** The limits, as in KeyspaceLimits. */
+  storageBytes: number;
+  requestsPerSecond: number;
+  /**
+   * Whether the keyspace has reached its quota. Absent while a new placement leader waits for the sizes of
+   * the shards. The store then keeps what it was told before.
+   */
+  quotaReached?: boolean | undefined;
+  /** This store's part of requests_per_second. */
+  requestShare: number;
 }
 
 /**
@@ -1235,6 +1272,7 @@ function createBaseStoreReport(): StoreReport {
     supportedVersions: undefined,
     clusterVersion: undefined,
     clock: undefined,
+    rates: undefined,
   };
 }
 
@@ -1302,6 +1340,9 @@ export const StoreReport: MessageFns<StoreReport> = {
     }
     if (message.clock !== undefined) {
       ClockReport.encode(message.clock, writer.uint32(178).fork()).join();
+    }
+    if (message.rates !== undefined) {
+      RateReport.encode(message.rates, writer.uint32(242).fork()).join();
     }
     return writer;
   },
@@ -1487,6 +1528,14 @@ export const StoreReport: MessageFns<StoreReport> = {
             message.clock = ClockReport.decode(reader, reader.uint32());
             continue;
           }
+          case 30: {
+            if (tag !== 242) {
+              break;
+            }
+
+            message.rates = RateReport.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1535,6 +1584,142 @@ export const StoreReport: MessageFns<StoreReport> = {
         : undefined;
     message.clock =
       object.clock !== undefined && object.clock !== null ? ClockReport.fromPartial(object.clock) : undefined;
+    message.rates =
+      object.rates !== undefined && object.rates !== null ? RateReport.fromPartial(object.rates) : undefined;
+    return message;
+  },
+};
+
+function createBaseRateReport(): RateReport {
+  return { keyspaces: [] };
+}
+
+export const RateReport: MessageFns<RateReport> = {
+  encode(message: RateReport, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.keyspaces) {
+      KeyspaceRate.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RateReport {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRateReport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspaces.push(KeyspaceRate.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RateReport>): RateReport {
+    return RateReport.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RateReport>): RateReport {
+    const message = createBaseRateReport();
+    message.keyspaces = object.keyspaces?.map((e) => KeyspaceRate.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseKeyspaceRate(): KeyspaceRate {
+  return { keyspaceId: 0, admittedPerSecond: 0, throttledPerSecond: 0 };
+}
+
+export const KeyspaceRate: MessageFns<KeyspaceRate> = {
+  encode(message: KeyspaceRate, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspaceId !== 0) {
+      writer.uint32(8).uint32(message.keyspaceId);
+    }
+    if (message.admittedPerSecond !== 0) {
+      writer.uint32(17).double(message.admittedPerSecond);
+    }
+    if (message.throttledPerSecond !== 0) {
+      writer.uint32(25).double(message.throttledPerSecond);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KeyspaceRate {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKeyspaceRate();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.keyspaceId = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.admittedPerSecond = reader.double();
+            continue;
+          }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.throttledPerSecond = reader.double();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<KeyspaceRate>): KeyspaceRate {
+    return KeyspaceRate.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<KeyspaceRate>): KeyspaceRate {
+    const message = createBaseKeyspaceRate();
+    message.keyspaceId = object.keyspaceId ?? 0;
+    message.admittedPerSecond = object.admittedPerSecond ?? 0;
+    message.throttledPerSecond = object.throttledPerSecond ?? 0;
     return message;
   },
 };
@@ -4099,6 +4284,7 @@ function createBaseStoreSessionResponse(): StoreSessionResponse {
     access: undefined,
     clusterVersion: undefined,
     catalog: undefined,
+    allowances: undefined,
   };
 }
 
@@ -4127,6 +4313,9 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
     }
     if (message.catalog !== undefined) {
       CatalogUpdate.encode(message.catalog, writer.uint32(66).fork()).join();
+    }
+    if (message.allowances !== undefined) {
+      Allowances.encode(message.allowances, writer.uint32(74).fork()).join();
     }
     return writer;
   },
@@ -4208,6 +4397,14 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
             message.catalog = CatalogUpdate.decode(reader, reader.uint32());
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.allowances = Allowances.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4241,6 +4438,180 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
         : undefined;
     message.catalog =
       object.catalog !== undefined && object.catalog !== null ? CatalogUpdate.fromPartial(object.catalog) : undefined;
+    message.allowances =
+      object.allowances !== undefined && object.allowances !== null
+        ? Allowances.fromPartial(object.allowances)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseAllowances(): Allowances {
+  return { keyspaces: [] };
+}
+
+export const Allowances: MessageFns<Allowances> = {
+  encode(message: Allowances, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.keyspaces) {
+      KeyspaceAllowance.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Allowances {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAllowances();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keyspaces.push(KeyspaceAllowance.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Allowances>): Allowances {
+    return Allowances.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Allowances>): Allowances {
+    const message = createBaseAllowances();
+    message.keyspaces = object.keyspaces?.map((e) => KeyspaceAllowance.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseKeyspaceAllowance(): KeyspaceAllowance {
+  return { keyspaceId: 0, name: '', storageBytes: 0, requestsPerSecond: 0, quotaReached: undefined, requestShare: 0 };
+}
+
+export const KeyspaceAllowance: MessageFns<KeyspaceAllowance> = {
+  encode(message: KeyspaceAllowance, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.keyspaceId !== 0) {
+      writer.uint32(8).uint32(message.keyspaceId);
+    }
+    if (message.name !== '') {
+      writer.uint32(18).string(message.name);
+    }
+    if (message.storageBytes !== 0) {
+      writer.uint32(24).uint64(message.storageBytes);
+    }
+    if (message.requestsPerSecond !== 0) {
+      writer.uint32(32).uint32(message.requestsPerSecond);
+    }
+    if (message.quotaReached !== undefined) {
+      writer.uint32(40).bool(message.quotaReached);
+    }
+    if (message.requestShare !== 0) {
+      writer.uint32(49).double(message.requestShare);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KeyspaceAllowance {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKeyspaceAllowance();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.keyspaceId = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.storageBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.requestsPerSecond = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.quotaReached = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 49) {
+              break;
+            }
+
+            message.requestShare = reader.double();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<KeyspaceAllowance>): KeyspaceAllowance {
+    return KeyspaceAllowance.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<KeyspaceAllowance>): KeyspaceAllowance {
+    const message = createBaseKeyspaceAllowance();
+    message.keyspaceId = object.keyspaceId ?? 0;
+    message.name = object.name ?? '';
+    message.storageBytes = object.storageBytes ?? 0;
+    message.requestsPerSecond = object.requestsPerSecond ?? 0;
+    message.quotaReached = object.quotaReached ?? undefined;
+    message.requestShare = object.requestShare ?? 0;
     return message;
   },
 };

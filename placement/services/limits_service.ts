@@ -1,0 +1,49 @@
+import { must } from '../../src/base/assert.js';
+import { keyspaceLimitsVersion } from '../../src/base/cluster_version.js';
+import type { HealthWarning, KeyspaceLimitsStatus, SetKeyspaceLimitsRequest } from '../../src/gen/skerry/v1/admin.js';
+import type { LeaderWork } from '../leader/leader_work.js';
+import { quotaWarningShare } from '../limits.js';
+import { rejectPrecondition } from '../typed_failure.js';
+import type { LeaderContext } from './unary.js';
+
+export async function setLimits(
+  ctx: LeaderContext,
+  { keyspace: name, storageBytes, requestsPerSecond }: SetKeyspaceLimitsRequest,
+): Promise<{ status: KeyspaceLimitsStatus }> {
+  const { state, proposer } = ctx.member;
+  const { keyspaceId } = state.keyspaces.findNamed(name);
+  const { active } = state.clusterVersion;
+  if (active < keyspaceLimitsVersion) {
+    const problem = `keyspace limits need cluster version ${keyspaceLimitsVersion}, but the cluster has version ${active}`;
+    rejectPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);
+  }
+  await proposer.propose({ kind: 'setKeyspaceLimits', keyspaceId, storageBytes, requestsPerSecond });
+  return getLimits(ctx, name);
+}
+
+export function getLimits({ member, work }: LeaderContext, name: string): { status: KeyspaceLimitsStatus } {
+  const [status] = work.allowances.statuses([member.state.keyspaces.findNamed(name)]);
+  return { status: must(status, 'the status of a keyspace') };
+}
+
+/**
+ * A keyspace at its limit is a warning, not a health issue. The limit is doing its job, and one tenant must
+ * not block a rolling upgrade that waits for a healthy cluster.
+ */
+export function findLimitWarnings(work: LeaderWork): HealthWarning[] {
+  return work.allowances.limitedStatuses().flatMap((status) => {
+    const { name, storageBytes, usedBytes, requestsPerSecond, throttledPerSecond } = status;
+    const warnings: HealthWarning[] = [];
+    if (storageBytes > 0 && usedBytes >= storageBytes * quotaWarningShare) {
+      const use = `keyspace ${name} uses ${Math.floor((100 * usedBytes) / storageBytes)}% of its storage quota`;
+      const effect = usedBytes >= storageBytes ? ' and rejects writes that add data' : '';
+      const problem = `${use}${effect}: delete data, or raise the quota`;
+      warnings.push({ problem, command: `skerry keyspace limits set ${name} --storage SIZE` });
+    }
+    if (requestsPerSecond > 0 && throttledPerSecond > 0) {
+      const problem = `keyspace ${name} is throttled by its limit of ${requestsPerSecond} requests per second`;
+      warnings.push({ problem, command: `skerry keyspace limits set ${name} --rate COUNT` });
+    }
+    return warnings;
+  });
+}

@@ -1,0 +1,150 @@
+import type { Runtime } from '../../src/base/runtime.js';
+import { quotaExceeded, rateLimited, type TypedError } from '../../src/base/wire_errors.js';
+import type { Allowances, KeyspaceAllowance, KeyspaceRate, RateReport } from '../../src/gen/skerry/v1/placement.js';
+import { rateSampleMsMin } from '../limits.js';
+import type { ShardWrite } from '../shard/shard_write.js';
+import { RequestBucket } from './request_bucket.js';
+import { mayGrow } from './write_growth.js';
+
+/** Enforces the limits of one keyspace on this store. */
+export class KeyspaceLimiter {
+  /** The requests that each limit has rejected. */
+  readonly rejections = { storage: 0, rate: 0 };
+  /** While true, only writes that add no data are accepted (write_growth.ts). */
+  isQuotaReached = false;
+  readonly #runtime: Pick<Runtime, 'nowMs'>;
+  #allowance: KeyspaceAllowance;
+  #bucket: RequestBucket | null = null;
+  /** The keys of the requests since the last sample. */
+  #admitted = 0;
+  #throttled = 0;
+
+  constructor(runtime: Pick<Runtime, 'nowMs'>, allowance: KeyspaceAllowance) {
+    this.#runtime = runtime;
+    this.#allowance = allowance;
+    this.update(allowance);
+  }
+
+  get name(): string {
+    return this.#allowance.name;
+  }
+
+  get hasQuota(): boolean {
+    return this.#allowance.storageBytes > 0;
+  }
+
+  update(allowance: KeyspaceAllowance): void {
+    const wasRaised = allowance.storageBytes > this.#allowance.storageBytes;
+    this.isQuotaReached = allowance.quotaReached ?? (this.isQuotaReached && !wasRaised);
+    // A new limit starts without the debt of the old one.
+    if (allowance.requestsPerSecond !== this.#allowance.requestsPerSecond) this.#bucket = null;
+    this.#allowance = allowance;
+    if (allowance.requestsPerSecond === 0) return;
+    const nowMs = this.#runtime.nowMs();
+    if (this.#bucket === null) this.#bucket = new RequestBucket(allowance.requestShare, nowMs);
+    else this.#bucket.setRate(allowance.requestShare, nowMs);
+  }
+
+  /** Whether the rate limit would admit a request now. */
+  get hasCapacity(): boolean {
+    return this.#bucket?.hasToken(this.#runtime.nowMs()) ?? true;
+  }
+
+  /** Counts a request that names `keys` keys, or returns the error if it exceeds the rate limit. */
+  admit(keys: number): TypedError | null {
+    const cost = Math.max(1, keys);
+    if (this.#bucket === null || this.hasCapacity) {
+      this.charge(cost);
+      return null;
+    }
+    this.rejections.rate++;
+    this.#throttled += cost;
+    const { name, requestsPerSecond } = this.#allowance;
+    return rateLimited(name, requestsPerSecond, this.#bucket.scheduleRetry(cost, this.#runtime.nowMs()));
+  }
+
+  /**
+   * Like admit(). Of the steps of a transaction, only a prepare can be rejected. Delaying the later ones
+   * would keep the transaction's keys locked.
+   */
+  admitWrite({ step, mutations }: ShardWrite): TypedError | null {
+    if (step === null || step.content.$case === 'prepare') return this.admit(mutations.length);
+    this.charge(mutations.length);
+    return null;
+  }
+
+  /** Admits a later write of a run. If it returns false, the client sends the write again by itself. */
+  admitFollowing(write: ShardWrite): boolean {
+    if ((this.isQuotaReached && mayGrow(write)) || !this.hasCapacity) return false;
+    this.charge(write.mutations.length);
+    return true;
+  }
+
+  /** Counts keys towards the rate limit unconditionally. */
+  charge(keys: number): void {
+    if (this.#bucket === null) return;
+    this.#bucket.take(keys);
+    this.#admitted += keys;
+  }
+
+  rejectForQuota(): TypedError {
+    this.rejections.storage++;
+    return quotaExceeded(this.name, this.#allowance.storageBytes);
+  }
+
+  /** Returns the rates since the last call, or null if there were no requests. */
+  takeRate(elapsedMs: number): KeyspaceRate | null {
+    const admittedPerSecond = (this.#admitted * 1_000) / elapsedMs;
+    const throttledPerSecond = (this.#throttled * 1_000) / elapsedMs;
+    this.#admitted = this.#throttled = 0;
+    if (admittedPerSecond + throttledPerSecond === 0) return null;
+    return { keyspaceId: this.#allowance.keyspaceId, admittedPerSecond, throttledPerSecond };
+  }
+}
+
+/**
+ * The limiters of all keyspaces that have limits. Placement sends their allowances
+ * (placement/leader/keyspace_allowances.ts). They are not stored: while placement is unreachable, a running
+ * store keeps the last ones, and a restarted store enforces none.
+ */
+export class KeyspaceLimiters {
+  readonly #runtime: Pick<Runtime, 'nowMs'>;
+  #byKeyspace = new Map<number, KeyspaceLimiter>();
+  #sampledAtMs: number;
+  #lastReport: RateReport | undefined;
+
+  constructor(runtime: Pick<Runtime, 'nowMs'>) {
+    this.#runtime = runtime;
+    this.#sampledAtMs = runtime.nowMs();
+  }
+
+  /** This lookup is all that a request to a keyspace without limits pays. */
+  find(keyspaceId: number): KeyspaceLimiter | undefined {
+    return this.#byKeyspace.size === 0 ? undefined : this.#byKeyspace.get(keyspaceId);
+  }
+
+  all(): KeyspaceLimiter[] {
+    return [...this.#byKeyspace.values()];
+  }
+
+  update({ keyspaces }: Allowances): void {
+    const before = this.#byKeyspace;
+    this.#byKeyspace = new Map();
+    for (const allowance of keyspaces) {
+      const limiter = before.get(allowance.keyspaceId);
+      limiter?.update(allowance);
+      this.#byKeyspace.set(allowance.keyspaceId, limiter ?? new KeyspaceLimiter(this.#runtime, allowance));
+    }
+  }
+
+  /** Returns the request rates for the store's next report. */
+  report(): RateReport | undefined {
+    const nowMs = this.#runtime.nowMs();
+    const elapsedMs = nowMs - this.#sampledAtMs;
+    if (elapsedMs < rateSampleMsMin) return this.#lastReport;
+    this.#sampledAtMs = nowMs;
+    const keyspaces = this.all().flatMap((limiter) => limiter.takeRate(elapsedMs) ?? []);
+    this.#lastReport = keyspaces.length === 0 ? undefined : { keyspaces };
+    return this.#lastReport;
+  }
+}

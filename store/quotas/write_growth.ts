@@ -1,0 +1,86 @@
+import { isLock } from '../../src/client/locks/is_lock.js';
+import { isConsumerRow } from '../../src/client/queue/message_codec.js';
+import { isLeasedDenoMessage } from '../../src/deno_kv/data/queue_rows.js';
+import { type Engine, EngineError } from '../../src/engine/engine.js';
+import { isNodeRow } from '../../src/redis/data/rows.js';
+import { counterBytes, type Mutation } from '../../src/wire/kv_codec.js';
+import { decodeRow, rowHeaderBytesMax } from '../../src/wire/row_codec.js';
+import type { ShardWrite } from '../shard/shard_write.js';
+
+/**
+ * Decides which writes a keyspace at its quota still accepts: those that do not increase its size. Removing
+ * data often takes more than a delete. Popping from a Redis list also rewrites the list's metadata, and a
+ * queue consumer moves a message before it deletes it.
+ */
+
+/** Whether the write must be compared with the entries that it replaces. */
+export function mayGrow({ mutations }: ShardWrite): boolean {
+  return mutations.some((mutation) => (storedValueBytes(mutation) ?? -1) >= 0);
+}
+
+/**
+ * Whether the write stores more bytes than it replaces and deletes. The rows are read outside the Raft log,
+ * so concurrent writes can make the result wrong by their own size. Deleted ranges are not credited.
+ * @throws EngineError
+ */
+export async function grows(engine: Pick<Engine, 'getMany'>, write: ShardWrite): Promise<boolean> {
+  // Only the last mutation of a key decides what remains.
+  const changes = new Map<string, { readonly key: Buffer; readonly valueBytes: number }>();
+  for (const [at, mutation] of write.mutations.entries()) {
+    const valueBytes = storedValueBytes(mutation);
+    const key = write.keyAt(at);
+    if (valueBytes !== null) changes.set(key.toString('latin1'), { key, valueBytes });
+  }
+  const keys: Buffer[] = [];
+  let addedBytes = 0;
+  for (const { key, valueBytes } of changes.values()) {
+    keys.push(key);
+    if (valueBytes >= 0) addedBytes += key.length + valueBytes;
+  }
+  let rows: (Buffer | null)[];
+  try {
+    rows = await engine.getMany(keys, addedBytes + keys.length * rowHeaderBytesMax);
+  } catch (error) {
+    // The existing values alone are larger than all that the write adds, so there is no need to load them.
+    if (error instanceof EngineError && error.code === 'tooLarge') return false;
+    throw error;
+  }
+  let freedBytes = 0;
+  for (const [at, key] of keys.entries()) {
+    const row = rows[at] ?? null;
+    if (row !== null) freedBytes += key.length + decodeRow(row).value.length;
+  }
+  return addedBytes > freedBytes;
+}
+
+/** Returns the size of the value that remains, -1 for a delete, or null if the mutation does not count. */
+function storedValueBytes(mutation: Mutation): number | null {
+  switch (mutation.kind) {
+    case 'set':
+      return isBookkeeping(mutation) ? null : mutation.value.length;
+    case 'swap':
+      return mutation.value?.length ?? -1;
+    case 'fold':
+      return counterBytes;
+    case 'delete':
+      return -1;
+    case 'touch':
+    case 'deleteRange':
+      return null;
+  }
+}
+
+/**
+ * Whether the entry is one that cleaning up depends on. A job may need a lock before it deletes. A consumer
+ * may move a message to another shard, which does not see the matching delete. The Redis frontends find each
+ * other through their node rows.
+ */
+function isBookkeeping(mutation: Extract<Mutation, { kind: 'set' }>): boolean {
+  const { key, value, tag = 0, expireInMs = 0, expiresAtMs = 0 } = mutation;
+  return (
+    isLock({ key, value, tag, expiresAtMs: expireInMs + expiresAtMs }) ||
+    isConsumerRow(key, value) ||
+    isLeasedDenoMessage(key, value) ||
+    isNodeRow(key)
+  );
+}

@@ -1,0 +1,54 @@
+import t from 'tap';
+import { packageRoot } from '../../src/base/package_root.js';
+import { connect, SkerryError } from '../../src/client/index.js';
+import { clusterFor, eventually } from '../cluster/support.js';
+import { SkerryCommand } from '../compatibility/support/command.js';
+import { buildRelease, importEntry, requiresRelease } from '../compatibility/support/releases.js';
+
+t.setTimeout(300_000);
+
+const cluster = await clusterFor(t, { stores: 1 });
+await cluster.createKeyspace('default', { replicas: 1 });
+const skerry = new SkerryCommand(packageRoot, { SKERRY_PLACEMENT: cluster.placement });
+const kv = await connect({ ...cluster.connection, timeoutMs: 60_000 });
+t.teardown(() => kv.close());
+
+async function isWritable(): Promise<boolean> {
+  await kv.delete('probe');
+  try {
+    await kv.set('probe', 1);
+    return true;
+  } catch (error) {
+    if (error instanceof SkerryError && error.code === 'QUOTA_EXCEEDED') return false;
+    throw error;
+  }
+}
+
+const untilWritable = (wanted: boolean): Promise<boolean> =>
+  eventually(`writable: ${wanted}`, async () => ((await isWritable()) === wanted ? true : null));
+
+t.test('with RocksDB, deleting a few large entries among many small ones frees the quota', async (t) => {
+  t.match(await skerry.json('keyspace limits set default --storage 8MiB'), { storageBytes: 8 * 2 ** 20 });
+  const writes = Array.from({ length: 12_000 }, (_, i) => kv.set(['key', i], 'small'));
+  for (let i = 0; i < 12_000; i += 500) writes.push(kv.set(['key', i, 'large'], 'x'.repeat(350_000)));
+  await Promise.all(writes);
+  await untilWritable(false);
+  const health = await skerry.run('cluster health');
+  t.match(health.stdout.toString(), /^sound\n.*warning: keyspace default uses 10\d% of its storage quota/s);
+  t.equal(health.code, 0);
+  t.match(await skerry.run('kv set new value'), { code: 6, stderr: /\[QUOTA_EXCEEDED\]/ });
+
+  for (const i of [500, 6_000]) await kv.delete(['key', i, 'large']);
+  await untilWritable(true);
+  t.match(await skerry.text('keyspace limits show default'), /STORAGE USED +7\.\d MiB \(9\d%\)/);
+});
+
+t.test('a client of 4643a14e learns that its write was not applied', requiresRelease('4643a14e'), async (t) => {
+  const released = await importEntry(await buildRelease('4643a14e'));
+  const old = await released.connect({ ...cluster.connection, timeoutMs: 60_000 });
+  t.teardown(() => old.close());
+  await skerry.text('keyspace limits set default --storage 1MB --rate 20');
+  await untilWritable(false);
+  await t.rejects(old.set('new', 1), { code: 'FAILED_PRECONDITION', details: { reason: 'QUOTA_EXCEEDED' } });
+  await t.resolves(Promise.all(Array.from({ length: 40 }, (_, i) => old.delete(['key', i]))), 'it waits its turn');
+});
