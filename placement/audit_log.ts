@@ -1,7 +1,8 @@
 import { appendFileSync } from 'node:fs';
 import type { Logger } from '../src/base/logger.js';
+import type { RangeDeleteRecord } from '../src/gen/skerry/v1/activity.js';
 
-/** An administrative call, whether it succeeded or failed. */
+/** An administrative call or a range delete, whether it succeeded or failed. */
 export interface AuditEntry {
   /** ISO 8601 in UTC. */
   readonly time: string;
@@ -37,6 +38,14 @@ export function auditTo(target: string, logger: Logger): Audit {
       logger.error({ err: error, entry }, 'could not write to the audit log; logging the entry here instead');
     }
   };
+}
+
+/** Converts the record of a range delete that a store has reported. */
+export function toAuditEntry(record: RangeDeleteRecord, storeId: number, keyspace: string): AuditEntry {
+  const { timeMs, user, tokenId, keyspaceId, shardId, startKeyBytes, endKeyBytes, outcome } = record;
+  const bounds = { startKey: `${startKeyBytes} bytes`, endKey: `${endKeyBytes} bytes` };
+  const request = { keyspace, keyspaceId, shardId, storeId, ...bounds };
+  return { time: new Date(timeMs).toISOString(), user, token: tokenId, call: 'Kv.DeleteRange', request, outcome };
 }
 
 /** Redacts a request for logging. Byte fields hold keys, values or hashes, so only their length is kept. */

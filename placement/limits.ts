@@ -303,10 +303,31 @@ assert(
 );
 
 /**
- * The interval between samples of the cluster's load, in milliseconds, and how many are kept (15 minutes).
+ * The interval between samples of the cluster's load, in milliseconds, and how many a time range has.
  */
 export const loadSampleMs = 5_000;
 export const loadSamplesMax = 180;
+/** `skerry top` shows the stores' reports of this many milliseconds. */
+export const activityWindowMs = 4_500;
+/** The default and the maximum number of hot shards, and of hot keys, in a response. */
+export const hottestListedDefault = 10;
+export const hottestListedMax = 100;
+/** The slow requests that are kept for each store. Each has a key of up to 4 KiB. */
+export const slowRequestsPerStoreMax = 512;
+/** The default and the maximum number of slow requests in a response, which stays below 4 MiB. */
+export const slowRequestsListedDefault = 20;
+export const slowRequestsListedMax = 500;
+/** A mean sync duration or an event loop delay of this many milliseconds is named as a cause of slowness. */
+export const slowDiskSyncMs = 100;
+export const laggingLoopMs = 100;
+/** A key is named as hot if it gets this many requests per second and this share of all requests. */
+export const hotKeyRequestsPerS = 50;
+export const hotKeyShare = 0.2;
+/** A key is named as contended from this many conflicts, or milliseconds of lock waits, per second. */
+export const contendedConflictsPerS = 10;
+export const contendedWaitMsPerS = 100;
+/** The hot keys, and the contended keys, that are named. */
+export const keyFindingsMax = 3;
 /** Samples per column of the key map, and how many columns are kept (30 minutes). */
 export const samplesPerColumn = 2;
 export const keyColumnsMax = 180;

@@ -6,6 +6,10 @@ import { chooseTransferTarget } from '../src/multiraft/host.js';
 import { MultiRaft } from '../src/multiraft/multiraft.js';
 import { resolveRaftTiming } from '../src/multiraft/options.js';
 import { StoreAccess } from './access/store_access.js';
+import { ActivityReports } from './activity/activity_reports.js';
+import { slowRequestMsDefault } from './activity/limits.js';
+import { RangeDeleteAudit } from './activity/range_delete_audit.js';
+import { RequestMeter } from './activity/request_meter.js';
 import { ClusterClock, withClusterTime } from './clock/cluster_clock.js';
 import { clockCheckMs, shardClockScanMs } from './clock/limits.js';
 import { RepairPreparation } from './clock/repair_preparation.js';
@@ -57,6 +61,7 @@ export class Store {
   readonly logRetention: LogRetention;
   readonly lockSweeper: LockSweeper;
   readonly diskWatch: DiskWatch;
+  readonly activity: ActivityReports;
   #timers: readonly TimerHandle[] = [];
   #failed = false;
 
@@ -118,7 +123,10 @@ export class Store {
     const lockResolver = new LockResolver({ ...parts, runtime: clusterRuntime, replicas, execute, forward });
     this.lockSweeper = new LockSweeper(runtime, replicas, lockResolver);
     const lockConflict = lockResolver.conflict.bind(lockResolver);
-    this.kv = new KvService({ ...parts, clock, replicas, access, lockConflict, forward, fatal });
+    const meter = new RequestMeter(runtime, logger, parts.slowRequestMs ?? slowRequestMsDefault);
+    const audit = new RangeDeleteAudit({ runtime, logger, access, recorded: () => this.session.rangeDeleted() });
+    this.activity = new ActivityReports({ ...parts, meter, changeLogs: () => this.logRetention.listLogs() });
+    this.kv = new KvService({ ...parts, clock, replicas, access, meter, audit, lockConflict, forward, fatal });
     this.#reports = new ShardReports(replicas, runtime);
     this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
     this.catalog = new StoredCatalog(parts.engine);
@@ -143,6 +151,8 @@ export class Store {
         surveyed: (parts) => this.session.replicasSurveyed(parts),
       }),
       storeReport: () => this.#report(),
+      activity: this.activity,
+      audit,
       addresses: this.addresses,
       catalog: this.catalog,
       limiters: this.kv.limiters,

@@ -3,6 +3,7 @@ import { securityProblems, serverSettings } from '../src/config/tls_settings.js'
 import { isWildcard, parseHostPort, wildcardProblem } from '../src/transport/port/host_port.js';
 import { cacheBytesDefault, cacheBytesMin } from '../src/engine/limits.js';
 import { engineSelectionSchema } from '../src/engine/open_engine.js';
+import { slowRequestMsDefault } from './activity/limits.js';
 
 const hostPort = z
   .string()
@@ -54,6 +55,10 @@ export const storeConfigSchema = z.object({
     .default(256 * 1024 * 1024)
     .describe('free disk space below which writes are rejected, in bytes; RocksDB needs free space to reopen'),
   reportIntervalMs: integer.min(50).default(1_000).describe('interval between reports to placement, in milliseconds'),
+  slowRequestMs: amount
+    .max(3_600_000)
+    .default(slowRequestMsDefault)
+    .describe('duration from which a request is recorded in the slow-request log, in milliseconds; 0 disables the log'),
   raft: z
     .object({
       tickMs: integer

@@ -34,6 +34,10 @@ export interface StoreParts extends Pick<
   readonly raft?: MultiRaftOptionsInput;
   /** The 99th percentile of event loop delay since the last call, in microseconds. Optional. */
   readonly eventLoopLagP99Us?: () => number;
+  /** The processor time of the process so far, in microseconds, and its resident memory. Optional. */
+  readonly processUsage?: () => { readonly cpuUs: number; readonly residentBytes: number };
+  /** The duration from which a request counts as slow, or 0 to record none. Optional. */
+  readonly slowRequestMs?: number;
   /** The expiry of a certificate that is overdue for renewal, in milliseconds since the Unix epoch, or 0. */
   readonly certificateExpiresAtMs?: () => number;
   /** Called once on a fatal error. Nothing is acknowledged afterwards, and the process must exit. */

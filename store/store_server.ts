@@ -171,6 +171,8 @@ export class StoreServer {
       lostRows: readLostRows(directory.enginePath),
       raft: diskStallMs === undefined ? raft : { ...raft, diskStallMs },
       eventLoopLagP99Us: eventLoopLag(),
+      processUsage,
+      slowRequestMs: config.slowRequestMs,
       certificateExpiresAtMs: () => this.#tls?.accepting.files.overdueMs() ?? 0,
       fatal,
     }));
@@ -251,6 +253,11 @@ export class StoreServer {
     this.#directory = null;
     this.#store = null;
   }
+}
+
+function processUsage(): { cpuUs: number; residentBytes: number } {
+  const { user, system } = process.cpuUsage();
+  return { cpuUs: user + system, residentBytes: process.memoryUsage.rss() };
 }
 
 /** Node.js measures the time between two timers, so an idle event loop reports this value as its delay. */

@@ -63,11 +63,12 @@ function buildOverview({ member, work }: PageContext): Overview {
     operatorsRunning: planner.table.size,
     usedBytes: reports.reduce((sum, report) => sum + (report?.usedBytes ?? 0), 0),
     capacityBytes: reports.reduce((sum, report) => sum + (report?.capacityBytes ?? 0), 0),
-    samples: history.samples.map(({ atWallMs, readsPerS, writesPerS, ...delays }) => ({
+    samples: history.cluster.samples(15).map(({ atWallMs, readsPerS, writesPerS, writeP50Ms, writeP99Ms }) => ({
       atS: Math.round(atWallMs / 1_000),
-      readsPerS: Math.round(readsPerS),
-      writesPerS: Math.round(writesPerS),
-      ...delays,
+      readsPerS: Math.round(readsPerS ?? 0),
+      writesPerS: Math.round(writesPerS ?? 0),
+      writeP50Ms,
+      writeP99Ms,
     })),
   };
 }

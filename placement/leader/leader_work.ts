@@ -1,12 +1,16 @@
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
+import type { RangeDeleteRecord } from '../../src/gen/skerry/v1/activity.js';
 import type { Schedule } from '../../src/gen/skerry/v1/admin.js';
 import type { MemberList } from '../../src/gen/skerry/v1/members.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { HeldReplica, StoreReport, StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
+import { type Audit, toAuditEntry } from '../audit_log.js';
 import { ClusterView, type StoreTimes } from '../view/cluster_view.js';
 import { ForeignStores } from '../view/foreign_stores.js';
 import { LoadHistory } from '../view/load_history.js';
+import { RecentActivity } from '../view/recent_activity.js';
+import { SlowRequests } from '../view/slow_requests.js';
 import {
   allowanceIntervalMs,
   descriptorBacklogMax,
@@ -64,6 +68,7 @@ export interface LeaderWorkOptions {
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly settings: LeaderWorkSettings;
+  readonly audit?: Audit;
   readonly state: () => ClusterState;
   /** The log position of the state when the work begins. */
   readonly applied: LogPosition;
@@ -88,6 +93,8 @@ export class LeaderWork {
   readonly allowances: KeyspaceAllowances;
   readonly scrubber: Scrubber;
   readonly drains: DrainWatch;
+  readonly activity: RecentActivity;
+  readonly slowRequests: SlowRequests;
   readonly history: LoadHistory;
   readonly surveys: ReplicaSurveys;
   readonly recovery: RecoveryDriver;
@@ -109,7 +116,9 @@ export class LeaderWork {
     this.#options = options;
     this.view = new ClusterView({ state, leaders, times: settings.times, sinceMs: runtime.nowMs() });
     this.drains = new DrainWatch(this.view);
-    this.history = new LoadHistory(this.view);
+    this.activity = new RecentActivity(this.view);
+    this.slowRequests = new SlowRequests(this.view, this.activity);
+    this.history = new LoadHistory(this.view, this.activity);
     this.removals = new MemberRemovals(this.view, (command) => proposer.propose(command));
     const catalog = new CatalogFeed(state(), options.applied);
     this.allowances = new KeyspaceAllowances(this.view);
@@ -198,6 +207,11 @@ export class LeaderWork {
       // A request may be waiting for stores to connect.
       this.#options.notifyWaiters();
     }
+    if (frame.activity !== undefined) {
+      this.activity.record(storeId, frame.activity, frame.store?.load);
+      this.slowRequests.record(storeId, frame.store?.incarnation ?? 0, frame.activity.slowRequests);
+    }
+    if (frame.rangeDeletes !== undefined) this.#auditRangeDeletes(storeId, frame.rangeDeletes.records);
     const dropped = new Set<number>();
     for (const report of frame.shards) {
       const { shardId = 0, keyspaceId = 0 } = report.shard ?? {};
@@ -229,8 +243,15 @@ export class LeaderWork {
     this.#journal.flush();
   }
 
+  #auditRangeDeletes(storeId: number, records: readonly RangeDeleteRecord[]): void {
+    const { keyspaces } = this.view.state;
+    for (const record of records) {
+      this.#options.audit?.(toAuditEntry(record, storeId, keyspaces.get(record.keyspaceId)?.name ?? ''));
+    }
+    this.sessions.audited(storeId, records.at(-1)?.sequence ?? 0);
+  }
+
   #heartbeat(storeId: number, report: StoreReport): void {
-    this.history.record(report.load);
     for (const shardId of this.view.storeHeartbeat(storeId, report)) this.planner.shardChanged(shardId);
     // A quarantined replica receives no Raft messages, so it cannot learn of its removal from its group.
     this.#inspectHeld(storeId, report.quarantined);
@@ -247,6 +268,7 @@ export class LeaderWork {
     this.view.setTime(this.#options.runtime.nowMs());
     for (const storeId of changes.stores) {
       this.view.trackStore(storeId);
+      if (state.wasRemoved(storeId)) this.#forgetActivity(storeId);
       this.sessions.storeChanged(storeId);
       this.planner.storeChanged(storeId);
     }
@@ -272,9 +294,16 @@ export class LeaderWork {
         continue;
       }
       this.#keyspaces.keyspaceRemoved(keyspaceId);
+      this.activity.keyspaceTotals.delete(keyspaceId);
       const removed = [...changes.shards].filter((shardId) => state.shards.get(shardId) === undefined);
       for (const { storeId } of state.stores.all()) this.#announceDrop(storeId, keyspaceId, removed);
     }
+  }
+
+  #forgetActivity(storeId: number): void {
+    this.activity.forgetStore(storeId);
+    this.slowRequests.forgetStore(storeId);
+    this.history.stores.delete(storeId);
   }
 
   /**
@@ -300,6 +329,7 @@ export class LeaderWork {
 
   #tick(): void {
     this.view.setTime(this.#options.runtime.nowMs());
+    this.view.expireHeldLoads();
     this.planner.tick();
     this.#keyspaces.tick();
     if (this.#options.settings.scrub.isDue()) this.scrubber.startRound();

@@ -37,6 +37,8 @@ interface SessionState extends StoreSession {
   allowancesDue: boolean;
   /** The keys of the catalog rows that the store has not been sent yet. */
   catalogDue: Set<string> | 'all';
+  /** The sequence of the last range delete that was audited, until the store has been sent it. */
+  auditedDue: number | undefined;
   blocked: boolean;
 }
 
@@ -99,6 +101,7 @@ export class StoreSessions {
       versionDue: true,
       allowancesDue: true,
       catalogDue: 'all',
+      auditedDue: undefined,
       blocked: false,
       drained: () => {
         session.blocked = false;
@@ -125,6 +128,14 @@ export class StoreSessions {
       return;
     }
     session.queue.push(command);
+    this.#scheduleFlush();
+  }
+
+  /** Acknowledges the store's range deletes up to a sequence. */
+  audited(storeId: number, sequence: number): void {
+    const session = this.#byStore.get(storeId);
+    if (session === undefined) return;
+    session.auditedDue = sequence;
     this.#scheduleFlush();
   }
 
@@ -189,6 +200,7 @@ export class StoreSessions {
       session.accessDue ||
       session.versionDue ||
       session.allowancesDue ||
+      session.auditedDue !== undefined ||
       this.#isCatalogDue(session);
     while (!session.blocked && hasPendingUpdates()) {
       session.blocked = !session.sink.write(this.#frame(session));
@@ -215,12 +227,14 @@ export class StoreSessions {
     session.allowancesDue = false;
     const catalog = this.#isCatalogDue(session) ? this.#catalog.update(session.catalogDue) : undefined;
     if (catalog !== undefined) session.catalogDue = new Set();
+    const auditedThrough = session.auditedDue;
+    session.auditedDue = undefined;
     let count = 0;
     for (let weight = 0; count < session.queue.length && weight < commandsPerFrameMax; count++) {
       weight += commandWeight(session.queue[count]);
     }
     const commands = session.queue.splice(0, count);
-    const updates = { stores, memberList, access, clusterVersion, catalog, allowances };
+    const updates = { stores, memberList, access, clusterVersion, catalog, allowances, auditedThrough };
     return { error: undefined, leaderAddress: '', commands, ...updates };
   }
 }

@@ -26,6 +26,7 @@ import {
   transferLeader,
   waitForHeartbeat,
 } from './admin_operators.js';
+import { getActivity, listSlowRequests } from './activity_service.js';
 import { clusterStatus } from './cluster_status.js';
 import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from './convert.js';
 import { atLeader, type LeaderContext, local } from './unary.js';
@@ -119,6 +120,8 @@ export function adminService(member: PlacementMember): AdminServer {
     setKeyspaceLimits: atLeader(member, methods.setKeyspaceLimits, (request, ctx) => setLimits(ctx, request)),
     getKeyspaceLimits: atLeader(member, methods.getKeyspaceLimits, ({ keyspace }, ctx) => getLimits(ctx, keyspace)),
     getClusterStatus: getClusterStatus(member),
+    getActivity: atLeader(member, methods.getActivity, (request, ctx) => getActivity(ctx, request)),
+    listSlowRequests: atLeader(member, methods.listSlowRequests, (request, ctx) => listSlowRequests(ctx, request)),
     repairTime: atLeader(member, methods.repairTime, ({ acceptClocks }, ctx) => repairTime(ctx, acceptClocks)),
   };
 }

@@ -81,6 +81,8 @@ export function shardStatusToWire(
     progress: [...(status?.progress ?? [])],
     approximateBytes: status?.approximateBytes ?? 0,
     approximateKeys: status?.approximateKeys ?? 0,
+    readsPerS: status?.readsPerS ?? 0,
+    writesPerS: status?.writesPerS ?? 0,
     operator: operator === undefined ? undefined : operatorToWire(operator, view.nowMs),
   };
 }

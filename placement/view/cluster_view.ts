@@ -34,6 +34,8 @@ interface HeldLoad {
   readonly readsPerS: number;
   readonly writesPerS: number;
   readonly untilMs: number;
+  /** What the new leader last reported. It applies again when the held load expires. */
+  reported: Pick<ShardStatus, 'readsPerS' | 'writesPerS'>;
 }
 
 interface StoreObservation {
@@ -189,7 +191,19 @@ export class ClusterView {
     if (status === undefined || status.readsPerS + status.writesPerS === 0) return;
     if (this.leaders.get(shardId)?.leaderStoreId === leaderStoreId) return;
     const { readsPerS, writesPerS } = status;
-    this.#heldLoads.set(shardId, { readsPerS, writesPerS, untilMs: this.#now + heldLoadMs });
+    this.#heldLoads.set(shardId, { readsPerS, writesPerS, untilMs: this.#now + heldLoadMs, reported: status });
+  }
+
+  /** Ends the held loads that have expired. A leader whose load does not change sends no further report. */
+  expireHeldLoads(): void {
+    for (const [shardId, { untilMs, reported }] of this.#heldLoads) {
+      if (untilMs > this.#now) continue;
+      this.#heldLoads.delete(shardId);
+      const status = this.#statuses.get(shardId);
+      if (status === undefined) continue;
+      this.#statuses.set(shardId, { ...status, readsPerS: reported.readsPerS, writesPerS: reported.writesPerS });
+      this.shardChanged(shardId);
+    }
   }
 
   #loadWithHeld(shardId: number, report: ShardReport): Pick<ShardStatus, 'readsPerS' | 'writesPerS'> {
@@ -199,6 +213,7 @@ export class ClusterView {
       this.#heldLoads.delete(shardId);
       return report;
     }
+    held.reported = report;
     return {
       readsPerS: Math.max(held.readsPerS, report.readsPerS),
       writesPerS: Math.max(held.writesPerS, report.writesPerS),

@@ -1,53 +1,69 @@
-import { addDelays, delayAtQuantile } from '../../src/base/delay_buckets.js';
-import type { StoreLoad } from '../../src/gen/skerry/v1/placement.js';
-import { loadSamplesMax, samplesPerColumn } from '../limits.js';
+import { addDelays } from '../../src/base/delay_buckets.js';
+import { samplesPerColumn } from '../limits.js';
 import type { ClusterView } from './cluster_view.js';
 import { KeyColumns } from './key_columns.js';
+import { type LoadPoint, LoadSeries } from './load_series.js';
+import type { RecentActivity, StoreSummary } from './recent_activity.js';
 
-/** The load of the whole cluster during one interval. */
-export interface LoadSample {
-  readonly atWallMs: number;
-  readonly readsPerS: number;
-  readonly writesPerS: number;
-  /** Write latencies in milliseconds, or null if there were no writes. */
-  readonly writeP50Ms: number | null;
-  readonly writeP99Ms: number | null;
-}
-
-/** The load of the last few minutes. The history restarts with each placement leader. */
+/** The past load of the cluster, its stores and its key ranges. It restarts with each placement leader. */
 export class LoadHistory {
   readonly keys = new KeyColumns();
-  /** Oldest first. */
-  readonly samples: LoadSample[] = [];
+  readonly cluster = new LoadSeries();
+  readonly stores = new Map<number, LoadSeries>();
   readonly #view: ClusterView;
-  /** A latency histogram of the writes since the last sample. */
-  #delays: number[] = [];
+  readonly #activity: RecentActivity;
   #taken = 0;
 
-  constructor(view: ClusterView) {
+  constructor(view: ClusterView, activity: RecentActivity) {
     this.#view = view;
+    this.#activity = activity;
   }
 
-  /** Adds the write latencies from a store's report. */
-  record(load: StoreLoad | undefined): void {
-    if (load !== undefined) addDelays(this.#delays, load.writeBuckets);
-  }
-
-  /** Takes a sample. Call it once per interval. */
+  /** Takes a sample. Call it every loadSampleMs. */
   sample(atWallMs: number): void {
     const view = this.#view;
-    let readsPerS = 0;
-    let writesPerS = 0;
-    for (const { storeId } of view.state.stores.all()) {
-      const load = view.isConnected(storeId) ? view.report(storeId)?.load : undefined;
-      readsPerS += load?.readsPerS ?? 0;
-      writesPerS += load?.writesPerS ?? 0;
+    const points: LoadPoint[] = [];
+    for (const { storeId, state } of view.state.stores.all()) {
+      if (state === 'tombstone') continue;
+      const summary = this.#activity.summarize(storeId);
+      const point = summary === null ? null : toPoint(summary);
+      const series = this.stores.get(storeId) ?? new LoadSeries();
+      this.stores.set(storeId, series);
+      series.add(point, atWallMs);
+      if (point !== null) points.push(point);
     }
-    const delays = this.#delays;
-    this.#delays = [];
-    const writes = { writeP50Ms: delayAtQuantile(delays, 0.5), writeP99Ms: delayAtQuantile(delays, 0.99) };
-    this.samples.push({ atWallMs, readsPerS, writesPerS, ...writes });
-    if (this.samples.length > loadSamplesMax) this.samples.shift();
+    this.cluster.add(sumPoints(points), atWallMs);
     if (this.#taken++ % samplesPerColumn === 0) this.keys.add(view, atWallMs);
   }
+}
+
+function toPoint({ perSecond, ...summary }: StoreSummary): LoadPoint {
+  const { reads, writes, conflicts, lockWaits } = perSecond;
+  return { ...summary, readsPerS: reads, writesPerS: writes, conflictsPerS: conflicts, lockWaitsPerS: lockWaits };
+}
+
+/** Adds up the rates of the stores. The cluster's sync latency and lag are those of its slowest store. */
+function sumPoints(points: readonly LoadPoint[]): LoadPoint {
+  const values = (read: (point: LoadPoint) => number | null): number[] => points.flatMap((one) => read(one) ?? []);
+  const sum = (read: (point: LoadPoint) => number | null): number => values(read).reduce((a, b) => a + b, 0);
+  const highest = (found: readonly number[]): number | null => (found.length === 0 ? null : Math.max(...found));
+  const readBuckets: number[] = [];
+  const writeBuckets: number[] = [];
+  for (const point of points) {
+    addDelays(readBuckets, point.readBuckets);
+    addDelays(writeBuckets, point.writeBuckets);
+  }
+  return {
+    readsPerS: sum(({ readsPerS }) => readsPerS),
+    writesPerS: sum(({ writesPerS }) => writesPerS),
+    errorsPerS: sum(({ errorsPerS }) => errorsPerS),
+    conflictsPerS: sum(({ conflictsPerS }) => conflictsPerS),
+    lockWaitsPerS: sum(({ lockWaitsPerS }) => lockWaitsPerS),
+    cpuCores: sum(({ cpuCores }) => cpuCores),
+    residentBytes: sum(({ residentBytes }) => residentBytes),
+    syncMs: highest(values(({ syncMs }) => syncMs)),
+    lagMs: highest(values(({ lagMs }) => lagMs)),
+    readBuckets,
+    writeBuckets,
+  };
 }

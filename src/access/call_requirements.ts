@@ -35,7 +35,7 @@ const services: Readonly<Record<string, Readonly<Partial<Record<AccessRequiremen
   Admin: {
     'cluster-read':
       'ListKeyspaces ListShards GetShard WhyShard ListStores ' +
-      'GetDrain WhyStore ListSchedules ListOperators GetClusterStatus',
+      'GetDrain WhyStore ListSchedules ListOperators GetClusterStatus GetActivity ListSlowRequests',
     cluster:
       'SplitShard MergeShards VerifyShard AddReplica MoveReplica RemoveReplica PromoteLearner TransferLeader ' +
       'DrainStore RemoveStore CancelOperator RepairTime SetKeyspaceLimits',

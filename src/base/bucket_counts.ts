@@ -17,11 +17,11 @@ export class BucketCounts {
     this.#counts = new Array<number>(bounds.length + 1).fill(0);
   }
 
-  add(value: number): void {
+  add(value: number, times = 1): void {
     let bucket = 0;
     while (bucket < this.bounds.length && value > (this.bounds[bucket] ?? Infinity)) bucket++;
-    this.#counts[bucket] = (this.#counts[bucket] ?? 0) + 1;
-    this.#sum += value;
+    this.#counts[bucket] = (this.#counts[bucket] ?? 0) + times;
+    this.#sum += value * times;
   }
 
   /** Returns the count of each bucket. The last one counts the values above all bounds. */

@@ -18,6 +18,8 @@ const subcommands: ReadonlyMap<string, () => Promise<Command>> = new Map([
   ['store', async () => (await import('./commands/store_command.js')).storeCommand()],
   ['operator', async () => (await import('./commands/operator_command.js')).operatorCommand()],
   ['cluster', async () => (await import('./commands/cluster_command.js')).clusterCommand()],
+  ['top', async () => (await import('./commands/top_command.js')).topCommand()],
+  ['slow', async () => (await import('./commands/slow_command.js')).slowCommand()],
   ['backup', async () => (await import('./commands/backup_command.js')).backupCommand()],
   ['cert', async () => (await import('./commands/cert_command.js')).certCommand()],
   ['placement', async () => (await import('./commands/placement_command.js')).placementCommand()],

@@ -77,6 +77,11 @@ export function formatSize(bytes: number): string {
   return `${unit === 0 ? value : value.toFixed(1)} ${units[unit] ?? ''}`;
 }
 
+/** Formats events per second. A decimal keeps a low rate from looking like none. */
+export function formatRate(perSecond: number): string {
+  return perSecond >= 0.05 && perSecond < 9.95 ? perSecond.toFixed(1) : perSecond.toFixed(0);
+}
+
 /** Formats the name of a generated enum value for display: INCOMING_VOTER becomes incoming-voter. */
 export function enumName(values: Readonly<Record<string, number>>, value: number): string {
   const name = Object.keys(values).find((key) => values[key] === value);

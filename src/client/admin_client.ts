@@ -4,9 +4,13 @@ import type { RpcMethod } from '../rpc/channel.js';
 import {
   AdminService,
   type Decision,
+  type GetActivityRequest,
+  type GetActivityResponse,
   type GetClusterStatusResponse,
   type GetDrainResponse,
   type KeyspaceLimitsStatus,
+  type ListSlowRequestsRequest,
+  type ListSlowRequestsResponse,
   type Operator,
   type PlacementPolicy,
   type RepairTimeResponse,
@@ -216,6 +220,23 @@ export class AdminClient {
 
   transferLeader(request: { shardId: number; storeId: number; wait: boolean }): Promise<Operator> {
     return this.#operator(AdminService.transferLeader, request);
+  }
+
+  /**
+   * Returns the load of the stores, and the hottest shards and keys, over the last few seconds. A key is
+   * hidden unless the user may read it.
+   */
+  getActivity(request: Partial<Omit<GetActivityRequest, 'clusterId'>> = {}): Promise<GetActivityResponse> {
+    const defaults = { keyspace: '', storeId: 0, shardId: 0, order: 0, limit: 0 } as const;
+    return this.#read(AdminService.getActivity, { ...defaults, ...request });
+  }
+
+  /** Lists recent slow requests, newest first by default. A key is hidden unless the user may read it. */
+  listSlowRequests(
+    request: Partial<Omit<ListSlowRequestsRequest, 'clusterId'>> = {},
+  ): Promise<ListSlowRequestsResponse> {
+    const defaults = { keyspace: '', storeId: 0, shardId: 0, limit: 0, slowestFirst: false };
+    return this.#read(AdminService.listSlowRequests, { ...defaults, ...request });
   }
 
   async listStores(): Promise<Store[]> {

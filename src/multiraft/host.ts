@@ -32,12 +32,12 @@ export interface Group {
    * Proposes a command. The commands of one turn are batched into one entry. `done` is called exactly once,
    * and never synchronously. The caller must not modify the command's bytes.
    */
-  propose(command: Command, done: (outcome: ProposalOutcome) => void): void;
+  propose(command: Command, done: (outcome: ProposalOutcome, timing?: EntryTiming) => void): void;
   /**
    * Proposes commands atomically, as adjacent commands of one entry. The `result` of an applied outcome is
    * the array of their results.
    */
-  proposeAtomically(commands: readonly Command[], done: (outcome: ProposalOutcome) => void): void;
+  proposeAtomically(commands: readonly Command[], done: (outcome: ProposalOutcome, timing?: EntryTiming) => void): void;
   proposeConfChange(change: ConfChange, done: (outcome: ProposalOutcome) => void): void;
   /**
    * Waits until a linearizable read is safe. Once `done(null)` is called, engine reads see every write that
@@ -78,6 +78,20 @@ export type ProposalOutcome =
   | { readonly status: 'dropped'; readonly reason: DropReason; readonly leaderId: number }
   /** The command was proposed and may or may not commit: leadership was lost or the group was stopped. */
   | { readonly status: 'undetermined'; readonly leaderId: number };
+
+/**
+ * When a proposed entry reached each stage, in monotonic milliseconds, or -1 if it did not. The times are
+ * those of the turns, so they cost no clock reads per entry.
+ */
+export interface EntryTiming {
+  readonly proposedMs: number;
+  /** When the entry was durable in the local log. */
+  readonly syncedMs: number;
+  readonly committedMs: number;
+  readonly appliedMs: number;
+  /** How long the apply loop waited for the engine between the commit and the apply. */
+  readonly engineMs: number;
+}
 
 export type DropReason = 'notLeader' | 'busy' | 'transferring' | 'confChangePending' | 'rejected' | 'stopped';
 export type ReadFailure = { readonly reason: 'notLeader' | 'busy' | 'stopped' | 'timeout'; readonly leaderId: number };

@@ -7,6 +7,7 @@ import type { StreamTransport } from '../transport/stream_transport.js';
 import type { Counters, HostCallbacks } from './host.js';
 import type { HostLeaseClock } from './liveness/lease_clock.js';
 import type { MultiRaftOptions, MultiRaftOptionsInput } from './options.js';
+import type { Stopwatch } from './turn/stopwatch.js';
 
 export interface MultiRaftConfig {
   readonly hostId: number;
@@ -57,6 +58,8 @@ export interface HostContext extends MultiRaftConfig {
   readonly budget: Budget;
   readonly counters: Counters;
   readonly leaseClock: HostLeaseClock;
+  /** Runs while the apply loop waits for the engine. */
+  readonly engineWait: Stopwatch;
   /** The number of ticks so far. All of the host's deadlines are measured in ticks. */
   tick: number;
   /** The age in milliseconds of the oldest unsynced write as of this tick, or 0 if there is none. */

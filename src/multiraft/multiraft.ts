@@ -21,6 +21,7 @@ import { ApplyLoop } from './turn/apply_loop.js';
 import { Forwarding } from './turn/forwarding.js';
 import { Inbound } from './turn/inbound.js';
 import { Outbox } from './turn/outbox.js';
+import { Stopwatch } from './turn/stopwatch.js';
 import { Turn } from './turn/turn.js';
 import { TurnWriter } from './turn/turn_writer.js';
 
@@ -258,6 +259,7 @@ export class MultiRaft {
       budget: new Budget(options.limits.hostProposals, options.limits.hostProposalBytes),
       counters: { ...noCounts },
       leaseClock: new HostLeaseClock(runtime, options),
+      engineWait: new Stopwatch(),
       tick: 0,
       syncAgeMs: 0,
       diskStalled: false,

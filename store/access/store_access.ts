@@ -94,6 +94,16 @@ export class StoreAccess {
     return authResult;
   }
 
+  /** Names the sender of an operation for the audit log. The user is empty if it is unknown. */
+  identify({ identity, tokenHash = null }: Requester): { user: string; tokenId: number } {
+    const token = tokenHash === null ? undefined : this.#authenticator.findToken(tokenHash);
+    if (token !== undefined) return { user: token.user, tokenId: token.tokenId };
+    return {
+      user: identity.kind === 'user' ? identity.name : identity.kind === 'server' ? 'a server' : '',
+      tokenId: 0,
+    };
+  }
+
   stop(): void {
     this.#expiry?.cancel();
   }

@@ -2,6 +2,7 @@ import { historyStepMs } from '../../src/base/limits.js';
 import type { TimerHandle } from '../../src/base/runtime.js';
 import { isCorruptionError } from '../../src/engine/engine.js';
 import type { RowRange } from '../../src/engine/keys.js';
+import type { ChangeLogUse } from '../../src/gen/skerry/v1/activity.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { proposeAdmin } from '../shard/own_proposals.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -70,6 +71,17 @@ export class LogRetention {
     const history = machine?.sessions.history ?? null;
     if (machine === undefined || history === null) return;
     for (const stream of listStreams(history, machine)) this.#register(machine.shard.keyspaceId, stream.shardId);
+  }
+
+  /** Lists the keyspaces that keep a log on this store. */
+  listLogs(): ChangeLogUse[] {
+    if (this.#keyspaces.size === 0) return [];
+    const retentions = new Map<number, number>();
+    for (const { shard, sessions } of this.#replicas.machines()) {
+      if (sessions.history === null) continue;
+      retentions.set(shard.keyspaceId, Math.max(retentions.get(shard.keyspaceId) ?? 0, sessions.history.retainMs));
+    }
+    return [...retentions].map(([keyspaceId, retainMs]) => ({ keyspaceId, retainMs }));
   }
 
   start(): void {

@@ -6,6 +6,8 @@ import { deadlineExceeded, keyLocked, type TypedError, undetermined } from '../.
 import type { Group } from '../../src/multiraft/host.js';
 import { contentBytes, encodeErrorResult, OpKind, ResultKind, type WireOp } from '../../src/wire/kv_codec.js';
 import type { Requester } from '../access/store_access.js';
+import type { MeasuredRequest, RequestMeter } from '../activity/request_meter.js';
+import { RequestTimer } from '../activity/request_timer.js';
 import { lockWaitMs } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { LockConflict } from '../transactions/lock_table.js';
@@ -97,6 +99,7 @@ export interface KvCallContext {
   readonly admission: StoreAdmission;
   readonly deadlines: DeadlineWheel;
   readonly counters: KvCounters;
+  readonly meter: RequestMeter;
   readonly lockConflict: LockListener;
   readonly reservations: {
     protect(call: KvCall, engineKeys: readonly Buffer[], ranges: readonly EncodedRange[]): void;
@@ -104,7 +107,7 @@ export interface KvCallContext {
 }
 
 /** An admitted operation. It completes exactly once, with its outcome or at its deadline. */
-export class KvCall implements DeadlineEntry {
+export class KvCall extends RequestTimer implements DeadlineEntry, MeasuredRequest {
   wheelNext: WheelEntry | null = null;
   wheelPrevious: WheelEntry | null = null;
   dueTick = -1;
@@ -115,11 +118,16 @@ export class KvCall implements DeadlineEntry {
   /** True once a write may be applied regardless of what happens to this call. */
   proposed = false;
   isDone = false;
+  key: Buffer | undefined = undefined;
+  hasWaited = false;
+  isForwarded = false;
   readonly #context: KvCallContext;
   #lockWaits = 0;
-  #cleanups: (() => void)[] | null = null;
+  #error: TypedError | null = null;
+  #cleanups: ((kind: ResultKind, body: Buffer) => void)[] | null = null;
 
   constructor(context: KvCallContext, op: WireOp, caller: Caller, machine: ShardStateMachine, group: Group) {
+    super(context.meter.clock);
     this.#context = context;
     this.op = op;
     this.caller = caller;
@@ -139,16 +147,32 @@ export class KvCall implements DeadlineEntry {
     const context = this.#context;
     context.deadlines.remove(this);
     context.admission.release(caller.load, op.shardId, contentBytes(op));
+    this.enter('queue');
+    context.meter.completed(this, body.length, this.#error);
     caller.respond(op, kind, body, tail);
-    if (this.#cleanups !== null) for (const cleanup of this.#cleanups) cleanup();
+    if (this.#cleanups !== null) for (const cleanup of this.#cleanups) cleanup(kind, body);
   }
 
-  onDone(cleanup: () => void): void {
+  onDone(cleanup: (kind: ResultKind, body: Buffer) => void): void {
     (this.#cleanups ??= []).push(cleanup);
   }
 
   fail(error: TypedError): void {
+    this.#error = error;
     this.complete(ResultKind.error, encodeErrorResult(error));
+  }
+
+  /** Fails a transaction step that may not wait for the transaction that holds this engine key. */
+  failAsLocked(key: Buffer | undefined): void {
+    this.#context.meter.countConflict(this.machine, key);
+    this.fail(keyLocked());
+  }
+
+  /** Marks the start of a wait for a transaction that holds or has reserved this engine key. */
+  beginLockWait(key: Buffer | undefined): void {
+    this.key = key;
+    this.hasWaited = true;
+    this.enter('lockWait');
   }
 
   expire(): void {
@@ -170,6 +194,7 @@ export class KvCall implements DeadlineEntry {
     if (this.isDone) return;
     const { machine } = this;
     const context = this.#context;
+    this.beginLockWait(conflict.key);
     if (++this.#lockWaits === 2) context.reservations.protect(this, engineKeys, range === undefined ? [] : [range]);
     const recheck = (): void => {
       if (this.isDone) return;

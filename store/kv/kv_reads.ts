@@ -85,15 +85,18 @@ export class KvReads {
     this.#countConsistency(op);
     this.#context.counters.reads++;
     machine.readCount++;
+    this.#context.meter.countCachedRead(machine, engineKeys, values);
     return values;
   }
 
   read(call: KvCall, userKeys: readonly Buffer[], engineKeys: readonly Buffer[]): void {
     this.#context.counters.reads++;
     const { kind } = call.op;
+    call.key = engineKeys[0];
     this.#startRead(call, engineKeys, (found, filter, retry) => {
       const values = filter.live(found);
       const first = values[0] ?? null;
+      if (!filter.isClockBehind) this.#context.meter.countRead(call.machine, engineKeys, values);
       if (filter.isClockBehind) retry();
       else if (kind === OpKind.get) call.complete(ResultKind.get, encodeValueResult(first));
       else if (kind === OpKind.exists) call.complete(ResultKind.exists, encodeExistsResult(first !== null));
@@ -158,6 +161,7 @@ export class KvReads {
       else {
         // On the second attempt only the shard's clock decides.
         leaderTimeMs = null;
+        call.enter('commit');
         this.#advanceClock(call.group, [read]);
       }
     };

@@ -7,7 +7,6 @@ import {
   clusterMismatch,
   diskFull,
   invalidArgument,
-  keyLocked,
   keyspaceRateLimit,
   serverIsBusy,
   sessionExpired,
@@ -18,7 +17,7 @@ import {
 } from '../../src/base/wire_errors.js';
 import { EngineError, isCorruptionError } from '../../src/engine/engine.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
-import type { Group, ProposalOutcome } from '../../src/multiraft/host.js';
+import type { EntryTiming, Group, ProposalOutcome } from '../../src/multiraft/host.js';
 import { ForwardError } from '../../src/multiraft/turn/forwarding.js';
 import type { Command } from '../../src/wire/entry_codec.js';
 import {
@@ -35,6 +34,7 @@ import {
   encodeRunResult,
   encodeWriteResult,
   encodeWritten,
+  type Mutation,
   OpKind,
   ResultKind,
   WireError,
@@ -49,6 +49,8 @@ import {
   authorizeWrite,
 } from '../access/key_authorization.js';
 import type { StoreAccess, Requester } from '../access/store_access.js';
+import { deletesRange, type RangeDeleteAudit } from '../activity/range_delete_audit.js';
+import type { RequestMeter } from '../activity/request_meter.js';
 import {
   busyRetryAfterMs,
   engineBacklogBytesMax,
@@ -101,6 +103,8 @@ export interface KvServiceOptions extends Pick<StoreParts, 'clusterId' | 'storeI
   readonly clock: ClusterClock;
   readonly replicas: Replicas;
   readonly access: StoreAccess;
+  readonly meter: RequestMeter;
+  readonly audit: RangeDeleteAudit;
   readonly lockConflict: LockListener;
   readonly forward: (storeId: number, payload: Buffer, timeoutMs: number) => Promise<Buffer>;
   readonly fatal: (error: unknown) => void;
@@ -124,6 +128,7 @@ export class KvService {
   readonly storeId: number;
   readonly counters = { ...noKvCounts };
   readonly load: LoadMeter;
+  readonly meter: RequestMeter;
   readonly admission = new StoreAdmission();
   readonly limiters: KeyspaceLimiters;
   readonly deadlines: DeadlineWheel;
@@ -153,6 +158,7 @@ export class KvService {
     this.#replicas = replicas;
     this.#access = access;
     this.lockConflict = options.lockConflict;
+    this.meter = options.meter;
     this.load = new LoadMeter(this.counters, runtime.nowMs());
     this.limiters = new KeyspaceLimiters(runtime);
     this.deadlines = new DeadlineWheel(runtime);
@@ -227,6 +233,7 @@ export class KvService {
     if (error === null) return;
     // A keyspace at its rate limit does not mean that the store is overloaded.
     if (error.detail?.$case === 'serverIsBusy' && error.detail.value.limit !== keyspaceRateLimit) this.counters.busy++;
+    this.meter.countError(error);
     caller.respond(op, ResultKind.error, encodeErrorResult(error));
   }
 
@@ -374,6 +381,9 @@ export class KvService {
 
   #startWrite(call: KvCall, write: ShardWrite, following: readonly Command[]): void {
     this.counters.writes += 1 + following.length;
+    call.key = write.keys[0] ?? write.checkKeys[0];
+    this.meter.countWrite(call, write.keys, 1 + following.length);
+    this.#auditOutcome(call, write.mutations);
     if (this.reservations.isIdle) this.#write(call, write, following);
     else this.reservations.admit(call, write, () => this.#write(call, write, following));
   }
@@ -414,6 +424,7 @@ export class KvService {
   /** `following` holds the remaining commands of a write run. */
   #write(call: KvCall, write: ShardWrite, following: readonly Command[]): void {
     call.proposed = true;
+    call.enter('commit');
     const { writes } = this.admission;
     const beganMs = this.#runtime.nowMs();
     writes.enter();
@@ -421,8 +432,9 @@ export class KvService {
     // decoded.
     const content = write.mutations.length <= 1 ? write : undefined;
     const command: Command = { kind: 'write', bytes: call.op.body, content, weight: writeWeight(write) };
-    const done = (outcome: ProposalOutcome): void => {
+    const done = (outcome: ProposalOutcome, timing?: EntryTiming): void => {
       writes.leave();
+      if (timing !== undefined) call.replicated(timing);
       if (outcome.status === 'applied') {
         const nowMs = this.#runtime.nowMs();
         writes.observe(beganMs, nowMs);
@@ -446,6 +458,7 @@ export class KvService {
   ): void {
     const outcomes = isPlainRun(write, following) ? [] : finalOutcomes([first, ...rest]);
     if (outcomes.length > 0) {
+      for (const { kind } of outcomes) if (kind === 'conflict') this.meter.countConflict(call.machine, call.key);
       const finish = (): void => call.complete(ResultKind.run, encodeRunResult(outcomes.map(toRunEntry)));
       // The response may be large, so it waits until its client has capacity for it.
       if (outcomes.length * write.mutations.length <= immediateResultsMax) finish();
@@ -469,6 +482,7 @@ export class KvService {
     const { machine } = call;
     if (result.kind === 'keyNotInShard') call.fail(epochError(this.#replicas, machine));
     else if (result.kind === 'conflict') {
+      this.meter.countConflict(machine, write.checkKeys[result.failedChecks[0] ?? -1] ?? call.key);
       // The response may contain a large value.
       const finish = (): void => call.complete(ResultKind.write, encodeWriteResult({ ...emptyWriteResult, ...result }));
       this.#batcher.respondFromMemory({ call, engineKeys: [], finish });
@@ -489,7 +503,7 @@ export class KvService {
     } else {
       // A transaction may hold locks itself, so it fails instead of waiting. This prevents deadlocks.
       this.lockConflict(machine, result);
-      call.fail(keyLocked());
+      call.failAsLocked(result.key);
     }
   }
 
@@ -513,9 +527,12 @@ export class KvService {
     if (!op.allowForward || op.kind === OpKind.watch || storeId === 0 || storeId === this.storeId) return rejection;
     // Authorize here, because the leader does not learn the client's identity.
     const denied = permissions === null ? null : authorizeOperation(permissions, machine, op, this.#revisionBounds);
-    if (denied !== null) return denied;
+    const mutations = op.kind === OpKind.write ? decodeWriteCommand(op.body).mutations : [];
+    if (denied !== null) return this.#auditRejection(caller, machine, mutations, denied);
     return this.#admit(op, caller, machine, group, (call) => {
       this.counters.forwards++;
+      call.isForwarded = true;
+      this.#auditOutcome(call, mutations);
       call.proposed = true;
       const timeoutMs = opTimeoutMs(op);
       const payload = encodeOp({ ...op, allowForward: false, timeoutMs });
@@ -533,6 +550,21 @@ export class KvService {
           },
         );
     });
+  }
+
+  /** Returns the error, after recording it for the audit log if the write is a client's range delete. */
+  #auditRejection(
+    caller: Caller,
+    machine: ShardStateMachine,
+    mutations: readonly Mutation[],
+    error: TypedError,
+  ): TypedError {
+    if (isAudited(caller, mutations)) this.#options.audit.rejected(caller, machine, mutations, error);
+    return error;
+  }
+
+  #auditOutcome(call: KvCall, mutations: readonly Mutation[]): void {
+    if (isAudited(call.caller, mutations)) this.#options.audit.follow(call, mutations);
   }
 
   #checkProposal(machine: ShardStateMachine, write: ShardWrite, permissions: Permissions | null): TypedError | null {
@@ -555,6 +587,11 @@ export class KvService {
     const message = `the disks of other stores of shard ${shardId} are nearly full: delete data, or add a store`;
     return { ...diskFull(this.storeId), message };
   }
+}
+
+/** A forwarded range delete is recorded by the store that forwarded it, which knows the user. */
+function isAudited({ identity }: Caller, mutations: readonly Mutation[]): boolean {
+  return deletesRange(mutations) && identity !== otherStore;
 }
 
 /** Authorizes and validates a range read. */

@@ -152,6 +152,7 @@ export class ReadBatcher {
   /** Adds a read that needs a read index. It starts at the next flush(). */
   add(read: ShardRead): void {
     const { group } = read.call;
+    read.call.enter('commit');
     const reads = this.#batched.get(group);
     if (reads === undefined) this.#batched.set(group, [read]);
     else reads.push(read);
@@ -177,6 +178,7 @@ export class ReadBatcher {
     const { call, engineKeys } = read;
     if (call.isDone) return;
     call.machine.readCount++;
+    call.enter('queue');
     if (!this.#mayRead(read)) return;
     const cached =
       engineKeys.length > 0 && call.hasCapacity ? this.#replicas.engine.getNow(engineKeys, fetchBytesMax) : null;
@@ -210,6 +212,7 @@ export class ReadBatcher {
   async #fetch(fetched: Fetch): Promise<void> {
     // They may have waited, so their shards are checked again.
     const reads = fetched.filter((read) => this.#mayRead(read));
+    for (const { call } of reads) call.enter('engine');
     const keys = reads.flatMap((read) => read.engineKeys);
     const bytesMax = reads[0]?.call.op.kind === OpKind.exists ? existsBytesMax : fetchBytesMax;
     const clocks = reads.map(({ call }) => call.machine.timeUs);

@@ -11,6 +11,8 @@ import {
 } from '../../src/gen/skerry/v1/placement.js';
 import type { RpcStream } from '../../src/rpc/channel.js';
 import type { StoreAccess } from '../access/store_access.js';
+import type { ActivityReports } from '../activity/activity_reports.js';
+import type { RangeDeleteAudit } from '../activity/range_delete_audit.js';
 import type { CommandExecutor } from './command_executor.js';
 import type { KnownAddresses } from './known_addresses.js';
 import { catchUpCheckMs, checksumReportsMax, reportDelayMs, sessionFrameShardsMax } from '../limits.js';
@@ -26,6 +28,8 @@ interface PlacementSessionOptions extends Pick<
   readonly reports: ShardReports;
   readonly executor: Pick<CommandExecutor, 'execute'>;
   readonly storeReport: () => StoreReport;
+  readonly activity: Pick<ActivityReports, 'take' | 'resend'>;
+  readonly audit: Pick<RangeDeleteAudit, 'hasUnsent' | 'take' | 'acknowledge' | 'resend' | 'stop'>;
   readonly addresses: Pick<KnownAddresses, 'updateMembers' | 'updateStores'>;
   readonly access: Pick<StoreAccess, 'update'>;
   readonly registration: Pick<StoreParts['registration'], 'recorded'>;
@@ -64,11 +68,11 @@ export class PlacementSession {
   }
 
   start(): void {
-    const { runtime, reports, reportIntervalMs } = this.#options;
+    const { runtime, reports, reportIntervalMs, storeReport, activity } = this.#options;
     this.#timers = [
       runtime.every(reportIntervalMs, () => {
         reports.checkProgress();
-        this.reportNow();
+        this.#send({ store: storeReport(), activity: activity.take() });
         this.#scheduleFlush();
       }),
       runtime.every(catchUpCheckMs, () => {
@@ -87,6 +91,11 @@ export class PlacementSession {
   /** Schedules a report about a shard that has changed. */
   shardChanged(shardId: number): void {
     this.#options.reports.changed(shardId);
+    this.#scheduleFlush();
+  }
+
+  /** Schedules the sending of a record for the audit log. */
+  rangeDeleted(): void {
     this.#scheduleFlush();
   }
 
@@ -111,6 +120,7 @@ export class PlacementSession {
     for (const timer of this.#timers) timer.cancel();
     this.#flushTimer?.cancel();
     this.#retryTimer?.cancel();
+    this.#options.audit.stop();
     this.#disconnect();
   }
 
@@ -121,12 +131,14 @@ export class PlacementSession {
   }
 
   #connect(address: string): void {
-    const { connector, reports } = this.#options;
+    const { connector, reports, activity, audit } = this.#options;
     this.#connection = connector.openSession(address, {
       frame: (response) => this.#receive(address, response),
       closed: (reason) => this.#onClosed(address, reason),
     });
     reports.reset();
+    activity.resend();
+    audit.resend();
     this.#send({ store: this.#options.storeReport(), held: reports.held() });
     this.#flush();
   }
@@ -172,6 +184,7 @@ export class PlacementSession {
     if (response.access !== undefined) this.#reportWhenDurable(access.update(response.access));
     if (response.allowances !== undefined) this.#options.limiters.update(response.allowances);
     if (response.stores.length > 0) addresses.updateStores(response.stores).catch(fatal);
+    if (response.auditedThrough !== undefined) this.#options.audit.acknowledge(response.auditedThrough);
     for (const command of response.commands) this.#run(command);
   }
 
@@ -205,7 +218,8 @@ export class PlacementSession {
   }
 
   #scheduleFlush(): void {
-    const isIdle = this.#results.length === 0 && this.#checksums.length === 0 && !this.#options.reports.pending;
+    const { reports, audit } = this.#options;
+    const isIdle = this.#results.length === 0 && this.#checksums.length === 0 && !reports.pending && !audit.hasUnsent;
     if (isIdle || this.#flushTimer !== null || this.#connection === null) return;
     this.#flushTimer = this.#options.runtime.after(reportDelayMs, () => {
       this.#flushTimer = null;
@@ -222,6 +236,8 @@ export class PlacementSession {
     const { shards, noLongerLed } = this.#options.reports.take(sessionFrameShardsMax);
     const count = shards.length + noLongerLed.length + results.length + checksums.length;
     if (count > 0) this.#send({ shards, noLongerLed, results, checksums });
+    const { audit } = this.#options;
+    if (audit.hasUnsent) this.#send({ rangeDeletes: { records: audit.take() } });
     this.#scheduleFlush();
   }
 

@@ -30,10 +30,12 @@ const loadMemoryMs = 10_000;
 /** The shortest time between two measurements, in milliseconds. */
 const loadCheckMs = 500;
 /** The absolute (operations per second) and relative change in load that triggers a new report. */
-const loadChangeMin = 20;
+const loadChangeMin = 1;
 const loadChangeRatio = 0.25;
 /** Operations per second below which a shard is reported as idle. */
 const idlePerS = 0.5;
+/** A shard without any operation for this many milliseconds is idle, whatever its average still is. */
+const idleAfterMs = 10_000;
 
 /** Operations per second. */
 type ShardLoad = Pick<ShardReport, 'readsPerS' | 'writesPerS'>;
@@ -42,6 +44,8 @@ interface LoadSample extends ShardLoad {
   reads: number;
   writes: number;
   atMs: number;
+  /** When the counters were last seen to change. */
+  activeAtMs: number;
   /** The last reported sum of reads and writes per second. */
   reportedPerS: number;
 }
@@ -66,13 +70,21 @@ export class ShardLoads {
     const previous = this.#samples.get(shardId);
     if (previous === undefined) {
       // The first sample is only a baseline, because the period of the earlier operations is unknown.
-      const fresh = { reads: readCount, writes: writeCount, atMs: nowMs, ...noLoad, reportedPerS: 0 };
+      const fresh = {
+        reads: readCount,
+        writes: writeCount,
+        atMs: nowMs,
+        activeAtMs: nowMs,
+        ...noLoad,
+        reportedPerS: 0,
+      };
       if (readCount + writeCount > 0) this.#samples.set(shardId, fresh);
       return;
     }
     const elapsedMs = nowMs - previous.atMs;
     if (elapsedMs < loadCheckMs) return;
-    const weight = 1 - Math.exp(-elapsedMs / loadMemoryMs);
+    if (readCount !== previous.reads || writeCount !== previous.writes) previous.activeAtMs = nowMs;
+    const weight = nowMs - previous.activeAtMs >= idleAfterMs ? 1 : 1 - Math.exp(-elapsedMs / loadMemoryMs);
     previous.readsPerS += weight * (((readCount - previous.reads) * 1000) / elapsedMs - previous.readsPerS);
     previous.writesPerS += weight * (((writeCount - previous.writes) * 1000) / elapsedMs - previous.writesPerS);
     previous.reads = readCount;
@@ -85,6 +97,7 @@ export class ShardLoads {
     const previous = this.#samples.get(shardId);
     if (previous === undefined) return false;
     const perS = previous.readsPerS + previous.writesPerS;
+    if (perS < idlePerS) return previous.reportedPerS >= idlePerS;
     return (
       Math.abs(perS - previous.reportedPerS) >
       Math.max(loadChangeMin, loadChangeRatio * Math.max(perS, previous.reportedPerS))

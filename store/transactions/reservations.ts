@@ -92,8 +92,11 @@ export class Reservations {
       writes: toMapKeys(write.keys),
     };
     if (queue === undefined || write.command.reservation !== undefined || !queue.isHeldAgainst(footprint)) propose();
-    else if (step !== null) call.fail(keyLocked());
-    else this.#claimFor(call, footprint, propose);
+    else if (step !== null) call.failAsLocked(call.key);
+    else {
+      call.beginLockWait(call.key);
+      this.#claimFor(call, footprint, propose);
+    }
   }
 
   /** Ends the reservation of a transaction that has committed, without waiting for its client to do so. */
@@ -153,6 +156,10 @@ export class Reservations {
       if (reservation.grantedMs === null) this.#end(reservation);
     });
     if (this.#getQueue(shardId).add(claim)) this.#grant(reservation);
+    else {
+      const key = writes[0] ?? reads[0] ?? ranges[0]?.startKey;
+      call.beginLockWait(key === undefined ? undefined : call.machine.shardKeys.fromEncoded(key));
+    }
   }
 
   #grant(reservation: Reservation): void {

@@ -59,6 +59,8 @@ const calls: Readonly<Record<string, string>> = {
   'Admin.RemoveStore': 'UDDDD+++',
   'Admin.GetDrain': 'UDDDD+++',
   'Admin.ListSchedules': 'UDDDD+++',
+  'Admin.GetActivity': 'UDDDD+++',
+  'Admin.ListSlowRequests': 'UDDDD+++',
   'Admin.ListOperators': 'UDDDD+++',
   'Admin.CancelOperator': 'UDDDD+++',
   'Admin.RepairTime': 'UDDDD+++',

@@ -2,7 +2,19 @@ import t from 'tap';
 import { ProposalWaiters, type PendingEntry } from '../../src/multiraft/replica/proposals.js';
 
 function entry(index: number, term: number): PendingEntry {
-  return { index, term, commands: [], callbacks: [], bytes: 0, deadlineTick: 0 };
+  return {
+    index,
+    term,
+    commands: [],
+    callbacks: [],
+    bytes: 0,
+    deadlineTick: 0,
+    proposedMs: 0,
+    syncedMs: -1,
+    committedMs: -1,
+    appliedMs: -1,
+    engineMs: 0,
+  };
 }
 
 /** Removes the entries that wait at an index and returns their terms. */

@@ -2,7 +2,7 @@ import { formatKey } from '../../base/text_form/keys.js';
 import type { ShardStatus } from '../../gen/skerry/v1/admin.js';
 import { Partitioning, ReplicaRole } from '../../gen/skerry/v1/meta.js';
 import { operatorView } from './operator_command.js';
-import { formatSize, type Column, enumName } from '../output.js';
+import { formatRate, formatSize, type Column, enumName } from '../output.js';
 
 export type ShardView = ReturnType<typeof shardView>;
 
@@ -33,6 +33,8 @@ export function shardView(status: ShardStatus) {
     }),
     approximateBytes: status.approximateBytes,
     approximateKeys: status.approximateKeys,
+    readsPerS: status.readsPerS ?? 0,
+    writesPerS: status.writesPerS ?? 0,
     operator: status.operator === undefined ? null : operatorView(status.operator),
   };
 }
@@ -69,6 +71,8 @@ export const shardColumns: readonly Column<ShardView>[] = [
   { title: 'KEYS', value: (s) => s.approximateKeys },
   { title: 'SIZE', value: (s) => formatSize(s.approximateBytes) },
   { title: 'OPERATOR', value: (s) => s.operator?.kind ?? '-' },
+  { title: 'READS/S', value: (s) => formatRate(s.readsPerS) },
+  { title: 'WRITES/S', value: (s) => formatRate(s.writesPerS) },
 ];
 
 export const shardDetailColumns: readonly Column<ShardView>[] = [

@@ -372,7 +372,11 @@ export class Peer implements Group, Replica {
     for (const state of readStates) this.#reads?.onReadState(state);
     for (const message of ready.messages) this.#send(message);
     if (hardState !== null || mark !== null || messagesAfterSync.length > 0) this.storage.append(ready);
-    if (committedEntries.length > 0) this.#parts.apply.add(this, committedEntries);
+    const lastCommitted = committedEntries.at(-1);
+    if (lastCommitted !== undefined) {
+      this.#proposals?.committed(lastCommitted.index);
+      this.#parts.apply.add(this, committedEntries);
+    }
     if (readStates.length > 0) this.#parts.apply.expedite(this);
   }
 
@@ -387,7 +391,10 @@ export class Peer implements Group, Replica {
       if (message.to === this.replicaId) this.core.step(message);
       else this.#parts.outbox.send(this, message);
     }
-    if (mark !== null) this.core.storedTo(mark);
+    if (mark !== null) {
+      this.#proposals?.synced(mark.index);
+      this.core.storedTo(mark);
+    }
     if (this.core.hasReady()) this.#markDirty();
   }
 

@@ -6,12 +6,12 @@ import type { RawNode } from '../../raft/raw_node.js';
 import type { ProposeResult } from '../../raft/ready.js';
 import { EntryType, type LogEntry } from '../../raft/message.js';
 import { Budget, type HostContext } from '../host_context.js';
-import type { DropReason, ProposalOutcome, StateMachine } from '../host.js';
+import type { DropReason, EntryTiming, ProposalOutcome, StateMachine } from '../host.js';
 
-export type ProposalDone = (outcome: ProposalOutcome) => void;
+export type ProposalDone = (outcome: ProposalOutcome, timing?: EntryTiming) => void;
 
 /** An entry that this host proposed and whose outcome is not known yet. */
-export interface PendingEntry {
+export interface PendingEntry extends EntryTiming {
   readonly index: number;
   readonly term: number;
   /** The commands encoded in the entry, or null for a membership change. */
@@ -21,6 +21,11 @@ export interface PendingEntry {
   readonly bytes: number;
   /** The tick at which the outcome becomes `undetermined`, or 0 while this replica is still the leader. */
   deadlineTick: number;
+  syncedMs: number;
+  committedMs: number;
+  appliedMs: number;
+  /** Until the entry is applied, the reading of the host's engineWait at its commit. */
+  engineMs: number;
 }
 
 /**
@@ -53,6 +58,25 @@ export class ProposalWaiters {
       if (entry?.term === term) return entry;
     }
     return null;
+  }
+
+  /** Records that the entries up to `index` are in the local log. */
+  synced(index: number, nowMs: number): void {
+    for (let at = this.#findIndex(index + 1) - 1; at >= 0; at--) {
+      const entry = this.#entries[at];
+      if (entry === undefined || entry.syncedMs >= 0) return;
+      entry.syncedMs = nowMs;
+    }
+  }
+
+  /** Records that the entries up to `index` are committed. */
+  committed(index: number, nowMs: number, engineWaitMs: number): void {
+    for (let at = this.#findIndex(index + 1) - 1; at >= 0; at--) {
+      const entry = this.#entries[at];
+      if (entry === undefined || entry.committedMs >= 0) return;
+      entry.committedMs = nowMs;
+      entry.engineMs = engineWaitMs;
+    }
   }
 
   /** Removes and returns the oldest entry waiting at `index`, or null if none is left (INV-62). */
@@ -155,10 +179,10 @@ export class Proposals {
       return;
     }
     const results: unknown[] = [];
-    const collect: ProposalDone = (outcome) => {
+    const collect: ProposalDone = (outcome, timing) => {
       // The commands share an entry, so they have the same status.
       if (results.push(outcome.status === 'applied' ? outcome.result : null) < commands.length) return;
-      done(outcome.status === 'applied' ? { ...outcome, result: results } : outcome);
+      done(outcome.status === 'applied' ? { ...outcome, result: results } : outcome, timing);
     };
     for (const [at, command] of commands.entries()) this.#queue({ ...command, isJoined: at > 0 }, collect);
   }
@@ -259,7 +283,30 @@ export class Proposals {
     this.#host.counters.proposals += commands?.length ?? 0;
     this.#host.counters.entriesProposed++;
     const { index, term } = proposed;
-    this.#waiters.add({ index, term, commands, callbacks, bytes, deadlineTick: 0 });
+    this.#waiters.add({
+      index,
+      term,
+      commands,
+      callbacks,
+      bytes,
+      deadlineTick: 0,
+      proposedMs: this.#host.leaseClock.stampMs,
+      syncedMs: -1,
+      committedMs: -1,
+      appliedMs: -1,
+      engineMs: 0,
+    });
+  }
+
+  /** Called when the local log is durable up to `index`. */
+  synced(index: number): void {
+    this.#waiters.synced(index, this.#host.leaseClock.stampMs);
+  }
+
+  /** Called when the entries up to `index` are passed to the apply loop. */
+  committed(index: number): void {
+    const { leaseClock, engineWait } = this.#host;
+    this.#waiters.committed(index, leaseClock.stampMs, engineWait.read(leaseClock.stampMs));
   }
 
   /** Returns the commands of a locally proposed entry, or null for other entries and membership changes. */
@@ -285,13 +332,16 @@ export class Proposals {
     }
   }
 
-  complete({ callbacks, bytes, index }: PendingEntry, outcome: ProposalCompletion['outcome']): void {
+  complete(entry: PendingEntry, outcome: ProposalCompletion['outcome'], nowMs: number): void {
+    const { callbacks, bytes, index } = entry;
     if (typeof outcome === 'string') {
       this.#drop(callbacks, bytes, outcome);
       return;
     }
     this.#release(callbacks.length, bytes);
-    for (let i = 0; i < callbacks.length; i++) callbacks[i]?.({ status: 'applied', index, result: outcome[i] });
+    entry.appliedMs = nowMs;
+    entry.engineMs = this.#host.engineWait.read(nowMs) - entry.engineMs;
+    for (let i = 0; i < callbacks.length; i++) callbacks[i]?.({ status: 'applied', index, result: outcome[i] }, entry);
   }
 
   /** Called when a snapshot replaces the entries up to `index`, whose results are therefore unknown. */
@@ -333,7 +383,7 @@ export class Proposals {
     const outcome: ProposalOutcome = { status: 'undetermined', leaderId: this.#core.leaderId };
     for (const entry of entries) {
       this.#release(entry.callbacks.length, entry.bytes);
-      for (const done of entry.callbacks) done(outcome);
+      for (const done of entry.callbacks) done(outcome, entry);
     }
   }
 

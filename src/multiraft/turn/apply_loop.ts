@@ -129,7 +129,13 @@ export class ApplyLoop {
 
   /** Runs one pass, if there is something to do and the engine is not behind. */
   run(): void {
-    if (this.#queue.length === 0 || this.#stage !== 'idle' || this.#batches.isBacklogged) return;
+    if (this.#queue.length === 0 || this.#stage !== 'idle') return;
+    const { engineWait, leaseClock } = this.#host;
+    if (this.#batches.isBacklogged) {
+      engineWait.start(leaseClock.stampMs);
+      return;
+    }
+    engineWait.stop(leaseClock.stampMs);
     const jobs = this.#take();
     if (jobs.length === 0) return;
     const isClientOnly = jobs.every(({ commands }) => commands.every(areClientCommands)) && jobs.every(hasOnlyNormal);
@@ -141,9 +147,11 @@ export class ApplyLoop {
       return;
     }
     this.#stage = 'reading';
+    engineWait.start(this.#host.runtime.nowMs());
     this.#prepare(jobs, keysToRead).then(
       (prepared) => {
         if (!isRunning(this.#host)) return;
+        engineWait.stop(this.#host.runtime.nowMs());
         try {
           this.#evaluate(prepared.jobs, prepared.overlay, isClientOnly);
         } catch (error) {
@@ -315,7 +323,8 @@ export class ApplyLoop {
       if (!peer.stopped) peer.core.appliedTo(must(entries.at(-1), 'an entry').index, entriesBytes(entries));
     }
     // Notify the proposers in entry order, now that the batch has been submitted to the engine.
-    for (const { proposals, entry, outcome } of pass.completions) proposals.complete(entry, outcome);
+    const nowMs = pass.completions.length === 0 ? 0 : this.#host.runtime.nowMs();
+    for (const { proposals, entry, outcome } of pass.completions) proposals.complete(entry, outcome, nowMs);
     for (const peer of touched) peer.appliedAdvanced();
     pass.runEffects();
     this.#stage = 'idle';

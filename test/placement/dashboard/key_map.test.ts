@@ -8,6 +8,7 @@ import { ClusterView } from '../../../placement/view/cluster_view.js';
 import { type Bands, project } from '../../../placement/view/key_columns.js';
 import { LeaderTable } from '../../../placement/view/leader_table.js';
 import { LoadHistory } from '../../../placement/view/load_history.js';
+import { RecentActivity } from '../../../placement/view/recent_activity.js';
 import { fixedView } from '../support/fixed_view.js';
 
 const replicas = { 1: 'v', 2: 'v', 3: 'v' };
@@ -41,7 +42,7 @@ t.test('lists the hottest shard first, and names it in its row', async (t) => {
       { replicas, writes: 6, keyspace: 2 },
     ],
   });
-  const history = new LoadHistory(view);
+  const history = new LoadHistory(view, new RecentActivity(view));
   history.sample(1_000);
   const map = buildKeyMap({ view, history }, { keyspace: 'ks1' });
   t.same(
@@ -63,9 +64,9 @@ t.test('lists the hottest shard first, and names it in its row', async (t) => {
 
 t.test('the load history is bounded regardless of how long the leader runs', async (t) => {
   const { view } = fixedView({ stores: [{}, {}, {}], shards: [{ replicas, writes: 5 }] });
-  const history = new LoadHistory(view);
+  const history = new LoadHistory(view, new RecentActivity(view));
   for (let at = 0; at < 2 * keyColumnsMax + 10; at++) history.sample(at);
-  t.equal(history.samples.length, loadSamplesMax);
+  t.equal(history.cluster.samples(15).length, loadSamplesMax);
   t.equal(history.keys.all.length, keyColumnsMax);
   const { columnsAtS } = buildKeyMap({ view, history }, {});
   t.equal(columnsAtS.length, keyColumnsMax);
@@ -104,7 +105,7 @@ t.test('the history and the response stay small with 100,000 shards', async (t) 
     };
     view.shardReport(1, { shard, leaderReplicaId: 1, term: 1, progress: [], ...load });
   }
-  const history = new LoadHistory(view);
+  const history = new LoadHistory(view, new RecentActivity(view));
   for (let at = 0; at < 4; at++) history.sample(at * 5_000);
   const { starts } = must(history.keys.all.at(-1)?.keyspaces.get(1), 'the keyspace');
   t.ok(starts.length <= keyBandsMax, `${starts.length} bands`);

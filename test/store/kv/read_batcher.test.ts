@@ -6,6 +6,8 @@ import { Consistency } from '../../../src/gen/skerry/v1/kv.js';
 import type { Group } from '../../../src/multiraft/host.js';
 import { OpKind } from '../../../src/wire/kv_codec.js';
 import { decodeRow } from '../../../src/wire/row_codec.js';
+import { silentLogger } from '../../../src/base/logger.js';
+import { RequestMeter } from '../../../store/activity/request_meter.js';
 import { DeadlineWheel, KvCall, noKvCounts } from '../../../store/kv/kv_call.js';
 import { FetchQueue, ReadBatcher, type ShardRead } from '../../../store/kv/read_batcher.js';
 import { StoreAdmission } from '../../../store/kv/store_admission.js';
@@ -24,6 +26,7 @@ t.test('reads that are fetched together complete in the same turn', async (t) =>
     admission: new StoreAdmission(),
     deadlines,
     counters,
+    meter: new RequestMeter(runtime, silentLogger, 0),
     lockConflict: () => undefined,
     reservations: { protect: () => undefined },
   };

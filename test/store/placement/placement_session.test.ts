@@ -28,6 +28,7 @@ import { startSilentServer } from '../../support/silent_server.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { initialClusterVersion } from '../../../src/base/cluster_version.js';
 import { RecordedVersion } from '../../../store/placement/recorded_version.js';
+import { noActivity } from '../support/no_activity.js';
 
 const reportIntervalMs = 1_000;
 
@@ -57,6 +58,7 @@ function sessionOf(
   });
   const none = { machines: () => [].values(), quarantined: () => [].values() } as unknown as Replicas;
   return new PlacementSession({
+    ...noActivity,
     clusterVersion: new RecordedVersion(initialClusterVersion, () => undefined),
     clusterId: 1,
     storeId: 7,

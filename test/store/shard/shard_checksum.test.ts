@@ -15,6 +15,7 @@ import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/vir
 import { del, delRange, MachineDriver, set, split, testShard, write } from '../support/machine_driver.js';
 import { initialClusterVersion } from '../../../src/base/cluster_version.js';
 import { RecordedVersion } from '../../../store/placement/recorded_version.js';
+import { noActivity } from '../support/no_activity.js';
 
 const checksum = (checkId: number): Command => ({
   kind: 'admin',
@@ -175,6 +176,7 @@ t.test('unsent checksums are queued up to a limit, and the oldest are dropped', 
   const sent: number[] = [];
   let opened = false;
   const session = new PlacementSession({
+    ...noActivity,
     catalog: { update: () => Promise.resolve() },
     limiters: { update: () => undefined },
     registration: { recorded: () => undefined },

@@ -7,6 +7,7 @@
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire';
 import type { handleUnaryCall, UntypedServiceImplementation } from '@grpc/grpc-js';
+import { ActivityOrder, KeyRates, ShardRates, SlowRequest, StoreRates } from './activity.js';
 import { Error } from './error.js';
 import { ClusterVersion, Keyspace, Partitioning, ShardRoute, Store } from './meta.js';
 import { PlacementMember, ReplicaProgress } from './placement.js';
@@ -180,6 +181,9 @@ export interface ShardStatus {
   approximateBytes: number;
   approximateKeys: number;
   operator: Operator | undefined;
+  /** Moving averages over about ten seconds. Absent if the placement leader is of version 3 or older. */
+  readsPerS?: number | undefined;
+  writesPerS?: number | undefined;
 }
 
 /** ListShardsResponse is one page, ordered by shard id. */
@@ -623,6 +627,47 @@ export interface HealthWarning {
   problem: string;
   /** A command that fixes it or gives more detail. */
   command: string;
+}
+
+/** GetActivityRequest selects the shards and keys to rank. An empty keyspace or an id of 0 disables that filter. */
+export interface GetActivityRequest {
+  clusterId: number;
+  keyspace: string;
+  storeId: number;
+  shardId: number;
+  order: ActivityOrder;
+  /** The maximum number of shards and of keys. 0 selects 10, and at most 100 are returned. */
+  limit: number;
+}
+
+/** GetActivityResponse has the shards and keys in descending order. */
+export interface GetActivityResponse {
+  error: Error | undefined;
+  stores: StoreRates[];
+  shards: ShardRates[];
+  keys: KeyRates[];
+  /** Likely causes of slow requests in the whole cluster, one sentence each. */
+  findings: string[];
+}
+
+/** ListSlowRequestsRequest selects slow requests. An empty keyspace or an id of 0 disables that filter. */
+export interface ListSlowRequestsRequest {
+  clusterId: number;
+  keyspace: string;
+  storeId: number;
+  shardId: number;
+  /** 0 selects 20, and at most 500 are returned. */
+  limit: number;
+  /** If true, the slowest requests come first instead of the newest. */
+  slowestFirst: boolean;
+}
+
+/** ListSlowRequestsResponse contains the requests. */
+export interface ListSlowRequestsResponse {
+  error: Error | undefined;
+  requests: SlowRequest[];
+  /** The lowest threshold of any store, or 0 if no store keeps the log. */
+  thresholdMs: number;
 }
 
 /** RepairTimeRequest starts a repair on all connected stores and waits for it. */
@@ -1420,7 +1465,16 @@ export const ListShardsRequest: MessageFns<ListShardsRequest> = {
 };
 
 function createBaseShardStatus(): ShardStatus {
-  return { route: undefined, keyspace: '', progress: [], approximateBytes: 0, approximateKeys: 0, operator: undefined };
+  return {
+    route: undefined,
+    keyspace: '',
+    progress: [],
+    approximateBytes: 0,
+    approximateKeys: 0,
+    operator: undefined,
+    readsPerS: undefined,
+    writesPerS: undefined,
+  };
 }
 
 export const ShardStatus: MessageFns<ShardStatus> = {
@@ -1442,6 +1496,12 @@ export const ShardStatus: MessageFns<ShardStatus> = {
     }
     if (message.operator !== undefined) {
       Operator.encode(message.operator, writer.uint32(50).fork()).join();
+    }
+    if (message.readsPerS !== undefined) {
+      writer.uint32(57).double(message.readsPerS);
+    }
+    if (message.writesPerS !== undefined) {
+      writer.uint32(65).double(message.writesPerS);
     }
     return writer;
   },
@@ -1507,6 +1567,22 @@ export const ShardStatus: MessageFns<ShardStatus> = {
             message.operator = Operator.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 57) {
+              break;
+            }
+
+            message.readsPerS = reader.double();
+            continue;
+          }
+          case 8: {
+            if (tag !== 65) {
+              break;
+            }
+
+            message.writesPerS = reader.double();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1532,6 +1608,8 @@ export const ShardStatus: MessageFns<ShardStatus> = {
     message.approximateKeys = object.approximateKeys ?? 0;
     message.operator =
       object.operator !== undefined && object.operator !== null ? Operator.fromPartial(object.operator) : undefined;
+    message.readsPerS = object.readsPerS ?? undefined;
+    message.writesPerS = object.writesPerS ?? undefined;
     return message;
   },
 };
@@ -6063,6 +6141,418 @@ export const HealthWarning: MessageFns<HealthWarning> = {
   },
 };
 
+function createBaseGetActivityRequest(): GetActivityRequest {
+  return { clusterId: 0, keyspace: '', storeId: 0, shardId: 0, order: 0, limit: 0 };
+}
+
+export const GetActivityRequest: MessageFns<GetActivityRequest> = {
+  encode(message: GetActivityRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.keyspace !== '') {
+      writer.uint32(18).string(message.keyspace);
+    }
+    if (message.storeId !== 0) {
+      writer.uint32(24).uint64(message.storeId);
+    }
+    if (message.shardId !== 0) {
+      writer.uint32(32).uint64(message.shardId);
+    }
+    if (message.order !== 0) {
+      writer.uint32(40).int32(message.order);
+    }
+    if (message.limit !== 0) {
+      writer.uint32(48).uint32(message.limit);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetActivityRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetActivityRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.storeId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.shardId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.order = reader.int32() as any;
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.limit = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetActivityRequest>): GetActivityRequest {
+    return GetActivityRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetActivityRequest>): GetActivityRequest {
+    const message = createBaseGetActivityRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.keyspace = object.keyspace ?? '';
+    message.storeId = object.storeId ?? 0;
+    message.shardId = object.shardId ?? 0;
+    message.order = object.order ?? 0;
+    message.limit = object.limit ?? 0;
+    return message;
+  },
+};
+
+function createBaseGetActivityResponse(): GetActivityResponse {
+  return { error: undefined, stores: [], shards: [], keys: [], findings: [] };
+}
+
+export const GetActivityResponse: MessageFns<GetActivityResponse> = {
+  encode(message: GetActivityResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.stores) {
+      StoreRates.encode(v!, writer.uint32(18).fork()).join();
+    }
+    for (const v of message.shards) {
+      ShardRates.encode(v!, writer.uint32(26).fork()).join();
+    }
+    for (const v of message.keys) {
+      KeyRates.encode(v!, writer.uint32(34).fork()).join();
+    }
+    for (const v of message.findings) {
+      writer.uint32(42).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetActivityResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetActivityResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.stores.push(StoreRates.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.shards.push(ShardRates.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.keys.push(KeyRates.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.findings.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetActivityResponse>): GetActivityResponse {
+    return GetActivityResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetActivityResponse>): GetActivityResponse {
+    const message = createBaseGetActivityResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.stores = object.stores?.map((e) => StoreRates.fromPartial(e)) || [];
+    message.shards = object.shards?.map((e) => ShardRates.fromPartial(e)) || [];
+    message.keys = object.keys?.map((e) => KeyRates.fromPartial(e)) || [];
+    message.findings = object.findings?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseListSlowRequestsRequest(): ListSlowRequestsRequest {
+  return { clusterId: 0, keyspace: '', storeId: 0, shardId: 0, limit: 0, slowestFirst: false };
+}
+
+export const ListSlowRequestsRequest: MessageFns<ListSlowRequestsRequest> = {
+  encode(message: ListSlowRequestsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.keyspace !== '') {
+      writer.uint32(18).string(message.keyspace);
+    }
+    if (message.storeId !== 0) {
+      writer.uint32(24).uint64(message.storeId);
+    }
+    if (message.shardId !== 0) {
+      writer.uint32(32).uint64(message.shardId);
+    }
+    if (message.limit !== 0) {
+      writer.uint32(40).uint32(message.limit);
+    }
+    if (message.slowestFirst !== false) {
+      writer.uint32(48).bool(message.slowestFirst);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListSlowRequestsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListSlowRequestsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keyspace = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.storeId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.shardId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.limit = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.slowestFirst = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListSlowRequestsRequest>): ListSlowRequestsRequest {
+    return ListSlowRequestsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListSlowRequestsRequest>): ListSlowRequestsRequest {
+    const message = createBaseListSlowRequestsRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.keyspace = object.keyspace ?? '';
+    message.storeId = object.storeId ?? 0;
+    message.shardId = object.shardId ?? 0;
+    message.limit = object.limit ?? 0;
+    message.slowestFirst = object.slowestFirst ?? false;
+    return message;
+  },
+};
+
+function createBaseListSlowRequestsResponse(): ListSlowRequestsResponse {
+  return { error: undefined, requests: [], thresholdMs: 0 };
+}
+
+export const ListSlowRequestsResponse: MessageFns<ListSlowRequestsResponse> = {
+  encode(message: ListSlowRequestsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.requests) {
+      SlowRequest.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.thresholdMs !== 0) {
+      writer.uint32(24).uint32(message.thresholdMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListSlowRequestsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListSlowRequestsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.requests.push(SlowRequest.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.thresholdMs = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListSlowRequestsResponse>): ListSlowRequestsResponse {
+    return ListSlowRequestsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListSlowRequestsResponse>): ListSlowRequestsResponse {
+    const message = createBaseListSlowRequestsResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.requests = object.requests?.map((e) => SlowRequest.fromPartial(e)) || [];
+    message.thresholdMs = object.thresholdMs ?? 0;
+    return message;
+  },
+};
+
 function createBaseRepairTimeRequest(): RepairTimeRequest {
   return { clusterId: 0, acceptClocks: false };
 }
@@ -6549,6 +7039,28 @@ export const AdminService = {
       Buffer.from(GetClusterStatusResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetClusterStatusResponse => GetClusterStatusResponse.decode(value),
   },
+  /** GetActivity reports the load of the stores, and the hottest shards and keys, over the last few seconds. */
+  getActivity: {
+    path: '/skerry.v1.Admin/GetActivity' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetActivityRequest): Buffer => Buffer.from(GetActivityRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetActivityRequest => GetActivityRequest.decode(value),
+    responseSerialize: (value: GetActivityResponse): Buffer => Buffer.from(GetActivityResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetActivityResponse => GetActivityResponse.decode(value),
+  },
+  /** ListSlowRequests lists the recent slow requests that the stores have recorded. */
+  listSlowRequests: {
+    path: '/skerry.v1.Admin/ListSlowRequests' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ListSlowRequestsRequest): Buffer =>
+      Buffer.from(ListSlowRequestsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ListSlowRequestsRequest => ListSlowRequestsRequest.decode(value),
+    responseSerialize: (value: ListSlowRequestsResponse): Buffer =>
+      Buffer.from(ListSlowRequestsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ListSlowRequestsResponse => ListSlowRequestsResponse.decode(value),
+  },
   /** RepairTime sets back every shard whose time is ahead of the cluster time. It is idempotent. */
   repairTime: {
     path: '/skerry.v1.Admin/RepairTime' as const,
@@ -6620,6 +7132,10 @@ export interface AdminServer extends UntypedServiceImplementation {
   getKeyspaceLimits: handleUnaryCall<GetKeyspaceLimitsRequest, GetKeyspaceLimitsResponse>;
   /** GetClusterStatus summarizes the cluster. */
   getClusterStatus: handleUnaryCall<GetClusterStatusRequest, GetClusterStatusResponse>;
+  /** GetActivity reports the load of the stores, and the hottest shards and keys, over the last few seconds. */
+  getActivity: handleUnaryCall<GetActivityRequest, GetActivityResponse>;
+  /** ListSlowRequests lists the recent slow requests that the stores have recorded. */
+  listSlowRequests: handleUnaryCall<ListSlowRequestsRequest, ListSlowRequestsResponse>;
   /** RepairTime sets back every shard whose time is ahead of the cluster time. It is idempotent. */
   repairTime: handleUnaryCall<RepairTimeRequest, RepairTimeResponse>;
 }

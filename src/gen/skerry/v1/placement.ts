@@ -13,6 +13,7 @@ import type {
   UntypedServiceImplementation,
 } from '@grpc/grpc-js';
 import { AccessRules } from './access.js';
+import { RangeDeleteRecord, StoreActivity } from './activity.js';
 import { Error } from './error.js';
 import { MemberList } from './members.js';
 import {
@@ -229,6 +230,15 @@ export interface StoreSessionRequest {
   surveys: ReplicaSurvey[];
   /** The newest generation of the placement group that the store knows (see MemberList). */
   generation?: number | undefined;
+  /** Accompanies the periodic store report. Absent if the store is of version 3 or older. */
+  activity?: StoreActivity | undefined;
+  /** Range deletes for the audit log. The leader acknowledges them with audited_through. */
+  rangeDeletes?: RangeDeleteRecords | undefined;
+}
+
+/** RangeDeleteRecords are in the order of their sequences. */
+export interface RangeDeleteRecords {
+  records: RangeDeleteRecord[];
 }
 
 /** ReplicaSurvey lists a store's replicas of shards that may have lost their majority, in parts. */
@@ -439,6 +449,8 @@ export interface StoreSessionResponse {
   catalog?: CatalogUpdate | undefined;
   /** Sent in the first frame and after each change. */
   allowances?: Allowances | undefined;
+  /** The sequence of the last range delete that the leader has handled. The store need not send it again. */
+  auditedThrough?: number | undefined;
 }
 
 /** Allowances lists all keyspaces with limits. It replaces the previous list. */
@@ -2263,6 +2275,8 @@ function createBaseStoreSessionRequest(): StoreSessionRequest {
     checksums: [],
     surveys: [],
     generation: undefined,
+    activity: undefined,
+    rangeDeletes: undefined,
   };
 }
 
@@ -2301,6 +2315,12 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
     }
     if (message.generation !== undefined) {
       writer.uint32(80).uint64(message.generation);
+    }
+    if (message.activity !== undefined) {
+      StoreActivity.encode(message.activity, writer.uint32(90).fork()).join();
+    }
+    if (message.rangeDeletes !== undefined) {
+      RangeDeleteRecords.encode(message.rangeDeletes, writer.uint32(98).fork()).join();
     }
     return writer;
   },
@@ -2408,6 +2428,22 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
             message.generation = longToNumber(reader.uint64());
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.activity = StoreActivity.decode(reader, reader.uint32());
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.rangeDeletes = RangeDeleteRecords.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2436,6 +2472,69 @@ export const StoreSessionRequest: MessageFns<StoreSessionRequest> = {
     message.checksums = object.checksums?.map((e) => ReplicaChecksum.fromPartial(e)) || [];
     message.surveys = object.surveys?.map((e) => ReplicaSurvey.fromPartial(e)) || [];
     message.generation = object.generation ?? undefined;
+    message.activity =
+      object.activity !== undefined && object.activity !== null
+        ? StoreActivity.fromPartial(object.activity)
+        : undefined;
+    message.rangeDeletes =
+      object.rangeDeletes !== undefined && object.rangeDeletes !== null
+        ? RangeDeleteRecords.fromPartial(object.rangeDeletes)
+        : undefined;
+    return message;
+  },
+};
+
+function createBaseRangeDeleteRecords(): RangeDeleteRecords {
+  return { records: [] };
+}
+
+export const RangeDeleteRecords: MessageFns<RangeDeleteRecords> = {
+  encode(message: RangeDeleteRecords, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.records) {
+      RangeDeleteRecord.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RangeDeleteRecords {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRangeDeleteRecords();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.records.push(RangeDeleteRecord.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RangeDeleteRecords>): RangeDeleteRecords {
+    return RangeDeleteRecords.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RangeDeleteRecords>): RangeDeleteRecords {
+    const message = createBaseRangeDeleteRecords();
+    message.records = object.records?.map((e) => RangeDeleteRecord.fromPartial(e)) || [];
     return message;
   },
 };
@@ -4285,6 +4384,7 @@ function createBaseStoreSessionResponse(): StoreSessionResponse {
     clusterVersion: undefined,
     catalog: undefined,
     allowances: undefined,
+    auditedThrough: undefined,
   };
 }
 
@@ -4316,6 +4416,9 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
     }
     if (message.allowances !== undefined) {
       Allowances.encode(message.allowances, writer.uint32(74).fork()).join();
+    }
+    if (message.auditedThrough !== undefined) {
+      writer.uint32(80).uint64(message.auditedThrough);
     }
     return writer;
   },
@@ -4405,6 +4508,14 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
             message.allowances = Allowances.decode(reader, reader.uint32());
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.auditedThrough = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4442,6 +4553,7 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
       object.allowances !== undefined && object.allowances !== null
         ? Allowances.fromPartial(object.allowances)
         : undefined;
+    message.auditedThrough = object.auditedThrough ?? undefined;
     return message;
   },
 };

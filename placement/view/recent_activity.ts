@@ -1,0 +1,144 @@
+import { addDelays } from '../../src/base/delay_buckets.js';
+import { addCounts, zeroCounts } from '../../src/base/request_counts.js';
+import type { RequestCounts, ScopedCounts, StoreActivity } from '../../src/gen/skerry/v1/activity.js';
+import type { StoreLoad } from '../../src/gen/skerry/v1/placement.js';
+import { activityWindowMs } from '../limits.js';
+import type { ClusterView } from './cluster_view.js';
+
+/** One report of a store. */
+interface Interval {
+  readonly atMs: number;
+  readonly activity: StoreActivity;
+  readonly load: StoreLoad | undefined;
+}
+
+/** The load of a store during the window. */
+export interface StoreSummary {
+  readonly perSecond: RequestCounts;
+  readonly errorsPerS: number;
+  readonly slowPerS: number;
+  /** Latency histograms (delay_buckets.ts). */
+  readonly readBuckets: readonly number[];
+  readonly writeBuckets: readonly number[];
+  /** The mean duration of a sync, or null if there was none. */
+  readonly syncMs: number | null;
+  /** The highest 99th percentile of the event loop delay in any interval. */
+  readonly lagMs: number;
+  readonly cpuCores: number;
+  readonly residentBytes: number;
+}
+
+/** The load of a keyspace, shard or key during the window, on all stores together. */
+export interface ScopedLoad extends Omit<ScopedCounts, 'counts'> {
+  readonly perSecond: RequestCounts;
+}
+
+/**
+ * The activity reports of the last few seconds. Like the rest of the view, they are not replicated. Rates are
+ * computed on demand, so that the reports cost almost nothing while no one is looking.
+ */
+export class RecentActivity {
+  /** The counts of each keyspace since this view started. */
+  readonly keyspaceTotals = new Map<number, RequestCounts>();
+  readonly #view: ClusterView;
+  /** By store, oldest first. */
+  readonly #intervals = new Map<number, Interval[]>();
+
+  constructor(view: ClusterView) {
+    this.#view = view;
+  }
+
+  record(storeId: number, activity: StoreActivity, load: StoreLoad | undefined): void {
+    const { nowMs, state } = this.#view;
+    const recent = (this.#intervals.get(storeId) ?? []).filter(({ atMs }) => nowMs - atMs < activityWindowMs);
+    this.#intervals.set(storeId, [...recent, { atMs: nowMs, activity: { ...activity, slowRequests: [] }, load }]);
+    for (const { keyspaceId, counts } of activity.keyspaces) {
+      if (state.keyspaces.get(keyspaceId) === undefined) continue;
+      const total = this.keyspaceTotals.get(keyspaceId) ?? zeroCounts();
+      this.keyspaceTotals.set(keyspaceId, total);
+      addCounts(total, counts);
+    }
+  }
+
+  forgetStore(storeId: number): void {
+    this.#intervals.delete(storeId);
+  }
+
+  /** Returns the last report of a connected store. */
+  latest(storeId: number): StoreActivity | undefined {
+    return this.#window(storeId).at(-1)?.activity;
+  }
+
+  /** Returns null if the store is not connected or has not measured its load yet. */
+  summarize(storeId: number): StoreSummary | null {
+    const intervals = this.#window(storeId);
+    if (intervals.length === 0) return this.#summarizeWithoutActivity(storeId);
+    const seconds = sumSeconds(intervals);
+    const sum = (read: (activity: StoreActivity) => number): number =>
+      intervals.reduce((total, { activity }) => total + read(activity), 0);
+    const perSecond = zeroCounts();
+    const readBuckets: number[] = [];
+    const writeBuckets: number[] = [];
+    for (const { activity, load } of intervals) {
+      addCounts(perSecond, activity.total, 1 / seconds);
+      addDelays(readBuckets, activity.readBuckets);
+      addDelays(writeBuckets, load?.writeBuckets ?? []);
+    }
+    const withSyncs = sum(({ syncUs }) => (syncUs === undefined ? 0 : 1));
+    return {
+      perSecond,
+      errorsPerS: sum(({ errors }) => errors) / seconds,
+      slowPerS: sum(({ slowCount }) => slowCount) / seconds,
+      readBuckets,
+      writeBuckets,
+      syncMs: withSyncs === 0 ? null : sum(({ syncUs = 0 }) => syncUs) / withSyncs / 1_000,
+      lagMs: Math.max(...intervals.map(({ load }) => load?.eventLoopLagP99Us ?? 0)) / 1_000,
+      cpuCores: sum(({ cpuUs }) => cpuUs) / 1e6 / seconds,
+      residentBytes: intervals.at(-1)?.activity.residentBytes ?? 0,
+    };
+  }
+
+  /** Combines the counts of all stores, or of one. Stores report only their hottest shards and keys. */
+  combine(scope: 'keyspaces' | 'shards' | 'keys', onlyStoreId = 0): ScopedLoad[] {
+    const combined = new Map<string, ScopedLoad>();
+    for (const storeId of onlyStoreId === 0 ? this.#intervals.keys() : [onlyStoreId]) {
+      const intervals = this.#window(storeId);
+      const seconds = sumSeconds(intervals);
+      for (const { keyspaceId, shardId, key, counts } of intervals.flatMap(({ activity }) => activity[scope])) {
+        // A key keeps its identity when its shard is split.
+        const name = `${keyspaceId}/${scope === 'keys' ? Buffer.from(key).toString('latin1') : shardId}`;
+        const perSecond = combined.get(name)?.perSecond ?? zeroCounts();
+        addCounts(perSecond, counts, 1 / seconds);
+        combined.set(name, { keyspaceId, shardId, key, perSecond });
+      }
+    }
+    const { keyspaces } = this.#view.state;
+    return [...combined.values()].filter(({ keyspaceId }) => keyspaces.get(keyspaceId) !== undefined);
+  }
+
+  #window(storeId: number): readonly Interval[] {
+    return this.#view.isConnected(storeId) ? (this.#intervals.get(storeId) ?? []) : [];
+  }
+
+  /** A store of version 3 or older reports only a part of the measurements. */
+  #summarizeWithoutActivity(storeId: number): StoreSummary | null {
+    const load = this.#view.isConnected(storeId) ? this.#view.report(storeId)?.load : undefined;
+    if (load === undefined) return null;
+    return {
+      perSecond: { ...zeroCounts(), reads: load.readsPerS, writes: load.writesPerS },
+      errorsPerS: 0,
+      slowPerS: 0,
+      readBuckets: [],
+      writeBuckets: load.writeBuckets,
+      syncMs: null,
+      lagMs: load.eventLoopLagP99Us / 1_000,
+      cpuCores: 0,
+      residentBytes: 0,
+    };
+  }
+}
+
+function sumSeconds(intervals: readonly Interval[]): number {
+  const totalMs = intervals.reduce((sum, { activity }) => sum + activity.intervalMs, 0);
+  return Math.max(1, totalMs) / 1_000;
+}

@@ -1,0 +1,29 @@
+/** Limits of the store's measurements. */
+
+/** The default of the `slow_request_ms` setting. */
+export const slowRequestMsDefault = 100;
+/**
+ * The slow requests that are recorded in one interval for each phase in which they spent the most time. A
+ * flood with one cause therefore hides no other cause.
+ */
+export const slowRequestsPerPhaseMax = 3;
+/** The slow requests that a store keeps for the next placement leader. Each has a key of up to 4 KiB. */
+export const slowRequestsKeptMax = 128;
+/** The server log gets at most one slow request in this many milliseconds. */
+export const slowRequestLogMs = 5_000;
+
+/** The keys that are sampled per interval at a steady load. Each time it is exceeded, the rate is halved. */
+export const keySamplesPerInterval = 1_024;
+/** A key that was sampled less often in an interval is indistinguishable from evenly spread load. */
+export const keySamplesMin = 3;
+/** Above this many keys in an interval, the lock waits and conflicts of further keys are not attributed. */
+export const contendedKeysMax = 4_096;
+/** The shards and the keys that are reported for each ranking. */
+export const hottestReportedMax = 20;
+/** The keyspaces whose counts are reported. A store with more active ones reports the busiest. */
+export const keyspacesReportedMax = 1_024;
+/** Reports to placement within this many milliseconds of the last measurement carry no new one. */
+export const activityIntervalMsMin = 500;
+
+/** Range deletes that wait for placement to write them to the audit log. Older ones go to the server log. */
+export const unauditedDeletesMax = 4_096;

@@ -1,0 +1,99 @@
+import type { Logger } from '../../src/base/logger.js';
+import type { Runtime } from '../../src/base/runtime.js';
+import type { TypedError } from '../../src/base/wire_errors.js';
+import type { RangeDeleteRecord } from '../../src/gen/skerry/v1/activity.js';
+import { decodeErrorResult, decodeWriteResult, type Mutation, ResultKind } from '../../src/wire/kv_codec.js';
+import type { Requester, StoreAccess } from '../access/store_access.js';
+import type { KvCall } from '../kv/kv_call.js';
+import type { MeasuredShard } from './key_sampler.js';
+import { unauditedDeletesMax } from './limits.js';
+import { errorKind, isRoutineError } from './request_meter.js';
+
+interface AuditSources {
+  readonly runtime: Pick<Runtime, 'wallMs'>;
+  readonly logger: Logger;
+  readonly access: Pick<StoreAccess, 'identify'>;
+  /** Called when there are records to send. */
+  readonly recorded: () => void;
+}
+
+export function deletesRange(mutations: readonly Mutation[]): boolean {
+  for (const { kind } of mutations) if (kind === 'deleteRange') return true;
+  return false;
+}
+
+/**
+ * Collects range deletes for the audit log, which placement writes. The store that receives the request from
+ * the client records it, because only that store knows the user. A record is kept until the placement leader
+ * has acknowledged it, and is sent again in each new session until then.
+ */
+export class RangeDeleteAudit {
+  readonly #sources: AuditSources;
+  /** The records that are not acknowledged, oldest first. */
+  #records: RangeDeleteRecord[] = [];
+  #sequence = 0;
+  #sentSequence = 0;
+
+  constructor(sources: AuditSources) {
+    this.#sources = sources;
+  }
+
+  get hasUnsent(): boolean {
+    return (this.#records.at(-1)?.sequence ?? 0) > this.#sentSequence;
+  }
+
+  /** Records a write that was rejected before it started. */
+  rejected(caller: Requester, machine: MeasuredShard, mutations: readonly Mutation[], error: TypedError): void {
+    this.#record(caller, machine, mutations, errorKind(error));
+  }
+
+  /** Records an admitted write when it completes. */
+  follow(call: KvCall, mutations: readonly Mutation[]): void {
+    const { caller, machine } = call;
+    call.onDone((kind, body) => {
+      if (kind === ResultKind.error) this.rejected(caller, machine, mutations, decodeErrorResult(body));
+      else this.#record(caller, machine, mutations, decodeWriteResult(body).applied ? 'ok' : 'conflict');
+    });
+  }
+
+  /** Returns the records that the current session has not carried yet. */
+  take(): RangeDeleteRecord[] {
+    const unsent = this.#records.filter(({ sequence }) => sequence > this.#sentSequence);
+    this.#sentSequence = this.#sequence;
+    return unsent;
+  }
+
+  acknowledge(throughSequence: number): void {
+    this.#records = this.#records.filter(({ sequence }) => sequence > throughSequence);
+  }
+
+  /** Makes take() return all unacknowledged records again, for a new session. */
+  resend(): void {
+    this.#sentSequence = 0;
+  }
+
+  /** Writes the unacknowledged records to the server log, because the store is stopping. */
+  stop(): void {
+    for (const record of this.#records.splice(0)) this.#logInstead(record);
+  }
+
+  #record(caller: Requester, machine: MeasuredShard, mutations: readonly Mutation[], outcome: string): void {
+    // The client repeats these attempts, which had no effect.
+    if (isRoutineError(outcome) || outcome === 'serverIsBusy') return;
+    const { runtime, access, recorded } = this.#sources;
+    const { shardId, shard } = machine;
+    const common = { ...access.identify(caller), timeMs: Math.floor(runtime.wallMs()), outcome };
+    for (const mutation of mutations) {
+      if (mutation.kind !== 'deleteRange') continue;
+      const bounds = { startKeyBytes: mutation.key.length, endKeyBytes: mutation.end.length };
+      this.#records.push({ ...common, ...bounds, keyspaceId: shard.keyspaceId, shardId, sequence: ++this.#sequence });
+    }
+    const excess = Math.max(0, this.#records.length - unauditedDeletesMax);
+    for (const record of this.#records.splice(0, excess)) this.#logInstead(record);
+    recorded();
+  }
+
+  #logInstead(record: RangeDeleteRecord): void {
+    this.#sources.logger.warn(record, 'placement has not confirmed the audit entry of a range delete; logging it here');
+  }
+}

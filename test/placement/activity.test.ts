@@ -1,0 +1,182 @@
+import t from 'tap';
+import { must } from '../../src/base/assert.js';
+import { findLongestPhase, noPhases } from '../../src/base/request_phases.js';
+import { formatKey } from '../../src/base/text_form/keys.js';
+import type { AdminClient } from '../../src/client/index.js';
+import { Permission } from '../../src/gen/skerry/v1/access.js';
+import { ActivityOrder, type SlowRequest } from '../../src/gen/skerry/v1/activity.js';
+import { GuardedWorld } from '../access/support/guarded_world.js';
+import { SimWorld } from '../client/support/sim_world.js';
+import { keyspaceName } from '../sim/workload.js';
+import { startWholeCluster } from './support/whole_cluster.js';
+
+/** Repeats `step` with a pause, for a span of virtual time. */
+async function repeat(world: SimWorld, forMs: number, pauseMs: number, step: (n: number) => Promise<unknown>) {
+  let isDue = true;
+  void world.pass(forMs).then(() => (isDue = false));
+  for (let n = 0; isDue as boolean; n++) await Promise.all([step(n), world.pass(pauseMs)]);
+}
+
+async function newestSlowRequest(world: SimWorld, admin: AdminClient): Promise<SlowRequest> {
+  await world.pass(1_500);
+  return must((await admin.listSlowRequests()).requests[0], 'a slow request');
+}
+
+t.test('ranks shards and keys, and shows a key only to a user who may read it', async (t) => {
+  const guarded = await GuardedWorld.start();
+  const { world, admin } = guarded;
+  const kv = await guarded.connect('app', guarded.adminToken);
+  const { token } = await guarded.user('ops', [Permission.CLUSTER_READ], [Permission.READ, 'big']);
+  const asOps = await world.resolve(world.cluster.admin(token));
+  await world.resolve(kv.set(['user', 7], 'Ada'));
+  const load = Promise.all([
+    repeat(world, 6_000, 5, () => kv.get(['user', 7])),
+    repeat(world, 6_000, 20, (n) => kv.set(`cold/${n}`, n)),
+    repeat(world, 6_000, 200, () => kv.set('big', 'x'.repeat(20_000))),
+  ]);
+  await world.resolve(load);
+  const { stores, shards, keys, findings } = await world.resolve(admin.getActivity());
+  const hot = must(keys[0], 'a key');
+  t.equal(formatKey(hot.key), '["user", 7]');
+  t.match(hot, { keyspace: keyspaceName, shardId: world.shardIds().at(-1), keyHidden: false });
+  t.ok(Math.abs((hot.rates?.readsPerS ?? 0) - 200) < 20, `${hot.rates?.readsPerS} reads/s`);
+  t.match(shards[0], { shardId: hot.shardId, leaderStoreId: world.leaderOf(hot.shardId).storeId });
+  const writesPerS = stores.reduce((sum, { rates }) => sum + (rates?.writesPerS ?? 0), 0);
+  t.ok(Math.abs(writesPerS - 55) < 6, `${writesPerS} writes/s`);
+  t.match(findings, [/^the key \["user", 7\] in keyspace \S+ is hot: it gets \d\d% of all requests/]);
+  const byBytes = await world.resolve(admin.getActivity({ order: ActivityOrder.BYTES, limit: 1 }));
+  t.same(
+    byBytes.keys.map(({ key }) => formatKey(key)),
+    ['big'],
+  );
+  const inFirst = await world.resolve(admin.getActivity({ shardId: must(world.shardIds()[0], 'a shard') }));
+  t.same([inFirst.shards.length, formatKey(must(inFirst.keys[0], 'a key').key)], [1, 'big']);
+  t.equal(await guarded.outcome(() => admin.getActivity({ keyspace: 'none' })), 'KEYSPACE_NOT_FOUND');
+
+  const seen = await world.resolve(asOps.getActivity());
+  t.match(seen.keys.slice(0, 2), [
+    { key: { length: 0 }, keyHidden: true, shardId: hot.shardId },
+    { key: Buffer.from('big'), keyHidden: false },
+  ]);
+  t.match(seen.findings, [/^a key in keyspace/]);
+  for (const machine of world.cluster.stores) machine.slowSyncMs = 150;
+  await world.resolve(kv.set('secret', 1));
+  t.match(await world.resolve(newestSlowRequest(world, asOps)), { key: { length: 0 }, keyHidden: true });
+  t.match(await world.resolve(newestSlowRequest(world, admin)), { key: Buffer.from('secret'), keyHidden: false });
+  const reader = await world.resolve(world.cluster.admin((await guarded.user('reader', [Permission.READ])).token));
+  t.equal(await guarded.outcome(() => reader.getActivity()), 'PERMISSION_DENIED');
+  t.equal(await guarded.outcome(() => reader.listSlowRequests()), 'PERMISSION_DENIED');
+});
+
+t.test('a slow request names its phase and its cause', async (t) => {
+  const world = await SimWorld.start({});
+  const admin = await world.resolve(world.cluster.admin());
+  const shardId = must(world.shardIds()[0], 'a shard');
+  const leader = world.leaderOf(shardId);
+  const followers = world.cluster.stores.filter((machine) => machine !== leader);
+
+  await world.test(t, 'none in a healthy cluster', async (t, kv) => {
+    await repeat(world, 3_000, 50, (n) => kv.set('key', n));
+    t.match(await admin.listSlowRequests(), { requests: { length: 0 }, thresholdMs: 100 });
+  });
+
+  await world.test(t, 'the disk of the leader and of one follower', async (t, kv) => {
+    const slow = [leader, must(followers[0], 'a follower')];
+    for (const machine of slow) machine.slowSyncMs = machine === leader ? 300 : 600;
+    await repeat(world, 5_000, 700, (n) => kv.set('key', n));
+    const request = await newestSlowRequest(world, admin);
+    t.match(request, { operation: 'write', shardId, storeId: leader.storeId, outcome: 'ok' });
+    t.equal(request.cause, `slow disk on store ${leader.storeId}`);
+    t.ok((request.phases?.syncUs ?? 0) >= 300_000);
+    t.match((await admin.getActivity()).findings, [/has a slow disk: a sync takes [36]0\d ms/, /slow disk/]);
+    for (const machine of slow) machine.slowSyncMs = 0;
+  });
+
+  await world.test(t, 'the disks of the followers', async (t, kv) => {
+    for (const machine of followers) machine.slowSyncMs = 300;
+    await repeat(world, 7_000, 400, (n) => kv.set('key', n));
+    const { cause } = await newestSlowRequest(world, admin);
+    t.same(cause.split(', ').sort(), followers.map(({ storeId }) => `slow disk on store ${storeId}`).sort());
+    for (const machine of followers) machine.slowSyncMs = 0;
+  });
+
+  await world.test(t, 'the engine, for a read and for a conditional write', async (t, kv) => {
+    const { engine } = leader;
+    const getMany = engine.getMany.bind(engine);
+    engine.getMany = (...args) => world.pass(200).then(() => getMany(...args));
+    for (const [operation, request] of [
+      ['get', () => kv.get('uncached/1')],
+      ['write', () => kv.increment('uncached/2')],
+    ] as const) {
+      await request();
+      const slow = await newestSlowRequest(world, admin);
+      t.match(slow, { operation, cause: `storage engine on store ${leader.storeId}` });
+      t.equal(Math.round((slow.phases?.engineUs ?? 0) / 1_000), 200);
+    }
+    engine.getMany = getMany;
+  });
+
+  await world.test(t, 'transactions that queue for a key', async (t, kv) => {
+    const transfer = (): Promise<unknown> =>
+      kv.transaction(async (tx) => {
+        const { value } = await tx.get<number>('balance');
+        await world.pass(150);
+        tx.set('balance', (value ?? 0) + 1);
+      });
+    const other = await world.connect();
+    await Promise.all([
+      repeat(world, 6_000, 0, transfer),
+      repeat(world, 6_000, 10, (n) => other.set('balance', `${n}`).then(() => kv.set('balance', n))),
+    ]);
+    const { keys, findings } = await admin.getActivity({ order: ActivityOrder.CONTENTION });
+    const { key, rates } = must(keys[0], 'a key');
+    t.equal(formatKey(key), 'balance');
+    t.ok((rates?.lockWaitsPerS ?? 0) > 0 && (rates?.conflictsPerS ?? 0) > 0);
+    t.match(findings.join('\n'), /the key balance in keyspace \S+ is contended/);
+    const request = await newestSlowRequest(world, admin);
+    t.match(request, { key: Buffer.from('balance'), cause: 'another transaction held the key' });
+    t.equal(findLongestPhase(request.phases ?? noPhases), 'lockWait');
+    other.close();
+  });
+});
+
+t.test('a new placement leader gets the slow requests again, each once', async (t) => {
+  const { clock, cluster, connect, admin } = await startWholeCluster(t, { stores: 3, placements: 3 });
+  const client = await connect();
+  for (const machine of cluster.stores) machine.slowSyncMs = 200;
+  for (const key of ['a', 'z']) await clock.resolve(client.set(key, 'value'));
+  await clock.advance(2_000);
+  const list = async (): Promise<string[]> =>
+    (await admin((one) => one.listSlowRequests())).requests.map(({ key }) => formatKey(key));
+  t.same(await list(), ['z', 'a']);
+  const leader = cluster.placements.find(({ member }) => (member?.leading ?? null) !== null);
+  must(leader, 'the placement leader').kill();
+  await clock.advance(15_000);
+  t.same(await list(), ['z', 'a']);
+});
+
+t.test('shards report a light load, and no load once it has stopped', async (t) => {
+  const world = await SimWorld.start({});
+  const admin = await world.resolve(world.cluster.admin());
+  const shardId = must(world.shardIds()[0], 'a shard');
+  const writesPerS = async (): Promise<number | undefined> => (await admin.getShard(shardId)).writesPerS;
+  await world.test(t, 'a light load', async (t, kv) => {
+    await repeat(world, 15_000, 125, (n) => kv.set('key', n));
+    t.ok(((await writesPerS()) ?? 0) > 4);
+  });
+  await world.test(t, 'after a heavy load', async (t, kv) => {
+    await repeat(world, 4_000, 10, (n) => kv.set('key', n));
+    await world.pass(13_000);
+    t.equal(await writesPerS(), 0);
+  });
+  await world.test(t, 'after the leader has changed', async (t, kv) => {
+    await repeat(world, 4_000, 10, (n) => kv.set('key', n));
+    const { storeId } = must(
+      world.cluster.stores.find((machine) => machine !== world.leaderOf(shardId)),
+      'a follower',
+    );
+    await admin.transferLeader({ shardId, storeId, wait: true });
+    await world.pass(35_000);
+    t.equal(await writesPerS(), 0);
+  });
+});

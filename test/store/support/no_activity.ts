@@ -1,0 +1,11 @@
+/** The options of a PlacementSession whose store has no requests to report. */
+export const noActivity = {
+  activity: { take: () => undefined, resend: () => undefined },
+  audit: {
+    hasUnsent: false,
+    take: () => [],
+    acknowledge: () => undefined,
+    resend: () => undefined,
+    stop: () => undefined,
+  },
+};
