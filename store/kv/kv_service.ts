@@ -358,7 +358,7 @@ export class KvService {
     const write = new ShardWrite(decodeWriteCommand(op.body), machine.shardKeys);
     const limiter = this.limiters.find(machine.shard.keyspaceId);
     const rejection = this.#checkProposal(machine, write, permissions) ?? limiter?.admitWrite(write) ?? null;
-    if (rejection !== null) return rejection;
+    if (rejection !== null) return this.#auditRejection(caller, machine, write.mutations, rejection);
     const step = write.step?.content;
     if (step?.$case === 'reserve') {
       return this.#admit(op, caller, machine, group, (call) => this.reservations.execute(call, step.value));
