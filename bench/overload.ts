@@ -29,7 +29,7 @@ const keyCount = 100_000;
 
 /**
  * `npm run bench -- overload` first measures the sustainable put rate in a closed loop. Several clients then
- * offer --factor times the sustained rate rate in an open loop, like independent callers. Throughput must not
+ * offer --factor times the sustained rate in an open loop, like independent callers. Throughput must not
  * collapse, the latency of successful requests must stay bounded, and the excess must be rejected instead of
  * queued. Latency is measured from each operation's scheduled start.
  */

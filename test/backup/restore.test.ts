@@ -101,7 +101,7 @@ t.test('a new backup sorts last, even if earlier ones had a wrong clock', async 
   await writeManifest(target, future, { ...manifest, endedAt: '2099-01-01T00:00:00.000Z' }, true);
   let polls = 0;
   const get: BackupTarget['get'] = (file) => {
-    // The backup waits to see whether this draft is still being updated.
+    // The backup waits to see whether this checkpoint is still being updated.
     if (file.endsWith('.part.json') && polls++ === 0) setImmediate(() => void cluster.advance(60_000));
     return target.get(file);
   };

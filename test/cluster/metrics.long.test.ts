@@ -8,7 +8,7 @@ import { clusterFor, eventually } from './support.js';
 // The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(300_000);
 
-/** The store metrics that operators depend on. Their names are stable. */
+/** The store metrics that administrators depend on. Their names are stable. */
 const storeMetrics = [
   ...[
     'proposals_total',

@@ -8,7 +8,7 @@ import { UpgradeSteps } from '../compatibility/support/upgrade.js';
 import { clusterFor, eventually } from './support.js';
 import { UpgradeLoad } from './upgrade_load.js';
 
-// Real processes take their time on a busy machine.
+// Real processes can be slow on a busy machine.
 t.setTimeout(540_000);
 
 t.test('a rolling upgrade from 4643a14e under load fails no operation', requiresRelease('4643a14e'), async (t) => {

@@ -20,12 +20,12 @@ const defaultUnits = [
   ...['expire', 'keyspace', 'scan', 'sort', 'multi', 'scripting', 'pubsub', 'protocol'],
 ];
 
-/** What needs replicas, the inside of a Redis process, or a server that it starts itself. */
+/** Tests that need replicas, the internals of a Redis process, or a server that they start themselves. */
 const tags = '-needs:repl -needs:debug -external:skip';
 
 /**
- * Settings are the store's own, and functions are not there. The suite is changed so that it goes on: another
- * command with the same answer takes the place of CONFIG SET.
+ * The store has its own settings and does not support functions. So that the suite continues, CONFIG SET is
+ * replaced by another command with the same reply.
  */
 function adapt(folder: string): void {
   const change = (file: string, from: string, to: string): void => {
@@ -49,7 +49,7 @@ async function runUnit(folder: string, port: number, unit: string): Promise<void
   let passed = 0;
   const failed = new Set<string>();
   for await (const line of createInterface({ input: suite.stdout })) {
-    // Colours.
+    // Remove the colour codes.
     const [, outcome, name = ''] = /^\[(\w+)\]: (.*)/.exec(line.replaceAll(/\x1b\[[\d;]*m/g, '')) ?? [];
     if (outcome === 'ok') passed++;
     else if (outcome === 'err' || outcome === 'exception') failed.add(name.replace(/ in tests\/unit.*/, ''));

@@ -182,7 +182,7 @@ for (const valueBytes of [1_000, 5_000]) {
       deletion.deleteRange(key(0), key(count));
       await engine.write(deletion);
       if (valueBytes === 1_000 && (await loadTestedBinding()).name === 'harper') {
-        // This binding reads the range in the background. The next write reports the damage.
+        // This binding reads the range in the background. The next write reports the corruption.
         let failure: unknown = null;
         while (failure === null)
           failure = await engine.sync().then(

@@ -1,12 +1,12 @@
 import { assert, must } from '../../src/base/assert.js';
 
 /*
- * The calls of clients to a key-value store, with their times and answers. A key holds a string or nothing
+ * The calls of clients to a key-value store, with their times and responses. A key holds a string or nothing
  * (null).
  *
- * Times are whatever the recorder counts: event numbers, virtual or real milliseconds; ties are allowed.
+ * The recorder chooses the unit of time: event numbers, virtual or real milliseconds; ties are allowed.
  * Operation A precedes operation B, and must take effect before it, if and only if A.returnAt < B.invokeAt
- * (Herlihy and Wing 1990, section 2.3). Operations that failed for sure are left out of a history. An
+ * (Herlihy and Wing 1990, section 2.3). Operations that definitely failed are left out of a history. An
  * operation with an unknown outcome has returnAt null: it may take effect at any time after its invocation,
  * once, or never.
  */

@@ -157,7 +157,7 @@ t.test('the stall threshold is configurable', async (t) => {
 t.test('a host with a full disk transfers its leaderships to hosts with space', async (t) => {
   const cluster = await ledByFirst();
   cluster.host(2).multiRaft.setDiskSpaceLevel('full');
-  // Wait until its beats have reported this.
+  // Wait until its host heartbeats have reported this.
   await cluster.clock.advance(500);
   cluster.host(1).multiRaft.setDiskSpaceLevel('full');
   await cluster.clock.until(

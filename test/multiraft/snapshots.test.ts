@@ -277,7 +277,7 @@ t.test('when space is short, the older of two incoming snapshots has priority', 
     await cluster.waitForLeader(groupId);
     await setMany(cluster, groupId, 0, 40);
   }
-  // Enough for one of them, which has some 800 bytes.
+  // Enough for one snapshot, which has about 800 bytes.
   const capacity = 1_000;
   let refused = 0;
   cluster.host(4).callbacks = {

@@ -55,7 +55,7 @@ export async function readRecords(engine: Engine): Promise<ToyRecord[]> {
   return page.rows.map((row) => JSON.parse(row.value.toString()) as ToyRecord);
 }
 
-/** Makes a record durable, as a store does before it says that it made a replica. */
+/** Makes a record durable, as a store does before it reports that it has created a replica. */
 export async function writeRecord(engine: Engine, record: ToyRecord): Promise<void> {
   const batch = engine.newBatch();
   batch.put(recordKey(record.groupId), Buffer.from(JSON.stringify(record)));

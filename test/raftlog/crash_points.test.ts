@@ -90,7 +90,7 @@ async function opened(disk: MemoryDisk): Promise<RaftLog | null> {
   }
 }
 
-/** What is wrong with the reopened log, or null. */
+/** Describes the problem with the reopened log, or returns null if there is none. */
 async function fault(log: RaftLog, counts: RunCounts): Promise<string | null> {
   if (log.damaged.size > 0) return `damaged: ${[...log.damaged].join()}`;
   const found = await describe(log);

@@ -10,14 +10,14 @@ import { PlacementChanges } from './placement_changes.js';
 import type { Plan } from './plan.js';
 import { SafetyError } from './verdict.js';
 
-/** The operator's pause between attempts to recover. */
+/** The administrator's pause between attempts to recover. */
 const retryMs = 500;
 const counters = ['nextId', 'nextStoreId', 'nextKeyspaceId', 'nextMemberId', 'metadataVersion'] as const;
 
 /**
- * Loses the placement majority while all other faults continue, and recovers it as an operator would: from a
- * survivor or from the stores alone. Some of the lost members later return with their disks, and must stop.
- * It also checks in every run that no id ever has two meanings.
+ * Loses the placement majority while all other faults continue, and recovers it as an administrator would:
+ * from a survivor or from the stores alone. Some of the lost members later return with their disks, and must
+ * stop. It also checks in every run that no id is ever allocated twice.
  */
 export class PlacementLoss {
   readonly #cluster: SimCluster;
@@ -103,7 +103,7 @@ export class PlacementLoss {
           const options = { runtime, dial, seeds: [seed.name], found, member };
           try {
             const plan = await planPlacementRecovery(options);
-            // The operator accepts absent stores, but waits for them if keys would be missing.
+            // The administrator accepts absent stores, but waits for them if keys would be missing.
             if (plan.keyspaces.every(({ gaps }) => gaps === 0))
               return await applyPlacementRecovery(options, plan.planId);
           } catch (error) {
@@ -117,7 +117,7 @@ export class PlacementLoss {
         environment.log(`placement is recovered: ${JSON.stringify(plan)}`);
         this.#checkCounters(state);
         this.#isRecovering = false;
-        // A store that has never registered may know only lost members, so the operator reconfigures it.
+        // A store that has never registered may know only lost members, so the administrator reconfigures it.
         for (const machine of stores.filter(({ storeId, state }) => storeId === 0 && state === 'booting')) {
           machine.kill();
           machine.boot();

@@ -69,7 +69,7 @@ export interface Plan {
  */
 export type ClockFault = 'none' | 'minority' | 'allJump' | 'smallSteps';
 
-/** Faults and changes that the driver in faults.ts knows. */
+/** The faults and changes that faults.ts can inject. */
 export const faultNames = [
   'degradeNetwork',
   'isolate',
@@ -102,7 +102,7 @@ export const faultNames = [
 ] as const;
 export type FaultName = (typeof faultNames)[number];
 
-/** Chance per step at full strength. */
+/** The maximum probability of each fault per step. */
 const fullRates: Readonly<Record<FaultName, number>> = {
   degradeNetwork: 0.1,
   isolate: 0.03,
@@ -165,7 +165,7 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
   const rates = { ...fullRates };
   for (const name of faultNames) {
     if (isLateFault(name)) continue;
-    // Each run has its own mix: some faults not at all, others at up to full strength.
+    // Each run has its own mix: some faults are disabled, and the others occur at up to their maximum rate.
     const spared = name !== 'heal' && prng.chance(0.45);
     rates[name] = spared ? 0 : fullRates[name] * (0.3 + 0.7 * prng.random());
   }
@@ -176,7 +176,7 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
     rates[name] = members.chance(0.6) ? 0 : fullRates[name] * (0.3 + 0.7 * members.random());
   }
   const { placementLosses = 0 } = change;
-  // An operator does not repeat a membership change that was requested from a lost group.
+  // An administrator does not repeat a membership change that was requested from a lost group.
   if (placementLosses > 0) rates.addMember = rates.removeMember = 0;
   const cancels = new Prng(seed * 22_695_477 + 3);
   rates.cancelMerge = cancels.chance(0.3) ? 0 : fullRates.cancelMerge * (0.3 + 0.7 * cancels.random());

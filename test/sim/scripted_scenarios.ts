@@ -7,7 +7,7 @@ import { LivenessError, SafetyError } from './verdict.js';
 import { SimClient } from './workload.js';
 
 /*
- * Close calls are scripted scenarios in which faults must coincide within milliseconds or outlast a normal
+ * In these scripted scenarios, faults must coincide within milliseconds or outlast a normal
  * run. Random faults produce them too rarely, so every second seed ends with one. It runs in a separate
  * keyspace, on the cluster that the seed's random faults have left behind.
  */
@@ -72,7 +72,7 @@ async function writesBehindSplit({ cluster, admin, client, kv, shard, leader }: 
 
 /**
  * All stores restart with their clocks a year ahead, find an entry expired, and restart with the right time.
- * An operator then repairs the time while a store is killed (INV-48).
+ * An administrator then repairs the time while a store is killed (INV-48).
  */
 async function repairAfterWrongTime({ cluster, admin, client, kv, leader }: Stage): Promise<void> {
   const { clock } = cluster;

@@ -34,7 +34,7 @@ function rows(world: StoreWorld): string[] {
   );
 }
 
-/** How many hints each store has. */
+/** The number of TTL index rows on each store. */
 function hints(world: StoreWorld): number[] {
   const { start, end } = ttlIndexRange(0, ttlIndexEndSecond);
   return [...world.stores.keys()].map((storeId) => keysOn(world, storeId, start, end).length);

@@ -44,7 +44,7 @@ class Client {
     }
   }
 
-  /** Tries until it works. */
+  /** Retries until the operation succeeds. */
   async #until(attempt: (retry: boolean) => Promise<boolean>): Promise<void> {
     for (let retry = false; !(await attempt(retry)); retry = true) await sleep(this.#runtime, this.#prng.int(10, 100));
   }

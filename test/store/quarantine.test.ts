@@ -165,7 +165,7 @@ t.test('a destroyed replica that a leader still writes to is reported, so that p
   await world.changeReplicas([{ replicaId: 99, storeId: 4, role: ReplicaRole.LEARNER }]);
   const there = (): boolean => world.store(4).store.replicas.machine(shardId)?.phase === 'normal';
   await world.clock.until(there, 'the learner is there');
-  // As placement does when it has not heard of the membership change that added the learner.
+  // As placement does when it does not know of the membership change that added the learner.
   const destroy = { shardId, replicaId: 99, epoch: { confVer: 100, version: 100 } };
   world.placement.command(4, { $case: 'destroyReplica', value: destroy });
   const reported = (): boolean =>

@@ -251,7 +251,7 @@ t.test(
       },
       getClusterInfo: (_call, callback) => {
         calls.push('getClusterInfo');
-        // The last answer ends the client's attempt, so that the test need not wait for its deadline.
+        // The last response ends the client's attempt, so that the test need not wait for its deadline.
         const last = countOf('getClusterInfo') < 3 ? undefined : error;
         callback(null, { ...GetClusterInfoResponse.create(), error: last, clusterId: 1 });
       },

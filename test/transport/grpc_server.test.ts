@@ -115,7 +115,7 @@ t.test('the server advertises the large flow control window', async (t) => {
   t.teardown(() => session.destroy());
   while (session.remoteSettings.initialWindowSize !== flowControlWindowBytes) await once(session, 'remoteSettings');
   t.equal(session.remoteSettings.initialWindowSize, flowControlWindowBytes, 'per stream');
-  // A ping's answer comes after the window update that was sent before it.
+  // A ping's acknowledgement comes after the window update that was sent before it.
   await new Promise((resolve) => session.ping(resolve));
   t.equal(session.state.remoteWindowSize, flowControlWindowBytes, 'per connection');
 });

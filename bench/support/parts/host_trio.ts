@@ -122,7 +122,9 @@ export class HostTrio {
     await this.settle();
   }
 
-  /** Yields to the event loop until a tick's messages are answered. A heartbeat takes six iterations. */
+  /**
+   * Yields to the event loop until a tick's messages have their responses. A heartbeat takes six iterations.
+   */
   async settle(): Promise<void> {
     await turns(12);
   }

@@ -227,7 +227,7 @@ await world.test(t, 'a typed subspace has its own keys and validated values', as
   t.match(await kv.get(['users', 7]), { value: { name: 'Ada', since: '1970-01-01T00:00:00.000Z' } });
   await kv.set(['users', 8], { name: 8 });
   t.equal((await errorOf(users.get([8]))).code, 'UNREADABLE');
-  // @ts-expect-error -- the type knows what the schema wants
+  // @ts-expect-error -- the schema determines the type of the value
   t.equal((await errorOf(users.set([9], { name: 'Eve' }))).code, 'INVALID_ARGUMENT');
   const texts = kv.typed(codecs.text);
   await texts.set('plain', 'text');

@@ -22,7 +22,8 @@ t.test('a commit with a lost response is not retried after a lock resolver has r
     }
     step.encode(session);
     const content = TransactionStep.decode(decodeWriteCommand(step.body).transaction ?? Buffer.alloc(0)).step;
-    // The store commits, a lock resolver cleans up everything, and only then the client checks the status.
+    // The store commits, a lock resolver cleans up everything, and only then does the client check the
+    // status.
     if (content?.$case === 'commit') step.reject(new SkerryError('UNDETERMINED', 'no answer'));
     else step.accept(ResultKind.write, encodeWriteResult({ ...written, revision: content?.$case === 'ask' ? 0 : 5 }));
   };

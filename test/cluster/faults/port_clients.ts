@@ -6,7 +6,9 @@ import { Prng } from '../../../src/base/prng.js';
 import { pick } from './network.js';
 import { clientSettings, runWorkload } from './workload.js';
 
-/** Impatient clients of the Redis, Deno KV, dashboard and metrics ports. Each request dials again. */
+/**
+ * Clients with short timeouts for the Redis, Deno KV, dashboard and metrics ports. Each request dials again.
+ */
 
 const { seed, tls, ports } = clientSettings();
 const random = new Prng(seed);

@@ -72,7 +72,7 @@ export async function listOutputs(
       // An older release does not have every command.
       if (!commands.includes(`skerry ${command.split(' ', 2).join(' ')}`)) continue;
       const args = command.replace('SHARD', String(must(shard, 'a shard').shardId));
-      // The exit code does not matter here: `cluster health` also prints its fields when it has findings.
+      // The exit code does not matter here: `cluster health` also prints its fields when it finds problems.
       const output = (await skerry.run(`${args} --output json`)).stdout.toString();
       if (/^[[{]/.test(output)) json.push(...listFields(JSON.parse(output), `${command} `));
     }
@@ -88,7 +88,7 @@ export async function listOutputs(
 }
 
 function listFields(value: unknown, path: string): string[] {
-  // Findings depend on the moment, so only the presence of such a list is compared.
+  // The problems depend on timing, so only the presence of such a list is compared.
   if (Array.isArray(value)) {
     const items = value.filter((item) => typeof item !== 'string');
     return [`${path} = array`, ...items.flatMap((item) => listFields(item, `${path}[]`))];

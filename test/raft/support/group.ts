@@ -15,7 +15,10 @@ import { appendThread, applyThread, type Letter, LetteredNode, type RaftConfig }
 export const electionTick = 10;
 export const heartbeatTick = 2;
 
-/** Returns the settings of a store, without its size limits and leases. A test overrides what it is about. */
+/**
+ * Returns the settings of a store, without its size limits and leases. A test overrides the settings that it
+ * examines.
+ */
 export function testConfig(id: number, overrides: Partial<RaftConfig> = {}): RaftConfig {
   const prng = new Prng(id);
   return {

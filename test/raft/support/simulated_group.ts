@@ -294,7 +294,7 @@ export class SimulatedGroup {
     while (peer.appends[0] !== undefined && peer.appends[0].due <= this.#now) {
       const work = must(peer.appends.shift(), 'work').message;
       if (work.snapshot !== null) {
-        // The state machine finishes what came before a snapshot first.
+        // The state machine applies all earlier entries before it installs a snapshot.
         while (peer.applies.length > 0) this.#finishApply(peer);
         this.#install(peer, work.snapshot);
       }
@@ -361,7 +361,7 @@ export class SimulatedGroup {
   }
 
   /**
-   * Linearizability of reads: at least everything that was committed anywhere when the read was asked for.
+   * A linearizable read must see every entry that was committed on any replica when the read was requested.
    */
   #checkRead(peer: SimPeer, context: number, index: number): void {
     const asked = peer.readsAsked.get(context);

@@ -90,7 +90,7 @@ export class CrashableCluster extends MachineCluster {
       mkdirSync(dirname(file), { recursive: true });
       writeFileSync(file, machine.disk.contents(name));
     }
-    // The machine's engine answers only while its process runs, so its rows are read through another one.
+    // The machine's engine responds only while its process runs, so its rows are read through another one.
     const memory = new MemoryEngine({}, machine.engine.contents);
     await withEngine(path, async (engine) => {
       const batch = engine.newBatch();

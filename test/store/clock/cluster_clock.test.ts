@@ -12,7 +12,7 @@ class Clocks {
   readonly stores: ({ runtime: VirtualRuntime; clock: ClusterClock } | null)[];
   #seed = 0;
 
-  /** null: the store is registered but down. */
+  /** The clock is null if the store is registered but down. */
   constructor(errorsMs: readonly (number | null)[]) {
     this.stores = errorsMs.map(() => null);
     for (const [id, errorMs] of errorsMs.entries()) if (errorMs !== null) this.start(id, errorMs);
@@ -45,7 +45,7 @@ class Clocks {
     }
   }
 
-  /** The error of each running store's cluster time in tenths of a second; null: it is not verified. */
+  /** The error of each running store's cluster time in tenths of a second, or null if it is not verified. */
   errors() {
     const trueMs = this.time.wallOriginMs + this.time.nowMs;
     return this.running.map(({ clock }) => (clock.isVerified ? Math.round((clock.nowMs() - trueMs) / 100) + 0 : null));

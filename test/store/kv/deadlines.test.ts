@@ -23,7 +23,7 @@ class Probe implements DeadlineEntry {
 interface Made {
   readonly clock: VirtualClock;
   readonly wheel: DeadlineWheel;
-  /** The timers that run. */
+  /** The number of running timers. */
   readonly timers: Set<TimerHandle>;
   readonly probe: (delayMs: number) => Probe;
 }

@@ -61,7 +61,7 @@ t.test('reads share the writes that advance the clock, and see a concurrent rene
   await world.write(1, [setFor('b', '2', 1_000)]);
   const { store, runtime } = world.store(1);
   await world.clock.advance(800);
-  // The leader's clock jumps ahead. Nothing was written since, so the entries still live.
+  // The leader's clock jumps ahead. Nothing was written since, so the entries have not expired.
   runtime.stepWall(10_000);
   const before = store.multi.stats().entriesProposed;
   const reads = Array.from({ length: 50 }, () => world.submit(1, OpKind.get, keyA));

@@ -60,7 +60,7 @@ t.test('a restarted store remembers placement members that are not in its config
   const first = await start();
   t.ok(await first.known.updateMembers(listOf(4, 'new:1')));
   t.notOk(await first.known.updateMembers(listOf(3, 'old:1')), 'an earlier leader may not know yet that it is none');
-  // Only what was synced is left.
+  // Only synced data survives.
   engine = engine.crash(() => 0);
   const { addresses, version } = (await start()).members;
   t.same([addresses, version], [['new:1', 'removed:1'], 4]);

@@ -123,7 +123,7 @@ t.test('the target absorbs the rows and sessions and writes the source’s tombs
   t.match(await target.entry(commit), [{ kind: 'refused', reason: 'epoch' }], 'a second one finds another epoch');
 });
 
-/** A state as a snapshot of the shard carries it. */
+/** The state as it appears in a snapshot of the shard. */
 function snapshotOf({ machine }: MachineDriver): Shard {
   return ShardMessage.decode(ShardMessage.encode(machine.shard).finish());
 }

@@ -12,7 +12,7 @@ t.setTimeout(120_000);
 
 const applied = { applied: true, current: null };
 
-/** Two shards that meet at 'm', with a row each. Shard 2 leads on store `rightLeader`. */
+/** Two shards whose boundary is 'm', with one row each. Shard 2 has its leader on store `rightLeader`. */
 async function twoShards(rightLeader = 1, seed = 1): Promise<StoreWorld> {
   const world = await StoreWorld.start(3, seed);
   const stores = [rightLeader, ...[1, 2, 3].filter((id) => id !== rightLeader)];
@@ -147,7 +147,7 @@ t.test('a merge that has not begun cannot begin after it was canceled', async (t
 t.test('a merge cannot be rolled back until the target has a quorum again', async (t) => {
   const world = await twoShards();
   await untilMergeWaits(world);
-  // The source has two of three left, the target one.
+  // The source has two of its three replicas left, and the target has one.
   await world.clock.resolve(world.store(2).store.replicas.destroy(1, 12));
   await cancel(world, descriptor(world, 1, 2)?.epoch);
   await world.clock.advance(4 * mergeRollbackAfterMs);

@@ -8,7 +8,7 @@ import { PlannerDriver } from '../support/planner_driver.js';
 import type { OpResult } from '../support/store_world.js';
 import { StoreWorld } from '../support/store_world.js';
 
-// A guard against hanging, not a measurement.
+// This timeout only guards against hangs.
 t.setTimeout(180_000);
 
 const shardId = 1;

@@ -86,7 +86,7 @@ t.test('a checksum covers the state right after its command, regardless of batch
     expected.map(({ failure, index, rows }) => [failure, index, rows]),
     [
       ['', 8, 4],
-      // a, z, two sessions, the table's own record; m is gone.
+      // The rows are a, z, two sessions and the table's own record. The row m was deleted.
       ['', 10, 5],
       ['', 11, 6],
       // The split moved z to the other shard.

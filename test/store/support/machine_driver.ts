@@ -84,7 +84,7 @@ export class TestShardHost implements ShardHost<ShardStateMachine> {
   }
 }
 
-/** Hands out the source that a test has put there. */
+/** Returns the merge source that the test has set. */
 export class TestMergeHost implements MergeHost<ShardStateMachine> {
   source: ShardStateMachine | null = null;
   readonly ended: number[] = [];
@@ -108,7 +108,7 @@ export class TestMergeHost implements MergeHost<ShardStateMachine> {
   }
 
   installed(): void {
-    // Nothing was taken.
+    // No replica was absorbed.
   }
 }
 
@@ -148,7 +148,7 @@ export class MachineDriver {
   readonly engine: Engine;
   readonly host: TestShardHost;
   machine: ShardStateMachine;
-  /** The clock of the leader that proposes, milliseconds. */
+  /** The clock of the leader that proposes, in milliseconds. */
   stampMs = 0;
   /** The cluster version that the leader puts on its entries. */
   clusterVersion = supportedVersions.max;
@@ -167,7 +167,7 @@ export class MachineDriver {
     });
   }
 
-  /** One entry, one batch. */
+  /** Applies one entry in its own batch. */
   async entry(...commands: Command[]): Promise<WriteOutcome[]> {
     return (await this.batch([commands])).flat();
   }
@@ -203,7 +203,7 @@ export class MachineDriver {
     return value === null || value === undefined ? null : decodeRow(value).value.toString();
   }
 
-  /** The machine as a restarted store would make it from the engine. */
+  /** Loads the state machine from the engine, as a restarted store would. */
   async restarted(engine: Engine = this.engine): Promise<MachineDriver> {
     const record = must(await recordOf(engine, this.machine.shardId), 'a replica record');
     const driver = new MachineDriver(engine);

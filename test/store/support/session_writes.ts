@@ -15,5 +15,5 @@ export function sessionsIn(table: SessionTable): number {
   return [...table.rows()].filter(([id]) => id !== tableRecordId).length;
 }
 
-/** The answer of a write that took effect. */
+/** The result of an applied write. */
 export const took = { revision: 1, findings: [] };

@@ -321,7 +321,7 @@ export class StoreWorld {
     return { ...base, epoch: { confVer: 1, version: 1 }, replicas, ...change };
   }
 
-  /** Lets placement create shards; the first store of each leads first. */
+  /** Creates shards as placement would. The first store of each shard is its initial leader. */
   async create(...shards: Shard[]): Promise<void> {
     for (const storeId of this.stores.keys()) {
       const here = shards.filter((shard) => shard.replicas.some((r) => r.storeId === storeId));
@@ -332,7 +332,7 @@ export class StoreWorld {
     for (const { shardId } of shards) await this.leaderOf(shardId);
   }
 
-  /** Has the leader of shard 1 change its replicas. */
+  /** Tells the leader of shard 1 to change its replicas. */
   async changeReplicas(changes: ReplicaChange[], joint = false): Promise<void> {
     const leader = await this.leaderOf(1);
     const epoch = this.store(leader).store.replicas.machine(1)?.shard.epoch;

@@ -49,7 +49,7 @@ t.test('orphaned locks are resolved before their commit record, and within the d
     await world.clock.advance(10);
     return settled.splice(0);
   };
-  // A record comes as a lock without a primary key.
+  // A commit record is represented as a lock without a primary key.
   t.same(await met('a', ''), ['b', 'c', 'a']);
   t.same(await met('b', 'a'), ['b', 'c', 'a']);
   t.same(await met('checked', 'a'), ['checked', 'b', 'c', 'a']);
