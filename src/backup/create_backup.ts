@@ -32,7 +32,7 @@ import { saveAccess, saveMetadata } from './saved_settings.js';
  */
 const checkpointIntervalMs = 10_000;
 /** How many milliseconds to wait for the checkpoint of a concurrently started backup to appear. */
-const draftSettleMs = 1_000;
+const checkpointWaitMs = 1_000;
 /** A backup whose checkpoint has not been updated for this long counts as interrupted. */
 const checkpointTimeoutMs = 6 * checkpointIntervalMs;
 
@@ -56,7 +56,7 @@ export interface CreateOptions {
   /**
    * How many milliseconds to wait for the checkpoint of a concurrently started backup. Default: one second.
    */
-  readonly draftSettleMs?: number | undefined;
+  readonly checkpointWaitMs?: number | undefined;
   /** Interrupts the backup after the pages that are being read. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -73,11 +73,11 @@ type Settings = Pick<Manifest, 'access' | 'metadata'>;
  */
 export async function createBackup(cluster: BackupCluster, target: BackupTarget, options: CreateOptions) {
   const { runtime, admin } = cluster;
-  const drafts = await interruptedBackups(target, runtime);
+  const checkpoints = await interruptedBackups(target, runtime);
   const earlier = options.incremental ? (await backupNames(target)).slice(-1) : [];
   const known = [
     ...(await Promise.all(earlier.map((name) => readManifest(target, name)))),
-    ...(await Promise.all(drafts.map((name) => readManifest(target, name, true)))),
+    ...(await Promise.all(checkpoints.map((name) => readManifest(target, name, true)))),
   ];
   const existingChunks = new Set(known.length === 0 ? [] : await target.list(chunkFolder));
   const now = (): string => new Date(runtime.wallMs()).toISOString();
@@ -94,8 +94,8 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
   const name = newBackupName(runtime.wallMs(), runtime.random(), (await backupNames(target)).at(-1));
   const writeCheckpoint = (): Promise<void> => writeManifest(target, name, manifest(), true);
   await writeCheckpoint();
-  await sleep(runtime, options.draftSettleMs ?? draftSettleMs);
-  const other = (await backupNames(target, true)).find((one) => one < name && !drafts.includes(one));
+  await sleep(runtime, options.checkpointWaitMs ?? checkpointWaitMs);
+  const other = (await backupNames(target, true)).find((one) => one < name && !checkpoints.includes(one));
   if (other !== undefined) {
     await removeManifest(target, name, true);
     throw backupInProgress(other);
@@ -143,12 +143,12 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
     await writeManifest(target, name, finalManifest);
     // If this process was paused for a long time, another backup may have started and may rely on existing
     // chunks.
-    const isOnlyBackup = (await backupNames(target, true)).every((one) => one === name || drafts.includes(one));
+    const isOnlyBackup = (await backupNames(target, true)).every((one) => one === name || checkpoints.includes(one));
     // Prune old backups before removing the checkpoint. While the checkpoint exists, no other backup can
     // start and come to depend on a chunk that is about to be deleted.
     const removed = isOnlyBackup && options.keep !== undefined ? await pruneBackups(admin, target, options.keep) : [];
     await checkpoint.stop();
-    for (const old of [...drafts, name]) await removeManifest(target, old, true);
+    for (const old of [...checkpoints, name]) await removeManifest(target, old, true);
     return { name, manifest: finalManifest, writtenBytes, leftOut, removed };
   } catch (error) {
     // Keep the checkpoint, so that the next backup can resume from it.

@@ -125,23 +125,23 @@ export function newBackupName(nowMs: number, random: number, last = ''): string 
 }
 
 /**
- * Returns the names of the complete backups, oldest first. With `drafts`, returns the unfinished ones
+ * Returns the names of the complete backups, oldest first. With `checkpoints`, returns the unfinished ones
  * instead.
  */
-export async function backupNames(target: BackupTarget, drafts = false): Promise<string[]> {
+export async function backupNames(target: BackupTarget, checkpoints = false): Promise<string[]> {
   const files = (await target.list(manifestFolder)).map((name) => name.slice(manifestFolder.length + 1));
-  const end = drafts ? partialSuffix : completeSuffix;
-  const matching = files.filter((name) => name.endsWith(end) && name.endsWith(partialSuffix) === drafts);
+  const end = checkpoints ? partialSuffix : completeSuffix;
+  const matching = files.filter((name) => name.endsWith(end) && name.endsWith(partialSuffix) === checkpoints);
   return matching.map((name) => name.slice(0, -end.length));
 }
 
-function manifestName(name: string, draft: boolean): string {
-  return `${manifestFolder}/${name}${draft ? partialSuffix : completeSuffix}`;
+function manifestName(name: string, isCheckpoint: boolean): string {
+  return `${manifestFolder}/${name}${isCheckpoint ? partialSuffix : completeSuffix}`;
 }
 
 /** @throws BackupError NOT_FOUND, DAMAGED */
-export async function readManifest(target: BackupTarget, name: string, draft = false): Promise<Manifest> {
-  const manifest = await readCheckedJson(target, manifestName(name, draft), manifestSchema);
+export async function readManifest(target: BackupTarget, name: string, isCheckpoint = false): Promise<Manifest> {
+  const manifest = await readCheckedJson(target, manifestName(name, isCheckpoint), manifestSchema);
   if (manifest !== null) return manifest;
   throw new BackupError('NOT_FOUND', `there is no backup ${name}; \`skerry backup list\` shows the available backups`);
 }
@@ -156,13 +156,18 @@ export async function readManifests(target: BackupTarget): Promise<NamedManifest
   return backups.sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-export function writeManifest(target: BackupTarget, name: string, manifest: Manifest, draft = false): Promise<void> {
+export function writeManifest(
+  target: BackupTarget,
+  name: string,
+  manifest: Manifest,
+  isCheckpoint = false,
+): Promise<void> {
   const format = manifest.keyspaces.some(({ consistent }) => consistent !== undefined) ? 4 : 3;
-  return writeCheckedJson(target, manifestName(name, draft), format, manifest);
+  return writeCheckedJson(target, manifestName(name, isCheckpoint), format, manifest);
 }
 
-export function removeManifest(target: BackupTarget, name: string, draft = false): Promise<void> {
-  return target.remove(manifestName(name, draft));
+export function removeManifest(target: BackupTarget, name: string, isCheckpoint = false): Promise<void> {
+  return target.remove(manifestName(name, isCheckpoint));
 }
 
 /** Yields the chunks with the entries of a backup, including the metadata table. */

@@ -25,18 +25,18 @@ export function mergeSessions(target: Rows, source: Rows, index: number): Map<nu
   const merged = new Map<number, SessionRecord>();
   const lost = [...own.droppedUpTo, ...theirOwn.droppedUpTo];
   for (const sessionId of new Set([...ours.keys(), ...otherSessions.keys()])) {
-    const mine = ours.get(sessionId);
+    const existing = ours.get(sessionId);
     const other = otherSessions.get(sessionId);
     const isLost =
-      (mine === undefined && dropped.mayHaveDropped(sessionId)) ||
+      (existing === undefined && dropped.mayHaveDropped(sessionId)) ||
       (other === undefined && theirDropped.mayHaveDropped(sessionId));
     const expiredBefore =
-      mayHaveExpired(sessionId, mine, expired) || mayHaveExpired(sessionId, other, theirExpired) || undefined;
+      mayHaveExpired(sessionId, existing, expired) || mayHaveExpired(sessionId, other, theirExpired) || undefined;
     if (isLost) lost.push(sessionId);
     // The source's log indexes mean nothing in this log.
     else if (other !== undefined)
-      merged.set(sessionId, { ...mergeSession(mine ?? other, other), lastIndex: index, expiredBefore });
-    else if (mine !== undefined) merged.set(sessionId, { ...mine, expiredBefore });
+      merged.set(sessionId, { ...mergeSession(existing ?? other, other), lastIndex: index, expiredBefore });
+    else if (existing !== undefined) merged.set(sessionId, { ...existing, expiredBefore });
   }
   const clock = mergeClocks(own, theirOwn);
   const mayExpire = own.mayExpire || theirOwn.mayExpire;

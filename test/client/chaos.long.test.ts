@@ -70,7 +70,7 @@ for (const seed of [1, 2, 3]) {
       if (command.ackedBelow > command.sequence)
         t.fail(`low watermark ${command.ackedBelow} above ${command.sequence}`);
     }
-    t.ok(cluster.floorsHeld, 'no retry was below a low watermark that its shard had received');
+    t.ok(cluster.watermarksHeld, 'no retry was below a low watermark that its shard had received');
     t.ok(client.stats().retries > 50, `${client.stats().retries} retries, ${splits} splits`);
   });
 }

@@ -40,7 +40,7 @@ class World {
   slowestMs = 0;
   lastError: SkerryError | null = null;
   readonly #routers: readonly Router[];
-  readonly #gathered: Sent[] = [];
+  readonly #queued: Sent[] = [];
   #submitted = 0;
 
   constructor(clients = 1, shedLoad = true) {
@@ -49,7 +49,7 @@ class World {
 
   #newRouter(shedLoad: boolean): Router {
     const port = {
-      send: (_storeId: number, operation: Operation): void => void this.#gathered.push({ router, operation }),
+      send: (_storeId: number, operation: Operation): void => void this.#queued.push({ router, operation }),
       connect: (): void => undefined,
       withdraw: (): void => undefined,
       lockConflict: () => undefined,
@@ -106,8 +106,8 @@ class World {
 
   /** Writes the operations that were queued in this tick to the store. */
   flush(): Sent[] {
-    const gathered = this.#gathered.splice(0);
-    const written = gathered.filter(({ router, operation }) => router.prepare(operation, 1, this.nowMs));
+    const queued = this.#queued.splice(0);
+    const written = queued.filter(({ router, operation }) => router.prepare(operation, 1, this.nowMs));
     this.sent += written.length;
     return written;
   }

@@ -58,7 +58,7 @@ class World {
   /** The writes that the client reported as not applied. */
   readonly #refused = new Set<string>();
   readonly #live: Operation[] = [];
-  #gathered: { readonly storeId: number; readonly operation: Operation }[] = [];
+  #queued: { readonly storeId: number; readonly operation: Operation }[] = [];
   #network: Attempt[] = [];
   /** The share of writes that go to one key, where they form runs. */
   readonly #hotShare: number;
@@ -70,7 +70,7 @@ class World {
     this.#prng = new Prng(seed);
     this.#hotShare = this.#prng.chance(0.5) ? 0.8 : 0;
     const port = {
-      send: (storeId: number, operation: Operation): void => void this.#gathered.push({ storeId, operation }),
+      send: (storeId: number, operation: Operation): void => void this.#queued.push({ storeId, operation }),
       connect: (): void => undefined,
       withdraw: (): void => undefined,
       lockConflict: () => undefined,
@@ -179,7 +179,7 @@ class World {
   }
 
   #flush(): void {
-    for (const { storeId, operation } of this.#gathered.splice(0)) {
+    for (const { storeId, operation } of this.#queued.splice(0)) {
       if (operation.storeId !== storeId || !this.#router.prepare(operation, 1, this.nowMs)) continue;
       const { shardId, version, body } = operation;
       // One of the stores simulates an older release, which ignores the followers of a run.

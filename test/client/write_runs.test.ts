@@ -55,7 +55,7 @@ await t.test('deletes, swaps and large values keep their order among sets', asyn
 await t.test('a retried run takes effect once, and returns the revisions of its first attempt', async (t) => {
   const { world, client, shardId } = await start(t);
   const other = await world.connect();
-  world.cutAnswers('client-1');
+  world.dropResponses('client-1');
   const pending = sets(client, 200);
   await world.clock.advance(100);
   const later = await world.resolve(other.set('key', 'later'));

@@ -13,8 +13,8 @@ export interface Tally {
 }
 
 /** Reports an input that a decoder neither accepted nor rejected cleanly. */
-export class Finding extends Error {
-  override readonly name = 'Finding';
+export class FuzzFailure extends Error {
+  override readonly name = 'FuzzFailure';
   /** The name of the decoder. */
   readonly decoder: string;
   readonly input: Buffer;
@@ -29,7 +29,7 @@ export class Finding extends Error {
 /**
  * Feeds a decoder mutated copies of its samples. The same seed produces the same inputs. `begin` is called
  * with each input before it is decoded.
- * @throws Finding
+ * @throws FuzzFailure
  */
 export function fuzz(decoder: Decoder, count: number, seed: number, begin?: (input: Buffer) => void): Tally {
   const prng = new Prng(seed);
@@ -46,14 +46,14 @@ export function fuzz(decoder: Decoder, count: number, seed: number, begin?: (inp
   return tally;
 }
 
-/** Returns true if the decoder accepts the input, and false if it rejects it cleanly. @throws Finding */
+/** Returns true if the decoder accepts the input, and false if it rejects it cleanly. @throws FuzzFailure */
 export function isRead(decoder: Decoder, input: Buffer): boolean {
   try {
     watchAllocations(allocatedBytesMax + input.length * allocatedPerByteMax, () => decoder.decode(input));
     return true;
   } catch (error) {
     if (error instanceof Error && decoder.rejections.includes(error.name)) return false;
-    throw new Finding(decoder, input, error instanceof Error ? (error.stack ?? error.message) : String(error));
+    throw new FuzzFailure(decoder, input, error instanceof Error ? (error.stack ?? error.message) : String(error));
   }
 }
 

@@ -1,7 +1,7 @@
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import type { Decoder } from './decoder.js';
-import { fuzz, Finding, isRead, type Tally } from './fuzzer.js';
+import { fuzz, FuzzFailure, isRead, type Tally } from './fuzzer.js';
 
 /** The number of inputs per decoder in one round. Slow decoders get fewer. */
 const roundInputs = 1_000;
@@ -26,7 +26,7 @@ export interface Report {
   readonly lastBytes: number;
 }
 
-/** Fuzzes the decoders round-robin until a limit is reached. @throws Finding */
+/** Fuzzes the decoders round-robin until a limit is reached. @throws FuzzFailure */
 export function fuzzAll(decoders: readonly Decoder[], limits: Limits, begin?: (input: Buffer) => void): Report {
   const tallies = new Map(decoders.map(({ name }): [string, Tally] => [name, { inputs: 0, refused: 0 }]));
   const endMs = performance.now() + limits.milliseconds;
@@ -50,8 +50,8 @@ export function fuzzAll(decoders: readonly Decoder[], limits: Limits, begin?: (i
   } catch (error) {
     Error.stackTraceLimit = stackTraceLimit;
     // Repeat the failing input to get a stack trace.
-    const decoder = decoders.find(({ name }) => error instanceof Finding && error.decoder === name);
-    if (error instanceof Finding && decoder !== undefined) isRead(decoder, error.input);
+    const decoder = decoders.find(({ name }) => error instanceof FuzzFailure && error.decoder === name);
+    if (error instanceof FuzzFailure && decoder !== undefined) isRead(decoder, error.input);
     throw error;
   } finally {
     Error.stackTraceLimit = stackTraceLimit;

@@ -1,7 +1,7 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import { must } from '../../src/base/assert.js';
 import { allDecoders } from './decoders.js';
-import { Finding } from './fuzzer.js';
+import { FuzzFailure } from './fuzzer.js';
 import { fuzzAll } from './rounds.js';
 import { type Outcome, presentHeadBytes, type Work } from './work.js';
 
@@ -20,7 +20,7 @@ function work(): Outcome {
     const chosen = allDecoders.filter(({ name }) => name.includes(only));
     return { report: fuzzAll(chosen, limits, begin) };
   } catch (error) {
-    if (error instanceof Finding) return { finding: error.message };
+    if (error instanceof FuzzFailure) return { finding: error.message };
     throw error;
   }
 }

@@ -16,7 +16,7 @@ void t.test('histories of an atomic register are linearizable', async () => {
     clients: fc.integer({ min: 1, max: 8 }),
     values: fc.constantFrom(null, 2, 5),
     kinds: fc.constantFrom(allKinds, ['get', 'set'] as const, ['get', 'set', 'swap'] as const),
-    lostAnswers: fc.constantFrom(0, 0.05, 0.4),
+    lostResponses: fc.constantFrom(0, 0.05, 0.4),
   });
   fc.assert(
     fc.property(runs, (run) => {
@@ -55,7 +55,7 @@ void t.test('a register history with one read changed gets the verdict that the 
   const value = fc.constantFrom(null, 'v1', 'v2', 'v3', 'v4');
   fc.assert(
     fc.property(fc.integer(), fc.nat(9), value, fc.boolean(), (seed, which, read, unique) => {
-      const run = { seed, operations: 8, clients: 4, kinds: ['get', 'get', ...allKinds] as const, lostAnswers: 0.2 };
+      const run = { seed, operations: 8, clients: 4, kinds: ['get', 'get', ...allKinds] as const, lostResponses: 0.2 };
       const history = withOtherRead(runRegister({ ...run, values: unique ? null : 3 }), which, read);
       const { verdict } = checkHistory(history);
       seen[verdict.kind]++;
@@ -84,7 +84,14 @@ void t.test('zones and search agree on long register histories with a read chang
   const seen = { ok: 0, violation: 0, unknown: 0 };
   fc.assert(
     fc.property(fc.integer(), fc.nat(99), fc.integer({ min: 1, max: 60 }), (seed, which, value) => {
-      const run = { seed, operations: 100, clients: 6, values: null, kinds: ['get', 'set'] as const, lostAnswers: 0.1 };
+      const run = {
+        seed,
+        operations: 100,
+        clients: 6,
+        values: null,
+        kinds: ['get', 'set'] as const,
+        lostResponses: 0.1,
+      };
       const history = withOtherRead(runRegister(run), which, `v${value}`);
       const zones = checkZones('k', history).kind;
       seen[zones]++;
@@ -96,7 +103,7 @@ void t.test('zones and search agree on long register histories with a read chang
 });
 
 void t.test('zones do not apply to repeated values, deletes and swaps', async (t) => {
-  const run = { seed: 1, operations: 40, clients: 3, lostAnswers: 0 };
+  const run = { seed: 1, operations: 40, clients: 3, lostResponses: 0 };
   t.ok(zonesApply(runRegister({ ...run, values: null, kinds: ['get', 'set'] })));
   t.notOk(zonesApply(runRegister({ ...run, values: 2, kinds: ['get', 'set'] })));
   t.notOk(zonesApply(runRegister({ ...run, values: null, kinds: ['get', 'set', 'delete'] })));
@@ -108,7 +115,7 @@ void t.test(
   async (t) => {
     const counts: number[] = [];
     for (let seed = 1; seed <= 10; seed++) {
-      const run = { seed, operations: 1000, clients: 10, values: null, kinds: allKinds, lostAnswers: 0.05 };
+      const run = { seed, operations: 1000, clients: 10, values: null, kinds: allKinds, lostResponses: 0.05 };
       const history = runRegister(run);
       const { verdict, states } = checkHistory(history);
       t.equal(verdict.kind, 'ok', `seed ${seed}`);

@@ -56,7 +56,7 @@ export interface RegisterRun {
   readonly values: number | null;
   readonly kinds: readonly Call['kind'][];
   /** The probability that a response is lost. */
-  readonly lostAnswers: number;
+  readonly lostResponses: number;
   readonly key?: string;
 }
 
@@ -71,7 +71,7 @@ export function runRegister({
   clients,
   values,
   kinds,
-  lostAnswers,
+  lostResponses,
   key = 'k',
 }: RegisterRun): Operation[] {
   const random = new Prng(seed);
@@ -115,7 +115,7 @@ export function runRegister({
     }
     const client = started < operations && random.chance(0.5) ? idle.pop() : undefined;
     if (client !== undefined) {
-      const lost = random.chance(lostAnswers);
+      const lost = random.chance(lostResponses);
       running.push({ id: ++started, client, call: newCall(), invokeAt: time, lost, answer: null });
       continue;
     }

@@ -64,7 +64,7 @@ t.test('a held batch that a destroyed group left empty is still written when the
   const cluster = await loneGroups({});
   const { store, fatals } = cluster.host(1);
   const machine = cluster.machine(1, 1);
-  machine.takenOut = true;
+  machine.isDestroyed = true;
   await setOne(cluster, 1, 'a');
   await cluster.clock.resolve(store.sync());
   await setOne(cluster, 2, 'a');

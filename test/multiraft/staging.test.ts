@@ -65,16 +65,16 @@ t.test('a chunk above the size limit is rejected', async (t) => {
   t.notOk(disk.paths().includes('/staging/b.staged'));
 });
 
-/** Creates a staged file on a disk whose writes block until `goOn` is called. */
-async function stageSlowly(): Promise<{ disk: MemoryDisk; writer: StagedFileWriter; goOn: (error?: Error) => void }> {
+/** Creates a staged file on a disk whose writes block until `resume` is called. */
+async function stageSlowly(): Promise<{ disk: MemoryDisk; writer: StagedFileWriter; resume: (error?: Error) => void }> {
   const disk = new MemoryDisk();
   const writer = await StagedFileWriter.create(disk, '/staging', 'slow.staged');
-  let goOn: (error?: Error) => void = () => undefined;
+  let resume: (error?: Error) => void = () => undefined;
   const gate = new Promise<void>((resolve, reject) => {
-    goOn = (error) => (error === undefined ? resolve() : reject(error));
+    resume = (error) => (error === undefined ? resolve() : reject(error));
   });
   disk.intercept = (operation) => (operation === 'write' ? gate : undefined);
-  return { disk, writer, goOn };
+  return { disk, writer, resume };
 }
 
 /** Whether the promise has settled once everything that is ready has run. */
@@ -86,12 +86,12 @@ async function isSettled(promise: Promise<unknown>): Promise<boolean> {
 }
 
 t.test('a staged file applies backpressure when too many bytes are waiting to be written', async (t) => {
-  const { disk, writer, goOn } = await stageSlowly();
+  const { disk, writer, resume } = await stageSlowly();
   const chunk = Buffer.alloc(stagedUnwrittenBytesMax / 8, 1);
   for (let n = 0; n < 7; n++) await writer.write(chunk);
   const past = writer.write(chunk);
   t.notOk(await isSettled(past), 'with its head, the eighth chunk is past the limit');
-  goOn();
+  resume();
   await past;
   const { path } = await writer.finish();
   t.same(
@@ -102,10 +102,10 @@ t.test('a staged file applies backpressure when too many bytes are waiting to be
 });
 
 t.test('a disk error is reported to a sender that is waiting', async (t) => {
-  const { disk, writer, goOn } = await stageSlowly();
+  const { disk, writer, resume } = await stageSlowly();
   const past = writer.write(Buffer.alloc(stagedUnwrittenBytesMax + 1));
   t.notOk(await isSettled(past));
-  goOn(new Error('EIO'));
+  resume(new Error('EIO'));
   await t.rejects(past, /EIO/);
   await t.rejects(writer.write(Buffer.from('more')), /EIO/, 'later writers get the error too');
   await t.rejects(writer.finish(), /EIO/);

@@ -81,7 +81,7 @@ export class ToyStateMachine implements StateMachine {
   snapshotFormatVersion = 1;
   readonly snapshotChunkRows: number;
   /** True while the replica is being destroyed. It then applies and writes nothing. */
-  takenOut = false;
+  isDestroyed = false;
 
   constructor(engine: Engine, record: ToyRecord, snapshotChunkRows = 2) {
     this.engine = engine;
@@ -100,7 +100,7 @@ export class ToyStateMachine implements StateMachine {
 
   apply(index: number, term: number, commands: readonly Command[], ctx: ApplyContext): readonly unknown[] {
     this.record = { ...this.record, index, term };
-    if (this.takenOut) return commands.map(() => null);
+    if (this.isDestroyed) return commands.map(() => null);
     this.applied.push({ index, commands: commands.length });
     return commands.map(({ bytes }) => {
       const command = JSON.parse(bytes.toString()) as ToyCommand;
@@ -139,7 +139,7 @@ export class ToyStateMachine implements StateMachine {
   }
 
   finishBatch(ctx: ApplyContext): void {
-    if (this.takenOut) return;
+    if (this.isDestroyed) return;
     this.batches++;
     this.#writeRecord(ctx.batch);
   }

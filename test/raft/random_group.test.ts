@@ -25,7 +25,7 @@ void t.test('a group stays safe under message loss, reordering, duplication and 
     changes: 0,
     readsServed: 0,
     readsFailed: 0,
-    shortWays: 0,
+    fastPathCount: 0,
   };
   for (let seed = from; seed <= to; seed++) {
     try {

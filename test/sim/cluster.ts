@@ -111,10 +111,10 @@ export class SimCluster extends MachineCluster {
    * Returns why the cluster has not converged, or null if every shard has exactly its intended replicas and
    * all of them are healthy and caught up.
    */
-  disorder(): string | null {
+  convergenceProblem(): string | null {
     const leader = this.placementLeader();
     if (leader === null) return 'placement has no leader';
-    const problem = this.#placementDisorder(leader);
+    const problem = this.#placementProblem(leader);
     if (problem !== null) return problem;
     for (const { name, store, storeId } of this.stores) {
       if (store === null) return `${name} is down`;
@@ -126,7 +126,7 @@ export class SimCluster extends MachineCluster {
       for (const { shardId } of store.replicas.machines()) held.set(`${machine.storeId}/${shardId}`, 1);
     }
     for (const shard of this.shards()) {
-      const problem = this.#shardDisorder(shard);
+      const problem = this.#shardProblem(shard);
       if (problem !== null) return `shard ${shard.shardId}: ${problem}`;
       for (const { storeId } of shard.replicas) held.delete(`${storeId}/${shard.shardId}`);
     }
@@ -141,7 +141,7 @@ export class SimCluster extends MachineCluster {
   /**
    * Checks that the placement voters are exactly the members on the machines, and that all have caught up.
    */
-  #placementDisorder(leader: PlacementMember): string | null {
+  #placementProblem(leader: PlacementMember): string | null {
     const { commit, confState } = leader.groupStatus();
     const { voters, learners, votersOutgoing } = confState;
     if (leader.memberChange !== null || learners.length + votersOutgoing.length > 0) return 'placement members change';
@@ -159,7 +159,7 @@ export class SimCluster extends MachineCluster {
   describe(): string {
     const lines: string[] = [];
     for (const shard of this.shards()) {
-      const problem = this.#shardDisorder(shard);
+      const problem = this.#shardProblem(shard);
       if (problem === null) continue;
       lines.push(`shard ${shard.shardId}: ${problem}; placement: ${describeShard(shard)}`);
       for (const { machine, store } of this.running()) {
@@ -202,7 +202,7 @@ export class SimCluster extends MachineCluster {
     return lines.join('\n');
   }
 
-  #shardDisorder(shard: Shard): string | null {
+  #shardProblem(shard: Shard): string | null {
     if (shard.merge?.into !== undefined) return 'a merge is under way';
     // Manually moving a leftover learner makes it an intended learner.
     const wanted = this.placementLeader()?.state.targets.get(shard.shardId)?.learnerStoreIds ?? [];

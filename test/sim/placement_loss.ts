@@ -124,7 +124,7 @@ export class PlacementLoss {
         }
         this.#cluster.placementRecoveries++;
         if (this.#prng.chance(0.7)) for (let i = 0; i < 2; i++) this.#changes.add();
-        if (this.#prng.chance(0.7)) this.#bringBack(lost);
+        if (this.#prng.chance(0.7)) this.#reviveMember(lost);
       },
     };
   }
@@ -137,7 +137,7 @@ export class PlacementLoss {
     }
   }
 
-  #bringBack(lost: readonly PlacementMachine[]): void {
+  #reviveMember(lost: readonly PlacementMachine[]): void {
     this.#cluster.clock.addTimer(this.#prng.int(0, 3_000), () => {
       // A further loss would leave no member that knows of these.
       if (this.#steps.length > 0 || this.#isRecovering) return;

@@ -252,7 +252,9 @@ class Simulation {
       const all = [workload, transactors, expiring, lockers, redis, historyReaders];
       const lanes = all.reduce((sum, { running }) => sum + running, 0);
       const problem =
-        lanes > 0 ? `${lanes} lanes of clients run` : (this.#placementLoss.pending() ?? this.#cluster.disorder());
+        lanes > 0
+          ? `${lanes} lanes of clients run`
+          : (this.#placementLoss.pending() ?? this.#cluster.convergenceProblem());
       if (problem === null) break;
       if (this.#clock.nowMs >= until) {
         throw new LivenessError(`the cluster does not come back into order: ${problem}\n${this.#cluster.describe()}`);

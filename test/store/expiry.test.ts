@@ -35,7 +35,7 @@ function rows(world: StoreWorld): string[] {
 }
 
 /** The number of TTL index rows on each store. */
-function hints(world: StoreWorld): number[] {
+function indexRows(world: StoreWorld): number[] {
   const { start, end } = ttlIndexRange(0, ttlIndexEndSecond);
   return [...world.stores.keys()].map((storeId) => keysOn(world, storeId, start, end).length);
 }
@@ -55,13 +55,13 @@ t.test('expired entries and their TTL index rows are removed from every replica,
   await world.write(1, [setFor('a', 2_000), setFor('b', 9_000), set('c', 'v'), setFor('d', 2_000), setFor('e', 2_000)]);
   await world.write(1, [touch('d', 8_000), del('e'), touch('c', 2_500)]);
   await world.clock.advance(500);
-  t.same(hints(world), [5, 5, 5], 'a renewed entry keeps its TTL index row');
+  t.same(indexRows(world), [5, 5, 5], 'a renewed entry keeps its TTL index row');
   await world.clock.advance(5_000);
   t.same(rows(world), ['bd', 'bd', 'bd']);
-  t.same(hints(world), [2, 2, 2]);
+  t.same(indexRows(world), [2, 2, 2]);
   await world.clock.advance(6_000);
   t.same(rows(world), ['', '', '']);
-  t.same(hints(world), [0, 0, 0]);
+  t.same(indexRows(world), [0, 0, 0]);
   await world.close();
 });
 
@@ -81,13 +81,13 @@ t.test('an entry that is set repeatedly has few TTL index rows and expires on ti
     await world.write(1, [setFor('a', expireInMs)]);
     await suspend(10_000);
   }
-  t.ok(Math.max(...hints(world)) <= 32, `hints: ${hints(world).join()}`);
+  t.ok(Math.max(...indexRows(world)) <= 32, `hints: ${indexRows(world).join()}`);
   await pass(expireInMs - 15_000);
   t.same(rows(world), ['a', 'a', 'a']);
-  t.same(hints(world), [1, 1, 1]);
+  t.same(indexRows(world), [1, 1, 1]);
   await pass(5_000);
   t.same(rows(world), ['', '', '']);
-  t.same(hints(world), [0, 0, 0]);
+  t.same(indexRows(world), [0, 0, 0]);
   await world.close();
 });
 
@@ -97,7 +97,7 @@ t.test('entries expire in time although the wall clock of the leader was set bac
   world.store(1).runtime.stepWall(-3_600_000);
   await world.clock.advance(5_000);
   t.same(rows(world), ['', '', '']);
-  t.same(hints(world), [0, 0, 0]);
+  t.same(indexRows(world), [0, 0, 0]);
   await world.close();
 });
 
@@ -109,13 +109,13 @@ t.test('TTL index rows move with a replica to another store and are removed from
     await world.clock.advance(3_000);
   };
   await change(ReplicaRole.LEARNER, 14, 4);
-  t.same(hints(world), [2, 2, 2, 2]);
+  t.same(indexRows(world), [2, 2, 2, 2]);
   await change(ReplicaRole.VOTER, 14, 4);
   await change(ReplicaRole.UNSPECIFIED, 13, 3);
   await lead(world, 4);
   await world.clock.advance(13_000);
   t.same(rows(world), ['b', 'b', '', 'b']);
-  t.same(hints(world), [0, 0, 0, 0]);
+  t.same(indexRows(world), [0, 0, 0, 0]);
   await world.close();
 });
 
@@ -129,9 +129,9 @@ t.test('TTL index rows that only a follower has are processed while the shard is
   for (const key of ['a', 'b', 'x']) batch.put(ttlIndexKey(second, dataKey(1, Buffer.from(key))), Buffer.alloc(0));
   await world.clock.resolve(engine.write(batch));
   world.store(2).store.replicas.ttlIndex.scanFrom(second);
-  t.same(hints(world), [1, 4, 1]);
+  t.same(indexRows(world), [1, 4, 1]);
   await world.clock.advance(2_000);
-  t.same(hints(world), [1, 1, 1]);
+  t.same(indexRows(world), [1, 1, 1]);
   t.same(rows(world), ['ab', 'ab', 'ab']);
   await world.close();
 });
@@ -151,7 +151,7 @@ t.test('an entry that is written during its removal survives', async (t) => {
   };
   await world.clock.advance(5_000);
   t.same(rows(world), ['a', 'a', 'a']);
-  t.same(hints(world), [0, 0, 0]);
+  t.same(indexRows(world), [0, 0, 0]);
   await world.close();
 });
 
@@ -165,11 +165,11 @@ t.test('an entry that is locked is not removed, and its TTL index row is kept', 
   await take({ $case: 'prepare', value: { id, primaryKey: key, clock: 0 } }, [set('a', 'new')]);
   await world.clock.advance(4_000);
   t.same(rows(world), ['a', 'a', 'a']);
-  t.same(hints(world), [1, 1, 1]);
+  t.same(indexRows(world), [1, 1, 1]);
   await take({ $case: 'settle', value: { settlements: [{ id, key, revision: 0 }] } }, []);
   await world.clock.advance(2_000);
   t.same(rows(world), ['', '', '']);
-  t.same(hints(world), [0, 0, 0]);
+  t.same(indexRows(world), [0, 0, 0]);
   await world.close();
 });
 
@@ -190,7 +190,7 @@ t.test('mass expiry is swept in small pages with pauses, outside the Raft log', 
   let parts = 0;
   while (left > 0) {
     await world.clock.advance(expiryPauseMs);
-    const [now = 0] = hints(world);
+    const [now = 0] = indexRows(world);
     if (now === left) continue;
     t.ok(left - now <= expiryPageRowsMax, `${left - now} at a time`);
     left = now;
@@ -210,10 +210,10 @@ t.test('a store that lost its TTL index to corruption rebuilds it', async (t) =>
   const batch = engine.newBatch();
   batch.deleteRange(lost.start, lost.end);
   await world.clock.resolve(engine.write(batch));
-  t.same(hints(world), [1, 1, 0]);
+  t.same(indexRows(world), [1, 1, 0]);
   await world.stopStore(3);
   await world.startStore(3, lost);
-  t.same(hints(world), [1, 1, 1]);
+  t.same(indexRows(world), [1, 1, 1]);
   t.equal(world.store(3).store.replicas.quarantinedCount, 0);
   await world.close();
 });

@@ -186,7 +186,7 @@ t.test('a replica that was removed during a partition asks placement and destroy
   await world.changeReplicas([{ replicaId: 99, storeId: 4, role: ReplicaRole.UNSPECIFIED }]);
   const gone = (): boolean => world.store(4).store.replicas.machine(shardId) === undefined;
   await world.clock.until(gone, 'the learner removes itself');
-  t.ok(world.placement.questions.includes(shardId), 'it queried placement');
+  t.ok(world.placement.shardQueries.includes(shardId), 'it queried placement');
   await world.close();
 });
 

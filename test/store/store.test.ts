@@ -390,7 +390,7 @@ t.test('a replica that was removed while its store was down asks placement and d
   await world.startStore(3);
   t.not(world.store(3).store.replicas.machine(1), undefined, 'it does not know yet');
   await world.clock.until(() => world.store(3).store.replicas.machine(1) === undefined, 'it is destroyed');
-  t.ok(world.placement.questions.includes(1));
+  t.ok(world.placement.shardQueries.includes(1));
   await world.stopStore(3);
   await world.startStore(3);
   await world.clock.advance(1_000);

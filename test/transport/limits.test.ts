@@ -26,7 +26,7 @@ t.test('a host is connected to no more hosts than the limit', async (t) => {
   const world = new World(1);
   const hub = await world.start(1_000_000);
   const dial = async (hostId: number) => {
-    const { transport } = await world.lone(hostId);
+    const { transport } = await world.startAlone(hostId);
     transport.setPeer(1_000_000, 'memory:1000000');
     return transport;
   };

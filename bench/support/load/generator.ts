@@ -6,7 +6,7 @@ import { type LoadRequest, loadResult, type LoadResult } from './protocol.js';
 /** A child process that generates load. See protocol.ts. */
 export class LoadGenerator implements AsyncDisposable {
   /** The line that the generator printed when it was connected. */
-  greeting = '';
+  readyLine = '';
   readonly #child: ChildProcessByStdio<Writable, Readable, null>;
   readonly #lines: AsyncIterator<string, unknown>;
   readonly #exited: Promise<string>;
@@ -26,7 +26,7 @@ export class LoadGenerator implements AsyncDisposable {
   /** Starts a generator and waits until it is connected. */
   static async start(command: string, args: readonly string[]): Promise<LoadGenerator> {
     const generator = new LoadGenerator(command, args);
-    generator.greeting = await generator.#readLine();
+    generator.readyLine = await generator.#readLine();
     return generator;
   }
 

@@ -75,7 +75,7 @@ export class Systems implements AsyncDisposable {
       return { generators: [await this.#startGoGenerator('skerry', addresses, flags)], serverPids };
     };
     const first = await startClients(1);
-    const hasTransactions = first.generators.some(({ greeting }) => greeting.includes('transactions'));
+    const hasTransactions = first.generators.some(({ readyLine }) => readyLine.includes('transactions'));
     return { ...first, hasTransactions, startClients, startGrpcClient };
   }
 

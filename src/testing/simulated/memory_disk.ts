@@ -147,15 +147,15 @@ export class MemoryDisk implements Disk {
 
   /** Returns a disk with the same contents, all of them synced. */
   clone(): MemoryDisk {
-    const twin = new MemoryDisk(this.#options);
+    const cloned = new MemoryDisk(this.#options);
     for (const [path, inode] of this.#names) {
       const copy = new Inode();
       copy.current = Buffer.from(inode.current);
       copy.durable = Buffer.from(inode.current);
-      twin.#names.set(path, copy);
+      cloned.#names.set(path, copy);
     }
-    twin.#durableNames = new Map(twin.#names);
-    return twin;
+    cloned.#durableNames = new Map(cloned.#names);
+    return cloned;
   }
 
   paths(): string[] {

@@ -162,10 +162,10 @@ export class SnapshotChannel {
     return this.#wait(awaited, limitMs, () => this.destroy(new SnapshotError('timeout', `${what} for ${limitMs} ms`)));
   }
 
-  /** Waits for the event or for a failure. Calls `isClosed` if neither occurs within `limitMs`. */
-  async #wait(awaited: WaitReason, limitMs: number, isClosed: () => void): Promise<void> {
+  /** Waits for the event or for a failure. Calls `onTimeout` if neither occurs within `limitMs`. */
+  async #wait(awaited: WaitReason, limitMs: number, onTimeout: () => void): Promise<void> {
     this.check();
-    const timer = this.#runtime.after(limitMs, isClosed);
+    const timer = this.#runtime.after(limitMs, onTimeout);
     try {
       await new Promise<void>((resolve, reject) => this.#waiting.set(awaited, { resolve, reject }));
     } finally {

@@ -47,7 +47,7 @@ export const fullBackup: CreateOptions = {
   keyspaces: [],
   incremental: false,
   parallel: 1,
-  draftSettleMs: 20,
+  checkpointWaitMs: 20,
   bytesPerSecond: Infinity,
   progress: () => undefined,
   warn: () => undefined,

@@ -121,7 +121,7 @@ await world.test(
       replicas.reportCorruption(shardId, replicaId);
       const isRebuilt = (): boolean =>
         replicas.machine(shardId)?.phase === 'normal' && replicas.machine(shardId)?.replicaId !== replicaId;
-      await until(world, () => isRebuilt() && world.cluster.disorder() === null, 120_000);
+      await until(world, () => isRebuilt() && world.cluster.convergenceProblem() === null, 120_000);
       t.equal((await admin.verifyShard(shardId)).outcome, VerifyOutcome.CONSISTENT);
       await admin.transferLeader({ shardId, storeId, wait: true });
       const feed = kv.changes({ prefix: 'g' }, { after: revisionText(after) });

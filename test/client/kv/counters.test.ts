@@ -99,7 +99,7 @@ await world.test(t, 'the error for a value that is not a counter names the key',
 await world.test(t, 'a retried run of increments is applied once, and returns its first results', async (t) => {
   await using kv = await connect(world.options(world.newProcess(), 'cut-off'));
   await kv.set('hh', 1);
-  world.cutAnswers('cut-off');
+  world.dropResponses('cut-off');
   const pending = times(200, () => kv.increment('h', 1, longTimeout));
   const mixed = Promise.all(mixedWrites(kv, 'i'));
   await world.pass(100);

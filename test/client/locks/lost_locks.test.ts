@@ -51,7 +51,7 @@ for (const rate of [0.95, 1.05]) {
       let lostMs = Infinity;
       lock.signal.addEventListener('abort', () => (lostMs = world.clock.nowMs));
       const cutMs = world.clock.nowMs;
-      world.cutAnswers('cut off');
+      world.dropResponses('cut off');
       const next = await waiting;
       const takenMs = world.clock.nowMs;
       t.ok(lostMs < takenMs, `lost after ${lostMs - cutMs} ms, taken after ${takenMs - cutMs} ms`);
@@ -73,7 +73,7 @@ function cutAtNextWrite(kv: Kv, name: string): void {
   const write = kv.raw.write.bind(kv.raw);
   kv.raw.write = (...call) => {
     kv.raw.write = write;
-    world.cutAnswers(name);
+    world.dropResponses(name);
     return write(...call);
   };
 }

@@ -53,7 +53,7 @@ export class MockServers {
   readonly applied = new Map<string, number>();
   readonly writes: { command: WriteCommand; storeId: number; shardId: number; tookEffect: boolean }[] = [];
   /** False once a write has arrived below a low watermark that its session had sent to the shard. */
-  floorsHeld = true;
+  watermarksHeld = true;
   readonly #floors = new Map<number, number>();
   readonly operations: { op: BatchOp; storeId: number }[] = [];
   fault: Fault = () => null;
@@ -383,7 +383,7 @@ export class MockServers {
     const seen = { command, storeId, shardId: op.shardId, tookEffect: false };
     this.writes.push(seen);
     const floor = this.#floors.get(op.shardId) ?? 0;
-    if (command.sequence < floor) this.floorsHeld = false;
+    if (command.sequence < floor) this.watermarksHeld = false;
     this.#floors.set(op.shardId, Math.max(floor, command.ackedBelow));
     for (const { key, op: change } of command.mutations) {
       const encoded = change?.$case === 'deleteRange' ? key : encodeKey(this.partitioning, Buffer.from(key));

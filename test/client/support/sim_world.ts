@@ -73,7 +73,7 @@ export class SimWorld {
   }
 
   /** Drops all responses from stores to this client, until the network is healed. */
-  cutAnswers(name: string): void {
+  dropResponses(name: string): void {
     for (const store of this.cluster.stores) this.cluster.net.cut(store.name, name);
   }
 

@@ -160,7 +160,7 @@ export class ScriptedStore {
         this.#survey(command.value.surveyId);
         return;
       case 'forceReplica':
-        this.#goOnAlone(command.value);
+        this.#forceSoleVoter(command.value);
         return;
       case 'destroyReplica':
       case 'dropKeyspace':
@@ -239,7 +239,7 @@ export class ScriptedStore {
     this.send({ surveys: [{ surveyId, replicas, last: true }] });
   }
 
-  #goOnAlone({ shardId, replicaId, epoch, term }: ForceReplica): void {
+  #forceSoleVoter({ shardId, replicaId, epoch, term }: ForceReplica): void {
     const { shard } = must(this.#world.shards.get(shardId), 'the shard');
     this.lead({ ...shard, epoch, replicas: [{ replicaId, storeId: this.storeId, role: ReplicaRole.VOTER }] }, term + 1);
   }

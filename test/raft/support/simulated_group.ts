@@ -67,7 +67,7 @@ export interface SimReport {
   readonly changes: number;
   readonly readsServed: number;
   readonly readsFailed: number;
-  readonly shortWays: number;
+  readonly fastPathCount: number;
   readonly hash: number;
 }
 
@@ -100,7 +100,7 @@ export class SimulatedGroup {
     changes: 0,
     readsServed: 0,
     readsFailed: 0,
-    shortWays: 0,
+    fastPathCount: 0,
   };
   #hash = 0;
 
@@ -243,7 +243,7 @@ export class SimulatedGroup {
   #tryFastPath(node: LetteredNode, { type, from, to, term, commit, context }: Message): boolean {
     if (type === MsgType.MsgHeartbeatResp) return node.tryHeartbeatResponseFastPath(from, term, context);
     if (type !== MsgType.MsgHeartbeat || !node.repeatHeartbeat(from, term, commit)) return false;
-    this.#counts.shortWays++;
+    this.#counts.fastPathCount++;
     this.#send({ ...newMessage(MsgType.MsgHeartbeatResp, to, from), term, context });
     return true;
   }

@@ -55,7 +55,7 @@ export class FakePlacement {
   readonly reports = new Map<number, ShardReport>();
   /** Overrides for GetShardById, which otherwise returns the last reported shard. */
   readonly truth = new Map<number, Shard>();
-  readonly questions: number[] = [];
+  readonly shardQueries: number[] = [];
   /** Errors of commands that failed, by command id. */
   readonly failures = new Map<number, string>();
   reachable = true;
@@ -73,7 +73,7 @@ export class FakePlacement {
       bootstrap: unused,
       registerStore: unused,
       getShardById: async (_address, { shardId }) => {
-        this.questions.push(shardId);
+        this.shardQueries.push(shardId);
         if (!this.reachable) throw new Error('unreachable');
         const shard = this.truth.get(shardId) ?? this.reports.get(shardId)?.shard;
         return { error: undefined, route: { shard, leaderReplicaId: 0, leaderStoreId: 0, term: 0 } };

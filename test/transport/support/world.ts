@@ -26,7 +26,7 @@ export class World {
   }
 
   /** Starts a host without any peers. */
-  async lone(hostId: number, incarnation = 1, clusterId = 7, snapshotBytesPerSecond?: number): Promise<Member> {
+  async startAlone(hostId: number, incarnation = 1, clusterId = 7, snapshotBytesPerSecond?: number): Promise<Member> {
     const transport = new MemoryTransport({
       hostId,
       clusterId,
@@ -44,7 +44,7 @@ export class World {
 
   /** Starts a host and makes it a peer of all existing hosts. */
   async start(hostId: number, incarnation = 1, clusterId = 7, snapshotBytesPerSecond?: number): Promise<Member> {
-    const member = await this.lone(hostId, incarnation, clusterId, snapshotBytesPerSecond);
+    const member = await this.startAlone(hostId, incarnation, clusterId, snapshotBytesPerSecond);
     const { transport } = member;
     for (const [other, { transport: theirs }] of this.members) {
       if (other === hostId) continue;
