@@ -271,6 +271,7 @@ export class Connection extends RedisSession {
         database: this.database,
         isReadOnly: command.access === 'read',
         run: (found) => command.run(found, args, this),
+        scriptArgs: command.isScript === true ? args : undefined,
         single: isSingle ? { command, args } : undefined,
         settle,
       });

@@ -19,7 +19,7 @@
  * - commands/: one file per type, with functions on Keys. session.ts lists the commands that are not on keys.
  * - dump/: the serialization format of DUMP and RESTORE.
  * - algorithms/: computations without I/O, for bitmaps, HyperLogLog, geo commands, LCS and SORT.
- * - scripts/: runs Lua in worker threads. Scripts call the same commands.
+ * - scripts/: runs Lua on the main thread or in worker threads. Scripts call the same commands.
  * - channels.ts, peers.ts: Pub/Sub, and the forwarding of messages to other stores.
  * - notifications/: keyspace notifications. settings.ts: the settings that CONFIG SET changes.
  * - monitoring/: the figures of INFO and SLOWLOG.

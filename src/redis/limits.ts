@@ -56,7 +56,7 @@ export const unreadRepliesMax: number = 256 * 1024 * 1024;
 export const unreadBytesMax = 32 * 1024 * 1024;
 /** The data that one command retains from its reads, for its reply or to write it elsewhere. */
 export const commandMemoryBytesMax: number = 256 * 1024 * 1024;
-/** The commands for one slot that are batched into one write. */
+/** The commands that are batched into one write. */
 export const sharedCommandsMax = 128;
 /** The total time of a command, including a script's run time and the retries after conflicts. */
 export const commandMsMax = 120_000;
@@ -82,9 +82,17 @@ export const emptyRangesMax = 16;
 export const rankIndexShape = { bucketElementsMax: 128, nodeChildrenMax: 64, buildStepElements: 4_096 };
 /** The sorted sets whose rank index a store builds concurrently. */
 export const indexBuildsMax = 4;
-/** The list elements that repeated pops read ahead, unless the last one was larger than the given size. */
-export const readAheadRowsMax = 16;
+/** The rows that repeated pops and scans read ahead. A larger value than the given size is not cached. */
+export const readAheadRowsMin = 16;
+export const readAheadRowsMax = 128;
 export const readAheadValueBytesMax = 16 * 1024;
+/** The element rows that one transaction caches: their size, the rows of one read, and the scanned ranges. */
+export const cachedBytesMax = 8 * 1024 * 1024;
+export const cachedRangeRowsMax = 256;
+export const cachedRangesPerCollectionMax = 8;
+/** The calls of scripts for which one step prefetches, and the elements for each call. */
+export const prefetchedCallsMax: number = readAheadRowsMax;
+export const prefetchedElementsMax = 32;
 /** The first page of a search in a list. Each further page is larger, up to scannedRowsMax. */
 export const searchPageRowsMin = 32;
 /**
@@ -98,8 +106,6 @@ export const idBlockItemsMin = 16;
 export const idBlocksPerPageMax = 64;
 /** A read that finds nothing updates the consumer's idle time only if it is at least this old. */
 export const consumerSeenPrecisionMs = 50;
-/** The rows of groups and consumers that one batch caches. */
-export const cachedElementsMax = 1_000;
 /** The minimum pool from which a random element is picked. Redis samples fewer. */
 export const randomPoolMin = 128;
 /** The random elements that one command can return if repeats are allowed. */
@@ -127,6 +133,27 @@ export const scriptMsMax = 30_000;
  * threads than processors only add contention.
  */
 export const scriptThreadsMax: number = Math.max(2, Math.min(availableParallelism(), 8));
+/** The calls and replies that pass through shared memory. Larger ones are posted as messages. */
+export const callChannelBytes = 64 * 1024;
+/** How long the main thread blocks for a script's next call, and for how many calls in a row. */
+export const callWaitMs = 0.5;
+export const callsPerTurnMax = 64;
+/** The interpreters of the main thread. A script holds one while it waits for a store. */
+export const inlineInterpretersMax = 4;
+/** The runs on a worker thread after a script has had to leave the main thread. */
+export const inlineRetryAfterRuns = 16;
+/** The words `and`, `or`, `elseif` and `break` in a script that is compiled on the main thread. */
+export const inlineJumpsMax = 4_000;
+/** A script on the main thread: its source, its memory, its instructions, and its time between two calls. */
+export const inlineSourceBytesMax = 64 * 1024;
+export const inlineBytesPerScriptMax = 2 * 1024 * 1024;
+export const inlineInstructionsMax = 2_000_000;
+export const inlineSliceMsMax = 50;
+/** One instruction can take as long as a pass over all of that memory, so the time is checked often. */
+export const inlineInstructionsPerCheck = 100;
+/** The compiled scripts that an interpreter keeps, and the size of the source and of the Lua heap of each. */
+export const compiledScriptsMax = 32;
+export const compiledScriptBytesMax = 1024 * 1024;
 /** The number and total size of the scripts cached for EVALSHA. Loaded scripts are also in the keyspace. */
 export const scriptsKnownMax = 1_000;
 export const scriptsKnownBytesMax: number = 64 * 1024 * 1024;

@@ -186,7 +186,7 @@ export class RedisServer {
       ...keyspaceCommandsWithin(() => front),
     };
     this.#waiters = new BlockedClients(client, queues, runtime);
-    const scripts = new Scripts(client, this.#threads, logger, known);
+    const scripts = new Scripts(client, this.#threads, runtime, logger, known);
     const front: Front = {
       runtime,
       logger,

@@ -3,9 +3,14 @@ import { must } from '../base/assert.js';
 import { keyspaceRateLimit } from '../base/wire_errors.js';
 import { type SkerryClient, SkerryError, type SkerryErrorCode } from '../client/index.js';
 import type { RedisCommand } from './commands/command.js';
-import { checkWritable, RowTransaction, type RedisRow, type RowTransactionOptions } from './data/row_transaction.js';
+import {
+  type BatchedCommand,
+  checkWritable,
+  RowTransaction,
+  type RowTransactionOptions,
+} from './data/row_transaction.js';
 import { Keys } from './data/keys.js';
-import { keyRow, keyRowIn, nameOf } from './data/rows.js';
+import { keyRow, keyRowIn, nameOf, type RedisRow } from './data/rows.js';
 import { commandMsMax, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
 import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
@@ -18,6 +23,12 @@ interface SingleRow {
   readonly args: Request;
 }
 
+/** The tasks of one transaction, and the slots that it keeps busy. */
+interface Batch {
+  readonly tasks: Task[];
+  readonly slots: Set<number>;
+}
+
 /** A blind write of one row. */
 interface Put {
   readonly key: Buffer;
@@ -27,7 +38,7 @@ interface Put {
 }
 
 /** A command, or several commands that are applied atomically. */
-export interface Task {
+export interface Task extends BatchedCommand {
   /** The keys that the task is known to read. They are prefetched. */
   readonly keys: readonly Buffer[];
   readonly slots: readonly number[];
@@ -57,7 +68,8 @@ export interface SlotQueuesOptions extends Pick<RowTransactionOptions, 'discard'
  *
  * While a slot waits for the cluster, further commands for it queue up and then run as one batch. Each sees
  * the effects of the earlier ones, one write commits them all, and they reply once it is durable. A counter
- * that a thousand clients increment therefore takes only a few writes.
+ * that a thousand clients increment therefore takes only a few writes. Commands with the same several slots
+ * are batched too, and so are scripts that have a slot in common, such as those of a job queue.
  *
  * A batch is one transaction of the client. If another store has changed one of its keys, the batch waits for
  * its turn at the leaders of those keys and runs again. Commands for the same keys that arrive during that
@@ -143,56 +155,59 @@ export class SlotQueues {
 
   /** Starts the next task or batch on a slot, if it can run. */
   #start(slot: number): void {
-    const queue = this.#waiting.get(slot);
-    const first = queue?.[0];
-    if (queue === undefined || first === undefined || this.#busy.has(slot)) return;
-    if (runsExclusively(first)) {
-      // The task needs all its slots. It cannot deadlock, because a task joins all its queues atomically.
-      const isNext = (one: number): boolean => !this.#busy.has(one) && this.#waiting.get(one)?.[0] === first;
-      if (first.slots.every(isNext)) this.#runOn(first.slots, [first]);
-      return;
-    }
-    const shared = queue.findIndex((task, at) => runsExclusively(task) || at === sharedCommandsMax);
-    this.#runOn([slot], queue.slice(0, shared === -1 ? queue.length : shared));
-  }
-
-  #runOn(slots: readonly number[], tasks: Task[]): void {
-    for (const slot of slots) {
-      this.#busy.add(slot);
-      this.#dequeue(slot, tasks.length);
-    }
-    void this.#run(tasks, false, () => this.#extendBatch(tasks)).then((replies) => {
-      for (const slot of slots) this.#busy.delete(slot);
-      for (const [at, task] of tasks.entries()) task.settle(replies[at] ?? null);
-      for (const slot of slots) this.#start(slot);
+    const first = this.#waiting.get(slot)?.[0];
+    const batch: Batch = { tasks: [], slots: new Set() };
+    if (first === undefined || !this.#tryAdd(batch, first)) return;
+    this.#fill(batch, () => true);
+    void this.#run(batch.tasks, false, () => this.#extendBatch(batch)).then((replies) => {
+      for (const one of batch.slots) this.#busy.delete(one);
+      for (const [at, task] of batch.tasks.entries()) task.settle(replies[at] ?? null);
+      for (const one of batch.slots) this.#start(one);
     });
   }
 
-  #dequeue(slot: number, count: number): Task[] {
-    const queue = this.#waiting.get(slot) ?? [];
-    const tasks = queue.splice(0, count);
-    if (queue.length === 0) this.#waiting.delete(slot);
-    return tasks;
+  /**
+   * Moves a task into a batch if it is next on all its slots. That cannot deadlock, because a task joins all
+   * its queues atomically.
+   */
+  #tryAdd({ tasks, slots }: Batch, task: Task): boolean {
+    const isNext = (slot: number): boolean =>
+      this.#waiting.get(slot)?.[0] === task && (slots.has(slot) || !this.#busy.has(slot));
+    if (!task.slots.every(isNext)) return false;
+    for (const slot of task.slots) {
+      slots.add(slot);
+      this.#busy.add(slot);
+      const queue = this.#waiting.get(slot) ?? [];
+      queue.shift();
+      if (queue.length === 0) this.#waiting.delete(slot);
+    }
+    tasks.push(task);
+    return true;
+  }
+
+  /** Moves waiting tasks into a batch, and returns whether there were any. */
+  #fill(batch: Batch, isWanted: (task: Task) => boolean): boolean {
+    const { tasks } = batch;
+    const count = tasks.length;
+    const first = must(tasks[0], 'a batch has a task');
+    const addNext = (slot: number): boolean => {
+      const next = this.#waiting.get(slot)?.[0];
+      return next !== undefined && mayShareBatch(first, next) && isWanted(next) && this.#tryAdd(batch, next);
+    };
+    while (tasks.length < sharedCommandsMax && tasks.at(-1)?.slots.some(addNext) === true);
+    return tasks.length > count;
   }
 
   /**
-   * Moves the next waiting tasks into a batch, and returns whether there were any. A task for another key
-   * stays, because the batch would have to give up its turn and queue for that key too.
+   * Adds the tasks that have arrived while a batch waited for its turn. A command for another key stays,
+   * because the batch would have to give up its turn and queue for that key too. Scripts do join, because
+   * those of a job queue each have a key of their own, for which nothing else competes.
    */
-  #extendBatch(batch: Task[]): boolean {
-    const first = must(batch[0], 'a batch has a task');
-    const slot = must(first.slots[0], 'a task has a slot');
-    const queue = this.#waiting.get(slot);
-    if (queue === undefined || runsExclusively(first)) return false;
-    const rows = new Set(batch.flatMap(knownRows).map(nameOf));
-    const end = queue.findIndex(
-      (task, at) =>
-        batch.length + at >= sharedCommandsMax ||
-        runsExclusively(task) ||
-        !knownRows(task).every((row) => rows.has(nameOf(row))),
-    );
-    batch.push(...this.#dequeue(slot, end === -1 ? queue.length : end));
-    return end !== 0;
+  #extendBatch(batch: Batch): boolean {
+    let rows: Set<string> | null = null;
+    const isKnown = (row: Buffer): boolean =>
+      (rows ??= new Set(batch.tasks.flatMap(knownRows).map(nameOf))).has(nameOf(row));
+    return this.#fill(batch, (task) => task.scriptArgs !== undefined || knownRows(task).every(isKnown));
   }
 
   /** Never rejects: every task gets a reply. `extend` may append to `tasks` before each attempt. */
@@ -223,17 +238,17 @@ export class SlotQueues {
       clusterVersion,
       writeAheadClient: writesAhead ? client : undefined,
     };
-    const rows = tasks.flatMap(knownRows);
     const isReadOnly = tasks.every((task) => task.isReadOnly === true);
     const { value } = await client.transaction(
       async (transaction) => {
         // The client may have read the keys before the new tasks arrived.
         if (!isReadOnly && extend?.() === true) transaction.requireValidation();
         const tx = new RowTransaction(transaction, transactionOptions);
+        const rows = tasks.flatMap(knownRows);
         if (rows.length > 0) await tx.load(rows);
         const replies: Reply[] = [];
-        for (const task of tasks) {
-          tx.begin();
+        for (const [at, task] of tasks.entries()) {
+          tx.begin(tasks.slice(at + 1));
           const keys = new Keys(tx, runtime, task.database);
           replies.push(await tx.runAtomically(() => task.run(keys)));
         }
@@ -243,7 +258,7 @@ export class SlotQueues {
       },
       {
         // A batch that only reads does not queue for its keys unless it has had a conflict.
-        keys: isReadOnly ? undefined : rows,
+        keys: isReadOnly ? undefined : tasks.flatMap(knownRows),
         timeoutMs: commandMsMax,
         requestTimeoutMs: requestMsMax,
       },
@@ -258,8 +273,11 @@ function knownRows({ keys, database = 0 }: Task): Buffer[] {
   return keys.filter(({ length }) => length <= redisKeyBytesMax).map((key) => keyRow(key, database));
 }
 
-function runsExclusively({ slots, isExclusive = false }: Task): boolean {
-  return isExclusive || slots.length > 1;
+/** The tasks of a batch fail together if a shard is unavailable, so only scripts may differ in their slots. */
+function mayShareBatch(first: Task, next: Task): boolean {
+  if (first.isExclusive === true || next.isExclusive === true) return false;
+  if (first.scriptArgs !== undefined && next.scriptArgs !== undefined) return true;
+  return first.slots.length === next.slots.length && first.slots.every((slot, at) => slot === next.slots[at]);
 }
 
 /** Converts any error to an error reply. */

@@ -22,13 +22,19 @@ export class MemoryRows {
     return this.#rows.get(nameOf(key)) ?? null;
   }
 
-  *scan({ prefix, start, end, reverse = false }: RedisRowRange): Generator<KeyEntry, void, undefined> {
+  *scan({
+    prefix,
+    start,
+    end,
+    reverse = false,
+    keysOnly = false,
+  }: RedisRowRange): Generator<KeyEntry, void, undefined> {
     const low = nameOf(must(start ?? prefix, 'the start of a scan'));
     const high = nameOf(end ?? endOfPrefix(must(prefix, 'the end of a scan')));
     const rows = this.#rows.clone();
     for (const [name, row] of reverse ? rows.entriesReversed(high, undefined, true) : rows.entries(low)) {
       if (name < low || name >= high) return;
-      yield row;
+      yield keysOnly ? { ...row, value: Buffer.alloc(0) } : row;
     }
   }
 

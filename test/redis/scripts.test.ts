@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import t from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
@@ -117,6 +118,16 @@ t.test('a script fails at its instruction or memory limit, even if it catches er
     },
   );
   t.throws(() => run('local all = {} for _ = 1, 40 do all = {all, all} end return all'), { message: copied });
+});
+
+t.test('an aborted script leaves the C stack of the interpreter as it was', async (t) => {
+  const abort = (): never => {
+    throw new Error('aborted');
+  };
+  const machine = await LuaMachine.create({ host: { abort } }, { instructions: 1_000_000, bytes: 1024 * 1024 });
+  // An exception that passes through the interpreter exhausts the stack after about 22,000 runs.
+  for (let run = 0; run < 23_000; run++) assert.throws(() => machine.run('pcall(host.abort)', {}), /aborted/);
+  t.same(machine.run('return 1', {}), { ok: true, value: 1 });
 });
 
 t.test('scripts leave no state behind and have no access to the host', async (t) => {

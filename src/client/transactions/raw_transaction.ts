@@ -60,6 +60,7 @@ export type RawTransaction = Pick<
   | 'releaseSavepoints'
   | 'declareConsistent'
   | 'requireValidation'
+  | 'roundTrips'
 >;
 
 /** Implements RawTransaction, and gives the runner access to the read set and the buffered writes. */
@@ -76,6 +77,11 @@ export class TransactionAttempt {
   constructor(context: BatchContext) {
     this.#context = context;
     this.reads = new ReadSet(context);
+  }
+
+  /** @internal The number of reads and scanned pages that have gone to the stores. */
+  get roundTrips(): number {
+    return this.reads.roundTrips;
   }
 
   /** Fetches keys in one round trip. They join the read set only when the transaction reads them. */
@@ -143,6 +149,7 @@ export class TransactionAttempt {
     validate: boolean,
   ): AsyncGenerator<[key: Buffer, stored: DecodedRow | null, own: BufferedKey | undefined], void, undefined> {
     for await (const page of readPages(this.#context, range.requested, options)) {
+      this.reads.roundTrips++;
       // A page that is filtered by a prefix is read in several steps.
       this.reads.responses += range.requested.prefix.length > 0 ? Infinity : 1;
       for (const view of page.rows) {

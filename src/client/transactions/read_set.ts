@@ -22,6 +22,7 @@ export class ReadSet {
   readonly ranges: RangeRead[] = [];
   /** The number of store responses that the reads came from. A single response is a consistent snapshot. */
   responses = 0;
+  roundTrips = 0;
   hasAssumedRows = false;
   readonly #context: BatchContext;
   /** Also contains prefetched keys that the transaction has not used. */
@@ -68,6 +69,7 @@ export class ReadSet {
 
   /** Reads rows from the stores without remembering them. */
   async fetch(keys: readonly Buffer[]): Promise<(DecodedRow | null)[]> {
+    this.roundTrips++;
     const { rows, isSnapshot } = await this.#fetchRows(keys);
     this.responses += isSnapshot ? 1 : Infinity;
     return rows;

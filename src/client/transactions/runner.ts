@@ -79,10 +79,11 @@ export class TransactionRunner {
         const { core } = request.context;
         const context = { ...request.context, core: progress.reservation === null ? core : bypassQueues(core) };
         const transaction = new TransactionAttempt(withRequestTimeout(context, request.requestTimeoutMs));
+        const beganMs = runtime.nowMs();
         const committed = await this.#attempt(transaction, progress, { ...request, context });
         if (committed !== null) return committed;
         if (runtime.nowMs() >= context.deadlineMs) throw contentionError();
-        this.#learnFromConflict(transaction, progress, hadClaim);
+        this.#learnFromConflict(transaction, progress, hadClaim, runtime.nowMs() - beganMs);
         const pauses = progress.remoteConflicts - limits.conflictsWithoutBackoffMax;
         if (pauses > 0) await sleep(runtime, backoffMs(pauses - 1, limits.lockDelays, runtime.random()));
       }
@@ -198,12 +199,12 @@ export class TransactionRunner {
     return progress.claim !== null;
   }
 
-  #learnFromConflict(transaction: TransactionAttempt, progress: Progress, hadClaim: boolean): void {
+  #learnFromConflict(transaction: TransactionAttempt, progress: Progress, hadClaim: boolean, attemptMs: number): void {
     // If the end of a scan keeps moving, the rest of its range is reserved too.
     const used = transaction.footprint(progress.remoteConflicts >= limits.conflictsWithoutBackoffMax);
     if (hadClaim) {
       progress.remoteConflicts++;
-      this.#markContended(used);
+      this.#markContended(used, attemptMs);
     }
     const known = progress.footprint;
     if (known === null) progress.footprint = used;
@@ -253,11 +254,14 @@ export class TransactionRunner {
     return false;
   }
 
-  #markContended({ reads, writes }: Footprint): void {
-    if (reads.size > limits.prefetchedKeysMax) return;
-    const untilMs = this.core.runtime.nowMs() + limits.contendedKeyMs;
-    for (const name of reads) {
-      if (!writes.has(name)) continue;
+  /** A lost attempt that was long is remembered for longer, so that such losses stay a small part of the work. */
+  #markContended({ reads, writes }: Footprint, attemptMs: number): void {
+    const forMs = Math.min(
+      Math.max(limits.contendedKeyMs, limits.contendedKeyFactor * attemptMs),
+      limits.contendedKeyMsMax,
+    );
+    const untilMs = this.core.runtime.nowMs() + forMs;
+    for (const name of [...reads].filter((one) => writes.has(one)).slice(0, limits.prefetchedKeysMax)) {
       this.#contended.delete(name);
       this.#contended.set(name, untilMs);
     }

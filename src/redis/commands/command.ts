@@ -1,5 +1,5 @@
 import type { CollectionType } from '../data/head.js';
-import type { RedisRow } from '../data/row_transaction.js';
+import type { RedisRow } from '../data/rows.js';
 import type { Keys } from '../data/keys.js';
 import { CommandFormError, type noArray, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';

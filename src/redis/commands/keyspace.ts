@@ -1,7 +1,16 @@
-import type { RedisRow, RedisRowRange } from '../data/row_transaction.js';
+import type { RedisRowRange } from '../data/row_transaction.js';
 import { MemoryBudget } from '../data/memory_budget.js';
 import { typeOf } from '../data/keys.js';
-import { allDatabaseRows, areaOf, databaseOfRow, databaseRows, keyOfRow, slotOfRow, slots } from '../data/rows.js';
+import {
+  allDatabaseRows,
+  areaOf,
+  databaseOfRow,
+  databaseRows,
+  keyOfRow,
+  slotOfRow,
+  slots,
+  type RedisRow,
+} from '../data/rows.js';
 import { swapDatabases } from '../data/swap_databases.js';
 import { Pattern } from '../glob.js';
 import type { Front, RedisSession, SessionCommand, SessionCommands } from '../front.js';

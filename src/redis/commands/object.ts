@@ -1,4 +1,4 @@
-import type { RedisRow } from '../data/row_transaction.js';
+import type { RedisRow } from '../data/rows.js';
 import { decodeHead, type Head } from '../data/head.js';
 import { type Keys, type KeyType, typeOf } from '../data/keys.js';
 import { scannedRowsMax } from '../limits.js';

@@ -1,4 +1,4 @@
-import type { RedisRow } from '../data/row_transaction.js';
+import type { RedisRow } from '../data/rows.js';
 import { stringTag } from '../data/head.js';
 import { type Keys, stringOf, typeOf } from '../data/keys.js';
 import { argumentBytesMax } from '../limits.js';

@@ -86,16 +86,18 @@ export class Dictionary extends Collection {
     const { elements } = this.head;
     const nameAt = elements.length + 1 + hashBytes;
     const range = { prefix: Buffer.concat([elements, Buffer.of(area)]), start: this.#rowKey(from), keysOnly, pageSize };
-    for await (const { key, value } of this.keys.tx.scan(range)) {
+    for await (const { key, value } of this.keys.tx.scanElements(elements, range)) {
       yield { hash: key.readUInt32BE(elements.length + 1), name: key.subarray(nameAt), value };
     }
   }
 
   async all(keysOnly = false): Promise<Element[]> {
     const found: Element[] = [];
-    for await (const { name, value } of this.scan(0, Math.min(this.size, scannedRowsMax), keysOnly)) {
-      // After a full page, the scan would need another round trip to find its end.
-      if (found.push({ name: this.keep(name), value: this.keep(value) }) === this.size) break;
+    for await (const { name, value } of this.scan(0, Math.min(this.size + 1, scannedRowsMax), keysOnly)) {
+      found.push({ name: this.keep(name), value: this.keep(value) });
+      // After a full page, the scan would need another round trip to find its end. A small collection is
+      // scanned to its end, so that the cache knows all of it.
+      if (found.length === this.size && this.size >= scannedRowsMax) break;
     }
     return found;
   }

@@ -136,7 +136,7 @@ export class IdBlocks {
   /** Yields the block of an id and all later ones. */
   async *#blocksFrom(name: string, expected: number): AsyncGenerator<Block, void, undefined> {
     if (this.size === 0) return;
-    const lastRow = await this.#tx.cachedElement(this.#rowKey(lastBound));
+    const [lastRow = null] = await this.#tx.elements([this.#rowKey(lastBound)]);
     const last: Block = { bound: lastBound, items: decodeItems(lastRow?.value) };
     const [lastBegin = lastBound] = last.items.keys();
     if (last.items.size < this.size && name < lastBegin) {

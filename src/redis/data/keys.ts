@@ -1,7 +1,7 @@
 import type { Runtime } from '../../base/runtime.js';
 import { redisKeyBytesMax, transactionTurnMs } from '../limits.js';
 import { RedisError, wrongType } from '../protocol/reply.js';
-import type { RowTransaction, RedisRow } from './row_transaction.js';
+import type { RowTransaction } from './row_transaction.js';
 import {
   type CollectionType,
   decodeHead,
@@ -11,7 +11,7 @@ import {
   headTag,
   stringTag,
 } from './head.js';
-import { elementsOf, generationBytes, keyRow } from './rows.js';
+import { elementsOf, generationBytes, keyRow, type RedisRow } from './rows.js';
 
 export type KeyType = 'string' | CollectionType;
 

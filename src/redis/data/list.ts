@@ -1,4 +1,4 @@
-import { readAheadRowsMax, scannedRowsMax, searchPageRowsMin } from '../limits.js';
+import { scannedRowsMax, searchPageRowsMin } from '../limits.js';
 import { Collection, type Keys } from './keys.js';
 
 export type Side = 'left' | 'right';
@@ -53,8 +53,8 @@ export class RedisList extends Collection {
 
   async #outermost(isLeft: boolean): Promise<Buffer[]> {
     const rowAt = (depth: number): Buffer => this.#rowKey(isLeft ? depth : this.size - 1 - depth);
-    const following = (): Buffer[] =>
-      Array.from({ length: Math.min(this.size - 1, readAheadRowsMax) }, (_, at) => rowAt(at + 1));
+    const following = (count: number): Buffer[] =>
+      Array.from({ length: Math.min(this.size - 1, count) }, (_, at) => rowAt(at + 1));
     const row = await this.keys.tx.elementToPop(rowAt(0), following);
     return row === null ? [] : [row.value];
   }
@@ -84,10 +84,12 @@ export class RedisList extends Collection {
   async *#scanPart(from: number, count: number, reverse: boolean): AsyncGenerator<Indexed, void, undefined> {
     if (count === 0) return;
     const begin = reverse ? from - count : from;
-    const range = { prefix: this.head.elements, start: this.#rowKey(begin), end: this.#rowKey(begin + count) };
+    // A scan that starts right after the previous element continues that element's range in the cache.
+    const start = Buffer.concat([this.#rowKey(begin - 1), Buffer.of(0)]);
+    const range = { prefix: this.head.elements, start, end: this.#rowKey(begin + count) };
     const pageSize = Math.min(count, scannedRowsMax);
     let index = reverse ? from - 1 : from;
-    for await (const { value } of this.keys.tx.scan({ ...range, reverse, pageSize })) {
+    for await (const { value } of this.keys.tx.scanElements(range.prefix, { ...range, reverse, pageSize })) {
       yield { index, value };
       index += reverse ? -1 : 1;
       // After a full page, the scan would need another round trip to find its end.

@@ -5,6 +5,12 @@ import { RedisError } from '../protocol/reply.js';
 export class MemoryBudget {
   #bytes = 0;
 
+  copy(): MemoryBudget {
+    const copy = new MemoryBudget();
+    copy.#bytes = this.#bytes;
+    return copy;
+  }
+
   /**
    * Counts `part` plus `more` bytes of overhead, and returns `part`.
    * @throws RedisError above the limit

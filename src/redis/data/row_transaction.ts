@@ -4,24 +4,20 @@ import { keyBytesMax } from '../../base/limits.js';
 import type { ClientMutation, RawTransaction, SkerryClient } from '../../client/index.js';
 import {
   argumentOverheadBytes,
-  cachedElementsMax,
+  cachedRangeRowsMax,
   commandMemoryBytesMax,
+  readAheadRowsMax,
+  readAheadRowsMin,
   readAheadValueBytesMax,
   rowsInPlaceMax,
+  scannedRowsMax,
 } from '../limits.js';
 import { RedisError, type Reply } from '../protocol/reply.js';
+import { ElementCache } from './element_cache.js';
 import { EmptyRanges, type NamedRange } from './empty_ranges.js';
 import { MemoryBudget } from './memory_budget.js';
-import { databaseOfRow, nameOf } from './rows.js';
+import { databaseOfRow, type KeyedRow, nameOf, type RedisRow } from './rows.js';
 import { WriteAhead } from './write_ahead.js';
-
-/** A row as commands see it. */
-export interface RedisRow {
-  readonly value: Buffer;
-  readonly tag: number;
-  /** Milliseconds since the Unix epoch, or 0 if the row does not expire. */
-  readonly expiresAtMs: number;
-}
 
 /**
  * The rows with a prefix, optionally limited to the range from `start` up to but excluding `end`. A scan of a
@@ -56,7 +52,13 @@ export interface DeferredWrites {
   write(): Promise<void>;
 }
 
-type ScannedRows = AsyncGenerator<RedisRow & { readonly key: Buffer }, void, undefined>;
+/** A command that waits in a batch. */
+export interface BatchedCommand {
+  /** The arguments, if the command is a script. */
+  readonly scriptArgs?: readonly Buffer[] | undefined;
+}
+
+type ScannedRows = AsyncGenerator<KeyedRow, void, undefined>;
 
 const unvalidated = { validate: false } as const;
 
@@ -75,12 +77,15 @@ export class RowTransaction {
   resumedAtMs: number | null = null;
   /** If set, it is called with the key of each row that is about to be written. */
   beforeWrite: ((key: Buffer) => void) | null = null;
+  /** The commands of the batch that follow the current one. */
+  laterCommands: readonly BatchedCommand[] = [];
+  /** The value of the last pop that has read ahead, followed by the values of the next pops. */
+  valuesAhead: readonly Buffer[] = [];
   readonly #transaction: RawTransaction;
   readonly #discard: RowTransactionOptions['discard'];
   readonly #buildIndex: RowTransactionOptions['buildIndex'];
   readonly #writeAhead: WriteAhead | null;
-  /** The rows of cachedElement() and those that were read ahead, unless they have been written since. */
-  readonly #cached = new Map<string, RedisRow | null>();
+  readonly #cache = new ElementCache();
   /** By element prefix. `writing` is set while the writes are in progress. */
   readonly #deferred = new Map<string, { readonly writes: DeferredWrites; writing: Promise<void> | null }>();
   /** Created by the first delete. */
@@ -110,8 +115,14 @@ export class RowTransaction {
     this.#writeAhead = writeAheadClient === undefined ? null : new WriteAhead(writeAheadClient, transaction);
   }
 
+  /** The number of reads that have gone to the stores. */
+  get roundTrips(): number {
+    return this.#transaction.roundTrips;
+  }
+
   /** Starts the next command. A MULTI transaction or a script counts as one command. */
-  begin(): void {
+  begin(laterCommands: readonly BatchedCommand[] = []): void {
+    this.laterCommands = laterCommands;
     this.#commands++;
     this.memory = new MemoryBudget();
     this.releaseSavepoints();
@@ -122,15 +133,17 @@ export class RowTransaction {
     const savepoint = this.#transaction.savepoint();
     const effects = this.#effects.length;
     const undoSteps = this.#undo.length;
+    const undoBytes = this.#undoBytes;
     try {
       return await command();
     } catch (error) {
       if (!(error instanceof RedisError)) throw error;
-      this.#cached.clear();
+      this.#cache.clear();
       for (const undo of this.#undo.splice(undoSteps).reverse()) undo();
       this.#emptyRanges?.clear();
       this.#transaction.rollBackTo(savepoint);
       this.#effects.length = effects;
+      this.#undoBytes = Math.min(this.#undoBytes, undoBytes);
       return error;
     }
   }
@@ -213,6 +226,22 @@ export class RowTransaction {
   /** Reads element rows. They are not added to the read set. */
   async elements(keys: readonly Buffer[]): Promise<(RedisRow | null)[]> {
     this.#needsValidation = true;
+    return this.#readCached(keys);
+  }
+
+  async #readCached(keys: readonly Buffer[]): Promise<(RedisRow | null)[]> {
+    if (keys.length > cachedRangeRowsMax) return this.#readStored(keys);
+    const cache = this.#cache;
+    const { version } = cache;
+    const known = keys.map((key) => cache.get(key));
+    const missing = keys.filter((_key, at) => known[at] === undefined);
+    const found = missing.length === 0 ? [] : await this.#readStored(missing);
+    for (const [at, key] of missing.entries()) cache.add(key, found[at] ?? null, version);
+    let next = 0;
+    return known.map((row) => (row === undefined ? (found[next++] ?? null) : row));
+  }
+
+  async #readStored(keys: readonly Buffer[]): Promise<(RedisRow | null)[]> {
     const writeAhead = this.#writeAhead;
     if (writeAhead === null) return this.#transaction.getEntries(keys, unvalidated);
     const others = keys.filter((key) => !writeAhead.has(key));
@@ -224,14 +253,13 @@ export class RowTransaction {
    * Reads an element that is about to be popped. From the second pop on, the same round trip also reads the
    * `following` elements, because a batch or script that pops twice usually continues.
    */
-  async elementToPop(key: Buffer, following: () => readonly Buffer[]): Promise<RedisRow | null> {
-    const known = this.#cached.get(nameOf(key));
-    if (known !== undefined) return known;
-    const ahead = this.#readsAhead ? following() : [];
-    const [row = null, ...rows] = await this.elements([key, ...ahead]);
+  async elementToPop(key: Buffer, following: (count: number) => readonly Buffer[]): Promise<RedisRow | null> {
+    const readsAhead = this.#readsAhead && this.#cache.get(key) === undefined;
+    const count = Math.min(Math.max(this.laterCommands.length, readAheadRowsMin), readAheadRowsMax);
+    const rows = await this.elements(readsAhead ? [key, ...following(count)] : [key]);
+    const [row = null] = rows;
     this.#readsAhead = (row?.value.length ?? 0) <= readAheadValueBytesMax;
-    if (ahead.length > 0) this.#cached.clear();
-    for (const [at, next] of ahead.entries()) this.#cached.set(nameOf(next), rows[at] ?? null);
+    if (readsAhead) this.valuesAhead = rows.flatMap((one) => one?.value ?? []);
     return row;
   }
 
@@ -243,21 +271,23 @@ export class RowTransaction {
    */
   async element(key: Buffer): Promise<RedisRow | null> {
     if (this.#writeAhead?.has(key) === true) return this.#writeAhead.get(key);
-    const found = await this.#transaction.getEntry(key, unvalidated);
+    const [found = null] = await this.#readCached([key]);
     this.#needsValidation ||= this.#hasReadElement || this.#keyReads > 1 || found === null;
     this.#hasReadElement = true;
     return found;
   }
 
-  /** Like elements(), for a row that many commands of a batch are likely to read. It is fetched only once. */
-  async cachedElement(key: Buffer): Promise<RedisRow | null> {
-    const name = nameOf(key);
-    const known = this.#cached.get(name);
-    if (known !== undefined) return known;
-    const [row = null] = await this.elements([key]);
-    if (this.#cached.size === cachedElementsMax) this.#cached.clear();
-    this.#cached.set(name, row);
-    return row;
+  /**
+   * Like scan(), through the cache. `collection` is the element prefix of the collection. The caller must not
+   * write to the part of the range that the scan has yet to reach.
+   */
+  scanElements(collection: Buffer, range: RedisRowRange & { readonly prefix: Buffer }): ScannedRows {
+    this.#needsValidation = true;
+    const { prefix, reverse = false, keysOnly = false, pageSize = scannedRowsMax } = range;
+    const bounds = { range: boundsOf(prefix, range), area: boundsOf(prefix, {}) };
+    return this.#cache.scan({ collection: nameOf(collection), ...bounds, reverse, keysOnly, pageSize }, (part, rows) =>
+      this.scan({ ...range, ...toBounds(part), pageSize: rows }),
+    );
   }
 
   /** Scans rows in order, including the transaction's own writes. They are not added to the read set. */
@@ -286,9 +316,8 @@ export class RowTransaction {
     const { start, end } = empty?.narrow(whole, reverse) ?? whole;
     if (start >= end) return;
     const version = empty?.version ?? 0;
-    const bounds = { start: Buffer.from(start, 'latin1'), end: Buffer.from(end, 'latin1') };
     let isFirst = true;
-    for await (const row of this.#scanStored({ ...range, ...bounds })) {
+    for await (const row of this.#scanStored({ ...range, ...toBounds({ start, end }) })) {
       if (isFirst) {
         const name = nameOf(row.key);
         empty?.add(reverse ? { ...whole, start: `${name}\0` } : { ...whole, end: name }, version);
@@ -303,7 +332,7 @@ export class RowTransaction {
    * Scans rows in order. The transaction conflicts with any change to the scanned range. It must precede all
    * writes, because it does not see those that are deferred or written ahead.
    */
-  scanValidated(range: RedisRowRange): AsyncGenerator<RedisRow & { readonly key: Buffer }, void, undefined> {
+  scanValidated(range: RedisRowRange): ScannedRows {
     this.#needsValidation = true;
     return this.#transaction.scan(range);
   }
@@ -322,7 +351,6 @@ export class RowTransaction {
       );
     }
     this.beforeWrite?.(key);
-    if (this.#cached.size > 0) this.#cached.delete(nameOf(key));
     if (row === null) this.#emptyRanges ??= new EmptyRanges();
     else this.#emptyRanges?.fill(key);
     const writeAhead = this.#writeAhead;
@@ -334,6 +362,7 @@ export class RowTransaction {
       );
       this.onRollback(() => writeAhead.set(key, previous));
     } else this.#transaction.add(mutationOf(key, row));
+    this.#cache.write(key, row);
   }
 
   delete(key: Buffer): void {
@@ -386,6 +415,10 @@ function boundsOf(prefix: Buffer, { start, end }: RedisRowRange): NamedRange {
     start: nameOf(start !== undefined && start.compare(prefix) > 0 ? start : prefix),
     end: nameOf(end !== undefined && end.compare(prefixEnd) < 0 ? end : prefixEnd),
   };
+}
+
+function toBounds({ start, end }: NamedRange): Pick<RedisRowRange, 'start' | 'end'> {
+  return { start: Buffer.from(start, 'latin1'), end: Buffer.from(end, 'latin1') };
 }
 
 function mutationOf(key: Buffer, row: RedisRow | null): ClientMutation & { readonly key: Buffer } {

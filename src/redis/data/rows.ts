@@ -18,6 +18,18 @@ import { computeHashToken } from '../../base/slot.js';
  * generation are never read, and garbage.ts removes them later.
  */
 
+/** A row as commands see it. */
+export interface RedisRow {
+  readonly value: Buffer;
+  readonly tag: number;
+  /** Milliseconds since the Unix epoch, or 0 if the row does not expire. */
+  readonly expiresAtMs: number;
+}
+
+export interface KeyedRow extends RedisRow {
+  readonly key: Buffer;
+}
+
 export const slots = 16_384;
 export const databases = 16;
 

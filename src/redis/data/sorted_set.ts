@@ -91,7 +91,7 @@ export class SortedSet extends Dictionary {
       pageSize: Math.min(pageSize, scannedRowsMax),
     };
     const nameAt = prefix.length + scoreBytes;
-    for await (const { key } of this.keys.tx.scan(range)) {
+    for await (const { key } of this.keys.tx.scanElements(this.head.elements, range)) {
       yield { name: key.subarray(nameAt), score: scoreOf(key.subarray(prefix.length, nameAt)) };
     }
   }

@@ -110,7 +110,7 @@ export class Stream extends Collection {
     const { elements: prefix } = this.head;
     const end = Buffer.concat([this.#rowKey(to), Buffer.of(0)]);
     const range = { prefix, start: this.#rowKey(start), end, reverse, pageSize: Math.min(left, scannedRowsMax) };
-    for await (const { key, value } of this.keys.tx.scan(range)) {
+    for await (const { key, value } of this.keys.tx.scanElements(prefix, range)) {
       yield { id: decodeStreamId(key, prefix.length), fields: decodeFields(value) };
       if (--left === 0) return;
     }
@@ -173,7 +173,7 @@ export class Stream extends Collection {
     const start = this.#rowKey(this.state.firstId);
     const range = { prefix, start, keysOnly: true, pageSize: Math.min(count + 1, scannedRowsMax) };
     this.state.firstId = streamIdMin;
-    for await (const { key } of this.keys.tx.scan(range)) {
+    for await (const { key } of this.keys.tx.scanElements(prefix, range)) {
       if (this.size === remaining) {
         this.state.firstId = decodeStreamId(key, prefix.length);
         return;

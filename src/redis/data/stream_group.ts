@@ -82,7 +82,7 @@ export class StreamGroup {
   /** Returns null if the group does not exist. */
   static async open(tx: RowTransaction, stream: Stream, name: Buffer): Promise<StreamGroup | null> {
     const key = groupKey(stream, name);
-    const row = stream.state.groups === 0 || key.length > keyBytesMax ? null : await tx.cachedElement(key);
+    const [row = null] = stream.state.groups === 0 || key.length > keyBytesMax ? [] : await tx.elements([key]);
     return row === null ? null : new StreamGroup(tx, stream, name, row.value);
   }
 
@@ -154,7 +154,7 @@ export class StreamGroup {
     const opened = this.#opened.get(nameOf(name));
     if (opened !== undefined) return opened;
     const key = this.#consumerKey(name);
-    const row = this.consumerCount === 0 || key.length > keyBytesMax ? null : await this.#tx.cachedElement(key);
+    const [row = null] = this.consumerCount === 0 || key.length > keyBytesMax ? [] : await this.#tx.elements([key]);
     return row === null ? null : this.#track(this.#decodeConsumer(name, row.value));
   }
 

@@ -2,8 +2,7 @@ import { swappedRowsMax } from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
 import { decodeHead, encodeHead, headTag } from './head.js';
 import type { Keys } from './keys.js';
-import type { RedisRow } from './row_transaction.js';
-import { collectionOfRow, databaseRows, elementsOf, keyOfRow, keyRow, nameOf } from './rows.js';
+import { collectionOfRow, databaseRows, elementsOf, keyOfRow, keyRow, nameOf, type RedisRow } from './rows.js';
 
 type StoredRow = RedisRow & { readonly key: Buffer };
 

@@ -1,6 +1,6 @@
 import { none, wordOf } from '../commands/command.js';
 import { decodeHead } from '../data/head.js';
-import type { RedisRow } from '../data/row_transaction.js';
+import type { RedisRow } from '../data/rows.js';
 import type { Request } from '../protocol/request_parser.js';
 import type { EventClass } from './event_flags.js';
 

@@ -1,3 +1,5 @@
+import { assert } from '../../base/assert.js';
+import { compiledScriptBytesMax, compiledScriptsMax } from '../limits.js';
 import { LuaError, type LuaFunction, type LuaTable, type LuaValue, shownOf } from './lua_value.js';
 import { sandbox } from './sandbox.js';
 
@@ -17,6 +19,9 @@ interface Lua51 {
   _luaL_where(L: State, level: number): void;
   _lua_pcall(L: State, args: number, results: number, handler: number): number;
   _lua_sethook(L: State, hook: number, mask: number, count: number): void;
+  _lua_gc(L: State, action: number, data: number): number;
+  _lua_resume(L: State, args: number): number;
+  _lua_yield(L: State, results: number): number;
   _lua_error(L: State): number;
   _lua_concat(L: State, count: number): void;
   _lua_checkstack(L: State, count: number): number;
@@ -42,6 +47,8 @@ interface Lua51 {
 const globals = -10002;
 const firstUpvalue = globals - 1;
 const countMask = 8;
+const collectGarbage = 2;
+const statusYield = 1;
 const typeBoolean = 1;
 const typePointer = 2;
 const typeNumber = 3;
@@ -56,6 +63,8 @@ const nestingMax = 1_000;
 const stackPerTable = 4;
 const callsBetweenMax = 4;
 const blockBytes = 65_536;
+/** The allocator keeps the header of its free memory right after the last allocation. */
+const allocatorHeaderBytes = 64;
 
 /** The minimum size that is counted for a value. */
 const valueBytes = 16;
@@ -74,14 +83,31 @@ export type LuaOutcome =
   /** `place` is the source location, such as `user_script:1`, or empty. */
   | { readonly ok: false; readonly error: LuaValue; readonly place: string };
 
+/** The state of a script that runs as a coroutine. */
+export type LuaStep =
+  { readonly state: 'suspended' | 'failed' } | { readonly state: 'returned'; readonly value: LuaValue };
+
+/** A library function returns this to suspend a script that start() has started. */
+export const suspend: readonly LuaValue[] = [];
+
+export interface LuaMachineOptions {
+  /** Lua code that restricts the environment further. */
+  readonly sandbox?: string;
+  readonly instructionsPerCheck?: number;
+  /** It is called with each check of the instruction limit, and terminates the script by returning true. */
+  readonly isOutOfTime?: () => boolean;
+}
+
 /**
  * A Lua 5.1 interpreter, the version that Redis uses, in WebAssembly. Its memory is restored from an image
  * before each script, so no script can leave state behind for another. A script that exceeds its instruction
- * or memory limit fails with an error.
+ * or memory limit fails with an error. A script that runs repeatedly gets an image of its own, in which it is
+ * already compiled.
  */
 export class LuaMachine {
   readonly #lua: Lua51;
   readonly #limits: LuaLimits;
+  readonly #options: LuaMachineOptions;
   readonly #functions: LuaFunction[] = [];
   readonly #scratch: number;
   readonly #dispatcher: number;
@@ -92,16 +118,22 @@ export class LuaMachine {
   /** The initialized Lua state. */
   readonly #L: State;
   /** The memory image after initialization. */
-  readonly #image: readonly MemoryPart[];
-  readonly #imageUsedBytes: number;
+  readonly #image: Image;
+  /** The recent scripts by source, least recently used first. One that has run only once has no image yet. */
+  readonly #compiled = new Map<string, Image | null>();
+  /** The end of the highest allocation since the last restore. */
+  #heapEnd = 0;
   #usedBytes = 0;
   #bytesMax = Infinity;
   #instructions = 0;
   /** The total size of the script's call arguments and result. */
   #readBytes = 0;
   #place = '';
+  /** The exception of a library function that has aborted the script. */
+  #abortError: Error | null = null;
 
-  private constructor(lua: Lua51, libraries: LuaLibraries, limits: LuaLimits) {
+  private constructor(lua: Lua51, libraries: LuaLibraries, limits: LuaLimits, options: LuaMachineOptions) {
+    this.#options = options;
     this.#lua = lua;
     this.#limits = limits;
     this.#heap = Buffer.from(lua.HEAPU8.buffer);
@@ -112,35 +144,78 @@ export class LuaMachine {
     this.#hook = lua.addFunction((L = 0) => this.#count(L), 'vii');
     this.#handler = lua.addFunction((L = 0) => this.#locate(L), 'ii');
     this.#L = this.#prepare(libraries);
-    this.#image = imageOf(this.#memory());
-    this.#imageUsedBytes = this.#usedBytes;
+    this.#image = this.#capture(usedBlocks(this.#memory()));
   }
 
-  static async create(libraries: LuaLibraries, limits: LuaLimits): Promise<LuaMachine> {
+  static async create(
+    libraries: LuaLibraries,
+    limits: LuaLimits,
+    options: LuaMachineOptions = {},
+  ): Promise<LuaMachine> {
     // The package is large, and most stores never run a script.
     const { LuaApi } = await import('wasmoon-lua5.1');
     const { module } = (await LuaApi.initialize()) as unknown as { readonly module: Lua51 };
-    return new LuaMachine(module, libraries, limits);
+    return new LuaMachine(module, libraries, limits, options);
   }
 
-  /** Runs a script with `variables` as globals. */
+  /**
+   * Runs a script with `variables` as globals.
+   * @throws the exception of a library function, unless it is a LuaError
+   */
   run(source: string, variables: Readonly<Record<string, LuaValue>>): LuaOutcome {
     const lua = this.#lua;
-    const limits = this.#limits;
     const L = this.#L;
-    this.#restore();
-    for (const [name, value] of Object.entries(variables)) this.#setGlobal(L, name, () => this.#push(L, value));
-    // The leading space keeps Lua from running a source that starts with ESC as unverified bytecode.
-    const isLoaded = this.#load(L, ` ${source}`, '@user_script') === 0;
-    // The script's source and arguments do not count toward its memory limit.
-    this.#bytesMax = this.#usedBytes + limits.bytes;
-    lua._lua_sethook(L, this.#hook, countMask, countStep);
+    const isLoaded = this.#begin(source, variables);
     const ok = isLoaded && lua._lua_pcall(L, 0, 1, 1) === 0;
     this.#bytesMax = Infinity;
+    if (this.#abortError !== null) throw this.#abortError;
     const value = this.#read(L, lua._lua_gettop(L), 0);
     if (ok) return { ok, value };
     const error = isLoaded ? value : `Error compiling script (new function): ${shownOf(value)}`;
     return { ok, error, place: this.#place };
+  }
+
+  /** Starts a script that library functions can suspend. The cause of a failure is not reported. */
+  start(source: string, variables: Readonly<Record<string, LuaValue>>): LuaStep {
+    return this.#begin(source, variables) ? this.#continue(0) : { state: 'failed' };
+  }
+
+  /** Continues a suspended script. The function that suspended it returns `value`. */
+  resume(value: LuaValue): LuaStep {
+    // A failed allocation outside of a protected call would abort the interpreter.
+    const bytesMax = this.#bytesMax;
+    this.#bytesMax = Infinity;
+    this.#push(this.#L, value);
+    this.#bytesMax = bytesMax;
+    return this.#usedBytes > bytesMax ? { state: 'failed' } : this.#continue(1);
+  }
+
+  #continue(args: number): LuaStep {
+    const lua = this.#lua;
+    const L = this.#L;
+    try {
+      const status = lua._lua_resume(L, args);
+      if (status > statusYield || this.#abortError !== null) return { state: 'failed' };
+      if (status === statusYield) return { state: 'suspended' };
+      this.#bytesMax = Infinity;
+      // The results follow the error handler.
+      return { state: 'returned', value: lua._lua_gettop(L) > 1 ? this.#read(L, 2, 0) : undefined };
+    } catch (error) {
+      // The result is too large, or its nesting is too deep for the stack of this thread.
+      if (error instanceof LuaError || error instanceof RangeError) return { state: 'failed' };
+      throw error;
+    }
+  }
+
+  /** Prepares the run of a script. Returns false if it does not compile. */
+  #begin(source: string, variables: Readonly<Record<string, LuaValue>>): boolean {
+    const L = this.#L;
+    const isLoaded = this.#loadScript(source);
+    for (const [name, value] of Object.entries(variables)) this.#setGlobal(L, name, () => this.#push(L, value));
+    // The script's source and arguments do not count toward its memory limit.
+    this.#bytesMax = this.#usedBytes + this.#limits.bytes;
+    this.#lua._lua_sethook(L, this.#hook, countMask, this.#options.instructionsPerCheck ?? countStep);
+    return isLoaded;
   }
 
   /** Creates a state that has the libraries loaded and the error handler on its stack. */
@@ -151,20 +226,53 @@ export class LuaMachine {
     for (const [name, library] of Object.entries(libraries)) {
       this.#setGlobal(L, name, () => this.#pushLibrary(L, library));
     }
-    this.#load(L, sandbox, '=sandbox');
-    lua._lua_pcall(L, 0, 0, 0);
+    for (const code of [this.#options.sandbox ?? '', sandbox]) {
+      assert(this.#load(L, code, '=sandbox') === 0 && lua._lua_pcall(L, 0, 0, 0) === 0, 'the sandbox is set up');
+    }
     lua._lua_pushcclosure(L, this.#handler, 0);
     return L;
   }
 
-  #restore(): void {
+  /** Resets the state and pushes the compiled script. Returns false if it has pushed an error instead. */
+  #loadScript(source: string): boolean {
+    const compiled = this.#compiled;
+    let image = compiled.get(source);
+    this.#restore(image ?? this.#image);
+    // The leading space keeps Lua from running a source that starts with ESC as unverified bytecode.
+    if (!image && this.#load(this.#L, ` ${source}`, '@user_script') !== 0) return false;
+    if (source.length > compiledScriptBytesMax || this.#usedBytes > compiledScriptBytesMax) return true;
+    if (image === null) {
+      // Otherwise each run might begin with the same collection.
+      this.#lua._lua_gc(this.#L, collectGarbage, 0);
+      const blocks = new Set(this.#image.blocks.map(({ at }) => at));
+      const heapStart = this.#scratch - (this.#scratch % blockBytes);
+      for (let at = heapStart; at < this.#heapEnd + allocatorHeaderBytes; at += blockBytes) blocks.add(at);
+      image = this.#capture(blocks);
+    }
+    compiled.delete(source);
+    compiled.set(source, image ?? null);
+    for (const oldest of compiled.keys()) if (compiled.size > compiledScriptsMax) compiled.delete(oldest);
+    return true;
+  }
+
+  #capture(blocks: Iterable<number>): Image {
     const memory = this.#memory();
-    for (const { at, bytes } of this.#image) bytes.copy(memory, at);
-    this.#usedBytes = this.#imageUsedBytes;
+    return {
+      blocks: Array.from(blocks, (at) => ({ at, bytes: Buffer.from(memory.subarray(at, at + blockBytes)) })),
+      usedBytes: this.#usedBytes,
+    };
+  }
+
+  #restore({ blocks, usedBytes }: Image): void {
+    const memory = this.#memory();
+    for (const { at, bytes } of blocks) memory.set(bytes, at);
+    this.#usedBytes = usedBytes;
+    this.#heapEnd = 0;
     this.#bytesMax = Infinity;
     this.#instructions = 0;
     this.#readBytes = 0;
     this.#place = '';
+    this.#abortError = null;
   }
 
   #setGlobal(L: State, name: string, pushValue: () => void): void {
@@ -199,7 +307,7 @@ export class LuaMachine {
     let results: readonly LuaValue[];
     try {
       const args = Array.from({ length: lua._lua_gettop(L) }, (_, at) => this.#read(L, at + 1, 0));
-      results = run?.(args) ?? [];
+      results = this.#callLibrary(run, args);
       if (lua._lua_checkstack(L, results.length) === 0) throw new LuaError('stack overflow (too many results)');
     } catch (error) {
       if (!(error instanceof LuaError)) throw error;
@@ -208,8 +316,21 @@ export class LuaMachine {
       if (error.hasPlace) lua._lua_concat(L, 2);
       return lua._lua_error(L);
     }
+    if (results === suspend) return lua._lua_yield(L, 0);
+    if (this.#abortError !== null) return this.#terminate(L, 'the script was aborted');
     for (const result of results) this.#push(L, result);
     return results.length;
+  }
+
+  /** An exception must not pass through the interpreter, because that would leak a part of its C stack. */
+  #callLibrary(run: LuaFunction | undefined, args: readonly LuaValue[]): readonly LuaValue[] {
+    try {
+      return this.#abortError === null ? (run?.(args) ?? []) : [];
+    } catch (error) {
+      if (error instanceof LuaError || !(error instanceof Error)) throw error;
+      this.#abortError = error;
+      return [];
+    }
   }
 
   /** The error handler. It records the location of an error that ends the script. */
@@ -227,18 +348,28 @@ export class LuaMachine {
     const old = at === 0 ? 0 : oldBytes;
     if (bytes > old && this.#usedBytes + bytes - old > this.#bytesMax) return 0;
     this.#usedBytes += bytes - old;
-    if (bytes > 0) return this.#lua._realloc(at, bytes);
-    this.#lua._free(at);
-    return 0;
+    if (bytes === 0) {
+      this.#lua._free(at);
+      return 0;
+    }
+    const address = this.#lua._realloc(at, bytes);
+    this.#heapEnd = Math.max(this.#heapEnd, address + bytes);
+    return address;
   }
 
   #count(L: State): undefined {
-    this.#instructions += countStep;
-    if (this.#instructions < this.#limits.instructions) return;
-    // From now on every instruction fails, so the script cannot continue by catching the error.
+    const { instructionsPerCheck = countStep, isOutOfTime } = this.#options;
+    this.#instructions += instructionsPerCheck;
+    if (this.#instructions < this.#limits.instructions && isOutOfTime?.() !== true) return;
+    this.#terminate(L, `the script ran more than ${this.#limits.instructions} instructions and was terminated`);
+  }
+
+  /** From now on every instruction fails, so the script cannot continue by catching the error. */
+  #terminate(L: State, message: string): number {
+    this.#instructions = Infinity;
     this.#lua._lua_sethook(L, this.#hook, countMask, 1);
-    this.#push(L, `the script ran more than ${this.#limits.instructions} instructions and was terminated`);
-    this.#lua._lua_error(L);
+    this.#push(L, message);
+    return this.#lua._lua_error(L);
   }
 
   #push(L: State, value: LuaValue): void {
@@ -339,21 +470,19 @@ export class LuaMachine {
   }
 }
 
-interface MemoryPart {
-  readonly at: number;
-  readonly bytes: Buffer;
+/** A copy of the interpreter's memory. */
+interface Image {
+  readonly blocks: readonly { readonly at: number; readonly bytes: Buffer }[];
+  /** The memory that Lua has allocated. */
+  readonly usedBytes: number;
 }
 
 /**
- * Copies the memory that is in use. All-zero blocks are skipped: they are either the stack, which is empty
- * between calls, or unallocated.
+ * Returns the addresses of the blocks that a new interpreter uses. All-zero blocks are either the stack, which
+ * is empty between calls, or unallocated.
  */
-function imageOf(memory: Buffer): MemoryPart[] {
-  const nothing = Buffer.alloc(blockBytes);
-  const parts: MemoryPart[] = [];
-  for (let at = 0; at < memory.length; at += blockBytes) {
-    const block = memory.subarray(at, at + blockBytes);
-    if (!block.equals(nothing)) parts.push({ at, bytes: Buffer.from(block) });
-  }
-  return parts;
+function usedBlocks(memory: Buffer): number[] {
+  const zeros = Buffer.alloc(blockBytes);
+  const all = Array.from({ length: memory.length / blockBytes }, (_, at) => at * blockBytes);
+  return all.filter((at) => !memory.subarray(at, at + blockBytes).equals(zeros));
 }

@@ -1,12 +1,12 @@
 import type { LuaLimits, LuaOutcome } from './lua_machine.js';
-import type { LuaValue } from './lua_value.js';
+import { isTable, listOf, type LuaValue, shownOf } from './lua_value.js';
 
 /** The messages between a store's main thread and a script thread. Strings hold one byte per character. */
 
 export interface ThreadSettings {
   readonly limits: LuaLimits;
-  /** One shared integer, set to 1 when a reply is available. The script thread blocks on it. */
-  readonly turn: Int32Array;
+  /** The memory of the thread's CallChannel. */
+  readonly channel: SharedArrayBuffer;
 }
 
 export interface ScriptRun {
@@ -30,9 +30,29 @@ export type FromScript =
   | { readonly type: 'log'; readonly text: string }
   | { readonly type: 'end'; readonly outcome: LuaOutcome; readonly protocol: 2 | 3 };
 
-export type ScriptAnswer =
+export type ScriptReply =
   | { readonly ok: true; readonly value: LuaValue }
   /** The command has failed. */
   | { readonly ok: false; readonly error: string }
   /** A cluster request failed or the script ran too long. The script must stop immediately. */
   | 'abort';
+
+/** A CallChannel carries Lua values, so calls and replies have a form as such values. */
+export function encodeCall({ args, protocol }: ScriptCall): LuaValue {
+  return listOf([protocol, ...args]);
+}
+
+export function decodeCall(value: LuaValue): ScriptCall {
+  const [protocol, ...args] = isTable(value) ? value.list : [];
+  return { type: 'call', args: args.map(shownOf), protocol: protocol === 3 ? 3 : 2 };
+}
+
+export function encodeReply(reply: ScriptReply): LuaValue {
+  if (reply === 'abort') return undefined;
+  return reply.ok ? listOf([reply.value]) : reply.error;
+}
+
+export function decodeReply(value: LuaValue): ScriptReply {
+  if (typeof value === 'string') return { ok: false, error: value };
+  return isTable(value) ? { ok: true, value: value.list[0] } : 'abort';
+}

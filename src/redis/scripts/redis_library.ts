@@ -1,14 +1,14 @@
 import { createHash } from 'node:crypto';
 import type { LuaLibraries } from './lua_machine.js';
 import { isTable, LuaError, recordOf, type LuaFunction, type LuaValue, shownOf, textOf } from './lua_value.js';
-import type { ScriptAnswer } from './messages.js';
+import type { ScriptReply } from './messages.js';
 
 /** The interface from a script to the store. */
-export interface Outside {
+export interface StoreAccess {
   /** The protocol whose reply types the script receives. */
   protocol: 2 | 3;
   /** Runs a command and blocks until it has the reply. */
-  ask(args: readonly string[]): Exclude<ScriptAnswer, 'abort'>;
+  call(args: readonly string[]): Exclude<ScriptReply, 'abort'>;
   log(text: string): void;
 }
 
@@ -19,6 +19,12 @@ function formatArgument(value: LuaValue): string {
   if (typeof value === 'string') return value;
   if (typeof value !== 'number') throw raised(argumentProblem);
   return Number.isInteger(value) && Math.abs(value) < 2 ** 63 ? String(BigInt(value)) : String(value);
+}
+
+/** Returns the words of a call, or null if its arguments are invalid. */
+export function formatCall(args: readonly LuaValue[]): string[] | null {
+  const isValid = args.length > 0 && args.every((arg) => typeof arg === 'string' || typeof arg === 'number');
+  return isValid ? args.map(formatArgument) : null;
 }
 
 function raised(message: string): LuaError {
@@ -32,13 +38,13 @@ function errorReply(args: readonly LuaValue[]): LuaValue[] {
 }
 
 /** The `redis` library of Redis 7. */
-export function redisLibrary(outside: Outside): LuaLibraries[string] {
-  const ask = (args: readonly LuaValue[]): ReturnType<Outside['ask']> => {
+export function redisLibrary(store: StoreAccess): LuaLibraries[string] {
+  const runCommand = (args: readonly LuaValue[]): ReturnType<StoreAccess['call']> => {
     if (args.length === 0) throw raised('ERR Please specify at least one argument for this redis lib call');
-    return outside.ask(args.map(formatArgument));
+    return store.call(args.map(formatArgument));
   };
   const call: LuaFunction = (args) => {
-    const response = ask(args);
+    const response = runCommand(args);
     if (response.ok) return [response.value];
     throw raised(response.error);
   };
@@ -53,12 +59,12 @@ export function redisLibrary(outside: Outside): LuaLibraries[string] {
   const log: LuaFunction = ([level, ...words]) => {
     if (typeof level !== 'number' || words.length === 0)
       throw new LuaError('redis.log() requires two arguments or more.');
-    outside.log(words.map(shownOf).join(' '));
+    store.log(words.map(shownOf).join(' '));
     return [];
   };
   const setProtocol: LuaFunction = ([protocol]) => {
     if (protocol !== 2 && protocol !== 3) throw raised('ERR RESP version must be 2 or 3.');
-    outside.protocol = protocol;
+    store.protocol = protocol;
     return [];
   };
   return {

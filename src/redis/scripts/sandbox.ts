@@ -39,3 +39,58 @@ setmetatable(_G, {
   end
 })
 `;
+
+/**
+ * Further restrictions for a script on the main thread (inline_scripts.ts). They precede the sandbox.
+ * The time limit is checked only
+ * between instructions, so no built-in function may run for long. A call that might do so moves the script to a
+ * thread, and so does a caught error, whose text or cause may differ here.
+ */
+export const inlineSandbox = `
+local to_thread = inline.to_thread
+inline = nil
+local type, select, gsub, rep, insert, remove = type, select, string.gsub, string.rep, table.insert, table.remove
+local steps_max, items_max = 1e6, 1e5
+
+for _, library in ipairs({ coroutine, os, struct }) do
+  for name in pairs(library) do library[name] = to_thread end
+end
+for name in string.gmatch('loadstring getfenv setfenv collectgarbage gcinfo', '%S+') do _G[name] = to_thread end
+table.sort, table.foreach, table.foreachi, table.setn = to_thread, to_thread, to_thread, to_thread
+
+local function unless_failed(ok, ...)
+  if not ok then to_thread() end
+  return ok, ...
+end
+for _, name in ipairs({ 'pcall', 'xpcall' }) do
+  local protected = _G[name]
+  _G[name] = function(...) return unless_failed(protected(...)) end
+end
+
+-- Each repetition, balanced match and back reference multiplies the worst case by the length of the subject.
+for _, name in ipairs({ 'find', 'match', 'gmatch', 'gfind', 'gsub' }) do
+  local search = string[name]
+  string[name] = search and function(subject, pattern, ...)
+    if type(subject) ~= 'string' or type(pattern) ~= 'string' or #pattern > 256 then to_thread() end
+    local loops = select(2, gsub(pattern, '[*+?-]', '')) + select(2, gsub(pattern, '%%[b%d]', ''))
+    if (#subject + 2) ^ (loops + 1) * (#pattern + 1) > steps_max then to_thread() end
+    return search(subject, pattern, ...)
+  end
+end
+
+function string.rep(text, count)
+  if type(count) ~= 'number' or not (count >= 0 and count <= items_max) then to_thread() end
+  return rep(text, count)
+end
+function table.insert(list, ...)
+  local at = ...
+  if select('#', ...) > 1 and not (type(at) == 'number' and at >= 1 and at <= items_max and #list <= items_max) then
+    to_thread()
+  end
+  return insert(list, ...)
+end
+function table.remove(list, ...)
+  if #list > items_max then to_thread() end
+  return remove(list, ...)
+end
+`;

@@ -1,15 +1,32 @@
 import { Worker } from 'node:worker_threads';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
-import { scriptBytesMax, scriptInstructionsMax, scriptMsMax, scriptSilenceMs, scriptThreadsMax } from '../limits.js';
+import {
+  callWaitMs,
+  callsPerTurnMax,
+  scriptBytesMax,
+  scriptInstructionsMax,
+  scriptMsMax,
+  scriptSilenceMs,
+  scriptThreadsMax,
+} from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
-import type { FromScript, ScriptAnswer, ScriptCall, ScriptRun, ThreadSettings } from './messages.js';
+import { CallChannel } from './call_channel.js';
+import {
+  decodeCall,
+  encodeReply,
+  type FromScript,
+  type ScriptCall,
+  type ScriptReply,
+  type ScriptRun,
+  type ThreadSettings,
+} from './messages.js';
 
 export type ScriptEnd = Extract<FromScript, { type: 'end' }>;
 
 /** The services that the main thread provides to a script. */
 export interface ScriptHost {
   /** Runs a command. A rejection aborts the script with that error. */
-  call(call: ScriptCall): Promise<Exclude<ScriptAnswer, 'abort'>>;
+  call(call: ScriptCall): Promise<Exclude<ScriptReply, 'abort'>>;
   log(text: string): void;
 }
 
@@ -23,10 +40,14 @@ interface Running {
   failure: unknown;
 }
 
+export function scriptTimeoutError(): RedisError {
+  return new RedisError(`ERR the script ran for more than ${scriptMsMax} ms and was terminated`);
+}
+
 /** A worker thread with a Lua interpreter. */
 class ScriptThread {
   readonly #worker: Worker;
-  readonly #replySignal = new Int32Array(new SharedArrayBuffer(4));
+  readonly #channel = new CallChannel();
   readonly #runtime: Runtime;
   #running: Running | null = null;
   #silence: TimerHandle | null = null;
@@ -38,7 +59,7 @@ class ScriptThread {
     this.#runtime = runtime;
     const limits = { instructions: scriptInstructionsMax, bytes: scriptBytesMax };
     this.#worker = new Worker(new URL('./script_worker.js', import.meta.url), {
-      workerData: { limits, turn: this.#replySignal } satisfies ThreadSettings,
+      workerData: { limits, channel: this.#channel.memory } satisfies ThreadSettings,
       name: 'skerry-scripts',
     });
     this.#worker.on('message', (message: FromScript) => void this.#handle(message));
@@ -46,11 +67,12 @@ class ScriptThread {
     this.#worker.on('exit', () => this.#end('the script was terminated'));
   }
 
-  run(script: ScriptRun, host: ScriptHost): Promise<ScriptEnd> {
+  run(script: ScriptRun, host: ScriptHost, timeoutMs: number): Promise<ScriptEnd> {
     return new Promise((resolve, reject) => {
-      this.#running = { host, resolve, reject, endsAtMs: this.#runtime.nowMs() + scriptMsMax, failure: undefined };
+      this.#running = { host, resolve, reject, endsAtMs: this.#runtime.nowMs() + timeoutMs, failure: undefined };
+      this.#channel.resume(this.#isReady);
       this.#worker.postMessage(script);
-      if (this.#isReady) this.#listen();
+      void this.#serveCalls(this.#running, null);
     });
   }
 
@@ -59,8 +81,8 @@ class ScriptThread {
     void this.#worker.terminate();
   }
 
-  /** Starts the watchdog. The instruction limit cannot stop a script that hangs in a single instruction. */
-  #listen(): void {
+  /** The instruction limit cannot stop a script that hangs in a single instruction. */
+  #startWatchdog(): void {
     this.#silence = this.#runtime.after(scriptSilenceMs, () => {
       this.#end(`the script was unresponsive for ${scriptSilenceMs} ms and was terminated`);
       void this.#worker.terminate();
@@ -72,7 +94,7 @@ class ScriptThread {
     if (message.type === 'ready') this.#isReady = true;
     if (running === null) return;
     if (message.type === 'ready') {
-      this.#listen();
+      this.#startWatchdog();
       return;
     }
     if (message.type === 'log') {
@@ -81,7 +103,7 @@ class ScriptThread {
     }
     this.#silence?.cancel();
     if (message.type === 'call') {
-      this.#sendReply(await this.#executeCall(message, running));
+      await this.#serveCalls(running, message);
       return;
     }
     this.#running = null;
@@ -89,11 +111,9 @@ class ScriptThread {
     else running.reject(running.failure);
   }
 
-  async #executeCall(call: ScriptCall, running: Running): Promise<ScriptAnswer> {
+  async #executeCall(call: ScriptCall, running: Running): Promise<ScriptReply> {
     try {
-      if (this.#runtime.nowMs() > running.endsAtMs) {
-        throw new RedisError(`ERR the script ran for more than ${scriptMsMax} ms and was terminated`);
-      }
+      if (this.#runtime.nowMs() > running.endsAtMs) throw scriptTimeoutError();
       return await running.host.call(call);
     } catch (error) {
       running.failure = error;
@@ -101,12 +121,24 @@ class ScriptThread {
     }
   }
 
-  #sendReply(response: ScriptAnswer): void {
-    if (this.isOver) return;
-    this.#worker.postMessage(response);
-    Atomics.store(this.#replySignal, 0, 1);
-    Atomics.notify(this.#replySignal, 0);
-    this.#listen();
+  /**
+   * Lets the script run, and executes its calls for as long as they follow each other closely. After that,
+   * the next call arrives as a message, so other work gets a turn of the event loop.
+   */
+  async #serveCalls(running: Running, posted: ScriptCall | null): Promise<void> {
+    const channel = this.#channel;
+    for (let call = posted, served = 0; ; served++) {
+      if (call !== null) {
+        const reply = encodeReply(await this.#executeCall(call, running));
+        if (this.isOver) return;
+        channel.writeReply(reply, () => this.#worker.postMessage(reply));
+        channel.resume(served < callsPerTurnMax);
+      }
+      const next = channel.waitForCall(callWaitMs);
+      if (next === undefined) break;
+      call = decodeCall(next);
+    }
+    if (this.#isReady) this.#startWatchdog();
   }
 
   #end(reason: string): void {
@@ -123,7 +155,7 @@ export class ScriptThreads {
   readonly #all = new Set<ScriptThread>();
   #idle: ScriptThread[] = [];
   /** The scripts that wait for a thread, at most one per slot. */
-  readonly #waiting: ((thread: ScriptThread) => void)[] = [];
+  readonly #waiting: { resolve(thread: ScriptThread): void; reject(error: RedisError): void }[] = [];
   #isClosed = false;
 
   constructor(runtime: Runtime) {
@@ -131,10 +163,10 @@ export class ScriptThreads {
   }
 
   /** @throws RedisError, or the error that the host threw */
-  async run(script: ScriptRun, host: ScriptHost): Promise<ScriptEnd> {
+  async run(script: ScriptRun, host: ScriptHost, timeoutMs = scriptMsMax): Promise<ScriptEnd> {
     const thread = await this.#take();
     try {
-      return await thread.run(script, host);
+      return await thread.run(script, host, timeoutMs);
     } finally {
       this.#releaseThread(thread);
     }
@@ -143,6 +175,7 @@ export class ScriptThreads {
   close(): void {
     this.#isClosed = true;
     for (const thread of this.#all) thread.close();
+    for (const waiter of this.#waiting.splice(0)) waiter.reject(new RedisError('ERR the store is shutting down'));
   }
 
   #take(): Promise<ScriptThread> | ScriptThread {
@@ -151,7 +184,8 @@ export class ScriptThreads {
       if (!idle.isOver) return idle;
       this.#all.delete(idle);
     }
-    if (this.#all.size >= scriptThreadsMax) return new Promise((resolve) => this.#waiting.push(resolve));
+    if (this.#all.size >= scriptThreadsMax)
+      return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
     return this.#start();
   }
 
@@ -170,6 +204,6 @@ export class ScriptThreads {
     }
     const waiter = this.#waiting.shift();
     if (waiter === undefined) this.#idle.push(next);
-    else waiter(next);
+    else waiter.resolve(next);
   }
 }

@@ -1,18 +1,20 @@
 import { createHash } from 'node:crypto';
 import type { Logger } from '../../base/logger.js';
+import type { Runtime } from '../../base/runtime.js';
 import type { SkerryClient } from '../../client/index.js';
 import { type RedisCaller, checkArity, type RedisCommand, type Commands, keysOf, none } from '../commands/command.js';
 import { parseIntegerArgument } from '../commands/numbers.js';
 import { MemoryBudget } from '../data/memory_budget.js';
 import type { Keys } from '../data/keys.js';
-import { scriptRow, scriptRows } from '../data/rows.js';
+import { nameOf, scriptRow, scriptRows } from '../data/rows.js';
 import { scriptsKnownBytesMax, scriptsKnownMax } from '../limits.js';
 import { RedisError, type Reply, Status } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { Functions } from './functions.js';
 import { replyToLua, replyOf } from './lua_replies.js';
 import { fieldOf, isTable, shownOf } from './lua_value.js';
-import type { ScriptCall } from './messages.js';
+import { type ScriptInput, ScriptPrefetch } from './script_prefetch.js';
+import { ScriptRunner } from './script_runner.js';
 import type { ScriptEnd, ScriptHost, ScriptThreads } from './script_threads.js';
 
 interface Script {
@@ -40,7 +42,7 @@ export const plainCommands = {
  */
 export class Scripts {
   readonly #client: SkerryClient;
-  readonly #threads: ScriptThreads;
+  readonly #runner: ScriptRunner;
   readonly #logger: Logger;
   readonly #callable: Commands;
   /** An LRU cache of sources by digest, least recently used first. */
@@ -48,10 +50,10 @@ export class Scripts {
   #knownBytes = 0;
 
   /** `known` has the commands that scripts may call. */
-  constructor(client: SkerryClient, threads: ScriptThreads, logger: Logger, known: Commands) {
+  constructor(client: SkerryClient, threads: ScriptThreads, runtime: Runtime, logger: Logger, known: Commands) {
     this.#callable = known;
     this.#client = client;
-    this.#threads = threads;
+    this.#runner = new ScriptRunner(runtime, threads);
     this.#logger = logger;
     this.functions = new Functions(client, threads);
   }
@@ -94,43 +96,54 @@ export class Scripts {
       isScript: true,
       access,
       run: async (keys, args, caller) => {
-        const [text = none, , ...rest] = args;
+        const [text = none] = args;
         const source = await find(text.toString('latin1'));
-        const count = keysOfScript(args).length;
-        // A SELECT in the script does not outlast it.
-        return this.#run(
-          { source, isReadOnly: access === 'read' },
-          rest,
-          count,
-          keys.inDatabase(keys.database),
-          caller,
-        );
+        return this.#run({ source, isReadOnly: access === 'read' }, args, keys, caller);
       },
     };
   }
 
-  async #run(script: Script, values: Request, count: number, keys: Keys, caller: RedisCaller): Promise<Reply> {
+  async #run(script: Script, request: Request, outer: Keys, caller: RedisCaller): Promise<Reply> {
     const { source, isReadOnly } = withoutShebang(script);
-    const texts = values.map((value) => value.toString('latin1'));
+    const { tx } = outer;
+    const input = parseInput(request);
+    const prefetch = new ScriptPrefetch(input, () =>
+      tx.laterCommands.flatMap(({ scriptArgs = [] }) =>
+        scriptArgs[0]?.equals(request[0] ?? none) === true ? parseInput(scriptArgs) : [],
+      ),
+    );
     let digest: string | null = null;
-    const host: ScriptHost = {
+    const createHost = (keys: Keys): ScriptHost => ({
       call: async (call) => {
-        const reply = await this.#call(call, isReadOnly, keys, caller);
+        await keys.pace();
+        const [name = '', ...args] = call.args;
+        const word = name.toUpperCase();
+        const { roundTrips } = tx;
+        const reply = await this.#call(word, args, isReadOnly, keys, caller);
         if (reply instanceof RedisError) return { ok: false, error: reply.message };
+        if (tx.roundTrips !== roundTrips) await prefetch.prefetchSimilar(keys, word, args);
+        prefetch.observe(keys, word, reply);
         return { ok: true, value: replyToLua(reply, call.protocol) };
       },
       log: (text) =>
         this.#logger.info({ script: (digest ??= digestOf(script.source)), text }, 'message from redis.log()'),
-    };
-    const end = await this.#threads.run({ source, keys: texts.slice(0, count), args: texts.slice(count) }, host);
+    });
+    await outer.pace();
+    const run = { source, keys: input.keys.map(nameOf), args: input.args.map(nameOf) };
+    // A SELECT in the script does not outlast it.
+    const end = await this.#runner.run(run, tx, () => createHost(outer.inDatabase(outer.database)));
     return resultOf(end, script.source);
   }
 
   /** A failed command is rolled back and returns its RedisError. Any other error aborts the script. */
-  async #call({ args }: ScriptCall, isReadOnly: boolean, keys: Keys, caller: RedisCaller): Promise<Reply> {
-    const [name = '', ...rest] = args;
-    const word = name.toUpperCase();
-    const request = rest.map((arg) => Buffer.from(arg, 'latin1'));
+  async #call(
+    word: string,
+    args: readonly string[],
+    isReadOnly: boolean,
+    keys: Keys,
+    caller: RedisCaller,
+  ): Promise<Reply> {
+    const request = args.map((arg) => Buffer.from(arg, 'latin1'));
     const { tx } = keys;
     const { memory } = tx;
     const run = (): Reply | Promise<Reply> => {
@@ -189,6 +202,11 @@ function keysOfScript(args: Request): readonly Buffer[] {
   if (count < 0) throw new RedisError("ERR Number of keys can't be negative");
   if (count > args.length - 2) throw new RedisError("ERR Number of keys can't be greater than number of args");
   return args.slice(2, 2 + count);
+}
+
+function parseInput(args: Request): ScriptInput {
+  const keys = keysOfScript(args);
+  return { keys, args: args.slice(2 + keys.length) };
 }
 
 /** Parses and removes an optional shebang line, such as `#!lua flags=no-writes`. */
