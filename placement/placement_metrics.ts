@@ -1,11 +1,14 @@
 import { Registry } from 'prom-client';
 import type { BackupReport } from '../src/base/backup_report.js';
+import type { RequestCounts } from '../src/gen/skerry/v1/activity.js';
 import type { KeyspaceLimitsStatus } from '../src/gen/skerry/v1/admin.js';
 import { ReplicaRole } from '../src/gen/skerry/v1/meta.js';
-import { type LabelledValues, type Meter, createMeter } from '../src/transport/port/metrics.js';
+import { type AddMetric, type LabelledValues, type Meter, createMeter } from '../src/transport/port/metrics.js';
 import type { PlacementMember } from './group/placement_member.js';
 import type { LeaderWork } from './leader/leader_work.js';
+import { countUnhealthyShards } from './services/cluster_status.js';
 import { archiveReports, backupReports } from './view/backup_reports.js';
+import { type KeyspaceSize, measureKeyspace } from './view/keyspace_sizes.js';
 
 /** Creates the member's metrics. Their values are computed at scrape time. */
 export function placementRegistry(member: PlacementMember): Registry {
@@ -26,6 +29,13 @@ export function placementRegistry(member: PlacementMember): Registry {
   leaderGauge('store_sessions', 'Open store sessions', ({ sessions }) => sessions.size);
   leaderGauge('operators_running', 'Operators in flight', ({ planner }) => planner.table.size);
   leaderGauge('shards_blocked', 'Shards whose repair is blocked', ({ planner }) => planner.blocked.size);
+  // A new leader has not heard from the stores yet, which says nothing about their shards.
+  leaderGauge('shards_without_leader', 'Shards that have no reachable leader', (work) =>
+    work.view.isWarmedUp() ? countUnhealthyShards(member, work).withoutLeader : 0,
+  );
+  leaderGauge('shards_under_replicated', 'Shards with fewer healthy voters than required', (work) =>
+    work.view.isWarmedUp() ? countUnhealthyShards(member, work).underReplicated : 0,
+  );
   leaderGauge('quarantined_replicas', 'Corrupt replicas that are waiting to be replaced', ({ view }) =>
     [...view.state.stores.all()].reduce((sum, { storeId }) => sum + (view.report(storeId)?.quarantinedCount ?? 0), 0),
   );
@@ -75,8 +85,34 @@ export function placementRegistry(member: PlacementMember): Registry {
     ['outcome'],
   );
   gauge('store_replicas', 'Replicas by store and role.', () => replicasByStore(member), ['store', 'role']);
+  keyspaceMetrics(createMeter(registry, 'skerry_placement'), member);
   limitMetrics(createMeter(registry, 'skerry_placement'), member);
   return registry;
+}
+
+/** Only the leader has these series. Its counters start at zero in each leadership term. */
+function keyspaceMetrics({ counter, gauge }: Meter, member: PlacementMember): void {
+  const add = (to: AddMetric, name: string, help: string, read: (work: LeaderWork, id: number) => number): void => {
+    const values = (): LabelledValues => {
+      const work = member.leading;
+      if (work === null) return [];
+      return [...member.state.keyspaces.all()].map((one) => [{ keyspace: one.name }, read(work, one.keyspaceId)]);
+    };
+    to(`keyspace_${name}`, help, values, ['keyspace']);
+  };
+  const size = (field: keyof KeyspaceSize, help: string): void =>
+    add(gauge, field, help, ({ view }, id) => measureKeyspace(view, id)[field]);
+  size('bytes', 'Approximate size of a keyspace, counted once regardless of the replica count.');
+  size('keys', 'Approximate number of keys in a keyspace.');
+  size('shards', 'Shards of a keyspace.');
+  const total = (name: string, field: keyof RequestCounts, help: string): void =>
+    add(counter, `${name}_total`, help, ({ activity }, id) => activity.keyspaceTotals.get(id)?.[field] ?? 0);
+  total('reads', 'reads', 'Reads and scans of a keyspace.');
+  total('writes', 'writes', 'Writes to a keyspace.');
+  total('read_bytes', 'readBytes', 'Bytes read from a keyspace.');
+  total('written_bytes', 'writtenBytes', 'Bytes written to a keyspace.');
+  total('lock_waits', 'lockWaits', 'Requests to a keyspace that waited for a transaction.');
+  total('conflicts', 'conflicts', 'Conflicts in a keyspace.');
 }
 
 /** Only the leader knows the use of the limits. A keyspace has the series of the limits that it has. */

@@ -22,6 +22,7 @@ export function storeMetrics(store: Store, raftLog: RaftLog, transport: StreamTr
   hostMetrics(meter, store);
   logMetrics(meter, raftLog);
   serviceMetrics(meter, store);
+  requestMetrics(meter, store);
   diskMetrics(meter, store);
   limitMetrics(meter, store);
   clockMetrics(meter, store);
@@ -204,6 +205,29 @@ function serviceMetrics({ counter, gauge, histogram }: Meter, store: Store): voi
   gauge('value_cache_bytes', 'Bytes used by the value cache.', () => cache().bytes);
   gauge('value_cache_entries', 'Values in the cache.', () => cache().entries);
   gauge('placement_session_up', '1 while a session with placement is open.', () => (store.session.connected ? 1 : 0));
+}
+
+function requestMetrics({ counter, histogram }: Meter, { kv: { meter }, activity: { total } }: Store): void {
+  histogram('read_seconds', 'Latency of reads and scans on this store, from request to response.', () =>
+    inSeconds(meter.reads),
+  );
+  histogram('lock_wait_seconds', 'How long requests waited for transactions, if they had to.', () =>
+    inSeconds(meter.lockWaits),
+  );
+  counter(
+    'conflicts_total',
+    'Writes whose checks failed, and transaction steps that met another transaction.',
+    () => total.conflicts,
+  );
+  counter('read_bytes_total', 'Bytes that clients read.', () => total.readBytes);
+  counter('written_bytes_total', 'Bytes of the writes of clients.', () => total.writtenBytes);
+  counter('slow_requests_total', 'Requests that took at least slow_request_ms.', () => meter.slowLog.count);
+  counter(
+    'request_errors_total',
+    'Failed requests by the kind of the error, without conflicts and redirections.',
+    () => [...meter.errors].map(([error, count]) => [{ error }, count]),
+    ['error'],
+  );
 }
 
 function eventLoopLag({ gauge }: Meter): void {

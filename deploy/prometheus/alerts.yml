@@ -1,7 +1,7 @@
 groups:
   - name: skerry
     rules:
-      # critical: clients notice, or soon will. warning: look at it in the daytime.
+      # A critical alert affects clients or soon will. A warning can wait for working hours.
       - alert: SkerryServerDown
         expr: up{job=~"skerry-.*"} == 0
         for: 1m
@@ -34,6 +34,11 @@ groups:
         for: 10s
         labels: { severity: critical }
         annotations: { summary: '{{ $labels.instance }} has a stalled disk and leads no shards' }
+      - alert: SkerryDiskSlow
+        expr: rate(skerry_raftlog_sync_seconds_sum[5m]) / rate(skerry_raftlog_sync_seconds_count[5m]) > 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: 'a sync on {{ $labels.instance }} takes {{ $value | humanizeDuration }}' }
       - alert: SkerryClockJumped
         expr: increase(skerry_clock_jumps_total[10m]) > 0
         labels: { severity: warning }
@@ -63,6 +68,17 @@ groups:
         expr: max(skerry_placement_inconsistent_shards) > 0
         labels: { severity: critical }
         annotations: { summary: 'replicas of a shard differ; run `skerry shard verify`' }
+      - alert: SkerryShardsWithoutLeader
+        expr: max(skerry_placement_shards_without_leader) > 0
+        for: 30s
+        labels: { severity: critical }
+        annotations: { summary: '{{ $value }} shards have no leader, so their keys are unavailable' }
+      # The delay covers the restart of a store.
+      - alert: SkerryShardsUnderReplicated
+        expr: max(skerry_placement_shards_under_replicated) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: '{{ $value }} shards have fewer healthy voters than required' }
       - alert: SkerryRepairBlocked
         expr: max(skerry_placement_shards_blocked) > 0
         for: 15m
@@ -110,3 +126,37 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations: { summary: '{{ $labels.instance }} has event loop delays that can cause elections' }
+      # Adjust the thresholds of the remaining rules to what the application needs. The latency rules ignore
+      # a store with less than one request per second, whose percentiles depend on single requests.
+      - alert: SkerryReadsSlow
+        expr: >-
+          histogram_quantile(0.99, rate(skerry_read_seconds_bucket[5m])) > 0.1
+          and rate(skerry_read_seconds_count[5m]) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: 'reads on {{ $labels.instance }} are slow; run `skerry slow`' }
+      - alert: SkerryWritesSlow
+        expr: >-
+          histogram_quantile(0.99, rate(skerry_write_seconds_bucket[5m])) > 0.5
+          and rate(skerry_write_seconds_count[5m]) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: 'writes on {{ $labels.instance }} are slow; run `skerry slow`' }
+      - alert: SkerryLockWaits
+        expr: rate(skerry_lock_wait_seconds_sum[5m]) > 5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          { summary: 'on average, {{ $value | humanize }} requests on {{ $labels.instance }} wait for a lock' }
+      - alert: SkerryConflicts
+        expr: >-
+          rate(skerry_conflicts_total[5m]) / rate(skerry_writes_total[5m]) > 0.5
+          and rate(skerry_conflicts_total[5m]) > 10
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: '{{ $value | humanizePercentage }} of the writes on {{ $labels.instance }} conflict' }
+      - alert: SkerryRequestsTimingOut
+        expr: sum without (error) (rate(skerry_request_errors_total{error=~"deadlineExceeded|undetermined"}[5m])) > 1
+        for: 5m
+        labels: { severity: critical }
+        annotations: { summary: 'requests on {{ $labels.instance }} time out; run `skerry top`' }

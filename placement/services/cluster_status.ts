@@ -59,14 +59,10 @@ export function examineCluster(
   member: PlacementMember,
   work: LeaderWork | null,
 ): ShardCounts & { readonly issues: readonly HealthIssue[] } {
-  const counts: ShardCounts = { withoutLeader: 0, underReplicated: 0 };
+  const counts = countUnhealthyShards(member, work);
   const blocked: HealthIssue[] = [];
   for (const shard of member.state.shards.all()) {
-    const hasLeader =
-      work === null ? (member.leaders.get(shard.shardId)?.leaderReplicaId ?? 0) !== 0 : leads(work, shard);
-    if (!hasLeader) counts.withoutLeader++;
-    if (work === null) continue;
-    if (isUnderReplicated(work, shard)) counts.underReplicated++;
+    if (work === null) break;
     const found = work.planner.blocked.get(shard.shardId);
     // A throttled repair is not an issue, because it will start eventually.
     if (found === undefined || found.blocker.kind === 'limit') continue;
@@ -74,6 +70,18 @@ export function examineCluster(
     blocked.push({ text: `shard ${shard.shardId}: ${reason}`, cure: `skerry shard why ${shard.shardId}` });
   }
   return { ...counts, issues: findHealthIssues(member, work, counts, blocked) };
+}
+
+/** Without `work`, it counts only the shards for which this member knows no leader. */
+export function countUnhealthyShards(member: PlacementMember, work: LeaderWork | null): ShardCounts {
+  const counts: ShardCounts = { withoutLeader: 0, underReplicated: 0 };
+  for (const shard of member.state.shards.all()) {
+    const hasLeader =
+      work === null ? (member.leaders.get(shard.shardId)?.leaderReplicaId ?? 0) !== 0 : leads(work, shard);
+    if (!hasLeader) counts.withoutLeader++;
+    if (work !== null && isUnderReplicated(work, shard)) counts.underReplicated++;
+  }
+  return counts;
 }
 
 function leads(work: LeaderWork, shard: ShardRecord): boolean {

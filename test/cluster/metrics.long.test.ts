@@ -30,11 +30,13 @@ const storeMetrics = [
   ...['busy_rejections_total', 'admission_refusals_total', 'deadlines_expired_total', 'raft_messages_dropped_total'],
   ...['disk_total_bytes', 'disk_free_bytes', 'disk_used_bytes', 'write_seconds', 'build_info'],
   ...['disk_stalled', 'disk_full', 'placement_session_up', 'quarantined_replicas'],
+  ...['read_seconds', 'lock_wait_seconds', 'conflicts_total', 'slow_requests_total', 'request_errors_total'],
 ];
 
 const placementMetrics = [
   ...['is_leader', 'term', 'applied_index', 'stores', 'shards', 'store_sessions', 'store_replicas'],
   ...['operators_running', 'shards_blocked', 'commands_dropped_total', 'shards_compared_total'],
+  ...['shards_without_leader', 'shards_under_replicated', 'keyspace_bytes', 'keyspace_reads_total'],
 ];
 
 /** Maps the metric families on a metrics page to their types. */
@@ -61,16 +63,17 @@ function sampleOf(page: string, name: string): number {
 /** Names of metrics in a PromQL expression. */
 function namesIn(expression: string): string[] {
   return (expression.match(/\b(?:skerry|process|nodejs)_[a-z0-9_]+/g) ?? []).map((name) =>
-    name.replace(/_bucket$/, ''),
+    name.replace(/(?<=_seconds|_bytes)_(bucket|sum|count)$/, ''),
   );
 }
 
 t.test('stores and placement members export the required metrics and follow the Prometheus conventions', async (t) => {
-  const cluster = await clusterFor(t, { stores: 3 });
+  const cluster = await clusterFor(t, { stores: 3, placementFlags: ['--store-disconnect-ms', '3000'] });
   await cluster.createKeyspace('default', { shards: 6 });
   const client = await SkerryClient.connect({ placement: cluster.placement, timeoutMs: 60_000 });
   for (let i = 0; i < 32; i++) await client.set(`key-${i}`, 'value');
   for (let i = 0; i < 32; i++) await client.get(`key-${i}`);
+  await client.compareAndSwap('key-0', 'another value', 'new');
   client.close();
   // The pages are scraped at different times, so during a leader change a shard may have two leaders or none.
   const stores = await eventually('every shard is led once', async () => {
@@ -94,6 +97,7 @@ t.test('stores and placement members export the required metrics and follow the 
   t.ok(sum('skerry_writes_total') >= 32, 'the writes were counted');
   t.equal(sum('skerry_write_seconds_count'), sum('skerry_writes_total'), 'each with the time that it took');
   t.ok(sum('skerry_reads_total') >= 32, 'and the reads');
+  t.ok(sum('skerry_read_seconds_count') >= 32, 'the reads were timed');
   t.ok(sum('skerry_raftlog_syncs_total') > 0 && sum('skerry_entries_applied_total') > 0);
   t.equal(sum('skerry_leaders'), 6);
   t.ok(
@@ -119,4 +123,18 @@ t.test('stores and placement members export the required metrics and follow the 
   const watched = namesIn(alerts);
   t.ok(watched.length > 5, 'alerts watch metrics');
   for (const name of new Set(watched)) t.ok(all.has(name), `the alerts' ${name} exists`);
+
+  const placementReaches = (name: string, holds: (value: number) => boolean): Promise<true> =>
+    eventually(name, async () => {
+      const page = await fetchPage(cluster.placements[0]?.ready.metrics);
+      return holds(sampleOf(page, `skerry_placement_${name}`)) || null;
+    });
+  await placementReaches('keyspace_writes_total{keyspace="default"}', (writes) => writes >= 33);
+  await placementReaches('keyspace_conflicts_total{keyspace="default"}', (conflicts) => conflicts >= 1);
+  await placementReaches('keyspace_keys{keyspace="default"}', (keys) => keys > 0);
+  await placementReaches('shards_under_replicated', (shards) => shards === 0);
+  await cluster.stores[0]?.kill();
+  await placementReaches('shards_under_replicated', (shards) => shards === 6);
+  await cluster.stores[1]?.kill();
+  await placementReaches('shards_without_leader', (shards) => shards === 6);
 });
