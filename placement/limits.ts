@@ -381,5 +381,7 @@ export const quotaWarningShare = 0.8;
 export const quotaSizesWaitMs = 60_000;
 /** A store that is not throttled gets this multiple of its recent request rate, so that the rate can grow. */
 export const rateHeadroom = 1.1;
-/** The fraction of a rate limit that is divided evenly, so that an idle store can serve its first requests. */
+/**
+ * The fraction of a rate limit that is divided evenly, so that an idle store can serve its first requests.
+ */
 export const rateReserveShare = 0.05;

@@ -35,6 +35,7 @@ export type BlockingReason =
   | { readonly kind: 'tolerance'; readonly larger: number; readonly smaller: number; readonly tolerance: number }
   /** The shard cannot be merged into either neighbour. */
   | { readonly kind: 'noNeighbour'; readonly rejected: readonly NeighbourRejection[] }
+  /** The shard is in its cooldown. The names of all kinds are part of the output of `skerry shard why`. */
   | { readonly kind: 'resting'; readonly untilMs: number }
   | { readonly kind: 'operatorRunning'; readonly operatorId: number };
 

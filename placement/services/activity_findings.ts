@@ -22,7 +22,10 @@ export interface ActivityFinding {
   readonly shardId: number;
 }
 
-/** Picks the likely causes of slow requests out of the recent activity, so that no one has to compare tables. */
+/**
+ * Picks the likely causes of slow requests out of the recent activity, so that the user need not compare
+ * tables.
+ */
 export function findSlowCauses(context: FindingContext): ActivityFinding[] {
   const { view, activity } = context.work;
   const found: ActivityFinding[] = [];

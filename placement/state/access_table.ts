@@ -136,7 +136,10 @@ function preconditionFailure(reason: string, message: string): TypedFailure {
 
 function notFound(what: 'ROLE' | 'TOKEN' | 'USER', name: string): TypedFailure {
   const noun = what.toLowerCase();
-  return preconditionFailure(`${what}_NOT_FOUND`, `there is no ${noun} ${name}; skerry ${noun} list shows all`);
+  return preconditionFailure(
+    `${what}_NOT_FOUND`,
+    `there is no ${noun} ${name}; run skerry ${noun} list to see the existing ones`,
+  );
 }
 
 function checkName(name: string): void {

@@ -57,7 +57,9 @@ export interface CreateKeyspaceOptions {
 
 /** Changes to the limits of a keyspace. An omitted limit stays as it is, and 0 removes a limit. */
 export interface KeyspaceLimitsOptions {
-  /** The storage quota: the uncompressed bytes of the entries, counted once regardless of the replica count. */
+  /**
+   * The storage quota: the uncompressed bytes of the entries, counted once regardless of the replica count.
+   */
   readonly storageBytes?: number | undefined;
   /** The rate limit over all clients and stores. A request counts once for each key that it names. */
   readonly requestsPerSecond?: number | undefined;

@@ -12,8 +12,8 @@ import type { Error as ErrorReply } from '../gen/skerry/v1/error.js';
  * - PLACEMENT_UNAVAILABLE: no placement member responded in time.
  * - CLIENT_OVERLOADED: too many operations are queued in this client, or too many writes to the shard got no
  *   response.
- * - SERVER_BUSY: a store is overloaded or the keyspace has reached its rate limit, and the retry delay exceeds
- *   the time left. Nothing was applied.
+ * - SERVER_BUSY: a store is overloaded or the keyspace has reached its rate limit, and the retry delay
+ *   exceeds the time left. Nothing was applied.
  * - QUOTA_EXCEEDED: the keyspace has reached its storage quota, and the write would add data. Nothing was
  *   applied.
  * - KEY_LOCKED: an unfinished transaction had locked the key. It occurs only as the cause of another error.

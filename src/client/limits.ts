@@ -206,5 +206,5 @@ assert(
   inFlightOpsMin <= inFlightOpsInitial && inFlightOpsInitial <= inFlightOpsMax,
   'the initial window is within the in-flight limits',
 );
-assert(reconnectFirstMs <= reconnectMaxMs, 'delays grow');
+assert(reconnectFirstMs <= reconnectMaxMs, 'the first delay is within the maximum');
 assert(2 * leaseRenewalShare < leaseHeldShare, 'a lease outlives a renewal that fails');

@@ -203,7 +203,7 @@ export class RemoteHost {
       if (envelope.messages.length > 0) handlers.messages(hostId, envelope.messages);
       for (const { id, payload } of envelope.forwards) handlers.forward(hostId, id, payload);
       for (const { id, payload } of envelope.forwardResponses) handlers.forwardResponse(hostId, id, payload);
-      for (const notice of envelope.gone) handlers.onRemoved(hostId, notice);
+      for (const notice of envelope.removalNotices) handlers.onRemoved(hostId, notice);
     });
   }
 

@@ -31,7 +31,7 @@ export interface Envelope {
   readonly beat: HeartbeatBatch | null;
   readonly forwards: readonly Forwarded[];
   readonly forwardResponses: readonly Forwarded[];
-  readonly gone: readonly RemovalNotice[];
+  readonly removalNotices: readonly RemovalNotice[];
 }
 
 const helloTag = (1 << 3) | 2;
@@ -39,21 +39,22 @@ const messagesTag = (2 << 3) | 2;
 const beatTag = (3 << 3) | 2;
 const forwardsTag = (4 << 3) | 2;
 const forwardResponsesTag = (5 << 3) | 2;
-const goneTag = (6 << 3) | 2;
+/** The field is named `gone` in raft.proto. */
+const removalNoticeTag = (6 << 3) | 2;
 
 export function encodeEnvelope(envelope: Envelope): Buffer {
   const { messages, forwards, forwardResponses } = envelope;
   const hello = envelope.hello === null ? null : encodeGenerated(HelloMessage, envelope.hello);
   const messageSizes = messages.map(({ groupId, message }) => raftMessageSize(groupId, message));
   const beat = envelope.beat === null ? null : encodeHeartbeatBatch(envelope.beat);
-  const gone = envelope.gone.map(({ groupId: shardId, replicaId, confVer, version }) =>
+  const removalNotices = envelope.removalNotices.map(({ groupId: shardId, replicaId, confVer, version }) =>
     encodeGenerated(GoneReplica, { shardId, replicaId, epoch: { confVer, version } }),
   );
   let size = optionalBytesFieldSize(hello) + optionalBytesFieldSize(beat);
   for (const messageSize of messageSizes) size += bytesFieldSize(messageSize);
   for (const forward of forwards) size += bytesFieldSize(forwardSize(forward));
   for (const response of forwardResponses) size += bytesFieldSize(forwardSize(response));
-  for (const notice of gone) size += bytesFieldSize(notice.length);
+  for (const notice of removalNotices) size += bytesFieldSize(notice.length);
   const writer = new Writer(size);
   writer.optionalBytesField(helloTag, hello);
   for (const [i, { groupId, message }] of messages.entries()) {
@@ -63,7 +64,7 @@ export function encodeEnvelope(envelope: Envelope): Buffer {
   writer.optionalBytesField(beatTag, beat);
   writeForwards(writer, forwardsTag, forwards);
   writeForwards(writer, forwardResponsesTag, forwardResponses);
-  for (const notice of gone) writer.bytesField(goneTag, notice);
+  for (const notice of removalNotices) writer.bytesField(removalNoticeTag, notice);
   return writer.finish();
 }
 
@@ -75,7 +76,7 @@ export function decodeEnvelope(frame: Buffer): Envelope {
   const messages: GroupMessage[] = [];
   const forwards: Forwarded[] = [];
   const forwardResponses: Forwarded[] = [];
-  const gone: RemovalNotice[] = [];
+  const removalNotices: RemovalNotice[] = [];
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === helloTag) hello = decodeGenerated(HelloMessage, reader.bytes());
@@ -83,10 +84,10 @@ export function decodeEnvelope(frame: Buffer): Envelope {
     else if (tag === beatTag) beat = reader.nested(readHeartbeatBatch);
     else if (tag === forwardsTag) forwards.push(reader.nested(readForward));
     else if (tag === forwardResponsesTag) forwardResponses.push(reader.nested(readForward));
-    else if (tag === goneTag) gone.push(decodeRemovalNotice(reader.bytes()));
+    else if (tag === removalNoticeTag) removalNotices.push(decodeRemovalNotice(reader.bytes()));
     else reader.skip(tag);
   }
-  return { hello, messages, beat, forwards, forwardResponses, gone };
+  return { hello, messages, beat, forwards, forwardResponses, removalNotices };
 }
 
 function decodeRemovalNotice(bytes: Buffer): RemovalNotice {

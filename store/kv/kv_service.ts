@@ -607,13 +607,13 @@ function opTimeoutMs(op: WireOp): number {
   return op.timeoutMs === 0 ? opTimeoutDefaultMs : Math.min(op.timeoutMs, opTimeoutMaxMs);
 }
 
-function counterError({ reason, key }: Extract<WriteOutcome, { kind: 'notFoldable' }>): TypedError {
+function counterError({ reason, key }: Extract<WriteOutcome, { kind: 'counterFailed' }>): TypedError {
   return { message: foldErrors[reason], detail: { $case: 'failedPrecondition', value: { reason, storeIds: [], key } } };
 }
 
 /** Encodes the outcome of one write of a run. */
 function toRunEntry(outcome: FinalOutcome): WireResult {
-  if (outcome.kind === 'notFoldable')
+  if (outcome.kind === 'counterFailed')
     return { id: 0, kind: ResultKind.error, body: encodeErrorResult(counterError(outcome)) };
   const result = { ...emptyWriteResult, ...outcome, applied: outcome.kind === 'written' };
   return { id: 0, kind: ResultKind.write, body: encodeWriteResult(result) };
@@ -636,7 +636,7 @@ function encodeWriteResponse(
       return encodeWriteResult(statusToResult(result.status));
     case 'released':
       return encodeWriteResult({ ...emptyWriteResult, ...result, applied: true });
-    case 'notFoldable':
+    case 'counterFailed':
       return counterError(result);
     case 'sessionExpired':
       return sessionExpired(result.sessionId);

@@ -65,13 +65,13 @@ function isPlain({ command, mutations, checkKeys }: ShardWrite): boolean {
 }
 
 /** An outcome that is final. The client sends a write with any other outcome again. */
-export type FinalOutcome = Extract<WriteOutcome, { kind: 'written' | 'conflict' | 'notFoldable' }>;
+export type FinalOutcome = Extract<WriteOutcome, { kind: 'written' | 'conflict' | 'counterFailed' }>;
 
 /** Returns the outcomes of a run up to the first one that is not final. */
 export function finalOutcomes(outcomes: readonly WriteOutcome[]): FinalOutcome[] {
   const final: FinalOutcome[] = [];
   for (const outcome of outcomes) {
-    if (outcome.kind !== 'written' && outcome.kind !== 'conflict' && outcome.kind !== 'notFoldable') break;
+    if (outcome.kind !== 'written' && outcome.kind !== 'conflict' && outcome.kind !== 'counterFailed') break;
     final.push(outcome);
   }
   return final;

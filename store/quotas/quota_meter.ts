@@ -16,7 +16,8 @@ interface QuotaMeterOptions {
 
 /**
  * Measures the shards that this store leads in keyspaces with a quota. The estimates that decide splits and
- * merges may lag by a tenth or more, which would keep a keyspace at its quota long after its data was deleted.
+ * merges may lag by a tenth or more, which would keep a keyspace at its quota long after its data was
+ * deleted.
  */
 export class QuotaMeter {
   readonly #options: QuotaMeterOptions;

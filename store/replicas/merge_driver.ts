@@ -92,7 +92,7 @@ export class MergeDriver {
     const target = replicas.merges.targetDescriptor(into.shardId);
     const outcome = target === undefined ? 'unseen' : findMergeOutcome(machine.shardId, into, target);
     switch (outcome) {
-      case 'ruledOut':
+      case 'aborted':
         logger.info(
           { shardId: machine.shardId, into: into.shardId },
           'a merge was rolled back: its source shard is serving again',

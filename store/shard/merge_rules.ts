@@ -125,7 +125,7 @@ export function findMergeOutcome(
   sourceId: number,
   into: MergingInto,
   target: Shard,
-): 'open' | 'merged' | 'ruledOut' | 'forgotten' {
+): 'open' | 'merged' | 'aborted' | 'forgotten' {
   const merged = mergedShards(target);
   if (merged.some(({ shardId }) => shardId === sourceId)) return 'merged';
   const { confVer, version } = getEpoch(target);
@@ -135,7 +135,7 @@ export function findMergeOutcome(
   const [oldest] = merged;
   const mayHaveForgotten =
     merged.length >= mergedShardsMax && oldest !== undefined && oldest.version > expectedEpoch.version;
-  return mayHaveForgotten ? 'forgotten' : 'ruledOut';
+  return mayHaveForgotten ? 'forgotten' : 'aborted';
 }
 
 export function mergedShards(shard: Shard): readonly MergedShard[] {

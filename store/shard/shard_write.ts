@@ -148,7 +148,7 @@ export function checkConditions(write: ShardWrite, timeUs: number, ctx: ApplyCon
       if (!equal) return { kind: 'conflict', failedChecks, current };
     } else if (mutation?.kind === 'fold') {
       const folded = fold(mutation, liveRow(write.keyAt(at), timeUs, ctx));
-      if (typeof folded === 'string') return { kind: 'notFoldable', key: mutation.key, reason: folded };
+      if (typeof folded === 'string') return { kind: 'counterFailed', key: mutation.key, reason: folded };
     }
   }
   return null;

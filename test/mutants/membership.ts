@@ -188,7 +188,7 @@ const quorumFaults: readonly Mutant[] = [
 const sessionFaults: readonly Mutant[] = [
   mutant(
     'late-acknowledgement-to-an-earlier-member-counts',
-    'INV-12, known fault of peers: progress corrupted by a late ack after remove and add',
+    'INV-12, known Raft bug: progress corrupted by a late ack after remove and add',
     'membership',
     'roles/leader',
     '  if (m.from !== core.id && m.context !== peer.session) return stepOk;\n',
@@ -196,7 +196,7 @@ const sessionFaults: readonly Mutant[] = [
   ),
   mutant(
     'member-that-came-back-has-the-old-session',
-    'INV-12, known fault of peers: progress corrupted by a late ack after remove and add',
+    'INV-12, known Raft bug: progress corrupted by a late ack after remove and add',
     'membership',
     'tracker/peer_table',
     '      this.#removals.set(peer.id, (this.#removals.get(peer.id) ?? 0) + 1);\n',

@@ -46,8 +46,7 @@ const roundFaults: readonly Mutant[] = [
   ),
   {
     name: 'rounds-are-keyed-by-the-callers-context',
-    breaks:
-      'INV-10, known fault of peers: a late answer to an earlier attempt with the same context confirms the later one',
+    breaks: 'INV-10, known Raft bug: a late answer to an earlier attempt with the same context confirms the later one',
     edits: [
       inCore(
         'reads/read_rounds',
@@ -67,7 +66,7 @@ const roundFaults: readonly Mutant[] = [
   ),
   mutant(
     'round-of-an-earlier-member-of-the-id-counts',
-    'INV-10, INV-12, known fault of peers: progress across remove and add',
+    'INV-10, INV-12, known Raft bug: progress across remove and add',
     'reads',
     'reads/reads',
     'round <= peer.roundFloor || ',
@@ -119,7 +118,7 @@ function atOnce(name: string, breaks: string, find: string, replace: string): Mu
 const answerFaults: readonly Mutant[] = [
   mutant(
     'deposed-leader-drops-its-reads',
-    'INV-11, known fault of peers: reads dropped without an answer',
+    'INV-11, known Raft bug: reads dropped without a result',
     'reads',
     'reads/reads',
     'for (const read of leadership.reads.drain()) completeRead(core, read, readFailedIndex);',
@@ -127,7 +126,7 @@ const answerFaults: readonly Mutant[] = [
   ),
   mutant(
     'follower-with-a-new-leader-drops-its-reads',
-    'INV-11, known fault of peers: reads dropped without an answer',
+    'INV-11, known Raft bug: reads dropped without a result',
     'reads',
     'reads/reads',
     '  for (const { context } of failed) core.readStates.push({ index: readFailedIndex, context });\n',
@@ -135,7 +134,7 @@ const answerFaults: readonly Mutant[] = [
   ),
   mutant(
     'read-without-a-leader-is-dropped',
-    'INV-11, known fault of peers: reads dropped without an answer',
+    'INV-11, known Raft bug: reads dropped without a result',
     'reads',
     'reads/reads',
     '    core.readStates.push({ index: readFailedIndex, context });\n    return false;',
@@ -151,7 +150,7 @@ const answerFaults: readonly Mutant[] = [
   ),
   mutant(
     'read-asked-of-a-follower-is-dropped',
-    'INV-11, known fault of peers: reads dropped without an answer',
+    'INV-11, known Raft bug: reads dropped without a result',
     'reads',
     'roles/follower',
     '  completeRead(core, m, readFailedIndex);\n',
@@ -183,7 +182,7 @@ const answerFaults: readonly Mutant[] = [
   ),
   {
     name: 'host-uses-one-read-context-for-all-attempts',
-    breaks: 'INV-10, INV-11, known fault of peers: ReadIndex keyed by a context that is not fresh',
+    breaks: 'INV-10, INV-11, known Raft bug: ReadIndex keyed by a context that is not fresh',
     edits: [
       {
         file: 'src/multiraft/replica/reads.ts',
@@ -195,7 +194,7 @@ const answerFaults: readonly Mutant[] = [
   },
   {
     name: 'host-drops-reads-whose-round-failed',
-    breaks: 'INV-11, known fault of peers: reads dropped without an answer',
+    breaks: 'INV-11, known Raft bug: reads dropped without a result',
     edits: [
       {
         file: 'src/multiraft/replica/reads.ts',
@@ -222,7 +221,7 @@ const leaseFaults: readonly Mutant[] = [
   },
   mutant(
     'lease-is-still-being-leader',
-    'INV-15, known fault of peers: a lease that outlives an election',
+    'INV-15, known Raft bug: a lease that outlives an election',
     'reads',
     'reads/reads',
     'if (sentAt === null) return false;\n  return leaseClock?.covers(sentAt) ?? core.ticks - sentAt <= electionTick - leaseMarginTicks;',
@@ -230,7 +229,7 @@ const leaseFaults: readonly Mutant[] = [
   ),
   mutant(
     'lease-lasts-while-the-quorum-was-active-lately',
-    'INV-15, known fault of peers: CheckQuorum as a lease',
+    'INV-15, known Raft bug: CheckQuorum as a lease',
     'reads',
     'reads/reads',
     'if (sentAt === null) return false;\n  return leaseClock?.covers(sentAt) ?? core.ticks - sentAt <= electionTick - leaseMarginTicks;',
@@ -288,7 +287,7 @@ const leaseFaults: readonly Mutant[] = [
   ),
   mutant(
     'promise-ends-with-the-term',
-    'INV-15, known fault of peers: a lease that outlives an election',
+    'INV-15, known Raft bug: a lease that outlives an election',
     'reads',
     'election',
     '  return promiseLeft(core) > 0;\n',

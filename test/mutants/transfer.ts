@@ -6,7 +6,7 @@ import type { Mutant } from './mutant.js';
 export const transfer: readonly Mutant[] = [
   {
     name: 'forced-vote-ignores-a-live-lease',
-    breaks: 'INV-15, known fault of peers: the leader that hands over goes on serving lease reads',
+    breaks: 'INV-15, known Raft bug: a leader that transfers leadership keeps serving lease reads',
     edits: [
       inCore(
         'reads/reads',
@@ -26,7 +26,7 @@ export const transfer: readonly Mutant[] = [
   ),
   mutant(
     'every-candidacy-is-forced',
-    'INV-15, known fault of peers: a forced vote that ignores a live lease',
+    'INV-15, known Raft bug: a forced vote that ignores a live lease',
     'transfer',
     'election',
     'transfer ? campaignTransfer : 0',
@@ -90,7 +90,7 @@ export const transfer: readonly Mutant[] = [
   ),
   mutant(
     'transfer-is-never-given-up',
-    'thesis §3.10: after an election timeout the leader goes on',
+    'thesis §3.10: after an election timeout the leader resumes',
     'transfer',
     'tick',
     '    if (leadership.transferee !== none) abortTransfer(core, leadership);\n',

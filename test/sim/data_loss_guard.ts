@@ -21,9 +21,9 @@ const scanBytes = 1024 * 1024;
  */
 export function mayLoseOne(cluster: SimCluster): boolean {
   for (const { expectedFaults, store } of cluster.stores) {
-    if (!expectedFaults.has('damage')) continue;
+    if (!expectedFaults.has('corruption')) continue;
     if (store === null || store.replicas.quarantinedCount > 0) return false;
-    expectedFaults.delete('damage');
+    expectedFaults.delete('corruption');
   }
   const shards = newestDescriptors(cluster);
   const isNewer = (descriptor: Shard): boolean => {

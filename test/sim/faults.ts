@@ -237,9 +237,9 @@ export class Faults {
     const machine = this.#anyOf(this.#cluster.stores);
     if (machine.state !== 'running' || !mayLoseOne(this.#cluster)) return false;
     machine.powerCut();
-    machine.expectedFaults.add('damage');
+    machine.expectedFaults.add('corruption');
     void flipBit(machine.disk, this.#prng).then((where) => {
-      if (where === null) machine.expectedFaults.delete('damage');
+      if (where === null) machine.expectedFaults.delete('corruption');
       else this.#note(`a bit of ${machine.name} flips: ${where}`);
       this.#later(this.#prng.int(10, 2_000), () => machine.boot());
     });

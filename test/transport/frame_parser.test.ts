@@ -38,7 +38,7 @@ function cut(bytes: Buffer, fractions: readonly number[]): Buffer[] {
 }
 
 const fractions = fc.array(fc.double({ min: 0, max: 1, noNaN: true }), { maxLength: 20 });
-const kinds = fc.constantFrom<FrameKind>('data', 'alive', 'refusal');
+const kinds = fc.constantFrom<FrameKind>('data', 'alive', 'rejection');
 
 t.test('frames round-trip regardless of read boundaries', async () => {
   const frames = fc.array(fc.record({ kind: kinds, payload: fc.uint8Array({ maxLength: 300 }) }), { maxLength: 12 });
@@ -152,5 +152,5 @@ t.test('the framing has the expected byte layout', async (t) => {
   t.equal(encodePreamble('snapshot').toString('hex'), '534b455252590102');
   t.equal(frame(Buffer.from('ab')).toString('hex'), '00000000026162');
   t.equal(encodeFrameHeader('alive', 0).toString('hex'), '0100000000');
-  t.equal(frame(Buffer.from('no'), 'refusal').toString('hex'), '02000000026e6f');
+  t.equal(frame(Buffer.from('no'), 'rejection').toString('hex'), '02000000026e6f');
 });

@@ -30,7 +30,7 @@ t.test('queued items are sent in one frame, which empties the outbox', (t) => {
     messages: [{ groupId: 1 }],
     forwards: [{ id: 2 }],
     forwardResponses: [{ id: 3 }],
-    gone: [{ groupId: 5 }],
+    removalNotices: [{ groupId: 5 }],
     beat: { sequence: 9 },
   });
   t.equal(outbox.length, 0);

@@ -79,7 +79,7 @@ const garbageConnections = [
   Buffer.alloc(10_000, 0x42),
   Buffer.concat([preamble, Buffer.of(9, 0, 0, 0, 1)]),
   Buffer.concat([preamble, encodeFrameHeader('data', firstFrameBytesMax + 1)]),
-  Buffer.concat([preamble, frame(envelope({ hello: hello() }), 'refusal')]),
+  Buffer.concat([preamble, frame(envelope({ hello: hello() }), 'rejection')]),
   Buffer.concat([preamble.subarray(0, -1), Buffer.of(7)]),
   Buffer.concat([encodePreamble('snapshot'), Buffer.alloc(10_000, 0xff)]),
 ];

@@ -156,7 +156,7 @@ const envelope: fc.Arbitrary<wire.Envelope> = record({
   beat: fc.option(beat),
   forwards: fc.array(forwarded, { maxLength: 3 }),
   forwardResponses: fc.array(forwarded, { maxLength: 3 }),
-  gone: fc.array(record({ groupId: id, replicaId: id, confVer: id, version: id }), { maxLength: 3 }),
+  removalNotices: fc.array(record({ groupId: id, replicaId: id, confVer: id, version: id }), { maxLength: 3 }),
 });
 
 function toGenEnvelope(e: wire.Envelope): gen.Envelope {
@@ -176,7 +176,7 @@ function toGenEnvelope(e: wire.Envelope): gen.Envelope {
           },
     forwards: [...e.forwards],
     forwardResponses: [...e.forwardResponses],
-    gone: e.gone.map(({ groupId, replicaId, confVer, version }) => ({
+    gone: e.removalNotices.map(({ groupId, replicaId, confVer, version }) => ({
       shardId: groupId,
       replicaId,
       epoch: { confVer, version },
@@ -210,7 +210,7 @@ t.test('messages without packed fields are byte for byte those of the generated 
         beat: null,
         forwards: [],
         forwardResponses: [],
-        gone: [],
+        removalNotices: [],
       });
       const theirs = gen.Envelope.create({ messages: [toGenMessage(groupId, plain)] });
       same(ours, gen.Envelope.encode(theirs).finish());
@@ -270,7 +270,7 @@ t.test('local and unknown message types are rejected on the wire', (t) => {
         beat: null,
         forwards: [],
         forwardResponses: [],
-        gone: [],
+        removalNotices: [],
       }),
     { name: 'AssertionError' },
   );

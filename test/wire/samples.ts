@@ -105,7 +105,7 @@ export const samples: Readonly<Record<string, Buffer>> = {
     },
     forwards: [{ id: 1, payload: Buffer.from('p') }],
     forwardResponses: [],
-    gone: [{ groupId: 1, replicaId: 2, confVer: 3, version: 4 }],
+    removalNotices: [{ groupId: 1, replicaId: 2, confVer: 3, version: 4 }],
   }),
   decodeSnapshotFrame: wire.encodeSnapshotFrame({
     kind: 'head',

@@ -22,7 +22,7 @@ export type CheckResult =
   /** A necessary change is blocked. The cluster's health report lists it. */
   | ({ readonly kind: 'blocked' } & Blocked)
   /** An optional change is deferred. It is not a health issue, but `skerry shard why` shows it. */
-  | ({ readonly kind: 'resting' } & Blocked);
+  | ({ readonly kind: 'deferred' } & Blocked);
 
 export type Checker = (context: PlanningContext, shard: ShardRecord) => CheckResult;
 

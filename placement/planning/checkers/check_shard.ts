@@ -32,7 +32,7 @@ export function checkShard(context: PlanningContext, shard: ShardRecord): CheckR
   for (const [, check] of checkers) {
     const result = check(context, shard);
     if (result.kind === 'plan' || result.kind === 'blocked') return result;
-    if (result.kind === 'resting') waiting = result;
+    if (result.kind === 'deferred') waiting = result;
   }
   return waiting;
 }

@@ -29,11 +29,11 @@ export function checkMerge(context: PlanningContext, shard: ShardRecord): CheckR
   const wants = { kind, reason };
   if (view.ageMs < sizes.restMs) {
     const untilMs = view.nowMs - view.ageMs + sizes.restMs;
-    return { kind: 'resting', wants, blocker: { kind: 'resting', untilMs } };
+    return { kind: 'deferred', wants, blocker: { kind: 'resting', untilMs } };
   }
   const blocker = context.operators.reshapeBlocker(shard.shardId, view.nowMs);
-  if (blocker !== null) return { kind: 'resting', wants, blocker };
-  if (!isStable(view, shard)) return { kind: 'resting', wants, blocker: { kind: 'unhealthy' } };
+  if (blocker !== null) return { kind: 'deferred', wants, blocker };
+  if (!isStable(view, shard)) return { kind: 'deferred', wants, blocker: { kind: 'unhealthy' } };
   const rejected: NeighbourRejection[] = [];
   for (const neighbour of findNeighbours(view, shard)) {
     const { shardId } = neighbour;
@@ -43,7 +43,7 @@ export function checkMerge(context: PlanningContext, shard: ShardRecord): CheckR
     }
     rejected.push({ shardId, kind: rejection });
   }
-  return { kind: 'resting', wants, blocker: { kind: 'noNeighbour', rejected } };
+  return { kind: 'deferred', wants, blocker: { kind: 'noNeighbour', rejected } };
 }
 
 /** A size that no leader has reported yet does not count as small. */

@@ -27,13 +27,13 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
   const wants = { kind, reason };
   const blocker = operators.reshapeBlocker(shard.shardId, view.nowMs);
   if (blocker !== null && !(share < 1 && isCooldownOver(blocker, sizes, view.nowMs))) {
-    return { kind: 'resting', wants, blocker };
+    return { kind: 'deferred', wants, blocker };
   }
   // Every store must apply the split. An unreachable store would later receive messages for a shard that it
   // does not know.
-  if (!view.isHealthy(shard)) return { kind: 'resting', wants, blocker: { kind: 'unhealthy' } };
+  if (!view.isHealthy(shard)) return { kind: 'deferred', wants, blocker: { kind: 'unhealthy' } };
   const leader = replicaOn(shard, view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
-  if (leader === undefined) return { kind: 'resting', wants, blocker: { kind: 'noLeader' } };
+  if (leader === undefined) return { kind: 'deferred', wants, blocker: { kind: 'noLeader' } };
   return repair(shard, kind, reason, [
     {
       kind: 'splitShard',

@@ -23,7 +23,7 @@ export function accessCommand(): Command {
     .run(async (admin) => {
       const { required, users } = await admin.accessRules();
       const administrators = users.filter(({ roles }) => roles.includes('admin')).map(({ name }) => name);
-      const who = administrators.length === 0 ? 'nobody yet' : administrators.join(', ');
+      const who = administrators.length === 0 ? 'none' : administrators.join(', ');
       const text = `access: ${required ? 'required' : 'open to everybody'}\nadministrators: ${who}\n`;
       await print({ required, administrators }, text);
     });

@@ -142,7 +142,7 @@ function describeCorruption({ identityGood, tail, losses, damagedStretches, miss
       `damage: segment ${segment} at ${offset}, affects ${groupIds === null ? 'all shards' : shards(groupIds)}`,
     );
   }
-  if (damagedStretches > losses.length) lines.push(`damage: ${damagedStretches - losses.length} more stretches`);
+  if (damagedStretches > losses.length) lines.push(`damage: ${damagedStretches - losses.length} more corrupt regions`);
   const lost = groups.filter((g) => g.damaged).map((g) => g.groupId);
   if (lost.length > 0) lines.push(`cannot vote or lead until restored from other replicas: ${shards(lost)}`);
   return lines.length === 0 ? ['no damage found'] : lines;

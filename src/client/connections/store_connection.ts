@@ -187,7 +187,7 @@ export class StoreConnection {
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
       stream.cancel();
-      this.#lost(stream, `malformed answer: ${error.message}`);
+      this.#lost(stream, `malformed response: ${error.message}`);
     }
   }
 

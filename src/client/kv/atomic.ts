@@ -78,7 +78,7 @@ export class Atomic<V = unknown> {
    */
   check(...seen: readonly { readonly key: Key; readonly revision: Revision | null }[]): this {
     for (const entry of seen) {
-      checkIsObject(entry, 'what get() returned');
+      checkIsObject(entry, 'an entry that get() returned');
       const { key, revision } = entry;
       this.#checks.push({ key: this.#scope.keys.encode(key), revision: revisionNumber(revision), named: key });
     }

@@ -54,7 +54,7 @@ export abstract class Machine {
   runtime: VirtualRuntime | null = null;
   state: 'down' | 'booting' | 'running' = 'down';
   /** The injected faults that allow the process to exit. */
-  readonly expectedFaults = new Set<'failedSync' | 'fullDisk' | 'damage' | 'joining'>();
+  readonly expectedFaults = new Set<'failedSync' | 'fullDisk' | 'corruption' | 'joining'>();
   /** The minimum duration of each sync, in ms. */
   slowSyncMs = 0;
   /**
@@ -87,8 +87,8 @@ export abstract class Machine {
     this.startProcess(runtime).then(
       () => {
         if (this.runtime !== runtime) return;
-        this.#is('running');
-        this.environment.log(`${this.name} runs`);
+        this.#setState('running');
+        this.environment.log(`${this.name} is serving`);
       },
       (error: unknown) => this.#onExit(runtime, toError(error)),
     );
@@ -102,7 +102,7 @@ export abstract class Machine {
   /** Cuts the power. Data that was not synced may be lost. */
   powerCut(): void {
     if (this.state === 'down') return;
-    this.#crash('loses its power');
+    this.#crash('loses power');
     this.disk.powerCut();
     this.engine = this.engine.crash(() => this.prng.random());
   }
@@ -127,7 +127,7 @@ export abstract class Machine {
 
   resume(): void {
     if (this.runtime?.isPaused !== true) return;
-    this.environment.log(`${this.name} goes on`);
+    this.environment.log(`${this.name} resumes`);
     this.runtime.resume();
   }
 
@@ -172,7 +172,7 @@ export abstract class Machine {
     return { disk, log: await openRaftLog(options) };
   }
 
-  #is(state: 'running' | 'down'): void {
+  #setState(state: 'running' | 'down'): void {
     this.state = state;
     for (const resolve of this.#waiting.splice(0)) resolve();
   }
@@ -200,20 +200,20 @@ export abstract class Machine {
 
   #onExit(runtime: VirtualRuntime, error: Error): void {
     if (this.runtime !== runtime) return;
-    this.environment.log(`${this.name} ends itself: ${error.message}`);
+    this.environment.log(`${this.name} exits: ${error.message}`);
     if (this.expectedFaults.size === 0) this.environment.unexpected(error);
     const booting = this.state === 'booting';
     this.kill();
     this.expectedFaults.delete('failedSync');
     // If the process rejects a corrupt data directory at startup, an administrator would replace the disk.
-    if (booting && this.expectedFaults.has('damage')) this.loseDisk();
+    if (booting && this.expectedFaults.has('corruption')) this.loseDisk();
     this.environment.clock.addTimer(restartAfterMs, () => this.boot());
   }
 
   #crash(how: string): void {
     this.environment.log(`${this.name} ${how}`);
     const runtime = must(this.runtime, 'a running process');
-    this.#is('down');
+    this.#setState('down');
     this.runtime = null;
     this.#failSyncs = false;
     runtime.kill();

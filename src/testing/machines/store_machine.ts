@@ -99,7 +99,7 @@ export class StoreMachine extends Machine {
       return;
     }
     if (this.runtime !== runtime) return;
-    this.environment.log(`${this.name} is refused: ${error.message}`);
+    this.environment.log(`${this.name} is rejected: ${error.message}`);
     this.retire();
   }
 

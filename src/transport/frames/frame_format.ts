@@ -21,10 +21,10 @@ const streamKinds: readonly (StreamKind | null)[] = Object.freeze([null, 'exchan
 
 /**
  * The payload of `data` is an Envelope, SnapshotFrame, BatchRequest or BatchResponse. `alive` is a keepalive
- * without a payload. `refusal` carries a reason as UTF-8 text, and its sender processes no further frames.
+ * without a payload. `rejection` carries a reason as UTF-8 text, and its sender processes no further frames.
  */
-export type FrameKind = 'data' | 'alive' | 'refusal';
-const frameKinds: readonly FrameKind[] = Object.freeze(['data', 'alive', 'refusal']);
+export type FrameKind = 'data' | 'alive' | 'rejection';
+const frameKinds: readonly FrameKind[] = Object.freeze(['data', 'alive', 'rejection']);
 
 /** Reports a violation of the framing protocol or its limits. The connection is closed. */
 export class FramingError extends Error {

@@ -17,14 +17,14 @@ interface OpenEnvelope {
   beat: HeartbeatBatch | null;
   forwards: Forwarded[];
   forwardResponses: Forwarded[];
-  gone: RemovalNotice[];
+  removalNotices: RemovalNotice[];
   items: number;
   /** Upper bound of the encoded size. */
   bytes: number;
 }
 
 export function newEnvelope(): OpenEnvelope {
-  return { messages: [], beat: null, forwards: [], forwardResponses: [], gone: [], items: 0, bytes: 0 };
+  return { messages: [], beat: null, forwards: [], forwardResponses: [], removalNotices: [], items: 0, bytes: 0 };
 }
 
 /**
@@ -70,7 +70,7 @@ export class FrameQueue {
 
   addRemovalNotice(notice: RemovalNotice): boolean {
     if (!this.#reserve(1, noticeBytesMax)) return false;
-    this.#open.gone.push(notice);
+    this.#open.removalNotices.push(notice);
     return true;
   }
 

@@ -127,7 +127,7 @@ export class TcpStream implements FrameStream {
     this.#listener = null;
     if (rejection === undefined) this.#socket.destroy();
     else {
-      this.#send('refusal', Buffer.from(rejection.slice(0, failureTextMax)));
+      this.#send('rejection', Buffer.from(rejection.slice(0, failureTextMax)));
       this.#finish();
     }
   }
@@ -163,7 +163,7 @@ export class TcpStream implements FrameStream {
       if (!(error instanceof FramingError)) throw error;
       // The client's token may have expired or been revoked, so explain why the frame limit is so low.
       if (this.#keepalive === unauthenticatedKeepalive)
-        this.#send('refusal', Buffer.from(`${error.message}: the client has not presented a valid token`));
+        this.#send('rejection', Buffer.from(`${error.message}: the client has not presented a valid token`));
       this.#handleClose({ kind: error.otherVersion ? 'refused' : 'failed', reason: error.message });
       this.#finish();
     }
@@ -173,7 +173,7 @@ export class TcpStream implements FrameStream {
     if (kind === 'data') {
       if (this.#keepalive !== unauthenticatedKeepalive) this.allowLargeFrames();
       this.#listener?.frame(payload);
-    } else if (kind === 'refusal') {
+    } else if (kind === 'rejection') {
       this.#handleClose({ kind: 'refused', reason: payload.subarray(0, failureTextMax).toString() });
       this.#finish();
     }

@@ -38,7 +38,7 @@ export class SnapshotInterruptedError extends SnapshotError {
 const receivedBytesMax = snapshotWindowBytes + snapshotChunkBytesMax + 64 * 1024;
 
 /** What a caller is waiting for: a frame, capacity to write, or the end of a delay. */
-type WaitReason = 'frame' | 'room' | 'time';
+type WaitReason = 'frame' | 'capacity' | 'time';
 
 /**
  * A promise-based wrapper for a snapshot stream. All pending waits reject when the stream fails or times out.
@@ -60,7 +60,7 @@ export class SnapshotChannel {
       frame: (bytes) => this.#handleFrame(bytes),
       drained: () => {
         this.#blocked = false;
-        this.#waiting.get('room')?.resolve();
+        this.#waiting.get('capacity')?.resolve();
       },
       closed: (close) => {
         const message = `the snapshot stream ${close.kind}: ${close.reason}`;
@@ -97,7 +97,7 @@ export class SnapshotChannel {
   async write(frame: SnapshotFrame): Promise<void> {
     this.check();
     if (!this.#stream.write(encodeSnapshotFrame(frame))) this.#blocked = true;
-    if (this.#blocked) await this.#waitAtMost('room', snapshotIdleTimeoutMs, 'the other side read nothing');
+    if (this.#blocked) await this.#waitAtMost('capacity', snapshotIdleTimeoutMs, 'the other side read nothing');
   }
 
   /** Waits for the delay, or rejects earlier if the stream fails. */

@@ -162,7 +162,7 @@ export class Snapshots {
     try {
       incoming = (await this.#unpark(key, groupId)) ?? { key, groupId, sink: await open(), chunks: 0, bytes: 0 };
     } catch (error) {
-      this.#context.logger.info({ groupId, error: String(error) }, 'snapshot refused');
+      this.#context.logger.info({ groupId, error: String(error) }, 'rejected an incoming snapshot');
       channel.leave(0, `refused: ${errorMessage(error)}`);
       return;
     }

@@ -52,7 +52,7 @@ t.test('both shards of a merge get a cooldown, which is shorter after a failure'
   fixed.operators.finish(failed, nowMs);
   const cooldownOf = (shardId: number): number => {
     const result = checkResult(fixed, shardId);
-    return result.kind === 'resting' && result.blocker.kind === 'resting' ? result.blocker.untilMs - nowMs : 0;
+    return result.kind === 'deferred' && result.blocker.kind === 'resting' ? result.blocker.untilMs - nowMs : 0;
   };
   t.equal(cooldownOf(2), shardSizesDefault.restMs);
   t.equal(cooldownOf(5), 5 * 60_000);

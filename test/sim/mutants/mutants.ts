@@ -40,7 +40,7 @@ export const simMutants: readonly SimMutant[] = [
     file: 'src/raft/replication.js',
     find: 'leadership.peers.quorumMatch()',
     replace: 'core.log.lastIndex()',
-    about: 'a leader commits what only it has (Raft §5.3)',
+    about: 'a leader commits entries that only it has (Raft §5.3)',
   },
   {
     name: 'acknowledge-before-sync',
@@ -56,7 +56,7 @@ export const simMutants: readonly SimMutant[] = [
     file: 'store/placement/registration.js',
     find: 'if (address !== this.address)',
     replace: 'if (false)',
-    about: 'a store whose address went to another one while it was away does not take it back',
+    about: 'a store does not reclaim an address that was reassigned while it was disconnected',
   },
   {
     name: 'forget-applied-sequences',
@@ -64,7 +64,7 @@ export const simMutants: readonly SimMutant[] = [
     file: 'store/shard/session_table.js',
     find: "if (has(session.applied, sequence))\n        return 'duplicate';",
     replace: '',
-    about: 'a retried write takes effect again (INV-44)',
+    about: 'a retried write is applied again (INV-44)',
   },
   {
     name: 'writes-without-turns',
@@ -72,7 +72,8 @@ export const simMutants: readonly SimMutant[] = [
     file: 'src/client/router/admission_control.js',
     find: '!this.#keyQueues.enter(operation.queueEntry)',
     replace: '(this.#keyQueues, false)',
-    about: 'a write overtakes an earlier one of its client to the same key, which rests or lies in a broken connection',
+    about:
+      'a write overtakes an earlier one of its client to the same key, which is backing off or is in a broken connection',
   },
   {
     name: 'write-outside-the-shard',
@@ -88,7 +89,7 @@ export const simMutants: readonly SimMutant[] = [
     file: 'store/kv/read_batcher.js',
     find: 'group.readIndex((failure) => {',
     replace: 'void Promise.resolve(null).then((failure) => {',
-    about: 'a replica answers a linearizable read from what it has (thesis §6.4)',
+    about: 'a replica serves a linearizable read from its local state (thesis §6.4)',
   },
   {
     name: 'merge-without-the-rows-of-the-source',
@@ -97,7 +98,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'tombstoneReplica(ctx.batch, source.shard, source.replicaId);',
     replace:
       'ctx.batch.deleteRange(source.shardKeys.start, source.shardKeys.end); tombstoneReplica(ctx.batch, source.shard, source.replicaId);',
-    about: 'the end of a source takes rows along that its target has now (INV-46)',
+    about: 'destroying a merged source deletes rows that now belong to its target (INV-46)',
   },
   {
     name: 'watch-that-outlives-its-shard',
@@ -113,7 +114,7 @@ export const simMutants: readonly SimMutant[] = [
     file: 'src/client/watch/watch_part.js',
     find: 'const unseen = new Set(this.#known.keys());',
     replace: 'const unseen = new Set();',
-    about: 'a watcher never hears that entries went while it was not connected',
+    about: 'a watcher never learns of entries that were deleted while it was disconnected',
   },
   {
     name: 'commit-at-any-time',
@@ -121,7 +122,7 @@ export const simMutants: readonly SimMutant[] = [
     file: 'store/transactions/lock_conflicts.js',
     find: "if (step?.content.$case === 'commit' && isPastDeadline(step.content.value.earliest, step.content.value, revision))",
     replace: 'if (false)',
-    about: 'a transaction is committed although others have undone its locks (INV-49)',
+    about: 'a transaction is committed although others have rolled back its locks (INV-49)',
   },
   {
     name: 'check-without-a-lock',
@@ -129,7 +130,7 @@ export const simMutants: readonly SimMutant[] = [
     file: 'store/transactions/apply_step.js',
     find: 'for (const key of write.checkKeys)\n        writes.set(',
     replace: 'for (const key of [])\n        writes.set(',
-    about: 'what a transaction has checked changes before it is committed: write skew (INV-49)',
+    about: 'a key that a transaction has checked changes before it is committed: write skew (INV-49)',
   },
   {
     name: 'range-without-a-lock',
@@ -146,7 +147,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'const { right: locks, leftRows, boundaryRow } = this.#lockTable.splitAt(this.shardKeys.end);',
     replace:
       'this.#lockTable.splitAt(this.shardKeys.end); const locks = new LockTable(), leftRows = [], boundaryRow = null;',
-    about: 'the new shard of a split does not know what is locked in it (INV-49)',
+    about: 'the new shard of a split does not inherit its locks (INV-49)',
   },
   {
     name: 'read-past-a-lock',
@@ -154,7 +155,7 @@ export const simMutants: readonly SimMutant[] = [
     file: 'store/transactions/visibility.js',
     find: 'const conflict = locks.findReadConflict(key);',
     replace: 'const conflict = null;',
-    about: 'a read gives what a committed transaction has replaced (INV-49)',
+    about: 'a read returns a value that a committed transaction has replaced (INV-49)',
   },
   {
     name: 'expire-by-the-leaders-own-clock',
@@ -162,7 +163,7 @@ export const simMutants: readonly SimMutant[] = [
     file: 'store/kv/expiry_filter.js',
     find: 'this.isClockBehind = true;',
     replace: 'return true;',
-    about: 'an entry that one leader found expired comes back under another one (INV-48)',
+    about: 'an entry that one leader found expired reappears under another one (INV-48)',
   },
   {
     name: 'clock-that-goes-back',
@@ -170,7 +171,7 @@ export const simMutants: readonly SimMutant[] = [
     file: 'store/shard/shard_clock.js',
     find: 'Math.max(1, this.timeMs, stamp.timeMs, countedMs)',
     replace: 'Math.max(1, stamp.timeMs)',
-    about: 'a leader whose clock is behind sets that of the shard back (INV-48)',
+    about: 'a leader whose clock is behind sets the time of the shard back (INV-48)',
   },
   {
     name: 'revision-advances-time',
@@ -202,7 +203,7 @@ export const simMutants: readonly SimMutant[] = [
     file: 'store/expiry/expiry_sweeper.js',
     find: 'row !== null && isExpired(row, machine.timeUs)',
     replace: 'row !== null',
-    about: 'an entry is removed because of a hint from before it was renewed (INV-50)',
+    about: 'an entry is removed because of a TTL index row from before its renewal (INV-50)',
   },
   {
     name: 'no-hint-after-renewal',
@@ -218,7 +219,7 @@ export const simMutants: readonly SimMutant[] = [
     file: 'store/snapshots/shard_snapshot.js',
     find: '?.mayExpire === true',
     replace: '?.mayExpire === null',
-    about: 'a replica that began with a snapshot never removes what expires (INV-50)',
+    about: 'a replica that began with a snapshot never removes expired entries (INV-50)',
   },
   {
     name: 'lock-without-end',
@@ -226,7 +227,7 @@ export const simMutants: readonly SimMutant[] = [
     file: 'src/client/locks/lease.js',
     find: 'return this.ttl * leaseHeldShare - this.#since(this.#oldest);',
     replace: 'return this.ttl * 10 - this.#since(this.#oldest);',
-    about: 'a holder that was cut off or stood still goes on as if it had its lock',
+    about: 'a holder that was partitioned or paused continues as if it held its lock',
   },
   {
     name: 'lock-that-waits-for-its-timer',
@@ -234,7 +235,7 @@ export const simMutants: readonly SimMutant[] = [
     file: 'src/client/locks/lease.js',
     find: 'aborted: { get: checkDeadline },',
     replace: 'aborted: { get: () => this.#hasEnded },',
-    about: 'a holder goes on after a stall until a timer has told it that its lock is lost',
+    about: 'a holder continues after a stall until a timer reports that its lock is lost',
   },
   {
     name: 'holding-nothing',
@@ -259,7 +260,7 @@ export const simMutants: readonly SimMutant[] = [
     file: 'store/replicas/replicas.js',
     find: 'this.#addressed.set(groupId, { replicaId: existing.replicaId, atMs: this.#options.runtime.nowMs() });',
     replace: '',
-    about: 'nobody learns that a member of a shard was destroyed on an old view of its configuration',
+    about: 'placement never learns that a member of a shard was destroyed because of an outdated configuration',
   },
   {
     name: 'late-commit',

@@ -122,9 +122,9 @@ t.test('counters support sum, min and max, and reject overflows and other values
   t.equal(await count('min', 9n), 7n);
   t.equal(await count('min', -1n), -1n);
   t.equal(await count('max', 2n ** 63n - 1n), 2n ** 63n - 1n);
-  t.match(await count('sum', 1n), { kind: 'notFoldable', reason: 'COUNTER_OVERFLOW' });
-  t.match((await driver.entry(write([set('x', '1'), fold('n', 'sum', 1n)])))[0], { kind: 'notFoldable' });
+  t.match(await count('sum', 1n), { kind: 'counterFailed', reason: 'COUNTER_OVERFLOW' });
+  t.match((await driver.entry(write([set('x', '1'), fold('n', 'sum', 1n)])))[0], { kind: 'counterFailed' });
   t.equal(await driver.get('x'), null, 'all or nothing');
   await driver.entry(write([set('n', '12345678')]));
-  t.match(await count('sum', 1n), { kind: 'notFoldable', reason: 'NOT_A_COUNTER' });
+  t.match(await count('sum', 1n), { kind: 'counterFailed', reason: 'NOT_A_COUNTER' });
 });

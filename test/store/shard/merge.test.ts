@@ -67,8 +67,8 @@ t.test('the target’s descriptor shows whether a merge is open, committed, abor
     merge: { into: undefined, merged: merged.map((shardId) => ({ shardId, version: shardId })) },
   });
   t.equal(findMergeOutcome(1, into, state(1, 1, [])), 'open');
-  t.equal(findMergeOutcome(1, into, state(2, 1, [])), 'ruledOut', 'a split came first');
-  t.equal(findMergeOutcome(1, into, state(1, 2, [])), 'ruledOut', 'a membership change came first');
+  t.equal(findMergeOutcome(1, into, state(2, 1, [])), 'aborted', 'a split came first');
+  t.equal(findMergeOutcome(1, into, state(1, 2, [])), 'aborted', 'a membership change came first');
   t.equal(findMergeOutcome(1, into, state(9, 1, [1])), 'merged', 'later changes of the target do not matter');
   const many = Array.from({ length: mergedShardsMax }, (_, at) => 100 + at);
   t.equal(
@@ -149,10 +149,10 @@ t.test('if ForbidMerge comes first, the target never absorbs the source, which s
   t.match([first, second], [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
   t.equal(target.machine.readiness([commit]), 'ownPass', 'a replica without the source need not wait for it');
   t.same(target.host.merges.ended, [], 'the source was not absorbed');
-  t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'ruledOut');
+  t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'aborted');
   const restarted = await target.restarted();
   t.match(await restarted.entry(commit), [{ kind: 'refused', reason: 'epoch' }], 'not after a restart either');
-  t.equal(findMergeOutcome(1, into, snapshotOf(restarted)), 'ruledOut');
+  t.equal(findMergeOutcome(1, into, snapshotOf(restarted)), 'aborted');
   const back = admin({ $case: 'rollbackMerge', value: { epoch: source.machine.shard.epoch } });
   t.match(await source.batch([[back], [back]]), [[{ kind: 'changed' }], [{ kind: 'refused' }]], 'once');
   t.match(await source.entry(write([set('a', '2')])), [{ kind: 'written' }]);

@@ -50,7 +50,7 @@ export class RawStream extends EventEmitter {
     const handler: FrameHandler = {
       preamble: () => undefined,
       frame: (frameKind, payload) => {
-        if (frameKind === 'refusal') this.#rejection = payload.toString();
+        if (frameKind === 'rejection') this.#rejection = payload.toString();
         if (frameKind !== 'data') return;
         this.#received.push(payload);
         this.emit('data', payload);
@@ -135,7 +135,7 @@ export function envelope(parts: Partial<Envelope>): Buffer {
     beat: null,
     forwards: [],
     forwardResponses: [],
-    gone: [],
+    removalNotices: [],
     ...parts,
   });
 }

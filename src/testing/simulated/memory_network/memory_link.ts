@@ -97,7 +97,14 @@ export class MemoryLink {
   #duplicate(frame: Buffer): void {
     const { messages, beat } = decodeEnvelope(frame);
     if (messages.length === 0 && beat === null) return;
-    const bytes = encodeEnvelope({ hello: null, messages, beat, forwards: [], forwardResponses: [], gone: [] });
+    const bytes = encodeEnvelope({
+      hello: null,
+      messages,
+      beat,
+      forwards: [],
+      forwardResponses: [],
+      removalNotices: [],
+    });
     const { delayMaxMs } = this.#world.policy();
     this.#world.runtime.after(delayMaxMs * (1 + this.#world.runtime.random() * reorderDelays), () => {
       if (!this.#world.isCut()) this.#deliver({ kind: 'frame', bytes });
