@@ -303,7 +303,7 @@ assert(
 );
 
 /**
- * The interval between samples of the cluster's load, in milliseconds, and how many a time range has.
+ * The interval between samples of the cluster's load, in milliseconds, and the samples per time range.
  */
 export const loadSampleMs = 5_000;
 export const loadSamplesMax = 180;

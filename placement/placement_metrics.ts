@@ -29,7 +29,7 @@ export function placementRegistry(member: PlacementMember): Registry {
   leaderGauge('store_sessions', 'Open store sessions', ({ sessions }) => sessions.size);
   leaderGauge('operators_running', 'Operators in flight', ({ planner }) => planner.table.size);
   leaderGauge('shards_blocked', 'Shards whose repair is blocked', ({ planner }) => planner.blocked.size);
-  // A new leader has not heard from the stores yet, which says nothing about their shards.
+  // A new leader has no store reports yet, so it cannot tell which shards are unhealthy.
   leaderGauge('shards_without_leader', 'Shards that have no reachable leader', (work) =>
     work.view.isWarmedUp() ? countUnhealthyShards(member, work).withoutLeader : 0,
   );
@@ -115,7 +115,7 @@ function keyspaceMetrics({ counter, gauge }: Meter, member: PlacementMember): vo
   total('conflicts', 'conflicts', 'Conflicts in a keyspace.');
 }
 
-/** Only the leader knows the use of the limits. A keyspace has the series of the limits that it has. */
+/** Only the leader knows each keyspace's usage. A series is exported only for a limit that is set. */
 function limitMetrics({ gauge }: Meter, member: PlacementMember): void {
   type Field = keyof KeyspaceLimitsStatus;
   const limitGauge = (name: string, help: string, limit: Field, field: Field): void => {

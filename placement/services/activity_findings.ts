@@ -15,7 +15,7 @@ import type { LeaderContext } from './unary.js';
 
 type FindingContext = Pick<LeaderContext, 'work' | 'caller'>;
 
-/** A likely cause of slow requests, and the store or the shard at which it is. The other id is 0. */
+/** A likely cause of slow requests, and the affected store or shard. The other id is 0. */
 export interface ActivityFinding {
   readonly text: string;
   readonly storeId: number;

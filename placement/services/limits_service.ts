@@ -27,7 +27,7 @@ export function getLimits({ member, work }: LeaderContext, name: string): { stat
 }
 
 /**
- * A keyspace at its limit is a warning, not a health issue. The limit is doing its job, and one tenant must
+ * A keyspace at its limit is a warning, not a health issue. The limit works as intended, and one tenant must
  * not block a rolling upgrade that waits for a healthy cluster.
  */
 export function findLimitWarnings(work: LeaderWork): HealthWarning[] {

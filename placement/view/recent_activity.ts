@@ -35,7 +35,7 @@ export interface ScopedLoad extends Omit<ScopedCounts, 'counts'> {
 
 /**
  * The activity reports of the last few seconds. Like the rest of the view, they are not replicated. Rates are
- * computed on demand, so that the reports cost almost nothing while no one is looking.
+ * computed on demand, so that the reports cost almost nothing unless they are queried.
  */
 export class RecentActivity {
   /** The counts of each keyspace since this view started. */

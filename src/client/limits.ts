@@ -131,7 +131,9 @@ export const prefetchedKeysMax = 64;
 /** How many keys, and for how long, a client remembers as contended. It reserves them before it reads. */
 export const contendedKeysMax = 4_096;
 export const contendedKeyMs = 1_000;
-/** After a long attempt has lost, the time is this multiple of its duration, up to the maximum. */
+/**
+ * If a long attempt conflicts, its keys stay contended for this multiple of its duration, up to the maximum.
+ */
 export const contendedKeyFactor = 30;
 export const contendedKeyMsMax = 30_000;
 /** How long a client tries to resolve a transaction's locks. After that, the stores resolve them. */

@@ -55,7 +55,7 @@ const emptyBuffer = Buffer.alloc(0);
 
 /** A bucket is recounted once its writes exceed this share of its content. */
 const churnShareMax = 0.25;
-/** The same share for a thorough estimate. */
+/** Replaces `churnShareMax` in a thorough estimate. */
 const thoroughChurnShareMax = 0.05;
 /** A recount whose relative error is at most this doubles the time until the next one. */
 const deviationMin = 0.1;

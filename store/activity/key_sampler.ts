@@ -4,7 +4,7 @@ import type { RequestCounts, ScopedCounts } from '../../src/gen/skerry/v1/activi
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { contendedKeysMax, keySamplesMin, keySamplesPerInterval } from './limits.js';
 
-/** What the measurements need to know about a shard. */
+/** The shard fields that key sampling uses. */
 export type MeasuredShard = Pick<ShardStateMachine, 'shardId' | 'shard' | 'shardKeys'>;
 
 interface TrackedKey {

@@ -118,7 +118,7 @@ export class KeyspaceLimiters {
     this.#sampledAtMs = runtime.nowMs();
   }
 
-  /** This lookup is all that a request to a keyspace without limits pays. */
+  /** For a keyspace without limits, this lookup is the only overhead per request. */
   find(keyspaceId: number): KeyspaceLimiter | undefined {
     return this.#byKeyspace.size === 0 ? undefined : this.#byKeyspace.get(keyspaceId);
   }

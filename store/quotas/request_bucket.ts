@@ -9,7 +9,7 @@ export class RequestBucket {
   #capacity = 1;
   #tokens: number;
   #refilledAtMs: number;
-  /** The time for which the last rejected request was told to wait. */
+  /** The retry time that was assigned to the last rejected request. */
   #lastRetryAtMs = 0;
 
   constructor(perSecond: number, nowMs: number) {
@@ -35,8 +35,8 @@ export class RequestBucket {
   }
 
   /**
-   * Returns the delay for a rejected request. Each is told to return after those that were rejected before
-   * it, so that the callers take turns instead of racing for every token.
+   * Returns the delay for a rejected request. Retries are scheduled in the order of rejection, so that
+   * callers do not compete for every token.
    */
   scheduleRetry(cost: number, nowMs: number): number {
     const nextTokenAtMs = nowMs + (1 - this.#tokens) / this.#perMs;

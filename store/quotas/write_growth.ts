@@ -71,7 +71,7 @@ function storedValueBytes(mutation: Mutation): number | null {
 }
 
 /**
- * Whether the entry is one that cleaning up depends on. A job may need a lock before it deletes. A consumer
+ * Whether freeing space may depend on the entry. A job may need a lock before it deletes. A consumer
  * may move a message to another shard, which does not see the matching delete. The Redis frontends find each
  * other through their node rows.
  */

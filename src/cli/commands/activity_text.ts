@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { formatKey } from '../../base/text_form/keys.js';
 import { wholeNumber } from '../command_context.js';
 
-/** What `skerry top` and `skerry slow` have in common. */
+/** Flags and formatting shared by `skerry top` and `skerry slow`. */
 
 export interface FilterFlags {
   readonly keyspace?: string;

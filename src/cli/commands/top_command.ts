@@ -121,7 +121,7 @@ const terminal = {
   clearBelow: '\u001b[J',
 } as const;
 
-/** Redraws the report until the user quits. It survives an election of placement, when it is needed most. */
+/** Redraws the report until the user quits. It keeps running through a placement leader election. */
 async function showLive(admin: AdminClient, flags: TopFlags): Promise<void> {
   let sections = formatSections(await fetchView(admin, flags));
   const { stdin, stdout } = process;

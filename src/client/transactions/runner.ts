@@ -254,7 +254,7 @@ export class TransactionRunner {
     return false;
   }
 
-  /** A lost attempt that was long is remembered for longer, so that such losses stay a small part of the work. */
+  /** The longer the failed attempt, the longer its keys stay marked. This bounds the share of wasted work. */
   #markContended({ reads, writes }: Footprint, attemptMs: number): void {
     const forMs = Math.min(
       Math.max(limits.contendedKeyMs, limits.contendedKeyFactor * attemptMs),
