@@ -49,8 +49,8 @@ export class RemovalWatch {
   }
 
   #check(): void {
-    const { members, mayBeRemoved, clusterId } = this.#options;
-    if (this.#isQuerying || clusterId() === 0 || !mayBeRemoved()) return;
+    const { members, mayBeRemoved } = this.#options;
+    if (this.#isQuerying || !mayBeRemoved()) return;
     this.#isQuerying = true;
     void Promise.all(members().map((m) => this.#reportsRemoval(m.memberId))).then((responses) => {
       this.#isQuerying = false;
@@ -66,8 +66,11 @@ export class RemovalWatch {
       connections.unary(memberId, PlacementService.getClusterInfo, {}, removalCheckMs),
     );
     const list = response?.memberList;
-    if (response?.clusterId !== clusterId() || list === undefined || this.#isStopped) return false;
-    if (list.transportId !== this.#options.transportId) {
+    if (response === null || response.clusterId === 0 || list === undefined || this.#isStopped) return false;
+    const isOwnGroup = list.transportId === this.#options.transportId;
+    // A founding member that has not stored the cluster id yet can recognize only its own group.
+    if (clusterId() === 0 ? !isOwnGroup : response.clusterId !== clusterId()) return false;
+    if (!isOwnGroup) {
       this.#options.otherGroup(list);
       return false;
     }

@@ -37,10 +37,12 @@ export function membersService(member: PlacementMember): MembersServer {
     // A joining member accepts the list before it has a state, because it may know no member that could send
     // one.
     tell: serve(member, methods.tell, async ({ clusterId, list, moved }) => {
-      const fault = clusterFault(member.clusterId, clusterId);
+      const isOwnGroup = list?.transportId === member.options.transportId;
+      // A founding member may have lost power before it stored the cluster id. It needs the list to rejoin.
+      const fault = member.clusterId === 0 && isOwnGroup ? null : clusterFault(member.clusterId, clusterId);
       if (fault !== null) throw new TypedFailure(fault);
       if (list !== undefined) member.learnMembers(list);
-      if (moved !== undefined && list?.transportId === member.options.transportId) await recordMove(member, moved);
+      if (moved !== undefined && isOwnGroup && member.clusterId !== 0) await recordMove(member, moved);
       return {};
     }),
     meet: local(member, methods.meet, (request) => {

@@ -82,13 +82,14 @@ t.test('a removed leader transfers leadership first, its process exits, and its 
   );
 });
 
-/** A member accepts notices only if it knows the cluster id, which an early power cut can lose. */
-function untilClusterIdIsDurable(group: PlacementGroup): Promise<void> {
-  return group.clock.advance(30_000);
+/** Cuts the power of a founding member, either before or after the cluster id has reached its disk. */
+async function cutPower(group: PlacementGroup, machine: PlacementMachine, knowsClusterId: boolean): Promise<void> {
+  if (knowsClusterId) await group.clock.advance(30_000);
+  machine.powerCut();
 }
 
 /** Removes a member while it is down, then all members that it knew. Only a newer member remains. */
-async function missRemoval(): Promise<{
+async function missRemoval(knowsClusterId = true): Promise<{
   group: PlacementGroup;
   disconnected: PlacementMachine;
   left: PlacementMachine;
@@ -96,8 +97,7 @@ async function missRemoval(): Promise<{
   const group = await PlacementGroup.start(3);
   const { clock } = group;
   const [disconnected, ...known] = [...group.others, group.leader];
-  await untilClusterIdIsDurable(group);
-  disconnected.powerCut();
+  await cutPower(group, disconnected, knowsClusterId);
   const admin = await group.admin(group.leader);
   await clock.resolve(admin.removeMember(disconnected.memberId, true));
   const left = await growByOne(group);
@@ -113,6 +113,13 @@ t.test('a member that missed its removal is notified, although all members that 
   disconnected.boot();
   await group.clock.advance(2 * formerMemberNoticeMs);
   t.ok(disconnected.wasRemoved, 'also from a leader that was started again');
+});
+
+t.test('a member that missed its removal is notified, although it never learned the cluster id', async (t) => {
+  const { group, disconnected } = await missRemoval(false);
+  disconnected.boot();
+  await group.clock.advance(2 * formerMemberNoticeMs);
+  t.ok(disconnected.wasRemoved);
 });
 
 t.test('no notices are sent to the address of a member that was removed long ago', async (t) => {
@@ -193,37 +200,37 @@ t.test('a removal that would lose the quorum waits, and reports why', async (t) 
   await group.untilVoters([group.leader, one]);
 });
 
-t.test(
-  'a member that was down while all members it knew were replaced rejoins, even when its vote is needed',
-  async (t) => {
-    const group = await PlacementGroup.start(3);
-    const { clock } = group;
-    const disconnected = must(group.others[0], 'a follower');
-    const replaced = group.running.filter((machine) => machine !== disconnected);
-    await untilClusterIdIsDurable(group);
-    disconnected.powerCut();
-    const joined = [await growByOne(group), await growByOne(group)];
-    for (const machine of replaced) {
-      const admin = await group.admin(must(joined[0], 'a new member'));
-      await clock.resolve(admin.removeMember(machine.memberId, true));
-      await clock.until(() => machine.wasRemoved, 'it leaves');
-      admin.close();
-      await group.untilLed();
-    }
-    const meta = await group.meta(group.others[0]);
-    await clock.resolve(meta.set('before', '1'));
-    group.leader.powerCut();
-    disconnected.boot();
-    const leader = await group.untilLed();
-    await clock.until(() => group.memberOf(disconnected).leaderId() === leader.memberId, 'it follows the new leader');
-    await clock.resolve(meta.set('after', '2'));
-    await clock.until(
-      () => group.memberOf(disconnected).state.metadata.get('after') !== undefined,
-      'it has the later writes',
-    );
-    t.equal(group.memberOf(disconnected).state.metadata.get('before')?.value.toString(), '1');
-  },
-);
+for (const knowsClusterId of [true, false])
+  t.test(
+    `a member ${knowsClusterId ? 'with' : 'without'} the cluster id rejoins after all members it knew were replaced`,
+    async (t) => {
+      const group = await PlacementGroup.start(3);
+      const { clock } = group;
+      const disconnected = must(group.others[0], 'a follower');
+      const replaced = group.running.filter((machine) => machine !== disconnected);
+      await cutPower(group, disconnected, knowsClusterId);
+      const joined = [await growByOne(group), await growByOne(group)];
+      for (const machine of replaced) {
+        const admin = await group.admin(must(joined[0], 'a new member'));
+        await clock.resolve(admin.removeMember(machine.memberId, true));
+        await clock.until(() => machine.wasRemoved, 'it leaves');
+        admin.close();
+        await group.untilLed();
+      }
+      const meta = await group.meta(group.others[0]);
+      await clock.resolve(meta.set('before', '1'));
+      group.leader.powerCut();
+      disconnected.boot();
+      const leader = await group.untilLed();
+      await clock.until(() => group.memberOf(disconnected).leaderId() === leader.memberId, 'it follows the new leader');
+      await clock.resolve(meta.set('after', '2'));
+      await clock.until(
+        () => group.memberOf(disconnected).state.metadata.get('after') !== undefined,
+        'it has the later writes',
+      );
+      t.equal(group.memberOf(disconnected).state.metadata.get('before')?.value.toString(), '1');
+    },
+  );
 
 t.test('all members are replaced one after the other while a client writes, and nothing is lost', async (t) => {
   const group = await PlacementGroup.start(3);
