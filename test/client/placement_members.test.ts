@@ -145,16 +145,27 @@ t.test('a non-repeatable call is not retried once it may have been applied', asy
 });
 
 t.test('an error that any member would return is final', async (t) => {
-  const refusing = await member(t, () => ({
-    error: failure('not you', { $case: 'clusterMismatch', value: { requestedClusterId: 1, actualClusterId: 2 } }),
-    firstId: 0,
-    count: 0,
-  }));
+  const error = failure('too many', { $case: 'invalidArgument', value: { field: 'count', reason: 'OUT_OF_RANGE' } });
+  const rejecting = await member(t, () => ({ error, firstId: 0, count: 0 }));
   const good = await member(t, answering(7));
-  const members = membersOf(t, [refusing.address, good.address]);
-  const error = await errorOf(members.call(method, request, { deadlineMs: within(30_000), repeatable: true }));
-  t.equal(error.code, 'CLUSTER_MISMATCH');
-  t.same([refusing.calls(), good.calls()], [1, 0]);
+  const members = membersOf(t, [rejecting.address, good.address]);
+  const call = members.call(method, request, { deadlineMs: within(30_000), repeatable: true });
+  t.equal((await errorOf(call)).code, 'INVALID_ARGUMENT');
+  t.same([rejecting.calls(), good.calls()], [1, 0]);
+});
+
+t.test('an address that another cluster has taken over is skipped', async (t) => {
+  const error = failure('not you', { $case: 'clusterMismatch', value: { requestedClusterId: 1, actualClusterId: 2 } });
+  const foreign = await member(t, () => ({ error, firstId: 0, count: 0 }));
+  const electing = await member(t, (calls) =>
+    calls < 3 ? { error: unavailable, firstId: 0, count: 0 } : { error: undefined, firstId: 7, count: 1 },
+  );
+  const limits = { deadlineMs: within(30_000), repeatable: false };
+  t.equal((await membersOf(t, [foreign.address, electing.address]).call(method, request, limits)).firstId, 7);
+  const before = foreign.calls();
+  const call = membersOf(t, [foreign.address, '127.0.0.1:1']).call(method, request, limits);
+  t.equal((await errorOf(call)).code, 'CLUSTER_MISMATCH', 'if no member of the own cluster responds');
+  t.equal(foreign.calls() - before, 1, 'after one round');
 });
 
 t.test('discovered members are limited in number and deduplicated', async (t) => {

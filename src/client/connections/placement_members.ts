@@ -76,6 +76,9 @@ export class PlacementMembers {
     limits: CallLimits,
   ): Promise<Reply> {
     const reasons = new Map<string, string>();
+    /** In the current round: the error from a member of another cluster, and whether an own one responded. */
+    let mismatch: ErrorReply | null = null;
+    let hasOwnResponse = false;
     for (let failures = 0; !this.#closed; failures++) {
       const remainingMs = limits.deadlineMs - this.#runtime.nowMs();
       if (remainingMs <= 0) break;
@@ -86,7 +89,10 @@ export class PlacementMembers {
       if (outcome.reply?.error !== undefined) {
         const error = outcome.reply.error;
         const { action } = retryTable[classifyFailure(error)];
-        if (action !== 'rotate' && action !== 'backOff') throw toSkerryError(withKeyspaceName(error, request));
+        // Another cluster may have taken over the address of one member.
+        if (error.detail?.$case === 'clusterMismatch') mismatch = error;
+        else if (action === 'rotate' || action === 'backOff') hasOwnResponse = true;
+        else throw toSkerryError(withKeyspaceName(error, request));
         reasons.set(address, error.message);
       } else {
         // An attempt with little time left fails for a less useful reason, so keep the earlier reason.
@@ -98,8 +104,10 @@ export class PlacementMembers {
         }
       }
       this.rotate(address);
-      const isRoundComplete = (failures + 1) % this.addresses.length === 0;
-      if (isRoundComplete) await sleep(this.#runtime, backoffMs(failures, retryDelays, this.#runtime.random()));
+      if ((failures + 1) % this.addresses.length !== 0) continue;
+      if (mismatch !== null && !hasOwnResponse) throw toSkerryError(mismatch);
+      [mismatch, hasOwnResponse] = [null, false];
+      await sleep(this.#runtime, backoffMs(failures, retryDelays, this.#runtime.random()));
     }
     if (this.#closed) throw new SkerryError('CLIENT_CLOSED', 'the client was closed');
     throw unavailable(this.addresses, reasons);
