@@ -66,7 +66,7 @@ export function explainShard(context: ExplainContext, shard: ShardRecord): Decis
 function toDecision(context: ExplainContext, by: string, result: CheckResult): Decision {
   if (result.kind === 'healthy') return { by, wants: '', blocker: null };
   if (result.kind !== 'plan')
-    return { by, wants: `${result.wants.kind}: ${result.wants.reason}`, blocker: result.blocker };
+    return { by, wants: `${result.desired.kind}: ${result.desired.reason}`, blocker: result.blocker };
   const { loads, limits } = context.planning;
   const wants = `${result.plan.kind}: ${result.plan.steps.map(describeStep).join('; ')}; ${result.plan.reason}`;
   return { by, wants, blocker: checkLimitReached(result.plan, loads, limits, context.planning.operators) };
@@ -179,9 +179,9 @@ function blockedOnStore({ planning, blocked }: ExplainContext, { storeId }: Stor
     if (known === undefined) byKind.set(found.blocker.kind, { ...found, first: shardId, count: 1 });
     else known.count++;
   }
-  return [...byKind.values()].map(({ first, count, wants, blocker }) => ({
+  return [...byKind.values()].map(({ first, count, desired, blocker }) => ({
     by: 'checkers',
-    wants: `${plural(count, 'shard is', 'shards are')} blocked, including shard ${first}: ${wants.reason}`,
+    wants: `${plural(count, 'shard is', 'shards are')} blocked, including shard ${first}: ${desired.reason}`,
     blocker,
   }));
 }

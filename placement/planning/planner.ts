@@ -146,7 +146,7 @@ export class Planner {
     if (blocker !== null && isMerge(result.plan)) return;
     if (blocker !== null) {
       this.#waiting.add(shardId);
-      this.blocked.set(shardId, { wants: { kind, reason }, blocker });
+      this.blocked.set(shardId, { desired: { kind, reason }, blocker });
       return;
     }
     if (this.controller.admit(result.plan).ok) addInFlight(loads, view, result.plan);

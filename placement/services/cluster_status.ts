@@ -66,7 +66,7 @@ export function examineCluster(
     const found = work.planner.blocked.get(shard.shardId);
     // A throttled repair is not an issue, because it will start eventually.
     if (found === undefined || found.blocker.kind === 'limit') continue;
-    const reason = `${found.wants.reason}; ${describeBlockingReason(found.blocker, work.view.nowMs)}`;
+    const reason = `${found.desired.reason}; ${describeBlockingReason(found.blocker, work.view.nowMs)}`;
     blocked.push({ text: `shard ${shard.shardId}: ${reason}`, cure: `skerry shard why ${shard.shardId}` });
   }
   return { ...counts, issues: findHealthIssues(member, work, counts, blocked) };
@@ -77,14 +77,14 @@ export function countUnhealthyShards(member: PlacementMember, work: LeaderWork |
   const counts: ShardCounts = { withoutLeader: 0, underReplicated: 0 };
   for (const shard of member.state.shards.all()) {
     const hasLeader =
-      work === null ? (member.leaders.get(shard.shardId)?.leaderReplicaId ?? 0) !== 0 : leads(work, shard);
+      work === null ? (member.leaders.get(shard.shardId)?.leaderReplicaId ?? 0) !== 0 : hasLiveLeader(work, shard);
     if (!hasLeader) counts.withoutLeader++;
     if (work !== null && isUnderReplicated(work, shard)) counts.underReplicated++;
   }
   return counts;
 }
 
-function leads(work: LeaderWork, shard: ShardRecord): boolean {
+function hasLiveLeader(work: LeaderWork, shard: ShardRecord): boolean {
   return work.view.findLiveLeader(shard.shardId) !== undefined;
 }
 

@@ -16,10 +16,10 @@ import { deleteRangeOp, OpBatch, putOp } from './op_batch.js';
 import { checkTotalSize } from './scan_options.js';
 import { ValueCache } from './value_cache.js';
 
-/** The engine's record of a held batch. The batch belongs to the caller of hold(). */
-interface Held {
+/** A batch that is visible to reads but not written yet. It still belongs to the caller of hold(). */
+interface HeldBatch {
   readonly batch: OpBatch;
-  /** The cache's stamp before the batch's first operation. */
+  /** The cache's modification counter before the batch's first operation. */
   readonly since: number;
   readonly flush: () => void;
 }
@@ -37,7 +37,7 @@ export class CachedEngine implements Engine {
   readonly #inner: Engine;
   readonly #cache: ValueCache;
   readonly #loading = new Set<readonly LoadTarget[]>();
-  #held: Held | null = null;
+  #held: HeldBatch | null = null;
   /** The number of operations at which a held batch is written. */
   #heldOperations = heldOperationsMin;
   #hits = 0;

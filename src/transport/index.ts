@@ -7,7 +7,7 @@
  * retransmits lost messages, the guarantees are weak: delivery is at most once and in order within a
  * connection, and peerUp and peerDown report when the connection changes.
  *
- *     MultiRaft ── sendMessage, sendBeat, ... ──▶ FrameQueue ── flush() ──▶ Envelope ──▶ FrameStream ──▶ host
+ *     MultiRaft ── sendMessage and others ─────▶ FrameQueue ── flush() ──▶ Envelope ──▶ FrameStream ──▶ host
  *     MultiRaft ◀── TransportHandlers ◀── dispatch ◀── decode ◀───────────────────────── FrameStream ◀── host
  *
  * ## Directories

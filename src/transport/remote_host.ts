@@ -199,7 +199,7 @@ export class RemoteHost {
     if (this.#state !== 'up') return;
     const { hostId } = this;
     this.#context.deliver((handlers) => {
-      if (envelope.beat !== null) handlers.beat(hostId, envelope.beat);
+      if (envelope.beat !== null) handlers.heartbeats(hostId, envelope.beat);
       if (envelope.messages.length > 0) handlers.messages(hostId, envelope.messages);
       for (const { id, payload } of envelope.forwards) handlers.forward(hostId, id, payload);
       for (const { id, payload } of envelope.forwardResponses) handlers.forwardResponse(hostId, id, payload);

@@ -89,8 +89,8 @@ export class StreamTransport {
     return this.#queue(hostId, (outbox, item) => outbox.addMessage(item), { groupId, message });
   }
 
-  sendBeat(hostId: number, beat: HeartbeatBatch): boolean {
-    return this.#queue(hostId, (outbox, item) => outbox.addBeat(item), beat);
+  sendHeartbeats(hostId: number, batch: HeartbeatBatch): boolean {
+    return this.#queue(hostId, (outbox, item) => outbox.addHeartbeats(item), batch);
   }
 
   sendForward(hostId: number, id: number, payload: Buffer): boolean {

@@ -1,4 +1,4 @@
-import type { HeartbeatBatch } from '../wire/beat_codec.js';
+import type { HeartbeatBatch } from '../wire/heartbeat_codec.js';
 import type { RemovalNotice } from '../wire/raft_codec.js';
 import type { GroupMessage } from '../wire/raft_message_codec.js';
 import type { SnapshotHeadInfo } from '../wire/snapshot_codec.js';
@@ -11,7 +11,7 @@ export interface TransportHandlers {
   peerUp(hostId: number, incarnation: number): void;
   peerDown(hostId: number): void;
   messages(fromHost: number, messages: readonly GroupMessage[]): void;
-  beat(fromHost: number, beat: HeartbeatBatch): void;
+  heartbeats(fromHost: number, batch: HeartbeatBatch): void;
   forward(fromHost: number, id: number, payload: Buffer): void;
   forwardResponse(fromHost: number, id: number, payload: Buffer): void;
   onRemoved(fromHost: number, notice: RemovalNotice): void;

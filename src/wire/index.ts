@@ -31,7 +31,7 @@
  * Missing: groups (wire types 3 and 4, which proto3 does not have) are rejected even in unknown fields; a
  * singular message field that occurs twice is replaced instead of merged.
  */
-export type * from './beat_codec.js';
+export type * from './heartbeat_codec.js';
 export * from './entry_codec.js';
 export * from './kv_codec.js';
 export * from './raft_codec.js';

@@ -1,5 +1,5 @@
 import { GoneReplica, Hello as HelloMessage } from '../gen/skerry/v1/raft.js';
-import { encodeHeartbeatBatch, readHeartbeatBatch, type HeartbeatBatch } from './beat_codec.js';
+import { encodeHeartbeatBatch, readHeartbeatBatch, type HeartbeatBatch } from './heartbeat_codec.js';
 import { raftMessageSize, readRaftMessage, writeRaftMessage, type GroupMessage } from './raft_message_codec.js';
 import { decodeGenerated, encodeGenerated } from './generated_messages.js';
 import { emptyBytes, Reader } from './reader.js';
@@ -36,7 +36,7 @@ export interface Envelope {
 
 const helloTag = (1 << 3) | 2;
 const messagesTag = (2 << 3) | 2;
-const beatTag = (3 << 3) | 2;
+const heartbeatBatchTag = (3 << 3) | 2;
 const forwardsTag = (4 << 3) | 2;
 const forwardResponsesTag = (5 << 3) | 2;
 /** The field is named `gone` in raft.proto. */
@@ -61,7 +61,7 @@ export function encodeEnvelope(envelope: Envelope): Buffer {
     writer.messageHeader(messagesTag, messageSizes[i] ?? 0);
     writeRaftMessage(writer, groupId, message);
   }
-  writer.optionalBytesField(beatTag, beat);
+  writer.optionalBytesField(heartbeatBatchTag, beat);
   writeForwards(writer, forwardsTag, forwards);
   writeForwards(writer, forwardResponsesTag, forwardResponses);
   for (const notice of removalNotices) writer.bytesField(removalNoticeTag, notice);
@@ -81,7 +81,7 @@ export function decodeEnvelope(frame: Buffer): Envelope {
     const tag = reader.tag();
     if (tag === helloTag) hello = decodeGenerated(HelloMessage, reader.bytes());
     else if (tag === messagesTag) messages.push(reader.nested(readRaftMessage));
-    else if (tag === beatTag) beat = reader.nested(readHeartbeatBatch);
+    else if (tag === heartbeatBatchTag) beat = reader.nested(readHeartbeatBatch);
     else if (tag === forwardsTag) forwards.push(reader.nested(readForward));
     else if (tag === forwardResponsesTag) forwardResponses.push(reader.nested(readForward));
     else if (tag === removalNoticeTag) removalNotices.push(decodeRemovalNotice(reader.bytes()));

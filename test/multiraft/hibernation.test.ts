@@ -7,10 +7,10 @@ import { toyContext } from './toy_state_machine.js';
 const { tickMs, electionTicks, heartbeatTicks } = defaultOptions;
 const quietTicks = 5;
 /** Enough for the idle time, the heartbeat rounds of the hibernation handshake, and a margin. */
-const untilAsleepMs = (quietTicks + 3 * heartbeatTicks + 2) * tickMs;
+const untilHibernatingMs = (quietTicks + 3 * heartbeatTicks + 2) * tickMs;
 const options: MultiRaftOptionsInput = { hibernateAfterTicks: quietTicks };
 
-function sleepersOf(cluster: Cluster, groupId: number): number[] {
+function hibernatingHosts(cluster: Cluster, groupId: number): number[] {
   return [...cluster.hosts.keys()].sort().filter((id) => cluster.group(id, groupId).status().hibernates);
 }
 
@@ -29,10 +29,11 @@ async function grown(count = 1, settings: ClusterOptions = {}): Promise<Cluster>
 }
 
 /** Like grown(), but waits until all groups hibernate. */
-async function asleep(count = 1, settings: ClusterOptions = {}): Promise<Cluster> {
+async function hibernatingCluster(count = 1, settings: ClusterOptions = {}): Promise<Cluster> {
   const cluster = await grown(count, settings);
-  await cluster.clock.advance(untilAsleepMs);
-  for (const hostId of [1, 2, 3]) t.equal(hibernating(cluster, hostId), count, `all of host ${String(hostId)} sleep`);
+  await cluster.clock.advance(untilHibernatingMs);
+  for (const hostId of [1, 2, 3])
+    t.equal(hibernating(cluster, hostId), count, `all replicas of host ${String(hostId)} hibernate`);
   return cluster;
 }
 
@@ -46,13 +47,13 @@ async function write(cluster: Cluster, groupId: number, value: string): Promise<
 }
 
 t.test('an idle group hibernates on every replica, keeps its leader, and sends nothing', async (t) => {
-  const cluster = await asleep(3);
+  const cluster = await hibernatingCluster(3);
   const before = elections(cluster);
   const term = cluster.leaderGroup(1).term();
   const rows: number[] = [];
   for (const { transport } of cluster.hosts.values()) {
-    const send = transport.sendBeat.bind(transport);
-    transport.sendBeat = (to, beat) => {
+    const send = transport.sendHeartbeats.bind(transport);
+    transport.sendHeartbeats = (to, beat) => {
       rows.push(beat.heartbeats.length + beat.responses.length);
       return send(to, beat);
     };
@@ -73,7 +74,7 @@ t.test('an idle group hibernates on every replica, keeps its leader, and sends n
 t.test('hibernateAfterTicks of 0 disables hibernation', async (t) => {
   const cluster = await grown(1, { options: { hibernateAfterTicks: 0 } });
   await cluster.clock.advance(10_000);
-  t.same(sleepersOf(cluster, 1), []);
+  t.same(hibernatingHosts(cluster, 1), []);
   await cluster.close();
 });
 
@@ -82,10 +83,10 @@ t.test('a group does not hibernate while a follower is behind, and does once it 
   cluster.host(3).multiRaft.setDiskSpaceLevel('critical');
   await write(cluster, 1, '1');
   await cluster.clock.advance(10_000);
-  t.same(sleepersOf(cluster, 1), []);
+  t.same(hibernatingHosts(cluster, 1), []);
   cluster.host(3).multiRaft.setDiskSpaceLevel('enough');
-  await cluster.clock.advance(1_000 + untilAsleepMs);
-  t.same(sleepersOf(cluster, 1), [1, 2, 3]);
+  await cluster.clock.advance(1_000 + untilHibernatingMs);
+  t.same(hibernatingHosts(cluster, 1), [1, 2, 3]);
   t.equal(await cluster.clock.resolve(cluster.read(3, 1, 'a')), '1');
   await cluster.close();
 });
@@ -95,11 +96,15 @@ t.test('a group hibernates while a member’s host is down, and catches it up wh
   await cluster.crashHost(3);
   await cluster.clock.advance(1_000);
   await write(cluster, 1, 'missed');
-  await cluster.clock.advance(untilAsleepMs);
-  t.same(sleepersOf(cluster, 1), [1, 2]);
+  await cluster.clock.advance(untilHibernatingMs);
+  t.same(hibernatingHosts(cluster, 1), [1, 2]);
   await cluster.startHost(3);
   await cluster.clock.until(() => cluster.group(3, 1).leaderId() === 11, 'it receives heartbeats from its leader');
-  await cluster.clock.until(() => sleepersOf(cluster, 1).length === 3, 'all sleep', 2_000 + untilAsleepMs);
+  await cluster.clock.until(
+    () => hibernatingHosts(cluster, 1).length === 3,
+    'all replicas to hibernate',
+    2_000 + untilHibernatingMs,
+  );
   t.equal(cluster.group(3, 1).status().applied, cluster.group(1, 1).status().applied);
   t.equal(cluster.leaderHost(1), 1);
   t.equal(await cluster.clock.resolve(cluster.read(3, 1, 'a')), 'missed');
@@ -107,39 +112,43 @@ t.test('a group hibernates while a member’s host is down, and catches it up wh
 });
 
 t.test('a hibernating leader catches up a follower after a partition heals', async (t) => {
-  const cluster = await asleep();
+  const cluster = await hibernatingCluster();
   const term = cluster.leaderGroup(1).term();
   for (const other of [1, 2]) {
     cluster.network.cut(other, 3);
     cluster.network.cut(3, other);
   }
   await cluster.clock.advance(electionTicks * tickMs * 3);
-  t.same(sleepersOf(cluster, 1), [1, 2], 'the partitioned member campaigns');
+  t.same(hibernatingHosts(cluster, 1), [1, 2], 'the partitioned member campaigns');
   await write(cluster, 1, 'missed');
-  await cluster.clock.advance(untilAsleepMs);
-  t.same(sleepersOf(cluster, 1), [1, 2]);
+  await cluster.clock.advance(untilHibernatingMs);
+  t.same(hibernatingHosts(cluster, 1), [1, 2]);
   cluster.network.healAll();
-  await cluster.clock.until(() => sleepersOf(cluster, 1).length === 3, 'all sleep', 4_000 + untilAsleepMs);
+  await cluster.clock.until(
+    () => hibernatingHosts(cluster, 1).length === 3,
+    'all replicas to hibernate',
+    4_000 + untilHibernatingMs,
+  );
   t.equal(cluster.group(3, 1).status().applied, cluster.group(1, 1).status().applied);
   t.equal(cluster.leaderGroup(1).term(), term, 'it did not depose the leader');
   await cluster.close();
 });
 
 t.test('a leader does not hibernate without a quorum of live hosts', async (t) => {
-  const cluster = await asleep();
+  const cluster = await hibernatingCluster();
   await cluster.crashHost(3);
   await cluster.clock.advance(2_000);
-  t.same(sleepersOf(cluster, 1), [1, 2]);
+  t.same(hibernatingHosts(cluster, 1), [1, 2]);
   await cluster.crashHost(2);
   await cluster.clock.advance(5_000);
-  t.same(sleepersOf(cluster, 1), []);
+  t.same(hibernatingHosts(cluster, 1), []);
   t.notOk(cluster.group(1, 1).isLeader(), 'it woke and stepped down');
   await cluster.close();
 });
 
 t.test('when a host recovers, the leaders with a member there wake at a limited rate', async (t) => {
   const wakesPerTick = 2;
-  const cluster = await asleep(8, { options: { limits: { wakesPerTick } } });
+  const cluster = await hibernatingCluster(8, { options: { limits: { wakesPerTick } } });
   await cluster.crashHost(3);
   await cluster.clock.advance(2_000);
   t.equal(hibernating(cluster, 1), 8);
@@ -159,7 +168,10 @@ t.test('when a host recovers, the leaders with a member there wake at a limited 
     electionTicks * tickMs,
   );
   t.ok(most <= wakesPerTick, `at most ${String(most)} at a time`);
-  await cluster.clock.until(() => [1, 2, 3].every((host) => hibernating(cluster, host) === 8), 'all sleep');
+  await cluster.clock.until(
+    () => [1, 2, 3].every((host) => hibernating(cluster, host) === 8),
+    'all replicas to hibernate',
+  );
   await cluster.close();
 });
 
@@ -168,13 +180,13 @@ t.test('a group in use does not hibernate', async (t) => {
   for (let i = 0; i < 20; i++) {
     await cluster.clock.resolve(cluster.read(1, 1, 'a'));
     await cluster.clock.advance((quietTicks - 1) * tickMs);
-    t.same(sleepersOf(cluster, 1), []);
+    t.same(hibernatingHosts(cluster, 1), []);
   }
   await cluster.close();
 });
 
 t.test('proposals, reads, transfers and membership changes wake a group temporarily', async (t) => {
-  const cluster = await asleep();
+  const cluster = await hibernatingCluster();
   const uses: (() => Promise<unknown>)[] = [
     () => cluster.set(cluster.group(1, 1), 'a', 'x'),
     () => cluster.read(1, 1, 'a'),
@@ -192,15 +204,15 @@ t.test('proposals, reads, transfers and membership changes wake a group temporar
   ];
   for (const use of uses) {
     await cluster.clock.resolve(use());
-    t.same(sleepersOf(cluster, 1), []);
-    await cluster.clock.advance(untilAsleepMs + tickMs);
-    t.same(sleepersOf(cluster, 1), [1, 2, 3]);
+    t.same(hibernatingHosts(cluster, 1), []);
+    await cluster.clock.advance(untilHibernatingMs + tickMs);
+    t.same(hibernatingHosts(cluster, 1), [1, 2, 3]);
   }
   await cluster.close();
 });
 
 t.test('the first read after waking needs a round of heartbeats, despite any earlier lease', async (t) => {
-  const cluster = await asleep();
+  const cluster = await hibernatingCluster();
   await cluster.clock.advance(5_000);
   const before = cluster.host(1).multiRaft.stats();
   t.equal(await cluster.clock.resolve(cluster.read(1, 1, 'a')), null);
@@ -212,13 +224,13 @@ t.test('the first read after waking needs a round of heartbeats, despite any ear
 
 t.test('groups led by a failed host wake gradually, most recently used first, and elect', async (t) => {
   const wakesPerTick = 2;
-  const cluster = await asleep(8, { options: { limits: { wakesPerTick } } });
+  const cluster = await hibernatingCluster(8, { options: { limits: { wakesPerTick } } });
   // Use the groups in this order, then let all of them hibernate again.
   for (const groupId of [5, 3, 8]) {
     await write(cluster, groupId, 'x');
     await cluster.clock.advance(2 * tickMs);
   }
-  await cluster.clock.advance(untilAsleepMs);
+  await cluster.clock.advance(untilHibernatingMs);
   t.equal(hibernating(cluster, 2), 8);
   await cluster.crashHost(1);
   const woken: number[] = [];
@@ -252,7 +264,7 @@ function sumOfTerms(cluster: Cluster, groups: readonly number[]): number {
 
 // Failover takes long enough that the replicas' own election timers would fire unless they were postponed.
 for (const [state, ticksMax] of [
-  ['asleep', 21],
+  ['hibernating', 21],
   ['awake, with what they promised to their leader', electionTicks + 21],
 ] as const) {
   t.test(`each group of a failed host needs only one election, in any wake order; ${state}`, async (t) => {
@@ -260,15 +272,15 @@ for (const [state, ticksMax] of [
     const count = 40;
     const groups = Array.from({ length: count }, (_, i) => i + 1);
     const limits = { wakesPerTick: perTick, earlyCampaignsPerTick: perTick };
-    const hibernateAfterTicks = state === 'asleep' ? quietTicks : 0;
+    const hibernateAfterTicks = state === 'hibernating' ? quietTicks : 0;
     const cluster = await grown(count, { options: { limits, hibernateAfterTicks } });
     // Use the replicas on host 2 in reverse order, so that hosts 2 and 3 wake them in different orders.
     for (const groupId of groups.toReversed()) {
       await cluster.clock.resolve(cluster.read(2, groupId, 'a'));
       await cluster.clock.advance(tickMs);
     }
-    if (state === 'asleep') await cluster.clock.advance(untilAsleepMs);
-    t.equal(hibernating(cluster, 2), state === 'asleep' ? count : 0);
+    if (state === 'hibernating') await cluster.clock.advance(untilHibernatingMs);
+    t.equal(hibernating(cluster, 2), state === 'hibernating' ? count : 0);
     const terms = sumOfTerms(cluster, groups);
     await cluster.crashHost(1);
     const before = elections(cluster);
@@ -282,20 +294,20 @@ for (const [state, ticksMax] of [
 }
 
 t.test('a hibernating group recovers without data loss when its leader’s host restarts', async (t) => {
-  const cluster = await asleep();
+  const cluster = await hibernatingCluster();
   await write(cluster, 1, 'kept');
-  await cluster.clock.advance(untilAsleepMs);
+  await cluster.clock.advance(untilHibernatingMs);
   await cluster.crashHost(1);
   await cluster.startHost(1);
   await cluster.clock.until(() => cluster.leaderHost(1) !== 0, 'a leader');
-  await cluster.clock.advance(2_000 + untilAsleepMs);
-  t.same(sleepersOf(cluster, 1), [1, 2, 3]);
+  await cluster.clock.advance(2_000 + untilHibernatingMs);
+  t.same(hibernatingHosts(cluster, 1), [1, 2, 3]);
   for (const host of [1, 2, 3]) t.equal(await cluster.clock.resolve(cluster.read(host, 1, 'a')), 'kept');
   await cluster.close();
 });
 
 t.test('hibernating followers elect a new leader when the old leader’s host cannot reach them', async (t) => {
-  const cluster = await asleep();
+  const cluster = await hibernatingCluster();
   // Host 1 receives from the others, but they do not receive from it.
   for (const other of [2, 3]) cluster.network.cut(1, other);
   await cluster.clock.until(() => [2, 3].includes(cluster.leaderHost(1)), 'another leader', 6_000);
@@ -307,7 +319,7 @@ t.test('hibernating followers elect a new leader when the old leader’s host ca
 });
 
 t.test('a hibernating leader steps down when it stops hearing from the other hosts', async (t) => {
-  const cluster = await asleep();
+  const cluster = await hibernatingCluster();
   for (const other of [2, 3]) cluster.network.cut(other, 1);
   await cluster.clock.until(() => !cluster.group(1, 1).isLeader(), 'it steps down', 6_000);
   await cluster.clock.until(() => [2, 3].includes(cluster.leaderHost(1)), 'another leader', 6_000);
@@ -316,22 +328,22 @@ t.test('a hibernating leader steps down when it stops hearing from the other hos
 });
 
 t.test('a follower cut off from a hibernating leader wakes it but does not depose it', async (t) => {
-  const cluster = await asleep();
+  const cluster = await hibernatingCluster();
   const term = cluster.leaderGroup(1).term();
   cluster.network.cut(1, 3);
   const wokenMs = (electionTicks + 3) * tickMs;
-  await cluster.clock.until(() => sleepersOf(cluster, 1).length === 0, 'the candidate wakes all', wokenMs);
+  await cluster.clock.until(() => hibernatingHosts(cluster, 1).length === 0, 'the candidate wakes all', wokenMs);
   await cluster.clock.advance(10_000);
   cluster.network.healAll();
-  await cluster.clock.advance(2_000 + untilAsleepMs);
+  await cluster.clock.advance(2_000 + untilHibernatingMs);
   t.equal(cluster.leaderHost(1), 1);
   t.equal(cluster.leaderGroup(1).term(), term);
-  t.same(sleepersOf(cluster, 1), [1, 2, 3]);
+  t.same(hibernatingHosts(cluster, 1), [1, 2, 3]);
   await cluster.close();
 });
 
 t.test('a hibernating leader serves no stale read after a long event loop stall', async (t) => {
-  const cluster = await asleep();
+  const cluster = await hibernatingCluster();
   const old = cluster.host(1);
   old.runtime.pause();
   await cluster.clock.until(() => [2, 3].includes(cluster.leaderHost(1)), 'another leader', 6_000);
@@ -346,7 +358,7 @@ t.test('a hibernating leader serves no stale read after a long event loop stall'
 });
 
 t.test('followers immediately notice a leader that is stopped on a live host', async (t) => {
-  const cluster = await asleep();
+  const cluster = await hibernatingCluster();
   cluster.host(1).callbacks.unknownGroup = () => null;
   void cluster.host(1).multiRaft.removeGroup(1);
   await cluster.clock.advance(20);
@@ -363,7 +375,7 @@ t.test('followers immediately notice a leader that is stopped on a live host', a
 });
 
 t.test('hibernating groups move their leadership away from a stalled disk', async (t) => {
-  const cluster = await asleep(2, { options: { diskStallMs: 500 } });
+  const cluster = await hibernatingCluster(2, { options: { diskStallMs: 500 } });
   const { disk } = cluster.host(1);
   let release = (): void => undefined;
   const held = new Promise<void>((resolve) => (release = resolve));
@@ -376,8 +388,8 @@ t.test('hibernating groups move their leadership away from a stalled disk', asyn
   );
   disk.intercept = null;
   release();
-  await cluster.clock.advance(untilAsleepMs + 3_000);
-  for (const groupId of [1, 2]) t.same(sleepersOf(cluster, groupId), [1, 2, 3]);
+  await cluster.clock.advance(untilHibernatingMs + 3_000);
+  for (const groupId of [1, 2]) t.same(hibernatingHosts(cluster, groupId), [1, 2, 3]);
   await cluster.close();
 });
 
@@ -400,8 +412,8 @@ t.test('hibernation loses no write under lost, delayed and duplicated messages',
     }
     cluster.network.setDefaultPolicy({ ...policy, delayMaxMs: 1, dropRate: 0, duplicateRate: 0, reorderRate: 0 });
     await cluster.clock.until(
-      () => [1, 2].every((groupId) => sleepersOf(cluster, groupId).length === 3),
-      `seed ${String(seed)}: all sleep in the end`,
+      () => [1, 2].every((groupId) => hibernatingHosts(cluster, groupId).length === 3),
+      `seed ${String(seed)}: all replicas eventually hibernate`,
     );
     for (const { multiRaft } of cluster.hosts.values()) wakes += multiRaft.stats().wakes;
     await cluster.close();

@@ -264,8 +264,8 @@ t.test('a voter’s promise starts when the heartbeat arrives, not at its last t
   cluster.network.setPolicy(1, 2, { ...healthyLink, delayMinMs: latencyMs, delayMaxMs: latencyMs });
   const sentAtMs = new Set<number>();
   const { transport } = cluster.host(1);
-  const send = transport.sendBeat.bind(transport);
-  transport.sendBeat = (to, beat) => {
+  const send = transport.sendHeartbeats.bind(transport);
+  transport.sendHeartbeats = (to, beat) => {
     if (to === 2 && beat.heartbeats.length > 0) sentAtMs.add(cluster.clock.nowMs);
     return send(to, beat);
   };

@@ -99,7 +99,7 @@ const atOnceFaults: readonly Mutant[] = [
   atOnce(
     'read-at-once-while-asleep',
     'INV-64: a leader that sleeps has no lease',
-    '!this.#isOpen() || this.hibernation.asleep',
+    '!this.#isOpen() || this.hibernation.isHibernating',
     '!this.#isOpen()',
   ),
   atOnce(

@@ -2,7 +2,7 @@ import t from 'tap';
 import { frameBytesMax } from '../../src/base/limits.js';
 import { envelopeBytesMax, outboxBytesMax, outboxMessagesMax } from '../../src/transport/limits.js';
 import { FrameQueue } from '../../src/transport/frames/outbox.js';
-import { BeatSleep } from '../../src/wire/beat_codec.js';
+import { HeartbeatFlag } from '../../src/wire/heartbeat_codec.js';
 import { decodeEnvelope, type Envelope } from '../../src/wire/index.js';
 import { appendMessage } from './support/two_hosts.js';
 
@@ -12,7 +12,7 @@ function take(outbox: FrameQueue): Envelope {
   return decodeEnvelope(frame);
 }
 
-const row = { groupId: 1, from: 2, to: 3, term: 4, commit: 5, context: 6, sleep: BeatSleep.none };
+const row = { groupId: 1, from: 2, to: 3, term: 4, commit: 5, context: 6, sleep: HeartbeatFlag.none };
 
 t.test('an empty outbox has no frame', (t) => {
   t.equal(new FrameQueue().takeFrame(), null);
@@ -25,7 +25,7 @@ t.test('queued items are sent in one frame, which empties the outbox', (t) => {
   t.ok(outbox.addForward('forwards', { id: 2, payload: Buffer.from('x') }));
   t.ok(outbox.addForward('forwardResponses', { id: 3, payload: Buffer.from('y') }));
   t.ok(outbox.addRemovalNotice({ groupId: 5, replicaId: 6, confVer: 7, version: 8 }));
-  t.ok(outbox.addBeat({ sequence: 9, syncAgeMs: 1, diskFull: false, heartbeats: [row], responses: [] }));
+  t.ok(outbox.addHeartbeats({ sequence: 9, syncAgeMs: 1, diskFull: false, heartbeats: [row], responses: [] }));
   t.match(take(outbox), {
     messages: [{ groupId: 1 }],
     forwards: [{ id: 2 }],
@@ -40,8 +40,8 @@ t.test('queued items are sent in one frame, which empties the outbox', (t) => {
 
 t.test('queued heartbeats are merged, keeping all rows and the newer sequence number', (t) => {
   const outbox = new FrameQueue();
-  outbox.addBeat({ sequence: 1, syncAgeMs: 10, diskFull: false, heartbeats: [row], responses: [] });
-  outbox.addBeat({
+  outbox.addHeartbeats({ sequence: 1, syncAgeMs: 10, diskFull: false, heartbeats: [row], responses: [] });
+  outbox.addHeartbeats({
     sequence: 2,
     syncAgeMs: 20,
     diskFull: true,
@@ -64,7 +64,7 @@ t.test('at the message limit, nothing is accepted until a frame is sent', (t) =>
   let taken = 0;
   while (outbox.addMessage({ groupId: 1, message })) taken++;
   t.equal(taken, outboxMessagesMax);
-  t.notOk(outbox.addBeat({ sequence: 1, syncAgeMs: 1, diskFull: false, heartbeats: [], responses: [] }));
+  t.notOk(outbox.addHeartbeats({ sequence: 1, syncAgeMs: 1, diskFull: false, heartbeats: [], responses: [] }));
   t.equal(take(outbox).messages.length, outboxMessagesMax);
   t.ok(outbox.addMessage({ groupId: 1, message }));
   t.end();
@@ -73,8 +73,8 @@ t.test('at the message limit, nothing is accepted until a frame is sent', (t) =>
 t.test('the rows of a coalesced heartbeat count as messages', (t) => {
   const outbox = new FrameQueue();
   const heartbeats = Array.from({ length: outboxMessagesMax - 1 }, () => row);
-  t.notOk(outbox.addBeat({ sequence: 1, syncAgeMs: 1, diskFull: false, heartbeats, responses: [row] }));
-  t.ok(outbox.addBeat({ sequence: 1, syncAgeMs: 1, diskFull: false, heartbeats, responses: [] }));
+  t.notOk(outbox.addHeartbeats({ sequence: 1, syncAgeMs: 1, diskFull: false, heartbeats, responses: [row] }));
+  t.ok(outbox.addHeartbeats({ sequence: 1, syncAgeMs: 1, diskFull: false, heartbeats, responses: [] }));
   t.end();
 });
 

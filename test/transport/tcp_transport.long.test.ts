@@ -6,7 +6,7 @@ import t from 'tap';
 import { decodeEnvelope } from '../../src/wire/index.js';
 import { envelope, hello, Proxy, RawStream, startRawServer } from './support/raw.js';
 import { appendMessage, join, ListSink, ListSource, startHost, type Host } from './support/two_hosts.js';
-import { BeatSleep } from '../../src/wire/beat_codec.js';
+import { HeartbeatFlag } from '../../src/wire/heartbeat_codec.js';
 
 /** Established TCP connections to a local port, as the kernel counts them. */
 function connectionsTo(port: number): number {
@@ -54,7 +54,7 @@ t.test('every kind of item arrives unchanged in both directions', async (t) => {
   const b = await startHost({ hostId: 2 });
   t.teardown(() => Promise.all([a.stop(), b.stop()]));
   await join(a, b);
-  const row = { groupId: 1, from: 2, to: 3, term: 4, commit: 5, context: 6, sleep: BeatSleep.sleep };
+  const row = { groupId: 1, from: 2, to: 3, term: 4, commit: 5, context: 6, sleep: HeartbeatFlag.hibernate };
   const beat = { sequence: 9, syncAgeMs: 10, diskFull: true, heartbeats: [row], responses: [{ ...row, groupId: 2 }] };
   for (const [from, to] of [
     [a, b],
@@ -62,7 +62,7 @@ t.test('every kind of item arrives unchanged in both directions', async (t) => {
   ] as const) {
     const { transport } = from;
     transport.sendMessage(to.hostId, 77, appendMessage(5, Buffer.from('data')));
-    transport.sendBeat(to.hostId, beat);
+    transport.sendHeartbeats(to.hostId, beat);
     transport.sendForward(to.hostId, 1, Buffer.from('request'));
     transport.sendForwardResponse(to.hostId, 2, Buffer.from('response'));
     transport.sendRemovalNotice(to.hostId, { groupId: 5, replicaId: 6, confVer: 7, version: 8 });

@@ -36,7 +36,7 @@ export const ignoringHandlers: TransportHandlers = {
   peerUp: nothing,
   peerDown: nothing,
   messages: nothing,
-  beat: nothing,
+  heartbeats: nothing,
   forward: nothing,
   forwardResponse: nothing,
   onRemoved: nothing,

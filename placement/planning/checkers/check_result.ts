@@ -11,7 +11,7 @@ export interface DesiredChange {
 
 /** A desired change and the reason why it is blocked. */
 export interface Blocked {
-  readonly wants: DesiredChange;
+  readonly desired: DesiredChange;
   readonly blocker: BlockingReason;
 }
 
@@ -29,7 +29,7 @@ export type Checker = (context: PlanningContext, shard: ShardRecord) => CheckRes
 export const healthy: CheckResult = { kind: 'healthy' };
 
 export function blocked(kind: string, reason: string, blocker: BlockingReason): CheckResult {
-  return { kind: 'blocked', wants: { kind, reason }, blocker };
+  return { kind: 'blocked', desired: { kind, reason }, blocker };
 }
 
 export function repair(shard: ShardRecord, kind: string, reason: string, steps: OperatorPlan['steps']): CheckResult {

@@ -26,14 +26,14 @@ export function checkMerge(context: PlanningContext, shard: ShardRecord): CheckR
   const { view, sizes } = context;
   if (!isSmall(context, shard) || !hasSpareShards(context, shard)) return healthy;
   const reason = `less than ${sizes.mergeBytes} bytes and ${sizes.mergeKeys} keys`;
-  const wants = { kind, reason };
+  const desired = { kind, reason };
   if (view.ageMs < sizes.restMs) {
     const untilMs = view.nowMs - view.ageMs + sizes.restMs;
-    return { kind: 'deferred', wants, blocker: { kind: 'resting', untilMs } };
+    return { kind: 'deferred', desired, blocker: { kind: 'resting', untilMs } };
   }
   const blocker = context.operators.reshapeBlocker(shard.shardId, view.nowMs);
-  if (blocker !== null) return { kind: 'deferred', wants, blocker };
-  if (!isStable(view, shard)) return { kind: 'deferred', wants, blocker: { kind: 'unhealthy' } };
+  if (blocker !== null) return { kind: 'deferred', desired, blocker };
+  if (!isStable(view, shard)) return { kind: 'deferred', desired, blocker: { kind: 'unhealthy' } };
   const rejected: NeighbourRejection[] = [];
   for (const neighbour of findNeighbours(view, shard)) {
     const { shardId } = neighbour;
@@ -43,7 +43,7 @@ export function checkMerge(context: PlanningContext, shard: ShardRecord): CheckR
     }
     rejected.push({ shardId, kind: rejection });
   }
-  return { kind: 'deferred', wants, blocker: { kind: 'noNeighbour', rejected } };
+  return { kind: 'deferred', desired, blocker: { kind: 'noNeighbour', rejected } };
 }
 
 /** A size that no leader has reported yet does not count as small. */

@@ -24,16 +24,16 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
   const share = Math.min(1, view.state.shards.countShards(shard.keyspaceId) / context.targetShardCount(shard));
   const reason = status === undefined ? null : describeExcess(status, sizes, share);
   if (reason === null || maxParts(shard) < 2) return healthy;
-  const wants = { kind, reason };
+  const desired = { kind, reason };
   const blocker = operators.reshapeBlocker(shard.shardId, view.nowMs);
   if (blocker !== null && !(share < 1 && isCooldownOver(blocker, sizes, view.nowMs))) {
-    return { kind: 'deferred', wants, blocker };
+    return { kind: 'deferred', desired, blocker };
   }
   // Every store must apply the split. An unreachable store would later receive messages for a shard that it
   // does not know.
-  if (!view.isHealthy(shard)) return { kind: 'deferred', wants, blocker: { kind: 'unhealthy' } };
+  if (!view.isHealthy(shard)) return { kind: 'deferred', desired, blocker: { kind: 'unhealthy' } };
   const leader = replicaOn(shard, view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
-  if (leader === undefined) return { kind: 'deferred', wants, blocker: { kind: 'noLeader' } };
+  if (leader === undefined) return { kind: 'deferred', desired, blocker: { kind: 'noLeader' } };
   return repair(shard, kind, reason, [
     {
       kind: 'splitShard',

@@ -19,7 +19,7 @@ export function planPolicy(context: PlanningContext, keyspaceId: number, rules: 
     for (const shard of view.state.shards.in(keyspaceId)) {
       const result = checkShard(context, shard);
       if (result.kind === 'blocked') {
-        count(blocked, `${result.wants.reason}; ${describeBlockingReason(result.blocker, view.nowMs)}`);
+        count(blocked, `${result.desired.reason}; ${describeBlockingReason(result.blocker, view.nowMs)}`);
       } else if (result.kind === 'plan') {
         count(kinds, result.plan.kind);
         for (const storeId of computePlanEffect(result.plan).adds) count(arrivals, storeId);

@@ -18,7 +18,7 @@ export interface CommitRequest {
   readonly report?: boolean | undefined;
   /** The revision of the commit will be greater than this one. */
   readonly after?: number | undefined;
-  /** The number of the transaction's reservation, if it has one. */
+  /** Identifies the transaction's place in the leaders' wait queues (reservation.ts), if it has one. */
   readonly reservation?: number | undefined;
   /**
    * On a cluster without range locks, validate ranges by reading them again instead of failing. This misses

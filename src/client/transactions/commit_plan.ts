@@ -25,7 +25,7 @@ export interface RangeLocks {
   readonly validate: () => Promise<boolean>;
 }
 
-/** What a two-phase commit does besides checks and mutations of one command per shard. */
+/** The optional features of a two-phase commit. */
 export interface CommitExtras {
   /** True if the write does not fit into one command, so that a shard's part may need several. */
   readonly isLarge?: boolean;
@@ -41,7 +41,7 @@ export interface WriteContent extends CommitExtras {
   readonly report: boolean;
   /** The commit revision will be greater than this one. */
   readonly after: number;
-  /** The number of the transaction's reservation, or 0 if it has none. */
+  /** Identifies the transaction's place in the leaders' wait queues (reservation.ts), or 0 if it has none. */
   readonly reservation: number;
 }
 

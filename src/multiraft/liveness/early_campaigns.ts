@@ -84,7 +84,8 @@ export class EarlyCampaigns {
   /** Called when a host recovers. Groups that are still queued because of its failure stay queued. */
   hostRecovered(hostId: number): void {
     const affected = new Set(this.#waking.get(hostId)?.peers);
-    for (const peer of this.#peers.values()) if (peer.hibernation.sleepsWithMemberOn(hostId)) affected.add(peer);
+    for (const peer of this.#peers.values())
+      if (peer.hibernation.isHibernatingLeaderWithMemberOn(hostId)) affected.add(peer);
     this.#scheduleWake(hostId, [...affected]);
   }
 
@@ -137,7 +138,8 @@ export class EarlyCampaigns {
     if (peer.stopped) return;
     const isLost = this.#isLost(hostId);
     const { hibernation } = peer;
-    const isConcerned = hibernation.isAffectedBy(hostId) || (!isLost && hibernation.sleepsWithMemberOn(hostId));
+    const isConcerned =
+      hibernation.isAffectedBy(hostId) || (!isLost && hibernation.isHibernatingLeaderWithMemberOn(hostId));
     if (!isConcerned) return;
     hibernation.wake(!isLost);
     if (!peer.isLeader() && isLost) this.#succeed(peer, hostId, loss);

@@ -1,7 +1,7 @@
 import { memberIds } from '../../raft/confchange/conf_state.js';
 import { MsgType, type ConfState, type Message } from '../../raft/message.js';
 import { majoritySize } from '../../raft/quorum/majority.js';
-import { BeatSleep } from '../../wire/beat_codec.js';
+import { HeartbeatFlag } from '../../wire/heartbeat_codec.js';
 import type { Replica } from '../replica/replica.js';
 import type { PeerParts } from '../replica/peer_parts.js';
 
@@ -33,13 +33,13 @@ import type { PeerParts } from '../replica/peer_parts.js';
  * (early_campaigns.ts) and stay awake until that member has caught up.
  */
 export class Hibernation {
-  asleep = false;
+  isHibernating = false;
   readonly #peer: Replica;
   readonly #parts: PeerParts;
   /** The latest heartbeat since the last turn, if it requests hibernation. */
-  #sleepRequest: Message | null = null;
+  #hibernateRequest: Message | null = null;
   /** On a leader, the members that have confirmed its hibernation request, or null if none has. */
-  #sleepers: number[] | null = null;
+  #hibernatingFollowers: number[] | null = null;
 
   constructor(peer: Replica, parts: PeerParts) {
     this.#peer = peer;
@@ -47,65 +47,65 @@ export class Hibernation {
   }
 
   /**
-   * Handles a heartbeat or a heartbeat response. This replica wakes unless the message has the sleep flag.
+   * Handles a heartbeat or a heartbeat response. The replica wakes unless it has the hibernate flag.
    * Returns false if the core does not need to see the message.
    */
-  onHeartbeat(message: Message, sleep: BeatSleep): boolean {
-    const requestsSleep = sleep === BeatSleep.sleep;
+  onHeartbeat(message: Message, flag: HeartbeatFlag): boolean {
+    const hasHibernateFlag = flag === HeartbeatFlag.hibernate;
     const { core } = this.#peer;
     if (message.type === MsgType.MsgHeartbeatResp) {
       // A hibernating leader already has this confirmation.
-      if (requestsSleep && this.asleep) return false;
-      if (message.term === core.term) this.#onResponse(message.from, requestsSleep);
+      if (hasHibernateFlag && this.isHibernating) return false;
+      if (message.term === core.term) this.#onResponse(message.from, hasHibernateFlag);
     } else {
-      this.#sleepRequest = requestsSleep ? message : null;
+      this.#hibernateRequest = hasHibernateFlag ? message : null;
     }
-    if (!requestsSleep) this.wake(message.from !== core.leaderId);
+    if (!hasHibernateFlag) this.wake(message.from !== core.leaderId);
     return true;
   }
 
   /** True if this replica is awake and no hibernation request or confirmation is pending. */
   get isAwake(): boolean {
-    return !this.asleep && this.#sleepRequest === null && this.#sleepers === null;
+    return !this.isHibernating && this.#hibernateRequest === null && this.#hibernatingFollowers === null;
   }
 
   /** True if a heartbeat requested hibernation. The next turn handles the request. */
-  get isSleepRequested(): boolean {
-    return this.#sleepRequest !== null;
+  get isHibernationRequested(): boolean {
+    return this.#hibernateRequest !== null;
   }
 
-  #onResponse(from: number, asleep: boolean): void {
-    if (!asleep && this.#sleepers === null) return;
-    const sleepers = (this.#sleepers ?? []).filter((id) => id !== from);
-    if (asleep) sleepers.push(from);
-    this.#sleepers = sleepers.length === 0 ? null : sleepers;
+  #onResponse(from: number, isHibernating: boolean): void {
+    if (!isHibernating && this.#hibernatingFollowers === null) return;
+    const hibernatingFollowers = (this.#hibernatingFollowers ?? []).filter((id) => id !== from);
+    if (isHibernating) hibernatingFollowers.push(from);
+    this.#hibernatingFollowers = hibernatingFollowers.length === 0 ? null : hibernatingFollowers;
   }
 
   /** Wakes this replica and cancels any hibernation in progress, because the group is in use. */
   interrupt(notifyLeader: boolean): void {
     this.wake(notifyLeader);
-    this.#sleepRequest = null;
-    this.#sleepers = null;
+    this.#hibernateRequest = null;
+    this.#hibernatingFollowers = null;
   }
 
   /** Wakes this replica if it is hibernating. With `notifyLeader`, a follower also wakes its leader. */
   wake(notifyLeader: boolean): void {
     const peer = this.#peer;
     const parts = this.#parts;
-    if (!this.asleep || peer.stopped) return;
-    this.asleep = false;
-    this.#sleepRequest = null;
-    this.#sleepers = null;
+    if (!this.isHibernating || peer.stopped) return;
+    this.isHibernating = false;
+    this.#hibernateRequest = null;
+    this.#hibernatingFollowers = null;
     parts.host.counters.wakes++;
     parts.awake.add(peer);
     peer.core.wake(notifyLeader);
     parts.turn.markDirty(peer);
   }
 
-  #sleep(): void {
-    this.asleep = true;
-    this.#sleepRequest = null;
-    this.#sleepers = null;
+  #hibernate(): void {
+    this.isHibernating = true;
+    this.#hibernateRequest = null;
+    this.#hibernatingFollowers = null;
     this.#peer.trim();
     this.#parts.host.counters.hibernations++;
     this.#parts.awake.delete(this.#peer);
@@ -113,42 +113,43 @@ export class Hibernation {
 
   /** Called on every tick of a leader. An unused leader hibernates once all other members do. */
   tickLeader(): void {
-    if (this.#isUnused() && this.#othersSleep() && this.#mayLeadAsleep()) this.#sleep();
+    if (this.#isUnused() && this.#areFollowersHibernating() && this.#mayLeaderHibernate()) this.#hibernate();
   }
 
   /** Called during the turn. A follower hibernates if its leader requested it and it has no work left. */
-  sleepIfRequested(): void {
-    const sleepRequest = this.#sleepRequest;
+  hibernateIfRequested(): void {
+    const hibernateRequest = this.#hibernateRequest;
     const peer = this.#peer;
-    if (sleepRequest === null) return;
-    this.#sleepRequest = null;
+    if (hibernateRequest === null) return;
+    this.#hibernateRequest = null;
     const { role, leaderId, term, lastIndex } = peer.core;
     const isCurrent =
       role === 'follower' &&
-      leaderId === sleepRequest.from &&
-      term === sleepRequest.term &&
-      lastIndex === sleepRequest.commit;
+      leaderId === hibernateRequest.from &&
+      term === hibernateRequest.term &&
+      lastIndex === hibernateRequest.commit;
     // A follower's decision does not depend on the other members, so none is treated as disconnected.
     if (!isCurrent || !peer.isIdle(() => false)) this.wake(true);
-    else if (!this.asleep) this.#sleep();
+    else if (!this.isHibernating) this.#hibernate();
   }
 
-  /** Returns the sleep flag for an outgoing heartbeat or heartbeat response. */
-  sleepFlagFor(message: Message): BeatSleep {
-    const sleeps = message.type === MsgType.MsgHeartbeatResp ? this.asleep : this.#isUnused() && this.#mayLeadAsleep();
-    return sleeps ? BeatSleep.sleep : BeatSleep.none;
+  /** Returns the hibernate flag for an outgoing heartbeat or heartbeat response. */
+  heartbeatFlagFor(message: Message): HeartbeatFlag {
+    const hibernates =
+      message.type === MsgType.MsgHeartbeatResp ? this.isHibernating : this.#isUnused() && this.#mayLeaderHibernate();
+    return hibernates ? HeartbeatFlag.hibernate : HeartbeatFlag.none;
   }
 
   /** Returns true if the failed host had the leader, or if this leader hibernates without a live quorum. */
   isAffectedBy(lostHostId: number): boolean {
     const { leaderId } = this.#peer.core;
     if (!this.#peer.isLeader()) return leaderId !== 0 && this.#peer.findHost(leaderId) === lostHostId;
-    return this.asleep && !this.#isQuorumAlive();
+    return this.isHibernating && !this.#isQuorumAlive();
   }
 
   /** Returns true for a hibernating leader with a member on that host. */
-  sleepsWithMemberOn(hostId: number): boolean {
-    if (!this.asleep || !this.#peer.isLeader()) return false;
+  isHibernatingLeaderWithMemberOn(hostId: number): boolean {
+    if (!this.isHibernating || !this.#peer.isLeader()) return false;
     return memberIds(this.#peer.confState).some((id) => this.#peer.findHost(id) === hostId);
   }
 
@@ -158,16 +159,16 @@ export class Hibernation {
   }
 
   /** Returns true if every other member has confirmed hibernation or is on a failed host. */
-  #othersSleep(): boolean {
-    const sleepers = this.#sleepers;
+  #areFollowersHibernating(): boolean {
+    const hibernatingFollowers = this.#hibernatingFollowers;
     const peer = this.#peer;
     return memberIds(peer.confState).every(
-      (id) => id === peer.replicaId || sleepers?.includes(id) === true || this.isDisconnected(id),
+      (id) => id === peer.replicaId || hibernatingFollowers?.includes(id) === true || this.isDisconnected(id),
     );
   }
 
   /** Returns true if the leader is idle and a quorum is on live hosts (INV-64). */
-  #mayLeadAsleep(): boolean {
+  #mayLeaderHibernate(): boolean {
     return this.#peer.isIdle((id) => this.isDisconnected(id)) && this.#isQuorumAlive();
   }
 

@@ -1,5 +1,5 @@
 import { majoritySize } from '../../raft/quorum/majority.js';
-import type { HeartbeatBatch } from '../../wire/beat_codec.js';
+import type { HeartbeatBatch } from '../../wire/heartbeat_codec.js';
 import type { HostContext } from '../host_context.js';
 import type { Replica } from '../replica/replica.js';
 

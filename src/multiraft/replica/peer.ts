@@ -13,7 +13,7 @@ import {
 import { RawNode } from '../../raft/raw_node.js';
 import type { Ready, Role } from '../../raft/ready.js';
 import type { GroupLog } from '../../raftlog/segmented_group.js';
-import { BeatSleep, type GroupHeartbeat } from '../../wire/beat_codec.js';
+import { HeartbeatFlag, type GroupHeartbeat } from '../../wire/heartbeat_codec.js';
 import type { ApplyPass } from '../turn/apply_pass.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import type { Group, GroupSpec, GroupStatus, StagedForInstall, StateMachine } from '../host.js';
@@ -162,7 +162,7 @@ export class Peer implements Group, Replica {
 
   readsNow(): boolean {
     // A hibernating group must wake first, which readIndex() does.
-    if (!this.#isOpen() || this.hibernation.asleep) return false;
+    if (!this.#isOpen() || this.hibernation.isHibernating) return false;
     // Compare the applied index first and check the lease last (INV-10).
     if (this.appliedIndex < this.core.commit || !this.core.canServeLeaseReads()) return false;
     this.#stayAwake();
@@ -217,7 +217,7 @@ export class Peer implements Group, Replica {
       ...member,
       recentActive: member.recentActive && !hibernation.isDisconnected(member.replicaId),
     }));
-    return { ...status, groupId, replicaId, hibernates: hibernation.asleep, applied, confState, progress };
+    return { ...status, groupId, replicaId, hibernates: hibernation.isHibernating, applied, confState, progress };
   }
 
   // Events from the host.
@@ -233,17 +233,17 @@ export class Peer implements Group, Replica {
    * The fast path for a heartbeat or response with no new information. If it returns false, the caller must
    * use deliverHeartbeat().
    */
-  tryHeartbeatFastPath(type: MsgType, { from, term, commit, context, sleep }: GroupHeartbeat): boolean {
+  tryHeartbeatFastPath(type: MsgType, { from, term, commit, context, sleep: flag }: GroupHeartbeat): boolean {
     const isRoutine =
-      sleep === BeatSleep.none && !this.stopped && this.#learnedHosts === null && this.hibernation.isAwake;
+      flag === HeartbeatFlag.none && !this.stopped && this.#learnedHosts === null && this.hibernation.isAwake;
     if (!isRoutine) return false;
     if (type === MsgType.MsgHeartbeat) return this.core.repeatHeartbeat(from, term, commit);
     return this.core.tryHeartbeatResponseFastPath(from, term, context);
   }
 
   /** Handles a heartbeat or a heartbeat response. */
-  deliverHeartbeat(fromHost: number, message: Message, sleep: BeatSleep): void {
-    if (this.stopped || !this.hibernation.onHeartbeat(message, sleep)) return;
+  deliverHeartbeat(fromHost: number, message: Message, flag: HeartbeatFlag): void {
+    if (this.stopped || !this.hibernation.onHeartbeat(message, flag)) return;
     this.#step(fromHost, message);
   }
 
@@ -252,7 +252,7 @@ export class Peer implements Group, Replica {
     this.#learnHost(message.from, fromHost);
     this.core.step(message);
     // The response must say whether this replica hibernates, which is decided during the turn.
-    if (this.hibernation.isSleepRequested) this.#markDirty();
+    if (this.hibernation.isHibernationRequested) this.#markDirty();
     else this.#sendOrMarkDirty();
   }
 
@@ -360,7 +360,7 @@ export class Peer implements Group, Replica {
     this.#checkLeadershipChange();
     this.#proposals?.flush();
     this.#reads?.startRound();
-    this.hibernation.sleepIfRequested();
+    this.hibernation.hibernateIfRequested();
     if (this.core.hasReady()) this.#handle(this.core.ready());
     this.storage.discardIfUnaccepted(offered);
     this.#checkLeadershipChange();

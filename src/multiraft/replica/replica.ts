@@ -1,7 +1,7 @@
 import type { LogEntry, Message, SnapshotMeta } from '../../raft/message.js';
 import type { RawNode } from '../../raft/raw_node.js';
 import type { Ready } from '../../raft/ready.js';
-import type { BeatSleep } from '../../wire/beat_codec.js';
+import type { HeartbeatFlag } from '../../wire/heartbeat_codec.js';
 import type { Command } from '../../wire/entry_codec.js';
 import type { Group, GroupSpec, StagedForInstall } from '../host.js';
 import type { SnapshotPins } from '../snapshots/snapshot_pins.js';
@@ -12,7 +12,7 @@ export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMac
   readonly core: RawNode;
   /** The log entries that followers still need after a snapshot. */
   readonly pins: SnapshotPins;
-  readonly hibernation: { sleepFlagFor(message: Message): BeatSleep };
+  readonly hibernation: { heartbeatFlagFor(message: Message): HeartbeatFlag };
   readonly storage: { readonly hasSnapshot: boolean };
   /** The membership at appliedIndex. */
   readonly confState: GroupSpec['confState'];
@@ -24,7 +24,7 @@ export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMac
   readonly stopped: boolean;
   /** True once the membership change that removes this replica is applied. */
   readonly removed: boolean;
-  /** True while it is in the turn's dirty set. */
+  /** True while it is queued for the next turn, which is one iteration of the host's Ready loop. */
   dirty: boolean;
   /** True while it is in the current apply pass. */
   inPass: boolean;

@@ -1,5 +1,5 @@
 import { entriesBytes, isVoteRequest, MsgType, newMessage, type Message } from '../../raft/message.js';
-import { BeatSleep, type GroupHeartbeat } from '../../wire/beat_codec.js';
+import { HeartbeatFlag, type GroupHeartbeat } from '../../wire/heartbeat_codec.js';
 import type { GroupMessage } from '../../wire/raft_message_codec.js';
 import type {
   HeartbeatBatch,
@@ -87,34 +87,35 @@ export class Inbound implements TransportHandlers {
    * Handles a host heartbeat. Most groups only need to respond to a heartbeat, which happens here without a
    * turn.
    */
-  beat(fromHost: number, beat: HeartbeatBatch): void {
+  heartbeats(fromHost: number, batch: HeartbeatBatch): void {
     if (!isRunning(this.#host)) return;
     try {
       this.#host.leaseClock.stampNow();
-      this.#handleHeartbeats(fromHost, beat);
+      this.#handleHeartbeats(fromHost, batch);
     } catch (error) {
       this.#host.fail(error);
     }
   }
 
-  #handleHeartbeats(fromHost: number, beat: HeartbeatBatch): void {
-    this.#host.callbacks.clock?.receive(fromHost, beat.clock);
-    if (this.#parts.liveness.recordHeartbeat(fromHost, beat)) this.#parts.campaigns.hostLost(fromHost);
-    const heartbeats = this.#parts.liveness.isSuspect(fromHost) ? [] : beat.heartbeats;
-    for (const column of heartbeats) {
-      const known = this.#parts.peers.get(column.groupId);
-      if (known?.replicaId === column.to && known.tryHeartbeatFastPath(MsgType.MsgHeartbeat, column)) {
-        this.#parts.outbox.respond(fromHost, column);
+  #handleHeartbeats(fromHost: number, batch: HeartbeatBatch): void {
+    this.#host.callbacks.clock?.receive(fromHost, batch.clock);
+    if (this.#parts.liveness.recordHeartbeat(fromHost, batch)) this.#parts.campaigns.hostLost(fromHost);
+    const heartbeats = this.#parts.liveness.isSuspect(fromHost) ? [] : batch.heartbeats;
+    for (const heartbeat of heartbeats) {
+      const known = this.#parts.peers.get(heartbeat.groupId);
+      if (known?.replicaId === heartbeat.to && known.tryHeartbeatFastPath(MsgType.MsgHeartbeat, heartbeat)) {
+        this.#parts.outbox.respond(fromHost, heartbeat);
         continue;
       }
-      const message = heartbeatMessage(MsgType.MsgHeartbeat, column);
-      if (column.sleep === BeatSleep.leaderStopped) this.#leaderStopped(column.groupId, message);
-      else this.#parts.peerFor(fromHost, column.groupId, message)?.deliverHeartbeat(fromHost, message, column.sleep);
+      const message = heartbeatMessage(MsgType.MsgHeartbeat, heartbeat);
+      if (heartbeat.sleep === HeartbeatFlag.leaderStopped) this.#leaderStopped(heartbeat.groupId, message);
+      else
+        this.#parts.peerFor(fromHost, heartbeat.groupId, message)?.deliverHeartbeat(fromHost, message, heartbeat.sleep);
     }
-    for (const column of beat.responses) {
-      const peer = this.#parts.peers.get(column.groupId);
-      if (peer?.replicaId !== column.to || peer.tryHeartbeatFastPath(MsgType.MsgHeartbeatResp, column)) continue;
-      peer.deliverHeartbeat(fromHost, heartbeatMessage(MsgType.MsgHeartbeatResp, column), column.sleep);
+    for (const heartbeat of batch.responses) {
+      const peer = this.#parts.peers.get(heartbeat.groupId);
+      if (peer?.replicaId !== heartbeat.to || peer.tryHeartbeatFastPath(MsgType.MsgHeartbeatResp, heartbeat)) continue;
+      peer.deliverHeartbeat(fromHost, heartbeatMessage(MsgType.MsgHeartbeatResp, heartbeat), heartbeat.sleep);
     }
     if (heartbeats.length > 0) this.#host.wake();
   }
@@ -183,10 +184,10 @@ export class Inbound implements TransportHandlers {
 }
 
 /** Converts one group's item in a host heartbeat to a Raft message. */
-function heartbeatMessage(type: MsgType, column: GroupHeartbeat): Message {
-  const message = newMessage(type, column.from, column.to);
-  message.term = column.term;
-  message.commit = column.commit;
-  message.context = column.context;
+function heartbeatMessage(type: MsgType, heartbeat: GroupHeartbeat): Message {
+  const message = newMessage(type, heartbeat.from, heartbeat.to);
+  message.term = heartbeat.term;
+  message.commit = heartbeat.commit;
+  message.context = heartbeat.context;
   return message;
 }

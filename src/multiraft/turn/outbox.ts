@@ -1,6 +1,6 @@
 import { memberIds } from '../../raft/confchange/conf_state.js';
 import { MsgType, type Message } from '../../raft/message.js';
-import { BeatSleep, type GroupHeartbeat } from '../../wire/beat_codec.js';
+import { HeartbeatFlag, type GroupHeartbeat } from '../../wire/heartbeat_codec.js';
 import type { HostContext } from '../host_context.js';
 import type { HostLiveness } from '../liveness/host_liveness.js';
 import type { Replica } from '../replica/replica.js';
@@ -43,13 +43,13 @@ export class Outbox {
       return;
     }
     if (message.type === MsgType.MsgHeartbeat || message.type === MsgType.MsgHeartbeatResp) {
-      const beat = this.#heartbeatsFor(hostId);
+      const batch = this.#heartbeatsFor(hostId);
       const { from, to, term, commit, context } = message;
-      const sleep = peer.hibernation.sleepFlagFor(message);
+      const flag = peer.hibernation.heartbeatFlagFor(message);
       const isResponse = message.type === MsgType.MsgHeartbeatResp;
-      const rows = isResponse ? beat.responses : beat.heartbeats;
-      rows.push({ groupId: peer.groupId, from, to, term, commit, context, sleep });
-      if (isResponse || (context !== 0 && peer.core.hasWaitingReads)) this.#urgent.add(beat);
+      const rows = isResponse ? batch.responses : batch.heartbeats;
+      rows.push({ groupId: peer.groupId, from, to, term, commit, context, sleep: flag });
+      if (isResponse || (context !== 0 && peer.core.hasWaitingReads)) this.#urgent.add(batch);
       return;
     }
     if (this.#host.transport.sendMessage(hostId, peer.groupId, message)) return;
@@ -68,27 +68,27 @@ export class Outbox {
     for (const to of memberIds(peer.confState)) {
       const hostId = peer.findHost(to);
       if (hostId === 0 || hostId === this.#host.hostId) continue;
-      const beat = this.#heartbeatsFor(hostId);
-      beat.heartbeats.push({ groupId, from, to, term, commit: 0, context: 0, sleep: BeatSleep.leaderStopped });
-      this.#urgent.add(beat);
+      const batch = this.#heartbeatsFor(hostId);
+      batch.heartbeats.push({ groupId, from, to, term, commit: 0, context: 0, sleep: HeartbeatFlag.leaderStopped });
+      this.#urgent.add(batch);
     }
     this.#host.wake();
   }
 
   /** Responds to a heartbeat that took the fast path (Peer.tryHeartbeatFastPath). */
-  respond(hostId: number, { groupId, from, to, term, context, sleep }: GroupHeartbeat): void {
-    const beat = this.#heartbeatsFor(hostId);
-    beat.responses.push({ groupId, from: to, to: from, term, commit: 0, context, sleep });
-    this.#urgent.add(beat);
+  respond(hostId: number, { groupId, from, to, term, context, sleep: flag }: GroupHeartbeat): void {
+    const batch = this.#heartbeatsFor(hostId);
+    batch.responses.push({ groupId, from: to, to: from, term, commit: 0, context, sleep: flag });
+    this.#urgent.add(batch);
   }
 
   #heartbeatsFor(hostId: number): HostHeartbeats {
-    let beat = this.#byHost.get(hostId);
-    if (beat === undefined) {
-      beat = { hostId, heartbeats: [], responses: [] };
-      this.#byHost.set(hostId, beat);
+    let batch = this.#byHost.get(hostId);
+    if (batch === undefined) {
+      batch = { hostId, heartbeats: [], responses: [] };
+      this.#byHost.set(hostId, batch);
     }
-    return beat;
+    return batch;
   }
 
   /**
@@ -104,31 +104,31 @@ export class Outbox {
   flush(): void {
     if (this.#due) {
       this.#due = false;
-      for (const hostId of this.#liveness.connected) this.#sendBeat(this.#heartbeatsFor(hostId));
+      for (const hostId of this.#liveness.connected) this.#sendHeartbeats(this.#heartbeatsFor(hostId));
       // Drop anything queued for disconnected hosts.
-      for (const beat of this.#byHost.values()) takeRows(beat);
+      for (const batch of this.#byHost.values()) takeRows(batch);
     } else {
-      for (const beat of this.#urgent) this.#sendBeat(beat);
+      for (const batch of this.#urgent) this.#sendHeartbeats(batch);
     }
     if (this.#urgent.size > 0) this.#urgent = new Set();
   }
 
-  #sendBeat(beat: HostHeartbeats): void {
+  #sendHeartbeats(batch: HostHeartbeats): void {
     this.#sequence++;
     this.#host.counters.beatsSent++;
-    this.#host.transport.sendBeat(beat.hostId, {
+    this.#host.transport.sendHeartbeats(batch.hostId, {
       sequence: this.#sequence,
       syncAgeMs: Math.min(Math.round(this.#host.syncAgeMs), 0xffff_ffff),
       diskFull: this.#host.diskSpaceLevel !== 'enough',
-      clock: this.#host.callbacks.clock?.sample(beat.hostId),
-      ...takeRows(beat),
+      clock: this.#host.callbacks.clock?.sample(batch.hostId),
+      ...takeRows(batch),
     });
   }
 }
 
-function takeRows(beat: HostHeartbeats): Pick<HostHeartbeats, 'heartbeats' | 'responses'> {
-  const { heartbeats, responses } = beat;
-  beat.heartbeats = [];
-  beat.responses = [];
+function takeRows(batch: HostHeartbeats): Pick<HostHeartbeats, 'heartbeats' | 'responses'> {
+  const { heartbeats, responses } = batch;
+  batch.heartbeats = [];
+  batch.responses = [];
   return { heartbeats, responses };
 }

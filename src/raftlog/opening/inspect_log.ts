@@ -38,8 +38,8 @@ export type LogReport = LogInspection['report'];
  */
 export async function inspectRaftLog(source: LogSource, directory: string) {
   const names = await source.list(directory);
-  const { held, identityGood, segments } = await openSegments(source, directory, names);
-  if (!held && segments.length === 0) throw new RaftLogError('noLog', `${directory} holds no Raft log`);
+  const { hasIdentity, identityGood, segments } = await openSegments(source, directory, names);
+  if (!hasIdentity && segments.length === 0) throw new RaftLogError('noLog', `${directory} holds no Raft log`);
   const host = new EntryAccess(0);
   const others = await otherFiles(source, directory, names);
   const scanned = segments.length === 0 ? null : await scanLog(segments, host, silentLogger);

@@ -89,7 +89,7 @@ export async function openSegments(source: LogSource, directory: string, names: 
       segment.file = file;
       segments.push(segment);
     }
-    return { held: hasIdentity, identityGood: identity !== null, logId, segments };
+    return { hasIdentity, identityGood: identity !== null, logId, segments };
   } catch (error) {
     for (const file of files) await file.close();
     throw error;

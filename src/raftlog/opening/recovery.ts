@@ -33,12 +33,12 @@ export async function recover(o: RecoveryOptions): Promise<Recovered> {
   const names = await o.disk.list(o.directory);
   // A killed process may have left unsynced renames that a power failure could undo, so sync them.
   await o.disk.syncDirectory(o.directory);
-  const { held, identityGood, logId: found, segments } = await openSegments(o.disk, o.directory, names);
-  if (held && !identityGood) {
+  const { hasIdentity, identityGood, logId: found, segments } = await openSegments(o.disk, o.directory, names);
+  if (hasIdentity && !identityGood) {
     // The id can be recovered from the segment headers.
     o.logger.warn({ directory: o.directory }, 'raft log: rewriting the corrupt identity file');
   }
-  if (held && segments.length === 0) {
+  if (hasIdentity && segments.length === 0) {
     throw new RaftLogError('segmentMissing', `${o.directory} held a Raft log, but none of its segments exists`);
   }
   const random32 = (): number => randomInt(o.runtime, 0, 2 ** 32 - 1);

@@ -1,5 +1,5 @@
 import { frameBytesMax } from '../../base/limits.js';
-import { heartbeatBatchBytesMax } from '../../wire/beat_codec.js';
+import { heartbeatBatchBytesMax } from '../../wire/heartbeat_codec.js';
 import { encodeEnvelope, forwardSize, type Forwarded } from '../../wire/raft_codec.js';
 import { raftMessageSize, type GroupMessage } from '../../wire/raft_message_codec.js';
 import { envelopeBytesMax, outboxBytesMax, outboxMessagesMax } from '../limits.js';
@@ -47,17 +47,17 @@ export class FrameQueue {
    * Adds a coalesced heartbeat. If one is already queued, their rows are concatenated and the other fields
    * are taken from the newer one.
    */
-  addBeat(beat: HeartbeatBatch): boolean {
-    const rows = beat.heartbeats.length + beat.responses.length;
-    if (!this.#reserve(1 + rows, heartbeatBatchBytesMax(beat))) return false;
+  addHeartbeats(batch: HeartbeatBatch): boolean {
+    const rows = batch.heartbeats.length + batch.responses.length;
+    if (!this.#reserve(1 + rows, heartbeatBatchBytesMax(batch))) return false;
     const waiting = this.#open.beat;
     this.#open.beat =
       waiting === null
-        ? beat
+        ? batch
         : {
-            ...beat,
-            heartbeats: [...waiting.heartbeats, ...beat.heartbeats],
-            responses: [...waiting.responses, ...beat.responses],
+            ...batch,
+            heartbeats: [...waiting.heartbeats, ...batch.heartbeats],
+            responses: [...waiting.responses, ...batch.responses],
           };
     return true;
   }

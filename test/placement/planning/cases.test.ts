@@ -27,7 +27,7 @@ const schedulers: Readonly<Record<string, Scheduler>> = {
 function described(result: CheckResult): string {
   if (result.kind === 'healthy') return 'healthy';
   if (result.kind === 'plan') return `${result.plan.kind}: ${result.plan.steps.map(describeStep).join('; ')}`;
-  return `${result.kind}: ${result.wants.reason}; ${describeBlockingReason(result.blocker, nowMs)}`;
+  return `${result.kind}: ${result.desired.reason}; ${describeBlockingReason(result.blocker, nowMs)}`;
 }
 
 function checked({ view: spec, perStore }: PlacementCase): string {

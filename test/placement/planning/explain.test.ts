@@ -63,9 +63,9 @@ t.test('reports that a limit blocks a repair', async (t) => {
 t.test('explains the drain of a store and its blocked shards', async (t) => {
   const spec: ViewSpec = { stores: [{ state: 'draining' }, {}, {}], shards: [{ replicas: three, leader: 1 }] };
   const blocker = { kind: 'noCandidate', rejected: [] } as const;
-  const wants = { kind: 'drain-replica', reason: 'store 1 is being drained' };
+  const desired = { kind: 'drain-replica', reason: 'store 1 is being drained' };
   const shardIds = spec.shards.map((_, at) => at + 1);
-  const context = contextOf(spec, { blocked: new Map(shardIds.map((id) => [id, { wants, blocker }])) });
+  const context = contextOf(spec, { blocked: new Map(shardIds.map((id) => [id, { desired, blocker }])) });
   const store = must(context.planning.view.state.stores.get(1), 'the store');
   const found = explainStore(context, store).map((d) => `${d.by}: ${d.wants}: ${d.blocker?.kind ?? 'nothing'}`);
   t.same(found, [

@@ -46,7 +46,7 @@ export class Recorder implements TransportHandlers {
     for (const { groupId, message } of messages) this.#record({ type: 'message', from, groupId, message });
   }
 
-  beat(from: number, beat: HeartbeatBatch): void {
+  heartbeats(from: number, beat: HeartbeatBatch): void {
     this.#record({ type: 'beat', from, beat });
   }
 

@@ -35,19 +35,19 @@ export interface GroupHeartbeat {
   readonly term: number;
   readonly commit: number;
   readonly context: number;
-  readonly sleep: BeatSleep;
+  readonly sleep: HeartbeatFlag;
 }
 
 /** The hibernation flag of one group in a store heartbeat. */
-export const BeatSleep = Object.freeze({
+export const HeartbeatFlag = Object.freeze({
   /** No change. */
   none: 0,
   /** In a heartbeat, a request to hibernate. In a response, confirmation that the replica is hibernating. */
-  sleep: 1,
+  hibernate: 1,
   /** Replaces a heartbeat when the leader's replica has stopped but its host is still running. */
   leaderStopped: 2,
 } as const);
-export type BeatSleep = (typeof BeatSleep)[keyof typeof BeatSleep];
+export type HeartbeatFlag = (typeof HeartbeatFlag)[keyof typeof HeartbeatFlag];
 
 const sequenceTag = (1 << 3) | 0;
 const syncAgeTag = (2 << 3) | 0;
@@ -142,10 +142,10 @@ export function readHeartbeatBatch(reader: Reader): HeartbeatBatch {
   return { sequence, syncAgeMs, diskFull, clock, heartbeats, responses };
 }
 
-type BeatColumn = (row: GroupHeartbeat) => number;
+type HeartbeatColumn = (row: GroupHeartbeat) => number;
 
 /** In the order of their field numbers, from 1 on. */
-const columns: readonly BeatColumn[] = [
+const columns: readonly HeartbeatColumn[] = [
   (row) => row.groupId,
   (row) => row.from,
   (row) => row.to,
@@ -162,7 +162,7 @@ const batchHeaderBytesMax = 256;
 
 function encodeColumns(rows: readonly GroupHeartbeat[]): Buffer {
   const lists = columns.map((column) => rows.map(column));
-  if (rows.every(({ sleep }) => sleep === BeatSleep.none)) lists.pop();
+  if (rows.every(({ sleep }) => sleep === HeartbeatFlag.none)) lists.pop();
   const writer = new Writer(lists.reduce((sum, list) => sum + numbersFieldSize(list), 0));
   for (const [at, list] of lists.entries()) writer.numbersField(((at + 1) << 3) | 2, list);
   return writer.finish();
@@ -175,10 +175,10 @@ function readColumns(reader: Reader): GroupHeartbeat[] {
     const list = lists[(tag >>> 3) - 1];
     if (list === undefined || !reader.numbers(tag, list)) reader.skip(tag);
   }
-  const [groupIds = [], from = [], to = [], terms = [], commits = [], contexts = [], sleeps = []] = lists;
+  const [groupIds = [], from = [], to = [], terms = [], commits = [], contexts = [], flags = []] = lists;
   const rows = groupIds.length;
   for (const list of lists)
-    if (list.length !== rows && (list !== sleeps || list.length > 0))
+    if (list.length !== rows && (list !== flags || list.length > 0))
       throw new WireError('the columns of a store heartbeat differ in length');
   return groupIds.map((groupId, i) => ({
     groupId,
@@ -187,11 +187,11 @@ function readColumns(reader: Reader): GroupHeartbeat[] {
     term: terms[i] ?? 0,
     commit: commits[i] ?? 0,
     context: contexts[i] ?? 0,
-    sleep: knownSleep(sleeps[i] ?? 0),
+    sleep: toKnownFlag(flags[i] ?? 0),
   }));
 }
 
 /** An unknown value from a later version is treated as `none`. */
-function knownSleep(value: number): BeatSleep {
-  return value === BeatSleep.sleep || value === BeatSleep.leaderStopped ? value : BeatSleep.none;
+function toKnownFlag(value: number): HeartbeatFlag {
+  return value === HeartbeatFlag.hibernate || value === HeartbeatFlag.leaderStopped ? value : HeartbeatFlag.none;
 }
