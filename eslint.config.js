@@ -56,6 +56,7 @@ const ownProcessFiles = [
   'src/engine/rocksdb/**',
   'src/transport/port/grpc_server.ts',
   'store/store_server.ts',
+  'store/supervisor/**',
   'placement/placement_server.ts',
 ];
 

@@ -19,7 +19,7 @@ export const storesMax = 10_000;
 export const idsPerCallMax: number = 1_024;
 /** The highest id that a store may report. Allocation continues above it, and session ids end at 2^43. */
 export const reportedIdMax: number = 2 ** 42;
-/** Maximum labels of one store, and maximum bytes of each name and value. */
+/** Maximum labels of one store, not counting `machine`, and maximum bytes of each name and value. */
 export const labelsPerStoreMax = 32;
 export const labelBytesMax = 256;
 /** The longest address that a store may register. */

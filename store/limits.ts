@@ -341,3 +341,18 @@ export const rateBurstMs = 1_000;
 export const rateRetryQueueMsMax = 2_000;
 /** Reports within this interval repeat the previous request rates, because a short sample would be noisy. */
 export const rateSampleMsMin = 500;
+
+/** The stores that one supervisor runs. The default ports of a store are further apart than this. */
+export const processesMax = 128;
+/** With `processes: auto`, a store gets a core for its event loop and one for its disk work. */
+export const coresPerProcess = 2;
+/** The memory that a store needs with the default caches, in bytes. */
+export const memoryBytesPerProcess: number = 1024 * 1024 * 1024;
+/** The smallest share of a cache that a supervised store gets, in bytes. */
+export const cacheShareBytesMin: number = 4 * 1024 * 1024;
+/** The backoff before a supervised store is restarted. It starts over once a store has run for `maxMs`. */
+export const restartDelays = Object.freeze({ firstMs: 1_000, maxMs: 30_000 });
+/** A supervised store is killed if it has not stopped by then. The supervisor itself exits after 15 s. */
+export const childStopMsMax = 14_000;
+/** How long a supervisor waits for the stores of a killed predecessor, which stop within 15 s. */
+export const orphanWaitMsMax = 20_000;

@@ -4,7 +4,8 @@ import { runServer } from '../src/config/run_server.js';
 import { StoreDirectoryError, StoreDirectoryInUseError } from './store_directory.js';
 import { PlacementRejection } from './placement/registration.js';
 import { storeConfigSchema } from './store_config.js';
-import { StoreServer } from './store_server.js';
+import { needsSupervisor } from './supervisor/process_plan.js';
+import { asSupervisedStore, StoreStartError, Supervisor } from './supervisor/supervisor.js';
 
 /** V8 settings for a process that allocates many objects, most of which live for a few milliseconds. */
 const v8Flags = [
@@ -24,9 +25,16 @@ export function main(argv: readonly string[]): Promise<void> {
       name: 'skerry-store',
       description: 'A store of a Skerry cluster',
       schema: storeConfigSchema,
-      create: (options) => new StoreServer(options),
+      create: async (own) => {
+        const supervised = asSupervisedStore(own);
+        if (supervised === null && needsSupervisor(own.config)) return new Supervisor(own, argv);
+        // A supervisor does not pay for the code of a store, in time or in memory.
+        const { StoreServer } = await import('./store_server.js');
+        return new StoreServer(supervised ?? own);
+      },
       ready: (server) => server.ready(),
       chooseExitCode: (error) => {
+        if (error instanceof StoreStartError) return error.exitCode;
         if (error instanceof StoreDirectoryInUseError) return exitCodes.conflict;
         return error instanceof StoreDirectoryError || error instanceof PlacementRejection ? exitCodes.usage : null;
       },

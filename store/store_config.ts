@@ -4,6 +4,7 @@ import { isWildcard, parseHostPort, wildcardProblem } from '../src/transport/por
 import { cacheBytesDefault, cacheBytesMin } from '../src/engine/limits.js';
 import { engineSelectionSchema } from '../src/engine/open_engine.js';
 import { slowRequestMsDefault } from './activity/limits.js';
+import { processesMax } from './limits.js';
 
 const hostPort = z
   .string()
@@ -12,6 +13,9 @@ const hostPort = z
 const integer = z.number().int();
 const bytes = integer.positive();
 const amount = integer.nonnegative();
+
+const isProcessCount = (text: string): boolean =>
+  text === 'auto' || (/^[1-9]\d*$/.test(text) && Number(text) <= processesMax);
 
 /** Configuration of skerry-store. Spelling in files, environment and flags: src/base/config_schema.ts. */
 export const storeConfigSchema = z.object({
@@ -25,6 +29,13 @@ export const storeConfigSchema = z.object({
     .record(z.string().min(1), z.string().min(1, 'a label must have the form key=value'))
     .default({})
     .describe('labels that describe the location of the store, for example host=h1,zone=a'),
+  processes: z
+    .preprocess(
+      (provided) => (typeof provided === 'number' ? String(provided) : provided),
+      z.string().refine(isProcessCount, `must be auto or a whole number from 1 to ${processesMax}`),
+    )
+    .default('1')
+    .describe('number of stores to run on this machine, on consecutive ports; auto selects one per two cores'),
   metricsAddress: hostPort
     .default('127.0.0.1:0')
     .describe('host:port of the /metrics endpoint; port 0 selects a free port'),

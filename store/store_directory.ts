@@ -87,7 +87,7 @@ export class StoreDirectory {
   /** Opens or creates a directory, and increments its incarnation. @throws StoreDirectoryError */
   static open(path: string): StoreDirectory {
     mkdirSync(path, { recursive: true, mode: 0o700 });
-    lock(path);
+    lockDirectory(path, 'lock');
     try {
       const known = readIdentity(path);
       const fresh = {
@@ -154,6 +154,16 @@ export function findDirectoryHolder(path: string): number | null {
   return holder !== null && (isAlive(holder) || holder.pid === process.pid) ? holder.pid : null;
 }
 
+/** Whether no store has registered with this directory. An unreadable identity counts as a registered one. */
+export function isNewDirectory(path: string): boolean {
+  try {
+    return (readIdentity(path)?.storeId ?? 0) === 0;
+  } catch (error) {
+    if (error instanceof StoreDirectoryError) return false;
+    throw error;
+  }
+}
+
 function readIdentity(path: string): StoreIdentity | null {
   let text: string;
   try {
@@ -199,9 +209,12 @@ function parseIdentity(text: string): StoreIdentity | null {
   }
 }
 
-/** Acquires the lock file. A lock is stale, and is replaced, if its pid is unused or has been reused. */
-function lock(directory: string): void {
-  const path = join(directory, 'lock');
+/**
+ * Acquires a lock file. A lock is stale, and is replaced, if its pid is unused or has been reused.
+ * @throws StoreDirectoryInUseError
+ */
+export function lockDirectory(directory: string, fileName: string): void {
+  const path = join(directory, fileName);
   for (;;) {
     try {
       writeFileSync(path, `${process.pid} ${readProcessStartTime(process.pid)}\n`, { flag: 'wx' });

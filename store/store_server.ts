@@ -25,6 +25,7 @@ import { startMetricsServer } from '../src/transport/port/metrics.js';
 import { storeMetrics } from './store_metrics.js';
 import { DenoKvServer } from '../src/deno_kv/index.js';
 import { RedisServer } from '../src/redis/index.js';
+import { withMachineLabel } from './placement/machine_label.js';
 import { PlacementCalls, RpcPlacementConnector } from './placement/placement_calls.js';
 import { placementRecoveryService } from './placement/placement_recovery_service.js';
 import { RecordedVersion } from './placement/recorded_version.js';
@@ -53,6 +54,7 @@ export class StoreServer {
   readonly #connector: RpcPlacementConnector;
   readonly #members: PlacementCalls;
   readonly #registration: Registration;
+  readonly #labels: Readonly<Record<string, string>>;
   #port: PortListener | null = null;
   #directory: StoreDirectory | null = null;
   #engine: Engine | null = null;
@@ -70,6 +72,7 @@ export class StoreServer {
     const problems = storeConfigProblems(options.config);
     if (problems.length > 0) throw new ConfigError(problems);
     this.#options = options;
+    this.#labels = withMachineLabel(options.config.labels);
     this.#tls = loadServerTls(options.config, 'store', this.#runtime, options.logger);
     requireName(this.#tls, options.config.advertiseAddress ?? options.config.address);
     this.#connector = new RpcPlacementConnector(dialGrpc(this.#runtime, this.#tls?.dialling('placement')));
@@ -229,7 +232,7 @@ export class StoreServer {
 
   #asRegistered(): StoreDescription {
     const { config } = this.#options;
-    const labels = Object.entries(config.labels).map(([key, value]) => ({ key, value }));
+    const labels = Object.entries(this.#labels).map(([key, value]) => ({ key, value }));
     const { clusterId = 0, storeId = 0, directoryId = '' } = this.#directory?.identity ?? {};
     const ids = { clusterId, storeId, directoryId };
     const { kind: engine } = config.engine;

@@ -18,5 +18,7 @@ data_dir: /var/lib/skerry/store
 labels:
   host: store1
   zone: a
+# The number of stores on this machine, or auto for one per two cores. They use consecutive ports.
+processes: 1
 metrics_address: 127.0.0.1:9100
 log_level: info

@@ -24,14 +24,16 @@ placement:
   config: {}
 
 store:
-  # The number of stores. It must be at least the number of replicas per shard.
+  # The number of store pods. It must be at least the number of replicas per shard.
   replicas: 3
+  # The stores in each pod, which share its volume. Request two cores and 2 GiB of memory for each.
+  processes: 1
   storage: { size: 50Gi, className: '' }
   resources: { requests: { cpu: '1', memory: 2Gi } }
   nodeSelector: {}
   tolerations: []
   # Settings of deploy/config/store.yaml, except those that the chart sets: addresses, placement, data_dir,
-  # labels and the TLS files.
+  # labels, processes and the TLS files.
   config: {}
   # Serve Redis clients on port 6379, and Deno KV clients on 4512, each through one Service in front of all stores.
   redis: false

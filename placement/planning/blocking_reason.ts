@@ -43,6 +43,7 @@ export type BlockingReason =
 const rejectionTexts = {
   holdsReplica: 'already holds a replica',
   sharesHost: 'shares its host with another replica',
+  sharesMachine: 'shares its machine with another replica',
   labels: 'lacks a label that the policy requires',
   draining: 'is being drained',
   maintenance: 'is in maintenance',

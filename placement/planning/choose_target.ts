@@ -1,7 +1,7 @@
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import type { Rejection, RejectionKind } from './blocking_reason.js';
-import { distinctValues, isOnSeparateHost } from './isolation.js';
+import { countOnSameMachine, distinctValues, isOnSeparateHost } from './isolation.js';
 import { replicaBaseBytes } from '../limits.js';
 import { computeZoneExcess } from './rules/fit.js';
 import { hasLabels, type PlacementRules, spreadCounted } from './rules/placement_rules.js';
@@ -84,7 +84,8 @@ export type TargetChoice =
  * 1. The store has the leader labels, if no other voter has them.
  * 2. Its disk is not nearly full.
  * 3. The voters span as many zones as possible, and no zone has a majority.
- * 4. It has the lowest replica score.
+ * 4. Its machine has the fewest voters.
+ * 5. It has the lowest replica score.
  *
  * `withoutStoreId` is the store whose replica is being replaced, or 0.
  */
@@ -103,27 +104,49 @@ export function findTarget(
     role.for === 'voter' && rules.leaderOn.length > 0 && !voters.some((s) => hasLabels(s, rules.leaderOn));
   const labels = role.for === 'voter' ? rules.votersOn : role.on;
   const rejected: Rejection[] = [];
+  const rankZone = zoneRanker(rules, voters);
   let best: StoreLoad | null = null;
   let bestRank = -1;
+  const isBetter = (load: StoreLoad, rank: number): boolean =>
+    best === null || rank > bestRank || (rank === bestRank && replicaScore(load) < replicaScore(best));
   for (const load of loads.values()) {
     const { store } = load;
+    const leaderLocation = wantsLeaderLocation && hasLabels(store, rules.leaderOn) ? leaderLocationRank : 0;
+    const zones = rankZone(store);
+    const space = hasSpace(load) ? 1 : 0;
+    // If the policy requires a number of zones, zones take precedence over free space.
+    const location = leaderLocation + (rules.spreadOver > 0 ? 2 * zones + space : zones + space * spaceRank);
+    // In a large cluster this skips most stores before the costly checks. Once there is a candidate, their
+    // rejections are not needed.
+    if (!isBetter(load, location)) continue;
     const kind = rejectionFor(view, load, holderIds, labels, others);
     if (kind !== null) {
       if (store.storeId !== withoutStoreId) rejected.push({ storeId: store.storeId, kind });
       continue;
     }
-    const leaderLocation = wantsLeaderLocation && hasLabels(store, rules.leaderOn) ? leaderLocationRank : 0;
-    const after = [...voters, store];
-    const zones = spreadCounted(rules, distinctValues(after, rules.spread)) - computeZoneExcess(rules, after);
-    const space = hasSpace(load) ? 1 : 0;
-    // If the policy requires a number of zones, zones take precedence over free space.
-    const rank = leaderLocation + (rules.spreadOver > 0 ? 2 * zones + space : zones + space * spaceRank);
-    if (best === null || rank > bestRank || (rank === bestRank && replicaScore(load) < replicaScore(best))) {
+    // The fraction only decides between stores that are equal in all of the above.
+    const rank = location - countOnSameMachine(store, voters) / (voters.length + 1);
+    if (isBetter(load, rank)) {
       best = load;
       bestRank = rank;
     }
   }
   return best === null ? { store: null, rejected } : { store: best.store };
+}
+
+/** Returns a function that rates the zones of the voters after adding a store. It is computed once per zone. */
+function zoneRanker(rules: PlacementRules, voters: readonly StoreRecord[]): (store: StoreRecord) => number {
+  const ranks = new Map<string | undefined, number>();
+  return (store) => {
+    const zone = store.labels.find(({ key }) => key === rules.spread)?.value;
+    let rank = ranks.get(zone);
+    if (rank === undefined) {
+      const after = [...voters, store];
+      rank = spreadCounted(rules, distinctValues(after, rules.spread)) - computeZoneExcess(rules, after);
+      ranks.set(zone, rank);
+    }
+    return rank;
+  };
 }
 
 /** More than the number of zones that a shard's voters can be in. */

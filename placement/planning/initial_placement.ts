@@ -1,6 +1,6 @@
 import HashRing from 'hashring';
 import { must } from '../../src/base/assert.js';
-import { distinctHosts, distinctValues, isOnSeparateHost } from './isolation.js';
+import { countOnSameMachine, distinctHosts, distinctValues, isOnSeparateHost } from './isolation.js';
 import { computeZoneExcess } from './rules/fit.js';
 import { hasLabels, type PlacementRules } from './rules/placement_rules.js';
 import type { StoreRecord } from '../state/state_records.js';
@@ -24,6 +24,11 @@ export interface InitialPlacement {
   readonly loads: readonly StoreLoad[];
 }
 
+/** The stores that a shard takes from the ring, whose cost is quadratic in them. The others follow in order. */
+const ringStoresMax = 64;
+/** The virtual nodes of a store. A cluster with more stores uses fewer, which bounds the cost of the ring. */
+const vnodesPerStore = 40;
+
 interface Bin {
   readonly store: StoreRecord;
   readonly load: StoreLoad;
@@ -46,9 +51,9 @@ export function placeInitially(options: InitialPlacement): number[][] | null {
   const ring = buildRing(loads);
   const placed: Bin[][] = [];
   for (let i = 0; i < shards; i++) {
-    const preferred = ring.range(`${options.seed}/${i}`, loads.length);
-    const order = preferred.map((name) => must(bins.get(parseNodeName(name)), 'a store of the ring'));
-    const chosen = chooseStores(order, rules);
+    const names = ring.range(`${options.seed}/${i}`, Math.min(loads.length, ringStoresMax));
+    const preferred = names.map((name) => must(bins.get(parseNodeName(name)), 'a store of the ring'));
+    const chosen = chooseStores([...new Set([...preferred, ...bins.values()])], rules);
     for (const bin of chosen) bin.replicas++;
     placed.push(chosen);
   }
@@ -63,7 +68,8 @@ export function placeInitially(options: InitialPlacement): number[][] | null {
 function buildRing(loads: readonly StoreLoad[]): HashRing {
   const servers: Record<string, { weight: number }> = {};
   for (const load of loads) servers[toNodeName(load.store.storeId)] = { weight: Math.round(load.weight * 16) };
-  return new HashRing(servers, 'md5', { 'max cache size': 1 });
+  const vnodes = Math.ceil(vnodesPerStore * Math.min(1, ringStoresMax / loads.length));
+  return new HashRing(servers, 'md5', { 'max cache size': 1, 'vnode count': vnodes });
 }
 
 function toNodeName(storeId: number): string {
@@ -98,7 +104,8 @@ function fairCaps(loads: readonly StoreLoad[], shards: number, replicaCount: num
 
 /**
  * Chooses stores in preference order: first one with the leader labels, then stores in different zones so
- * that no zone has a majority, and below their cap where possible. The hosts are always distinct.
+ * that no zone has a majority, on different machines, and below their cap where possible. The hosts are
+ * always distinct.
  */
 function chooseStores(order: readonly Bin[], rules: PlacementRules): Bin[] {
   const { voters: count, spread, leaderOn } = rules;
@@ -108,6 +115,14 @@ function chooseStores(order: readonly Bin[], rules: PlacementRules): Bin[] {
       if (chosen.length === count) return;
       if (chosen.includes(bin) || !allowed(bin)) continue;
       if (isOnSeparateHost(bin.store, toStores(chosen))) chosen.push(bin);
+    }
+  };
+  /** Fills the machines evenly, and on each of them prefers stores below their cap. */
+  const takeByMachine = (allowed: (bin: Bin) => boolean): void => {
+    for (let sharing = 0; sharing < count; sharing++) {
+      const fits = (bin: Bin): boolean => allowed(bin) && countOnSameMachine(bin.store, toStores(chosen)) <= sharing;
+      take((bin) => belowCap(bin) && fits(bin));
+      take(fits);
     }
   };
   const addsZone = (bin: Bin): boolean => {
@@ -124,12 +139,9 @@ function chooseStores(order: readonly Bin[], rules: PlacementRules): Bin[] {
     const leaderBin = leaderBins.find(belowCap) ?? leaderBins[0];
     if (leaderBin !== undefined) chosen.push(leaderBin);
   }
-  take((bin) => addsZone(bin) && belowCap(bin));
-  take(addsZone);
-  take((bin) => belowCap(bin) && !addsZoneExcess(bin));
-  take((bin) => !addsZoneExcess(bin));
-  take(belowCap);
-  take(() => true);
+  takeByMachine(addsZone);
+  takeByMachine((bin) => !addsZoneExcess(bin));
+  takeByMachine(() => true);
   return chosen;
 }
 
@@ -177,6 +189,7 @@ function lessLoaded(chosen: readonly Bin[], from: Bin, bins: readonly Bin[], rul
     if (isOnlyLeaderLocation && !hasLabels(bin.store, leaderOn)) continue;
     const after = [...others, bin.store];
     if (!isOnSeparateHost(bin.store, others) || distinctValues(after, spread) < zones) continue;
+    if (countOnSameMachine(bin.store, others) > countOnSameMachine(from.store, others)) continue;
     if (computeZoneExcess(rules, after) <= zoneExcess) best = bin;
   }
   return best;

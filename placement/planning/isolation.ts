@@ -1,15 +1,18 @@
+import { hostLabelKey, machineLabelKey } from '../../src/base/store_labels.js';
 import type { StoreRecord } from '../state/state_records.js';
 
 /**
- * Two labels keep the replicas of a shard in separate failure domains.
+ * Three labels keep the replicas of a shard in separate failure domains.
  *
  * - `host` is a hard constraint: no two replicas share a host, because all stores on a machine fail with it.
  *   A store without this label counts as its own host.
+ * - `machine` is a preference. A store without a `host` label sets it by itself. It is not a constraint,
+ *   because a cluster for development has all of its stores on one machine.
  * - `zone`, or the label that the keyspace's policy names, is a preference: the replicas should span as many
  *   values as possible, and no value should have a majority.
  */
 export function hostLabel(store: Pick<StoreRecord, 'storeId' | 'labels'>): string {
-  const label = store.labels.find((l) => l.key === 'host');
+  const label = store.labels.find((l) => l.key === hostLabelKey);
   // The NUL prefix keeps this generated name from colliding with a real label.
   return label === undefined ? `\u0000store ${store.storeId}` : label.value;
 }
@@ -37,4 +40,34 @@ export function largestShare(stores: readonly StoreRecord[], label: string): num
 export function isOnSeparateHost(store: StoreRecord, others: readonly StoreRecord[]): boolean {
   const host = hostLabel(store);
   return others.every((other) => hostLabel(other) !== host);
+}
+
+/** Returns a name that is equal for the stores that are known to run on one machine. */
+export function machineName(store: Pick<StoreRecord, 'storeId' | 'labels'>): string {
+  const hasHost = store.labels.some((l) => l.key === hostLabelKey);
+  const label = hasHost ? undefined : store.labels.find((l) => l.key === machineLabelKey);
+  return label === undefined ? hostLabel(store) : `\u0000machine ${label.value}`;
+}
+
+/** Counts the other stores that run on the machine of `store`. */
+export function countOnSameMachine(store: StoreRecord, others: readonly StoreRecord[]): number {
+  const machine = machineName(store);
+  return others.filter((other) => machineName(other) === machine).length;
+}
+
+/** Counts the pairs of stores that share a machine. An even spread over the machines has the fewest. */
+export function countMachinePairs(stores: readonly StoreRecord[]): number {
+  const machines = stores.map(machineName);
+  let pairs = 0;
+  for (const [at, machine] of machines.entries()) {
+    for (let earlier = 0; earlier < at; earlier++) if (machines[earlier] === machine) pairs++;
+  }
+  return pairs;
+}
+
+/** The lowest possible result of countMachinePairs() for this many stores and machines. */
+export function minMachinePairs(stores: number, machines: number): number {
+  let pairs = 0;
+  for (let at = 0; at < stores; at++) pairs += Math.floor(at / Math.max(1, machines));
+  return pairs;
 }

@@ -3,7 +3,7 @@ import type { OperatorTable } from '../operators/operator_table.js';
 import type { ShardRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { type StoreLoad, storeLoads } from '../view/store_loads.js';
-import { distinctValues } from './isolation.js';
+import { distinctValues, machineName } from './isolation.js';
 import { growingShardsMax, type MoveLimits, type PlanningSettings, type ShardSizes } from './planning_settings.js';
 import { hasLabels, labelsText, type PlacementRules } from './rules/placement_rules.js';
 import { SchedulerCursors } from './schedulers/cursors.js';
@@ -19,6 +19,7 @@ export class PlanningContext {
   /** The positions at which the previous round stopped. */
   readonly cursors: SchedulerCursors;
   readonly #values = new Map<string, number>();
+  readonly #machineCounts = new Map<string, number>();
 
   constructor(
     view: ClusterView,
@@ -43,6 +44,18 @@ export class PlanningContext {
     if (partitioning === Partitioning.HASH) return 0;
     const open = [...this.loads.values()].filter((load) => load.acceptsReplicas).length;
     return Math.min(growingShardsMax, open * this.sizes.perStore);
+  }
+
+  /** Counts the machines of the stores that can accept a voter. */
+  machineCount({ votersOn }: PlacementRules): number {
+    const key = labelsText(votersOn);
+    let count = this.#machineCounts.get(key);
+    if (count === undefined) {
+      const open = [...this.loads.values()].filter((l) => l.acceptsReplicas && hasLabels(l.store, votersOn));
+      count = new Set(open.map(({ store }) => machineName(store))).size;
+      this.#machineCounts.set(key, count);
+    }
+    return count;
   }
 
   /** Counts the distinct values of the spread label among the stores that can accept a voter. */

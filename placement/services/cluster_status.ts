@@ -8,6 +8,7 @@ import type { ShardRecord } from '../state/state_records.js';
 import { backupReports } from '../view/backup_reports.js';
 import { keyspaceToWire, storeToWire } from './convert.js';
 import { findLimitWarnings } from './limits_service.js';
+import { findMachineWarnings } from './machine_warnings.js';
 import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
 
 /** Maximum issues of one kind that are listed. The others are only counted. */
@@ -50,7 +51,7 @@ export function clusterStatus(
     clusterVersion: state.clusterVersion,
     versionHeld: state.isVersionHeld,
     versionBlockers: [...member.versionBlockers],
-    warnings: work === null ? [] : findLimitWarnings(work),
+    warnings: [...findMachineWarnings(state), ...(work === null ? [] : findLimitWarnings(work))],
   };
 }
 

@@ -1,3 +1,4 @@
+import { machineLabelKey } from '../../src/base/store_labels.js';
 import type { ServerDuplexStream, ServerWritableStream } from '@grpc/grpc-js';
 import { sessionIdFor } from '../../src/access/session_owner.js';
 import {
@@ -208,7 +209,8 @@ function checkRegistration(request: RegisterStoreRequest): void {
   if (bytes(request.address) > addressBytesMax) rejectArgument('address', 'ADDRESS_TOO_LONG');
   if (request.directoryId === '') rejectArgument('directory_id', 'DIRECTORY_ID_EMPTY');
   if (bytes(request.directoryId) > labelBytesMax) rejectArgument('directory_id', 'DIRECTORY_ID_TOO_LONG');
-  if (request.labels.length > labelsPerStoreMax) rejectArgument('labels', 'TOO_MANY_LABELS');
+  const configured = request.labels.length - Number(request.labels.some(({ key }) => key === machineLabelKey));
+  if (configured > labelsPerStoreMax) rejectArgument('labels', 'TOO_MANY_LABELS');
   for (const { key, value } of request.labels) {
     if (key === '' || value === '') rejectArgument('labels', 'LABEL_EMPTY');
     if (bytes(key) > labelBytesMax || bytes(value) > labelBytesMax) rejectArgument('labels', 'LABEL_TOO_LONG');

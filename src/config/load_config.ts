@@ -41,6 +41,11 @@ export interface LoadConfigOptions<S extends ConfigObject> {
 
 /** Throws ConfigError with every problem found in the first source that has one. */
 export function loadConfig<S extends ConfigObject>(options: LoadConfigOptions<S>): z.output<S> {
+  return resolveConfig(options.schema, readConfigSources(options));
+}
+
+/** Returns the flags, the environment and the file, in their order of precedence. @throws ConfigError */
+export function readConfigSources(options: LoadConfigOptions<ConfigObject>): ConfigSource[] {
   const keys = configKeys(options.schema);
   const flags = new Map<string, unknown>();
   for (const key of keys) {
@@ -61,7 +66,7 @@ export function loadConfig<S extends ConfigObject>(options: LoadConfigOptions<S>
   if (typeof fileName === 'string' && fileName !== '') {
     sources.push({ values: fileValues(keys, readYaml(fileName), fileName), describe: () => fileName });
   }
-  return resolveConfig(options.schema, sources);
+  return sources;
 }
 
 /** The parser's own messages quote the file, which may contain a passphrase, so they are never passed on. */

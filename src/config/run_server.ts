@@ -2,14 +2,14 @@ import { Command } from 'commander';
 import { type Logger as PinoLogger, pino } from 'pino';
 import type { z } from 'zod';
 import { AssertionError } from '../base/assert.js';
-import { ConfigError } from '../base/config_schema.js';
+import { ConfigError, resolveConfig } from '../base/config_schema.js';
 import { exitCodes } from '../base/exit_codes.js';
 import type { Logger } from '../base/logger.js';
 import { redactSecrets } from '../base/redact.js';
 import { errorMessage } from '../base/thrown.js';
 import { EngineError } from '../engine/engine.js';
 import { AddressInUseError, BindError } from '../transport/port/host_port.js';
-import { addConfigFlags, loadConfig } from './load_config.js';
+import { addConfigFlags, readConfigSources } from './load_config.js';
 import { packageVersion } from '../base/package_root.js';
 import { writeReadyFile } from './ready_file.js';
 
@@ -30,6 +30,8 @@ export interface Server {
 /** The facilities that the process provides to a server. */
 export interface OwnProcess<C> {
   readonly config: C;
+  /** The settings that do not come from a default, by their name in the file. */
+  readonly explicitSettings: ReadonlySet<string>;
   readonly logger: Logger;
   /**
    * Exits the process without acknowledging anything more, after a disk or engine failure or a violated
@@ -49,7 +51,7 @@ export interface ServerProgram<C extends ServerConfig, S extends Server> {
   readonly description: string;
   readonly schema: C;
   /** Throws ConfigError. */
-  readonly create: (provided: OwnProcess<z.output<C>>) => S;
+  readonly create: (provided: OwnProcess<z.output<C>>) => S | Promise<S>;
   /** Returns the fields of the server's ready line. */
   readonly ready: (server: S) => object;
   /** Returns the exit code for an error that is specific to this server, or null for any other error. */
@@ -89,15 +91,18 @@ export async function runServer<C extends ServerConfig, S extends Server>(
   for (const output of [process.stdout, process.stderr]) output.on('error', () => undefined);
   try {
     const environmentPrefix = `${program.name.toUpperCase().replaceAll('-', '_')}_`;
-    const config = loadConfig({ schema: program.schema, environmentPrefix, environment: process.env, flags });
+    const sources = readConfigSources({ schema: program.schema, environmentPrefix, environment: process.env, flags });
+    const config = resolveConfig(program.schema, sources);
+    const explicitSettings = new Set(sources.flatMap(({ values }) => [...values.keys()]));
     // pino's default destination would retry its last line forever once the log has no reader.
     logger = pino({ ...logFormat, level: config.logLevel, base: { name: program.name } }, process.stderr);
     const log = logger;
     const stop = (reason: string): void => closeAndExit(server, reason, log);
-    const server = program.create({ config, logger, fatal, stop });
+    const server = await program.create({ config, explicitSettings, logger, fatal, stop });
     if (flags['check'] === true) process.exit(exitCodes.ok);
     stopOnSignal(stop, flags['exitOnStdinEnd'] === true);
     await server.start();
+    if (closing) return;
     serving = true;
     const readyLine = `${JSON.stringify({ event: 'ready', ...program.ready(server) })}\n`;
     writeReadyFile(readyLine, logger);
@@ -151,9 +156,16 @@ function closeAndExit(server: Server, reason: string, logger: Logger): void {
 }
 
 function stopOnSignal(stop: (reason: string) => void, onStdinEnd: boolean): void {
-  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) process.on(signal, () => stop(signal));
+  let signals = 0;
+  // A parent that gets the same signal also ends the standard input. That is not a second request to stop.
+  const stopOnce = (reason: string): void => {
+    if (!closing) stop(reason);
+  };
+  for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
+    process.on(signal, () => (++signals > 1 ? stop(signal) : stopOnce(signal)));
+  }
   if (!onStdinEnd) return;
-  process.stdin.on('end', () => stop('standard input ended'));
-  process.stdin.on('error', () => stop('standard input failed'));
+  process.stdin.on('end', () => stopOnce('standard input ended'));
+  process.stdin.on('error', () => stopOnce('standard input failed'));
   process.stdin.resume();
 }

@@ -7,6 +7,8 @@ import t from 'tap';
 import { parseAllDocuments } from 'yaml';
 import { packageRoot } from '../../src/base/package_root.js';
 
+t.setTimeout(180_000);
+
 const skipWithout = (tool: string): string | false =>
   spawnSync(tool, ['--help']).error === undefined ? false : `there is no ${tool} on the PATH`;
 const skip = skipWithout('helm');
@@ -30,7 +32,7 @@ const everyPodSetting = [
 const installations: readonly (readonly [settings: string, resources: number])[] = [
   // The example in deploy/README.md.
   ['image.repository=registry.example.net/skerry,image.tag=latest,tls.issuer.name=my-ca-issuer', 10],
-  ['tls.secrets.placement=a,tls.secrets.store=b,serviceMonitor.enabled=true', 10],
+  ['tls.secrets.placement=a,tls.secrets.store=b,serviceMonitor.enabled=true,store.processes=4', 10],
   [`${everyPodSetting},backup.timeZone=UTC,backup.environmentSecret=s3,backup.encryptionKeySecret=key`, 11],
   [
     'tls.insecure=true,zones=false,placement.replicas=1,store.config.log_level=warn,store.redis=true,store.denoKv=true',
@@ -153,6 +155,7 @@ function startPod(server: string, index: number, folder: string, settings: strin
   }
   const { command = [], env = [] } = find('StatefulSet', `db-${server}`)?.spec?.template.spec.containers[0] ?? {};
   const fields = new Map([
+    ['spec.nodeName', 'node'],
     ['metadata.name', `db-${server}-${index}`],
     ["metadata.labels['apps.kubernetes.io/pod-index']", `${index}`],
   ]);
@@ -270,3 +273,20 @@ t.test(
     });
   },
 );
+
+t.test('a pod with several stores drains, probes and monitors each of them', { skip }, async (t) => {
+  const settings = 'tls.insecure=true,store.processes=3,serviceMonitor.enabled=true';
+  const folder = t.testdir();
+  const program = `[ "$1" = bin/skerry.js ] && exec echo "$@"\nenv; exec ${process.execPath} "$@" --check`;
+  writeFileSync(join(folder, 'node'), `#!/bin/sh\n${program}`, { mode: 0o755 });
+  const { status, stdout } = startPod('store', 0, folder, 'store.processes=3,zones=false,store.redis=true');
+  t.equal(status, 0);
+  t.match(stdout, /^SKERRY_STORE_PROCESSES=3$/m);
+  t.same(stdout.match(/(?<=drain db-store-0\.db-store\.default\.svc:)\d+(?= --cancel)/g), ['4100', '4101', '4102']);
+  const probe = renderPod('store', settings)?.containers[0]?.readinessProbe?.exec?.command;
+  t.same(probe?.slice(-3), ['9100', '9101', '9102']);
+  const ports = ['metrics', 'metrics', 'metrics-1', 'metrics-2'].map((port) => ({ port }));
+  t.match(specsOf<MonitorSpec>('ServiceMonitor', settings).get('db')?.endpoints, ports);
+  t.match(JSON.stringify(specsOf('Service', settings).get('db-store')), '{"name":"metrics-2","port":9102}');
+  t.throws(() => renderPod('store', 'tls.insecure=true,store.processes=auto'), /set store.processes to a whole/);
+});

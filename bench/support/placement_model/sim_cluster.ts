@@ -142,6 +142,13 @@ export class SimCluster {
       placeInitially({ seed: 'sim', shards, rules: plainRules(replicaCount), loads }),
       'enough stores',
     );
+    this.createPlacedKeyspace(placed, profile);
+  }
+
+  /** Creates a keyspace with one shard for each list of store ids, whose first store leads. */
+  createPlacedKeyspace(placed: readonly number[][], profile: ShardProfile = {}): void {
+    const shards = placed.length;
+    const replicaCount = must(placed[0], 'a shard').length;
     const keyspaceId = this.apply({
       kind: 'createKeyspace',
       name: `sim-${this.shards.size}`,

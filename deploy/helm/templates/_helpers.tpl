@@ -24,6 +24,18 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 {{- end }}
 
+{{/* The stores per pod. Their ports must be known here, so `auto` is not possible. */}}
+{{- define "skerry.processes" -}}
+{{- $count := .Values.store.processes | default 1 | int -}}
+{{- if lt $count 1 }}{{ fail "set store.processes to a whole number from 1" }}{{ end -}}
+{{ $count }}
+{{- end }}
+
+{{/* The name of a port of store number `index`. The first store has the plain name. */}}
+{{- define "skerry.portName" -}}
+{{ .name }}{{ if .index }}-{{ .index }}{{ end }}
+{{- end }}
+
 {{- define "skerry.hasTls" -}}
 {{- if not .Values.tls.insecure }}yes{{ end }}
 {{- end }}
@@ -98,15 +110,15 @@ tolerations: {{ toJson . }}
 {{- end }}
 {{- end }}
 
-{{/* `port` is open once the server serves. `helm upgrade --reuse-values` may leave waitForHealth unset. */}}
+{{/* Each of `ports` is open once its server serves. `helm upgrade --reuse-values` may leave waitForHealth unset. */}}
 {{- define "skerry.readiness" -}}
 readinessProbe:
   periodSeconds: 5
   {{- if eq (toString .root.Values.waitForHealth) "false" }}
-  tcpSocket: { port: {{ .port }} }
+  tcpSocket: { port: {{ last .ports }} }
   {{- else }}
   timeoutSeconds: 60
-  exec: { command: [bash, -c, {{ .root.Files.Get "files/readiness.sh" | toJson }}, readiness, "{{ .port }}"] }
+  exec: { command: [bash, -c, {{ .root.Files.Get "files/readiness.sh" | toJson }}, readiness{{ range .ports }}, "{{ . }}"{{ end }}] }
   {{- end }}
 {{- end }}
 

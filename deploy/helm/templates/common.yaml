@@ -25,7 +25,11 @@ spec:
   # Servers find each other before they are ready.
   publishNotReadyAddresses: true
   selector: {{ toJson $selector }}
-  ports: [{ name: {{ $server }}, port: {{ $port }} }, { name: metrics, port: 9100 }]
+  ports:
+    {{- range $index := until (eq $server "store" | ternary (include "skerry.processes" $root | int) 1) }}
+    - { name: {{ include "skerry.portName" (dict "name" $server "index" $index) }}, port: {{ add $port $index }} }
+    - { name: {{ include "skerry.portName" (dict "name" "metrics" "index" $index) }}, port: {{ add 9100 $index }} }
+    {{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -81,7 +85,8 @@ spec:
   selector: { matchLabels: { app.kubernetes.io/instance: {{ .Release.Name }} } }
   endpoints:
     {{- range $server, $firstPod := dict "placement" 1 "store" 0 }}
-    - port: metrics
+    {{- range $index := until (eq $server "store" | ternary (include "skerry.processes" $root | int) 1) }}
+    - port: {{ include "skerry.portName" (dict "name" "metrics" "index" $index) }}
       relabelings:
         - { sourceLabels: [__meta_kubernetes_service_label_app_kubernetes_io_component], regex: {{ $server }}, action: keep }
         # The job names are those of deploy/prometheus.
@@ -96,5 +101,6 @@ spec:
         # Prometheus dials IP addresses. All pods of a kind share one certificate, which names the first pod.
         serverName: {{ $name }}-{{ $firstPod }}.{{ $name }}.{{ $root.Release.Namespace }}.svc
       {{- end }}
+    {{- end }}
     {{- end }}
 {{- end }}

@@ -42,7 +42,7 @@ spec:
             - { name: SKERRY_PLACEMENT_ADDRESS, value: "0.0.0.0:4000" }
             - { name: SKERRY_PLACEMENT_DASHBOARD_ADDRESS, value: "127.0.0.1:9102" }
           ports: [{ name: placement, containerPort: 4000 }, { name: metrics, containerPort: 9100 }]
-          {{- include "skerry.readiness" (dict "root" . "port" 4000) | nindent 10 }}
+          {{- include "skerry.readiness" (dict "root" . "ports" (list 4000)) | nindent 10 }}
           resources: {{- toYaml .Values.placement.resources | nindent 12 }}
           volumeMounts: {{- include "skerry.mounts" . | nindent 12 }}
       volumes: {{- include "skerry.volumes" $about | nindent 8 }}

@@ -1,4 +1,6 @@
 {{- $about := dict "root" . "server" "store" -}}
+{{- $processes := include "skerry.processes" . | int -}}
+{{- $ports := untilStep 4100 (add 4100 $processes | int) 1 | join " " -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -42,12 +44,17 @@ spec:
             - -c
             - |
               if [ -f /where/labels ]; then export SKERRY_STORE_LABELS="$(cat /where/labels)"; fi
-              until node bin/skerry.js store drain "$SKERRY_STORE_ADVERTISE_ADDRESS" --cancel --leaders-only; do sleep 15; done &
+              for port in {{ $ports }}; do
+                until node bin/skerry.js store drain "${SKERRY_STORE_ADVERTISE_ADDRESS%:*}:$port" --cancel --leaders-only; do sleep 15; done
+              done &
               exec node bin/skerry-store.js
           env:
             {{- include "skerry.environment" $about | nindent 12 }}
             - { name: NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
             - { name: SKERRY_STORE_PLACEMENT, value: "{{ include "skerry.members" . }}" }
+            {{- if gt $processes 1 }}
+            - { name: SKERRY_STORE_PROCESSES, value: "{{ $processes }}" }
+            {{- end }}
             - { name: SKERRY_STORE_ADDRESS, value: "0.0.0.0:4100" }
             - { name: SKERRY_STORE_ADVERTISE_ADDRESS, value: "$(POD_NAME).{{ .Release.Name }}-store.{{ .Release.Namespace }}.svc:4100" }
             {{- if .Values.store.redis }}
@@ -59,14 +66,25 @@ spec:
             {{- end }}
             # Where there are no zones; otherwise the file in /where replaces it.
             - { name: SKERRY_STORE_LABELS, value: "host=$(NODE_NAME)" }
-          ports: [{ name: store, containerPort: 4100 }, { name: metrics, containerPort: 9100 }]
+          ports:
+            {{- range $index := until $processes }}
+            - { name: {{ include "skerry.portName" (dict "name" "store" "index" $index) }}, containerPort: {{ add 4100 $index }} }
+            - { name: {{ include "skerry.portName" (dict "name" "metrics" "index" $index) }}, containerPort: {{ add 9100 $index }} }
+            {{- end }}
           # The port for metrics is open once the store serves, the one for clients before its recovery.
-          {{- include "skerry.readiness" (dict "root" . "port" 9100) | nindent 10 }}
+          {{- include "skerry.readiness" (dict "root" . "ports" (untilStep 9100 (add 9100 $processes | int) 1)) | nindent 10 }}
           # Leaders leave first, so that nobody waits for an election. Some time is left for the log to be closed.
           lifecycle:
             preStop:
               exec:
-                command: [sh, -c, 'timeout 60 node bin/skerry.js store drain "$SKERRY_STORE_ADVERTISE_ADDRESS" --leaders-only --wait']
+                command:
+                  - sh
+                  - -c
+                  - |
+                    for port in {{ $ports }}; do
+                      timeout 60 node bin/skerry.js store drain "${SKERRY_STORE_ADVERTISE_ADDRESS%:*}:$port" --leaders-only --wait &
+                    done
+                    wait
           resources: {{- toYaml .Values.store.resources | nindent 12 }}
           volumeMounts:
             {{- include "skerry.mounts" . | nindent 12 }}

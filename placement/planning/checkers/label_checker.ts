@@ -1,6 +1,7 @@
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { findTarget, leaderScore, findLowestScore, rankSuccessors, voterHolders } from '../choose_target.js';
 import type { Rejection } from '../blocking_reason.js';
+import { minMachinePairs } from '../isolation.js';
 import { moveSteps } from '../../operators/plans.js';
 import { type Fit, computeRuleFit, findImprovement, minZoneExcess } from '../rules/fit.js';
 import { hasLabels, labelsText, type PlacementRules } from '../rules/placement_rules.js';
@@ -11,7 +12,7 @@ import { blocked, type CheckResult, repair, healthy } from './check_result.js';
 
 const kind = 'move-misplaced-replica';
 
-/** Moves a voter that violates the rules for hosts, labels, the leader's location or zones. */
+/** Moves a voter that violates the rules for hosts, labels, the leader's location, zones or machines. */
 export function checkLabels(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view } = context;
   const rules = view.effectiveRules(shard);
@@ -33,7 +34,8 @@ export function checkLabels(context: PlanningContext, shard: ShardRecord): Check
     if (criterion === null) continue;
     // A nearly full disk is reserved for replicas that no other store can accept, so do not use it for an
     // optional move.
-    const isOptional = criterion === 'zoneExcess' || (criterion === 'spread' && rules.spreadOver === 0);
+    const isOptional =
+      criterion === 'zoneExcess' || criterion === 'machinePairs' || (criterion === 'spread' && rules.spreadOver === 0);
     if (isOptional && !hasSpace(context.loads.get(found.store.storeId))) continue;
     const steps = moveSteps(view, shard, replica.storeId, found.store.storeId, context.loads);
     return repair(shard, kind, describeViolation(criterion, rules, replica.storeId, found.store.storeId), steps);
@@ -44,6 +46,7 @@ export function checkLabels(context: PlanningContext, shard: ShardRecord): Check
 /** A fast path that avoids the search, which examines every store for every voter. */
 function isOptimal(context: PlanningContext, rules: PlacementRules, fit: Fit, voters: number): boolean {
   if (fit.sharedHosts > 0 || fit.misplacedVoters > 0 || !fit.hasLeaderLocation) return false;
+  if (fit.machinePairs > 0 && fit.machinePairs > minMachinePairs(voters, context.machineCount(rules))) return false;
   const zones = context.spreadValues(rules);
   const required = rules.spreadOver === 0 ? zones : rules.spreadOver;
   return fit.spread >= Math.min(voters, required) && fit.zoneExcess <= minZoneExcess(rules, zones);
@@ -66,6 +69,8 @@ function describeViolation(
       return `store ${toStoreId} is in a ${rules.spread} of its own`;
     case 'zoneExcess':
       return `losing the ${rules.spread} of store ${fromStoreId} would lose the quorum`;
+    case 'machinePairs':
+      return `store ${fromStoreId} shares its machine with another replica`;
   }
 }
 

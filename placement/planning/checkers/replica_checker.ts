@@ -104,6 +104,7 @@ function removeExtra({ view, loads }: PlanningContext, shard: ShardRecord, voter
       store !== undefined && !hasLabels(store, rules.votersOn) ? 1 : 0,
       findRegression(fit, left) === null ? 1 : 0,
       -left.zoneExcess,
+      -left.machinePairs,
       replica.storeId === leaderStoreId ? 0 : 1,
       load === undefined ? 0 : replicaScore(load),
     ];

@@ -1,4 +1,4 @@
-import { distinctHosts, distinctValues, largestShare } from '../isolation.js';
+import { countMachinePairs, distinctHosts, distinctValues, largestShare } from '../isolation.js';
 import type { StoreRecord } from '../../state/state_records.js';
 import { hasLabels, type PlacementRules, spreadCounted } from './placement_rules.js';
 
@@ -16,6 +16,8 @@ export interface Fit {
    * The number of voters by which the fullest zone exceeds what the shard can lose without losing its quorum.
    */
   readonly zoneExcess: number;
+  /** Pairs of voters that run on one machine. */
+  readonly machinePairs: number;
 }
 
 export function computeRuleFit(rules: PlacementRules, stores: readonly StoreRecord[]): Fit {
@@ -25,6 +27,7 @@ export function computeRuleFit(rules: PlacementRules, stores: readonly StoreReco
     hasLeaderLocation: rules.leaderOn.length === 0 || stores.some((s) => hasLabels(s, rules.leaderOn)),
     spread: spreadCounted(rules, distinctValues(stores, rules.spread)),
     zoneExcess: computeZoneExcess(rules, stores),
+    machinePairs: countMachinePairs(stores),
   };
 }
 
@@ -52,7 +55,8 @@ export function findImprovement(before: Fit, after: Fit): keyof Fit | null {
     return after.misplacedVoters < before.misplacedVoters ? 'misplacedVoters' : null;
   if (after.hasLeaderLocation !== before.hasLeaderLocation) return after.hasLeaderLocation ? 'hasLeaderLocation' : null;
   if (after.spread !== before.spread) return after.spread > before.spread ? 'spread' : null;
-  return after.zoneExcess < before.zoneExcess ? 'zoneExcess' : null;
+  if (after.zoneExcess !== before.zoneExcess) return after.zoneExcess < before.zoneExcess ? 'zoneExcess' : null;
+  return after.machinePairs < before.machinePairs ? 'machinePairs' : null;
 }
 
 /** Returns the first criterion that a change makes worse, or null if there is none. */
@@ -61,5 +65,6 @@ export function findRegression(before: Fit, after: Fit): keyof Fit | null {
   if (after.misplacedVoters > before.misplacedVoters) return 'misplacedVoters';
   if (before.hasLeaderLocation && !after.hasLeaderLocation) return 'hasLeaderLocation';
   if (after.spread < before.spread) return 'spread';
-  return after.zoneExcess > before.zoneExcess ? 'zoneExcess' : null;
+  if (after.zoneExcess > before.zoneExcess) return 'zoneExcess';
+  return after.machinePairs > before.machinePairs ? 'machinePairs' : null;
 }

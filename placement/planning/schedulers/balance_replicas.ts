@@ -192,6 +192,8 @@ export function locationRejection(
     case 'spread':
     case 'zoneExcess':
       return 'fewerZones';
+    case 'machinePairs':
+      return 'sharesMachine';
   }
 }
 
