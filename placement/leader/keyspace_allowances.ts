@@ -6,9 +6,9 @@ import type { ClusterView } from '../view/cluster_view.js';
 import { divideRate, type RateDemand } from './rate_shares.js';
 
 interface LimitedKeyspace extends Omit<KeyspaceAllowance, 'requestShare'> {
-  /** The parts of the rate limit, by store. */
+  /** Each store's share of the rate limit. */
   readonly shares: ReadonlyMap<number, number>;
-  /** The part of a store that led no shard of the keyspace at the last update, and may lead one now. */
+  /** The share for a store that led no shard of the keyspace at the last update, and may lead one now. */
   readonly defaultShare: number;
 }
 
@@ -48,7 +48,7 @@ export class KeyspaceAllowances {
     return { keyspaces };
   }
 
-  /** Returns the limits and the use of each of these keyspaces. */
+  /** Returns the limits and the usage of each of these keyspaces. */
   statuses(keyspaces: readonly KeyspaceRecord[]): (KeyspaceLimitsStatus & { readonly name: string })[] {
     const demands = this.#collectDemands();
     return keyspaces.map(({ keyspaceId, name, limits }) => {

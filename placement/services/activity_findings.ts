@@ -23,8 +23,7 @@ export interface ActivityFinding {
 }
 
 /**
- * Picks the likely causes of slow requests out of the recent activity, so that the user need not compare
- * tables.
+ * Derives the likely causes of slow requests from the recent activity.
  */
 export function findSlowCauses(context: FindingContext): ActivityFinding[] {
   const { view, activity } = context.work;

@@ -79,7 +79,7 @@ class Resolution {
   }
 }
 
-/** The load of the last day, at a resolution that falls with the age. Its size is bounded. */
+/** The load of the last day, with older data at a lower resolution. Its size is bounded. */
 export class LoadSeries {
   readonly #resolutions = rangeMinutes.map((minutes) => ({ minutes, resolution: new Resolution(minutes) }));
 

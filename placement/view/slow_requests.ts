@@ -27,7 +27,7 @@ export class SlowRequests {
     this.#activity = activity;
   }
 
-  /** Adds the records of a report, except those that an earlier session has already carried. */
+  /** Adds the records of a report, except those that were already received in an earlier session. */
   record(storeId: number, incarnation: number, requests: readonly SlowRequest[]): void {
     if (requests.length === 0) return;
     const log = this.#logs.get(storeId) ?? { incarnation, lastSequence: 0, requests: [] };

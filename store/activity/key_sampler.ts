@@ -55,7 +55,7 @@ export class KeySampler {
     this.#skip -= accesses;
   }
 
-  /** Returns the counts to which a lock wait or conflict is added, or null if too many keys have them. */
+  /** Returns the counts to which a lock wait or conflict is added, or null if too many keys are tracked. */
   contended(machine: MeasuredShard, engineKey: Buffer): RequestCounts | null {
     const name = engineKey.toString('latin1');
     const isFull = this.#keys.size - this.#samples >= contendedKeysMax;

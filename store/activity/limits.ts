@@ -3,8 +3,8 @@
 /** The default of the `slow_request_ms` setting. */
 export const slowRequestMsDefault = 100;
 /**
- * The slow requests that are recorded in one interval for each phase in which they spent the most time. A
- * flood with one cause therefore hides no other cause.
+ * Maximum slow requests recorded per interval and per dominant phase, so that a flood with one cause does not
+ * hide other causes.
  */
 export const slowRequestsPerPhaseMax = 3;
 /** The slow requests that a store keeps for the next placement leader. Each has a key of up to 4 KiB. */
@@ -12,7 +12,7 @@ export const slowRequestsKeptMax = 128;
 /** The server log gets at most one slow request in this many milliseconds. */
 export const slowRequestLogMs = 5_000;
 
-/** The keys that are sampled per interval at a steady load. Each time it is exceeded, the rate is halved. */
+/** The keys that are sampled per interval at a steady load. After this many, the sampling rate halves. */
 export const keySamplesPerInterval = 1_024;
 /** A key that was sampled less often in an interval is indistinguishable from evenly spread load. */
 export const keySamplesMin = 3;

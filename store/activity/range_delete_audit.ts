@@ -56,7 +56,7 @@ export class RangeDeleteAudit {
     });
   }
 
-  /** Returns the records that the current session has not carried yet. */
+  /** Returns the records that have not been sent in the current session. */
   take(): RangeDeleteRecord[] {
     const unsent = this.#records.filter(({ sequence }) => sequence > this.#sentSequence);
     this.#sentSequence = this.#sequence;
@@ -78,7 +78,7 @@ export class RangeDeleteAudit {
   }
 
   #record(caller: Requester, machine: MeasuredShard, mutations: readonly Mutation[], outcome: string): void {
-    // The client repeats these attempts, which had no effect.
+    // These attempts had no effect, and the client retries them.
     if (isRoutineError(outcome) || outcome === 'serverIsBusy') return;
     const { runtime, access, recorded } = this.#sources;
     const { shardId, shard } = machine;

@@ -94,7 +94,7 @@ export class RequestMeter {
     this.keys.read(machine, engineKeys, rows);
   }
 
-  /** Counts a write, or a run of `writes` writes to the same keys. */
+  /** Counts a write, or a batch of `writes` writes to the same keys. */
   countWrite({ machine, op }: MeasuredRequest, engineKeys: readonly Buffer[], writes: number): void {
     const counts = this.#countsFor(machine);
     const bytes = contentBytes(op);

@@ -15,7 +15,7 @@ export class KeyspaceLimiter {
   readonly #runtime: Pick<Runtime, 'nowMs'>;
   #allowance: KeyspaceAllowance;
   #bucket: RequestBucket | null = null;
-  /** The keys of the requests since the last sample. */
+  /** The numbers of keys in admitted and throttled requests since the last sample. */
   #admitted = 0;
   #throttled = 0;
 
@@ -73,7 +73,7 @@ export class KeyspaceLimiter {
     return null;
   }
 
-  /** Admits a later write of a run. If it returns false, the client sends the write again by itself. */
+  /** Admits a write that was batched behind an admitted one. On false, the client resends it separately. */
   admitFollowing(write: ShardWrite): boolean {
     if ((this.isQuotaReached && mayGrow(write)) || !this.hasCapacity) return false;
     this.charge(write.mutations.length);

@@ -72,8 +72,8 @@ function storedValueBytes(mutation: Mutation): number | null {
 
 /**
  * Whether freeing space may depend on the entry. A job may need a lock before it deletes. A consumer
- * may move a message to another shard, which does not see the matching delete. The Redis frontends find each
- * other through their node rows.
+ * may move a message to another shard, which does not see the matching delete. Redis frontends need their
+ * registration rows to discover each other.
  */
 function isBookkeeping(mutation: Extract<Mutation, { kind: 'set' }>): boolean {
   const { key, value, tag = 0, expireInMs = 0, expiresAtMs = 0 } = mutation;
