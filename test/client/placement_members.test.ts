@@ -168,6 +168,18 @@ t.test('an address that another cluster has taken over is skipped', async (t) =>
   t.equal(foreign.calls() - before, 1, 'after one round');
 });
 
+t.test('a call that a member does not know asks for an upgrade', async (t) => {
+  const members = membersOf(t, [(await member(t, answering(7))).address]);
+  const limits = () => ({ deadlineMs: within(2_000), repeatable: true });
+  const { listRoutes, getClusterInfo } = PlacementService;
+  const [newer, first] = await Promise.all([
+    errorOf(members.call(listRoutes, listRoutes.requestDeserialize(Buffer.alloc(0)), limits())),
+    errorOf(members.call(getClusterInfo, {}, limits())),
+  ]);
+  t.match(newer.message, /older release.*upgraded/);
+  t.match(first.message, /not a Skerry placement member/);
+});
+
 t.test('discovered members are limited in number and deduplicated', async (t) => {
   const members = membersOf(t, ['a:1', 'a:1', 'b:1']);
   t.same(members.addresses, ['a:1', 'b:1']);

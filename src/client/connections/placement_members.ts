@@ -2,6 +2,7 @@ import { authorizationKey, formatAuthorization } from '../../access/token.js';
 import { type Runtime, sleep } from '../../base/runtime.js';
 import type { Error as ErrorReply } from '../../gen/skerry/v1/error.js';
 import type { MemberList } from '../../gen/skerry/v1/members.js';
+import { PlacementService } from '../../gen/skerry/v1/placement.js';
 import type { Dial, Headers, RpcChannel, RpcMethod, RpcStream, StreamHandlers } from '../../rpc/channel.js';
 import { RpcError } from '../../rpc/channel.js';
 import { backoffMs } from '../../base/backoff.js';
@@ -137,7 +138,7 @@ export class PlacementMembers {
       return { reply, reason: '', written: true };
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
-      return { reply: null, reason: describeRpcError(error), written: true };
+      return { reply: null, reason: describeRpcError(error, method.path), written: true };
     }
   }
 
@@ -179,8 +180,11 @@ export class PlacementMembers {
   }
 }
 
-function describeRpcError(error: RpcError): string {
-  return error.failure === 'unimplemented' ? 'it is not a Skerry placement member' : error.message;
+function describeRpcError(error: RpcError, path: string): string {
+  if (error.failure !== 'unimplemented') return error.message;
+  // Every release supports this call, and a client makes it first.
+  if (path === PlacementService.getClusterInfo.path) return 'it is not a Skerry placement member';
+  return 'it runs an older release that does not support this call, and must be upgraded';
 }
 
 function interruptedError(address: string, path: string, reason: string): SkerryError {
