@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { textToBytes, bytesToJson, entryToJson } from '../../src/cli/byte_text.js';
 import { parseQuota } from '../../src/cli/commands/limits_command.js';
-import { clusterView } from '../../src/cli/commands/cluster_command.js';
+import { clusterView, describeHealth } from '../../src/cli/commands/cluster_command.js';
 import { CommandError, errorJson, chooseExitCode, exitCodes } from '../../src/cli/command_errors.js';
 import { formatSize, enumName, table } from '../../src/cli/output.js';
 import { rangeText, shardView } from '../../src/cli/commands/shard_view.js';
@@ -34,6 +34,7 @@ t.test('cluster health is healthy ("sound"), unhealthy ("unsound") or not known 
     clusterView({ ...GetClusterStatusResponse.create(), ...status }).health;
   t.equal(healthOf({}), 'sound');
   t.equal(healthOf({ findings: ['store 1 has a full disk'] }), 'unsound');
+  t.same([describeHealth('sound', true), describeHealth('sound', false)], ['healthy', 'sound']);
   t.equal(healthOf({ storesUnheard: true }), 'not known yet');
   t.equal(healthOf({ storesUnheard: true, findings: ['4 shards have no leader'] }), 'not known yet');
 });

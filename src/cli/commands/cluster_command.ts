@@ -30,6 +30,12 @@ const healthCodes: Readonly<Record<Health, number>> = {
   'not known yet': exitCodes.notKnownYet,
 };
 
+/** A terminal shows the standard terms. Other output keeps the words that scripts may compare. */
+export function describeHealth(health: Health, isTerminal = process.stdout.isTTY): string {
+  if (!isTerminal || health === 'not known yet') return health;
+  return health === 'sound' ? 'healthy' : 'unhealthy';
+}
+
 function classifyHealth({ storesUnheard, findings }: GetClusterStatusResponse): Health {
   if (storesUnheard) return 'not known yet';
   return findings.length === 0 ? 'sound' : 'unsound';
@@ -72,7 +78,7 @@ function listIssues({ findings, warnings, insecure }: ClusterReport): readonly H
 function healthText(view: ClusterReport): string {
   const findings = listIssues(view);
   const problems = findings.length === 0 ? '' : table(findings, issueColumns);
-  return view.health === 'unsound' ? problems : `${view.health}\n${problems}`;
+  return view.health === 'unsound' ? problems : `${describeHealth(view.health)}\n${problems}`;
 }
 
 export function clusterText(view: ClusterReport): string {
@@ -90,7 +96,7 @@ export function clusterText(view: ClusterReport): string {
     `shards     ${view.shards}, ${view.shardsWithoutLeader} without a leader, ` +
       `${view.shardsUnderReplicated} under-replicated`,
     `operators  ${view.operatorsRunning} running`,
-    `health     ${view.health}`,
+    `health     ${describeHealth(view.health)}`,
   ];
   const findings = listIssues(view);
   const parts = [`${lines.join('\n')}\n`, table(view.stores, storeColumns)];
