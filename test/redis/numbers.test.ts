@@ -10,6 +10,8 @@ t.test('decimal numbers are added exactly, to 17 places', async (t) => {
   t.equal(sum('-1e-18', '0'), '0');
   t.equal(sum('5e-18', '1'), '1.00000000000000001');
   t.equal(sum('1e-999999999', '1e300').length, 301);
+  t.equal(sum('1e400', '0.5'), `1${'0'.repeat(400)}.5`, 'the range is that of an 80-bit float');
+  t.throws(() => sum('9e4931', '9e4931'), { message: 'ERR increment would produce NaN or Infinity' });
   t.throws(() => sum('inf', '1'), { message: 'ERR increment would produce NaN or Infinity' });
   t.throws(() => sum('1e999999999', '1'), { message: 'ERR value is not a valid float' });
   t.throws(() => sum('0'.repeat(6_000), '1'), { message: 'ERR value is not a valid float' });

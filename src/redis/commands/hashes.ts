@@ -4,7 +4,7 @@ import { ok, Pairs, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, none, onKey } from './command.js';
 import { randomElementsCommand, removing, scanCommand, sizeOf } from './elements.js';
-import { parseFloatArgument, parseInt64Argument, sumOfDecimals, sumOfInt64 } from './numbers.js';
+import { parseDecimal, parseInt64Argument, sumOfDecimals, sumOfInt64 } from './numbers.js';
 
 const zero = Buffer.from('0');
 
@@ -69,9 +69,9 @@ async function incrementBy(keys: Keys, args: Request): Promise<Reply> {
 
 async function incrementByFloat(keys: Keys, args: Request): Promise<Reply> {
   const by = argument(args, 2);
-  if (!Number.isFinite(parseFloatArgument(by))) throw new RedisError('ERR value is NaN or Infinity');
+  if (parseDecimal(by) === null) throw new RedisError('ERR value is NaN or Infinity');
   return increment(keys, args, (old) => {
-    parseFloatArgument(old, 'ERR hash value is not a float');
+    parseDecimal(old, 'ERR hash value is not a float');
     return sumOfDecimals(old, by);
   });
 }

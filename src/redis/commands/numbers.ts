@@ -102,6 +102,10 @@ export function parseScore(text: Buffer): number {
 /** Redis rejects longer numbers too. */
 const decimalCharactersMax = 5 * 1024 - 1;
 const decimalPlacesMax = 17;
+/** The 80-bit floats of Redis end just above 10^4932. */
+const wholeDigitsMax = 4_932;
+
+const notFinite = 'ERR increment would produce NaN or Infinity';
 
 /** An exact decimal number with the value `units` × 10^-`places`. */
 interface Decimal {
@@ -115,26 +119,33 @@ interface Decimal {
  * @throws RedisError unless both are finite numbers
  */
 export function sumOfDecimals(one: Buffer, other: Buffer): Buffer {
-  const [a, b] = [decimalOf(one), decimalOf(other)];
+  const [a, b] = [parseDecimal(one), parseDecimal(other)];
+  if (a === null || b === null) throw new RedisError(notFinite);
   const places = Math.max(a.places, b.places, decimalPlacesMax);
   const sum = a.units * 10n ** BigInt(places - a.places) + b.units * 10n ** BigInt(places - b.places);
   const excess = 10n ** BigInt(places - decimalPlacesMax);
   const size = ((sum < 0n ? -sum : sum) + excess / 2n) / excess;
   const digits = String(size).padStart(decimalPlacesMax + 1, '0');
+  if (digits.length > wholeDigitsMax + decimalPlacesMax) throw new RedisError(notFinite);
   const fraction = digits.slice(-decimalPlacesMax).replace(/0+$/, '');
   const sign = sum < 0n && size > 0n ? '-' : '';
   return Buffer.from(sign + digits.slice(0, -decimalPlacesMax) + (fraction === '' ? '' : `.${fraction}`));
 }
 
-function decimalOf(text: Buffer): Decimal {
-  if (text.length > decimalCharactersMax) throw new RedisError(notAFloat);
-  const value = parseFloatArgument(text);
-  if (!Number.isFinite(value)) throw new RedisError('ERR increment would produce NaN or Infinity');
+/**
+ * Returns null for an infinity.
+ * @throws RedisError with the message `problem` if the text is not a float, or is too large
+ */
+export function parseDecimal(text: Buffer, problem = notAFloat): Decimal | null {
+  if (text.length > decimalCharactersMax) throw new RedisError(problem);
+  const value = parseFloatArgument(text, problem, true);
+  if (/inf/i.test(text.toString('latin1'))) return null;
   if (value === 0) return { units: 0n, places: 0 };
   const [number = '', exponent = '0'] = text.toString('latin1').toLowerCase().split('e');
   const [whole = '', fraction = ''] = number.replace('+', '').split('.');
   const units = BigInt(whole + fraction);
   const places = fraction.length - Number(exponent);
+  if (String(units < 0n ? -units : units).length - places > wholeDigitsMax) throw new RedisError(problem);
   return places >= 0 ? { units, places } : { units: units * 10n ** BigInt(-places), places: 0 };
 }
 
