@@ -1,6 +1,6 @@
 import t from 'tap';
 import { commands } from '../../src/redis/commands/index.js';
-import { compare, describe, shrink } from './differential/comparison.js';
+import { compare, describeDifference, listCommands, shrink } from './differential/comparison.js';
 import { generateEpisode, type Scale } from './differential/episodes.js';
 import { startSingleStore } from './differential/single_store.js';
 import { families, genericTemplates } from './differential/templates.js';
@@ -14,12 +14,7 @@ const [firstSeed = 1, lastSeed = firstSeed] = (process.env['SEEDS'] ?? '1').spli
 const chosenFamilies = process.env['FAMILY']?.split(',') ?? Object.keys(families);
 const skip = skipWithoutValkey('the agreement of the Redis commands with Valkey');
 
-/** Large episodes take minutes, so they run only with `LARGE=1`. */
-const scales: readonly Scale[] = [
-  ...Array<Scale>(5).fill('small'),
-  'medium',
-  ...(process.env['LARGE'] === '1' ? (['large'] as const) : []),
-];
+const scales: readonly Scale[] = [...Array<Scale>(5).fill('small'), 'medium', 'large'];
 
 t.setTimeout(500_000 * (lastSeed - firstSeed + 1));
 
@@ -41,15 +36,22 @@ t.test('random commands have the same replies and effects as in Valkey', { skip 
   const ports = { valkey: valkey.port, skerry: skerry.port };
   for (let seed = firstSeed; seed <= lastSeed; seed++) {
     for (const family of chosenFamilies) {
-      let report: string[] = [];
       for (const [at, scale] of scales.entries()) {
+        // The commands of this family do not depend on the size of a key.
+        if (family === 'lua' && scale === 'large') continue;
+        const name = `SEEDS=${seed} FAMILY=${family}, episode ${at} (${scale})`;
         const episodeSeed = (seed * 100 + Object.keys(families).indexOf(family)) * 100 + at;
-        const failure = await compare(ports, generateEpisode(episodeSeed, family, scale));
-        if (failure === null) continue;
-        report = describe(await shrink(ports, failure));
-        break;
+        const failure = await compare(ports, generateEpisode(episodeSeed, family, scale)).catch((error: unknown) => {
+          throw new Error(`${name}: ${String(error)}`, { cause: error });
+        });
+        if (failure === null) t.pass(name);
+        else {
+          // The shortening takes a while, so the difference is reported first.
+          const summary = `${name}: ${describeDifference(failure).join(' ')}`;
+          t.comment(summary);
+          t.fail(summary, { commands: listCommands(await shrink(ports, failure)) });
+        }
       }
-      t.ok(report.length === 0, `SEEDS=${seed} FAMILY=${family}`, { report });
     }
   }
 });

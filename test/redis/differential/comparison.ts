@@ -1,7 +1,15 @@
 import { must } from '../../../src/base/assert.js';
 import { type Episode, requestsFor, type Step } from './episodes.js';
 import { type Difference, intendedDifferences } from './intended.js';
-import { type Command, formatReply, isError, RespClient, type RespValue } from './resp_client.js';
+import {
+  abbreviate,
+  type Command,
+  formatCommand,
+  formatReply,
+  isError,
+  RespClient,
+  type RespValue,
+} from './resp_client.js';
 import { normalize, sorted } from './unspecified.js';
 
 export interface Ports {
@@ -100,16 +108,18 @@ export interface Failure extends Difference {
 
 /** Runs an episode on both servers. Returns the first difference in a reply or in the final data. */
 export async function compare(ports: Ports, episode: Episode): Promise<Failure | null> {
-  const run = async (port: number): Promise<Outcome[][]> => {
-    const client = new RespClient(port);
+  const run = async (server: keyof Ports): Promise<Outcome[][]> => {
+    const client = new RespClient(ports[server]);
     try {
       const replies = await play(client, episode);
       return [...episode.steps.map((step, at) => outcomesOf(step, replies[at] ?? [])), await readEverything(client)];
+    } catch (error) {
+      throw new Error(`${server}: ${error instanceof Error ? error.message : String(error)}`, { cause: error });
     } finally {
       client.close();
     }
   };
-  const [expected, found] = await Promise.all([run(ports.valkey), run(ports.skerry)]);
+  const [expected, found] = await Promise.all([run('valkey'), run('skerry')]);
   for (const [stepAt, outcomes] of expected.entries()) {
     for (const [at, [command, valkey]] of outcomes.entries()) {
       const skerry = found[stepAt]?.[at]?.[1] ?? 'no reply';
@@ -119,7 +129,7 @@ export async function compare(ports: Ports, episode: Episode): Promise<Failure |
       if (intended === undefined) {
         return { ...difference, episode: { ...episode, steps: episode.steps.slice(0, stepAt + 1) } };
       }
-      if (intended.changesData === true) return null;
+      if (intended.changesData?.(command) === true) return null;
     }
   }
   return null;
@@ -140,30 +150,22 @@ export async function shrink(ports: Ports, failure: Failure): Promise<Failure> {
   return shortest;
 }
 
-const escapeByte = (byte: string): string => `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`;
-
-/** Formats a command for valkey-cli. A long list of arguments is abbreviated. */
-export function formatCommand(command: Command): string {
-  const quote = (word: string): string =>
-    /^[!#-&(-~]+$/.test(word) ? word : `"${word.replace(/[^ !#-[\]-~]/g, escapeByte)}"`;
-  return abbreviate(command.map(quote), 30).join(' ');
+/** Returns the commands that reproduce a failure. */
+export function listCommands({ episode }: Failure): string[] {
+  return [
+    `HELLO ${episode.protocol}${episode.isPipelined ? ' (the rest is pipelined)' : ''}`,
+    ...episode.steps.flatMap((step) => abbreviate(requestsFor(step).map(formatCommand), 16)),
+  ];
 }
 
-function abbreviate(parts: readonly string[], lengthMax: number): readonly string[] {
-  if (parts.length <= lengthMax) return parts;
-  return [...parts.slice(0, 8), `... (${parts.length - 10} more)`, ...parts.slice(-2)];
-}
-
-/** Describes a failure. Long replies are shown from shortly before their first difference. */
-export function describe({ episode, command, valkey, skerry }: Failure): string[] {
+/** Long replies are shown from shortly before their first difference. */
+export function describeDifference({ command, mode, valkey, skerry }: Difference): string[] {
   let same = 0;
   while (same < valkey.length && valkey[same] === skerry[same]) same++;
   const excerpt = (reply: string): string =>
     same > 100 ? `... ${reply.slice(same - 60, same + 140)}` : reply.slice(0, 240);
   return [
-    `HELLO ${episode.protocol}${episode.isPipelined ? ' (the rest is pipelined)' : ''}`,
-    ...episode.steps.flatMap((step) => abbreviate(requestsFor(step).map(formatCommand), 16)),
-    `The replies to ${formatCommand(command)} differ.`,
+    `The replies to ${formatCommand(command)} (${mode}) differ.`,
     `Valkey: ${excerpt(valkey)}`,
     `Skerry: ${excerpt(skerry)}`,
   ];

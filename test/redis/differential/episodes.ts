@@ -144,16 +144,26 @@ export function generateEpisode(seed: number, family: string, scale: Scale): Epi
   const others = sharedFamilies.filter((other) => other !== family);
   // Most generic commands would remove the large collections before the family's commands have used them.
   const genericShare = scale === 'small' ? 0.2 : 0.05;
+  const isPipelined = random.chance(0.5);
+  const steps = Array.from({ length: 50 }, () => generator.step(genericShare));
+  if (scale === 'large') steps.sort((a, b) => shrinkRisk(a) - shrinkRisk(b));
   return {
     protocol: generator.protocol,
-    isPipelined: random.chance(0.5),
+    isPipelined,
     steps: [
       ...others.flatMap((other) => generator.fill(other, 'a', 3)),
       ...generator.fill(family, 'a', first),
       ...generator.fill(family, 'b', second),
-      ...Array.from({ length: 50 }, () => generator.step(genericShare)),
+      ...steps,
     ],
   };
+}
+
+/** Orders the steps of a large episode, so that most of them find the collections still large. */
+function shrinkRisk({ commands }: Step): number {
+  const words = commands.flatMap((command) => command.slice(0, 10)).join(' ');
+  if (/STORE\b|\b(DEL|UNLINK|RENAME(NX)?|MOVE|COPY|SELECT|P?EXPIRE(AT)?)\b/i.test(words)) return 2;
+  return /TRIM|REMRANGE|M?POP\b|POPM|MAXLEN|MINID|DESTROY/i.test(words) ? 1 : 0;
 }
 
 const wrappers = {

@@ -14,8 +14,8 @@ export interface Difference {
 export interface IntendedDifference {
   readonly reason: string;
   readonly matches: (difference: Difference) => boolean;
-  /** True if the servers may hold different data afterwards, so that the episode cannot continue. */
-  readonly changesData?: boolean;
+  /** Returns true if the servers may hold different data afterwards, so that the episode cannot continue. */
+  readonly changesData?: (command: Command) => boolean;
 }
 
 const is = ([name = '']: Command, names: RegExp): boolean => names.test(name.toUpperCase());
@@ -53,7 +53,7 @@ export const intendedDifferences: readonly IntendedDifference[] = [
     reason: 'A negative LIMIT offset selects nothing from a sorted set. In Valkey it depends on the encoding.',
     matches: ({ command, skerry }) =>
       is(command, /^Z(REV)?RANGE/) && / LIMIT -\d/i.test(command.join(' ')) && ['*[]', ':0'].includes(skerry),
-    changesData: true,
+    changesData: (command) => is(command, /STORE$/),
   },
   {
     reason: 'An expiry time after the year 2200 is moved to the start of that year.',
@@ -65,7 +65,7 @@ export const intendedDifferences: readonly IntendedDifference[] = [
       is(command, /^H?INCRBYFLOAT$/) &&
       /^"-?\d/.test(skerry) &&
       Number(valkey.slice(1, -1)) === Number(skerry.slice(1, -1)),
-    changesData: true,
+    changesData: () => true,
   },
   {
     reason: 'A Lua number above the 64-bit integers becomes the largest of them. In Valkey it depends on the CPU.',

@@ -19,10 +19,27 @@ export function formatReply({ sign, text, items }: RespValue): string {
   return sign === '$' ? JSON.stringify(text) : sign + text;
 }
 
+const escapeByte = (byte: string): string => `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`;
+
+/** Formats a command for valkey-cli. A long list of arguments is abbreviated. */
+export function formatCommand(command: Command): string {
+  const quote = (word: string): string =>
+    /^[!#-&(-~]+$/.test(word) ? word : `"${word.replace(/[^ !#-[\]-~]/g, escapeByte)}"`;
+  return abbreviate(command.map(quote), 30).join(' ');
+}
+
+export function abbreviate(parts: readonly string[], lengthMax: number): readonly string[] {
+  if (parts.length <= lengthMax) return parts;
+  return [...parts.slice(0, 8), `... (${parts.length - 10} more)`, ...parts.slice(-2)];
+}
+
+/** This timeout only detects a server that hangs. */
+const silenceMsMax = 150_000;
+
 /** A binary-safe client that keeps the RESP type of every reply, which the usual clients hide. */
 export class RespClient {
   readonly #socket: Socket;
-  readonly #waiting: { resolve: (reply: RespValue) => void; reject: (error: Error) => void }[] = [];
+  readonly #waiting: { command: Command; resolve: (reply: RespValue) => void; reject: (error: Error) => void }[] = [];
   /** The aggregates whose elements are still arriving, innermost last. */
   readonly #open: { readonly sign: string; readonly count: number; readonly items: RespValue[] }[] = [];
   #input = '';
@@ -32,8 +49,12 @@ export class RespClient {
     this.#socket = connect({ port, host: '127.0.0.1', noDelay: true }).setEncoding('latin1');
     this.#socket.on('data', (chunk: string) => this.#parse(chunk));
     this.#socket.on('error', (error) => (this.#failure = error));
+    this.#socket.setTimeout(silenceMsMax, () => {
+      if (this.#waiting.length > 0) this.#socket.destroy(new Error(`no reply came for ${silenceMsMax} ms`));
+    });
     this.#socket.on('close', () => {
-      this.#failure ??= new Error(`the connection to port ${port} was closed`);
+      const awaited = formatCommand(this.#waiting[0]?.command ?? []);
+      this.#failure = new Error(`${this.#failure?.message ?? 'the connection was closed'}; next reply: ${awaited}`);
       for (const { reject } of this.#waiting.splice(0)) reject(this.#failure);
     });
   }
@@ -42,7 +63,7 @@ export class RespClient {
     if (this.#failure !== null) return Promise.reject(this.#failure);
     const words = command.map((word) => `$${word.length}\r\n${word}\r\n`);
     this.#socket.write(`*${command.length}\r\n${words.join('')}`, 'latin1');
-    return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
+    return new Promise((resolve, reject) => this.#waiting.push({ command, resolve, reject }));
   }
 
   close(): void {
