@@ -2,7 +2,7 @@ import type { Runtime, TimerHandle } from '../base/runtime.js';
 import type { SkerryClient } from '../client/index.js';
 import type { Waiting } from './commands/command.js';
 import type { RowTransaction } from './data/row_transaction.js';
-import { type CollectionType, decodeHead, type HeadContent, headTag } from './data/head.js';
+import { decodeHead, type HeadContent, headTag } from './data/head.js';
 import type { Keys } from './data/keys.js';
 import { keyRow, nameOf, slotsOf } from './data/rows.js';
 import { decodeStreamState } from './data/stream_state.js';
@@ -18,6 +18,8 @@ export const waitElsewhere = new RedisError('UNBLOCKED this store is shutting do
 interface Waiter {
   readonly waiting: Waiting;
   args: Request;
+  /** Its consumer group, if it has one. */
+  readonly group: string | undefined;
   /** The rows of the keys that it blocks on. */
   readonly rows: readonly Buffer[];
   readonly slots: readonly number[];
@@ -82,7 +84,16 @@ export class BlockedClients {
       isOver: false,
       takenIn: null,
     };
-    const waiter: Waiter = { waiting, args, rows, slots: slotsOf(keys), database, settle, ...state };
+    const waiter: Waiter = {
+      waiting,
+      args,
+      group: waiting.group?.(args),
+      rows,
+      slots: slotsOf(keys),
+      database,
+      settle,
+      ...state,
+    };
     this.count++;
     // Register the client before the first attempt, so that it cannot miss an element.
     for (const row of rows) this.#placeOf(row).waiters.add(waiter);
@@ -115,8 +126,10 @@ export class BlockedClients {
         this.#places.delete(nameOf(place.row));
       }
       // The element that woke this client may still be there for the next one.
-      const isLeft = waiter.isTrying || waiter.rows.length > 1 || reply instanceof RedisError;
-      const [next] = isLeft ? waitersFor(place, waiter.waiting.type) : [];
+      const isLeft = waiter.isTrying || waiter.again || waiter.rows.length > 1 || reply instanceof RedisError;
+      // A group may have more entries than were added, because XGROUP SETID can move it back.
+      const mayHaveMore = waiter.group !== undefined && reply !== waiter.waiting.nothing;
+      const next = isLeft || mayHaveMore ? nextCompetitor(place, waiter) : undefined;
       if (next !== undefined) this.#retry(next);
     }
     waiter.settle(this.#isClosed && reply === waiter.waiting.nothing ? waitElsewhere : reply);
@@ -197,11 +210,18 @@ export class BlockedClients {
 
   /**
    * Retries the clients that the new state of a key may unblock. `head` is null unless it is a collection.
+   * `perGroup` limits the clients of each consumer group.
    */
-  #wake({ waiters }: Place, head: HeadContent | null): void {
+  #wake({ waiters }: Place, head: HeadContent | null, perGroup: number): void {
     let elements = head?.size ?? 0;
+    const woken = new Map<string, number>();
     for (const waiter of [...waiters]) {
       const { type, isShared = false, needsKey = false } = waiter.waiting;
+      if (waiter.group !== undefined) {
+        const count = woken.get(waiter.group) ?? 0;
+        if (count >= perGroup) continue;
+        woken.set(waiter.group, count + 1);
+      }
       if (type === head?.type ? isShared || elements-- > 0 : needsKey) this.#retry(waiter);
     }
   }
@@ -213,16 +233,16 @@ export class BlockedClients {
     const { row } = place;
     const watch = new AbortController();
     place.watch = watch;
-    let streamMark: string | null | undefined;
+    let previous: HeadContent | null | undefined;
     try {
       for await (const changes of this.#client.watch(row, { signal: watch.signal })) {
         const last = changes.at(-1);
         // An empty list ends the initial state. If nothing preceded it, the key does not exist.
-        if (last === undefined && streamMark !== undefined) continue;
+        if (last === undefined && previous !== undefined) continue;
         const head = last?.type === 'set' && last.tag === headTag ? decodeHead(last.value) : null;
-        const mark = markOfStream(head);
-        if (mark === null || mark !== streamMark) this.#wake(place, head);
-        streamMark = mark;
+        const wakeups = countWakeups(previous ?? null, head);
+        if (wakeups > 0) this.#wake(place, head, wakeups);
+        previous = head;
       }
     } catch (error) {
       if (watch.signal.aborted) return;
@@ -234,12 +254,16 @@ export class BlockedClients {
   }
 }
 
-/** Returns a value that stays the same across the changes of a stream that cannot unblock a reader. */
-function markOfStream(head: HeadContent | null): string | null {
-  if (head?.streamState === undefined) return null;
-  return `${nameOf(head.generation)} ${decodeStreamState(head.streamState).wakeups}`;
+/** Counts the changes of a stream that can unblock a reader. Any other change of a key counts as infinite. */
+function countWakeups(before: HeadContent | null, after: HeadContent | null): number {
+  if (before?.streamState === undefined || after?.streamState === undefined) return Infinity;
+  if (!before.generation.equals(after.generation)) return Infinity;
+  // The stored counter has 32 bits and wraps around.
+  return (decodeStreamState(after.streamState).wakeups - decodeStreamState(before.streamState).wakeups) >>> 0;
 }
 
-function waitersFor({ waiters }: Place, type: CollectionType): Waiter[] {
-  return [...waiters].filter(({ waiting }) => waiting.type === type);
+/** Returns the first client that competes with this one for the elements of a key. */
+function nextCompetitor({ waiters }: Place, { waiting, group }: Waiter): Waiter | undefined {
+  for (const other of waiters) if (other.waiting.type === waiting.type && other.group === group) return other;
+  return undefined;
 }

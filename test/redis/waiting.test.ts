@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict';
 import type { Redis } from 'ioredis';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
@@ -148,6 +149,41 @@ t.test('on shutdown, an attempt in progress gets its element and all other clien
   waiting.push(wait());
   t.same(await Promise.all(waiting), [[Buffer.from('jobs'), Buffer.from('one')], waitElsewhere, waitElsewhere]);
   t.equal(waiters.count, 0);
+});
+
+t.test('a stream entry wakes few of the 200 consumers of a group, and a rewind serves all', async (t) => {
+  const { queues, waiters } = await queuesFor(t);
+  const run = (line: string): Promise<Reply> => {
+    const { command, args } = commandOf(line);
+    const work = (keys: Keys): Reply | Promise<Reply> => command.run(keys, args, { authorize: () => undefined });
+    return new Promise((settle) => queues.submit({ keys: [], slots: slotsOf([Buffer.from('s')]), run: work, settle }));
+  };
+  let attempts = 0;
+  const wait = (consumer: number): Promise<Reply> => {
+    const { command, args } = commandOf(`XREADGROUP GROUP g ${consumer} COUNT 1 BLOCK 0 STREAMS s >`);
+    const waiting = must(command.waiting, 'it waits');
+    const take: typeof waiting.take = (...found) => {
+      attempts++;
+      return waiting.take(...found);
+    };
+    return new Promise((settle) => waiters.wait({ ...waiting, take }, args, keysOf(command, args), settle));
+  };
+  await run('XGROUP CREATE s g $ MKSTREAM');
+  const reads = Array.from({ length: 200 }, (_, at) => wait(at));
+  const entries = 20;
+  await run('XLEN s');
+  attempts = 0;
+  for (let at = 0; at < entries; at++) {
+    await run('XADD s * a 1');
+    await reads[at];
+  }
+  // The first state that the watch delivers wakes all consumers.
+  t.ok(attempts <= 2 * reads.length + 4 * entries, `${attempts} attempts`);
+  await run('XGROUP SETID s g 0');
+  await Promise.all(reads.slice(0, 2 * entries));
+  t.equal(waiters.count, reads.length - 2 * entries);
+  await run('XGROUP DESTROY s g');
+  for (const reply of await Promise.all(reads.slice(2 * entries))) assert.match(String(reply), /NOGROUP/);
 });
 
 t.test('an element moves from list to list through blocked clients', async (t) => {

@@ -86,6 +86,8 @@ export interface Waiting {
   readonly timeoutMs: (args: Request) => number | null;
   /** True if one element can unblock all waiting clients. One call of take() then reads all sources. */
   readonly isShared?: boolean;
+  /** Returns the consumer group of a shared wait. Of the clients in one group, only one gets an element. */
+  readonly group?: (args: Request) => string;
   /** True if take() must also run when a key is deleted or replaced, so that the command fails. */
   readonly needsKey?: boolean;
   /** Resolves arguments that refer to the current state, such as XREAD's `$`, when the wait begins. */

@@ -171,7 +171,7 @@ function readCommand(
   command: ReadCommand,
   properties: Pick<RedisCommand, 'arity' | 'access'>,
   attempt: (keys: Keys, args: Request, isRetry?: boolean) => Promise<Reply>,
-  waiting: Pick<Waiting, 'begin' | 'needsKey'>,
+  waiting: Pick<Waiting, 'begin' | 'needsKey' | 'group'>,
 ): RedisCommand {
   return {
     ...properties,
@@ -200,5 +200,8 @@ function readCommand(
 /** The stream commands that can block. */
 export const streamReadCommands: Commands = {
   XREAD: readCommand('XREAD', { arity: -4, access: 'read' }, read, { begin: withResolvedIds }),
-  XREADGROUP: readCommand('XREADGROUP', { arity: -7, access: 'both' }, readGroup, { needsKey: true }),
+  XREADGROUP: readCommand('XREADGROUP', { arity: -7, access: 'both' }, readGroup, {
+    needsKey: true,
+    group: (args) => parseReadOptions('XREADGROUP', args).group?.toString('latin1') ?? '',
+  }),
 };
