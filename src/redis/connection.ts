@@ -2,7 +2,7 @@ import type { Identity } from '../base/identity.js';
 import { redactSecrets } from '../base/redact.js';
 import { checkArity, type RedisCommand, keysOf, noKeys, type Waiting, wordOf } from './commands/command.js';
 import { sessionCommands } from './commands/session.js';
-import { areaOf, slotsOf } from './data/rows.js';
+import { areaOf, slots as slotCount, slotsOf } from './data/rows.js';
 import { type Front, type OpenTransaction, RedisSession, type SessionCommand, type TransactionPart } from './front.js';
 import {
   awaitedKeysMax,
@@ -18,7 +18,7 @@ import { peerCommand } from './peers.js';
 import { CommandFormError, queued, RedisError, type Reply, Shaped } from './protocol/reply.js';
 import { ReplyWriter } from './protocol/reply_writer.js';
 import { bytesOf, type Request, RequestParser } from './protocol/request_parser.js';
-import { errorOf } from './slot_queues.js';
+import { errorOf, type Task } from './slot_queues.js';
 import { waitElsewhere } from './waiters.js';
 
 /** The part of a socket that a connection uses. */
@@ -61,7 +61,7 @@ interface Call {
 /**
  * A client connection. Replies are sent in request order. Pipelined requests for different slots may run
  * concurrently. An exclusive request, such as EXEC, SCAN or a blocking command, starts after all earlier
- * requests have their replies, and later requests wait for it.
+ * requests have their replies, and later requests wait for it. Scripts keep their place in the pipeline too.
  */
 export class Connection extends RedisSession {
   readonly address: string;
@@ -80,6 +80,8 @@ export class Connection extends RedisSession {
   /** The protocol error that follows the held requests. No further input is parsed. */
   #malformed: RedisError | null = null;
   #runsExclusively = false;
+  /** The pending tasks of submitOrdered(). */
+  #orderedTasks = 0;
   #isPaused = false;
   #willFlush = false;
   #isEnded = false;
@@ -239,11 +241,6 @@ export class Connection extends RedisSession {
     }
     const keys = keysOf(command, args);
     this.authorize(name, command, keys);
-    if (command.isScript === true && keys.length === 0) {
-      // Its keys are unknown, so no slot's queue can keep it in order with the rest of the pipeline.
-      this.#alone(answer, () => this.onKeys(keys, async (found) => command.run(found, args, this)));
-      return;
-    }
     const slots = slotsOf(keys);
     // The slot map that cluster clients receive describes database 0.
     if (this.front.redirects && keys.length > 0 && this.database === 0) this.#redirect(slots);
@@ -264,19 +261,53 @@ export class Connection extends RedisSession {
       return;
     }
     const isSingle = command.readRow !== undefined || command.put !== undefined;
-    const submit = (settle: (reply: Reply) => void): void =>
-      this.front.queues.submit({
-        keys: command.access === 'write' || command.isBlind === true ? [] : keys,
-        slots,
-        database: this.database,
-        isReadOnly: command.access === 'read',
-        run: (found) => command.run(found, args, this),
-        scriptArgs: command.isScript === true ? args : undefined,
-        single: isSingle ? { command, args } : undefined,
-        settle,
-      });
-    if (command.readsOtherKeys?.(args) === true) this.#alone(answer, () => new Promise(submit));
-    else submit((reply) => this.#settle(answer, reply));
+    const task: Omit<Task, 'settle'> = {
+      keys: command.access === 'write' || command.isBlind === true ? [] : keys,
+      slots,
+      database: this.database,
+      isReadOnly: command.access === 'read',
+      run: (found) => command.run(found, args, this),
+      scriptArgs: command.isScript === true ? args : undefined,
+      single: isSingle ? { command, args } : undefined,
+    };
+    const { queues } = this.front;
+    if (command.readsOtherKeys?.(args) === true) {
+      this.#alone(answer, () => new Promise((settle) => queues.submit({ ...task, settle })));
+    } else if (this.#orderedTasks > 0) this.#submitOrdered(task, answer);
+    else if (command.isScript === true) this.#afterEarlier(answer, () => this.#submitOrdered(task, answer));
+    else queues.submit({ ...task, settle: (reply) => this.#settle(answer, reply) });
+  }
+
+  /**
+   * A script may use keys that it does not declare, so the queues of its slots cannot keep it in order with the
+   * rest of the pipeline. It therefore also joins a queue of the connection, and so do the commands behind it.
+   */
+  #submitOrdered(task: Omit<Task, 'settle'>, answer: Answer): void {
+    this.#orderedTasks++;
+    this.front.queues.submit({
+      ...task,
+      slots: [...task.slots, slotCount + this.id],
+      isOrdered: true,
+      single: undefined,
+      settle: (reply) => {
+        this.#orderedTasks--;
+        this.#settle(answer, reply);
+      },
+    });
+  }
+
+  /** Starts a request once all earlier ones have their replies. Later requests wait only for its start. */
+  #afterEarlier(answer: Answer, start: () => void): void {
+    if (this.#answers[0] === answer) {
+      start();
+      return;
+    }
+    this.#runsExclusively = true;
+    // The flush that sends the earlier replies calls this, and then continues with the later requests.
+    answer.begin = () => {
+      this.#runsExclusively = false;
+      start();
+    };
   }
 
   /**

@@ -41,11 +41,14 @@ interface Put {
 export interface Task extends BatchedCommand {
   /** The keys that the task is known to read. They are prefetched. */
   readonly keys: readonly Buffer[];
+  /** The queues that the task joins. A number above those of the slots stands for a connection. */
   readonly slots: readonly number[];
   /** The database in which the task starts. Default: 0. */
   readonly database?: number;
   /** True if the task must not be batched with others. */
   readonly isExclusive?: boolean;
+  /** True for a script or a command behind one. Such tasks share a batch if they have a queue in common. */
+  readonly isOrdered?: boolean;
   /** True if the task is known not to write. */
   readonly isReadOnly?: boolean;
   readonly run: (keys: Keys) => Reply | Promise<Reply>;
@@ -207,7 +210,7 @@ export class SlotQueues {
     let rows: Set<string> | null = null;
     const isKnown = (row: Buffer): boolean =>
       (rows ??= new Set(batch.tasks.flatMap(knownRows).map(nameOf))).has(nameOf(row));
-    return this.#fill(batch, (task) => task.scriptArgs !== undefined || knownRows(task).every(isKnown));
+    return this.#fill(batch, (task) => task.isOrdered === true || knownRows(task).every(isKnown));
   }
 
   /** Never rejects: every task gets a reply. `extend` may append to `tasks` before each attempt. */
@@ -273,10 +276,10 @@ function knownRows({ keys, database = 0 }: Task): Buffer[] {
   return keys.filter(({ length }) => length <= redisKeyBytesMax).map((key) => keyRow(key, database));
 }
 
-/** The tasks of a batch fail together if a shard is unavailable, so only scripts may differ in their slots. */
+/** The tasks of a batch fail together if a shard is unavailable, so most must have the same slots. */
 function mayShareBatch(first: Task, next: Task): boolean {
   if (first.isExclusive === true || next.isExclusive === true) return false;
-  if (first.scriptArgs !== undefined && next.scriptArgs !== undefined) return true;
+  if (first.isOrdered === true && next.isOrdered === true) return true;
   return first.slots.length === next.slots.length && first.slots.every((slot, at) => slot === next.slots[at]);
 }
 

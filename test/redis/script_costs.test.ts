@@ -115,7 +115,9 @@ t.test('scripts of a job queue', async (t) => {
     const scriptArgs = command.isScript === true ? args : undefined;
     const run = (found: Parameters<typeof command.run>[0]): Reply | Promise<Reply> =>
       command.run(found, args, { authorize: () => undefined });
-    return new Promise((settle) => queues.submit({ keys, slots: slotsOf(keys), scriptArgs, run, settle }));
+    return new Promise((settle) =>
+      queues.submit({ keys, slots: slotsOf(keys), scriptArgs, isOrdered: true, run, settle }),
+    );
   };
   const jobs = 60;
   const add = `

@@ -50,6 +50,18 @@ t.test('a failed script changes nothing, and a script that catches an error cont
   t.same(await redis.mget('a', 'b', 'text'), ['1', null, 'x']);
 });
 
+t.test('a pipelined script keeps its place, even with keys that it does not declare', async (t) => {
+  const redis = (await redisFor(t)).connect();
+  const append = "return redis.call('append', 'log', ARGV[1])";
+  const pipeline = redis.pipeline();
+  for (let at = 0; at < 30; at++) {
+    if (at % 3 === 0) pipeline.append('log', `${at} `);
+    else pipeline.eval(append, 1, `other ${at}`, `${at} `);
+  }
+  const replies = await pipeline.get('log').exec();
+  t.equal(replies?.at(-1)?.[1], Array.from({ length: 30 }, (_, at) => `${at} `).join(''));
+});
+
 t.test('a script can read more than its memory limit in separate calls', async (t) => {
   const redis = (await redisFor(t)).connect();
   await redis.rpush('list', ...Array.from({ length: 7 }, () => Buffer.alloc(1024 * 1024, 'x')));
