@@ -1,16 +1,22 @@
 import type { Identity } from '../base/identity.js';
 import { redactSecrets } from '../base/redact.js';
-import { checkArity, type RedisCommand, keysOf, noKeys, type Waiting, wordOf } from './commands/command.js';
+import { checkArity, type RedisCommand, extractKeys, noKeys, type Waiting, toKeyword } from './commands/command.js';
 import { sessionCommands } from './commands/session.js';
 import { areaOf, slots as slotCount, slotsOf } from './data/rows.js';
-import { type Front, type OpenTransaction, RedisSession, type SessionCommand, type TransactionPart } from './front.js';
+import {
+  type Frontend,
+  type OpenTransaction,
+  RedisSession,
+  type SessionCommand,
+  type TransactionPart,
+} from './frontend.js';
 import {
   awaitedKeysMax,
   heldBytesMax,
   pipelineMax,
   unauthenticatedUnreadBytesMax,
   transactionBytesMax,
-  unansweredBytesMax,
+  pendingRequestBytesMax,
   unreadBytesMax,
   unreadRepliesMax,
 } from './limits.js';
@@ -18,11 +24,11 @@ import { peerCommand } from './peers.js';
 import { CommandFormError, queued, RedisError, type Reply, Shaped } from './protocol/reply.js';
 import { ReplyWriter } from './protocol/reply_writer.js';
 import { bytesOf, type Request, RequestParser } from './protocol/request_parser.js';
-import { errorOf, type Task } from './slot_queues.js';
+import { toErrorReply, type Task } from './slot_queues.js';
 import { waitElsewhere } from './waiters.js';
 
 /** The part of a socket that a connection uses. */
-export interface Wire {
+export interface ClientSocket {
   /** The number of written bytes that are still buffered in this process. */
   readonly writableLength: number;
   readonly remoteAddress?: string | undefined;
@@ -38,7 +44,7 @@ export interface Wire {
 }
 
 /** An entry in the queue of replies, which are sent in request order. */
-interface Answer {
+interface PendingReply {
   protocol: number;
   /** The size of the request, plus that of the reply once it is known. */
   bytes: number;
@@ -66,15 +72,15 @@ interface Call {
 export class Connection extends RedisSession {
   readonly address: string;
   readonly localAddress: string;
-  readonly #wire: Wire;
+  readonly #socket: ClientSocket;
   readonly #parser = new RequestParser(() => {
     // An AUTH earlier in the same chunk may authenticate the client.
-    this.goOn();
-    this.rights();
+    this.handleHeld();
+    this.grants();
   });
   readonly #writer = new ReplyWriter();
-  #answers: Answer[] = [];
-  #unansweredBytes = 0;
+  #pendingReplies: PendingReply[] = [];
+  #pendingBytes = 0;
   /** Received requests that wait for an exclusive request to finish, or for the client to read replies. */
   #held: Request[] = [];
   /** The protocol error that follows the held requests. No further input is parsed. */
@@ -87,31 +93,31 @@ export class Connection extends RedisSession {
   #isEnded = false;
   /** True once the connection accepts no more requests. */
   #isOver = false;
-  #isGone = false;
+  #isClosed = false;
   /** Cancels the blocked command, if there is one. */
-  #leave: (() => void) | null = null;
+  #cancelWait: (() => void) | null = null;
 
-  constructor(front: Front, id: number, wire: Wire, identity: Identity) {
-    super(front, id, identity);
-    this.#wire = wire;
-    this.address = formatAddress(wire.remoteAddress, wire.remotePort);
-    this.localAddress = formatAddress(wire.localAddress, wire.localPort);
+  constructor(frontend: Frontend, id: number, socket: ClientSocket, identity: Identity) {
+    super(frontend, id, identity);
+    this.#socket = socket;
+    this.address = formatAddress(socket.remoteAddress, socket.remotePort);
+    this.localAddress = formatAddress(socket.localAddress, socket.localPort);
   }
 
   get isClosed(): boolean {
-    return this.#isGone;
+    return this.#isClosed;
   }
 
   get isBlocked(): boolean {
-    return this.#leave !== null;
+    return this.#cancelWait !== null;
   }
 
   get unsentBytes(): number {
-    return this.#wire.writableLength;
+    return this.#socket.writableLength;
   }
 
   receive(chunk: Buffer): void {
-    this.front.statistics.inputBytes += chunk.length;
+    this.frontend.statistics.inputBytes += chunk.length;
     if (this.#isOver || this.#malformed !== null) return;
     // Replies that are available synchronously are flushed before this method returns.
     const isPlanned = this.#willFlush;
@@ -119,9 +125,9 @@ export class Connection extends RedisSession {
     try {
       for (const request of this.#parser.read(chunk)) this.#held.push(request);
     } catch (error) {
-      this.#malformed = errorOf(error);
+      this.#malformed = toErrorReply(error);
     }
-    this.goOn();
+    this.handleHeld();
     this.#willFlush = isPlanned;
     if (!isPlanned) this.#flush();
   }
@@ -129,121 +135,121 @@ export class Connection extends RedisSession {
   /** Handles the end of the client's input. Received requests still run, but none of them may block. */
   ended(): void {
     this.#isEnded = true;
-    if (this.#leave !== null) this.#wire.destroy();
-    else this.goOn();
+    if (this.#cancelWait !== null) this.#socket.destroy();
+    else this.handleHeld();
   }
 
   /** Handles the close of the socket. */
   closed(): void {
     this.#isOver = true;
-    this.#isGone = true;
+    this.#isClosed = true;
     this.#held = [];
-    this.#answers = [];
-    this.#leave?.();
+    this.#pendingReplies = [];
+    this.#cancelWait?.();
     this.unsubscribe();
   }
 
   finish(): void {
     this.#isOver = true;
     // Held requests and further input are discarded.
-    this.goOn();
+    this.handleHeld();
     this.#flushSoon();
   }
 
   /** Queues a Pub/Sub message ahead of the replies that are still pending. */
   push(message: Reply): void {
     const mayListen = this.mayListen();
-    if (this.#wire.writableLength > unreadBytesMax || !mayListen) {
+    if (this.#socket.writableLength > unreadBytesMax || !mayListen) {
       const reason = mayListen ? 'does not read its messages' : 'is no longer permitted to subscribe';
-      this.#cutOff(`disconnected a subscriber that ${reason}`);
+      this.#disconnect(`disconnected a subscriber that ${reason}`);
       return;
     }
-    const next = this.#answers.findIndex(({ reply }) => reply === undefined);
-    const answer: Answer = { protocol: this.protocol, bytes: 0, reply: message, begin: null, call: null };
-    this.#answers.splice(next === -1 ? this.#answers.length : next, 0, answer);
+    const next = this.#pendingReplies.findIndex(({ reply }) => reply === undefined);
+    const pending: PendingReply = { protocol: this.protocol, bytes: 0, reply: message, begin: null, call: null };
+    this.#pendingReplies.splice(next === -1 ? this.#pendingReplies.length : next, 0, pending);
     this.#flushSoon();
   }
 
   kill(): void {
-    this.#wire.destroy();
+    this.#socket.destroy();
     this.closed();
   }
 
-  #cutOff(message: string): void {
-    this.front.logger.warn({ client: this.id, unread: this.#wire.writableLength }, message);
+  #disconnect(message: string): void {
+    this.frontend.logger.warn({ client: this.id, unread: this.#socket.writableLength }, message);
     this.kill();
   }
 
   /** Handles the held requests and applies backpressure. It is also called when the socket drains. */
-  goOn(): void {
+  handleHeld(): void {
     let taken = 0;
-    for (let request = this.#held[0]; request !== undefined && this.#mayGoOn(); request = this.#held[taken]) {
+    for (let request = this.#held[0]; request !== undefined && this.#mayHandleMore(); request = this.#held[taken]) {
       taken++;
       this.#handle(request);
     }
     if (taken > 0) this.#held = this.#held.slice(taken);
     if (this.#isOver) this.#held = [];
     if ((this.#malformed !== null || this.#isEnded) && this.#held.length === 0 && !this.#isOver) {
-      if (this.#malformed !== null) this.#settle(this.#place([]), this.#malformed);
+      if (this.#malformed !== null) this.#settle(this.#enqueueReply([]), this.#malformed);
       this.finish();
     }
     // While a command is blocked, keep reading up to a limit, because that is the only way to notice a
     // disconnect. Otherwise pause at once, so that the end of the input cannot overtake held requests and
     // lose them.
-    const isFull = this.#leave === null ? this.#held.length > 0 : heldBytesOf(this.#held) > heldBytesMax;
+    const isFull = this.#cancelWait === null ? this.#held.length > 0 : heldBytesOf(this.#held) > heldBytesMax;
     if (isFull === this.#isPaused) return;
     this.#isPaused = isFull;
-    if (isFull) this.#wire.pause();
-    else this.#wire.resume();
+    if (isFull) this.#socket.pause();
+    else this.#socket.resume();
   }
 
-  #mayGoOn(): boolean {
-    const hasMany = this.#answers.length >= pipelineMax || this.#unansweredBytes >= unansweredBytesMax;
-    return !this.#runsExclusively && !this.#isOver && !hasMany && this.#wire.writableLength <= unreadBytesMax;
+  #mayHandleMore(): boolean {
+    const hasMany = this.#pendingReplies.length >= pipelineMax || this.#pendingBytes >= pendingRequestBytesMax;
+    return !this.#runsExclusively && !this.#isOver && !hasMany && this.#socket.writableLength <= unreadBytesMax;
   }
 
   #handle(request: Request): void {
     const args = request.slice(1);
-    const answer = this.#place(request);
-    const name = wordOf(request[0]);
-    this.activeAtMs = this.front.runtime.nowMs();
-    if (this.front.commands[name] !== undefined || (name !== peerCommand && sessionCommands[name] !== undefined)) {
+    const pending = this.#enqueueReply(request);
+    const name = toKeyword(request[0]);
+    this.activeAtMs = this.frontend.runtime.nowMs();
+    if (this.frontend.commands[name] !== undefined || (name !== peerCommand && sessionCommands[name] !== undefined)) {
       this.lastCommand = name;
-      answer.call = { name, request, beganMs: this.activeAtMs };
+      pending.call = { name, request, beganMs: this.activeAtMs };
     }
     try {
       if (this.isListening && !listenersMay.test(name)) throw notWhileListening(name);
       // Inside MULTI, prefer the variant of a command that can be part of a transaction.
-      const isPart = this.transaction !== null && this.front.commands[name] !== undefined;
+      const isPart = this.transaction !== null && this.frontend.commands[name] !== undefined;
       const session = isPart ? undefined : sessionCommands[name];
-      if (session !== undefined) this.#runSession(name, session, args, answer);
-      else this.#runOnKeys(name, args, answer);
+      if (session !== undefined) this.#runSession(name, session, args, pending);
+      else this.#runOnKeys(name, args, pending);
     } catch (error) {
       if (this.transaction !== null) {
         this.transaction.isBroken = true;
         this.transaction.commands.length = 0;
       }
-      if (answer.call !== null) this.front.statistics.addRejection(name);
-      answer.call = null;
-      this.#settle(answer, errorOf(error));
+      if (pending.call !== null) this.frontend.statistics.addRejection(name);
+      pending.call = null;
+      this.#settle(pending, toErrorReply(error));
     }
   }
 
-  #runOnKeys(name: string, args: Request, answer: Answer): void {
-    const command = this.front.commands[name];
+  #runOnKeys(name: string, args: Request, pending: PendingReply): void {
+    const command = this.frontend.commands[name];
     if (command === undefined) throw unknownCommand(name, args);
     checkArity(name, command, args);
     if (this.transaction !== null) {
       const part = { name, command: deferArgumentError(command, args), args };
-      this.authorize(name, command, keysOf(part.command, args));
-      this.#keep(this.transaction, part, answer);
+      this.authorize(name, command, extractKeys(part.command, args));
+      this.#queueInTransaction(this.transaction, part, pending);
       return;
     }
-    const keys = keysOf(command, args);
+    const keys = extractKeys(command, args);
     this.authorize(name, command, keys);
     const slots = slotsOf(keys);
     // The slot map that cluster clients receive describes database 0.
-    if (this.front.redirects && keys.length > 0 && this.database === 0) this.#redirect(slots);
+    if (this.frontend.redirects && keys.length > 0 && this.database === 0) this.#redirect(slots);
     const { waiting } = command;
     if (waiting !== undefined && waiting.timeoutMs(args) !== null) {
       if (keys.length > awaitedKeysMax)
@@ -253,10 +259,10 @@ export class Connection extends RedisSession {
         this.authorize(name, command, keys);
         return waiting.take(...found);
       };
-      if (answer.call !== null) answer.call.beganMs = null;
-      const judged = { ...waiting, take };
-      this.#alone(answer, () =>
-        this.#waitFor((settle) => this.front.waiters.wait(judged, args, keys, settle, this.database)),
+      if (pending.call !== null) pending.call.beganMs = null;
+      const authorized = { ...waiting, take };
+      this.#scheduleExclusive(pending, () =>
+        this.#waitFor((settle) => this.frontend.waiters.wait(authorized, args, keys, settle, this.database)),
       );
       return;
     }
@@ -270,41 +276,41 @@ export class Connection extends RedisSession {
       scriptArgs: command.isScript === true ? args : undefined,
       single: isSingle ? { command, args } : undefined,
     };
-    const { queues } = this.front;
+    const { queues } = this.frontend;
     if (command.readsOtherKeys?.(args) === true) {
-      this.#alone(answer, () => new Promise((settle) => queues.submit({ ...task, settle })));
-    } else if (this.#orderedTasks > 0) this.#submitOrdered(task, answer);
-    else if (command.isScript === true) this.#afterEarlier(answer, () => this.#submitOrdered(task, answer));
-    else queues.submit({ ...task, settle: (reply) => this.#settle(answer, reply) });
+      this.#scheduleExclusive(pending, () => new Promise((settle) => queues.submit({ ...task, settle })));
+    } else if (this.#orderedTasks > 0) this.#submitOrdered(task, pending);
+    else if (command.isScript === true) this.#afterEarlier(pending, () => this.#submitOrdered(task, pending));
+    else queues.submit({ ...task, settle: (reply) => this.#settle(pending, reply) });
   }
 
   /**
    * A script may use keys that it does not declare, so the queues of its slots cannot keep it in order with the
    * rest of the pipeline. It therefore also joins a queue of the connection, and so do the commands behind it.
    */
-  #submitOrdered(task: Omit<Task, 'settle'>, answer: Answer): void {
+  #submitOrdered(task: Omit<Task, 'settle'>, pending: PendingReply): void {
     this.#orderedTasks++;
-    this.front.queues.submit({
+    this.frontend.queues.submit({
       ...task,
       slots: [...task.slots, slotCount + this.id],
       isOrdered: true,
       single: undefined,
       settle: (reply) => {
         this.#orderedTasks--;
-        this.#settle(answer, reply);
+        this.#settle(pending, reply);
       },
     });
   }
 
   /** Starts a request once all earlier ones have their replies. Later requests wait only for its start. */
-  #afterEarlier(answer: Answer, start: () => void): void {
-    if (this.#answers[0] === answer) {
+  #afterEarlier(pending: PendingReply, start: () => void): void {
+    if (this.#pendingReplies[0] === pending) {
       start();
       return;
     }
     this.#runsExclusively = true;
     // The flush that sends the earlier replies calls this, and then continues with the later requests.
-    answer.begin = () => {
+    pending.begin = () => {
       this.#runsExclusively = false;
       start();
     };
@@ -314,14 +320,14 @@ export class Connection extends RedisSession {
    * Queues a command until EXEC.
    * @throws RedisError
    */
-  #keep(transaction: OpenTransaction, part: TransactionPart, answer: Answer): void {
-    transaction.bytes += answer.bytes;
+  #queueInTransaction(transaction: OpenTransaction, part: TransactionPart, pending: PendingReply): void {
+    transaction.bytes += pending.bytes;
     if (transaction.bytes > transactionBytesMax) {
       throw new RedisError(`ERR a transaction can have at most ${transactionBytesMax} bytes; split it into several`);
     }
     // Copy the arguments, because a view would retain the whole received chunk.
     if (!transaction.isBroken) transaction.commands.push({ ...part, args: part.args.map((arg) => Buffer.from(arg)) });
-    this.#settle(answer, queued);
+    this.#settle(pending, queued);
   }
 
   /**
@@ -332,40 +338,40 @@ export class Connection extends RedisSession {
    */
   #redirect([slot, other]: readonly number[]): void {
     if (slot === undefined || other !== undefined) return;
-    const { client, nodes } = this.front;
+    const { client, nodes } = this.frontend;
     const leader = client.leaderOf(areaOf(slot, 0));
     const address = leader === nodes.own.storeId ? null : nodes.addressOf(leader);
     if (address !== null) throw new RedisError(`MOVED ${slot} ${address}`);
   }
 
-  #runSession(name: string, command: SessionCommand, args: Request, answer: Answer): void {
+  #runSession(name: string, command: SessionCommand, args: Request, pending: PendingReply): void {
     checkArity(name, command, args);
-    if (command.isOpen !== true) this.rights();
+    if (command.isOpen !== true) this.grants();
     const run = (): Reply | Promise<Reply> => {
-      if (command.access !== undefined) this.judgeAll(command.access);
+      if (command.access !== undefined) this.requireKeyspaceGrant(command.access);
       return command.run(this, args);
     };
     if (this.transaction !== null && command.inTransaction !== 'now') {
       if (command.inTransaction === undefined) throw new RedisError(`ERR ${name} inside MULTI is not allowed`);
       const part: RedisCommand = { arity: command.arity, keys: noKeys, access: 'read', run };
-      this.#keep(this.transaction, { name, command: part, args }, answer);
+      this.#queueInTransaction(this.transaction, { name, command: part, args }, pending);
       return;
     }
     if (command.isExclusive === true) {
-      this.#alone(answer, run);
+      this.#scheduleExclusive(pending, run);
       return;
     }
     const reply = run();
     // HELLO also changes the protocol of its own reply.
-    answer.protocol = this.protocol;
-    if (reply instanceof Promise) void reply.catch(errorOf).then((settled) => this.#settle(answer, settled));
-    else this.#settle(answer, reply);
+    pending.protocol = this.protocol;
+    if (reply instanceof Promise) void reply.catch(toErrorReply).then((settled) => this.#settle(pending, settled));
+    else this.#settle(pending, reply);
   }
 
   /** Runs an exclusive request once all earlier ones have their replies. Later requests wait for it. */
-  #alone(answer: Answer, run: () => Reply | Promise<Reply>): void {
+  #scheduleExclusive(pending: PendingReply, run: () => Reply | Promise<Reply>): void {
     this.#runsExclusively = true;
-    answer.begin = () => void this.#runAlone(answer, run);
+    pending.begin = () => void this.#runExclusive(pending, run);
     this.#flush();
   }
 
@@ -373,51 +379,51 @@ export class Connection extends RedisSession {
   async #waitFor(begin: (settle: (reply: Reply) => void) => () => void): Promise<Reply> {
     try {
       return await new Promise((settle) => {
-        this.#leave = begin(settle);
-        if (this.#isEnded) this.#wire.destroy();
-        else this.goOn();
+        this.#cancelWait = begin(settle);
+        if (this.#isEnded) this.#socket.destroy();
+        else this.handleHeld();
       });
     } finally {
-      this.#leave = null;
+      this.#cancelWait = null;
     }
   }
 
-  async #runAlone(answer: Answer, run: () => Reply | Promise<Reply>): Promise<void> {
+  async #runExclusive(pending: PendingReply, run: () => Reply | Promise<Reply>): Promise<void> {
     let reply: Reply;
     await Promise.resolve();
-    if (this.#isGone) return;
-    if (typeof answer.call?.beganMs === 'number') answer.call.beganMs = this.front.runtime.nowMs();
+    if (this.#isClosed) return;
+    if (typeof pending.call?.beganMs === 'number') pending.call.beganMs = this.frontend.runtime.nowMs();
     try {
       const result = run();
       // Avoid a needless await, so that messages cannot overtake the reply to SUBSCRIBE.
       reply = result instanceof Promise ? await result : result;
     } catch (error) {
-      reply = errorOf(error);
+      reply = toErrorReply(error);
     }
     if (reply === waitElsewhere) {
-      this.#wire.end();
+      this.#socket.end();
       return;
     }
     this.#runsExclusively = false;
-    this.#settle(answer, reply);
-    this.goOn();
+    this.#settle(pending, reply);
+    this.handleHeld();
   }
 
-  #place(request: Request): Answer {
-    const answer: Answer = {
+  #enqueueReply(request: Request): PendingReply {
+    const pending: PendingReply = {
       protocol: this.protocol,
       bytes: bytesOf(request),
       reply: undefined,
       begin: null,
       call: null,
     };
-    this.#unansweredBytes += answer.bytes;
-    this.#answers.push(answer);
-    return answer;
+    this.#pendingBytes += pending.bytes;
+    this.#pendingReplies.push(pending);
+    return pending;
   }
 
   #record({ name, request, beganMs }: Call, hasFailed: boolean): void {
-    const { runtime, statistics, settings, slowLog } = this.front;
+    const { runtime, statistics, settings, slowLog } = this.frontend;
     const nowMs = runtime.nowMs();
     const durationMs = nowMs - (beganMs ?? nowMs);
     statistics.addCall(name, durationMs, hasFailed, nowMs);
@@ -426,29 +432,29 @@ export class Connection extends RedisSession {
     slowLog.add(name, command, settings.slowLogLength);
   }
 
-  #settle(answer: Answer, reply: Reply): void {
-    if (answer.call !== null) this.#record(answer.call, reply instanceof RedisError);
-    if (reply instanceof RedisError) this.front.statistics.addError(reply);
-    if (this.#isGone) return;
-    answer.reply = reply;
-    const unreadBytes = this.#wire.writableLength + this.#unansweredBytes;
-    const isStranger =
-      unreadBytes > unauthenticatedUnreadBytesMax && this.front.admit(this.credentials).error !== undefined;
-    if (unreadBytes > unreadRepliesMax || isStranger) {
-      this.#cutOff('disconnected a client that does not read its replies');
+  #settle(pending: PendingReply, reply: Reply): void {
+    if (pending.call !== null) this.#record(pending.call, reply instanceof RedisError);
+    if (reply instanceof RedisError) this.frontend.statistics.addError(reply);
+    if (this.#isClosed) return;
+    pending.reply = reply;
+    const unreadBytes = this.#socket.writableLength + this.#pendingBytes;
+    const isUnauthenticated =
+      unreadBytes > unauthenticatedUnreadBytesMax && this.frontend.admit(this.credentials).error !== undefined;
+    if (unreadBytes > unreadRepliesMax || isUnauthenticated) {
+      this.#disconnect('disconnected a client that does not read its replies');
       return;
     }
     const bytes = replyBytesOf(reply);
-    answer.bytes += bytes;
-    this.#unansweredBytes += bytes;
-    if (answer === this.#answers[0]) this.#flushSoon();
+    pending.bytes += bytes;
+    this.#pendingBytes += bytes;
+    if (pending === this.#pendingReplies[0]) this.#flushSoon();
   }
 
   /** Batches the replies of one event-loop task into one flush. */
   #flushSoon(): void {
     if (this.#willFlush) return;
     this.#willFlush = true;
-    this.front.runtime.nextTurn(() => {
+    this.frontend.runtime.nextTurn(() => {
       this.#willFlush = false;
       this.#flush();
     });
@@ -456,24 +462,24 @@ export class Connection extends RedisSession {
 
   #flush(): void {
     let sent = 0;
-    for (const { protocol, bytes, reply } of this.#answers) {
+    for (const { protocol, bytes, reply } of this.#pendingReplies) {
       if (reply === undefined) break;
-      this.#unansweredBytes -= bytes;
+      this.#pendingBytes -= bytes;
       this.#writer.protocol = protocol;
       this.#writer.write(reply);
       sent++;
     }
-    if (sent > 0) this.#answers = this.#answers.slice(sent);
+    if (sent > 0) this.#pendingReplies = this.#pendingReplies.slice(sent);
     for (const bytes of this.#writer.take()) {
-      this.front.statistics.outputBytes += bytes.length;
-      this.#wire.write(bytes);
+      this.frontend.statistics.outputBytes += bytes.length;
+      this.#socket.write(bytes);
     }
-    const next = this.#answers[0];
+    const next = this.#pendingReplies[0];
     const begin = next?.begin ?? null;
     if (next !== undefined) next.begin = null;
     begin?.();
-    if (next === undefined && this.#isOver) this.#wire.end();
-    else if (sent > 0) this.goOn();
+    if (next === undefined && this.#isOver) this.#socket.end();
+    else if (sent > 0) this.handleHeld();
   }
 }
 
@@ -483,7 +489,7 @@ export class Connection extends RedisSession {
  */
 function deferArgumentError(command: RedisCommand, args: Request): RedisCommand {
   try {
-    keysOf(command, args);
+    extractKeys(command, args);
     return command;
   } catch (error) {
     if (!(error instanceof RedisError) || error instanceof CommandFormError) throw error;

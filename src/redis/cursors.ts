@@ -4,7 +4,7 @@ import { cursorsMax } from './limits.js';
 const serials = 2 ** 32;
 
 /** The position at which a scan continues. */
-export interface Place {
+export interface ScanPosition {
   readonly slot: number;
   /** The next row, or null for the start of the slot. */
   readonly row: Buffer | null;
@@ -20,7 +20,7 @@ export class Cursors {
   #serial = 0;
 
   /** Returns a cursor for a position. It is never `0`, which marks the start and the end of a scan. */
-  to({ slot, row }: Place): string {
+  to({ slot, row }: ScanPosition): string {
     this.#serial = (this.#serial % (serials - 1)) + 1;
     const cursor = slot * serials + this.#serial;
     if (row !== null) {
@@ -32,7 +32,7 @@ export class Cursors {
   }
 
   /** Returns null if the text is not a valid cursor. */
-  placeOf(text: Buffer): Place | null {
+  findPosition(text: Buffer): ScanPosition | null {
     const cursor = /^\d{1,16}$/.test(text.toString('latin1')) ? Number(text.toString('latin1')) : NaN;
     if (!Number.isSafeInteger(cursor)) return null;
     return { slot: Math.floor(cursor / serials), row: this.#rows.get(cursor) ?? null };

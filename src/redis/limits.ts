@@ -20,7 +20,7 @@ export const unauthenticatedUnreadBytesMax = 1024 * 1024;
 /** The pending requests of one connection. At this limit the store stops reading from it. */
 export const pipelineMax = 4_096;
 /** The same limit in bytes. It can be exceeded by one request. */
-export const unansweredBytesMax = 32 * 1024 * 1024;
+export const pendingRequestBytesMax = 32 * 1024 * 1024;
 /** The size of the requests queued behind a blocked command. Above it the store stops reading. */
 export const heldBytesMax = 1024 * 1024;
 /** The size of the commands between MULTI and EXEC. */
@@ -170,7 +170,7 @@ export const keyPageRowsMin = 128;
 /** The elements looked up at a time in an intersection or difference, across all its collections. */
 export const lookedUpMax = 100_000;
 /** The TTL of a store's registration as a Redis node, and the interval at which it is renewed. */
-export const nodeLifeMs = 30_000;
+export const nodeTtlMs = 30_000;
 export const nodeRenewalMs = 10_000;
 /** The timeout for forwarding a message to another store, and the backoff after a failure. */
 export const peerTimeoutMs = 3_000;

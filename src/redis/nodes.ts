@@ -2,7 +2,7 @@ import type { Logger } from '../base/logger.js';
 import type { Runtime, TimerHandle } from '../base/runtime.js';
 import { SkerryError, type SkerryClient } from '../client/index.js';
 import { nodeRow, nodeRows, storeOfNodeRow } from './data/rows.js';
-import { nodeLifeMs, nodeRenewalMs } from './limits.js';
+import { nodeTtlMs, nodeRenewalMs } from './limits.js';
 
 export interface Node {
   readonly storeId: number;
@@ -67,7 +67,7 @@ export class Nodes {
     const { storeId, address } = this.own;
     // The next renewal makes up for a failed one, because the TTL covers more than two intervals.
     this.#client
-      .set(nodeRow(storeId), address, { expireInMs: nodeLifeMs, timeoutMs: nodeRenewalMs })
+      .set(nodeRow(storeId), address, { expireInMs: nodeTtlMs, timeoutMs: nodeRenewalMs })
       .catch((err: unknown) => this.#logger.debug({ err }, 'failed to announce the Redis address of this store'));
   }
 

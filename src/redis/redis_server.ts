@@ -16,7 +16,7 @@ import { publish, publishingWithin } from './commands/publishing.js';
 import { Connection } from './connection.js';
 import { areaOf, slots } from './data/rows.js';
 import { Cursors } from './cursors.js';
-import type { Front } from './front.js';
+import type { Frontend } from './frontend.js';
 import { Garbage } from './garbage.js';
 import { IndexBuilds } from './index_builds.js';
 import { clientIdsPerStore, closeGraceMs, settingsWaitMs, shardsFirst } from './limits.js';
@@ -61,9 +61,9 @@ export class RedisServer {
   readonly #options: RedisServerOptions;
   readonly #server: SocketServer;
   readonly #keyspace: KeyspaceOpener;
-  readonly #front: Promise<Front>;
+  readonly #frontend: Promise<Frontend>;
   /** Functions that stop the components that open() has started. */
-  readonly #endings: (() => void)[] = [];
+  readonly #stopFunctions: (() => void)[] = [];
   readonly #connections = new Map<Connection, Socket>();
   #waiters: BlockedClients | null = null;
   readonly #threads: ScriptThreads;
@@ -76,7 +76,7 @@ export class RedisServer {
     const { cluster, runtime, logger } = options;
     const splitKeys = Array.from({ length: shardsFirst - 1 }, (_, at) => areaOf(((at + 1) * slots) / shardsFirst, 0));
     this.#keyspace = new KeyspaceOpener({ ...cluster, runtime }, { splitKeys }, logger);
-    this.#front = this.#open();
+    this.#frontend = this.#open();
   }
 
   /** @throws AddressInUseError, BindError */
@@ -106,38 +106,38 @@ export class RedisServer {
     });
     await within(runtime, closeGraceMs, Promise.allSettled(sent));
     await within(runtime, lingerMs, closed);
-    for (const end of this.#endings) end();
+    for (const end of this.#stopFunctions) end();
     this.#threads.close();
     await this.#server.close();
     await this.#keyspace.close();
   }
 
   async #accept(socket: Socket): Promise<void> {
-    const refusal = checkPeerCertificate(socket, this.#options.tls);
-    if (refusal !== null) {
+    const rejection = checkPeerCertificate(socket, this.#options.tls);
+    if (rejection !== null) {
       // A socket with unread input never closes, and neither does one whose client keeps its side open.
-      socket.resume().end(`-NOAUTH ${refusal}\r\n`);
+      socket.resume().end(`-NOAUTH ${rejection}\r\n`);
       const timer = this.#options.runtime.after(lingerMs, () => socket.destroy());
       socket.once('close', () => timer.cancel());
       return;
     }
-    const front = await this.#front;
+    const frontend = await this.#frontend;
     if (socket.destroyed) return;
-    front.statistics.connections++;
+    frontend.statistics.connections++;
     const id = this.#options.storeId * clientIdsPerStore + this.#nextId++;
-    const connection = new Connection(front, id, socket, getSocketIdentity(socket));
+    const connection = new Connection(frontend, id, socket, getSocketIdentity(socket));
     this.#connections.set(connection, socket);
     socket.allowHalfOpen = true;
     socket.on('data', (chunk: Buffer) => connection.receive(chunk));
     socket.once('end', () => connection.ended());
-    socket.on('drain', () => connection.goOn());
+    socket.on('drain', () => connection.handleHeld());
     socket.once('close', () => {
       this.#connections.delete(connection);
       connection.closed();
     });
   }
 
-  async #open(): Promise<Front> {
+  async #open(): Promise<Frontend> {
     const { tls, cluster, runtime, logger, admit, storeId, advertiseAddress, redirects } = this.#options;
     await this.#options.clockVerified;
     const client = await this.#keyspace.opened;
@@ -171,7 +171,7 @@ export class RedisServer {
       isResponsible: () => nodes.isFirst(),
     });
     settings.onLoad = () => notifier.update();
-    this.#endings.push(
+    this.#stopFunctions.push(
       () => settings.stop(),
       () => census.stop(),
       () => notifier.stop(),
@@ -183,11 +183,11 @@ export class RedisServer {
     const known = {
       ...notifier.wrap(commands),
       ...publishingWithin(channels, peers),
-      ...keyspaceCommandsWithin(() => front),
+      ...keyspaceCommandsWithin(() => frontend),
     };
     this.#waiters = new BlockedClients(client, queues, runtime);
     const scripts = new Scripts(client, this.#threads, runtime, logger, known);
-    const front: Front = {
+    const frontend: Frontend = {
       runtime,
       logger,
       client,
@@ -212,6 +212,6 @@ export class RedisServer {
     };
     // A write before the settings are known would miss its notifications.
     await within(runtime, settingsWaitMs, settings.start(runtime));
-    return front;
+    return frontend;
   }
 }

@@ -127,7 +127,7 @@ export class SlotQueues {
     this.#busy.add(slot);
     const done = (error: SkerryError | null): void => {
       this.#busy.delete(slot);
-      settle(error === null ? ok : errorOf(error));
+      settle(error === null ? ok : toErrorReply(error));
       this.#start(slot);
     };
     if (this.#puts.push({ key, row, done }) === 1) this.#options.runtime.nextTurn(() => this.#sendPuts());
@@ -221,7 +221,7 @@ export class SlotQueues {
       const isClusterError = error instanceof SkerryError && !commandErrorCodes.has(error.code);
       if (!isClusterError && tasks.length > 1) return this.#runEach(tasks);
       const isTooLarge = error instanceof SkerryError && error.details['reason'] === 'BATCH_TOO_LARGE';
-      return isTooLarge && !writesAhead ? this.#run(tasks, true) : tasks.map(() => errorOf(error));
+      return isTooLarge && !writesAhead ? this.#run(tasks, true) : tasks.map(() => toErrorReply(error));
     }
   }
 
@@ -284,7 +284,7 @@ function mayShareBatch(first: Task, next: Task): boolean {
 }
 
 /** Converts any error to an error reply. */
-export function errorOf(error: unknown): RedisError {
+export function toErrorReply(error: unknown): RedisError {
   if (error instanceof RedisError) return error;
   if (!(error instanceof SkerryError)) return new RedisError(`ERR internal error: ${String(error)}`);
   if (error.code === 'QUOTA_EXCEEDED') return new RedisError(`OOM command not allowed: ${error.message}`);

@@ -9,7 +9,7 @@ import { decodeStreamState } from './data/stream_state.js';
 import { waitersMax, waitingMsMax } from './limits.js';
 import { RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
-import { errorOf, type SlotQueues } from './slot_queues.js';
+import { toErrorReply, type SlotQueues } from './slot_queues.js';
 
 /** Used in place of a reply when the store shuts down, so that the client reconnects to another store. */
 export const waitElsewhere = new RedisError('UNBLOCKED this store is shutting down');
@@ -37,7 +37,7 @@ interface Waiter {
 }
 
 /** The clients that block on one key, in arrival order. */
-interface Place {
+interface AwaitedKey {
   readonly row: Buffer;
   readonly waiters: Set<Waiter>;
   /** null until an attempt has found the key empty. */
@@ -54,7 +54,7 @@ export class BlockedClients {
   readonly #queues: SlotQueues;
   readonly #runtime: Runtime;
   /** Keyed by the row key in latin1. */
-  readonly #places = new Map<string, Place>();
+  readonly #awaitedKeys = new Map<string, AwaitedKey>();
   /** The number of blocked clients. */
   count = 0;
   #isClosed = false;
@@ -96,7 +96,7 @@ export class BlockedClients {
     };
     this.count++;
     // Register the client before the first attempt, so that it cannot miss an element.
-    for (const row of rows) this.#placeOf(row).waiters.add(waiter);
+    for (const row of rows) this.#getOrAddKey(row).waiters.add(waiter);
     this.#attempt(waiter, true);
     if (timeoutMs > 0)
       waiter.timer = this.#runtime.after(Math.min(timeoutMs, waitingMsMax), () => this.#expire(waiter));
@@ -106,7 +106,7 @@ export class BlockedClients {
   /** Unblocks all clients. An attempt that is in progress can still return an element. */
   close(): void {
     this.#isClosed = true;
-    for (const { waiters } of [...this.#places.values()]) for (const waiter of [...waiters]) this.#expire(waiter);
+    for (const { waiters } of [...this.#awaitedKeys.values()]) for (const waiter of [...waiters]) this.#expire(waiter);
   }
 
   #expire(waiter: Waiter): void {
@@ -119,17 +119,17 @@ export class BlockedClients {
     waiter.isOver = true;
     waiter.timer?.cancel();
     this.count--;
-    for (const place of this.#placesOf(waiter)) {
-      place.waiters.delete(waiter);
-      if (place.waiters.size === 0) {
-        place.watch?.abort();
-        this.#places.delete(nameOf(place.row));
+    for (const awaited of this.#findKeys(waiter)) {
+      awaited.waiters.delete(waiter);
+      if (awaited.waiters.size === 0) {
+        awaited.watch?.abort();
+        this.#awaitedKeys.delete(nameOf(awaited.row));
       }
       // The element that woke this client may still be there for the next one.
       const isLeft = waiter.isTrying || waiter.again || waiter.rows.length > 1 || reply instanceof RedisError;
       // A group may have more entries than were added, because XGROUP SETID can move it back.
       const mayHaveMore = waiter.group !== undefined && reply !== waiter.waiting.nothing;
-      const next = isLeft || mayHaveMore ? nextCompetitor(place, waiter) : undefined;
+      const next = isLeft || mayHaveMore ? nextCompetitor(awaited, waiter) : undefined;
       if (next !== undefined) this.#retry(next);
     }
     waiter.settle(this.#isClosed && reply === waiter.waiting.nothing ? waitElsewhere : reply);
@@ -152,7 +152,7 @@ export class BlockedClients {
         }
         if (reply !== nothing || waiter.isExpired) this.#end(waiter, reply);
         else if (waiter.again) this.#retry(waiter);
-        else for (const place of this.#placesOf(waiter)) if (place.watch === null) void this.#follow(place);
+        else for (const awaited of this.#findKeys(waiter)) if (awaited.watch === null) void this.#follow(awaited);
       },
     });
   }
@@ -185,7 +185,7 @@ export class BlockedClients {
 
   /** Returns whether all clients that have waited longer for this key have taken an element in this batch. */
   #isNext(waiter: Waiter, source: Buffer, keys: Keys): boolean {
-    for (const one of this.#places.get(nameOf(keyRow(source, waiter.database)))?.waiters ?? []) {
+    for (const one of this.#awaitedKeys.get(nameOf(keyRow(source, waiter.database)))?.waiters ?? []) {
       if (one === waiter) break;
       if (one.waiting.type === waiter.waiting.type && one.takenIn !== keys.tx) return false;
     }
@@ -197,22 +197,22 @@ export class BlockedClients {
     if (!waiter.isTrying) this.#attempt(waiter, false);
   }
 
-  #placeOf(row: Buffer): Place {
+  #getOrAddKey(row: Buffer): AwaitedKey {
     const name = nameOf(row);
-    const place = this.#places.get(name) ?? { row, waiters: new Set(), watch: null };
-    this.#places.set(name, place);
-    return place;
+    const awaited = this.#awaitedKeys.get(name) ?? { row, waiters: new Set(), watch: null };
+    this.#awaitedKeys.set(name, awaited);
+    return awaited;
   }
 
-  #placesOf({ rows }: Waiter): Place[] {
-    return rows.flatMap((row) => this.#places.get(nameOf(row)) ?? []);
+  #findKeys({ rows }: Waiter): AwaitedKey[] {
+    return rows.flatMap((row) => this.#awaitedKeys.get(nameOf(row)) ?? []);
   }
 
   /**
    * Retries the clients that the new state of a key may unblock. `head` is null unless it is a collection.
    * `perGroup` limits the clients of each consumer group.
    */
-  #wake({ waiters }: Place, head: HeadContent | null, perGroup: number): void {
+  #wake({ waiters }: AwaitedKey, head: HeadContent | null, perGroup: number): void {
     let elements = head?.size ?? 0;
     const woken = new Map<string, number>();
     for (const waiter of [...waiters]) {
@@ -229,10 +229,10 @@ export class BlockedClients {
   /**
    * Watches a key. The watch starts with the current value, so no change since the last attempt is missed.
    */
-  async #follow(place: Place): Promise<void> {
-    const { row } = place;
+  async #follow(awaited: AwaitedKey): Promise<void> {
+    const { row } = awaited;
     const watch = new AbortController();
-    place.watch = watch;
+    awaited.watch = watch;
     let previous: HeadContent | null | undefined;
     try {
       for await (const changes of this.#client.watch(row, { signal: watch.signal })) {
@@ -241,15 +241,15 @@ export class BlockedClients {
         if (last === undefined && previous !== undefined) continue;
         const head = last?.type === 'set' && last.tag === headTag ? decodeHead(last.value) : null;
         const wakeups = countWakeups(previous ?? null, head);
-        if (wakeups > 0) this.#wake(place, head, wakeups);
+        if (wakeups > 0) this.#wake(awaited, head, wakeups);
         previous = head;
       }
     } catch (error) {
       if (watch.signal.aborted) return;
-      const waiters = [...place.waiters];
+      const waiters = [...awaited.waiters];
       // All clients fail, so keep end() from retrying the next one.
-      place.waiters.clear();
-      for (const waiter of waiters) this.#end(waiter, errorOf(error));
+      awaited.waiters.clear();
+      for (const waiter of waiters) this.#end(waiter, toErrorReply(error));
     }
   }
 }
@@ -263,7 +263,7 @@ function countWakeups(before: HeadContent | null, after: HeadContent | null): nu
 }
 
 /** Returns the first client that competes with this one for the elements of a key. */
-function nextCompetitor({ waiters }: Place, { waiting, group }: Waiter): Waiter | undefined {
+function nextCompetitor({ waiters }: AwaitedKey, { waiting, group }: Waiter): Waiter | undefined {
   for (const other of waiters) if (other.waiting.type === waiting.type && other.group === group) return other;
   return undefined;
 }

@@ -6,16 +6,16 @@ import { unauthenticated } from '../../src/base/wire_errors.js';
 import { audiences } from '../../src/redis/channels.js';
 import { noKeys } from '../../src/redis/commands/command.js';
 import { commands } from '../../src/redis/commands/index.js';
-import { Connection, type Wire } from '../../src/redis/connection.js';
+import { Connection, type ClientSocket } from '../../src/redis/connection.js';
 import { transactionCommands } from '../../src/redis/commands/transactions.js';
-import type { Front, RedisSession } from '../../src/redis/front.js';
+import type { Frontend, RedisSession } from '../../src/redis/frontend.js';
 import {
   awaitedKeysMax,
   unauthenticatedUnreadBytesMax,
   subscriptionsMax,
   transactionBytesMax,
   transactionTurnMs,
-  unansweredBytesMax,
+  pendingRequestBytesMax,
   unreadRepliesMax,
   watchedKeysMax,
 } from '../../src/redis/limits.js';
@@ -28,16 +28,16 @@ import { WireClient } from './wire_client.js';
 const names = (count: number): string[] => Array.from({ length: count }, (_, at) => `name-${at}`);
 
 /** Requires a token and accepts any. */
-const admitWithToken: Front['admit'] = ({ tokenHash }) =>
+const admitWithToken: Frontend['admit'] = ({ tokenHash }) =>
   tokenHash === null ? { error: unauthenticated('MISSING') } : unrestricted;
 
 /** Creates a connection whose commands stay pending until the test completes them. */
 function heldConnection(
-  wire: Partial<Wire>,
-  admit: Front['admit'] = () => unrestricted,
+  wire: Partial<ClientSocket>,
+  admit: Frontend['admit'] = () => unrestricted,
 ): { readonly connection: Connection; readonly tasks: Task[] } {
   const tasks: Task[] = [];
-  const front = {
+  const frontend = {
     runtime: nodeRuntime(),
     logger: silentLogger,
     commands,
@@ -46,7 +46,7 @@ function heldConnection(
     statistics: new Statistics(),
     settings: { slowMsMin: Infinity },
     queues: { submit: (task: Task) => tasks.push(task) },
-  } as unknown as Front;
+  } as unknown as Frontend;
   const nothing = (): void => undefined;
   const quiet = {
     writableLength: 0,
@@ -58,7 +58,7 @@ function heldConnection(
   };
   // Copy the descriptors, because the test's writableLength may be a getter.
   const whole = Object.defineProperties(quiet, Object.getOwnPropertyDescriptors(wire));
-  return { tasks, connection: new Connection(front, 1, whole, { kind: 'anonymous' }) };
+  return { tasks, connection: new Connection(frontend, 1, whole, { kind: 'anonymous' }) };
 }
 
 t.test('stops reading from a connection whose pending requests use too much memory', async (t) => {
@@ -77,7 +77,7 @@ t.test('stops reading from a connection whose pending requests use too much memo
   ]);
   let sent = 0;
   for (; !seen.isPaused && sent < 100; sent++) connection.receive(request);
-  t.equal(sent, unansweredBytesMax / value.length + 1);
+  t.equal(sent, pendingRequestBytesMax / value.length + 1);
   t.equal(tasks.length, sent - 1, 'the last one waits');
   for (const { settle } of tasks.splice(0)) settle('OK');
   await isRead;
@@ -211,7 +211,7 @@ t.test('a long transaction yields to the event loop', async (t) => {
   const session = {
     transaction: { commands: Array.from({ length: 10 }, () => part), bytes: 0, isBroken: false },
     watched: new Map(),
-    front: { runtime: { nowMs: () => nowMs, nextTurn } },
+    frontend: { runtime: { nowMs: () => nowMs, nextTurn } },
     authorize: () => undefined,
     onKeys: (_keys: unknown, work: (found: unknown) => unknown) => work(keys),
   } as unknown as RedisSession;

@@ -8,7 +8,7 @@ import { RowTransaction } from '../../src/redis/data/row_transaction.js';
 import { type CollectionType, encodeHead, headTag, stringTag } from '../../src/redis/data/head.js';
 import { Keys } from '../../src/redis/data/keys.js';
 import { areaOf, generationBytes } from '../../src/redis/data/rows.js';
-import type { RedisSession } from '../../src/redis/front.js';
+import type { RedisSession } from '../../src/redis/frontend.js';
 import { commandMemoryBytesMax } from '../../src/redis/limits.js';
 import { redisFor } from './support.js';
 

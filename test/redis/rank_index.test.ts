@@ -15,7 +15,7 @@ import {
   compareScored,
   everything,
   type Part,
-  placeOf,
+  encodeScore,
   type Scored,
   SortedSet,
 } from '../../src/redis/data/sorted_set.js';
@@ -130,7 +130,7 @@ class ModelRun {
 }
 
 function positionOf({ name, score }: Scored): Buffer {
-  return Buffer.concat([placeOf(score), name]);
+  return Buffer.concat([encodeScore(score), name]);
 }
 
 const shapes = [1, 2, 3, 8].flatMap((bucketElementsMax) =>

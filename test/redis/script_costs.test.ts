@@ -2,7 +2,7 @@ import t from 'tap';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { commands } from '../../src/redis/commands/index.js';
-import { type Commands, keysOf } from '../../src/redis/commands/command.js';
+import { type Commands, extractKeys } from '../../src/redis/commands/command.js';
 import { must } from '../../src/base/assert.js';
 import type { SkerryClient } from '../../src/client/index.js';
 import type { RowTransaction } from '../../src/redis/data/row_transaction.js';
@@ -111,7 +111,7 @@ t.test('scripts of a job queue', async (t) => {
   const call = (name: string, ...words: (string | number)[]): Promise<Reply> => {
     const command = must({ ...commands, ...scripts.commands }[name], name);
     const args = words.map((word) => Buffer.from(String(word)));
-    const keys = keysOf(command, args);
+    const keys = extractKeys(command, args);
     const scriptArgs = command.isScript === true ? args : undefined;
     const run = (found: Parameters<typeof command.run>[0]): Reply | Promise<Reply> =>
       command.run(found, args, { authorize: () => undefined });

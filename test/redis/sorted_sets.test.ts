@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { placeOf } from '../../src/redis/data/sorted_set.js';
+import { encodeScore } from '../../src/redis/data/sorted_set.js';
 import { rowsInPlaceMax } from '../../src/redis/limits.js';
 import { anyKey, compareWithModel, genericSteps, type Model, type Step } from './model.js';
 import { redisFor } from './support.js';
@@ -135,7 +135,7 @@ t.test('encoded scores sort in numeric order', (t) => {
   const anyNumber = fc.double({ noNaN: true });
   fc.assert(
     fc.property(anyNumber, anyNumber, (one, other) => {
-      return Math.sign(placeOf(one).compare(placeOf(other))) === (one === other ? 0 : one < other ? -1 : 1);
+      return Math.sign(encodeScore(one).compare(encodeScore(other))) === (one === other ? 0 : one < other ? -1 : 1);
     }),
   );
   t.end();

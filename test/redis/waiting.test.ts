@@ -4,7 +4,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import type { SkerryClient } from '../../src/client/index.js';
 import { commands } from '../../src/redis/commands/index.js';
-import { type RedisCommand, keysOf } from '../../src/redis/commands/command.js';
+import { type RedisCommand, extractKeys } from '../../src/redis/commands/command.js';
 import type { Keys } from '../../src/redis/data/keys.js';
 import { slotsOf } from '../../src/redis/data/rows.js';
 import { waitersMax } from '../../src/redis/limits.js';
@@ -126,7 +126,7 @@ t.test('puts an element back if its client disconnects while it is being taken',
     const before = await run(look);
     const { command, args } = commandOf(pop);
     await new Promise<void>((resolve) => {
-      leave = waiters.wait(must(command.waiting, pop), args, keysOf(command, args), () => resolve());
+      leave = waiters.wait(must(command.waiting, pop), args, extractKeys(command, args), () => resolve());
     });
     t.notSame(await run(look), before, `${pop} has taken something`);
     t.same(await run(look), before);
@@ -141,7 +141,7 @@ t.test('on shutdown, an attempt in progress gets its element and all other clien
   const wait = (): Promise<Reply> => {
     const { command, args } = commandOf('BLPOP jobs 0');
     return new Promise((settle) => {
-      waiters.wait(must(command.waiting, 'it waits'), args, keysOf(command, args), settle);
+      waiters.wait(must(command.waiting, 'it waits'), args, extractKeys(command, args), settle);
     });
   };
   const waiting = [wait(), wait()];
@@ -166,7 +166,7 @@ t.test('a stream entry wakes few of the 200 consumers of a group, and a rewind s
       attempts++;
       return waiting.take(...found);
     };
-    return new Promise((settle) => waiters.wait({ ...waiting, take }, args, keysOf(command, args), settle));
+    return new Promise((settle) => waiters.wait({ ...waiting, take }, args, extractKeys(command, args), settle));
   };
   await run('XGROUP CREATE s g $ MKSTREAM');
   const reads = Array.from({ length: 200 }, (_, at) => wait(at));

@@ -2,7 +2,7 @@ import { combineBits, countOnes, findBit, getBit, readBits, setBit, writeBits } 
 import { type Keys, stringOf } from '../data/keys.js';
 import { RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Commands, none, onKey, type RedisCommand, rowReadCommand, wordOf } from './command.js';
+import { argument, type Commands, none, onKey, type RedisCommand, rowReadCommand, toKeyword } from './command.js';
 import { integerWithin, parseInt64Argument, parseIntegerArgument } from './numbers.js';
 import { checkStringSize } from './strings.js';
 
@@ -58,7 +58,7 @@ function parseRange([start, end, unit, more]: Request): IndexRange {
   if (more !== undefined) throw syntaxError();
   const first = start === undefined ? 0 : parseIntegerArgument(start);
   const last = end === undefined ? -1 : parseIntegerArgument(end);
-  const word = unit === undefined ? 'BYTE' : wordOf(unit);
+  const word = unit === undefined ? 'BYTE' : toKeyword(unit);
   if (word !== 'BYTE' && word !== 'BIT') throw syntaxError();
   return { first, last, unitBits: word === 'BIT' ? 1 : 8 };
 }
@@ -96,7 +96,7 @@ async function findFirstBit(keys: Keys, [key = none, text = none, ...rest]: Requ
 }
 
 async function operate(keys: Keys, [name, target = none, ...sources]: Request): Promise<Reply> {
-  const operation = wordOf(name);
+  const operation = toKeyword(name);
   if (operation !== 'AND' && operation !== 'OR' && operation !== 'XOR' && operation !== 'NOT') throw syntaxError();
   if (operation === 'NOT' && sources.length > 1) {
     throw new RedisError('ERR BITOP NOT must be called with a single source key.');
@@ -130,9 +130,9 @@ interface FieldOperation {
 function* parseFieldOperations(args: Request): Generator<FieldOperation, void, undefined> {
   let overflow = 'WRAP';
   for (let at = 0; at < args.length;) {
-    const verb = wordOf(args[at++]);
+    const verb = toKeyword(args[at++]);
     if (verb === 'OVERFLOW') {
-      overflow = wordOf(argument(args, at++));
+      overflow = toKeyword(argument(args, at++));
       if (!['WRAP', 'SAT', 'FAIL'].includes(overflow)) throw new RedisError('ERR Invalid OVERFLOW type specified');
       continue;
     }
@@ -146,8 +146,8 @@ function* parseFieldOperations(args: Request): Generator<FieldOperation, void, u
         'ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.',
       );
     }
-    const place = { isSigned, width, offset: parseOffset(offset, width) };
-    yield { verb, ...place, operand: operand === undefined ? 0n : parseInt64Argument(operand), overflow };
+    const field = { isSigned, width, offset: parseOffset(offset, width) };
+    yield { verb, ...field, operand: operand === undefined ? 0n : parseInt64Argument(operand), overflow };
   }
 }
 

@@ -1,7 +1,7 @@
-import type { Front, RedisSession, SessionCommand, SessionCommands } from '../front.js';
+import type { Frontend, RedisSession, SessionCommand, SessionCommands } from '../frontend.js';
 import { ok, RedisError, type Reply, syntaxError, Verbatim } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, none, wordOf } from './command.js';
+import { argument, none, toKeyword } from './command.js';
 import { integerWithin, parseInt64Argument } from './numbers.js';
 import { findSubcommand, type Subcommands } from './subcommands.js';
 
@@ -17,16 +17,16 @@ export function parseClientName(text: Buffer, what = 'Client names'): string {
 }
 
 /** Returns the connections of a store without those from other stores. */
-export function listClients({ connections }: Front): RedisSession[] {
+export function listClients({ connections }: Frontend): RedisSession[] {
   return [...connections.keys()].filter(({ isPeer, isClosed }) => !isPeer && !isClosed);
 }
 
-function ageInSeconds({ front, sinceMs }: RedisSession): number {
-  return Math.floor((front.runtime.wallMs() - sinceMs) / 1000);
+function ageInSeconds({ frontend, sinceMs }: RedisSession): number {
+  return Math.floor((frontend.runtime.wallMs() - sinceMs) / 1000);
 }
 
 function describeClient(session: RedisSession): string {
-  const { front, subscriptions, transaction } = session;
+  const { frontend, subscriptions, transaction } = session;
   const flags = `${session.isSubscribed ? 'P' : ''}${transaction === null ? '' : 'x'}${session.isBlocked ? 'b' : ''}`;
   const fields = {
     id: session.id,
@@ -34,7 +34,7 @@ function describeClient(session: RedisSession): string {
     laddr: session.localAddress,
     name: session.name,
     age: ageInSeconds(session),
-    idle: Math.floor((front.runtime.nowMs() - session.activeAtMs) / 1000),
+    idle: Math.floor((frontend.runtime.nowMs() - session.activeAtMs) / 1000),
     flags: flags || 'N',
     db: session.database,
     sub: subscriptions.channel.size,
@@ -53,7 +53,7 @@ function describeClient(session: RedisSession): string {
 }
 
 function parseType(text: Buffer): ClientFilter {
-  const type = wordOf(text);
+  const type = toKeyword(text);
   if (type === 'NORMAL' || type === 'PUBSUB') return ({ isSubscribed }) => isSubscribed === (type === 'PUBSUB');
   if (['MASTER', 'REPLICA', 'SLAVE'].includes(type)) return () => false;
   throw new RedisError(`ERR Unknown client type '${text.toString('utf8', 0, 128)}'`);
@@ -62,21 +62,21 @@ function parseType(text: Buffer): ClientFilter {
 /** `[TYPE type | ID id [id ...]]` */
 function parseListFilter([option, ...values]: Request): ClientFilter {
   if (option === undefined) return () => true;
-  if (wordOf(option) === 'TYPE' && values.length === 1) return parseType(argument(values, 0));
-  if (wordOf(option) !== 'ID' || values.length === 0) throw syntaxError();
+  if (toKeyword(option) === 'TYPE' && values.length === 1) return parseType(argument(values, 0));
+  if (toKeyword(option) !== 'ID' || values.length === 0) throw syntaxError();
   const ids = new Set(values.map((text) => Number(parseInt64Argument(text, 'ERR Invalid client ID'))));
   return ({ id }) => ids.has(id);
 }
 
 /** Describes the matching clients of this store. @throws RedisError */
-export function describeOwnClients(front: Front, filter: Request): string {
-  return listClients(front).filter(parseListFilter(filter)).map(describeClient).join('');
+export function describeOwnClients(frontend: Frontend, filter: Request): string {
+  return listClients(frontend).filter(parseListFilter(filter)).map(describeClient).join('');
 }
 
 async function describeAllClients(session: RedisSession, [, ...filter]: Request): Promise<Reply> {
-  session.judgeAll('read');
-  const here = describeOwnClients(session.front, filter);
-  const elsewhere = await session.front.peers.ask(['CLIENTS', 'list', ...filter]);
+  session.requireKeyspaceGrant('read');
+  const here = describeOwnClients(session.frontend, filter);
+  const elsewhere = await session.frontend.peers.ask(['CLIENTS', 'list', ...filter]);
   return new Verbatim([here, ...elsewhere.filter((text) => typeof text === 'string')].join(''));
 }
 
@@ -108,16 +108,16 @@ function parseKillOption(option: string, value: Buffer): ClientFilter {
  * Disconnects the clients of this store that match all options, and returns their number.
  * @throws RedisError
  */
-export function killOwnClients(front: Front, options: Request, caller: RedisSession): number {
+export function killOwnClients(frontend: Frontend, options: Request, caller: RedisSession): number {
   const filters: ClientFilter[] = [];
   let skipsCaller = true;
   for (let at = 0; at < options.length; at += 2) {
-    const [option, value] = [wordOf(options[at]), argument(options, at + 1)];
+    const [option, value] = [toKeyword(options[at]), argument(options, at + 1)];
     if (option !== 'SKIPME') filters.push(parseKillOption(option, value));
-    else if (wordOf(value) === 'YES' || wordOf(value) === 'NO') skipsCaller = wordOf(value) === 'YES';
+    else if (toKeyword(value) === 'YES' || toKeyword(value) === 'NO') skipsCaller = toKeyword(value) === 'YES';
     else throw syntaxError();
   }
-  const found = listClients(front).filter(
+  const found = listClients(frontend).filter(
     (session) => !(skipsCaller && session === caller) && filters.every((matches) => matches(session)),
   );
   // The caller still gets its reply.
@@ -131,8 +131,8 @@ async function killClients(session: RedisSession, [, ...args]: Request): Promise
   session.requireAdmin('client|kill');
   const isAddress = args.length === 1;
   const options = isAddress ? [Buffer.from('ADDR'), ...args, Buffer.from('SKIPME'), Buffer.from('no')] : args;
-  const here = killOwnClients(session.front, options, session);
-  const elsewhere = await session.front.peers.ask(['CLIENTS', 'kill', ...options]);
+  const here = killOwnClients(session.frontend, options, session);
+  const elsewhere = await session.frontend.peers.ask(['CLIENTS', 'kill', ...options]);
   const count = elsewhere.reduce((sum: number, killed) => sum + Number(killed), here);
   if (isAddress && count === 0) throw new RedisError('ERR No such client');
   return isAddress ? ok : count;
@@ -145,8 +145,8 @@ function setName(session: RedisSession, [, name = none]: Request): Reply {
 
 function setLibraryInfo({ library }: RedisSession, [, attribute = none, value = none]: Request): Reply {
   const shown = attribute.toString('utf8', 0, 128);
-  if (wordOf(attribute) === 'LIB-NAME') library.name = parseClientName(value, shown);
-  else if (wordOf(attribute) === 'LIB-VER') library.version = parseClientName(value, shown);
+  if (toKeyword(attribute) === 'LIB-NAME') library.name = parseClientName(value, shown);
+  else if (toKeyword(attribute) === 'LIB-VER') library.version = parseClientName(value, shown);
   else throw new RedisError(`ERR Unrecognized option '${shown}'`);
   return ok;
 }

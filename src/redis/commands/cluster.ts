@@ -1,10 +1,10 @@
 import type { KnownShard } from '../../client/index.js';
 import { areaOf, keyOfRow, slotOf, slotOfRow, slots } from '../data/rows.js';
-import type { Front, RedisSession, SessionCommand, SessionCommands } from '../front.js';
+import type { Frontend, RedisSession, SessionCommand, SessionCommands } from '../frontend.js';
 import { scannedRowsMax } from '../limits.js';
 import { ok, Pairs, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, wordOf } from './command.js';
+import { argument, toKeyword } from './command.js';
 import { linesOf } from './info.js';
 import { parseIntegerArgument } from './numbers.js';
 
@@ -55,31 +55,31 @@ interface NodeView {
   readonly port: number;
 }
 
-function nodeOf(front: Front, storeId: number): NodeView | null {
-  const address = front.nodes.addressOf(storeId);
+function nodeOf(frontend: Frontend, storeId: number): NodeView | null {
+  const address = frontend.nodes.addressOf(storeId);
   if (address === null) return null;
   const colon = address.lastIndexOf(':');
   return { storeId, host: address.slice(0, colon).replace(/^\[|\]$/g, ''), port: Number(address.slice(colon + 1)) };
 }
 
 /** Returns the nodes of a range, leader first. If the leader's address is unknown, this store stands in. */
-function nodesOf(front: Front, { leader, followers }: SlotRange): NodeView[] {
-  const first = nodeOf(front, leader) ?? nodeOf(front, front.nodes.own.storeId);
-  const others = followers.filter((id) => id !== first?.storeId).map((id) => nodeOf(front, id));
+function nodesOf(frontend: Frontend, { leader, followers }: SlotRange): NodeView[] {
+  const first = nodeOf(frontend, leader) ?? nodeOf(frontend, frontend.nodes.own.storeId);
+  const others = followers.filter((id) => id !== first?.storeId).map((id) => nodeOf(frontend, id));
   return [first, ...others].filter((node) => node !== null);
 }
 
-function listSlots({ front }: RedisSession): Reply {
-  return slotRanges(front.client.shards()).map((range) => [
+function listSlots({ frontend }: RedisSession): Reply {
+  return slotRanges(frontend.client.shards()).map((range) => [
     range.first,
     range.last,
-    ...nodesOf(front, range).map(({ storeId, host, port }) => [host, port, nodeIdOf(storeId), []]),
+    ...nodesOf(frontend, range).map(({ storeId, host, port }) => [host, port, nodeIdOf(storeId), []]),
   ]);
 }
 
-function listShards({ front }: RedisSession): Reply {
-  return slotRanges(front.client.shards()).map((range) => {
-    const nodes = nodesOf(front, range).map(
+function listShards({ frontend }: RedisSession): Reply {
+  return slotRanges(frontend.client.shards()).map((range) => {
+    const nodes = nodesOf(frontend, range).map(
       ({ storeId, host, port }, at) =>
         new Pairs([
           ['id', nodeIdOf(storeId)],
@@ -99,11 +99,11 @@ function listShards({ front }: RedisSession): Reply {
 }
 
 /** CLUSTER NODES. Every store appears as the master of the slots that it leads. */
-function listNodes({ front }: RedisSession): Reply {
-  const ranges = slotRanges(front.client.shards()).map((range) => ({ ...range, node: nodesOf(front, range)[0] }));
-  const lines = front.nodes.all().map(({ storeId }) => {
-    const { host = '', port = 0 } = nodeOf(front, storeId) ?? {};
-    const flags = storeId === front.nodes.own.storeId ? 'myself,master' : 'master';
+function listNodes({ frontend }: RedisSession): Reply {
+  const ranges = slotRanges(frontend.client.shards()).map((range) => ({ ...range, node: nodesOf(frontend, range)[0] }));
+  const lines = frontend.nodes.all().map(({ storeId }) => {
+    const { host = '', port = 0 } = nodeOf(frontend, storeId) ?? {};
+    const flags = storeId === frontend.nodes.own.storeId ? 'myself,master' : 'master';
     const led = ranges.filter(({ node }) => node?.storeId === storeId);
     const parts = led.map(({ first, last }) => (first === last ? String(first) : `${first}-${last}`));
     return [nodeIdOf(storeId), `${host}:${port}@${port}`, flags, '- 0 0 1 connected', ...parts].join(' ');
@@ -111,8 +111,8 @@ function listNodes({ front }: RedisSession): Reply {
   return `${lines.join('\n')}\n`;
 }
 
-function info({ front }: RedisSession): Reply {
-  const known = front.nodes.all().length;
+function info({ frontend }: RedisSession): Reply {
+  const known = frontend.nodes.all().length;
   return linesOf({
     cluster_enabled: 1,
     cluster_state: 'ok',
@@ -126,7 +126,7 @@ function info({ front }: RedisSession): Reply {
 }
 
 async function keysInSlot(session: RedisSession, [slotText, countText]: Request): Promise<Buffer[]> {
-  session.judgeAll('read');
+  session.requireKeyspaceGrant('read');
   const slot = slotText === undefined ? -1 : parseIntegerArgument(slotText);
   if (slot < 0 || slot >= slots) throw new RedisError('ERR Invalid slot');
   const limit = countText === undefined ? undefined : Math.max(parseIntegerArgument(countText), 1);
@@ -138,7 +138,7 @@ async function keysInSlot(session: RedisSession, [slotText, countText]: Request)
     keysOnly: true,
     pageSize: scannedRowsMax,
   };
-  for await (const { key } of session.front.client.scan(limit === undefined ? rows : { ...rows, limit })) {
+  for await (const { key } of session.frontend.client.scan(limit === undefined ? rows : { ...rows, limit })) {
     found.push(keyOfRow(key) ?? key);
   }
   return found;
@@ -149,7 +149,7 @@ const subcommands: Readonly<Record<string, SessionCommand['run']>> = {
   SHARDS: listShards,
   NODES: listNodes,
   INFO: info,
-  MYID: ({ front }) => nodeIdOf(front.nodes.own.storeId),
+  MYID: ({ frontend }) => nodeIdOf(frontend.nodes.own.storeId),
   KEYSLOT: (_connection, args) => slotOf(argument(args, 0)),
   COUNTKEYSINSLOT: async (session, args) => (await keysInSlot(session, args.slice(0, 1))).length,
   GETKEYSINSLOT: keysInSlot,
@@ -161,7 +161,7 @@ export const clusterCommands: SessionCommands = {
     arity: -2,
     isExclusive: true,
     run: (session, [name, ...args]) => {
-      const word = wordOf(name);
+      const word = toKeyword(name);
       const run = subcommands[word];
       if (run !== undefined) return run(session, args);
       throw new RedisError(

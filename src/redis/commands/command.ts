@@ -10,7 +10,7 @@ export interface RedisCommand {
   /** The number of arguments, including the command name. A negative arity -n means at least n. */
   readonly arity: number;
   /** The positions of the keys among the arguments, not counting the command name. */
-  readonly keys: KeyPlaces | ((args: Request) => readonly Buffer[]);
+  readonly keys: KeyPositions | ((args: Request) => readonly Buffer[]);
   /** The permission that the caller needs for these keys. */
   readonly access: 'read' | 'write' | 'both';
   /** True if the caller needs the read grant for the whole keyspace. */
@@ -94,7 +94,7 @@ export interface Waiting {
   readonly begin?: (keys: Keys, args: Request) => Promise<Request>;
 }
 
-export interface KeyPlaces {
+export interface KeyPositions {
   readonly first: number;
   /** A negative position counts from the end. */
   readonly last: number;
@@ -106,10 +106,10 @@ export const none: Buffer = Buffer.alloc(0);
 
 export type Commands = Readonly<Record<string, RedisCommand>>;
 
-export const noKeys: KeyPlaces = { first: 1, last: 0, step: 1 };
-export const firstIsKey: KeyPlaces = { first: 0, last: 0, step: 1 };
-export const allAreKeys: KeyPlaces = { first: 0, last: -1, step: 1 };
-export const firstTwoAreKeys: KeyPlaces = { first: 0, last: 1, step: 1 };
+export const noKeys: KeyPositions = { first: 1, last: 0, step: 1 };
+export const firstIsKey: KeyPositions = { first: 0, last: 0, step: 1 };
+export const allAreKeys: KeyPositions = { first: 0, last: -1, step: 1 };
+export const firstTwoAreKeys: KeyPositions = { first: 0, last: 1, step: 1 };
 
 /** Extracts the keys of a command with a `numkeys` argument at position `at`. */
 export function countedKeys(at: number): (args: Request) => readonly Buffer[] {
@@ -121,7 +121,7 @@ export function countedKeys(at: number): (args: Request) => readonly Buffer[] {
 }
 
 /** @throws RedisError */
-export function keysOf({ keys }: RedisCommand, args: Request): readonly Buffer[] {
+export function extractKeys({ keys }: RedisCommand, args: Request): readonly Buffer[] {
   if (typeof keys === 'function') return keys(args);
   const { first, last, step } = keys;
   const end = last < 0 ? args.length + last : last;
@@ -138,7 +138,7 @@ export function argument(args: Request, at: number): Buffer {
 }
 
 /** Converts a command name or option to upper case, because they are case-insensitive. */
-export function wordOf(text = none): string {
+export function toKeyword(text = none): string {
   return text.toString('latin1').toUpperCase();
 }
 

@@ -1,6 +1,6 @@
 import { redisLayoutVersion } from '../../base/cluster_version.js';
 import { databases } from '../data/rows.js';
-import type { Front, RedisSession, SessionCommand, SessionCommands } from '../front.js';
+import type { Frontend, RedisSession, SessionCommand, SessionCommands } from '../frontend.js';
 import { Pattern } from '../glob.js';
 import { isNotified } from '../notifications/event_flags.js';
 import { expiryIndexPrefix, startBackfill } from '../notifications/expiry_index.js';
@@ -23,7 +23,7 @@ const fixedSettings: Readonly<Record<string, string>> = {
 
 const changeableNames = Object.keys(changeableSettings).filter(isChangeableSetting);
 
-function getSettings({ front: { settings } }: RedisSession, [, ...patterns]: Request): Reply {
+function getSettings({ frontend: { settings } }: RedisSession, [, ...patterns]: Request): Reply {
   const wanted = patterns.map((pattern) => new Pattern(Buffer.from(pattern.toString('latin1').toLowerCase())));
   const all = [...Object.entries(fixedSettings), ...changeableNames.map((name) => [name, settings.get(name)] as const)];
   return new Pairs(all.filter(([name]) => wanted.some((pattern) => pattern.matches(Buffer.from(name)))));
@@ -54,18 +54,18 @@ function parseChanges(args: Request): Map<SettingName, string> {
 async function setSettings(session: RedisSession, [, ...args]: Request): Promise<Reply> {
   session.requireAdmin('config|set');
   const values = parseChanges(args);
-  const version = session.front.clusterVersion();
+  const version = session.frontend.clusterVersion();
   if (version < redisLayoutVersion) {
     throw new RedisError(
       `ERR CONFIG SET needs cluster version ${redisLayoutVersion}, but the cluster has version ${version}: ` +
         'upgrade all servers (docs/upgrading.md)',
     );
   }
-  await changeSettings(session.front, values);
+  await changeSettings(session.frontend, values);
   return ok;
 }
 
-async function changeSettings({ settings, peers, client }: Front, values: Map<SettingName, string>): Promise<void> {
+async function changeSettings({ settings, peers, client }: Frontend, values: Map<SettingName, string>): Promise<void> {
   await settings.load();
   const hadIndex = isNotified(settings.eventFlags, 'x');
   const needsIndex = isNotified(values.get('notify-keyspace-events') ?? settings.eventFlags, 'x');
@@ -82,7 +82,7 @@ async function changeSettings({ settings, peers, client }: Front, values: Map<Se
 
 /** Needs no grant, because released servers accept the command from every user. */
 function resetStatistics(session: RedisSession): Reply {
-  session.front.statistics.reset();
+  session.frontend.statistics.reset();
   return ok;
 }
 

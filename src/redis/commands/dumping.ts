@@ -4,7 +4,7 @@ import { openPayload } from '../dump/payload.js';
 import { restoreValue } from '../dump/restore_value.js';
 import { ok, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Commands, none, onKey, wordOf } from './command.js';
+import { argument, type Commands, none, onKey, toKeyword } from './command.js';
 import { computeAbsoluteExpiry, parseIntegerArgument } from './numbers.js';
 
 interface RestoreOptions {
@@ -17,7 +17,7 @@ function parseRestoreOptions(options: Request): RestoreOptions {
   let [replaces, isAbsolute] = [false, false];
   let evictionOption: string | null = null;
   for (let at = 0; at < options.length; at++) {
-    const word = wordOf(options[at]);
+    const word = toKeyword(options[at]);
     if (word === 'REPLACE') replaces = true;
     else if (word === 'ABSTTL') isAbsolute = true;
     else if ((word === 'IDLETIME' || word === 'FREQ') && (evictionOption ?? word) === word) {

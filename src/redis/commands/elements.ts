@@ -3,9 +3,9 @@ import type { CollectionType } from '../data/head.js';
 import { contentOf } from '../data/keys.js';
 import { Pattern } from '../glob.js';
 import { randomRepeatsMax, scannedRowsMax } from '../limits.js';
-import { Couples, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
+import { PairList, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type RedisCommand, rowReadCommand, none, onKey, wordOf } from './command.js';
+import { argument, type RedisCommand, rowReadCommand, none, onKey, toKeyword } from './command.js';
 import { int64Max, parseInt64Argument, parseIntegerArgument, integerWithin } from './numbers.js';
 
 /** Code shared by the commands on collections. */
@@ -41,7 +41,7 @@ interface ScanOptions extends Wanted {
 export function scanOptions(args: Request, special?: 'TYPE' | 'NOVALUES'): ScanOptions {
   let [pattern, type, count, hasValues]: [Pattern | null, string | null, number, boolean] = [null, null, 10, true];
   for (let at = 0; at < args.length; at++) {
-    const word = wordOf(args[at]);
+    const word = toKeyword(args[at]);
     if (word === 'NOVALUES' && special === word) {
       hasValues = false;
       continue;
@@ -101,13 +101,13 @@ export function randomElementsCommand(
     const hasValues = word !== undefined;
     if (hasValues && option === null) throw syntaxError();
     const draw = count === undefined ? null : parseRandomCount(count, hasValues ? 2 : 1);
-    if (more !== undefined || (hasValues && wordOf(word) !== option)) throw syntaxError();
+    if (more !== undefined || (hasValues && toKeyword(word) !== option)) throw syntaxError();
     const elements = await Dictionary.open(keys, key, type);
     const found = await elements.sample(draw?.count ?? 1, draw?.hasRepeats ?? false);
     if (draw === null) return found[0]?.name ?? null;
     // Each repetition takes memory in the reply.
     if (draw.hasRepeats) for (const { name, value } of found) elements.keep(name, hasValues ? value.length : 0);
-    return hasValues ? new Couples(found.map((one) => [one.name, getValue(one)])) : found.map(({ name }) => name);
+    return hasValues ? new PairList(found.map((one) => [one.name, getValue(one)])) : found.map(({ name }) => name);
   });
 }
 
@@ -132,7 +132,7 @@ export function limitOf(options: Request): number {
   let limit = 0;
   for (let at = 0; at < options.length; at += 2) {
     const value = argument(options, at + 1);
-    if (wordOf(options[at]) !== 'LIMIT') throw syntaxError();
+    if (toKeyword(options[at]) !== 'LIMIT') throw syntaxError();
     limit = integerWithin(value, 0, "ERR LIMIT can't be negative");
   }
   return limit === 0 ? Infinity : limit;

@@ -10,7 +10,7 @@ import {
   rowReadCommand,
   none,
   onKey,
-  wordOf,
+  toKeyword,
 } from './command.js';
 import { computeAbsoluteExpiry, parseDatabase, parseIntegerArgument } from './numbers.js';
 import { memory, object } from './object.js';
@@ -51,7 +51,7 @@ const conditions: Readonly<Record<string, Condition>> = {
 };
 
 function parseCondition(flags: Request): Condition {
-  const words = flags.map(wordOf);
+  const words = flags.map(toKeyword);
   const found = words.map((word) => {
     const condition = conditions[word];
     if (condition === undefined) throw new RedisError(`ERR Unsupported option ${word}`);
@@ -121,7 +121,7 @@ async function copy(keys: Keys, args: Request): Promise<Reply> {
   let replaces = false;
   let target = keys;
   for (let at = 0; at < options.length; at++) {
-    const word = wordOf(options[at]);
+    const word = toKeyword(options[at]);
     if (word === 'REPLACE') replaces = true;
     else if (word === 'DB') target = keys.inDatabase(parseDatabase(argument(options, ++at)));
     else throw syntaxError();

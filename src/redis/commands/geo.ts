@@ -10,7 +10,7 @@ import type { Keys } from '../data/keys.js';
 import { type Scored, SortedSet } from '../data/sorted_set.js';
 import { Double, noArray, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Commands, none, onKey, wordOf } from './command.js';
+import { argument, type Commands, none, onKey, toKeyword } from './command.js';
 import { parseFloatArgument } from './numbers.js';
 import { addElements } from './sorted_sets.js';
 
@@ -26,7 +26,7 @@ const metersPerUnit: Readonly<Record<string, number>> = { M: 1, KM: 1000, FT: 0.
 
 /** Returns the unit's length in meters. */
 export function parseUnit(text: Buffer): number {
-  const meters = metersPerUnit[wordOf(text)];
+  const meters = metersPerUnit[toKeyword(text)];
   if (meters === undefined) throw new RedisError('ERR unsupported unit provided. please use M, KM, FT, MI');
   return meters;
 }
@@ -49,12 +49,12 @@ export function formatDistance(distance: number): Reply {
 async function add(keys: Keys, [key = none, ...args]: Request): Promise<Reply> {
   const words = new Set<string>();
   let from = 0;
-  for (; ['NX', 'XX', 'CH'].includes(wordOf(args[from])); from++) words.add(wordOf(args[from]));
+  for (; ['NX', 'XX', 'CH'].includes(toKeyword(args[from])); from++) words.add(toKeyword(args[from]));
   const count = (args.length - from) / 3;
   if (!Number.isInteger(count) || count === 0 || (words.has('NX') && words.has('XX'))) throw syntaxError();
   const elements: Scored[] = [];
-  const places = Array.from({ length: count }, (_, at) => from + 3 * at);
-  await keys.forEachPaced(places, (at) => {
+  const positions = Array.from({ length: count }, (_, at) => from + 3 * at);
+  await keys.forEachPaced(positions, (at) => {
     const point = parsePoint(argument(args, at), argument(args, at + 1));
     elements.push({ name: argument(args, at + 2), score: encodePoint(point) });
   });

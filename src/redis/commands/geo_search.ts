@@ -1,11 +1,11 @@
 import { coverShape, decodePoint, type GeoPoint, type GeoShape, measureWithin } from '../algorithms/geohash.js';
 import { sortPaced } from '../algorithms/merge_sort.js';
 import type { Keys } from '../data/keys.js';
-import { placeOf, type Scored, SortedSet } from '../data/sorted_set.js';
+import { encodeScore, type Scored, SortedSet } from '../data/sorted_set.js';
 import { scannedRowsMax } from '../limits.js';
 import { RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Commands, firstIsKey, firstTwoAreKeys, none, type RedisCommand, wordOf } from './command.js';
+import { argument, type Commands, firstIsKey, firstTwoAreKeys, none, type RedisCommand, toKeyword } from './command.js';
 import { formatDistance, formatPoint, parsePoint, parseUnit } from './geo.js';
 import { parseFloatArgument, parseIntegerArgument } from './numbers.js';
 import { storeScored } from './sorted_ranges.js';
@@ -77,7 +77,7 @@ function parseSearch({ name, fixed, store }: Syntax, args: Request): Search {
     parseCircle(search, take(2));
   }
   while (at < args.length) {
-    const word = wordOf(next());
+    const word = toKeyword(next());
     const isFree = fixed === 'none';
     const hasMember = Buffer.isBuffer(search.center);
     if (details.includes(word) || word === 'ANY' || (word === 'STOREDIST' && store === 'first')) search.flags.add(word);
@@ -111,7 +111,7 @@ async function locateCenter(set: SortedSet, center: GeoPoint | Buffer): Promise<
 
 async function* scanShape(set: SortedSet, shape: GeoShape, center: GeoPoint): AsyncGenerator<Match, void, undefined> {
   for (const { min, end } of coverShape(shape, center)) {
-    for await (const { name, score } of set.inOrder({ start: placeOf(min), end: placeOf(end) })) {
+    for await (const { name, score } of set.inOrder({ start: encodeScore(min), end: encodeScore(end) })) {
       const distance = measureWithin(shape, center, decodePoint(score));
       if (distance !== null) yield { name, score, distance };
     }
@@ -176,19 +176,19 @@ async function runSearch(keys: Keys, syntax: Syntax, args: Request): Promise<Rep
 function findRadiusKeys(args: Request, optionsAt: number): readonly Buffer[] {
   let target: Request = [];
   for (let at = optionsAt; at < args.length; at++) {
-    if (['STORE', 'STOREDIST'].includes(wordOf(args[at]))) target = args.slice(++at, at + 1);
+    if (['STORE', 'STOREDIST'].includes(toKeyword(args[at]))) target = args.slice(++at, at + 1);
   }
   return [argument(args, 0), ...target];
 }
 
 function defineSearch(name: string, arity: number, fixed: Syntax['fixed'], store: Syntax['store']): Commands {
-  const keyPlaces: Readonly<Record<Syntax['store'], RedisCommand['keys']>> = {
+  const keyPositions: Readonly<Record<Syntax['store'], RedisCommand['keys']>> = {
     option: (args) => findRadiusKeys(args, -arity - 1),
     first: firstTwoAreKeys,
     never: firstIsKey,
   };
   const run: RedisCommand['run'] = (keys, args) => runSearch(keys, { name, fixed, store }, args);
-  return { [name]: { arity, keys: keyPlaces[store], access: store === 'never' ? 'read' : 'both', run } };
+  return { [name]: { arity, keys: keyPositions[store], access: store === 'never' ? 'read' : 'both', run } };
 }
 
 /** The geo commands that search an area. */

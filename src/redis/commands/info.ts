@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { arch, release, totalmem, type as systemName } from 'node:os';
-import type { Front, RedisSession, SessionCommands } from '../front.js';
+import type { Frontend, RedisSession, SessionCommands } from '../frontend.js';
 import { RedisError, type Reply, Verbatim } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { listClients } from './clients.js';
@@ -17,7 +17,7 @@ export function linesOf(facts: Fields): string {
   return lines.join('');
 }
 
-function describeServer({ runtime, sinceMs, nodes: { own } }: Front): Fields {
+function describeServer({ runtime, sinceMs, nodes: { own } }: Frontend): Fields {
   const uptime = Math.floor((runtime.wallMs() - sinceMs) / 1000);
   return {
     redis_version: redisVersion,
@@ -33,11 +33,11 @@ function describeServer({ runtime, sinceMs, nodes: { own } }: Front): Fields {
   };
 }
 
-function describeClients(front: Front): Fields {
-  const clients = listClients(front);
+function describeClients(frontend: Frontend): Fields {
+  const clients = listClients(frontend);
   return {
     connected_clients: clients.length,
-    blocked_clients: front.waiters.count,
+    blocked_clients: frontend.waiters.count,
     pubsub_clients: clients.filter(({ isSubscribed }) => isSubscribed).length,
   };
 }
@@ -61,7 +61,7 @@ function describeMemory(): Fields {
   };
 }
 
-function describeStatistics({ statistics, channels, runtime, census: { latest } }: Front): Fields {
+function describeStatistics({ statistics, channels, runtime, census: { latest } }: Frontend): Fields {
   return {
     total_connections_received: statistics.connections,
     total_commands_processed: statistics.commands,
@@ -82,7 +82,7 @@ function describeProcessor(): Fields {
   return { used_cpu_sys: (system / 1e6).toFixed(6), used_cpu_user: (user / 1e6).toFixed(6) };
 }
 
-function describeCommands({ statistics }: Front): Fields {
+function describeCommands({ statistics }: Frontend): Fields {
   const lines = [...statistics.byCommand].map(([name, { calls, totalMs, rejected, failed }]) => {
     const usec = Math.round(totalMs * 1000);
     const times = `usec=${usec},usec_per_call=${(usec / (calls || 1)).toFixed(2)}`;
@@ -92,11 +92,11 @@ function describeCommands({ statistics }: Front): Fields {
   return Object.fromEntries(lines);
 }
 
-function describeErrors({ statistics }: Front): Fields {
+function describeErrors({ statistics }: Frontend): Fields {
   return Object.fromEntries([...statistics.byError].map(([kind, count]) => [`errorstat_${kind}`, `count=${count}`]));
 }
 
-function describeDatabases({ census }: Front): Fields {
+function describeDatabases({ census }: Frontend): Fields {
   const counts = [...(census.latest?.databases ?? [])].sort(([a], [b]) => a - b);
   const lines = counts.map(([database, { keys, expires, ttlSumMs }]) => {
     const line = `keys=${keys},expires=${expires},avg_ttl=${Math.round(ttlSumMs / (expires || 1))}`;
@@ -106,7 +106,7 @@ function describeDatabases({ census }: Front): Fields {
 }
 
 /** A field of Redis that Skerry does not measure is left out. */
-const sections: Readonly<Record<string, (front: Front) => Fields>> = {
+const sections: Readonly<Record<string, (frontend: Frontend) => Fields>> = {
   Server: describeServer,
   Clients: describeClients,
   Memory: describeMemory,
@@ -145,17 +145,19 @@ function selectSections(args: Request, caller: RedisCaller): string[] {
 }
 
 /** Returns the reply to INFO, with the latest key counts. */
-export function serverInfo(front: Front, args: Request, caller: RedisCaller): Reply {
-  const texts = selectSections(args, caller).map((title) => `# ${title}\r\n${linesOf(sections[title]?.(front) ?? {})}`);
+export function serverInfo(frontend: Frontend, args: Request, caller: RedisCaller): Reply {
+  const texts = selectSections(args, caller).map(
+    (title) => `# ${title}\r\n${linesOf(sections[title]?.(frontend) ?? {})}`,
+  );
   return new Verbatim(texts.join('\r\n'));
 }
 
 async function info(session: RedisSession, args: Request): Promise<Reply> {
-  const { census } = session.front;
+  const { census } = session.frontend;
   if (selectSections(args, session).includes('Keyspace')) {
     await (parseSectionNames(args).includes('keyspace') ? census.count() : census.refresh());
   }
-  return serverInfo(session.front, args, session);
+  return serverInfo(session.frontend, args, session);
 }
 
 export const infoCommands: SessionCommands = { INFO: { arity: -1, isExclusive: true, run: info } };

@@ -13,20 +13,20 @@ import {
 } from '../data/rows.js';
 import { swapDatabases } from '../data/swap_databases.js';
 import { Pattern } from '../glob.js';
-import type { Front, RedisSession, SessionCommand, SessionCommands } from '../front.js';
+import type { Frontend, RedisSession, SessionCommand, SessionCommands } from '../frontend.js';
 import { keyPageRowsMin, scannedRowsMax } from '../limits.js';
 import { isNotified } from '../notifications/event_flags.js';
 import { expiryIndexPrefix } from '../notifications/expiry_index.js';
 import { ok, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Commands, noKeys, none, type RedisCommand, wordOf } from './command.js';
+import { argument, type Commands, noKeys, none, type RedisCommand, toKeyword } from './command.js';
 import { scanOptions, type Wanted } from './elements.js';
 import { serverInfo } from './info.js';
 import { parseDatabase, parseInt64Argument } from './numbers.js';
 
 /** A database, as a client or as a transaction sees it. */
 interface DatabaseView {
-  readonly front: Front;
+  readonly frontend: Frontend;
   readonly database: number;
   readonly rows: { scan(range: RedisRowRange): AsyncIterable<RedisRow & { readonly key: Buffer }> };
 }
@@ -66,17 +66,17 @@ async function* keysFrom(
 }
 
 async function scan(view: DatabaseView, args: Request): Promise<Reply> {
-  const { front, database } = view;
-  const place = front.cursors.placeOf(argument(args, 0));
-  if (place === null || place.slot >= slots) throw new RedisError('ERR invalid cursor');
+  const { frontend, database } = view;
+  const position = frontend.cursors.findPosition(argument(args, 0));
+  if (position === null || position.slot >= slots) throw new RedisError('ERR invalid cursor');
   const { count, ...wanted } = scanOptions(args.slice(1), 'TYPE');
   // The cursor may come from a scan of another database.
-  const isKnown = place.row !== null && databaseOfRow(place.row) === database;
-  const start = isKnown ? place.row : areaOf(place.slot, 0, database);
+  const isKnown = position.row !== null && databaseOfRow(position.row) === database;
+  const start = isKnown ? position.row : areaOf(position.slot, 0, database);
   const found: Buffer[] = [];
   let passed = 0;
   for await (const { row, key } of keysFrom(view, start, wanted, count + 1)) {
-    if (passed === count) return [front.cursors.to({ slot: slotOfRow(row), row }), found];
+    if (passed === count) return [frontend.cursors.to({ slot: slotOfRow(row), row }), found];
     passed++;
     if (key !== null) found.push(key);
   }
@@ -103,7 +103,7 @@ async function countKeys(view: DatabaseView): Promise<Reply> {
 
 /** Returns the first key at or after a random slot. This favors keys that follow empty slots. */
 async function randomKey(view: DatabaseView): Promise<Reply> {
-  for (const slot of [Math.floor(view.front.runtime.random() * slots), 0]) {
+  for (const slot of [Math.floor(view.frontend.runtime.random() * slots), 0]) {
     for await (const { key } of keysFrom(view, areaOf(slot, 0, view.database), any, 1)) return key;
   }
   return null;
@@ -112,8 +112,8 @@ async function randomKey(view: DatabaseView): Promise<Reply> {
 /** Deletes shard by shard, not atomically. Concurrent writes may survive. */
 function flushing(scope: 'database' | 'all'): SessionCommand {
   const run: SessionCommand['run'] = async (session, args) => {
-    if (!['', 'SYNC', 'ASYNC'].includes(args.map(wordOf).join(' '))) throw syntaxError();
-    const { client, settings } = session.front;
+    if (!['', 'SYNC', 'ASYNC'].includes(args.map(toKeyword).join(' '))) throw syntaxError();
+    const { client, settings } = session.frontend;
     const database = scope === 'all' ? undefined : session.database;
     if (isNotified(settings.eventFlags, 'x')) await client.deleteRange({ prefix: expiryIndexPrefix(database) });
     await client.deleteRange(database === undefined ? allDatabaseRows : databaseRows(database));
@@ -123,13 +123,13 @@ function flushing(scope: 'database' | 'all'): SessionCommand {
 }
 
 function swap(session: RedisSession, [first = none, second = none]: Request): Reply | Promise<Reply> {
-  session.judgeAll('read');
+  session.requireKeyspaceGrant('read');
   parseInt64Argument(first, 'ERR invalid first DB index');
   parseInt64Argument(second, 'ERR invalid second DB index');
   const [one, other] = [parseDatabase(first), parseDatabase(second)];
   if (one === other) return ok;
   return session.onKeys([], (keys) =>
-    session.front.notifier.withoutEvents(keys, async () => {
+    session.frontend.notifier.withoutEvents(keys, async () => {
       await swapDatabases(keys.inDatabase(one), keys.inDatabase(other));
       return ok;
     }),
@@ -156,7 +156,7 @@ export const keyspaceCommands: SessionCommands = {
     arity,
     isExclusive: true,
     access: 'read',
-    run: ({ front, database }, args) => run({ front, database, rows: front.client }, args),
+    run: ({ frontend, database }, args) => run({ frontend, database, rows: frontend.client }, args),
   })),
   FLUSHDB: flushing('database'),
   FLUSHALL: flushing('all'),
@@ -167,16 +167,16 @@ export const keyspaceCommands: SessionCommands = {
  * The variants of the commands on a whole database for transactions and scripts. A scan sees the
  * transaction's own writes. It is not validated, because that would block every writer of the database.
  */
-export function keyspaceCommandsWithin(getFront: () => Front): Commands {
+export function keyspaceCommandsWithin(getFrontend: () => Frontend): Commands {
   const keyless = { keys: noKeys, access: 'read' } as const;
   return {
     ...defineReads<RedisCommand>(({ arity, run }) => ({
       ...keyless,
       arity,
       readsAllKeys: true,
-      run: ({ database, tx }, args) => run({ front: getFront(), database, rows: tx }, args),
+      run: ({ database, tx }, args) => run({ frontend: getFrontend(), database, rows: tx }, args),
     })),
-    INFO: { ...keyless, arity: -1, run: (_keys, args, caller) => serverInfo(getFront(), args, caller) },
+    INFO: { ...keyless, arity: -1, run: (_keys, args, caller) => serverInfo(getFrontend(), args, caller) },
     SELECT: {
       ...keyless,
       arity: 2,

@@ -3,7 +3,7 @@ import type { Keys } from '../data/keys.js';
 import { lcsCellsMax } from '../limits.js';
 import { Pairs, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Commands, firstTwoAreKeys, none, wordOf } from './command.js';
+import { argument, type Commands, firstTwoAreKeys, none, toKeyword } from './command.js';
 import { parseIntegerArgument } from './numbers.js';
 
 async function readString(keys: Keys, key: Buffer): Promise<Buffer> {
@@ -17,7 +17,7 @@ async function lcs(keys: Keys, [firstKey = none, secondKey = none, ...options]: 
   const flags = new Set<string>();
   let lengthMin = 0;
   for (let at = 0; at < options.length; at++) {
-    const word = wordOf(options[at]);
+    const word = toKeyword(options[at]);
     if (word === 'MINMATCHLEN') lengthMin = parseIntegerArgument(argument(options, ++at));
     else if (word === 'LEN' || word === 'IDX' || word === 'WITHMATCHLEN') flags.add(word);
     else throw syntaxError();

@@ -2,7 +2,7 @@ import type { Keys } from '../data/keys.js';
 import { RedisList, type Side } from '../data/list.js';
 import { noArray, ok, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type RedisCommand, type Commands, firstTwoAreKeys, none, onKey, wordOf } from './command.js';
+import { argument, type RedisCommand, type Commands, firstTwoAreKeys, none, onKey, toKeyword } from './command.js';
 import { sizeOf } from './elements.js';
 import { countOf, parseIntegerArgument, integerWithin, partOf } from './numbers.js';
 import { blockingPop, type Popping, popSeveral, taking } from './taking.js';
@@ -74,7 +74,10 @@ function move(arity: number, sides: (args: Request) => readonly [Side, Side], is
   });
 }
 
-const parseSides = (args: Request): readonly [Side, Side] => [parseSide(wordOf(args[2])), parseSide(wordOf(args[3]))];
+const parseSides = (args: Request): readonly [Side, Side] => [
+  parseSide(toKeyword(args[2])),
+  parseSide(toKeyword(args[3])),
+];
 
 async function range(keys: Keys, [key = none, start = none, end = none]: Request): Promise<Reply> {
   const part = partOf(start, end);
@@ -118,7 +121,7 @@ async function setAt(keys: Keys, [key = none, index = none, value = none]: Reque
 }
 
 async function insert(keys: Keys, [key = none, where = none, pivot = none, value = none]: Request): Promise<Reply> {
-  const word = wordOf(where);
+  const word = toKeyword(where);
   if (word !== 'BEFORE' && word !== 'AFTER') throw syntaxError();
   const list = await RedisList.open(keys, key);
   if (list.size === 0) return 0;
@@ -170,7 +173,7 @@ const rankZero =
 async function position(keys: Keys, [key = none, value = none, ...options]: Request): Promise<Reply> {
   let [rank, count, compared] = [1, null as number | null, 0];
   for (let at = 0; at < options.length; at += 2) {
-    const word = wordOf(argument(options, at));
+    const word = toKeyword(argument(options, at));
     const provided = argument(options, at + 1);
     if (word === 'RANK') rank = parseIntegerArgument(provided);
     else if (word === 'COUNT') count = integerWithin(provided, 0, "ERR COUNT can't be negative");

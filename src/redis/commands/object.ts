@@ -4,7 +4,7 @@ import { type Keys, type KeyType, typeOf } from '../data/keys.js';
 import { scannedRowsMax } from '../limits.js';
 import { CommandFormError, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type RedisCommand, none, wordOf } from './command.js';
+import { argument, type RedisCommand, none, toKeyword } from './command.js';
 import { parseInt64Argument, parseIntegerArgument } from './numbers.js';
 
 /** Above these sizes, Redis with its default configuration switches to another encoding. */
@@ -52,7 +52,7 @@ export const object: RedisCommand = {
   access: 'read',
   run: async (keys, [verb = none, key = none]) => {
     const row = await keys.row(key);
-    const factOf = facts[wordOf(verb)];
+    const factOf = facts[toKeyword(verb)];
     if (factOf === undefined) throw new RedisError(`ERR OBJECT ${verb.toString('latin1', 0, 128)} is not supported`);
     return row === null ? null : factOf(row);
   },
@@ -66,7 +66,7 @@ export const memory: RedisCommand = {
   keys: (args) => [argument(args, 1)],
   access: 'read',
   run: async (keys, [verb = none, key = none, ...options]) => {
-    if (wordOf(verb) !== 'USAGE')
+    if (toKeyword(verb) !== 'USAGE')
       throw new RedisError(`ERR MEMORY ${verb.toString('latin1', 0, 128)} is not supported`);
     const samples = samplesOf(options);
     const row = await keys.row(key);
@@ -80,7 +80,7 @@ export const memory: RedisCommand = {
 /** SAMPLES 0 asks for all elements, but the number is capped. */
 function samplesOf([option, count, ...more]: Request): number {
   if (option === undefined) return samplesDefault;
-  if (wordOf(option) !== 'SAMPLES' || count === undefined || more.length > 0) throw syntaxError();
+  if (toKeyword(option) !== 'SAMPLES' || count === undefined || more.length > 0) throw syntaxError();
   const wanted = parseIntegerArgument(count);
   if (wanted < 0) throw syntaxError();
   return Math.min(wanted || scannedRowsMax, scannedRowsMax);

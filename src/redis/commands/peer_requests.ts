@@ -1,5 +1,5 @@
 import { audiences, type Channels } from '../channels.js';
-import type { RedisSession, SessionCommands } from '../front.js';
+import type { RedisSession, SessionCommands } from '../frontend.js';
 import { peerCommand } from '../peers.js';
 import { RedisError, type Reply, Status, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
@@ -10,7 +10,7 @@ import { none } from './command.js';
  * The requests that stores send each other (peers.ts). The sender checks the permissions of its own client.
  */
 
-function answerPubSub(channels: Channels, verb: string, where: string, args: Request): unknown {
+function handlePubSubRequest(channels: Channels, verb: string, where: string, args: Request): unknown {
   const audience = audiences.find((name) => name === where);
   if (audience === undefined) throw syntaxError();
   switch (verb) {
@@ -31,21 +31,24 @@ function toStatus(value: unknown): Status {
   return new Status(JSON.stringify(value).replace(/[\u0100-\uffff]/g, escape));
 }
 
-function answerPeer(session: RedisSession, [first = none, second = none, ...args]: Request): Reply | Promise<Reply> {
-  if (session.rights() !== null) throw new RedisError(`NOPERM ${peerCommand} is reserved for stores`);
+function handlePeerRequest(
+  session: RedisSession,
+  [first = none, second = none, ...args]: Request,
+): Reply | Promise<Reply> {
+  if (session.grants() !== null) throw new RedisError(`NOPERM ${peerCommand} is reserved for stores`);
   session.isPeer = true;
-  const { front } = session;
+  const { frontend } = session;
   const [verb, object] = [first.toString('latin1'), second.toString('latin1')];
   switch (`${verb} ${object}`) {
     case 'CLIENTS list':
-      return toStatus(describeOwnClients(front, args));
+      return toStatus(describeOwnClients(frontend, args));
     case 'CLIENTS kill':
-      return toStatus(killOwnClients(front, args, session));
+      return toStatus(killOwnClients(frontend, args, session));
     case 'SETTINGS load':
-      return front.settings.load().then(() => toStatus(true));
+      return frontend.settings.load().then(() => toStatus(true));
     default:
-      return toStatus(answerPubSub(front.channels, verb, object, args));
+      return toStatus(handlePubSubRequest(frontend.channels, verb, object, args));
   }
 }
 
-export const peerCommands: SessionCommands = { [peerCommand]: { arity: -3, run: answerPeer } };
+export const peerCommands: SessionCommands = { [peerCommand]: { arity: -3, run: handlePeerRequest } };

@@ -1,11 +1,11 @@
 import type { Audience, Channels } from '../channels.js';
-import type { RedisSession, SessionCommand, SessionCommands } from '../front.js';
+import type { RedisSession, SessionCommand, SessionCommands } from '../frontend.js';
 import { Pattern } from '../glob.js';
 import { patternBytesMax, subscriptionsMax } from '../limits.js';
 import type { Peers } from '../peers.js';
 import { Push, RedisError, type Reply, Several } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type RedisCommand, type Commands, none, onKey, wordOf } from './command.js';
+import { argument, type RedisCommand, type Commands, none, onKey, toKeyword } from './command.js';
 
 type Where = Exclude<Audience, 'pattern'>;
 
@@ -47,7 +47,7 @@ function publishing(where: Where): SessionCommand {
     run: (session, args) => {
       session.authorize('publish', { access: 'write' }, args.slice(0, 1));
       checkNames(args.slice(0, 1));
-      return publish(session.front.channels, session.front.peers, where, args);
+      return publish(session.frontend.channels, session.frontend.peers, where, args);
     },
   };
 }
@@ -62,7 +62,7 @@ function subscribing(word: string, audience: Audience): SessionCommand {
     arity: -2,
     isExclusive: true,
     run: (session, names) => {
-      if (audience === 'pattern') session.judgeAll('read');
+      if (audience === 'pattern') session.requireKeyspaceGrant('read');
       else session.authorize(word, { access: 'read' }, names);
       checkNames(names);
       const present = session.subscriptions[audience];
@@ -73,7 +73,7 @@ function subscribing(word: string, audience: Audience): SessionCommand {
       return new Several(
         names.map((name) => {
           present.set(name.toString('latin1'), Buffer.from(name));
-          session.front.channels.join(audience, name, session);
+          session.frontend.channels.join(audience, name, session);
           return new Push([word, name, countOf(session, audience)]);
         }),
       );
@@ -92,7 +92,7 @@ function unsubscribing(word: string, audience: Audience): SessionCommand {
       return new Several(
         names.map((name) => {
           session.subscriptions[audience].delete(name.toString('latin1'));
-          session.front.channels.leave(audience, name, session);
+          session.frontend.channels.leave(audience, name, session);
           return new Push([word, name, countOf(session, audience)]);
         }),
       );
@@ -100,14 +100,14 @@ function unsubscribing(word: string, audience: Audience): SessionCommand {
   };
 }
 
-async function namesOf({ front: { channels, peers } }: RedisSession, audience: Audience): Promise<Buffer[]> {
+async function namesOf({ frontend: { channels, peers } }: RedisSession, audience: Audience): Promise<Buffer[]> {
   const elsewhere = await peers.ask(['NAMES', audience]);
   const names = new Set([...channels.names(audience), ...elsewhere.flatMap((names) => names as string[])]);
   return [...names].map((name) => Buffer.from(name, 'latin1'));
 }
 
 async function countSubscribers(session: RedisSession, audience: Audience, names: Request): Promise<Reply> {
-  const { channels, peers } = session.front;
+  const { channels, peers } = session.frontend;
   const elsewhere = (await peers.ask(['COUNTS', audience, ...names])) as number[][];
   return names.flatMap((name, at) => {
     const here = channels.count(audience, name.toString('latin1'));
@@ -116,13 +116,13 @@ async function countSubscribers(session: RedisSession, audience: Audience, names
 }
 
 async function pubsubCommand(session: RedisSession, [verb, ...args]: Request): Promise<Reply> {
-  const word = wordOf(verb);
+  const word = toKeyword(verb);
   const [pattern] = args;
   switch (word) {
     case 'CHANNELS':
     case 'SHARDCHANNELS': {
       const names = await namesOf(session, word === 'CHANNELS' ? 'channel' : 'shard');
-      const read = session.rights()?.read;
+      const read = session.grants()?.read;
       const wanted = pattern === undefined ? null : new Pattern(pattern);
       return names.filter((name) => read?.has(name) !== false && wanted?.matches(name) !== false);
     }

@@ -1,11 +1,11 @@
 import { MemoryBudget } from '../data/memory_budget.js';
 import { openPayload, rdbTypes, rdbVersions, sealPayload } from '../dump/payload.js';
 import { RdbWriter } from '../dump/rdb_encoding.js';
-import type { RedisSession, SessionCommands } from '../front.js';
+import type { RedisSession, SessionCommands } from '../frontend.js';
 import { Pattern } from '../glob.js';
 import { Members, ok, Pairs, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, wordOf } from './command.js';
+import { argument, toKeyword } from './command.js';
 
 /** A script never makes the store busy, and the store terminates one that runs too long. */
 function notBusy(): RedisError {
@@ -13,16 +13,16 @@ function notBusy(): RedisError {
 }
 
 async function script(session: RedisSession, [verb, ...args]: Request): Promise<Reply> {
-  const { scripts } = session.front;
-  const word = wordOf(verb);
+  const { scripts } = session.frontend;
+  const word = toKeyword(verb);
   const [first] = args;
-  if (word === 'LOAD' && first !== undefined) return scripts.load(first, session.rights()?.write.isAll ?? true);
+  if (word === 'LOAD' && first !== undefined) return scripts.load(first, session.grants()?.write.isAll ?? true);
   if (word === 'EXISTS' && first !== undefined) return scripts.exist(args.map((arg) => arg.toString('latin1')));
   if (word === 'FLUSH') {
     if (args.length > 0 && !/^(a?sync)$/i.test(args.join(' '))) {
       throw new RedisError('ERR SCRIPT FLUSH only support SYNC|ASYNC option');
     }
-    session.judgeAll('write');
+    session.requireKeyspaceGrant('write');
     await scripts.flush();
     return ok;
   }
@@ -32,14 +32,14 @@ async function script(session: RedisSession, [verb, ...args]: Request): Promise<
 }
 
 async function functionCommand(session: RedisSession, [verb, ...args]: Request): Promise<Reply> {
-  const { functions } = session.front.scripts;
-  const word = wordOf(verb);
+  const { functions } = session.frontend.scripts;
+  const word = toKeyword(verb);
   const [first = '', ...more] = args.map((arg) => arg.toString('latin1'));
   if (word === 'LIST') return listOf(session, [first, ...more]);
   if (word === 'STATS' && args.length === 0) return describeEngine(session);
   if (word === 'DUMP' && args.length === 0) return dumpLibraries(session);
   if (word === 'KILL' && args.length === 0) throw notBusy();
-  session.judgeAll('write');
+  session.requireKeyspaceGrant('write');
   if (word === 'RESTORE' && args.length >= 1 && args.length <= 2) return restoreLibraries(session, args);
   const replaces = first.toUpperCase() === 'REPLACE';
   if (word === 'LOAD' && args.length === (replaces ? 2 : 1)) {
@@ -54,8 +54,8 @@ async function functionCommand(session: RedisSession, [verb, ...args]: Request):
 
 /** `running_script` names the function that blocks the server, which never happens here. */
 async function describeEngine(session: RedisSession): Promise<Reply> {
-  session.judgeAll('read');
-  const libraries = await session.front.scripts.functions.all();
+  session.requireKeyspaceGrant('read');
+  const libraries = await session.frontend.scripts.functions.all();
   const counts = new Pairs([
     ['libraries_count', libraries.length],
     ['functions_count', libraries.reduce((sum, { functions }) => sum + functions.length, 0)],
@@ -66,14 +66,14 @@ async function describeEngine(session: RedisSession): Promise<Reply> {
   ]);
 }
 
-function yieldTurn({ front }: RedisSession): Promise<void> {
-  return new Promise((resolve) => front.runtime.nextTurn(resolve));
+function yieldTurn({ frontend }: RedisSession): Promise<void> {
+  return new Promise((resolve) => frontend.runtime.nextTurn(resolve));
 }
 
 async function dumpLibraries(session: RedisSession): Promise<Reply> {
-  session.judgeAll('read');
+  session.requireKeyspaceGrant('read');
   const body = new RdbWriter();
-  for (const { source } of await session.front.scripts.functions.all()) {
+  for (const { source } of await session.frontend.scripts.functions.all()) {
     body.writeByte(rdbTypes.functionLibrary);
     body.writeString(Buffer.from(source, 'latin1'));
   }
@@ -82,7 +82,7 @@ async function dumpLibraries(session: RedisSession): Promise<Reply> {
 
 /** FUNCTION RESTORE payload [FLUSH | APPEND | REPLACE] */
 async function restoreLibraries(session: RedisSession, args: Request): Promise<Reply> {
-  const policy = args[1] === undefined ? 'APPEND' : wordOf(args[1]);
+  const policy = args[1] === undefined ? 'APPEND' : toKeyword(args[1]);
   if (policy !== 'APPEND' && policy !== 'REPLACE' && policy !== 'FLUSH') {
     throw new RedisError('ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.');
   }
@@ -95,7 +95,7 @@ async function restoreLibraries(session: RedisSession, args: Request): Promise<R
     sources.push(memory.add(body.readString()).toString('latin1'));
     await yieldTurn(session);
   }
-  await session.front.scripts.functions.load(sources, policy);
+  await session.frontend.scripts.functions.load(sources, policy);
   return ok;
 }
 
@@ -105,9 +105,11 @@ async function listOf(session: RedisSession, args: readonly string[]): Promise<R
   const withCode = words.at(-1)?.toUpperCase() === 'WITHCODE';
   const [option, pattern = '*', ...more] = withCode ? words.slice(0, -1) : words;
   if ((option !== undefined && option.toUpperCase() !== 'LIBRARYNAME') || more.length > 0) throw syntaxError();
-  session.judgeAll('read');
+  session.requireKeyspaceGrant('read');
   const wanted = new Pattern(Buffer.from(pattern, 'latin1'));
-  const found = (await session.front.scripts.functions.all()).filter(({ name }) => wanted.matches(Buffer.from(name)));
+  const found = (await session.frontend.scripts.functions.all()).filter(({ name }) =>
+    wanted.matches(Buffer.from(name)),
+  );
   return found.map(({ name, source, functions }) => {
     const about = functions.map((one) => {
       return new Pairs([

@@ -1,7 +1,7 @@
 import { ok, Pairs, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import type { RedisSession, SessionCommand, SessionCommands } from '../front.js';
-import { type RedisCommand, keysOf, wordOf } from './command.js';
+import type { RedisSession, SessionCommand, SessionCommands } from '../frontend.js';
+import { type RedisCommand, extractKeys, toKeyword } from './command.js';
 import { integerWithin } from './numbers.js';
 import { findSubcommand, subcommandSyntaxError, type Subcommands } from './subcommands.js';
 
@@ -12,10 +12,10 @@ function describe(name: string, { arity, access, keys }: RedisCommand): Reply {
   return [name.toLowerCase(), arity, flags, first + 1, last < 0 && step > 0 ? last : last + 1, step, [], [], [], []];
 }
 
-function command({ front: { commands } }: RedisSession, [verb, ...args]: Request): Reply {
+function command({ frontend: { commands } }: RedisSession, [verb, ...args]: Request): Reply {
   const names = Object.keys(commands);
-  const asked = args.map(wordOf);
-  switch (verb && wordOf(verb)) {
+  const asked = args.map(toKeyword);
+  switch (verb && toKeyword(verb)) {
     case undefined:
       return Object.entries(commands).map(([name, one]) => describe(name, one));
     case 'COUNT':
@@ -32,7 +32,7 @@ function command({ front: { commands } }: RedisSession, [verb, ...args]: Request
     case 'GETKEYS': {
       const one = commands[asked[0] ?? ''];
       if (one === undefined) throw new RedisError('ERR Invalid command specified');
-      return keysOf(one, args.slice(1));
+      return extractKeys(one, args.slice(1));
     }
     default:
       throw new RedisError('ERR unknown subcommand of COMMAND');
@@ -42,7 +42,7 @@ function command({ front: { commands } }: RedisSession, [verb, ...args]: Request
 /** The entries that SLOWLOG GET returns without a count. */
 const slowLogCountDefault = 10;
 
-function readSlowLog({ front: { slowLog, settings } }: RedisSession, args: Request): Reply {
+function readSlowLog({ frontend: { slowLog, settings } }: RedisSession, args: Request): Reply {
   const [, text, more] = args;
   if (more !== undefined) throw subcommandSyntaxError('SLOWLOG', args);
   const problem = 'ERR count should be greater than or equal to -1';
@@ -56,13 +56,13 @@ function readSlowLog({ front: { slowLog, settings } }: RedisSession, args: Reque
 
 function resetSlowLog(session: RedisSession): Reply {
   session.requireAdmin('slowlog|reset');
-  session.front.slowLog.reset();
+  session.frontend.slowLog.reset();
   return ok;
 }
 
 const slowLogSubcommands: Subcommands<SessionCommand['run']> = {
   GET: { arity: -2, usage: '[count]', run: readSlowLog },
-  LEN: { arity: 2, usage: '', run: ({ front }) => front.slowLog.latest(front.settings.slowLogLength).length },
+  LEN: { arity: 2, usage: '', run: ({ frontend }) => frontend.slowLog.latest(frontend.settings.slowLogLength).length },
   RESET: { arity: 2, usage: '', run: resetSlowLog },
 };
 

@@ -1,6 +1,6 @@
 import { hashToken } from '../../access/token.js';
 import { redactSecrets } from '../../base/redact.js';
-import type { RedisSession, SessionCommand, SessionCommands } from '../front.js';
+import type { RedisSession, SessionCommand, SessionCommands } from '../frontend.js';
 import { ok, Pairs, RedisError, Status, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { type PlainCommand, plainCommands } from '../scripts/scripts.js';
@@ -20,7 +20,7 @@ import { transactionCommands } from './transactions.js';
 function authenticate(session: RedisSession, token: string): void {
   const before = session.credentials;
   session.credentials = { ...before, tokenHash: hashToken(token) };
-  const { error } = session.front.admit(session.credentials);
+  const { error } = session.frontend.admit(session.credentials);
   if (error === undefined) return;
   session.credentials = before;
   throw new RedisError('WRONGPASS invalid username-password pair or user is disabled.');
@@ -42,7 +42,7 @@ function hello(session: RedisSession, args: Request): Reply {
     else if (word === 'SETNAME' && at + 1 < options.length) session.name = parseClientName(argument(args, ++at + 1));
     else throw new RedisError(`ERR Syntax error in HELLO option '${redactSecrets(options[at] ?? '')}'`);
   }
-  session.rights();
+  session.grants();
   session.protocol = protocol;
   return new Pairs([
     ['server', 'redis'],
@@ -56,7 +56,7 @@ function hello(session: RedisSession, args: Request): Reply {
 }
 
 function plain(arity: number, run: PlainCommand): SessionCommand {
-  return { arity, inTransaction: 'queued', run: ({ front }, args) => run(args, front.runtime.wallMs()) };
+  return { arity, inTransaction: 'queued', run: ({ frontend }, args) => run(args, frontend.runtime.wallMs()) };
 }
 
 export const sessionCommands: SessionCommands = {

@@ -6,7 +6,15 @@ import { SortedSet } from '../data/sorted_set.js';
 import { redisKeyBytesMax, scannedRowsMax } from '../limits.js';
 import { syntaxError, type Reply, wrongType } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type RedisCaller, type RedisCommand, type Commands, firstIsKey, none, wordOf } from './command.js';
+import {
+  argument,
+  type RedisCaller,
+  type RedisCommand,
+  type Commands,
+  firstIsKey,
+  none,
+  toKeyword,
+} from './command.js';
 import { parseFloatArgument, parseIntegerArgument } from './numbers.js';
 
 interface SortOptions {
@@ -33,7 +41,7 @@ function parseSortOptions(options: Request, mayStore: boolean): SortOptions {
   let at = 0;
   const next = (): Buffer => argument(options, at++);
   while (at < options.length) {
-    const word = wordOf(next());
+    const word = toKeyword(next());
     if (word === 'ASC' || word === 'DESC') isDescending = word === 'DESC';
     else if (word === 'ALPHA') isAlphabetic = true;
     else if (word === 'LIMIT' && at + 1 < options.length) {
@@ -161,7 +169,7 @@ async function sort(keys: Keys, key: Buffer, options: SortOptions, lookUp: LookU
   return list.size;
 }
 
-function keysOf(args: Request): readonly Buffer[] {
+function extractKeys(args: Request): readonly Buffer[] {
   const { target } = parseSortOptions(args.slice(1), true);
   return target === null ? args.slice(0, 1) : [argument(args, 0), target];
 }
@@ -169,7 +177,7 @@ function keysOf(args: Request): readonly Buffer[] {
 function command(mayStore: boolean): RedisCommand {
   return {
     arity: -2,
-    keys: mayStore ? keysOf : firstIsKey,
+    keys: mayStore ? extractKeys : firstIsKey,
     access: mayStore ? 'both' : 'read',
     readsOtherKeys: (args) => args.some((arg, at) => at > 0 && arg.includes('*')),
     run: (keys, [key = none, ...options], caller) =>

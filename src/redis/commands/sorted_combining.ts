@@ -1,10 +1,10 @@
 import { type Combine, common, difference, intersection, openAll, union } from '../data/combining.js';
 import { countUpTo } from '../data/row_transaction.js';
 import type { Keys } from '../data/keys.js';
-import { compareScored, scoreOf, type Scored } from '../data/sorted_set.js';
+import { compareScored, decodeScore, type Scored } from '../data/sorted_set.js';
 import { RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type RedisCommand, type Commands, wordOf } from './command.js';
+import { argument, type RedisCommand, type Commands, toKeyword } from './command.js';
 import { limitOf } from './elements.js';
 import { parseFloatArgument, parseIntegerArgument } from './numbers.js';
 import { storeScored } from './sorted_ranges.js';
@@ -42,14 +42,14 @@ function parseCombineOptions(options: Request, keys: number, isWeighed: boolean,
   let aggregate = sum;
   let hasScores = false;
   for (let at = 0; at < options.length; at++) {
-    const word = wordOf(options[at]);
+    const word = toKeyword(options[at]);
     if (word === 'WEIGHTS' && isWeighed && at + keys < options.length) {
       weights = options
         .slice(at + 1, at + 1 + keys)
         .map((text) => parseFloatArgument(text, 'ERR weight value is not a float'));
       at += keys;
     } else if (word === 'AGGREGATE' && isWeighed && at + 1 < options.length) {
-      const named = aggregates[wordOf(options[++at])];
+      const named = aggregates[toKeyword(options[++at])];
       if (named === undefined) throw syntaxError();
       aggregate = named;
     } else if (word === 'WITHSCORES' && !isStored) hasScores = true;
@@ -72,7 +72,7 @@ function combining(name: string, combine: Combine, hasTarget: boolean): RedisCom
       const options = args.slice(at + 1 + names.length);
       const how = parseCombineOptions(options, names.length, combine !== difference, hasTarget);
       // Members of a set count as elements with the score 1.
-      const scoreIn = (value: Buffer): number => (value.length === 0 ? 1 : scoreOf(value));
+      const scoreIn = (value: Buffer): number => (value.length === 0 ? 1 : decodeScore(value));
       const found: Scored[] = [];
       for await (const { name, values } of combine(sources)) {
         const scores = values.flatMap((value, source) =>

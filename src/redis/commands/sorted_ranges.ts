@@ -1,8 +1,16 @@
 import type { Keys } from '../data/keys.js';
-import { afterScore, everything, justAfter, type Part, placeOf, type Scored, SortedSet } from '../data/sorted_set.js';
+import {
+  afterScore,
+  everything,
+  justAfter,
+  type Part,
+  encodeScore,
+  type Scored,
+  SortedSet,
+} from '../data/sorted_set.js';
 import { RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type RedisCommand, type Commands, firstTwoAreKeys, none, onKey, wordOf } from './command.js';
+import { argument, type RedisCommand, type Commands, firstTwoAreKeys, none, onKey, toKeyword } from './command.js';
 import { parseFloatArgument, parseIntegerArgument, partOf } from './numbers.js';
 import { removeScored, scoredReply } from './sorted_sets.js';
 
@@ -44,7 +52,7 @@ function parseScoreBound(text: Buffer, isMax: boolean): Buffer {
   const number = isOpen ? text.subarray(1) : text;
   // Redis reads an empty bound as 0.
   const score = number.length === 0 ? 0 : parseFloatArgument(number, 'ERR min or max is not a float', true);
-  return isOpen === isMax ? placeOf(score) : afterScore(score);
+  return isOpen === isMax ? encodeScore(score) : afterScore(score);
 }
 
 /** Parses a lexicographic bound: `-`, `+`, `[name` or `(name`. Returns null for `+`. */
@@ -77,7 +85,7 @@ function parseRange(
   let hasScores = false;
   let limit: readonly [number, number] | null = null;
   for (let at = 0; at < options.length; at++) {
-    const word = wordOf(argument(options, at));
+    const word = toKeyword(argument(options, at));
     if (word === 'WITHSCORES' && !hasTarget) hasScores = true;
     else if (word === 'LIMIT' && at + 2 < options.length) {
       limit = [parseIntegerArgument(argument(options, ++at)), parseIntegerArgument(argument(options, ++at))];

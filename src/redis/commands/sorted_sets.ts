@@ -1,15 +1,15 @@
 import type { Keys } from '../data/keys.js';
-import { everything, scoreOf, type Scored, SortedSet } from '../data/sorted_set.js';
-import { Couples, Double, doubleText, noArray, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
+import { everything, decodeScore, type Scored, SortedSet } from '../data/sorted_set.js';
+import { PairList, Double, doubleText, noArray, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type RedisCommand, type Commands, none, onKey, wordOf } from './command.js';
+import { argument, type RedisCommand, type Commands, none, onKey, toKeyword } from './command.js';
 import { randomElementsCommand, scanCommand, sizeOf } from './elements.js';
 import { countOf, parseScore } from './numbers.js';
 import { blockingPop, type Popping, popSeveral } from './taking.js';
 
 export function scoredReply(elements: readonly Scored[], hasScores: boolean): Reply {
   if (!hasScores) return elements.map(({ name }) => name);
-  return new Couples(elements.map(({ name, score }) => [name, new Double(score)]));
+  return new PairList(elements.map(({ name, score }) => [name, new Double(score)]));
 }
 
 /** The parsed flags and elements of ZADD. */
@@ -24,7 +24,7 @@ function parseAddOptions(args: Request): AddOptions {
   const words = new Set<string>();
   let at = 0;
   for (; at < args.length; at++) {
-    const word = wordOf(argument(args, at));
+    const word = toKeyword(argument(args, at));
     if (!addWords.includes(word)) break;
     words.add(word);
   }
@@ -122,13 +122,13 @@ async function readScores(keys: Keys, [key = none, ...names]: Request): Promise<
 /** ZRANK and ZREVRANK. */
 function rank(reverse: boolean): RedisCommand {
   return onKey('read', -3, async (keys, [key = none, name = none, option, more]) => {
-    const hasScore = wordOf(option) === 'WITHSCORE';
+    const hasScore = toKeyword(option) === 'WITHSCORE';
     if (more !== undefined || (option !== undefined && !hasScore)) throw syntaxError();
     const set = await SortedSet.open(keys, key);
     const [score = null] = await set.scores([name]);
     if (score === null) return hasScore ? noArray : null;
-    const place = await set.rank({ name, score }, reverse);
-    return hasScore ? [place, new Double(score)] : place;
+    const rank = await set.rank({ name, score }, reverse);
+    return hasScore ? [rank, new Double(score)] : rank;
   });
 }
 
@@ -187,6 +187,6 @@ export const sortedSetCommands: Commands = {
   BZPOPMIN: blockingPop(popping, 'MIN'),
   BZPOPMAX: blockingPop(popping, 'MAX'),
   BZMPOP: popSeveral(popping, true),
-  ZRANDMEMBER: randomElementsCommand('zset', 'WITHSCORES', ({ value }) => new Double(scoreOf(value))),
-  ZSCAN: scanCommand('zset', ({ name, value }) => [name, doubleText(scoreOf(value))]),
+  ZRANDMEMBER: randomElementsCommand('zset', 'WITHSCORES', ({ value }) => new Double(decodeScore(value))),
+  ZSCAN: scanCommand('zset', ({ name, value }) => [name, doubleText(decodeScore(value))]),
 };

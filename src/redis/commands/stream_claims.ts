@@ -5,7 +5,7 @@ import { formatStreamId, isLess, type StreamId, streamIdMax, streamIdMin } from 
 import { scannedRowsMax } from '../limits.js';
 import { RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Commands, none, onKey, wordOf } from './command.js';
+import { argument, type Commands, none, onKey, toKeyword } from './command.js';
 import { int64Max, parseInt64Argument } from './numbers.js';
 import { entryReply, parseIdBound, parseStreamId, requireGroup, tryParseStreamId } from './stream_arguments.js';
 
@@ -82,7 +82,7 @@ function parseClaim(
     ids.push(id);
   }
   for (let at = 4 + ids.length; at < args.length; at++) {
-    const word = wordOf(args[at]);
+    const word = toKeyword(args[at]);
     const hasValue = at + 1 < args.length;
     const number = (): bigint =>
       parseInt64Argument(argument(args, ++at), `ERR Invalid ${word} option argument for XCLAIM`);
@@ -122,7 +122,7 @@ async function autoClaim(keys: Keys, args: Request): Promise<Reply> {
   const from = parseIdBound(argument(args, 4), 'start');
   let count = autoClaimCountDefault;
   for (let at = 5; at < args.length; at++) {
-    const word = wordOf(args[at]);
+    const word = toKeyword(args[at]);
     if (word === 'JUSTID') options.isIdOnly = true;
     else if (word === 'COUNT') count = parseAutoClaimCount(argument(args, ++at));
     else throw syntaxError();

@@ -4,7 +4,7 @@ import { StreamGroup } from '../data/stream_group.js';
 import { formatStreamId, type StreamId, streamIdMin } from '../data/stream_id.js';
 import { noArray, ok, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Commands, none, onKey, wordOf } from './command.js';
+import { argument, type Commands, none, onKey, toKeyword } from './command.js';
 import { parseInt64Argument, parseIntegerArgument } from './numbers.js';
 import { missingGroupError, parseIdBound, parseIdOrEnd, parseStreamId, requireGroup } from './stream_arguments.js';
 import { subcommandSyntaxError, withSubcommands } from './subcommands.js';
@@ -18,8 +18,8 @@ interface GroupOptions {
 function parseGroupOptions(args: Request): GroupOptions {
   const options: GroupOptions = { createsStream: false, entriesRead: null };
   for (let at = 4; at < args.length; at++) {
-    const word = wordOf(args[at]);
-    if (word === 'MKSTREAM' && wordOf(args[0]) === 'CREATE') options.createsStream = true;
+    const word = toKeyword(args[at]);
+    if (word === 'MKSTREAM' && toKeyword(args[0]) === 'CREATE') options.createsStream = true;
     else if (word === 'ENTRIESREAD' && at + 1 < args.length) {
       const count = parseInt64Argument(argument(args, ++at));
       if (count < -1n) throw new RedisError('ERR value for ENTRIESREAD must be positive or -1');
@@ -49,7 +49,7 @@ async function createGroup(keys: Keys, args: Request): Promise<Reply> {
   const { createsStream, entriesRead } = parseGroupOptions(args);
   const stream = await openStream(keys, key, createsStream);
   if (args.length > 7) throw subcommandSyntaxError('XGROUP', args);
-  const lastId = wordOf(id) === '$' ? stream.state.lastId : parseStreamId(id);
+  const lastId = toKeyword(id) === '$' ? stream.state.lastId : parseStreamId(id);
   if ((await StreamGroup.open(keys.tx, stream, name)) !== null) {
     throw new RedisError('BUSYGROUP Consumer Group name already exists');
   }
@@ -63,7 +63,7 @@ async function setGroupId(keys: Keys, args: Request): Promise<Reply> {
   if (args.length > 6) throw subcommandSyntaxError('XGROUP', args);
   const { state } = group.stream;
   const id = argument(args, 3);
-  group.position = { lastId: wordOf(id) === '$' ? state.lastId : parseIdOrEnd(id), entriesRead };
+  group.position = { lastId: toKeyword(id) === '$' ? state.lastId : parseIdOrEnd(id), entriesRead };
   state.wakeups++;
   group.save();
   return ok;
@@ -121,7 +121,7 @@ interface PendingFilter {
 /** `[IDLE min-idle-time] start end count [consumer]` */
 function parsePendingFilter(options: Request): PendingFilter {
   if (options.length < 3 || options.length > 6) throw syntaxError();
-  const hasIdle = wordOf(options[0]) === 'IDLE';
+  const hasIdle = toKeyword(options[0]) === 'IDLE';
   const idleMsMin = hasIdle ? parseIntegerArgument(argument(options, 1)) : 0;
   const range = options.slice(hasIdle ? 2 : 0);
   const count = parseIntegerArgument(argument(range, 2));

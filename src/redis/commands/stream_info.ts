@@ -4,7 +4,7 @@ import { type StreamConsumer, StreamGroup } from '../data/stream_group.js';
 import { formatStreamId, streamIdMax, streamIdMin } from '../data/stream_id.js';
 import { Pairs, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Commands, none, wordOf } from './command.js';
+import { argument, type Commands, none, toKeyword } from './command.js';
 import { parseIntegerArgument } from './numbers.js';
 import { entryReply, missingGroupError } from './stream_arguments.js';
 import { subcommandSyntaxError, withSubcommands } from './subcommands.js';
@@ -50,8 +50,9 @@ async function describeStream(keys: Keys, args: Request): Promise<Reply> {
     );
     return toMap({ ...summary, groups: state.groups, 'first-entry': first, 'last-entry': last });
   }
-  const hasCount = options.length === 3 && wordOf(options[1]) === 'COUNT';
-  if (wordOf(options[0]) !== 'FULL' || !(hasCount || options.length === 1)) throw subcommandSyntaxError('XINFO', args);
+  const hasCount = options.length === 3 && toKeyword(options[1]) === 'COUNT';
+  if (toKeyword(options[0]) !== 'FULL' || !(hasCount || options.length === 1))
+    throw subcommandSyntaxError('XINFO', args);
   const given = hasCount ? parseIntegerArgument(argument(options, 2)) : fullCountDefault;
   const count = given < 0 ? fullCountDefault : given || Infinity;
   const entries = (await stream.read(streamIdMin, streamIdMax, count)).map(entryReply);

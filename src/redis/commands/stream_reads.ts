@@ -5,7 +5,7 @@ import { formatStreamId, idAfter, idBefore, isLess, type StreamId, streamIdMax }
 import { consumerSeenPrecisionMs } from '../limits.js';
 import { Entries, noArray, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type Commands, none, type RedisCommand, type Waiting, wordOf } from './command.js';
+import { argument, type Commands, none, type RedisCommand, type Waiting, toKeyword } from './command.js';
 import { int64Max, parseInt64Argument, parseIntegerArgument } from './numbers.js';
 import { entryReply, parseStreamId, requireGroup } from './stream_arguments.js';
 
@@ -27,8 +27,8 @@ function parseReadOptions(command: ReadCommand, args: Request): ReadOptions {
   const options = { count: Infinity, blockMs: null, group: null, consumer: none, needsAck: true };
   const found: ReadOptions = { ...options, names: [], ids: [] };
   let at = 0;
-  for (; wordOf(argument(args, at)) !== 'STREAMS'; at++) {
-    const word = wordOf(args[at]);
+  for (; toKeyword(argument(args, at)) !== 'STREAMS'; at++) {
+    const word = toKeyword(args[at]);
     if (word === 'COUNT') found.count = Math.max(parseIntegerArgument(argument(args, ++at)), 0) || Infinity;
     else if (word === 'BLOCK') found.blockMs = parseBlockMs(argument(args, ++at));
     else if (word === 'GROUP') [found.group, found.consumer] = [argument(args, ++at), argument(args, ++at)];
@@ -62,7 +62,7 @@ async function readAfter(stream: Stream, id: StreamId, count: number): Promise<S
 
 /** Returns the id after which XREAD starts. `$` stands for the last id, and `+` selects the last entry. */
 async function resolveReadId(stream: Stream, text: Buffer): Promise<StreamId> {
-  const word = wordOf(text);
+  const word = toKeyword(text);
   if (word === '>') {
     throw new RedisError(
       'ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.',
@@ -97,7 +97,7 @@ async function read(keys: Keys, args: Request): Promise<Entries | null> {
 
 /** Returns null for `>`, which asks for new entries. */
 function parseGroupReadId(text: Buffer): StreamId | null {
-  const word = wordOf(text);
+  const word = toKeyword(text);
   if (word === '$' || word === '+') {
     throw new RedisError(
       `ERR The ${word} ID is meaningless in the context of XREADGROUP: you want to read the history of this ` +

@@ -12,7 +12,7 @@ import {
 import { approximateTrimMax } from '../limits.js';
 import { noArray, ok, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type RedisCommand, type Commands, none, onKey, wordOf } from './command.js';
+import { argument, type RedisCommand, type Commands, none, onKey, toKeyword } from './command.js';
 import { sizeOf } from './elements.js';
 import { parseInt64Argument, parseIntegerArgument } from './numbers.js';
 import { entryReply, parseIdBound, parseStreamId } from './stream_arguments.js';
@@ -60,13 +60,13 @@ function parseWriteOptions(args: Request, command: 'XADD' | 'XTRIM'): WriteOptio
   let isApproximate = false;
   let limit: number | null = null;
   for (; options.end < args.length; options.end++) {
-    const word = wordOf(args[options.end]);
+    const word = toKeyword(args[options.end]);
     const following = args.length - options.end - 1;
     if ((word === 'MAXLEN' || word === 'MINID') && following > 0) {
       if (options.threshold !== null) {
         throw new RedisError('ERR syntax error, MAXLEN and MINID options at the same time are not compatible');
       }
-      const operator = following > 1 ? wordOf(args[options.end + 1]) : '';
+      const operator = following > 1 ? toKeyword(args[options.end + 1]) : '';
       isApproximate = operator === '~';
       options.end += isApproximate || operator === '=' ? 2 : 1;
       const text = argument(args, options.end);
@@ -131,7 +131,7 @@ function range(reverse: boolean): RedisCommand {
     const to = parseIdBound(reverse ? first : second, 'end');
     let count = Infinity;
     for (let at = 0; at < options.length; at += 2) {
-      if (wordOf(options[at]) !== 'COUNT') throw syntaxError();
+      if (toKeyword(options[at]) !== 'COUNT') throw syntaxError();
       count = parseIntegerArgument(argument(options, at + 1));
     }
     const stream = await Stream.open(keys, key);
@@ -156,7 +156,7 @@ async function setLastId(keys: Keys, [key = none, text = none, ...options]: Requ
   let entriesAdded: bigint | null = null;
   let maxDeletedId = streamIdMin;
   for (let at = 0; at < options.length; at += 2) {
-    const [word, value] = [wordOf(options[at]), argument(options, at + 1)];
+    const [word, value] = [toKeyword(options[at]), argument(options, at + 1)];
     if (word === 'ENTRIESADDED') {
       entriesAdded = parseInt64Argument(value);
       if (entriesAdded < 0n) throw new RedisError('ERR entries_added must be positive');

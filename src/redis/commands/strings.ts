@@ -12,7 +12,7 @@ import {
   rowReadCommand,
   none,
   onKey,
-  wordOf,
+  toKeyword,
 } from './command.js';
 import {
   expiryOption,
@@ -40,7 +40,7 @@ function parseSetOptions(args: Request, nowMs: number): SetOptions {
   let expiry: string | null = null;
   let time: Buffer | null = null;
   for (let at = 2; at < args.length; at++) {
-    const word = wordOf(argument(args, at));
+    const word = toKeyword(argument(args, at));
     if ((word === 'NX' || word === 'XX') && (condition ?? word) === word) condition = word;
     else if (word === 'GET') returnsOld = true;
     else if ((expiry ?? word) === word) {
@@ -137,10 +137,10 @@ async function setRange(keys: Keys, [key = none, offset = none, value = none]: R
 
 async function getAndExpire(keys: Keys, args: Request): Promise<Reply> {
   const [key = none, option] = args;
-  const word = wordOf(option);
+  const word = toKeyword(option);
   let time: Buffer | null = null;
   for (let at = 1; at < args.length; at++) {
-    if (wordOf(args[at]) !== word) throw syntaxError();
+    if (toKeyword(args[at]) !== word) throw syntaxError();
     if (word !== 'PERSIST') time = argument(args, ++at);
   }
   const expiresAtMs = time === null ? 0 : expiryOption(word, time, keys.nowMs, 'getex');
@@ -157,12 +157,12 @@ function setSeveral(onlyNew: boolean): RedisCommand {
     run: async (keys, args) => {
       const name = onlyNew ? 'msetnx' : 'mset';
       if (args.length % 2 !== 0) throw new RedisError(`ERR wrong number of arguments for '${name}' command`);
-      const places = Array.from({ length: args.length / 2 }, (_, at) => 2 * at);
+      const positions = Array.from({ length: args.length / 2 }, (_, at) => 2 * at);
       if (onlyNew) {
-        await keys.prepare(places.map((at) => argument(args, at)));
-        for (const at of places) if ((await keys.row(argument(args, at))) !== null) return 0;
+        await keys.prepare(positions.map((at) => argument(args, at)));
+        for (const at of positions) if ((await keys.row(argument(args, at))) !== null) return 0;
       }
-      for (const at of places) keys.setString(argument(args, at), argument(args, at + 1));
+      for (const at of positions) keys.setString(argument(args, at), argument(args, at + 1));
       return onlyNew ? 1 : ok;
     },
   };

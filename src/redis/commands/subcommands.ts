@@ -1,6 +1,6 @@
 import { CommandFormError, RedisError, type Reply, Status } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, checkArity, type RedisCommand, wordOf } from './command.js';
+import { argument, checkArity, type RedisCommand, toKeyword } from './command.js';
 
 /** A subcommand, such as CREATE in XGROUP CREATE. */
 export interface Subcommand<Run> {
@@ -19,7 +19,7 @@ export type Subcommands<Run> = Readonly<Record<string, Subcommand<Run>>>;
  * @throws RedisError
  */
 export function findSubcommand<Run>(name: string, subcommands: Subcommands<Run>, args: Request): Run | (() => Reply) {
-  const word = wordOf(args[0]);
+  const word = toKeyword(args[0]);
   const found = word === 'HELP' ? { arity: 2, run: () => listUsage(name, subcommands) } : subcommands[word];
   if (found === undefined) {
     throw new CommandFormError(`ERR unknown subcommand '${shownName(args)}'. Try ${name} HELP.`);

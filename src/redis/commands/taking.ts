@@ -2,7 +2,7 @@ import type { CollectionType } from '../data/head.js';
 import type { Keys } from '../data/keys.js';
 import { noArray, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { argument, type RedisCommand, type Waiting, wordOf } from './command.js';
+import { argument, type RedisCommand, type Waiting, toKeyword } from './command.js';
 import { parseFloatArgument, integerWithin } from './numbers.js';
 
 /** Describes a command that takes elements from the first non-empty one of several collections. */
@@ -111,8 +111,8 @@ function sourcesFrom(at: number): (args: Request) => readonly Buffer[] {
 /** Parses the `WHERE [COUNT count]` that follows the keys. */
 function whereOf(args: Request, at: number): { readonly where: string; readonly count: number } {
   const [where, option, count, ...rest] = args.slice(at + 1 + sourcesFrom(at)(args).length);
-  const word = wordOf(where);
+  const word = toKeyword(where);
   if (option === undefined) return { where: word, count: 1 };
-  if (wordOf(option) !== 'COUNT' || count === undefined || rest.length > 0) throw syntaxError();
+  if (toKeyword(option) !== 'COUNT' || count === undefined || rest.length > 0) throw syntaxError();
   return { where: word, count: integerWithin(count, 1, 'ERR count should be greater than 0') };
 }

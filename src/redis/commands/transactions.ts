@@ -1,9 +1,9 @@
-import type { OpenTransaction, RedisSession, SessionCommands } from '../front.js';
+import type { OpenTransaction, RedisSession, SessionCommands } from '../frontend.js';
 import type { Keys } from '../data/keys.js';
 import { transactionTurnMs, watchedKeysMax } from '../limits.js';
 import { noArray, ok, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
-import { keysOf } from './command.js';
+import { extractKeys } from './command.js';
 
 /**
  * MULTI, EXEC and WATCH. A transaction is one task on the slots of all its keys. Unlike in Redis Cluster, the
@@ -68,7 +68,7 @@ async function execute(session: RedisSession): Promise<Reply> {
   if (transaction.isBroken) {
     throw new RedisError('EXECABORT Transaction discarded because of previous errors.');
   }
-  const keys = transaction.commands.flatMap(({ command, args }) => keysOf(command, args));
+  const keys = transaction.commands.flatMap(({ command, args }) => extractKeys(command, args));
   const all = [...watched.map(({ key }) => key), ...keys];
   if (transaction.commands.length === 0 && all.length === 0) return [];
   return session.onKeys(all, async (found) => {
@@ -83,7 +83,7 @@ async function execute(session: RedisSession): Promise<Reply> {
 }
 
 async function runAll(keys: Keys, { commands }: OpenTransaction, session: RedisSession): Promise<Reply> {
-  const { runtime } = session.front;
+  const { runtime } = session.frontend;
   const replies: Reply[] = [];
   let sinceMs = runtime.nowMs();
   for (const { name, command, args } of commands) {
@@ -93,7 +93,7 @@ async function runAll(keys: Keys, { commands }: OpenTransaction, session: RedisS
     }
     const reply = await keys.tx.runAtomically(() => {
       // The permissions may have changed since the command was queued.
-      session.authorize(name, command, keysOf(command, args));
+      session.authorize(name, command, extractKeys(command, args));
       return command.run(keys, args, session);
     });
     replies.push(reply);

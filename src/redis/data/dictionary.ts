@@ -15,7 +15,7 @@ export const noValue: Buffer = Buffer.alloc(0);
 const area = 0;
 const hashBytes = 4;
 /** The most bytes between the collection prefix and the name: the area byte and a score (sorted_set.ts). */
-const placeBytesMax = 9;
+const positionBytesMax = 9;
 const hashesEnd = 2 ** 32;
 
 /**
@@ -140,7 +140,7 @@ export class Dictionary extends Collection {
   #rowKey(hash: number, name = noValue): Buffer {
     const { elements } = this.head;
     const key = Buffer.allocUnsafe(elements.length + 1 + hashBytes + name.length);
-    const excess = elements.length + placeBytesMax + name.length - keyBytesMax;
+    const excess = elements.length + positionBytesMax + name.length - keyBytesMax;
     if (excess > 0) {
       throw new RedisError(
         `ERR the element has ${name.length} bytes; with this key at most ${name.length - excess} are allowed`,

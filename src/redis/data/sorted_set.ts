@@ -59,13 +59,13 @@ export class SortedSet extends Dictionary {
 
   /** Returns the scores, with null for elements that do not exist. */
   async scores(names: readonly Buffer[]): Promise<(number | null)[]> {
-    return (await this.get(names)).map((value) => (value === null ? null : scoreOf(value)));
+    return (await this.get(names)).map((value) => (value === null ? null : decodeScore(value)));
   }
 
   /** `old` is the element's current score, or null if it is new. */
   setScore(name: Buffer, score: number, old: number | null): void {
     const updates = this.#rankUpdates();
-    this.set(name, placeOf(score), old === null);
+    this.set(name, encodeScore(score), old === null);
     if (old !== null) this.#changeScoreRow(updates, { name, score: old }, -1);
     this.#changeScoreRow(updates, { name, score }, 1);
   }
@@ -92,7 +92,7 @@ export class SortedSet extends Dictionary {
     };
     const nameAt = prefix.length + scoreBytes;
     for await (const { key } of this.keys.tx.scanElements(this.head.elements, range)) {
-      yield { name: key.subarray(nameAt), score: scoreOf(key.subarray(prefix.length, nameAt)) };
+      yield { name: key.subarray(nameAt), score: decodeScore(key.subarray(prefix.length, nameAt)) };
     }
   }
 
@@ -129,8 +129,8 @@ export class SortedSet extends Dictionary {
 
   /** Counts the elements before the given one, or those after it with `reverse`. */
   async rank({ name, score }: Scored, reverse: boolean): Promise<number> {
-    const place = Buffer.concat([placeOf(score), name]);
-    const part = reverse ? { start: justAfter(place), end: null } : { start: everything.start, end: place };
+    const encoded = Buffer.concat([encodeScore(score), name]);
+    const part = reverse ? { start: justAfter(encoded), end: null } : { start: everything.start, end: encoded };
     return this.count(part);
   }
 
@@ -141,10 +141,10 @@ export class SortedSet extends Dictionary {
   async named(start: Buffer | null, end: Buffer | null): Promise<Part> {
     const [first] = await this.slice(0, 1);
     if (first === undefined || start === null) return nothing;
-    const place = placeOf(first.score);
+    const encoded = encodeScore(first.score);
     return {
-      start: Buffer.concat([place, start]),
-      end: end === null ? afterScore(first.score) : Buffer.concat([place, end]),
+      start: Buffer.concat([encoded, start]),
+      end: end === null ? afterScore(first.score) : Buffer.concat([encoded, end]),
     };
   }
 
@@ -202,7 +202,7 @@ export class SortedSet extends Dictionary {
 
   /** Adds or removes a score row. */
   #changeScoreRow(updates: RankUpdates, { name, score }: Scored, delta: 1 | -1): void {
-    const row = Buffer.concat([this.#prefix, placeOf(score), name]);
+    const row = Buffer.concat([this.#prefix, encodeScore(score), name]);
     updates.add({ position: row.toString('latin1', this.#prefix.length), delta });
     if (delta === 1) this.setRow(row, noValue);
     else this.deleteRow(row);
@@ -223,17 +223,17 @@ export function compareScored(one: Scored, other: Scored): number {
 }
 
 /** Encodes a score in 8 bytes that sort in numeric order. -0 is encoded as 0. */
-export function placeOf(score: number): Buffer {
-  const place = Buffer.allocUnsafe(scoreBytes);
-  place.writeDoubleBE(score === 0 ? 0 : score);
-  const bits = place.readBigUInt64BE();
-  place.writeBigUInt64BE(bits < signBit ? bits + signBit : allBits - bits);
-  return place;
+export function encodeScore(score: number): Buffer {
+  const encoded = Buffer.allocUnsafe(scoreBytes);
+  encoded.writeDoubleBE(score === 0 ? 0 : score);
+  const bits = encoded.readBigUInt64BE();
+  encoded.writeBigUInt64BE(bits < signBit ? bits + signBit : allBits - bits);
+  return encoded;
 }
 
 /** Decodes the score at the start of an index position, or in a dictionary value. */
-export function scoreOf(place: Buffer): number {
-  const bits = place.readBigUInt64BE();
+export function decodeScore(encoded: Buffer): number {
+  const bits = encoded.readBigUInt64BE();
   const score = Buffer.allocUnsafe(scoreBytes);
   score.writeBigUInt64BE(bits < signBit ? allBits - bits : bits - signBit);
   return score.readDoubleBE();
@@ -241,9 +241,9 @@ export function scoreOf(place: Buffer): number {
 
 /** Returns the index position after all elements with this score. */
 export function afterScore(score: number): Buffer {
-  const place = placeOf(score);
-  place.writeBigUInt64BE(place.readBigUInt64BE() + 1n);
-  return place;
+  const encoded = encodeScore(score);
+  encoded.writeBigUInt64BE(encoded.readBigUInt64BE() + 1n);
+  return encoded;
 }
 
 /** Returns the smallest byte string that is greater than `name`. */

@@ -1,4 +1,4 @@
-import { none, wordOf } from '../commands/command.js';
+import { none, toKeyword } from '../commands/command.js';
 import { decodeHead } from '../data/head.js';
 import type { RedisRow } from '../data/rows.js';
 import type { Request } from '../protocol/request_parser.js';
@@ -70,7 +70,7 @@ function sameRule(commands: string, rule: EventRule): Record<string, EventRule> 
 }
 
 const setsString: EventRule = (written, args) => {
-  const keepsExpiry = args.slice(2).some((option) => wordOf(option) === 'KEEPTTL');
+  const keepsExpiry = args.slice(2).some((option) => toKeyword(option) === 'KEEPTTL');
   const expiring = written.filter(({ after }) => !keepsExpiry && after !== null && after.expiresAtMs !== 0);
   return [...replaces('$', 'set')(written, args), ...expiring.map((one) => eventOn(one, 'g', 'expire'))];
 };
@@ -107,7 +107,7 @@ function movesElement(pop: Name, push: Name): EventRule {
   return both(onArgument(1, changes('l', push)), onArgument(0, changes('l', pop)));
 }
 
-const listEnd = (text: Buffer | undefined): string => (wordOf(text) === 'LEFT' ? 'l' : 'r');
+const listEnd = (text: Buffer | undefined): string => (toKeyword(text) === 'LEFT' ? 'l' : 'r');
 
 /** Returns the argument after `numkeys key [key ...]`, which starts at `at`. */
 function afterKeys(args: Request, at: number): Buffer | undefined {
@@ -122,7 +122,7 @@ const addsEntry: EventRule = (written) =>
 
 /** The options of ZADD precede its first score. */
 function nameOfZadd(args: Request): string {
-  const words = args.slice(1, 8).map(wordOf);
+  const words = args.slice(1, 8).map(toKeyword);
   const end = words.findIndex((word) => !/^(NX|XX|GT|LT|CH|INCR)$/.test(word));
   return words.slice(0, end).includes('INCR') ? 'zincr' : 'zadd';
 }
@@ -175,15 +175,15 @@ export const eventRules: Readonly<Record<string, EventRule>> = {
   ...namesakes(changes, 'z', 'ZREM ZREMRANGEBYRANK ZREMRANGEBYSCORE ZREMRANGEBYLEX'),
   ...sameRule('ZPOPMIN BZPOPMIN', resizes('z', 'zpopmin')),
   ...sameRule('ZPOPMAX BZPOPMAX', resizes('z', 'zpopmax')),
-  ZMPOP: changes('z', (args) => `zpop${wordOf(afterKeys(args, 0)).toLowerCase()}`),
-  BZMPOP: changes('z', (args) => `zpop${wordOf(afterKeys(args, 1)).toLowerCase()}`),
+  ZMPOP: changes('z', (args) => `zpop${toKeyword(afterKeys(args, 0)).toLowerCase()}`),
+  BZMPOP: changes('z', (args) => `zpop${toKeyword(afterKeys(args, 1)).toLowerCase()}`),
   ...namesakes(replaces, 'z', 'ZUNIONSTORE ZINTERSTORE ZDIFFSTORE ZRANGESTORE GEOSEARCHSTORE'),
   GEOADD: changes('z', 'zadd'),
   ...sameRule('GEORADIUS GEORADIUSBYMEMBER', replaces('z', 'georadiusstore')),
 
   XADD: addsEntry,
   ...namesakes(changes, 't', 'XDEL XTRIM XSETID'),
-  XGROUP: changes('t', (args) => `xgroup-${wordOf(args[0]).toLowerCase()}`),
+  XGROUP: changes('t', (args) => `xgroup-${toKeyword(args[0]).toLowerCase()}`),
   ...sameRule('XREADGROUP XACK XCLAIM XAUTOCLAIM', noEvents),
 };
 

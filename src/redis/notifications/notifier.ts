@@ -1,7 +1,7 @@
 import type { Logger } from '../../base/logger.js';
 import { type Runtime, sleep } from '../../base/runtime.js';
 import type { SkerryClient } from '../../client/index.js';
-import { type Commands, keysOf, type RedisCommand } from '../commands/command.js';
+import { type Commands, extractKeys, type RedisCommand } from '../commands/command.js';
 import type { Keys } from '../data/keys.js';
 import { databaseOfRow, databases, keyOfRow, nameOf } from '../data/rows.js';
 import { expiredKeysPerStepMax, expiryPollMs } from '../limits.js';
@@ -68,7 +68,7 @@ export class Notifier {
     if (rule === undefined) return command;
     const { run, put, waiting } = command;
     const notifying = async (keys: Keys, args: Request, work: () => Reply | Promise<Reply>): Promise<Reply> => {
-      await keys.prepare(keysOf(command, args));
+      await keys.prepare(extractKeys(command, args));
       const { reply, written } = await this.#observeWrites(keys, work);
       const events = listEvents(rule, written, args);
       keys.tx.afterCommit(() => this.#publish(events));

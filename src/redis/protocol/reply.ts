@@ -16,7 +16,7 @@ export type Reply =
   | Status
   | Double
   | Pairs
-  | Couples
+  | PairList
   | Members
   | Push
   | Several
@@ -73,10 +73,10 @@ export class Double extends Shaped<number> {
   }
 }
 
-type Twos = readonly (readonly [Reply, Reply])[];
+type ReplyPairs = readonly (readonly [Reply, Reply])[];
 
 /** A map. RESP2 encodes it as an array of alternating keys and values. */
-export class Pairs extends Shaped<Twos> {
+export class Pairs extends Shaped<ReplyPairs> {
   readonly sign = '%';
 
   override get plain(): Reply {
@@ -92,7 +92,7 @@ export class Entries extends Pairs {
 }
 
 /** An array of pairs. RESP2 encodes it as one flat array. */
-export class Couples extends Shaped<Twos> {
+export class PairList extends Shaped<ReplyPairs> {
   readonly sign = '*';
 
   override get plain(): Reply {

@@ -45,14 +45,14 @@ export class RequestParser {
   #missing = 0;
   /** The memory of that request, as far as it is known. */
   #openBytes = 0;
-  readonly #judgeLarge: () => void;
+  readonly #authorizeLarge: () => void;
 
   /**
-   * `judgeLarge` is called when a request exceeds the limits for unauthenticated clients, after all earlier
+   * `authorizeLarge` is called when a request exceeds the limits for unauthenticated clients, after all earlier
    * requests have been yielded. It must throw unless the client is authenticated.
    */
-  constructor(judgeLarge: () => void) {
-    this.#judgeLarge = judgeLarge;
+  constructor(authorizeLarge: () => void) {
+    this.#authorizeLarge = authorizeLarge;
   }
 
   /**
@@ -87,7 +87,7 @@ export class RequestParser {
         this.#missing = 0;
         return [];
       }
-      if (this.#missing > unauthenticatedArgumentsMax) this.#judgeLarge();
+      if (this.#missing > unauthenticatedArgumentsMax) this.#authorizeLarge();
     }
     while (this.#missing > 0) {
       const argument = this.#argument();
@@ -110,7 +110,7 @@ export class RequestParser {
     if (length < 0 || (length > argumentBytesMax && !this.#isAtPayload())) {
       throw new RedisError('ERR Protocol error: invalid bulk length');
     }
-    if (length > unauthenticatedArgumentBytesMax) this.#judgeLarge();
+    if (length > unauthenticatedArgumentBytesMax) this.#authorizeLarge();
     if (this.#openBytes + length > requestBytesMax) throw new RedisError('ERR Protocol error: request is too large');
     const end = this.#at + length;
     if (end + 2 > this.#bytes.length) {

@@ -2,7 +2,7 @@ import type { RawTransaction, SkerryClient } from '../../client/index.js';
 import { functionRow, functionRows, libraryRow, libraryRows } from '../data/rows.js';
 import { libraryFunctionsMax } from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
-import { fieldOf, isTable, type LuaValue, shownOf } from './lua_value.js';
+import { fieldOf, isTable, type LuaValue, formatLuaValue } from './lua_value.js';
 import type { ScriptHost, ScriptThreads } from './script_threads.js';
 
 /** A library as FUNCTION LIST reports it. */
@@ -117,12 +117,12 @@ export class Functions {
     const { outcome } = await this.#threads.run(script, noCalls);
     if (!outcome.ok) {
       const { error } = outcome;
-      const text = shownOf(isTable(error) ? fieldOf(error, 'err') : error);
+      const text = formatLuaValue(isTable(error) ? fieldOf(error, 'err') : error);
       throw new RedisError(`ERR Error registering functions: ${text}`);
     }
     const lines: readonly LuaValue[] = isTable(outcome.value) ? outcome.value.list : [];
     const found = lines.map((line) => {
-      const [name = '', ...flags] = shownOf(line)
+      const [name = '', ...flags] = formatLuaValue(line)
         .split(' ')
         .filter((word) => word !== '');
       return { name, flags };

@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.js';
 import { compiledScriptBytesMax, compiledScriptsMax } from '../limits.js';
-import { LuaError, type LuaFunction, type LuaTable, type LuaValue, shownOf } from './lua_value.js';
+import { LuaError, type LuaFunction, type LuaTable, type LuaValue, formatLuaValue } from './lua_value.js';
 import { sandbox } from './sandbox.js';
 
 type State = number;
@@ -80,8 +80,8 @@ export type LuaLibraries = Readonly<Record<string, Readonly<Record<string, LuaFu
 
 export type LuaOutcome =
   | { readonly ok: true; readonly value: LuaValue }
-  /** `place` is the source location, such as `user_script:1`, or empty. */
-  | { readonly ok: false; readonly error: LuaValue; readonly place: string };
+  /** `location` is a line of the source, such as `user_script:1`, or empty. */
+  | { readonly ok: false; readonly error: LuaValue; readonly location: string };
 
 /** The state of a script that runs as a coroutine. */
 export type LuaStep =
@@ -128,7 +128,7 @@ export class LuaMachine {
   #instructions = 0;
   /** The total size of the script's call arguments and result. */
   #readBytes = 0;
-  #place = '';
+  #location = '';
   /** The exception of a library function that has aborted the script. */
   #abortError: Error | null = null;
 
@@ -171,8 +171,8 @@ export class LuaMachine {
     if (this.#abortError !== null) throw this.#abortError;
     const value = this.#read(L, lua._lua_gettop(L), 0);
     if (ok) return { ok, value };
-    const error = isLoaded ? value : `Error compiling script (new function): ${shownOf(value)}`;
-    return { ok, error, place: this.#place };
+    const error = isLoaded ? value : `Error compiling script (new function): ${formatLuaValue(value)}`;
+    return { ok, error, location: this.#location };
   }
 
   /** Starts a script that library functions can suspend. The cause of a failure is not reported. */
@@ -271,7 +271,7 @@ export class LuaMachine {
     this.#bytesMax = Infinity;
     this.#instructions = 0;
     this.#readBytes = 0;
-    this.#place = '';
+    this.#location = '';
     this.#abortError = null;
   }
 
@@ -311,9 +311,9 @@ export class LuaMachine {
       if (lua._lua_checkstack(L, results.length) === 0) throw new LuaError('stack overflow (too many results)');
     } catch (error) {
       if (!(error instanceof LuaError)) throw error;
-      if (error.hasPlace) lua._luaL_where(L, 1);
+      if (error.hasLocation) lua._luaL_where(L, 1);
       this.#push(L, error.value);
-      if (error.hasPlace) lua._lua_concat(L, 2);
+      if (error.hasLocation) lua._lua_concat(L, 2);
       return lua._lua_error(L);
     }
     if (results === suspend) return lua._lua_yield(L, 0);
@@ -336,9 +336,9 @@ export class LuaMachine {
   /** The error handler. It records the location of an error that ends the script. */
   #locate(L: State): number {
     // Skip the frames of built-in and sandbox functions.
-    for (let level = 1; level <= callsBetweenMax && this.#place === ''; level++) {
+    for (let level = 1; level <= callsBetweenMax && this.#location === ''; level++) {
       this.#lua._luaL_where(L, level);
-      this.#place = /^(user_script:\d+): $/.exec(shownOf(this.#read(L, -1, 0)))?.[1] ?? '';
+      this.#location = /^(user_script:\d+): $/.exec(formatLuaValue(this.#read(L, -1, 0)))?.[1] ?? '';
       this.#lua._lua_settop(L, -2);
     }
     return 1;

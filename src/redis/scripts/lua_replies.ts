@@ -26,7 +26,7 @@ export function replyToLua(reply: Reply, protocol: 2 | 3): LuaValue {
 }
 
 /** Converts a Lua value to a reply. Numbers are truncated to integers, and lists end at the first nil. */
-export function replyOf(value: LuaValue, protocol: 2 | 3): Reply {
+export function luaToReply(value: LuaValue, protocol: 2 | 3): Reply {
   if (value === undefined || value === null) return null;
   if (typeof value === 'number') return integerReply(value);
   if (typeof value === 'string') return Buffer.from(value, 'latin1');
@@ -41,7 +41,7 @@ function integerReply(value: number): Reply {
 }
 
 function tableReply(table: LuaTable, protocol: 2 | 3): Reply {
-  const of = (value: LuaValue): Reply => replyOf(value, protocol);
+  const of = (value: LuaValue): Reply => luaToReply(value, protocol);
   const [error, status, double] = ['err', 'ok', 'double'].map((name) => fieldOf(table, name));
   if (typeof error === 'string') return new RedisError(error);
   if (typeof status === 'string') return new Status(status.replace(/[\r\n]/g, ' '));

@@ -31,12 +31,12 @@ export function fieldOf({ fields }: LuaTable, name: string): LuaValue {
 export class LuaError extends Error {
   readonly value: LuaValue;
   /** Whether the message is prefixed with the location of the call, as for Lua's built-in functions. */
-  readonly hasPlace: boolean;
+  readonly hasLocation: boolean;
 
-  constructor(value: LuaValue, hasPlace = true) {
+  constructor(value: LuaValue, hasLocation = true) {
     super(typeof value === 'string' ? value : 'a script has raised an error');
     this.value = value;
-    this.hasPlace = hasPlace;
+    this.hasLocation = hasLocation;
   }
 }
 
@@ -65,7 +65,7 @@ export function textOf([value]: readonly LuaValue[]): string {
 }
 
 /** Formats a Lua value for a message. */
-export function shownOf(value: LuaValue): string {
+export function formatLuaValue(value: LuaValue): string {
   if (typeof value === 'number') return numberText(value);
   return isTable(value) ? 'a table' : String(value ?? 'nil');
 }

@@ -1,5 +1,5 @@
 import type { LuaLimits, LuaOutcome } from './lua_machine.js';
-import { isTable, listOf, type LuaValue, shownOf } from './lua_value.js';
+import { isTable, listOf, type LuaValue, formatLuaValue } from './lua_value.js';
 
 /** The messages between a store's main thread and a script thread. Strings hold one byte per character. */
 
@@ -44,7 +44,7 @@ export function encodeCall({ args, protocol }: ScriptCall): LuaValue {
 
 export function decodeCall(value: LuaValue): ScriptCall {
   const [protocol, ...args] = isTable(value) ? value.list : [];
-  return { type: 'call', args: args.map(shownOf), protocol: protocol === 3 ? 3 : 2 };
+  return { type: 'call', args: args.map(formatLuaValue), protocol: protocol === 3 ? 3 : 2 };
 }
 
 export function encodeReply(reply: ScriptReply): LuaValue {

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import type { LuaLibraries } from './lua_machine.js';
-import { isTable, LuaError, recordOf, type LuaFunction, type LuaValue, shownOf, textOf } from './lua_value.js';
+import { isTable, LuaError, recordOf, type LuaFunction, type LuaValue, formatLuaValue, textOf } from './lua_value.js';
 import type { ScriptReply } from './messages.js';
 
 /** The interface from a script to the store. */
@@ -59,7 +59,7 @@ export function redisLibrary(store: StoreAccess): LuaLibraries[string] {
   const log: LuaFunction = ([level, ...words]) => {
     if (typeof level !== 'number' || words.length === 0)
       throw new LuaError('redis.log() requires two arguments or more.');
-    store.log(words.map(shownOf).join(' '));
+    store.log(words.map(formatLuaValue).join(' '));
     return [];
   };
   const setProtocol: LuaFunction = ([protocol]) => {

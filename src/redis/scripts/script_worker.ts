@@ -61,7 +61,7 @@ function run({ source, keys, args }: ScriptRun): FromScript {
     return { type: 'end', outcome, protocol: store.protocol };
   } catch (error) {
     const message = error instanceof Error ? error.message : String(error);
-    return { type: 'end', outcome: { ok: false, error: message, place: '' }, protocol: 2 };
+    return { type: 'end', outcome: { ok: false, error: message, location: '' }, protocol: 2 };
   }
 }
 

@@ -2,7 +2,14 @@ import { createHash } from 'node:crypto';
 import type { Logger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
 import type { SkerryClient } from '../../client/index.js';
-import { type RedisCaller, checkArity, type RedisCommand, type Commands, keysOf, none } from '../commands/command.js';
+import {
+  type RedisCaller,
+  checkArity,
+  type RedisCommand,
+  type Commands,
+  extractKeys,
+  none,
+} from '../commands/command.js';
 import { parseIntegerArgument } from '../commands/numbers.js';
 import { MemoryBudget } from '../data/memory_budget.js';
 import type { Keys } from '../data/keys.js';
@@ -11,8 +18,8 @@ import { scriptsKnownBytesMax, scriptsKnownMax } from '../limits.js';
 import { RedisError, type Reply, Status } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { Functions } from './functions.js';
-import { replyToLua, replyOf } from './lua_replies.js';
-import { fieldOf, isTable, shownOf } from './lua_value.js';
+import { replyToLua, luaToReply } from './lua_replies.js';
+import { fieldOf, isTable, formatLuaValue } from './lua_value.js';
 import { type ScriptInput, ScriptPrefetch } from './script_prefetch.js';
 import { ScriptRunner } from './script_runner.js';
 import type { ScriptEnd, ScriptHost, ScriptThreads } from './script_threads.js';
@@ -72,7 +79,7 @@ export class Scripts {
   /** Caches a script and returns its digest. With `isForAll` it also stores the script for other stores. */
   async load(source: Buffer, isForAll: boolean): Promise<string> {
     const text = this.#remember(source.toString('latin1'));
-    const digest = digestOf(text);
+    const digest = computeDigest(text);
     if (isForAll) await this.#client.set(scriptRow(digest), source);
     return digest;
   }
@@ -126,7 +133,7 @@ export class Scripts {
         return { ok: true, value: replyToLua(reply, call.protocol) };
       },
       log: (text) =>
-        this.#logger.info({ script: (digest ??= digestOf(script.source)), text }, 'message from redis.log()'),
+        this.#logger.info({ script: (digest ??= computeDigest(script.source)), text }, 'message from redis.log()'),
     });
     await outer.pace();
     const run = { source, keys: input.keys.map(nameOf), args: input.args.map(nameOf) };
@@ -151,7 +158,7 @@ export class Scripts {
       if (plain !== undefined) return plain(request, keys.nowMs);
       const command = allowed(word, this.#callable[word], isReadOnly);
       checkArguments(word, command, request);
-      caller.authorize(word, command, keysOf(command, request));
+      caller.authorize(word, command, extractKeys(command, request));
       // The reply is handed to the script, which has its own memory limit.
       if (command.access === 'read') tx.memory = new MemoryBudget();
       return command.run(keys, request, caller);
@@ -163,7 +170,7 @@ export class Scripts {
     }
   }
 
-  #remember(source: string, digest = digestOf(source)): string {
+  #remember(source: string, digest = computeDigest(source)): string {
     this.#forget(digest);
     this.#known.set(digest, source);
     this.#knownBytes += source.length;
@@ -192,7 +199,7 @@ export class Scripts {
   }
 }
 
-function digestOf(source: string): string {
+function computeDigest(source: string): string {
   return createHash('sha1').update(source, 'latin1').digest('hex');
 }
 
@@ -239,9 +246,9 @@ function checkArguments(name: string, command: RedisCommand, args: Request): voi
 
 /** @throws RedisError */
 function resultOf({ outcome, protocol }: ScriptEnd, source: string): Reply {
-  if (outcome.ok) return replyOf(outcome.value, protocol);
-  const { error, place } = outcome;
-  const message = isTable(error) ? shownOf(fieldOf(error, 'err')) : `ERR ${shownOf(error)}`;
-  const where = place === '' ? '' : ` script: ${digestOf(source)}, on @${place}.`;
+  if (outcome.ok) return luaToReply(outcome.value, protocol);
+  const { error, location } = outcome;
+  const message = isTable(error) ? formatLuaValue(fieldOf(error, 'err')) : `ERR ${formatLuaValue(error)}`;
+  const where = location === '' ? '' : ` script: ${computeDigest(source)}, on @${location}.`;
   throw new RedisError(`${message}${where}`);
 }

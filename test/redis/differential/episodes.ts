@@ -1,6 +1,6 @@
 import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
-import { keysOf } from '../../../src/redis/commands/command.js';
+import { extractKeys } from '../../../src/redis/commands/command.js';
 import { commands as keyCommands } from '../../../src/redis/commands/index.js';
 import { RedisError } from '../../../src/redis/protocol/reply.js';
 import { type ArgumentContext, argumentKinds, memberAt } from './arguments.js';
@@ -186,7 +186,7 @@ function declaredKeys([name = '', ...args]: Command): string[] {
   const command = keyCommands[name.toUpperCase()];
   const request = args.map((arg) => Buffer.from(arg, 'latin1'));
   try {
-    return command === undefined ? [] : keysOf(command, request).map((key) => key.toString('latin1'));
+    return command === undefined ? [] : extractKeys(command, request).map((key) => key.toString('latin1'));
   } catch (error) {
     if (error instanceof RedisError) return [];
     throw error;

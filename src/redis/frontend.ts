@@ -23,7 +23,7 @@ import type { SlotQueues } from './slot_queues.js';
 import type { BlockedClients } from './waiters.js';
 
 /** The state that all connections to a store's Redis port share. */
-export interface Front {
+export interface Frontend {
   readonly runtime: Runtime;
   readonly logger: Logger;
   /** A client of the keyspace that holds the Redis data. */
@@ -70,7 +70,7 @@ export interface OpenTransaction {
 
 /** The state and permissions of a connection, as commands see them. connection.ts adds the I/O. */
 export abstract class RedisSession implements RedisCaller {
-  readonly front: Front;
+  readonly frontend: Frontend;
   readonly id: number;
   /** Milliseconds since the Unix epoch. */
   readonly sinceMs: number;
@@ -96,16 +96,16 @@ export abstract class RedisSession implements RedisCaller {
   credentials: Credentials;
   readonly #identity: Identity;
   /** The credentials and permissions against which the subscriptions were last authorized. */
-  #listensWith: { readonly credentials: Credentials; readonly rights: Permissions | null };
+  #listensWith: { readonly credentials: Credentials; readonly grants: Permissions | null };
 
-  constructor(front: Front, id: number, identity: Identity) {
-    this.front = front;
+  constructor(frontend: Frontend, id: number, identity: Identity) {
+    this.frontend = frontend;
     this.id = id;
-    this.sinceMs = front.runtime.wallMs();
-    this.activeAtMs = front.runtime.nowMs();
+    this.sinceMs = frontend.runtime.wallMs();
+    this.activeAtMs = frontend.runtime.nowMs();
     this.#identity = identity;
     this.credentials = { identity, tokenHash: null };
-    this.#listensWith = { credentials: this.credentials, rights: null };
+    this.#listensWith = { credentials: this.credentials, grants: null };
   }
 
   /** The host:port of the client's end of the connection, and of the store's end. */
@@ -133,7 +133,7 @@ export abstract class RedisSession implements RedisCaller {
 
   /** The name of the authenticated user, or `default` if there is none. */
   get user(): string {
-    return this.front.admit(this.credentials).permissions?.user ?? 'default';
+    return this.frontend.admit(this.credentials).permissions?.user ?? 'default';
   }
 
   /** True for a subscribed RESP2 client. It may send few commands, because replies look like messages. */
@@ -155,7 +155,7 @@ export abstract class RedisSession implements RedisCaller {
   protected unsubscribe(): void {
     for (const audience of audiences) {
       const names = this.subscriptions[audience];
-      for (const name of names.values()) this.front.channels.leave(audience, name, this);
+      for (const name of names.values()) this.frontend.channels.leave(audience, name, this);
       names.clear();
     }
   }
@@ -164,10 +164,10 @@ export abstract class RedisSession implements RedisCaller {
    * Returns the client's permissions, or null if it is unrestricted.
    * @throws RedisError NOAUTH
    */
-  rights(): KeyspacePermissions | null {
-    const { error, permissions } = this.front.admit(this.credentials);
+  grants(): KeyspacePermissions | null {
+    const { error, permissions } = this.frontend.admit(this.credentials);
     if (error !== undefined) throw new RedisError('NOAUTH Authentication required.');
-    return permissions === null ? null : permissions.forKeyspace(this.front.client.keyspaceId);
+    return permissions === null ? null : permissions.forKeyspace(this.frontend.client.keyspaceId);
   }
 
   /** @throws RedisError NOPERM */
@@ -176,11 +176,11 @@ export abstract class RedisSession implements RedisCaller {
     { access, readsAllKeys }: Pick<RedisCommand, 'access' | 'readsAllKeys'>,
     keys: readonly Buffer[],
   ): void {
-    if (readsAllKeys === true) this.judgeAll('read');
-    const rights = this.rights();
-    if (rights === null) return;
-    const mayRead = access === 'write' || keys.every((key) => rights.read.has(key));
-    const mayWrite = access === 'read' || keys.every((key) => rights.write.has(key));
+    if (readsAllKeys === true) this.requireKeyspaceGrant('read');
+    const grants = this.grants();
+    if (grants === null) return;
+    const mayRead = access === 'write' || keys.every((key) => grants.read.has(key));
+    const mayWrite = access === 'read' || keys.every((key) => grants.write.has(key));
     if (mayRead && mayWrite) return;
     const grant = mayRead ? 'write' : 'read';
     throw new RedisError(
@@ -189,16 +189,16 @@ export abstract class RedisSession implements RedisCaller {
   }
 
   /** @throws RedisError NOPERM unless the client has this grant for the whole keyspace */
-  judgeAll(grant: 'read' | 'write'): void {
-    const rights = this.rights();
-    if (rights !== null && !rights[grant].isAll) {
+  requireKeyspaceGrant(grant: 'read' | 'write'): void {
+    const grants = this.grants();
+    if (grants !== null && !grants[grant].isAll) {
       throw new RedisError(`NOPERM this command requires the ${grant} grant for the whole keyspace`);
     }
   }
 
   /** @throws RedisError NOPERM unless the client has the admin grant for the keyspace */
   requireAdmin(name: string): void {
-    if (this.rights()?.admin === false)
+    if (this.grants()?.admin === false)
       throw new RedisError(`NOPERM '${name}' requires the admin grant for the keyspace`);
   }
 
@@ -206,13 +206,13 @@ export abstract class RedisSession implements RedisCaller {
   protected mayListen(): boolean {
     const { credentials, subscriptions } = this;
     const listensWith = this.#listensWith;
-    const { error, permissions } = this.front.admit(credentials);
+    const { error, permissions } = this.frontend.admit(credentials);
     if (error !== undefined) return false;
     // A change of permissions creates a new object, so the same object needs no second check.
-    if (permissions === null || (permissions === listensWith.rights && credentials === listensWith.credentials))
+    if (permissions === null || (permissions === listensWith.grants && credentials === listensWith.credentials))
       return true;
-    this.#listensWith = { credentials, rights: permissions };
-    const { read } = permissions.forKeyspace(this.front.client.keyspaceId);
+    this.#listensWith = { credentials, grants: permissions };
+    const { read } = permissions.forKeyspace(this.frontend.client.keyspaceId);
     const names = [...subscriptions.channel.values(), ...subscriptions.shard.values()];
     return names.every((name) => read.has(name)) && (subscriptions.pattern.size === 0 || read.isAll);
   }
@@ -220,7 +220,7 @@ export abstract class RedisSession implements RedisCaller {
   /** Runs a task on the slots of these keys, without batching it with other commands. */
   onKeys(keys: readonly Buffer[], run: (found: Keys) => Reply | Promise<Reply>): Promise<Reply> {
     return new Promise((settle) => {
-      this.front.queues.submit({
+      this.frontend.queues.submit({
         keys: [],
         slots: slotsOf(keys),
         database: this.database,
