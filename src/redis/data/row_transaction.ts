@@ -115,6 +115,11 @@ export class RowTransaction {
     this.#writeAhead = writeAheadClient === undefined ? null : new WriteAhead(writeAheadClient, transaction);
   }
 
+  /** True if an earlier attempt of the command has exceeded a limit of transactions. */
+  get isOversized(): boolean {
+    return this.#writeAhead !== null;
+  }
+
   /** The number of reads that have gone to the stores. */
   get roundTrips(): number {
     return this.#transaction.roundTrips;

@@ -10,7 +10,7 @@ import {
 } from '../limits.js';
 import { scriptLibraries } from './libraries.js';
 import { LuaMachine, suspend } from './lua_machine.js';
-import { isTable, listOf, type LuaFunction, type LuaValue, recordOf } from './lua_value.js';
+import { estimateBytes, listOf, type LuaFunction, recordOf } from './lua_value.js';
 import type { ScriptCall, ScriptRun } from './messages.js';
 import { formatCall, redisLibrary, type StoreAccess } from './redis_library.js';
 import { inlineSandbox } from './sandbox.js';
@@ -110,14 +110,4 @@ export class InlineScripts {
 /** Nothing interrupts the compiler, and its time is quadratic in the jumps that share a target. */
 export function compilesQuickly(source: string): boolean {
   return source.length <= inlineSourceBytesMax && (source.match(/and|or|elseif|break/g)?.length ?? 0) <= inlineJumpsMax;
-}
-
-const valueBytes = 32;
-
-function estimateBytes(value: LuaValue): number {
-  if (!isTable(value)) return valueBytes + (typeof value === 'string' ? value.length : 0);
-  let bytes = valueBytes;
-  for (const item of value.list) bytes += estimateBytes(item);
-  for (const [key, item] of value.fields) bytes += estimateBytes(key) + estimateBytes(item);
-  return bytes;
 }

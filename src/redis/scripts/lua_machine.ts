@@ -300,14 +300,27 @@ export class LuaMachine {
     );
   }
 
-  /** Handles a call from Lua. Exceptions other than LuaError are rethrown, because Lua unwinds with them. */
+  /**
+   * Handles a call from Lua. An exception must not pass through the interpreter, because that would leak a part
+   * of its C stack. Lua itself unwinds by throwing values that are not errors.
+   */
   #dispatch(L: State): number {
+    try {
+      if (this.#abortError === null) return this.#callLibrary(L);
+    } catch (error) {
+      if (!(error instanceof Error)) throw error;
+      this.#abortError = error;
+    }
+    return this.#terminate(L, 'the script was aborted');
+  }
+
+  #callLibrary(L: State): number {
     const lua = this.#lua;
     const run = this.#functions[lua._lua_tonumber(L, firstUpvalue)];
     let results: readonly LuaValue[];
     try {
       const args = Array.from({ length: lua._lua_gettop(L) }, (_, at) => this.#read(L, at + 1, 0));
-      results = this.#callLibrary(run, args);
+      results = run?.(args) ?? [];
       if (lua._lua_checkstack(L, results.length) === 0) throw new LuaError('stack overflow (too many results)');
     } catch (error) {
       if (!(error instanceof LuaError)) throw error;
@@ -317,20 +330,8 @@ export class LuaMachine {
       return lua._lua_error(L);
     }
     if (results === suspend) return lua._lua_yield(L, 0);
-    if (this.#abortError !== null) return this.#terminate(L, 'the script was aborted');
     for (const result of results) this.#push(L, result);
     return results.length;
-  }
-
-  /** An exception must not pass through the interpreter, because that would leak a part of its C stack. */
-  #callLibrary(run: LuaFunction | undefined, args: readonly LuaValue[]): readonly LuaValue[] {
-    try {
-      return this.#abortError === null ? (run?.(args) ?? []) : [];
-    } catch (error) {
-      if (error instanceof LuaError || !(error instanceof Error)) throw error;
-      this.#abortError = error;
-      return [];
-    }
   }
 
   /** The error handler. It records the location of an error that ends the script. */

@@ -69,3 +69,14 @@ export function formatLuaValue(value: LuaValue): string {
   if (typeof value === 'number') return numberText(value);
   return isTable(value) ? 'a table' : String(value ?? 'nil');
 }
+
+const valueBytes = 32;
+
+/** Estimates the memory that a value takes in an interpreter. */
+export function estimateBytes(value: LuaValue): number {
+  if (!isTable(value)) return valueBytes + (typeof value === 'string' ? value.length : 0);
+  let bytes = valueBytes;
+  for (const item of value.list) bytes += estimateBytes(item);
+  for (const [key, item] of value.fields) bytes += estimateBytes(key) + estimateBytes(item);
+  return bytes;
+}

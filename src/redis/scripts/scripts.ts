@@ -14,12 +14,12 @@ import { parseIntegerArgument } from '../commands/numbers.js';
 import { MemoryBudget } from '../data/memory_budget.js';
 import type { Keys } from '../data/keys.js';
 import { nameOf, scriptRow, scriptRows } from '../data/rows.js';
-import { scriptsKnownBytesMax, scriptsKnownMax } from '../limits.js';
+import { readAheadValueBytesMax, scriptsKnownBytesMax, scriptsKnownMax } from '../limits.js';
 import { RedisError, type Reply, Status } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { Functions } from './functions.js';
 import { replyToLua, luaToReply } from './lua_replies.js';
-import { fieldOf, isTable, formatLuaValue } from './lua_value.js';
+import { estimateBytes, fieldOf, isTable, formatLuaValue } from './lua_value.js';
 import { type ScriptInput, ScriptPrefetch } from './script_prefetch.js';
 import { ScriptRunner } from './script_runner.js';
 import type { ScriptEnd, ScriptHost, ScriptThreads } from './script_threads.js';
@@ -128,9 +128,12 @@ export class Scripts {
         const { roundTrips } = tx;
         const reply = await this.#call(word, args, isReadOnly, keys, caller);
         if (reply instanceof RedisError) return { ok: false, error: reply.message };
-        if (tx.roundTrips !== roundTrips) await prefetch.prefetchSimilar(keys, word, args);
+        const value = replyToLua(reply, call.protocol);
+        // Wrong guesses must not cost much, nor make a script exceed the limits of a transaction.
+        const isWorthPrefetch = tx.roundTrips > roundTrips && estimateBytes(value) <= readAheadValueBytesMax;
+        if (isWorthPrefetch && !tx.isOversized) await prefetch.prefetchSimilar(keys, word, args);
         prefetch.observe(keys, word, reply);
-        return { ok: true, value: replyToLua(reply, call.protocol) };
+        return { ok: true, value };
       },
       log: (text) =>
         this.#logger.info({ script: (digest ??= computeDigest(script.source)), text }, 'message from redis.log()'),
