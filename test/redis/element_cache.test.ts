@@ -102,8 +102,7 @@ t.test('repeated scans at one end of a collection read ahead', async (t) => {
     await transact(rows, must(families[family], family).fill);
     const before = rows.counts.reads;
     await transact(rows, range(calls, line));
-    // Each command also reads its key row, which the real client caches.
-    const reads = rows.counts.reads - before - calls;
+    const reads = rows.counts.reads - before;
     t.ok(reads <= 10, `${line(0)} took ${reads} reads`);
   }
 });

@@ -92,7 +92,7 @@ export class Keys {
    * @throws RedisError WRONGTYPE
    */
   async collection(key: Buffer, type: CollectionType): Promise<Head> {
-    const row = await this.row(key);
+    const row = await this.tx.read(this.#rowKey(key));
     const content = contentOf(row, type);
     return row === null || content === null ? this.newCollection(key, type) : this.#openHead(key, row, content);
   }
@@ -144,7 +144,9 @@ export class Keys {
   }
 
   #openHead(key: Buffer, { value, expiresAtMs }: RedisRow, content = decodeHead(value)): Head {
-    return { key, ...content, elements: elementsOf(key, content.generation, this.database), expiresAtMs };
+    const { type, generation, size, first, streamState } = content;
+    const elements = elementsOf(key, generation, this.database);
+    return { key, type, generation, size, first, streamState, elements, expiresAtMs };
   }
 }
 

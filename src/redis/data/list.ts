@@ -84,12 +84,11 @@ export class RedisList extends Collection {
   async *#scanPart(from: number, count: number, reverse: boolean): AsyncGenerator<Indexed, void, undefined> {
     if (count === 0) return;
     const begin = reverse ? from - count : from;
-    // A scan that starts right after the previous element continues that element's range in the cache.
-    const start = Buffer.concat([this.#rowKey(begin - 1), Buffer.of(0)]);
-    const range = { prefix: this.head.elements, start, end: this.#rowKey(begin + count) };
+    const range = { prefix: this.head.elements, start: this.#startKey(begin), end: this.#rowKey(begin + count) };
+    const all = { start: this.#startKey(0), end: this.#rowKey(this.size) };
     const pageSize = Math.min(count, scannedRowsMax);
     let index = reverse ? from - 1 : from;
-    for await (const { value } of this.keys.tx.scanElements(range.prefix, { ...range, reverse, pageSize })) {
+    for await (const { value } of this.keys.tx.scanElements(range.prefix, { ...range, reverse, pageSize }, all)) {
       yield { index, value };
       index += reverse ? -1 : 1;
       // After a full page, the scan would need another round trip to find its end.
@@ -155,6 +154,11 @@ export class RedisList extends Collection {
 
   #clear(index: number): void {
     this.deleteRow(this.#rowKey(index));
+  }
+
+  /** A scan that starts right after the previous element continues that element's range in the cache. */
+  #startKey(index: number): Buffer {
+    return Buffer.concat([this.#rowKey(index - 1), Buffer.of(0)]);
   }
 
   #rowKey(index: number): Buffer {

@@ -16,7 +16,7 @@ import { RedisError, type Reply } from '../protocol/reply.js';
 import { ElementCache } from './element_cache.js';
 import { EmptyRanges, type NamedRange } from './empty_ranges.js';
 import { MemoryBudget } from './memory_budget.js';
-import { databaseOfRow, type KeyedRow, nameOf, type RedisRow } from './rows.js';
+import { databaseOfRow, isElementRow, type KeyedRow, nameOf, type RedisRow } from './rows.js';
 import { WriteAhead } from './write_ahead.js';
 
 /**
@@ -58,6 +58,8 @@ export interface BatchedCommand {
   readonly scriptArgs?: readonly Buffer[] | undefined;
 }
 
+type KeyRow = RedisRow & { readonly revision: number };
+
 type ScannedRows = AsyncGenerator<KeyedRow, void, undefined>;
 
 const unvalidated = { validate: false } as const;
@@ -86,6 +88,8 @@ export class RowTransaction {
   readonly #buildIndex: RowTransactionOptions['buildIndex'];
   readonly #writeAhead: WriteAhead | null;
   readonly #cache = new ElementCache();
+  /** The key rows that have been read, with the writes since. A script uses the same few in most of its calls. */
+  readonly #keyRows = new Map<string, Promise<KeyRow | null>>();
   /** By element prefix. `writing` is set while the writes are in progress. */
   readonly #deferred = new Map<string, { readonly writes: DeferredWrites; writing: Promise<void> | null }>();
   /** Created by the first delete. */
@@ -144,6 +148,7 @@ export class RowTransaction {
     } catch (error) {
       if (!(error instanceof RedisError)) throw error;
       this.#cache.clear();
+      this.#keyRows.clear();
       for (const undo of this.#undo.splice(undoSteps).reverse()) undo();
       this.#emptyRanges?.clear();
       this.#transaction.rollBackTo(savepoint);
@@ -220,12 +225,14 @@ export class RowTransaction {
   }
 
   /** Reads a key row and adds it to the read set. Its revision is 0 if this transaction has written it. */
-  read(key: Buffer): Promise<(RedisRow & { readonly revision: number }) | null> {
+  read(key: Buffer): Promise<KeyRow | null> {
     const name = nameOf(key);
     this.#needsValidation ||= this.#hasReadElement || (this.#lastKey !== null && this.#lastKey !== name);
     this.#lastKey = name;
     this.#keyReads++;
-    return this.#transaction.getEntry(key);
+    const row = this.#keyRows.get(name) ?? this.#transaction.getEntry(key);
+    this.#keyRows.set(name, row);
+    return row;
   }
 
   /** Reads element rows. They are not added to the read set. */
@@ -284,12 +291,17 @@ export class RowTransaction {
 
   /**
    * Like scan(), through the cache. `collection` is the element prefix of the collection. The caller must not
-   * write to the part of the range that the scan has yet to reach.
+   * write to the part of the range that the scan has yet to reach. `area` contains the range and limits the
+   * read-ahead, which keeps it out of deleted rows that the storage engine would have to skip.
    */
-  scanElements(collection: Buffer, range: RedisRowRange & { readonly prefix: Buffer }): ScannedRows {
+  scanElements(
+    collection: Buffer,
+    range: RedisRowRange & { readonly prefix: Buffer },
+    area: Pick<RedisRowRange, 'start' | 'end'> = {},
+  ): ScannedRows {
     this.#needsValidation = true;
     const { prefix, reverse = false, keysOnly = false, pageSize = scannedRowsMax } = range;
-    const bounds = { range: boundsOf(prefix, range), area: boundsOf(prefix, {}) };
+    const bounds = { range: boundsOf(prefix, range), area: boundsOf(prefix, area) };
     return this.#cache.scan({ collection: nameOf(collection), ...bounds, reverse, keysOnly, pageSize }, (part, rows) =>
       this.scan({ ...range, ...toBounds(part), pageSize: rows }),
     );
@@ -367,7 +379,15 @@ export class RowTransaction {
       );
       this.onRollback(() => writeAhead.set(key, previous));
     } else this.#transaction.add(mutationOf(key, row));
-    this.#cache.write(key, row);
+    if (isElementRow(key)) this.#cache.write(key, row);
+    else this.#rememberKeyRow(key, row);
+  }
+
+  #rememberKeyRow(key: Buffer, row: RedisRow | null): void {
+    const name = nameOf(key);
+    if (!this.#keyRows.has(name)) return;
+    const written = row && { value: row.value, tag: row.tag, expiresAtMs: row.expiresAtMs, revision: 0 };
+    this.#keyRows.set(name, Promise.resolve(written));
   }
 
   delete(key: Buffer): void {

@@ -82,6 +82,10 @@ export function keyOfRow(row: Buffer): Buffer | null {
   return row[areaAt] === keyArea ? row.subarray(areaBytes) : null;
 }
 
+export function isElementRow(row: Buffer): boolean {
+  return row[areaAt] === elementArea;
+}
+
 /** Returns the collection that an element row belongs to. */
 export function collectionOfRow(row: Buffer): { readonly key: Buffer; readonly generation: Buffer } {
   const keyAt = areaBytes + 2;

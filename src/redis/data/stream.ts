@@ -109,8 +109,9 @@ export class Stream extends Collection {
     if (left <= 0 || isLess(to, start)) return;
     const { elements: prefix } = this.head;
     const end = Buffer.concat([this.#rowKey(to), Buffer.of(0)]);
+    const all = { start: this.#rowKey(this.state.firstId) };
     const range = { prefix, start: this.#rowKey(start), end, reverse, pageSize: Math.min(left, scannedRowsMax) };
-    for await (const { key, value } of this.keys.tx.scanElements(prefix, range)) {
+    for await (const { key, value } of this.keys.tx.scanElements(prefix, range, all)) {
       yield { id: decodeStreamId(key, prefix.length), fields: decodeFields(value) };
       if (--left === 0) return;
     }

@@ -33,6 +33,7 @@ const workers = Array.from({ length: workerCount }, () => {
       done.add(id);
       lastRunMs = Date.now();
       if (++runs === total >> 1) console.log('HALFWAY');
+      if (runs % delayed === 0) console.log(`${runs} runs after ${((lastRunMs - timestamp) / 1000).toFixed(1)} s`);
       return id;
     },
     { connection, concurrency },
