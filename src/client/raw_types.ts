@@ -37,12 +37,15 @@ export interface RawTransactionOptions extends OperationOptions {
   readonly allowUnlockedRanges?: boolean | undefined;
   /** @internal See TransactionRequest. */
   readonly requestTimeoutMs?: number | undefined;
+  /** @internal See TransactionRequest. */
+  readonly isIndependent?: boolean | undefined;
 }
 
 export const transactionOptionNames: ReadonlySet<string> = new Set([
   ...writeOptionNames,
   'keys',
   'requestTimeoutMs',
+  'isIndependent',
   'report',
   'after',
   'allowUnlockedRanges',

@@ -344,6 +344,7 @@ export class SkerryClient {
       after,
       allowUnlockedRanges,
       requestTimeoutMs: options.requestTimeoutMs,
+      isIndependent: options.isIndependent,
     });
   }
 

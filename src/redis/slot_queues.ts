@@ -264,6 +264,7 @@ export class SlotQueues {
         keys: isReadOnly ? undefined : tasks.flatMap(knownRows),
         timeoutMs: commandMsMax,
         requestTimeoutMs: requestMsMax,
+        isIndependent: true,
       },
     );
     value.tx.runEffects();

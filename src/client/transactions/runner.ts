@@ -33,6 +33,8 @@ export interface TransactionRequest<T> extends Pick<CommitRequest, 'report' | 'a
   readonly context: BatchContext;
   /** If set, each read and each commit of ordinary size fails after this time, before the deadline. */
   readonly requestTimeoutMs?: number | undefined;
+  /** True if the callback never waits for another transaction, so its first turn need not lapse either. */
+  readonly isIndependent?: boolean | undefined;
 }
 
 /** The state that a transaction keeps from one attempt to the next. */
@@ -74,7 +76,7 @@ export class TransactionRunner {
     const progress: Progress = { footprint, claim: null, reservation: null, remoteConflicts: 0 };
     try {
       for (;;) {
-        await this.#waitForKeys(progress, request.context);
+        await this.#waitForKeys(progress, request);
         const hadClaim = progress.claim !== null;
         const { core } = request.context;
         const context = { ...request.context, core: progress.reservation === null ? core : bypassQueues(core) };
@@ -96,7 +98,7 @@ export class TransactionRunner {
     this.#local.close();
   }
 
-  async #waitForKeys(progress: Progress, context: BatchContext): Promise<void> {
+  async #waitForKeys<T>(progress: Progress, { context, isIndependent = false }: TransactionRequest<T>): Promise<void> {
     const { footprint } = progress;
     if (footprint === null) return;
     const { deadlineMs, signal } = context;
@@ -104,7 +106,7 @@ export class TransactionRunner {
     if (progress.reservation !== null || (progress.remoteConflicts === 0 && !this.#isContended(footprint))) return;
     // Before its first conflict a transaction keeps others waiting only briefly, because its callback may be
     // waiting for one of them.
-    const isRenewed = progress.remoteConflicts > 0;
+    const isRenewed = isIndependent || progress.remoteConflicts > 0;
     if (isRenewed) this.#local.extend(progress.claim, deadlineMs);
     // Written keys count as read, because the write locks of others would block the commit.
     const exclusive = { ...footprint, reads: new Set([...footprint.reads, ...footprint.writes]) };
