@@ -65,7 +65,7 @@ export const shardsCreatingMax: number = 512;
 /** How long to wait for a shard leader's report before resending the create commands, in milliseconds. */
 export const createResendMs = 2_000;
 /** Balancing pauses while shards are created, and resumes after this many milliseconds without a report. */
-export const createQuietMs = 5_000;
+export const balanceResumeMs = 5_000;
 
 /** Drain rate measurement: the sampling interval and the longest and shortest window, in milliseconds. */
 export const drainSampleMs = 2_000;
@@ -114,12 +114,12 @@ export const leadersComparedMax = 16;
  * The fraction of its capacity up to which balancing fills a store. Above it, the store gets only replicas
  * that no other store can accept. The rest is reserved for the growth of its existing replicas.
  */
-export const filledShareMax = 0.85;
+export const diskBalanceRatioMax = 0.85;
 /**
  * Replicas move off a store that uses this fraction of its capacity. The gap to the balancing limit prevents
  * oscillation.
  */
-export const relievedShareMin: number = 0.9;
+export const diskEvacuationRatio: number = 0.9;
 /**
  * Replicas also move off a store whose disk has been full for this many milliseconds. The delay ignores the
  * brief reports of a full disk that follow a snapshot that did not fit.
@@ -146,16 +146,16 @@ export const flapsWithinMs = 10 * 60_000;
 /**
  * How many milliseconds a former leader's load still counts. The new leader's average takes time to build.
  */
-export const heldLoadMs = 30_000;
+export const formerLeaderLoadMs = 30_000;
 /** A shard is hot if it has at least this many operations per second and this share of its store's load. */
-export const hotShardWorkMin = 200;
+export const hotShardOpsMin = 200;
 export const hotShardShare = 0.05;
 /** Operations per second below which a store's load is not balanced. */
-export const hotStoreWorkMin = 2_000;
+export const hotStoreOpsMin = 2_000;
 /** The loads of two stores are balanced if they differ by at most this fraction of the mean. */
 export const hotTolerance = 0.2;
 /** The delay before a failed split or merge is retried, in milliseconds. */
-export const failedReshapeCooldownMs = 5 * 60_000;
+export const splitMergeRetryMs = 5 * 60_000;
 /**
  * A keyspace is evenly spread if its stores' replica counts differ by at most this fraction of the fair
  * share.
@@ -175,13 +175,13 @@ export const scrubStartMs = 10_000;
 /** How long a consistency check waits for the last replica beyond the expected read time, in milliseconds. */
 export const scrubReplyMs = 30_000;
 /** The factor by which reading may be slower than configured, because a store's replicas share the rate. */
-export const scrubSlowness = 2 * scrubShardsInFlightMax;
+export const scrubSlowdownFactor = 2 * scrubShardsInFlightMax;
 /** The default scrub read rate of a store, in bytes per second. It is small compared to disk throughput. */
 export const scrubBytesPerSecondDefault = 32 * 1024 * 1024;
 
 /** Added to a recovered shard's term and confVer. The lost replicas cannot have advanced this far. */
-export const recoveryJump: number = 1_000_000;
-/** Maximum concurrent surveys of the surviving replicas. */
+export const recoveryTermIncrement: number = 1_000_000;
+/** Maximum concurrent queries for the surviving replicas during unsafe recovery. */
 export const surveysMax = 4;
 /** Maximum recoveries in one command. Keeps a log entry near 100 KiB. */
 export const recoveriesPerCommandMax = 512;
@@ -193,7 +193,7 @@ export const recoveryResendMs = 2_000;
  * What a placement recovery adds to each counter. The lost members cannot have advanced this far without any
  * store learning of it.
  */
-export const recoverySkips = Object.freeze({
+export const recoveryCounterIncrements = Object.freeze({
   /** Ids of shards, replicas, operators and sessions, and versions of the metadata table. */
   ids: 2 ** 28,
   /** Versions of the access rules and of the member list. */
@@ -236,7 +236,10 @@ export const memberNoticeMs = 2_000;
  */
 export const formerMemberNoticeMs = 20_000;
 export const formerMemberRetentionMs = 7 * 24 * 3_600_000;
-/** The timeout of each introduction of a new directory, and the pause between rounds, in milliseconds. */
+/**
+ * The timeout of each call that announces a new data directory to a member, and the pause between rounds, in
+ * milliseconds.
+ */
 export const introductionMs = 2_000;
 export const introductionPauseMs = 200;
 
@@ -271,7 +274,7 @@ export const descriptorBacklogMax = 1 << 20;
 /** The pause between attempts to subscribe to the leader's routes, in milliseconds. */
 export const mirrorRetryMs = 500;
 /** The pause before a new leader retries its ReadIndex or its initialization, in milliseconds. */
-export const leadRetryMs = 200;
+export const leaderInitRetryMs = 200;
 /** How long a request waits for a leader to be known, and for stores to report, in milliseconds. */
 export const leaderWaitMs = 2_000;
 export const storesWaitMs = 5_000;
@@ -284,10 +287,10 @@ export const splitKeysBytesMax = 16 * 1024 * 1024;
 export const engineCacheBytes = 8 * 1024 * 1024;
 export const engineWriteBufferBytes = 32 * 1024 * 1024;
 
-assert(catalogCounterStep * 1_000 < recoverySkips.ids, 'a recovery skips the ids that were not announced');
-assert(filledShareMax < relievedShareMin, 'balancing does not fill a store until it must be relieved');
+assert(catalogCounterStep * 1_000 < recoveryCounterIncrements.ids, 'a recovery skips the ids that were not announced');
+assert(diskBalanceRatioMax < diskEvacuationRatio, 'balancing does not fill a store until it must be evacuated');
 assert(shardsPerCreateMax <= shardsCreatingMax, 'all shards of one command can be created concurrently');
-assert(scrubResultsPerCommandMax <= inconsistenciesMax, 'the recorded operators fit in a few commands');
+assert(scrubResultsPerCommandMax <= inconsistenciesMax, 'the scrub results fit in a few commands');
 assert(drainSampleMs < drainMeasureMs && drainMeasureMs < drainWindowMs, 'a rate is computed from several samples');
 assert(recordsPerCommandMax <= journalBacklogMax, 'the pending changes fit in a few commands');
 assert(shardsPerCommandMax <= hashShardsMax, 'a keyspace is made of several commands');
@@ -317,16 +320,18 @@ export const slowRequestsPerStoreMax = 512;
 /** The default and the maximum number of slow requests in a response, which stays below 4 MiB. */
 export const slowRequestsListedDefault = 20;
 export const slowRequestsListedMax = 500;
-/** A mean sync duration or an event loop delay of this many milliseconds is named as a cause of slowness. */
+/**
+ * A mean sync duration or an event loop delay of this many milliseconds is reported as a cause of slowness.
+ */
 export const slowDiskSyncMs = 100;
 export const laggingLoopMs = 100;
-/** A key is named as hot if it gets this many requests per second and this share of all requests. */
+/** A key is reported as hot if it gets this many requests per second and this share of all requests. */
 export const hotKeyRequestsPerS = 50;
 export const hotKeyShare = 0.2;
-/** A key is named as contended from this many conflicts, or milliseconds of lock waits, per second. */
+/** A key is reported as contended from this many conflicts, or milliseconds of lock waits, per second. */
 export const contendedConflictsPerS = 10;
 export const contendedWaitMsPerS = 100;
-/** The hot keys, and the contended keys, that are named. */
+/** Maximum hot keys, and maximum contended keys, that are reported. */
 export const keyFindingsMax = 3;
 /** Samples per column of the key map, and how many columns are kept (30 minutes). */
 export const samplesPerColumn = 2;

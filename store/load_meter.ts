@@ -23,7 +23,7 @@ export class LoadMeter {
 
   constructor(counters: KvCounters, nowMs: number) {
     this.#counters = counters;
-    this.#before = this.#counted(nowMs);
+    this.#before = this.#readTotals(nowMs);
   }
 
   /**
@@ -33,7 +33,7 @@ export class LoadMeter {
     const before = this.#before;
     const elapsedMs = nowMs - before.atMs;
     if (elapsedMs < measureMsMin) return this.#last;
-    const now = this.#counted(nowMs);
+    const now = this.#readTotals(nowMs);
     this.#before = now;
     this.#last = {
       readsPerS: ((now.reads - before.reads) * 1_000) / elapsedMs,
@@ -44,7 +44,7 @@ export class LoadMeter {
     return this.#last;
   }
 
-  #counted(atMs: number): Totals {
+  #readTotals(atMs: number): Totals {
     const { reads, scans, writes } = this.#counters;
     return { atMs, reads: reads + scans, writes, writeBuckets: this.writes.counts() };
   }

@@ -19,7 +19,7 @@ import { LeaderMirror } from '../view/leader_mirror.js';
 import { LeaderTable } from '../view/leader_table.js';
 import { LeaderWork, type LeaderWorkSettings } from '../leader/leader_work.js';
 import { VersionUpgrade } from '../leader/version_upgrade.js';
-import { leadRetryMs } from '../limits.js';
+import { leaderInitRetryMs } from '../limits.js';
 import type { MemberChange } from '../members/member_changes.js';
 import { storesReportNewerGeneration } from '../members/generation_check.js';
 import { MemberNotices } from '../members/member_notices.js';
@@ -502,7 +502,7 @@ export class PlacementMember {
         this.#lead();
         return;
       }
-      this.#retry = this.options.runtime.after(leadRetryMs, () => isStillLeader() && this.#prepareToLead(term));
+      this.#retry = this.options.runtime.after(leaderInitRetryMs, () => isStillLeader() && this.#prepareToLead(term));
     });
   }
 
@@ -553,7 +553,7 @@ export class PlacementMember {
       // Leadership was lost or the group is busy. Retry while this member leads; otherwise the next leader
       // does it.
       this.options.logger.warn({ err: error }, 'could not initialize as the new leader; retrying');
-      this.#retry = this.options.runtime.after(leadRetryMs, () => {
+      this.#retry = this.options.runtime.after(leaderInitRetryMs, () => {
         if (this.#work === work) this.#initializeWithRetry(work, unfinished);
       });
     });

@@ -1,6 +1,6 @@
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
-import { createQuietMs, createResendMs, shardsCreatingMax, shardsPerCreateMax } from '../limits.js';
+import { balanceResumeMs, createResendMs, shardsCreatingMax, shardsPerCreateMax } from '../limits.js';
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
 
 interface Creation {
@@ -84,7 +84,7 @@ export class KeyspaceProgress {
   /** True while new shard leaders are still reporting. Their distribution is not meaningful yet. */
   get isMoving(): boolean {
     const { nowMs } = this.#options.view;
-    for (const creation of this.#creations.values()) if (nowMs - creation.movedAtMs < createQuietMs) return true;
+    for (const creation of this.#creations.values()) if (nowMs - creation.movedAtMs < balanceResumeMs) return true;
     return false;
   }
 

@@ -127,7 +127,7 @@ export class LeaderWork {
     this.#ids = new IdPool((count) => this.#refillIds(count));
     const toLog = {
       propose: (command: PlacementCommand) => proposer.tryPropose(command),
-      failed: (error: unknown) => this.#failed(error, 'could not write to the placement log; retrying'),
+      failed: (error: unknown) => this.#onFailure(error, 'could not write to the placement log; retrying'),
     };
     this.#descriptors = new LogQueue({
       ...toLog,
@@ -237,7 +237,7 @@ export class LeaderWork {
       if (what !== null) logger.warn({ storeId, commandId, what, error: error?.message }, 'a store rejected a command');
     }
     for (const checksum of frame.checksums) this.scrubber.checksumReported(storeId, checksum);
-    for (const survey of frame.surveys) this.surveys.received(storeId, survey);
+    for (const survey of frame.surveys) this.surveys.onSurveyResult(storeId, survey);
     if (frame.held.length > 0) this.#inspectHeld(storeId, frame.held);
     this.#descriptors.flush();
     this.#journal.flush();
@@ -248,7 +248,7 @@ export class LeaderWork {
     for (const record of records) {
       this.#options.audit?.(toAuditEntry(record, storeId, keyspaces.get(record.keyspaceId)?.name ?? ''));
     }
-    this.sessions.audited(storeId, records.at(-1)?.sequence ?? 0);
+    this.sessions.acknowledgeAudit(storeId, records.at(-1)?.sequence ?? 0);
   }
 
   #heartbeat(storeId: number, report: StoreReport): void {
@@ -430,7 +430,7 @@ export class LeaderWork {
       },
       (error: unknown) => {
         this.#ids.failRefill();
-        this.#failed(error, 'could not allocate ids');
+        this.#onFailure(error, 'could not allocate ids');
       },
     );
   }
@@ -442,11 +442,11 @@ export class LeaderWork {
         if (!outcome.ok)
           this.#options.logger.warn({ command: command.kind, error: outcome.error.message }, 'command rejected');
       },
-      (error: unknown) => this.#failed(error, 'could not propose a command'),
+      (error: unknown) => this.#onFailure(error, 'could not propose a command'),
     );
   }
 
-  #failed(error: unknown, what: string): void {
+  #onFailure(error: unknown, what: string): void {
     // Any error other than a TypedFailure is a violated invariant and must terminate the process.
     if (!(error instanceof TypedFailure)) throw error;
     this.#options.logger.debug({ err: error }, what);

@@ -28,7 +28,7 @@ interface WatcherState {
   readonly mirror: boolean;
   readonly sink: WatchSink;
   /** The remainder of the initial listing, or null once it is complete. */
-  listing: IterableIterator<number> | null;
+  buildListingFrame: IterableIterator<number> | null;
   readonly dirtyShards: Set<number>;
   readonly dirtyStores: Set<number>;
   /** True until the watcher has been sent the current list of placement members. */
@@ -71,7 +71,7 @@ export class RouteFeed {
       keyspaceId,
       mirror,
       sink,
-      listing: ids.values(),
+      buildListingFrame: ids.values(),
       dirtyShards: new Set(),
       dirtyStores: new Set([...state.stores.all()].map((s) => s.storeId)),
       membersDue: true,
@@ -140,20 +140,23 @@ export class RouteFeed {
       return;
     }
     while (!watcher.closed && !watcher.blocked) {
-      const frame = watcher.listing === null ? this.#changes(watcher) : this.#listing(watcher, watcher.listing);
+      const frame =
+        watcher.buildListingFrame === null
+          ? this.#changes(watcher)
+          : this.#buildListingFrame(watcher, watcher.buildListingFrame);
       if (frame === null) return;
       watcher.blocked = !watcher.sink.write(frame);
     }
   }
 
-  #listing(watcher: WatcherState, rest: IterableIterator<number>): WatchRoutesResponse {
+  #buildListingFrame(watcher: WatcherState, rest: IterableIterator<number>): WatchRoutesResponse {
     const ids: number[] = [];
     let initialDone = false;
     while (ids.length < routesPerFrameMax) {
       const next = rest.next();
       if (next.done === true) {
         initialDone = true;
-        watcher.listing = null;
+        watcher.buildListingFrame = null;
         break;
       }
       // The listing contains the shard's current route, so an earlier change need not be sent.

@@ -132,7 +132,7 @@ export class StoreSessions {
   }
 
   /** Acknowledges the store's range deletes up to a sequence. */
-  audited(storeId: number, sequence: number): void {
+  acknowledgeAudit(storeId: number, sequence: number): void {
     const session = this.#byStore.get(storeId);
     if (session === undefined) return;
     session.auditedDue = sequence;

@@ -34,7 +34,7 @@ export class MemberConnections {
   }
 
   /** Resolves to null once the member is connected, or to the reason why the connection failed. */
-  connected(memberId: number, timeoutMs: number): Promise<string | null> {
+  waitUntilConnected(memberId: number, timeoutMs: number): Promise<string | null> {
     return this.#channel(memberId).connected(timeoutMs);
   }
 

@@ -55,9 +55,9 @@ export class Membership {
 
   check(): void {
     if (this.#busy || this.#closed || this.#options.state().clusterId === 0) return;
-    const unrecorded = this.#unrecorded();
-    if (unrecorded !== null) {
-      this.#propose(unrecorded);
+    const nextRecordCommand = this.#nextRecordCommand();
+    if (nextRecordCommand !== null) {
+      this.#propose(nextRecordCommand);
       return;
     }
     const { group, state, isConnected } = this.#options;
@@ -75,7 +75,7 @@ export class Membership {
   }
 
   /** Returns the next record to write: that of an unrecorded initial member, or this member's new address. */
-  #unrecorded(): PlacementCommand | null {
+  #nextRecordCommand(): PlacementCommand | null {
     const { group, state, configured, ownId } = this.#options;
     const { voters } = group.status().confState;
     for (const { memberId: id, address } of [...configured()].sort((a, b) => a.memberId - b.memberId)) {

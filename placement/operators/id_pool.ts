@@ -20,12 +20,12 @@ export class IdPool {
   has(count: number, above = 0): boolean {
     this.#next = Math.max(this.#next, Math.min(above + 1, this.#end));
     const enough = this.#end - this.#next >= count;
-    if (!enough) this.top();
+    if (!enough) this.refillIfLow();
     return enough;
   }
 
   /** Requests more ids if the pool is low. */
-  top(): void {
+  refillIfLow(): void {
     if (this.#refilling || this.#end - this.#next >= idPoolLowWater) return;
     this.#refilling = true;
     this.#refill(idPoolSize);
@@ -46,7 +46,7 @@ export class IdPool {
     if (!this.has(count, above)) return null;
     const ids = Array.from({ length: count }, (_, i) => this.#next + i);
     this.#next += count;
-    this.top();
+    this.refillIfLow();
     return ids;
   }
 }

@@ -1,6 +1,6 @@
 import { assert } from '../../src/base/assert.js';
 import type { BlockingReason } from '../planning/blocking_reason.js';
-import { failedReshapeCooldownMs, moveCooldownMs, operatorHistoryMax, transferCooldownMs } from '../limits.js';
+import { splitMergeRetryMs, moveCooldownMs, operatorHistoryMax, transferCooldownMs } from '../limits.js';
 import { shardSizesDefault } from '../planning/planning_settings.js';
 import { computePlanEffect, isFinished, type Operator, lockedShards } from './operator.js';
 
@@ -110,8 +110,7 @@ export class OperatorTable {
   /** Starts the cooldown of both shards of a split or merge. It is shorter if the operator failed. */
   #startReshapeCooldown({ plan, state }: Operator, nowMs: number): void {
     const untilMs =
-      nowMs +
-      (state === 'success' ? this.#reshapeCooldownMs : Math.min(failedReshapeCooldownMs, this.#reshapeCooldownMs));
+      nowMs + (state === 'success' ? this.#reshapeCooldownMs : Math.min(splitMergeRetryMs, this.#reshapeCooldownMs));
     for (const step of plan.steps) {
       if (step.kind === 'mergeShards') for (const id of lockedShards(plan)) this.#reshapeCooldowns.set(id, untilMs);
       if (step.kind !== 'splitShard') continue;

@@ -17,7 +17,7 @@ export function limitReached(plan: OperatorPlan, loads: StoreLoads, limits: Move
   const cluster = clusterTransfersReached(loads, limits);
   if (cluster !== null) return cluster;
   const { transfers } = loads.get(leaderTo) ?? { transfers: 0 };
-  return transfers >= limits.transfersPerStore ? reached('transfersPerStore', leaderTo, limits) : null;
+  return transfers >= limits.transfersPerStore ? limitBlocker('transfersPerStore', leaderTo, limits) : null;
 }
 
 /** Removals count too: they copy no data, but the shard's leader must drive them like any other change. */
@@ -30,10 +30,10 @@ function storeMovesReached(
   const isRepair = plan.source === 'checker' && !isMerge(plan);
   const name = isRepair ? 'repairsPerStore' : 'movesPerStore';
   for (const storeId of adds) {
-    if ((loads.get(storeId)?.incoming ?? 0) >= limits[name]) return reached(name, storeId, limits);
+    if ((loads.get(storeId)?.incoming ?? 0) >= limits[name]) return limitBlocker(name, storeId, limits);
   }
   for (const storeId of removes) {
-    if ((loads.get(storeId)?.outgoing ?? 0) >= limits[name]) return reached(name, storeId, limits);
+    if ((loads.get(storeId)?.outgoing ?? 0) >= limits[name]) return limitBlocker(name, storeId, limits);
   }
   return null;
 }
@@ -49,22 +49,22 @@ export function checkLimitReached(
     let merging = 0;
     for (const operator of operators.running())
       if (operator.plan.source !== 'admin' && isMerge(operator.plan)) merging++;
-    if (merging >= limits.mergesInCluster) return reached('mergesInCluster', 0, limits);
+    if (merging >= limits.mergesInCluster) return limitBlocker('mergesInCluster', 0, limits);
   }
   return limitReached(plan, loads, limits);
 }
 
 /** Returns the cluster-wide limit on replica moves if it is reached, and otherwise null. */
 export function clusterMovesReached(loads: StoreLoads, limits: MoveLimits): BlockingReason | null {
-  return totalIncoming(loads) >= limits.movesInCluster ? reached('movesInCluster', 0, limits) : null;
+  return totalIncoming(loads) >= limits.movesInCluster ? limitBlocker('movesInCluster', 0, limits) : null;
 }
 
 /** Returns the cluster-wide limit on leader transfers if it is reached, and otherwise null. */
 export function clusterTransfersReached(loads: StoreLoads, limits: MoveLimits): BlockingReason | null {
-  return totalTransfers(loads) >= limits.transfersInCluster ? reached('transfersInCluster', 0, limits) : null;
+  return totalTransfers(loads) >= limits.transfersInCluster ? limitBlocker('transfersInCluster', 0, limits) : null;
 }
 
-export function reached(limit: keyof MoveLimits, storeId: number, limits: MoveLimits): BlockingReason {
+export function limitBlocker(limit: keyof MoveLimits, storeId: number, limits: MoveLimits): BlockingReason {
   return { kind: 'limit', limit, storeId, max: limits[limit] };
 }
 

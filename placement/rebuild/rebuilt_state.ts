@@ -1,7 +1,7 @@
 import { must } from '../../src/base/assert.js';
 import { placementRecoveryVersion, supportedVersions, versionConflict } from '../../src/base/cluster_version.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
-import { membersMax, recoverySkips, replicaCountDefault } from '../limits.js';
+import { membersMax, recoveryCounterIncrements, replicaCountDefault } from '../limits.js';
 import { highestId } from '../operators/step.js';
 import { ClusterState } from '../state/cluster_state.js';
 import { excludeId, type IdRange } from '../state/id_ranges.js';
@@ -75,10 +75,10 @@ export function rebuildState(input: RebuildInput): RebuiltState {
   copyShardRecords(state, source, survivor?.state ?? null);
   for (const entry of survivor?.state.metadata.list('', '') ?? []) state.metadata.set(entry);
   const { rules } = source.access;
-  const skipped = recoverySkips.records * generationsSince(input, source);
+  const skipped = recoveryCounterIncrements.records * generationsSince(input, source);
   state.access.restore({
     ...rules,
-    version: rules.version + recoverySkips.versions * generationsSince(input, source),
+    version: rules.version + recoveryCounterIncrements.versions * generationsSince(input, source),
     lastTokenId: rules.lastTokenId + skipped,
     lastUserNumber: rules.lastUserNumber + skipped,
   });
@@ -169,10 +169,11 @@ function nextMeta(
     ...survey.stores.map(({ storeId }) => storeId),
     ...evidence.flatMap(({ shard }) => shard.replicas.map(({ storeId }) => storeId)),
   ];
-  const nextStoreId = 1 + highest(before.nextStoreId - 1, storeIds) + recoverySkips.records * times;
+  const nextStoreId = 1 + highest(before.nextStoreId - 1, storeIds) + recoveryCounterIncrements.records * times;
   const unknownStoreIds = [...(before.skippedStoreIds ?? []), { first: before.nextStoreId, last: nextStoreId - 1 }];
   const keyspaceIds = Array.from(state.keyspaces.all(), ({ keyspaceId }) => keyspaceId);
-  const nextKeyspaceId = 1 + highest(before.nextKeyspaceId - 1, keyspaceIds) + recoverySkips.records * times;
+  const nextKeyspaceId =
+    1 + highest(before.nextKeyspaceId - 1, keyspaceIds) + recoveryCounterIncrements.records * times;
   const oldAddresses = [...source.members.all(), ...lists.flatMap(({ members }) => members)].map((m) => m.address);
   const oldMembers = [...new Set(oldAddresses)].map((address) => ({ address, removedAtMs: wallMs }));
   const metadataVersion = Math.max(before.metadataVersion, survivor?.state.metaRecord.metadataVersion ?? 0);
@@ -185,24 +186,24 @@ function nextMeta(
         before.nextId - 1,
         evidence.map(({ shard }) => highestId(shard)),
       ) +
-      recoverySkips.ids * times,
+      recoveryCounterIncrements.ids * times,
     nextStoreId,
     skippedStoreIds: Array.from(state.stores.all(), ({ storeId }) => storeId).reduce(excludeId, unknownStoreIds),
     nextKeyspaceId,
     skippedKeyspaceIds: skippedKeyspaceIds(source, state, nextKeyspaceId),
-    metadataVersion: metadataVersion + recoverySkips.ids * times,
+    metadataVersion: metadataVersion + recoveryCounterIncrements.ids * times,
     nextMemberId:
       highest(
         before.nextMemberId,
         lists.map((list) => list.nextMemberId),
       ) +
-      recoverySkips.members * times,
+      recoveryCounterIncrements.members * times,
     membersVersion:
       highest(
         before.membersVersion,
         lists.map((list) => list.version),
       ) +
-      recoverySkips.versions * times,
+      recoveryCounterIncrements.versions * times,
     // The new leader notifies these addresses, so that an old member that returns stops.
     formerMembers: [...before.formerMembers, ...oldMembers]
       .filter(({ address }) => address !== member.address)

@@ -1,6 +1,6 @@
 import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { SurveyedReplica } from '../../src/gen/skerry/v1/placement.js';
-import { recoveryJump } from '../limits.js';
+import { recoveryTermIncrement } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import {
   epochIsNewer,
@@ -150,8 +150,8 @@ function buildRecovery(
   const { replicaId, lastTerm, lastIndex, appliedIndex } = replica;
   const known = lastKnown(shardId);
   const before = state.recoveries.get(shardId);
-  const confVer = Math.max(latest.epoch.confVer, before?.epoch.confVer ?? 0) + recoveryJump;
-  const term = Math.max(known.term, before?.term ?? 0, ...surviving.map((h) => h.replica.term)) + recoveryJump;
+  const confVer = Math.max(latest.epoch.confVer, before?.epoch.confVer ?? 0) + recoveryTermIncrement;
+  const term = Math.max(known.term, before?.term ?? 0, ...surviving.map((h) => h.replica.term)) + recoveryTermIncrement;
   const voters = latest.replicas.filter((r) => r.role !== ReplicaRole.LEARNER);
   return {
     record: { shardId, replicaId, storeId, epoch: { confVer, version: shard.epoch.version }, term },

@@ -39,7 +39,7 @@ export class ReplicaSurveys {
     return survey;
   }
 
-  received(storeId: number, { surveyId, replicas, last }: ReplicaSurvey): void {
+  onSurveyResult(storeId: number, { surveyId, replicas, last }: ReplicaSurvey): void {
     const survey = this.#running.get(surveyId);
     if (survey?.missing.has(storeId) !== true) return;
     for (const replica of replicas) survey.replicas.push({ storeId, replica });

@@ -2,7 +2,13 @@ import type { Logger } from '../../src/base/logger.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
 import type { ReplicaChecksum, StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
-import { scrubReplyMs, scrubRequestsMax, scrubShardsInFlightMax, scrubSlowness, scrubStartMs } from '../limits.js';
+import {
+  scrubReplyMs,
+  scrubRequestsMax,
+  scrubShardsInFlightMax,
+  scrubSlowdownFactor,
+  scrubStartMs,
+} from '../limits.js';
 import { type CheckedReplica, differenceLine, compareChecksums, type ScrubVerdict } from './verdict.js';
 
 /**
@@ -175,7 +181,11 @@ export class Scrubber {
     if (leader === undefined) return;
     const checkId = newCheckId();
     const readingMs = ((view.status(shardId)?.approximateBytes ?? 0) * 1_000) / bytesPerSecond;
-    Object.assign(running, { checkId, sent: true, untilMs: view.nowMs + scrubReplyMs + readingMs * scrubSlowness });
+    Object.assign(running, {
+      checkId,
+      sent: true,
+      untilMs: view.nowMs + scrubReplyMs + readingMs * scrubSlowdownFactor,
+    });
     const value = { shardId, checkId, bytesPerSecond };
     send(leader.leaderStoreId, { commandId: checkId, command: { $case: 'verifyShard', value } });
   }

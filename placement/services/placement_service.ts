@@ -344,7 +344,7 @@ function foreignStoreFault(member: PlacementMember, work: LeaderWork, frame: Sto
   if (fault?.detail?.$case !== 'clusterMismatch') return fault;
   const { runtime, logger } = member.options;
   const store = { clusterId: frame.clusterId, address: (frame.store?.address ?? '').slice(0, addressBytesMax) };
-  if (work.foreignStores.called(store, runtime.nowMs())) {
+  if (work.foreignStores.recordCall(store, runtime.nowMs())) {
     logger.error(
       store,
       'a store of another cluster is calling; if placement lost its data, see skerry recover placement',

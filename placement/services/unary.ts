@@ -123,7 +123,7 @@ async function forward<Q, A extends UnaryReply>(
   const { connections } = member.options;
   const leaderId = member.leaderId();
   const leaderAddress = member.leaderAddress();
-  if ((await connections.connected(leaderId, ctx.remainingMs())) !== null) {
+  if ((await connections.waitUntilConnected(leaderId, ctx.remainingMs())) !== null) {
     throw new TypedFailure(ctx.remainingMs() > 0 ? placementUnavailable(leaderAddress) : deadlineExceeded());
   }
   try {

@@ -1,7 +1,7 @@
 import { StoreState } from '../../src/gen/skerry/v1/meta.js';
 import type { ReplicaProgress, ShardReport, StoreReport } from '../../src/gen/skerry/v1/placement.js';
 import type { LeaderTable, ShardLeader } from './leader_table.js';
-import { heldLoadMs, hotShardShare, hotShardWorkMin } from '../limits.js';
+import { formerLeaderLoadMs, hotShardShare, hotShardOpsMin } from '../limits.js';
 import { type PlacementRules, plainRules } from '../planning/rules/placement_rules.js';
 import { SlowStores } from './slow_stores.js';
 import { WallClocks } from './wall_clocks.js';
@@ -126,7 +126,7 @@ export class ClusterView {
       this.#flapping.recordReconnect(storeId, this.#now);
     this.#observations.set(storeId, { report, atMs: this.#now, sessionEnded: false });
     this.#slow.record(storeId, report.fsyncP99Us, this.#now);
-    this.#disks.reported(storeId, report, this.#use.on(storeId).bytes, this.#now);
+    this.#disks.recordReport(storeId, report, this.#use.on(storeId).bytes, this.#now);
     if (report.wallMs !== 0) this.#clocks.record(storeId, report.wallMs, this.#now);
     const named = new Set(report.quarantined.map((r) => r.replicaId));
     const changed: number[] = [];
@@ -191,7 +191,7 @@ export class ClusterView {
     if (status === undefined || status.readsPerS + status.writesPerS === 0) return;
     if (this.leaders.get(shardId)?.leaderStoreId === leaderStoreId) return;
     const { readsPerS, writesPerS } = status;
-    this.#heldLoads.set(shardId, { readsPerS, writesPerS, untilMs: this.#now + heldLoadMs, reported: status });
+    this.#heldLoads.set(shardId, { readsPerS, writesPerS, untilMs: this.#now + formerLeaderLoadMs, reported: status });
   }
 
   /** Ends the held loads that have expired. A leader whose load does not change sends no further report. */
@@ -258,7 +258,7 @@ export class ClusterView {
   /** Whether the shard accounts for a large part of the load on its leader's store. */
   isHot(shardId: number): boolean {
     const work = this.shardOpsPerSecond(shardId);
-    if (work < hotShardWorkMin) return false;
+    if (work < hotShardOpsMin) return false;
     return work >= hotShardShare * this.#use.on(this.leaders.get(shardId)?.leaderStoreId ?? 0).work;
   }
 

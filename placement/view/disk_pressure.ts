@@ -1,5 +1,5 @@
 import type { StoreReport } from '../../src/gen/skerry/v1/placement.js';
-import { fullDiskGraceMs, fullDiskMemoryMs, reclaimDelayMs, relievedShareMin } from '../limits.js';
+import { fullDiskGraceMs, fullDiskMemoryMs, reclaimDelayMs, diskEvacuationRatio } from '../limits.js';
 
 interface DiskHistory {
   /** The time since which the store has continuously reported a full disk, or null. */
@@ -15,7 +15,7 @@ export class DiskPressure {
   readonly #disks = new Map<number, DiskHistory>();
 
   /** `replicaBytes` is the size of the store's replicas, as their leaders estimate it. */
-  reported(storeId: number, { diskFull, usedBytes }: StoreReport, replicaBytes: number, nowMs: number): void {
+  recordReport(storeId: number, { diskFull, usedBytes }: StoreReport, replicaBytes: number, nowMs: number): void {
     const disk = this.#disks.get(storeId) ?? { fullSinceMs: null, lastFull: null, peak: { bytes: 0, atMs: nowMs } };
     this.#disks.set(storeId, disk);
     const wasFullForLong = this.#isFullForLong(disk, nowMs);
@@ -51,7 +51,7 @@ export class DiskPressure {
     // A full store reclaims space within seconds, so its reports are current.
     if (this.#isFullForLong(disk, nowMs)) return true;
     const freedBytes = Math.max(disk.peak.bytes, replicaBytes.now) - replicaBytes.planned;
-    return report.capacityBytes > 0 && report.usedBytes - freedBytes >= report.capacityBytes * relievedShareMin;
+    return report.capacityBytes > 0 && report.usedBytes - freedBytes >= report.capacityBytes * diskEvacuationRatio;
   }
 
   forget(storeId: number): void {

@@ -13,7 +13,7 @@ export class ForeignStores {
   readonly #byAddress = new Map<string, ForeignStore & { readonly atMs: number }>();
 
   /** Records a call. Returns true if the store was not listed before. */
-  called(store: ForeignStore, nowMs: number): boolean {
+  recordCall(store: ForeignStore, nowMs: number): boolean {
     this.#expire(nowMs);
     const isKnown = this.#byAddress.has(store.address);
     if (!isKnown && this.#byAddress.size >= foreignStoresMax) return false;

@@ -1,4 +1,4 @@
-import { filledShareMax } from '../limits.js';
+import { diskBalanceRatioMax } from '../limits.js';
 import type { ClusterView } from './cluster_view.js';
 import { computePlanEffect, type OperatorPlan } from '../operators/operator.js';
 import type { OperatorTable } from '../operators/operator_table.js';
@@ -66,7 +66,7 @@ export function hasSpace(load: StoreLoad | undefined): boolean {
 
 /** A store that has not reported its disk usage is assumed to have space. */
 function spareBytes(capacityBytes: number, usedBytes: number): number {
-  return capacityBytes === 0 || usedBytes === 0 ? Infinity : capacityBytes * filledShareMax - usedBytes;
+  return capacityBytes === 0 || usedBytes === 0 ? Infinity : capacityBytes * diskBalanceRatioMax - usedBytes;
 }
 
 /** Adds a planned change to the loads as if it were complete. */

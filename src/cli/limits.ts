@@ -25,7 +25,7 @@ export const verifyInFlightMax = 8;
 /** The bytes of a key that `store inspect` shows as text. The JSON output has the whole key. */
 export const keyPreviewBytesMax = 64;
 /** The most shards that one line about corruption lists. The shard table shows all of them. */
-export const losingShardsShownMax = 32;
+export const damagedShardsShownMax = 32;
 /**
  * The grace period of a command that lost its lock, as a fraction of the TTL. It is half of the time left.
  */

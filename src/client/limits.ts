@@ -14,7 +14,7 @@ export const waitingBytesMax: number = 256 * 1024 * 1024;
 /** The memory overhead of a queued operation, excluding its key and value. */
 export const waitingOpBytes = 1_024;
 /** This many operations (half a frame) may always be queued, so that the response rate is still measured. */
-export const waitingOpsFree: number = 64;
+export const sheddingQueueLengthMin: number = 64;
 /**
  * An operation is rejected unless its timeout exceeds the expected queueing time by waitingMarginMs, or the
  * queueing time is at most waitingShareMin of the timeout. The margin allows for an election, a slower store,

@@ -171,7 +171,7 @@ export class DenoKvServer {
       for await (const frame of frames(signal)) {
         response ??= exchange.onRequest(200, 'application/octet-stream');
         // Backpressure: changes are coalesced in the store while the client does not read.
-        if (!response.write(frame)) await drained(response);
+        if (!response.write(frame)) await waitForDrain(response);
       }
     } catch (error) {
       if (!signal.aborted) throw error;
@@ -187,7 +187,7 @@ function send(exchange: HttpExchange, message: Uint8Array): void {
   exchange.onRequest(200, 'application/x-protobuf').end(message);
 }
 
-function drained(response: Writable): Promise<void> {
+function waitForDrain(response: Writable): Promise<void> {
   return new Promise((resolve) => {
     const end = (): void => {
       response.off('drain', end).off('close', end);

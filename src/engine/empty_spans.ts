@@ -128,7 +128,7 @@ export class EmptySpans {
   }
 
   /** Records that scanning [start, end) found no row. The span is kept if skipping it saves enough time. */
-  found(start: Buffer, end: Buffer, tookMs: number, hasCheckpoint: boolean): void {
+  recordEmpty(start: Buffer, end: Buffer, tookMs: number, hasCheckpoint: boolean): void {
     if (hasCheckpoint && tookMs < iteratorCostMs) {
       // The range has too few tombstones to need checkpoints. Also drop the checkpoint at the end, which may
       // precede a row.

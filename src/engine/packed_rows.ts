@@ -22,7 +22,7 @@ const headBytes = 9;
 const countBytes = 8;
 
 /** Creates the error for malformed packed rows, or for rows outside their ranges. */
-function malformed(message: string): EngineError {
+function malformedRowsError(message: string): EngineError {
   return new EngineError('corruption', message);
 }
 
@@ -92,7 +92,7 @@ export class RowUnpacker {
    * @throws EngineError `corruption` if the closing count is missing or wrong
    */
   finish(): number {
-    if (!this.#ended || this.#partialBytes > 0) throw malformed('the packed rows are truncated');
+    if (!this.#ended || this.#partialBytes > 0) throw malformedRowsError('the packed rows are truncated');
     return this.#rows;
   }
 
@@ -125,7 +125,7 @@ export class RowUnpacker {
   }
 
   #row(bytes: Buffer, at: number): void {
-    if (this.#ended) throw malformed('the packed rows continue after their end marker');
+    if (this.#ended) throw malformedRowsError('the packed rows continue after their end marker');
     const tag = bytes[at] ?? 0;
     const keyLength = bytes.readUInt32BE(at + 1);
     if (tag !== endTag) {
@@ -134,7 +134,7 @@ export class RowUnpacker {
       return;
     }
     if (keyLength !== countBytes || Number(bytes.readBigUInt64BE(at + headBytes)) !== this.#rows) {
-      throw malformed(`the count of packed rows is not ${this.#rows}`);
+      throw malformedRowsError(`the count of packed rows is not ${this.#rows}`);
     }
     this.#ended = true;
   }
@@ -142,7 +142,7 @@ export class RowUnpacker {
 
 function rowBytes(bytes: Buffer, at: number): number {
   const length = headBytes + bytes.readUInt32BE(at + 1) + bytes.readUInt32BE(at + 5);
-  if (length > packedRowBytesMax) throw malformed(`a packed row of ${length} bytes is too large`);
+  if (length > packedRowBytesMax) throw malformedRowsError(`a packed row of ${length} bytes is too large`);
   return length;
 }
 
@@ -154,7 +154,7 @@ export function rowLoader(targets: readonly LoadTarget[], put: (key: Buffer, val
   }
   return new RowUnpacker((tag, bytes, at, keyLength, valueLength) => {
     const target = byTag.get(tag);
-    if (target === undefined) throw malformed('a packed row has an unknown tag');
+    if (target === undefined) throw malformedRowsError('a packed row has an unknown tag');
     const { prefix, start, end } = target;
     const keyAt = at + headBytes;
     // The header is already parsed, so write the prefix over its end to avoid copying the key.
@@ -162,7 +162,7 @@ export function rowLoader(targets: readonly LoadTarget[], put: (key: Buffer, val
     const key = bytes.subarray(keyAt - prefix.length, keyAt + keyLength);
     const fits = target.keyBytes === undefined || target.keyBytes === keyLength;
     if (!fits || Buffer.compare(key, start) < 0 || Buffer.compare(key, end) >= 0) {
-      throw malformed('a packed row lies outside of its range');
+      throw malformedRowsError('a packed row lies outside of its range');
     }
     put(key, bytes.subarray(keyAt + keyLength, keyAt + keyLength + valueLength));
   });

@@ -79,7 +79,7 @@ export abstract class LocalEngine<View> extends UncachedEngine {
   abstract write(batch: EngineBatch): Promise<void>;
   abstract getMany(keys: readonly Buffer[]): Promise<(Buffer | null)[]>;
   /** Runs `work` after all earlier calls. It is rejected only after a failure or close(). */
-  protected abstract queued<T>(work: () => T | Promise<T>): Promise<T>;
+  protected abstract runInOrder<T>(work: () => T | Promise<T>): Promise<T>;
   protected abstract newView(): View;
   /** Reads a page from a view, or from the live data if `view` is null. */
   protected abstract page(view: View | null, options: RangeScan): Promise<RangePage>;
@@ -106,9 +106,9 @@ export abstract class LocalEngine<View> extends UncachedEngine {
     });
   }
 
-  /** Like queued(), but an engine may reject it as `busy`. */
+  /** Like runInOrder(), but an engine may reject it as `busy`. */
   protected read<T>(work: () => T | Promise<T>): Promise<T> {
-    return this.queued(work);
+    return this.runInOrder(work);
   }
 
   protected endView(view: View): unknown {
@@ -157,7 +157,7 @@ export abstract class LocalEngine<View> extends UncachedEngine {
       scan,
       pack: async (options) => unpackPage(packPage(await scan(options), options), options.chunkBytes),
       // Close after the pending reads. After a failure or the engine's close(), there is nothing to close.
-      close: () => (closed ??= this.queued(() => this.endView(view)).then(noop, noop)),
+      close: () => (closed ??= this.runInOrder(() => this.endView(view)).then(noop, noop)),
     };
   }
 }

@@ -15,7 +15,7 @@ const scanBytesMax = 1024 * 1024;
 export function maybeCampaign(core: Core, transfer: boolean): void {
   if (core.role === 'leader' || !core.isPromotable()) return;
   // A candidate votes for itself, which would break a promise to a leader.
-  if (!transfer && promiseLeft(core) > 0) return;
+  if (!transfer && leaderLeaseLeft(core) > 0) return;
   if (hasUnappliedConfChange(core)) return;
   if (core.config.preVote && !transfer) {
     becomePreCandidate(core);
@@ -119,11 +119,11 @@ export const handleVoteRequest: Handler = (core, m) => {
  * Returns true while this replica ignores candidates because it recently heard from a leader (INV-15). With
  * CheckQuorum, this prevents a partitioned replica from disrupting a healthy leader.
  */
-export function holdsPromise(core: Core): boolean {
+export function isInLeaderLease(core: Core): boolean {
   const { checkQuorum, electionTick } = core.config;
   if (!checkQuorum) return false;
   if (core.leaderId !== none && core.electionElapsed < electionTick) return true;
-  return promiseLeft(core) > 0;
+  return leaderLeaseLeft(core) > 0;
 }
 
 /**
@@ -131,7 +131,7 @@ export function holdsPromise(core: Core): boolean {
  * the last leader it heard from may still serve reads, even if this replica has since changed terms or
  * restarted (INV-15). The promise therefore applies to a leader of any term.
  */
-export function promiseLeft(core: Core): number {
+export function leaderLeaseLeft(core: Core): number {
   const { readOnlyOption, leaseClock, electionTick } = core.config;
   if (readOnlyOption !== 'leaseBased') return 0;
   return Math.max(0, core.leaderContactAt + (leaseClock?.promiseMs ?? electionTick) - core.leaseStamp());

@@ -1,7 +1,7 @@
 import { checkConfig, type RaftSettings, type ReplicaStart } from './config.js';
 import { encodeConfChange, type ConfChange } from './confchange/conf_change.js';
 import { Core } from './core.js';
-import { maybeCampaign, promiseLeft } from './election.js';
+import { maybeCampaign, leaderLeaseLeft } from './election.js';
 import { broadcastHeartbeat, fillWindows } from './replication.js';
 import { isJoint } from './confchange/conf_state.js';
 import { applyConfChange, onApplied } from './confchange/apply_conf_change.js';
@@ -108,8 +108,9 @@ export class RawNode {
     if (leadership === null) return role === 'follower' && this.#core.forwardedReads === null;
     const { peers, reads, transferee, ownTermCommitted } = leadership;
     if (!ownTermCommitted || transferee !== none || reads.hasWaiting) return false;
-    const isLevel = (peer: Progress): boolean => peer.match === last && peer.recentActive && peer.state === 'replicate';
-    return peers.all.every((peer) => peer.id === this.#core.id || isDisconnected(peer.id) || isLevel(peer));
+    const isCaughtUp = (peer: Progress): boolean =>
+      peer.match === last && peer.recentActive && peer.state === 'replicate';
+    return peers.all.every((peer) => peer.id === this.#core.id || isDisconnected(peer.id) || isCaughtUp(peer));
   }
 
   /**
@@ -142,7 +143,7 @@ export class RawNode {
   propose(data: Buffer): ProposeResult {
     const core = this.#core;
     if (core.leadership === null) return this.#forward(EntryType.EntryNormal, data);
-    return this.#proposed(proposeDataAsLeader(core, core.leadership, data));
+    return this.#toProposeResult(proposeDataAsLeader(core, core.leadership, data));
   }
 
   /** Proposes a membership change. If checkConfChange() rejects it, the leader appends an empty entry. */
@@ -151,7 +152,7 @@ export class RawNode {
     const data = encodeConfChange(change);
     const core = this.#core;
     if (core.leadership === null) return this.#forward(type, data);
-    return this.#proposed(proposeAsLeader(core, core.leadership, [{ type, data }]));
+    return this.#toProposeResult(proposeAsLeader(core, core.leadership, [{ type, data }]));
   }
 
   /** Returns why this leader would reject the change, or null if it would not or is not the leader. */
@@ -160,7 +161,7 @@ export class RawNode {
     return leadership === null ? null : checkConfChange(this.#core, leadership, change);
   }
 
-  #proposed(rejection: ProposalRejection | null): ProposeResult {
+  #toProposeResult(rejection: ProposalRejection | null): ProposeResult {
     const { log, term } = this.#core;
     return rejection === null ? { ok: true, index: log.lastIndex(), term } : { ok: false, reason: rejection };
   }
@@ -184,7 +185,7 @@ export class RawNode {
    * true, the caller must send a MsgHeartbeatResp with the heartbeat's context. Otherwise the caller must
    * step() the heartbeat.
    */
-  repeatHeartbeat(from: number, term: number, commit: number): boolean {
+  tryHeartbeatFastPath(from: number, term: number, commit: number): boolean {
     const core = this.#core;
     const isSame = core.leaderId === from && core.term === term && core.role === 'follower';
     if (!isSame || commit > core.log.commit) return false;
@@ -235,8 +236,8 @@ export class RawNode {
   }
 
   /** The lease time for which this replica must still withhold its vote, or 0. */
-  get promiseLeft(): number {
-    return promiseLeft(this.#core);
+  get leaderLeaseLeft(): number {
+    return leaderLeaseLeft(this.#core);
   }
 
   /** Applies a committed membership change. Returns the new configuration. */
@@ -351,7 +352,7 @@ export class RawNode {
       hardState,
       entries,
       snapshot,
-      mark: writes ? this.#unconfirmed(snapshot) : null,
+      mark: writes ? this.#unstablePosition(snapshot) : null,
       committedEntries,
       readStates,
       messages,
@@ -417,7 +418,7 @@ export class RawNode {
   }
 
   /** Returns the mark for this Ready's write, which covers everything not yet confirmed as durable. */
-  #unconfirmed(snapshot: SnapshotMeta | null): StoredPosition | null {
+  #unstablePosition(snapshot: SnapshotMeta | null): StoredPosition | null {
     const { log, term } = this.#core;
     const isStable = log.stableIndex === log.lastIndex();
     if (isStable && snapshot === null) return null;

@@ -1,6 +1,12 @@
 import { isMember } from './confchange/conf_state.js';
 import { stepDropped, stepOk, type Core, type Handler } from './core.js';
-import { handlePreVoteResponse, handleVoteResponse, handleVoteRequest, holdsPromise, promiseLeft } from './election.js';
+import {
+  handlePreVoteResponse,
+  handleVoteResponse,
+  handleVoteRequest,
+  isInLeaderLease,
+  leaderLeaseLeft,
+} from './election.js';
 import { campaignTransfer, isVoteRequest, MsgType, none } from './message.js';
 import type { LocalTypeName, Message, MsgTypeName } from './message.js';
 import type { Role, StepResult } from './ready.js';
@@ -40,8 +46,8 @@ export function step(core: Core, m: Message): StepResult {
  */
 function ignoresCandidate(core: Core, m: Message): boolean {
   if (m.context === campaignTransfer) return false;
-  if (m.term > core.term) return holdsPromise(core);
-  return m.term === core.term && promiseLeft(core) > 0;
+  if (m.term > core.term) return isInLeaderLease(core);
+  return m.term === core.term && leaderLeaseLeft(core) > 0;
 }
 
 function adoptHigherTerm(core: Core, { type, term, from, reject }: Message): void {

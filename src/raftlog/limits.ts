@@ -53,7 +53,7 @@ export const collectorSlotsPerYield = 131_072;
 /** The bytes of a segment that garbage collection relocates at a time (a few milliseconds of work). */
 export const collectorWindowBytes = 256 * KiB;
 /** The estimated cost, in bytes, of relocating a group's newest record during garbage collection. */
-export const idleRecordBytes = 40;
+export const groupRecordBytes = 40;
 /** Preallocation syncs after this many bytes, because one long sync would delay the syncs of batches. */
 export const fillSyncBytes = 4 * MiB;
 /** The number of entries per page in an inspection. */

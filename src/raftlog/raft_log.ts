@@ -319,7 +319,7 @@ export class RaftLog {
         const group = this.#groups.get(record.groupId);
         if (group === undefined) return;
         group.reset(0, 0);
-        group.moveAnchor(0);
+        group.moveLastRecord(0);
         this.#groups.delete(record.groupId);
         this.#marked.delete(record.groupId);
         batch.table.push(record.groupId);
@@ -346,7 +346,7 @@ export class RaftLog {
       group.push(putEntry(this.#host.buffer, group.groupId, entry), entry.data.length, entry.term);
     }
     this.#entriesWritten += count;
-    group.moveAnchor(address);
+    group.moveLastRecord(address);
   }
 
   /** Relocates existing entries of the group to the end of the log, for garbage collection. */
@@ -356,7 +356,7 @@ export class RaftLog {
     for (const entry of entries) {
       group.setLocation(entry.index, putEntry(this.#host.buffer, group.groupId, entry), entry.data.length, entry.term);
     }
-    group.moveAnchor(address);
+    group.moveLastRecord(address);
   }
 
   #beginRecord(group: SegmentedGroup, batch: WriteBatch, first: number, count: number, lastIndex: number): number {

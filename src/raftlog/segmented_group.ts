@@ -148,7 +148,7 @@ export class SegmentedGroup {
   baseTerm = 0;
   damaged = false;
   /** The address of the group's newest record, which keeps its segment alive. */
-  anchor = 0;
+  lastRecordAddress = 0;
   /** The sequence number of the last batch whose table has this group. */
   tabledSequence = 0;
   /** The hard state during recovery. Each record overwrites the same object. */
@@ -310,9 +310,9 @@ export class SegmentedGroup {
     return false;
   }
 
-  moveAnchor(address: number): void {
-    this.#host.table.moveAnchor(this.anchor, address);
-    this.anchor = address;
+  moveLastRecord(address: number): void {
+    this.#host.table.moveLastRecord(this.lastRecordAddress, address);
+    this.lastRecordAddress = address;
   }
 
   /** Calls `visit` for each entry whose address is in [start, end). */

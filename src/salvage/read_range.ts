@@ -12,9 +12,9 @@ export interface RangeSink {
   prepare(replica: ReplayedReplica): Promise<void>;
   rows(replica: ReplayedReplica, rows: readonly Row[]): Promise<void>;
   /** All rows of this part have been delivered. */
-  covered(range: RowRange, replica: ReplayedReplica): void;
+  recordCovered(range: RowRange, replica: ReplayedReplica): void;
   /** No replica can deliver this part. `failure` is the last read error, or null if there is no replica. */
-  lost(range: RowRange, failure: string | null): void;
+  recordLost(range: RowRange, failure: string | null): void;
 }
 
 /**
@@ -28,7 +28,7 @@ export async function readRange(
   lastFailure: string | null = null,
 ): Promise<void> {
   if (replica === undefined) {
-    sink.lost(range, lastFailure);
+    sink.recordLost(range, lastFailure);
     return;
   }
   const { engine, source } = replica.store;
@@ -36,7 +36,7 @@ export async function readRange(
   const deliver = (rows: readonly Row[]): Promise<void> => sink.rows(replica, rows);
   const stop = unprepared === null ? await scan(engine, range, false, deliver) : { at: range.start, error: unprepared };
   const readUpTo = stop?.at ?? range.end;
-  if (readUpTo.compare(range.start) > 0) sink.covered({ start: range.start, end: readUpTo }, replica);
+  if (readUpTo.compare(range.start) > 0) sink.recordCovered({ start: range.start, end: readUpTo }, replica);
   if (stop === null || readUpTo.compare(range.end) >= 0) return;
   const rest = { start: stop.at, end: range.end };
   // A backward scan that hits no corruption contradicts the forward scan, so none of the rest is trusted.

@@ -117,7 +117,7 @@ class KeyspaceWriter implements RangeSink {
     }
   }
 
-  covered(range: RowRange, replica: ReplayedReplica): void {
+  recordCovered(range: RowRange, replica: ReplayedReplica): void {
     const { machine, store, corruption, lag } = replica;
     const origin = { shardId: machine.shardId, storeId: store.source.id };
     const { version } = getEpoch(machine.shard);
@@ -128,7 +128,7 @@ class KeyspaceWriter implements RangeSink {
       this.#report(range, { ...origin, status: lagReason === null ? 'complete' : 'behind', reason: lagReason ?? '' });
   }
 
-  lost(range: RowRange, failure: string | null): void {
+  recordLost(range: RowRange, failure: string | null): void {
     const origin = { shardId: 0, storeId: 0 };
     if (failure !== null) this.#report(range, { ...origin, status: 'corrupt', reason: failure });
     else if (!this.#keyspace.isReady)

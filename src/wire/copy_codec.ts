@@ -1,5 +1,5 @@
 import { CopyOp as CopyOpMessage, CopyPage as CopyPageMessage } from '../gen/skerry/v1/kv.js';
-import { decoded, encodeGenerated, asBuffer } from './generated_messages.js';
+import { decodeUnbounded, encodeGenerated, asBuffer } from './generated_messages.js';
 import { bytesFieldSize, Writer } from './writer.js';
 
 /** The codec of the shard copy operation and its results. kv.proto documents the fields. */
@@ -29,7 +29,7 @@ export function encodeCopyOp(op: CopyOp): Buffer {
 
 /** @throws WireError */
 export function decodeCopyOp(body: Buffer): CopyOp {
-  const op = decoded(CopyOpMessage, body);
+  const op = decodeUnbounded(CopyOpMessage, body);
   return { ...op, startKey: asBuffer(op.startKey), endKey: asBuffer(op.endKey), sha256: asBuffer(op.sha256) };
 }
 
@@ -45,7 +45,7 @@ export function encodeCopyPageHead(page: Omit<CopyPage, 'content'>, contentBytes
 
 /** @throws WireError */
 export function decodeCopyPage(body: Buffer): CopyPage {
-  const page = decoded(CopyPageMessage, body);
+  const page = decodeUnbounded(CopyPageMessage, body);
   const content = page.content === undefined ? null : asBuffer(page.content);
   return {
     ...page,

@@ -16,11 +16,11 @@ export function encodeGenerated<T>(codec: Codec<T>, message: T): Buffer {
 export function decodeGenerated<T>(codec: Codec<T>, bytes: Buffer): T {
   if (bytes.length > generatedBytesMax)
     throw new WireError(`a message of ${bytes.length} bytes exceeds the size limit`);
-  return decoded(codec, bytes);
+  return decodeUnbounded(codec, bytes);
 }
 
 /** Decodes without a size limit, for large messages that have no lists. @throws WireError */
-export function decoded<T>(codec: Pick<Codec<T>, 'decode'>, bytes: Buffer): T {
+export function decodeUnbounded<T>(codec: Pick<Codec<T>, 'decode'>, bytes: Buffer): T {
   try {
     return codec.decode(bytes);
   } catch (cause) {

@@ -1,5 +1,5 @@
 import { Error as SkerryErrorMessage } from '../gen/skerry/v1/error.js';
-import { decoded, encodeGenerated } from './generated_messages.js';
+import { decodeUnbounded, encodeGenerated } from './generated_messages.js';
 import { emptyBytes, Reader } from './reader.js';
 import { bytesFieldSize, numberFieldSize, optionalBytesFieldSize, plainBytesFieldSize, Writer } from './writer.js';
 
@@ -236,5 +236,5 @@ export function encodeErrorResult(error: SkerryErrorMessage): Buffer {
 
 /** @throws WireError */
 export function decodeErrorResult(body: Buffer): SkerryErrorMessage {
-  return decoded(SkerryErrorMessage, body);
+  return decodeUnbounded(SkerryErrorMessage, body);
 }

@@ -57,7 +57,7 @@ export function authorizeOperation(
     case OpKind.readSnapshot:
     case OpKind.watchMore:
     case OpKind.unknown:
-      return denied(permissions, 'of a server', shard);
+      return deniedError(permissions, 'of a server', shard);
   }
 }
 
@@ -69,19 +69,19 @@ export function authorizeScan(
 ): TypedError | null {
   const { read } = permissions.forKeyspace(shard.keyspaceId);
   const hasPrefix = prefix !== undefined && prefix.length > 0 && read.has(prefix);
-  return hasPrefix || hasRange(read, shard, startKey, endKey) ? null : denied(permissions, 'read', shard);
+  return hasPrefix || hasRange(read, shard, startKey, endKey) ? null : deniedError(permissions, 'read', shard);
 }
 
 export function authorizeReads(permissions: Permissions, shard: Shard, userKeys: readonly Buffer[]): TypedError | null {
   const { read } = permissions.forKeyspace(shard.keyspaceId);
-  return read.isAll || userKeys.every((key) => read.has(key)) ? null : denied(permissions, 'read', shard);
+  return read.isAll || userKeys.every((key) => read.has(key)) ? null : deniedError(permissions, 'read', shard);
 }
 
 /** Shard boundaries can reveal keys, so only users with a grant in the keyspace may see them. */
 export function authorizeRoutes(permissions: Permissions | null, shard: Shard): TypedError | null {
   return permissions === null || permissions.forKeyspace(shard.keyspaceId).hasAnyAccess
     ? null
-    : denied(permissions, 'read', shard);
+    : deniedError(permissions, 'read', shard);
 }
 
 export function authorizeWrite(
@@ -104,20 +104,20 @@ export function authorizeWrite(
     one.kind === 'deleteRange'
       ? [one.end, command.rangeEnd ?? one.end].every((end) => hasRange(keyspacePermissions.write, shard, one.key, end))
       : keyspacePermissions.write.has(one.key);
-  if (!keyspacePermissions.write.isAll && !mutations.every(mayWrite)) return denied(permissions, 'write', shard);
+  if (!keyspacePermissions.write.isAll && !mutations.every(mayWrite)) return deniedError(permissions, 'write', shard);
   const isRead = (one: Mutation): boolean => one.kind === 'swap' || (one.kind === 'fold' && report);
   const mayRead =
     keyspacePermissions.read.isAll ||
     (checks.every(({ key }) => keyspacePermissions.read.has(key)) &&
       mutations.every((one) => !isRead(one) || keyspacePermissions.read.has(one.key)));
-  if (!mayRead) return denied(permissions, 'read', shard);
+  if (!mayRead) return deniedError(permissions, 'read', shard);
   // A revision far in the future raises the shard's revision, so commits of other users miss their deadline.
   const clock = Math.max(command.after ?? 0, step === null ? 0 : highestStepRevision(step));
   if (!keyspacePermissions.admin && !revisions.allows(clock, nonAdminRevisionLeadMsMax)) {
     return invalidArgument('revision', 'REVISION_TOO_LATE', 'a revision is too far ahead of the clock');
   }
   if (step === null) return null;
-  return mayRunStep(permissions, shard, step) ? null : denied(permissions, 'write', shard);
+  return mayRunStep(permissions, shard, step) ? null : deniedError(permissions, 'write', shard);
 }
 
 /**
@@ -185,6 +185,6 @@ function hasRange(coverage: KeyCoverage, shard: Shard, start: Buffer, end: Buffe
   return isWithin && coverage.hasRange(userStart, end.subarray(tokenBytes));
 }
 
-function denied(permissions: Permissions, grant: string, { keyspaceId }: Shard): TypedError {
+function deniedError(permissions: Permissions, grant: string, { keyspaceId }: Shard): TypedError {
   return permissionDenied(permissions.user, grant, keyspaceId);
 }

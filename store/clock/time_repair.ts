@@ -41,13 +41,13 @@ export class TimeRepair {
 
   report(): ClockReport {
     const { clock } = this.#options;
-    const leads = this.#shardsAhead(clockProblemMs).map((machine) => machine.leadMs());
+    const offsetsMs = this.#shardsAhead(clockProblemMs).map((machine) => machine.aheadMs());
     const { deviationMs } = clock.trusted;
     return {
       jumpMs: Math.abs(deviationMs) > clockProblemMs ? Math.round(deviationMs) : 0,
       unverified: clock.isOverdue,
-      shardsAhead: leads.length,
-      leadMsMax: leads.reduce((most, leadMs) => Math.max(most, leadMs), 0),
+      shardsAhead: offsetsMs.length,
+      leadMsMax: offsetsMs.reduce((most, aheadMs) => Math.max(most, aheadMs), 0),
       repairId: this.#completedRepairId,
     };
   }
@@ -82,7 +82,7 @@ export class TimeRepair {
 
   #isAhead(machine: ShardStateMachine, byMs: number): boolean {
     const isLeader = this.#options.replicas.group(machine.shardId)?.isLeader() === true;
-    return !this.#isStopped && isLeader && machine.phase === 'normal' && machine.leadMs() > byMs;
+    return !this.#isStopped && isLeader && machine.phase === 'normal' && machine.aheadMs() > byMs;
   }
 
   /**
@@ -92,7 +92,7 @@ export class TimeRepair {
   async #repair(machine: ShardStateMachine): Promise<void> {
     const { replicas, runtime, clock, logger } = this.#options;
     const { shardId, timeEpoch } = machine;
-    const leadMs = machine.leadMs();
+    const aheadMs = machine.aheadMs();
     const deadlineMs = runtime.nowMs() + repairLockWaitMs;
     machine.isAwaitingRepair = true;
     while (this.#isAhead(machine, clockAgreementMs) && runtime.nowMs() < deadlineMs) {
@@ -104,7 +104,7 @@ export class TimeRepair {
         await new Promise<ProposalOutcome>((resolve) => proposeAdmin(group, command, resolve));
       }
       if (machine.timeEpoch !== timeEpoch) {
-        logger.warn({ shardId, leadMs }, 'time repair moved the clock of a shard back');
+        logger.warn({ shardId, leadMs: aheadMs }, 'time repair moved the clock of a shard back');
         break;
       }
       await sleep(runtime, repairRetryMs);

@@ -2,13 +2,16 @@ import { assert } from '../../src/base/assert.js';
 import { openViewsMax } from '../../src/engine/limits.js';
 import { checksumsInFlightMax, copiesMax } from '../limits.js';
 
-/** Holds per shard: one for each running backup or archive. */
+/** Maximum retention holds per shard. Each running backup or archive has one, which keeps its changes. */
 export const holdsMax = 16;
 /** The length of a hold's id, in characters. */
 export const holdIdLengthMax = 128;
-/** Inherited logs that a shard refers to, about 30 bytes each. Above this, the oldest changes are dropped. */
+/**
+ * Maximum change logs that a shard inherits from splits and merges, about 30 bytes each. Above this, the
+ * oldest changes are dropped.
+ */
 export const inheritedStreamsMax = 4_096;
-/** Revision marks per shard. If a merge exceeds the limit, every second mark is dropped. */
+/** Maximum samples of a shard's revision over time. If a merge exceeds it, every second one is dropped. */
 export const revisionMarksMax = 64;
 /** How often leaders check their retention and the store deletes dropped changes, in milliseconds. */
 export const retentionCheckMs = 1_000;
@@ -30,9 +33,9 @@ export const snapshotOverlayBytesMax = 128 * 1024 * 1024;
 /** Bytes charged for a collected change in addition to its key and row. */
 export const overlayChangeBytes = 160;
 /** How long a store waits for its replicas to reach a snapshot's revision, in milliseconds. */
-export const sealWaitMs = 1_000;
+export const snapshotCatchUpMs = 1_000;
 /** How often it checks them meanwhile, in milliseconds. */
-export const sealPollMs = 5;
+export const snapshotCatchUpPollMs = 5;
 /** Bytes per page of a read snapshot. The last entry may exceed it. */
 export const snapshotReadBytesMax = 1024 * 1024;
 /** Pages of read snapshots that a store reads at a time. */

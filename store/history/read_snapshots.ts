@@ -15,10 +15,10 @@ import { checkSpan } from '../kv/kv_checks.js';
 import type { StoreAdmission } from '../kv/store_admission.js';
 import { busyRetryAfterMs } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
-import { decoded as tryDecode } from '../shard/own_proposals.js';
+import { tryDecode as tryDecode } from '../shard/own_proposals.js';
 import type { StoreParts } from '../store_parts.js';
 import { checkHistoryVersion } from './history_service.js';
-import { readSnapshotsMax, sealPollMs, sealWaitMs, snapshotPagesInFlightMax } from './limits.js';
+import { readSnapshotsMax, snapshotCatchUpPollMs, snapshotCatchUpMs, snapshotPagesInFlightMax } from './limits.js';
 import { type OverlayBudget, type PageRequest, SnapshotPart } from './snapshot_part.js';
 
 export interface ReadSnapshotsOptions extends Pick<StoreParts, 'runtime' | 'clusterVersion'> {
@@ -77,7 +77,7 @@ export class ReadSnapshots {
     if (limit !== null) return serverIsBusy(limit, busyRetryAfterMs);
     const name = `${permissions?.userNumber ?? ''}/${keyspaceId}/${snapshotId}`;
     void this.#run(name, decoded, span, caller, permissions)
-      .catch((error: unknown) => this.#failed(name, error))
+      .catch((error: unknown) => this.#readFailedError(name, error))
       .then((outcome) => {
         admission.release(caller.load, op.shardId, op.body.length);
         if ('message' in outcome) caller.respond(op, ResultKind.error, encodeErrorResult(outcome));
@@ -146,12 +146,12 @@ export class ReadSnapshots {
     if (revision < viewRevision)
       return invalidArgument('seal', 'OUT_OF_RANGE', 'the snapshot was opened after the requested revision');
     const { runtime } = this.#options;
-    const untilMs = runtime.nowMs() + sealWaitMs;
+    const untilMs = runtime.nowMs() + snapshotCatchUpMs;
     for (let waiting = parts; waiting.length > 0;) {
       for (const part of waiting) part.seal(revision);
       waiting = waiting.filter(({ state }) => state === 'collecting');
       if (runtime.nowMs() >= untilMs) for (const part of waiting) part.close();
-      else if (waiting.length > 0) await sleep(runtime, sealPollMs);
+      else if (waiting.length > 0) await sleep(runtime, snapshotCatchUpPollMs);
     }
     return { spans: parts.filter(({ state }) => state === 'sealed').map(({ span }) => span) };
   }
@@ -179,7 +179,7 @@ export class ReadSnapshots {
   }
 
   /** The client continues at another replica. */
-  #failed(name: string, error: unknown): TypedError {
+  #readFailedError(name: string, error: unknown): TypedError {
     if (error instanceof EngineError && error.code === 'busy') return serverIsBusy('engine_reads', busyRetryAfterMs);
     if (!(error instanceof EngineError)) this.#options.fatal(error);
     void this.#close(name);

@@ -17,10 +17,10 @@ export function checkTime(clock: ClusterClock, machine: ShardStateMachine, write
     if (!clock.isVerified) {
       if ('expireInMs' in mutation && (mutation.expireInMs ?? 0) > 0) return clockUnverified();
     } else if ('expiresAtMs' in mutation && (mutation.expiresAtMs ?? 0) > 0) {
-      const leadMs = machine.leadMs();
-      if (leadMs <= clockProblemMs) return null;
+      const aheadMs = machine.aheadMs();
+      if (aheadMs <= clockProblemMs) return null;
       const lifetimeMs = (mutation.expiresAtMs ?? 0) - clock.nowMs();
-      if (lifetimeMs > 0 && leadMs > lifetimeMs * lifetimeLossMax) return shardTimeAhead(machine.shardId, leadMs);
+      if (lifetimeMs > 0 && aheadMs > lifetimeMs * lifetimeLossMax) return shardTimeAhead(machine.shardId, aheadMs);
     }
   }
   return null;
@@ -31,7 +31,7 @@ function clockUnverified(): TypedError {
   return { ...serverIsBusy('clock_unverified', clockCheckMs), message: `${problem}; see \`skerry cluster health\`` };
 }
 
-export function shardTimeAhead(shardId: number, leadMs: number): TypedError {
-  const problem = `the time of shard ${shardId} is ${Math.ceil(leadMs / 1000)} s ahead of the cluster time`;
+export function shardTimeAhead(shardId: number, aheadMs: number): TypedError {
+  const problem = `the time of shard ${shardId} is ${Math.ceil(aheadMs / 1000)} s ahead of the cluster time`;
   return failedPrecondition('SHARD_TIME_AHEAD', `${problem}: run \`skerry cluster repair-time\``);
 }

@@ -104,7 +104,7 @@ export class CommandExecutor {
         return this.#splitShard(leader, command.value);
       case 'verifyShard': {
         const { checkId, bytesPerSecond } = command.value;
-        return proposed(leader, { $case: 'checksum', value: { checkId, bytesPerSecond } });
+        return proposeCommand(leader, { $case: 'checksum', value: { checkId, bytesPerSecond } });
       }
       case 'mergeShard':
         return this.#mergeShard(leader, command.value);
@@ -130,7 +130,7 @@ export class CommandExecutor {
     const command = { epoch, splitKey: key, newShard: { ...shard, shardId: into?.shardId ?? 0, replicas } };
     const dryRun = splitShard(shard, command);
     if (dryRun.kind === 'refused') return failedPrecondition(`SPLIT_${dryRun.reason.toUpperCase()}`);
-    return proposed(leader, { $case: 'split', value: command });
+    return proposeCommand(leader, { $case: 'split', value: command });
   }
 
   /**
@@ -170,13 +170,13 @@ export class CommandExecutor {
     if (!this.#replicas.time.clock.isVerified) {
       return failedPrecondition('CLOCK_UNVERIFIED', 'the store cannot merge shards until it has verified its clock');
     }
-    const shardAhead = [machine, target].find((one) => one.leadMs() > clockAgreementMs);
-    if (shardAhead !== undefined) return shardTimeAhead(shardAhead.shardId, shardAhead.leadMs());
+    const shardAhead = [machine, target].find((one) => one.aheadMs() > clockAgreementMs);
+    if (shardAhead !== undefined) return shardTimeAhead(shardAhead.shardId, shardAhead.aheadMs());
     const { progress, lastIndex } = group.status();
     if (progress.some(({ match, recentActive }) => !recentActive || lastIndex - match > pendingEntries)) {
       return failedPrecondition('MERGE_REPLICA_BEHIND', `a replica of shard ${shardId} is not up to date`);
     }
-    return proposed(leader, { $case: 'prepareMerge', value: { epoch, target: target.shard } });
+    return proposeCommand(leader, { $case: 'prepareMerge', value: { epoch, target: target.shard } });
   }
 
   /** Aborts a merge as described in merge_rules.ts (INV-46). merge_driver.ts aborts one that has started. */
@@ -194,7 +194,7 @@ export class CommandExecutor {
     // The merge has already completed or been aborted.
     if (version > requestedVersion) return null;
     if (!sameEpoch(machine.shard.epoch, epoch)) return epochNotMatch([machine.shard]);
-    return proposed(leader, { $case: 'forbidMerge', value: { epoch } });
+    return proposeCommand(leader, { $case: 'forbidMerge', value: { epoch } });
   }
 }
 
@@ -231,7 +231,7 @@ function transferLeader({ machine, group }: LeaderReplica, { toReplicaId }: Tran
   return failedPrecondition('REPLICA_AWAY', `the store of replica ${toReplicaId} is unreachable`);
 }
 
-async function proposed(
+async function proposeCommand(
   { machine, group }: LeaderReplica,
   command: NonNullable<AdminCommand['command']>,
 ): Promise<TypedError | null> {

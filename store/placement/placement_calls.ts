@@ -40,7 +40,7 @@ export class PlacementCalls extends MemberRotation {
   }
 
   /** Resets the backoff. The current member stays selected. */
-  succeeded(): void {
+  recordSuccess(): void {
     this.#failures = 0;
   }
 
@@ -49,7 +49,7 @@ export class PlacementCalls extends MemberRotation {
    * Returns the backoff in milliseconds, which grows with each round over all members. If several calls fail
    * at the same member, only the first one switches.
    */
-  failed(address: string, leader = ''): number {
+  recordFailure(address: string, leader = ''): number {
     this.leave(address);
     if (leader !== '' && leader !== address) this.redirect(leader);
     this.#failures++;

@@ -148,7 +148,7 @@ export class PlacementSession {
     const { members, logger, runtime } = this.#options;
     this.#disconnect();
     logger.debug({ address, reason, leader }, 'the placement session ended');
-    const pauseMs = members.failed(address, leader);
+    const pauseMs = members.recordFailure(address, leader);
     // Choose now, because other calls may rotate back to the failed member during the pause.
     const next = members.current;
     this.#retryTimer = runtime.after(pauseMs, () => this.#connect(next));
@@ -170,7 +170,7 @@ export class PlacementSession {
       return;
     }
     this.connected = true;
-    members.succeeded();
+    members.recordSuccess();
     try {
       const { clusterVersion } = response;
       if (clusterVersion !== undefined && this.#options.clusterVersion.update(clusterVersion)) this.reportNow();

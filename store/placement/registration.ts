@@ -137,7 +137,7 @@ export class Registration {
       try {
         const response = await call(address);
         if (response.error === undefined) {
-          members.succeeded();
+          members.recordSuccess();
           return response;
         }
         const { detail, message } = response.error;
@@ -153,7 +153,7 @@ export class Registration {
         if (error instanceof PlacementRejection) throw error;
         problem = errorMessage(error);
       }
-      const pauseMs = members.failed(address, leader);
+      const pauseMs = members.recordFailure(address, leader);
       // Choose now, because other calls may rotate back to the failed member during the pause.
       next = members.current;
       await sleep(runtime, pauseMs);

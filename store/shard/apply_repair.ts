@@ -30,12 +30,12 @@ export function findRepair(shard: WriteTarget, commands: readonly Command[]): Re
 /** Sets the time back. `rows` were written under the wrong time, and keep their remaining TTL. */
 export function applyRepair(shard: WriteTarget, timeMs: number, rows: readonly Row[] | null, ctx: ApplyContext): void {
   const { clock } = shard.sessions;
-  const leadMs = clock.timeMs - timeMs;
+  const aheadMs = clock.timeMs - timeMs;
   clock.setBack(timeMs);
   shard.sessions.clockChanged();
   const writer = rowWriter(shard.changes, clock.revision, ctx);
   for (const row of must(rows, 'a replica is prepared before it applies a repair')) {
     const { tag, revision, expiresAtMs, value } = decodeRow(row.value);
-    writer.put(row.key, value, encodeRowHeader(tag, revision, expiresAtMs - leadMs));
+    writer.put(row.key, value, encodeRowHeader(tag, revision, expiresAtMs - aheadMs));
   }
 }

@@ -21,13 +21,13 @@ export function proposeWrite(group: Group, mutations: readonly Mutation[], done:
 
 /** @throws UnknownCommandError */
 export function decodeAdmin(bytes: Buffer): NonNullable<AdminCommand['command']> {
-  const command = decoded(AdminCommand, bytes)?.command;
+  const command = tryDecode(AdminCommand, bytes)?.command;
   if (command === undefined) throw new UnknownCommandError('the administrative command is unknown');
   return command;
 }
 
 /** Returns undefined for malformed bytes, which every replica then handles in the same way. */
-export function decoded<T>(message: { decode(bytes: Buffer): T }, bytes: Buffer): T | undefined {
+export function tryDecode<T>(message: { decode(bytes: Buffer): T }, bytes: Buffer): T | undefined {
   try {
     return message.decode(bytes);
   } catch {

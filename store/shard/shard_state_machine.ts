@@ -28,7 +28,7 @@ import { applyWrite, type WriteTarget } from './apply_write.js';
 import { RowChanges } from './checksums.js';
 import { acceptableChange, getEpoch, toReplicas, sameEpoch } from './descriptor.js';
 import { commitMerge, forbidMerge, type MergeRejection, prepareMerge, rollbackMerge } from './merge_rules.js';
-import { decodeAdmin, decoded } from './own_proposals.js';
+import { decodeAdmin, tryDecode } from './own_proposals.js';
 import { addReplica, tombstoneReplica, dropRows, initialPosition } from './replica_records.js';
 import { encodeReplicaRecord, encodeSessionRecord, recordAt } from './replica_records.js';
 import { mergeSessions } from './session_merge.js';
@@ -178,7 +178,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
    * How far the shard's time is ahead of the cluster time, in milliseconds; 0 if it is not, or that is
    * unknown.
    */
-  leadMs(): number {
+  aheadMs(): number {
     const { clock } = this.#host.time;
     return clock.isVerified ? Math.max(0, this.nextTimeMs() - clock.nowMs()) : 0;
   }
@@ -246,7 +246,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
 
   acceptConfChange(change: ConfChange): boolean {
     if (this.#currentPhase === 'removed' || this.isMerging || !acceptableChange(this.#current, change)) return false;
-    const context = decoded(ConfChangeContext, change.context);
+    const context = tryDecode(ConfChangeContext, change.context);
     return context !== undefined && sameEpoch(context.epoch, this.#current.epoch);
   }
 
@@ -254,7 +254,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     if (this.#currentPhase === 'removed') return { kind: 'removed' };
     this.#moveTo(index, term);
     if (change === null) return { kind: 'refused', reason: 'epoch' };
-    const context = decoded(ConfChangeContext, change.context);
+    const context = tryDecode(ConfChangeContext, change.context);
     const added = new Map(context?.replicas.map((r) => [r.replicaId, r.storeId]) ?? []);
     const replicas = toReplicas(confState, (id) => added.get(id) ?? this.findHost(id));
     const { confVer, version } = getEpoch(this.#current);

@@ -2,7 +2,7 @@ import { keyBytesMax } from '../../src/base/limits.js';
 import type { RowRange } from '../../src/engine/keys.js';
 import { type EncodedRange, TransactionStep } from '../../src/gen/skerry/v1/kv.js';
 import { WireError } from '../../src/wire/kv_codec.js';
-import { decoded } from '../../src/wire/generated_messages.js';
+import { decodeUnbounded } from '../../src/wire/generated_messages.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 
 export type StepContent = NonNullable<TransactionStep['step']>;
@@ -18,7 +18,7 @@ export interface KeyedStep {
 
 /** @throws WireError */
 export function decodeStep(bytes: Buffer, shard: ShardKeys): KeyedStep {
-  const content = decoded(TransactionStep, bytes).step;
+  const content = decodeUnbounded(TransactionStep, bytes).step;
   if (content === undefined) throw new WireError('the transaction step has an unknown kind');
   const owners = content.$case === 'settle' ? content.value.settlements : [content.value];
   if (owners.some(({ id }) => id === undefined || id.sessionId === 0)) {

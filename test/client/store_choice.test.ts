@@ -28,24 +28,24 @@ function choice(): { stores: StoreChoice; dialled: number[]; ask: (consistency: 
 
 t.test('an unreachable store gets no reads until it has reconnected', (t) => {
   const { stores, dialled, ask } = choice();
-  for (const storeId of [1, 2, 3]) stores.connected(storeId);
-  stores.lost(2, 0);
+  for (const storeId of [1, 2, 3]) stores.markConnected(storeId);
+  stores.markUnreachable(2, 0);
   for (let nowMs = 0; nowMs < longMs; nowMs += 60_000) {
     for (let i = 0; i < 6; i++) t.not(ask(consistencyFollower, nowMs), 2);
-    if (nowMs > 0) stores.lost(2, nowMs);
+    if (nowMs > 0) stores.markUnreachable(2, nowMs);
   }
   t.ok(dialled.length > 10 && dialled.every((storeId) => storeId === 2), 'it is dialled instead');
-  stores.connected(2);
+  stores.markConnected(2);
   t.same(new Set(Array.from({ length: 6 }, () => ask(consistencyFollower, longMs))), new Set([1, 2, 3]));
   t.end();
 });
 
 t.test('an unreachable leader gets no writes until it has reconnected, and other voters are tried', (t) => {
   const { stores, dialled, ask } = choice();
-  stores.lost(1, 0);
+  stores.markUnreachable(1, 0);
   t.not(ask(consistencyLinearizable, longMs), 1);
   t.same(dialled, [1]);
-  stores.connected(1);
+  stores.markConnected(1);
   t.equal(ask(consistencyLinearizable, longMs), 1);
   t.end();
 });
@@ -54,17 +54,17 @@ t.test('follower and stale reads go to connected stores, while the others are di
   const { stores, dialled, ask } = choice();
   t.not(ask(consistencyFollower, 0), 0, 'the first has no choice');
   t.same(dialled.sort(), [1, 2, 3]);
-  stores.connected(3);
+  stores.markConnected(3);
   for (let i = 0; i < 6; i++) t.equal(ask(consistencyFollower, 0), 3);
   t.same(dialled, [1, 2, 3], 'once each');
-  stores.connected(4);
+  stores.markConnected(4);
   t.same(new Set(Array.from({ length: 8 }, () => ask(consistencyStale, 0))), new Set([3, 4]));
   t.end();
 });
 
 t.test('if all stores are unreachable, the leader is tried anyway', (t) => {
   const { stores, ask } = choice();
-  for (const storeId of [1, 2, 3, 4]) stores.lost(storeId, 0);
+  for (const storeId of [1, 2, 3, 4]) stores.markUnreachable(storeId, 0);
   for (const consistency of [consistencyLinearizable, consistencyFollower, consistencyStale]) {
     t.equal(ask(consistency, 0), 1);
   }
@@ -78,22 +78,22 @@ t.test('a lost store is redialed immediately, and then with backoff until it res
     for (let nowMs = fromMs; nowMs < fromMs + ms; nowMs++) {
       const before = dialled.length;
       ask(consistencyLinearizable, nowMs);
-      if (dialled.length > before) stores.lost(1, nowMs);
+      if (dialled.length > before) stores.markUnreachable(1, nowMs);
     }
     return dialled.length;
   };
-  stores.connected(1);
-  stores.lost(1, 0);
+  stores.markConnected(1);
+  stores.markUnreachable(1, 0);
   t.equal(dialsWithin(0, 1), 1);
   t.equal(dialsWithin(1, reconnectFirstMs), 0);
   dialsWithin(reconnectFirstMs, 10 * reconnectMaxMs);
   t.equal(dialsWithin(20 * reconnectMaxMs, 10 * reconnectMaxMs), 10);
-  stores.connected(1);
-  stores.lost(1, longMs);
+  stores.markConnected(1);
+  stores.markUnreachable(1, longMs);
   t.equal(dialsWithin(longMs, reconnectMaxMs), 0, 'it had not responded');
-  stores.connected(1);
+  stores.markConnected(1);
   stores.recordResponse(1);
-  stores.lost(1, 2 * longMs);
+  stores.markUnreachable(1, 2 * longMs);
   t.equal(dialsWithin(2 * longMs, 1), 1);
   t.end();
 });

@@ -239,7 +239,8 @@ t.test('scan checkpoints are thinned out and empty spans are evicted above their
   t.ok(stretches.checkpointCount > scanCheckpointsMax / 2 && stretches.checkpointCount <= scanCheckpointsMax);
   const slow = new EmptySpans();
   for (let i = 0; i < 2 * emptySpansMax; i++) {
-    for (let times = 0; times < 2; times++) slow.found(keyAfter(keyOf(2 * i)), keyOf(2 * i + 1), slowStepMs, false);
+    for (let times = 0; times < 2; times++)
+      slow.recordEmpty(keyAfter(keyOf(2 * i)), keyOf(2 * i + 1), slowStepMs, false);
   }
   t.equal(slow.count, emptySpansMax);
   t.end();

@@ -276,7 +276,7 @@ t.test('a voter’s promise starts when the heartbeat arrives, not at its last t
   for (let at = 0, leftMs = 0; at < 20 * tickMs; at++) {
     const beforeMs = leftMs;
     await cluster.clock.advance(1);
-    leftMs = voter.core.promiseLeft;
+    leftMs = voter.core.leaderLeaseLeft;
     if (leftMs === promiseMs && beforeMs !== promiseMs) heardAtMs.push(cluster.clock.nowMs);
   }
   t.ok(heardAtMs.length >= 8, 'a promise lasts for its full duration');

@@ -274,7 +274,7 @@ const leaseFaults: readonly Mutant[] = [
     'INV-15: its own vote is promised as well',
     'reads',
     'election',
-    '  if (!transfer && promiseLeft(core) > 0) return;\n',
+    '  if (!transfer && leaderLeaseLeft(core) > 0) return;\n',
     '',
   ),
   mutant(
@@ -290,7 +290,7 @@ const leaseFaults: readonly Mutant[] = [
     'INV-15, known Raft bug: a lease that outlives an election',
     'reads',
     'election',
-    '  return promiseLeft(core) > 0;\n',
+    '  return leaderLeaseLeft(core) > 0;\n',
     '  return false;\n',
   ),
   mutant(
@@ -298,7 +298,7 @@ const leaseFaults: readonly Mutant[] = [
     'INV-15',
     'reads',
     'step_message',
-    'return m.term === core.term && promiseLeft(core) > 0;',
+    'return m.term === core.term && leaderLeaseLeft(core) > 0;',
     'return false;',
   ),
   mutant(

@@ -15,7 +15,7 @@ const settings = {
 /** Handles a heartbeat or response through the fast path, if it qualifies. */
 function tryFastPath({ node, outgoing }: Peer, m: Message): boolean {
   if (m.type === MsgType.MsgHeartbeatResp) return node.tryHeartbeatResponseFastPath(m.from, m.term, m.context);
-  if (m.type !== MsgType.MsgHeartbeat || !node.repeatHeartbeat(m.from, m.term, m.commit)) return false;
+  if (m.type !== MsgType.MsgHeartbeat || !node.tryHeartbeatFastPath(m.from, m.term, m.commit)) return false;
   outgoing.push({ ...newMessage(MsgType.MsgHeartbeatResp, m.to, m.from), term: m.term, context: m.context });
   return true;
 }

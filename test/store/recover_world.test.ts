@@ -51,7 +51,7 @@ async function plan(world: StoreWorld, driver: PlannerDriver, deadStoreIds: read
   await driver.until(() => {
     for (; heard < world.placement.frames.length; heard++) {
       const frame = must(world.placement.frames[heard], 'a frame');
-      for (const part of frame.surveys) surveys.received(frame.storeId, part);
+      for (const part of frame.surveys) surveys.onSurveyResult(frame.storeId, part);
     }
     return survey.missing.size === 0;
   }, 'all stores have responded');

@@ -2,7 +2,7 @@ import { isJointShard } from '../../../src/base/shard_rules.js';
 import { leadersComparedMax } from '../../limits.js';
 import { leaderScore, leaderCount, findLowestScore, rankSuccessors } from '../choose_target.js';
 import type { BlockingReason } from '../blocking_reason.js';
-import { clusterTransfersReached, reached } from '../move_limits.js';
+import { clusterTransfersReached, limitBlocker } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { StoreLoad } from '../../view/store_loads.js';
@@ -48,7 +48,7 @@ export function leaderPairBlocker(
     return { kind: 'tolerance', larger, smaller, tolerance };
   }
   for (const { transfers, store } of [source, target]) {
-    if (transfers >= limits.transfersPerStore) return reached('transfersPerStore', store.storeId, limits);
+    if (transfers >= limits.transfersPerStore) return limitBlocker('transfersPerStore', store.storeId, limits);
   }
   return null;
 }

@@ -3,7 +3,7 @@ import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { replicaScore, shardUsage, storeUsage, voterHolders, holders } from '../choose_target.js';
 import type { BlockingReason, RejectionKind } from '../blocking_reason.js';
 import { isOnSeparateHost } from '../isolation.js';
-import { clusterMovesReached, limitReached, reached } from '../move_limits.js';
+import { clusterMovesReached, limitReached, limitBlocker } from '../move_limits.js';
 import { computePlanEffect, type OperatorPlan } from '../../operators/operator.js';
 import { moveSteps } from '../../operators/plans.js';
 import { computeRuleFit, findRegression } from '../rules/fit.js';
@@ -110,8 +110,8 @@ export function pairBlocker(
   if (larger - smaller <= tolerance || larger - smaller < 1 / source.weight + 1 / target.weight) {
     return { kind: 'tolerance', larger, smaller, tolerance };
   }
-  if (source.outgoing >= limits.movesPerStore) return reached('movesPerStore', source.store.storeId, limits);
-  if (target.incoming >= limits.movesPerStore) return reached('movesPerStore', target.store.storeId, limits);
+  if (source.outgoing >= limits.movesPerStore) return limitBlocker('movesPerStore', source.store.storeId, limits);
+  if (target.incoming >= limits.movesPerStore) return limitBlocker('movesPerStore', target.store.storeId, limits);
   return null;
 }
 

@@ -1,5 +1,5 @@
 import { isJointShard } from '../../../src/base/shard_rules.js';
-import { hotStoreWorkMin, hotTolerance } from '../../limits.js';
+import { hotStoreOpsMin, hotTolerance } from '../../limits.js';
 import { limitReached } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import type { StoreLoad } from '../../view/store_loads.js';
@@ -22,7 +22,7 @@ function nextTransfer(context: PlanningContext, plannedShardIds: ReadonlySet<num
   const [hottest, coolest] = [stores[0], stores.at(-1)];
   if (hottest === undefined || coolest === undefined) return null;
   const mean = stores.reduce((sum, load) => sum + load.work, 0) / stores.length;
-  const tolerance = Math.max(hotStoreWorkMin, mean * hotTolerance);
+  const tolerance = Math.max(hotStoreOpsMin, mean * hotTolerance);
   if (hottest.work - coolest.work <= tolerance) return null;
   const plan = hottestTransfer(context, hottest, tolerance, plannedShardIds);
   return plan === null || limitReached(plan, context.loads, context.limits) !== null ? null : plan;

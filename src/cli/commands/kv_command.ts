@@ -49,7 +49,7 @@ function showValue(entry: TaggedValue, { base64 }: SyntaxFlags): string {
   return base64 === true ? entry.value.toString('base64') : formatStoredValue(entry);
 }
 
-function missing(key: Buffer, flags: SyntaxFlags): CommandError {
+function keyNotFoundError(key: Buffer, flags: SyntaxFlags): CommandError {
   return new CommandError(exitCodes.notFound, `no value at key ${showKey(key, flags)}`);
 }
 
@@ -67,7 +67,7 @@ function verb(name: string, description: string): ClientCommand<SkerryClient> {
 async function get(client: SkerryClient, text: string, flags: KvReadFlags): Promise<void> {
   const key = await resolveKey(client, text, flags);
   const entry = await client.getEntry(key, { consistency: flags.consistency });
-  if (entry === null) throw missing(key, flags);
+  if (entry === null) throw keyNotFoundError(key, flags);
   if (wantsJson()) await printJson(entryToJson({ key, ...entry }, flags.base64));
   else if (flags.base64 === true) await write(`${entry.value.toString('base64')}\n`);
   else {
@@ -251,7 +251,7 @@ export function kvCommand(): Command {
         expireInMs: flags.ttl ?? null,
       } as const;
       const { findings } = await writeIf(client, change, flags);
-      if (findings[0]?.found !== true) throw missing(change.key, flags);
+      if (findings[0]?.found !== true) throw keyNotFoundError(change.key, flags);
     });
   const remove = withConditions(verb('delete', 'delete a key, or all keys with a prefix'))
     .argument('[key]')

@@ -15,13 +15,13 @@ interface WriteFlags {
   readonly ifVersion?: number;
 }
 
-function reading(name: string, description: string): ClientCommand<MetaClient> {
+function readCommand(name: string, description: string): ClientCommand<MetaClient> {
   return metadataCommand(name)
     .description(description)
     .option('--stale', 'read the local copy of the contacted member, which may be stale');
 }
 
-function writing(name: string, description: string): ClientCommand<MetaClient> {
+function writeCommand(name: string, description: string): ClientCommand<MetaClient> {
   return metadataCommand(name)
     .description(description)
     .argument('<key>')
@@ -40,7 +40,7 @@ const entryColumns = [
 
 /** `skerry meta`: small values for configuration and service discovery, stored by the placement members. */
 export function metaCommand(): Command {
-  const get = reading('get', 'write the raw bytes of a value to standard output')
+  const get = readCommand('get', 'write the raw bytes of a value to standard output')
     .argument('<key>')
     .run(async (meta, key: string, flags: MetaReadFlags) => {
       const entry = await meta.get(key, flags);
@@ -48,7 +48,7 @@ export function metaCommand(): Command {
       if (wantsJson()) await printJson(toJson(entry));
       else await writeValue(entry.value);
     });
-  const set = writing('set', 'write a value')
+  const set = writeCommand('set', 'write a value')
     .argument('[value]', 'default: read from standard input')
     .run(async (meta, key: string, value: string | undefined, flags: WriteFlags) => {
       const version = await meta.set(key, value === undefined ? await standardInput() : parseValue(value).bytes, flags);
@@ -56,21 +56,24 @@ export function metaCommand(): Command {
       else message(`${key} has version ${version}`);
     });
   const removing = (name: string, description: string): Command =>
-    writing(name, description).run(async (meta, key: string, flags: WriteFlags) => {
+    writeCommand(name, description).run(async (meta, key: string, flags: WriteFlags) => {
       const existed = await meta.delete(key, flags);
       if (wantsJson()) await printJson({ key, existed });
       else message(existed ? `${key} is removed` : `${key} had no value`);
     });
   const remove = removing('delete', 'remove a key');
   const del = removing('del', 'deprecated: use delete');
-  const exists = reading('exists', `check whether a key has a value; exit code ${exitCodes.notFound} if it has none`)
+  const exists = readCommand(
+    'exists',
+    `check whether a key has a value; exit code ${exitCodes.notFound} if it has none`,
+  )
     .argument('<key>')
     .run(async (meta, key: string, flags: MetaReadFlags) => {
       const exists = await meta.exists(key, flags);
       await print({ key, exists }, `${exists}\n`);
       if (!exists) process.exitCode = exitCodes.notFound;
     });
-  const list = reading('list', 'list entries by key')
+  const list = readCommand('list', 'list entries by key')
     .argument('[prefix]', 'only keys that begin with this prefix', '')
     .run(async (meta, prefix: string, flags: MetaReadFlags) => {
       const entries: MetaEntry[] = [];

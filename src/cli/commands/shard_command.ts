@@ -29,7 +29,7 @@ interface ChangeFlags {
  * Creates a command that starts an operator and prints it. Unless --no-wait is given, the command fails if
  * the operator does not succeed.
  */
-function changing(
+function operatorCommand(
   name: string,
   description: string,
   change: (admin: AdminClient, shard: number, flags: ChangeFlags) => Promise<Operator>,
@@ -71,7 +71,7 @@ function showCommand(): Command {
 }
 
 export function shardCommand(): Command {
-  const split = changing(
+  const split = operatorCommand(
     'split',
     'split a shard in two, near its middle or at a key',
     (admin, shard, { at, atHex, wait }) => {
@@ -89,36 +89,36 @@ export function shardCommand(): Command {
     .addOption(
       new Option('--at-hex <bytes>', 'encoded key in hex (hash keyspaces: 4 digits are a token)').conflicts('at'),
     );
-  const merge = changing('merge', 'merge a shard into its neighbour', (admin, shard, { into, wait }) =>
+  const merge = operatorCommand('merge', 'merge a shard into its neighbour', (admin, shard, { into, wait }) =>
     admin.mergeShards({ shardId: shard, targetShardId: into, wait }),
   ).requiredOption('--into <shard>', 'the neighbour; its replicas must be on the same stores', wholeNumber(1));
-  const add = changing('add-replica', 'add a replica on a store', (admin, shard, { store, learner, wait }) =>
+  const add = operatorCommand('add-replica', 'add a replica on a store', (admin, shard, { store, learner, wait }) =>
     admin.addReplica({ shardId: shard, storeId: store, learner: learner ?? false, wait }),
   )
     .requiredOption('--store <id>', 'the store that gets the replica', wholeNumber(1))
     .option('--learner', 'add a learner, which does not vote');
-  const move = changing(
+  const move = operatorCommand(
     'move-replica',
     'move a replica from one store to another',
     (admin, shard, { from, to, wait }) => admin.moveReplica({ shardId: shard, fromStoreId: from, toStoreId: to, wait }),
   )
     .requiredOption('--from <id>', 'the store that has the replica', wholeNumber(1))
     .requiredOption('--to <id>', 'the store that gets the replica', wholeNumber(1));
-  const remove = changing('remove-replica', 'remove the replica on a store', (admin, shard, { store, wait }) =>
+  const remove = operatorCommand('remove-replica', 'remove the replica on a store', (admin, shard, { store, wait }) =>
     admin.removeReplica({ shardId: shard, storeId: store, wait }),
   ).requiredOption('--store <id>', 'the store that has the replica', wholeNumber(1));
-  const promote = changing(
+  const promote = operatorCommand(
     'promote-learner',
     'turn the learner on a store into a voter',
     (admin, shard, { store, wait }) => admin.promoteLearner({ shardId: shard, storeId: store, wait }),
   ).requiredOption('--store <id>', 'the store of the learner', wholeNumber(1));
-  const transfer = changing(
+  const transfer = operatorCommand(
     'transfer-leader',
     'transfer leadership to the replica on a store',
     (admin, shard, { store, wait }) => admin.transferLeader({ shardId: shard, storeId: store, wait }),
   ).requiredOption('--store <id>', 'the store that should lead', wholeNumber(1));
   const why = whyCommand('shard', (admin, id) => admin.whyShard(id));
-  const reading = [listCommand(), showCommand(), why, shardVerifyCommand()];
+  const readCommands = [listCommand(), showCommand(), why, shardVerifyCommand()];
   const changes = [split, merge, add, move, remove, promote, transfer];
-  return noun('shard', 'list, show and change shards', [...reading, ...changes]);
+  return noun('shard', 'list, show and change shards', [...readCommands, ...changes]);
 }

@@ -13,7 +13,7 @@ import { formatKey } from '../../base/text_form/keys.js';
 import { bytesToJson } from '../byte_text.js';
 import { wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
-import { keyPreviewBytesMax, losingShardsShownMax } from '../limits.js';
+import { keyPreviewBytesMax, damagedShardsShownMax } from '../limits.js';
 import { formatSize, printJson, table, wantsJson, write, type Column } from '../output.js';
 import { plural } from '../../base/plural.js';
 
@@ -149,8 +149,8 @@ function describeCorruption({ identityGood, tail, losses, damagedStretches, miss
 }
 
 function shards(ids: readonly number[]): string {
-  const shown = ids.slice(0, losingShardsShownMax).join(', ');
-  const rest = ids.length - losingShardsShownMax;
+  const shown = ids.slice(0, damagedShardsShownMax).join(', ');
+  const rest = ids.length - damagedShardsShownMax;
   return `shard${ids.length === 1 ? '' : 's'} ${shown}${rest > 0 ? ` and ${rest} more` : ''}`;
 }
 

@@ -11,8 +11,8 @@ import { cityKey, sampleCities } from './sample_cities.js';
 /** The tour imports sample data, reads some of it back, moves a replica, and suggests commands to try. */
 export async function tour(cluster: LocalCluster, aborted: AbortSignal): Promise<void> {
   const client = await SkerryClient.connect({ ...cluster.connection, timeoutMs: 30_000, shedLoad: false });
-  const giveUp = (): void => client.close();
-  aborted.addEventListener('abort', giveUp, { once: true });
+  const closeClient = (): void => client.close();
+  aborted.addEventListener('abort', closeClient, { once: true });
   try {
     await importCities(client);
     await readSamples(client);
@@ -22,10 +22,10 @@ export async function tour(cluster: LocalCluster, aborted: AbortSignal): Promise
       await write(`${clusterText(clusterView(await admin.clusterStatus()))}\n`);
     });
   } finally {
-    aborted.removeEventListener('abort', giveUp);
+    aborted.removeEventListener('abort', closeClient);
     client.close();
   }
-  await write(printNextSteps(cluster));
+  await write(formatNextSteps(cluster));
   if (!aborted.aborted) await new Promise((resolve) => aborted.addEventListener('abort', resolve, { once: true }));
 }
 
@@ -67,18 +67,18 @@ async function moveOneReplica(cluster: LocalCluster, admin: AdminClient, client:
   await say('\nStarting one more store and moving a replica to it:');
   const server = await cluster.addStore();
   const target = server.ready.storeId ?? 0;
-  const { before, from } = await movingTo(admin, target);
+  const { before, from } = await moveFollowerTo(admin, target);
   const after = shardView(await admin.getShard(before.shardId));
   await say(`  skerry shard move-replica ${before.shardId} --from ${from} --to ${target}`);
   await say(
     `  shard ${before.shardId} before: ` +
       `${listLocations(before)}\n  shard ${before.shardId} after:  ${listLocations(after)}`,
   );
-  const rows = await countOf(client.scan({ keysOnly: true, pageSize: 10_000 }));
+  const rows = await countRows(client.scan({ keysOnly: true, pageSize: 10_000 }));
   await say(`  all shards together still have ${rows.toLocaleString('en')} keys`);
 }
 
-async function countOf(rows: AsyncIterator<unknown>): Promise<number> {
+async function countRows(rows: AsyncIterator<unknown>): Promise<number> {
   let count = 0;
   while ((await rows.next()).done !== true) count++;
   return count;
@@ -96,7 +96,7 @@ function listLocations(shard: ShardView): string {
  * Moves a follower of the first shard that has no running operator. Placement balances towards the new store
  * at the same time, so it may begin to move the chosen shard first; then the next shard is tried.
  */
-async function movingTo(admin: AdminClient, target: number): Promise<{ before: ShardView; from: number }> {
+async function moveFollowerTo(admin: AdminClient, target: number): Promise<{ before: ShardView; from: number }> {
   let lastError: unknown = new Error('there is no shard without a replica on the new store');
   for await (const { route } of admin.listShards('default')) {
     const before = shardView(await admin.getShard(route?.shard?.shardId ?? 0));
@@ -116,7 +116,7 @@ async function movingTo(admin: AdminClient, target: number): Promise<{ before: S
   throw lastError;
 }
 
-function printNextSteps(cluster: LocalCluster): string {
+function formatNextSteps(cluster: LocalCluster): string {
   // Suggest killing the second store, because Redis clients of the playground connect to the first.
   // With fewer than three stores, the shards would lose their quorum.
   const victim = cluster.stores.length >= 3 ? cluster.stores[1] : undefined;

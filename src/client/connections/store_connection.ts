@@ -140,12 +140,12 @@ export class StoreConnection {
     if (this.#isClosed()) return;
     if (failure !== null) {
       this.#state = 'idle';
-      this.#router.stores.lost(this.storeId, this.#runtime.nowMs());
+      this.#router.stores.markUnreachable(this.storeId, this.#runtime.nowMs());
       this.#failAll(`store ${this.storeId}: ${failure}`);
       return;
     }
     this.#open();
-    this.#router.stores.connected(this.storeId);
+    this.#router.stores.markConnected(this.storeId);
     this.#flush();
   }
 
@@ -156,13 +156,13 @@ export class StoreConnection {
 
   #open(): void {
     const stream = this.#channel.duplex<Buffer, Buffer>(batchMethod, {
-      frame: (frame) => this.#received(stream, frame),
+      frame: (frame) => this.#onFrame(stream, frame),
       drained: () => {
         if (this.#stream !== stream) return;
         this.#writable = true;
         this.#flush();
       },
-      closed: (reason) => this.#lost(stream, reason),
+      closed: (reason) => this.#onStreamLost(stream, reason),
     });
     this.#stream = stream;
     this.#state = 'open';
@@ -171,7 +171,7 @@ export class StoreConnection {
       this.#token === null || stream.write(encodeBatchRequest(this.#clusterId, this.storeId, [], this.#token));
   }
 
-  #received(stream: RpcStream<Buffer>, frame: Buffer): void {
+  #onFrame(stream: RpcStream<Buffer>, frame: Buffer): void {
     if (this.#stream !== stream) return;
     try {
       const results = decodeBatchResponse(frame);
@@ -187,16 +187,16 @@ export class StoreConnection {
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
       stream.cancel();
-      this.#lost(stream, `malformed response: ${error.message}`);
+      this.#onStreamLost(stream, `malformed response: ${error.message}`);
     }
   }
 
-  #lost(stream: RpcStream<Buffer>, reason: string): void {
+  #onStreamLost(stream: RpcStream<Buffer>, reason: string): void {
     if (this.#stream !== stream) return;
     this.#stream = null;
     if (this.#state === 'closed') return;
     this.#state = 'idle';
-    this.#router.stores.lost(this.storeId, this.#runtime.nowMs());
+    this.#router.stores.markUnreachable(this.storeId, this.#runtime.nowMs());
     this.#failAll(`connection to store ${this.storeId} lost: ${reason}`);
   }
 

@@ -36,7 +36,7 @@ export class StorePool {
       const connection = this.#connections.get(storeId);
       if (connection !== undefined && connection.address !== address) {
         this.#connections.delete(storeId);
-        this.#router.stores.moved(storeId);
+        this.#router.stores.forgetStore(storeId);
         connection.close();
       }
     }
@@ -48,7 +48,7 @@ export class StorePool {
     else {
       // Deferred to the next tick, because the router is not reentrant.
       this.#runtime.nextTurn(() => {
-        this.#router.stores.lost(storeId, this.#runtime.nowMs());
+        this.#router.stores.markUnreachable(storeId, this.#runtime.nowMs());
         this.#router.handleFailure(operation, 'unreachable', `the address of store ${storeId} is not known`);
       });
     }

@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { inRange } from '../../base/encoded_key.js';
 import { FeedCursor } from '../../gen/skerry/v1/history.js';
-import { decoded, encodeGenerated } from '../../wire/generated_messages.js';
+import { decodeUnbounded, encodeGenerated } from '../../wire/generated_messages.js';
 import { parseRevision } from '../../wire/row_codec.js';
 import { invalidArgument, type SkerryError } from '../errors.js';
 import type { SpanPosition } from './change_reader.js';
@@ -51,7 +51,7 @@ export class CursorCodec {
   /** Also accepts a revision. @throws SkerryError INVALID_ARGUMENT */
   decode(text: unknown): FeedPosition {
     const { startKey, endKey } = this.#selection;
-    if (typeof text !== 'string') throw malformed();
+    if (typeof text !== 'string') throw malformedCursorError();
     const revision = parseRevision(text);
     if (revision !== null) return { spans: [{ startKey, endKey, after: revision }], snapshotFrom: null };
     const cursor = parse(text);
@@ -64,12 +64,13 @@ export class CursorCodec {
     for (const [at, start] of starts.entries()) {
       const next = starts[at + 1];
       const after = cursor.spans[at]?.after;
-      if (!inRange(start, startKey, endKey) || (next !== undefined && next.compare(start) <= 0)) throw malformed();
+      if (!inRange(start, startKey, endKey) || (next !== undefined && next.compare(start) <= 0))
+        throw malformedCursorError();
       if (after !== undefined) spans.push({ startKey: start, endKey: next ?? endKey, after });
       else if (next === undefined) return { spans, snapshotFrom: start };
-      else throw malformed();
+      else throw malformedCursorError();
     }
-    if (spans.length === 0) throw malformed();
+    if (spans.length === 0) throw malformedCursorError();
     return { spans, snapshotFrom: null };
   }
 }
@@ -78,15 +79,15 @@ function parse(text: string): FeedCursor {
   const bytes = Buffer.from(text.slice(formatPrefix.length), 'base64url');
   const content = bytes.subarray(checksumBytes);
   if (!text.startsWith(formatPrefix) || content.length === 0 || bytes.readUInt32BE() !== crc32(content))
-    throw malformed();
+    throw malformedCursorError();
   try {
-    return decoded(FeedCursor, content);
+    return decodeUnbounded(FeedCursor, content);
   } catch {
-    throw malformed();
+    throw malformedCursorError();
   }
 }
 
-function malformed(): SkerryError {
+function malformedCursorError(): SkerryError {
   return invalidArgument(
     'after',
     'MALFORMED',

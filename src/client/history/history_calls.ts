@@ -1,7 +1,7 @@
 import type { KeySpan } from '../../base/encoded_key.js';
 import { HistoryOp, HistoryResult, ReadSnapshotOp, ReadSnapshotResult } from '../../gen/skerry/v1/history.js';
 import { OpKind, ResultKind } from '../../wire/kv_codec.js';
-import { decoded, encodeGenerated, asBuffer } from '../../wire/generated_messages.js';
+import { decodeUnbounded, encodeGenerated, asBuffer } from '../../wire/generated_messages.js';
 import { computeDeadlineMs, type TimeLimits } from '../arguments.js';
 import { forEachBounded } from '../bounded.js';
 import type { ClientCore } from '../client_core.js';
@@ -38,7 +38,7 @@ export async function callShard(
   const deadlineMs = computeDeadlineMs(time, core.runtime);
   return new Promise<HistoryResult>((resolve, reject) => {
     const init = { key: startKey, consistency: consistencyLinearizable, deadlineMs, bytes: 0, reject };
-    const accept = (result: Buffer): void => resolve(decoded(HistoryResult, result));
+    const accept = (result: Buffer): void => resolve(decodeUnbounded(HistoryResult, result));
     const operation = new RepeatableOperation(init, OpKind.history, body, ResultKind.history, accept);
     operation.isBackground = true;
     if (signal !== undefined) core.followSignal(operation, signal);
@@ -57,7 +57,7 @@ export async function callStore(
   const deadlineMs = computeDeadlineMs(time, core.runtime);
   return new Promise<ReadSnapshotResult>((resolve, reject) => {
     const init = { key: asBuffer(op.startKey), consistency: consistencyStale, deadlineMs, bytes: body.length, reject };
-    const accept = (result: Buffer): void => resolve(decoded(ReadSnapshotResult, result));
+    const accept = (result: Buffer): void => resolve(decodeUnbounded(ReadSnapshotResult, result));
     const operation = new RepeatableOperation(init, OpKind.readSnapshot, body, ResultKind.readSnapshot, accept);
     operation.pinnedStoreId = storeId;
     operation.isBackground = op.request?.$case !== 'read';

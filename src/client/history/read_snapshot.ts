@@ -181,7 +181,7 @@ export class ReadSnapshot {
       const [source, other] = this.#sources.filter(({ spans }) =>
         spans.some(({ startKey, endKey }) => inRange(scan.startKey, startKey, endKey)),
       );
-      if (source === undefined) throw lost('the stores that held some of its keys were restarted');
+      if (source === undefined) throw snapshotLostError('the stores that held some of its keys were restarted');
       const timeoutMs = other === undefined ? limits.time.timeoutMs : snapshotStoreTimeoutMs * (attempt + 1);
       try {
         return await this.#call(
@@ -212,7 +212,7 @@ export class ReadSnapshot {
   #renew(): void {
     if (this.#core.runtime.nowMs() - this.#usedAtMs < snapshotUnusedMsMax) {
       void this.#notifyAll({ $case: 'renew', value: true });
-    } else void this.close(lost(`it was not read for ${snapshotUnusedMsMax / 60_000} minutes`));
+    } else void this.close(snapshotLostError(`it was not read for ${snapshotUnusedMsMax / 60_000} minutes`));
   }
 
   /** A failure is reported by the next read that needs this store. */
@@ -271,7 +271,7 @@ function cannotOpen(failures: readonly unknown[]): unknown {
   return new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true, cause: failures[0] });
 }
 
-function lost(reason: string): SkerryError {
+function snapshotLostError(reason: string): SkerryError {
   const message = `the snapshot is no longer available because ${reason}: take a new snapshot`;
   return new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'SNAPSHOT_LOST' } });
 }

@@ -8,7 +8,7 @@ import {
   sendTimeMsMin,
   serviceIntervalMs,
   serviceTargetMs,
-  waitingOpsFree,
+  sheddingQueueLengthMin,
   waitingMarginMs,
   waitingShareMin,
 } from '../limits.js';
@@ -49,7 +49,7 @@ export class LoadControl {
 
   /** Returns an error if the operation would be queued for too long behind `waiting` others, or else null. */
   checkQueueDelay(operation: Operation, waiting: number, nowMs: number): SkerryError | null {
-    if (waiting < waitingOpsFree) return null;
+    if (waiting < sheddingQueueLengthMin) return null;
     // After the window has shrunk, the excess operations must finish before others are admitted.
     const beyond = Math.max(0, this.window.ops - this.window.opsMax);
     const waitMs = this.waiting.expectedMs(waiting + beyond, nowMs) + this.#serviceTimeFor(operation).fastestMs(nowMs);
@@ -75,7 +75,7 @@ export class LoadControl {
   }
 
   /** Records a timeout, which counts as a latency sample of that length. */
-  expired(operation: Operation, nowMs: number): void {
+  recordTimeout(operation: Operation, nowMs: number): void {
     if (operation.written && !operation.isBackground && nowMs - operation.writtenMs > serviceTargetMs) {
       this.window.observe(operation.writtenMs, nowMs);
     }

@@ -162,8 +162,8 @@ export function detached(value: Buffer): Buffer {
 
 /** The writes that are sent together with one attempt of an earlier write. See write_run.ts. */
 export interface AttemptRun {
-  readonly followers: readonly WriteOperation[];
-  /** The outcomes of the leading followers, from the store's response. The others were not applied. */
+  readonly batchedWrites: readonly WriteOperation[];
+  /** The outcomes of the first batched writes, from the store's response. The others were not applied. */
   outcomes: readonly (WriteResult | ErrorReply)[];
   /** Reads the outcomes from a RunResult, and returns the result of the first write. @throws WireError */
   unpack(body: Buffer): WireResult | null;
@@ -179,7 +179,7 @@ export class WriteOperation extends Operation {
   /** The writes that follow it in the attempt that is in flight. */
   run: AttemptRun | null = null;
   /** True while it is in flight in the run of an earlier write. */
-  isFollowing = false;
+  isBatched = false;
   /** If true, this write does not start a run. */
   isSentAlone = false;
   /** Whether it waits for the client's earlier writes to its keys. */
@@ -222,7 +222,7 @@ export class WriteOperation extends Operation {
   }
 
   get followingWrites(): readonly Buffer[] | undefined {
-    return this.run?.followers.map(({ body }) => body);
+    return this.run?.batchedWrites.map(({ body }) => body);
   }
 
   /** Whether this write and `other` may be in one run. See write_run_rules.ts. */

@@ -22,7 +22,7 @@ function withoutStack(make: () => SkerryError): SkerryError {
 /** Whether an attempt of a write was sent and its outcome is unknown. */
 export function isUncertain(operation: Operation): boolean {
   if (!(operation instanceof WriteOperation)) return false;
-  return operation.maybeApplied || operation.written || operation.isFollowing;
+  return operation.maybeApplied || operation.written || operation.isBatched;
 }
 
 function toFailureCause(failure: LastFailure | null): SkerryError | undefined {

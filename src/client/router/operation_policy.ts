@@ -16,13 +16,13 @@ export interface OperationPolicy<T extends Operation = Operation> {
   /** Returns true if the policy holds the operation back, and will start it later. */
   hold(operation: T): boolean;
   /** The operation has no route and is about to wait for a lookup. */
-  unrouted(operation: T): void;
+  onRouteLost(operation: T): void;
   /** Takes over an operation that spans shards and cannot be divided. Returns false if it must fail. */
   coordinate(operation: T, groups: KeyGroups): boolean;
   /** The operation is about to be replaced by one part per group. */
-  divided(operation: T, groups: KeyGroups, parts: readonly T[]): void;
+  onDivided(operation: T, groups: KeyGroups, parts: readonly T[]): void;
   /** The operation is about to be sent to a shard. Returns an error to reject it instead. */
-  routed(operation: T, shardId: number): SkerryError | null;
+  onRouted(operation: T, shardId: number): SkerryError | null;
   /** An attempt is about to be encoded. */
   beginAttempt(operation: T, nowMs: number): void;
   /** Returns the operation's own result from a RunResult, or null if it has none. @throws WireError */
@@ -40,10 +40,10 @@ export interface OperationPolicy<T extends Operation = Operation> {
 export function idempotentPolicy(release: (operation: Operation) => void): OperationPolicy {
   return {
     hold: () => false,
-    unrouted: () => undefined,
+    onRouteLost: () => undefined,
     coordinate: () => false,
-    divided: () => undefined,
-    routed: () => null,
+    onDivided: () => undefined,
+    onRouted: () => null,
     beginAttempt: () => undefined,
     unpackRun: () => null,
     attemptSucceeded: () => undefined,

@@ -31,7 +31,7 @@ export class RouteLookups {
    * Ends the running lookup and returns the operations that waited for it. The caller must then call
    * startNext().
    */
-  done(): Operation[] {
+  finishLookup(): Operation[] {
     assert(this.#inFlight, 'a lookup is in progress');
     this.#inFlight = false;
     return [...this.#now];

@@ -135,12 +135,12 @@ export class Router {
   }
 
   sessionOpened(sessionId: number): void {
-    for (const operation of this.#writes.opened(sessionId)) if (!operation.done) this.#start(operation);
+    for (const operation of this.#writes.completeOpen(sessionId)) if (!operation.done) this.#start(operation);
   }
 
   /** Fails the writes that are waiting for a session that could not be opened. The next write tries again. */
   sessionFailed(error: SkerryError): void {
-    for (const operation of this.#writes.opened(null)) if (!operation.done) this.#fail(operation, error);
+    for (const operation of this.#writes.completeOpen(null)) if (!operation.done) this.#fail(operation, error);
   }
 
   /** Sends the operation to the store that should serve it, or looks up its route first. */
@@ -156,7 +156,7 @@ export class Router {
       this.#divide(operation);
       return;
     }
-    const error = this.#policyFor(operation).routed(operation, shard.shardId);
+    const error = this.#policyFor(operation).onRouted(operation, shard.shardId);
     if (error !== null) {
       this.#rejectRetryable(operation, error);
       return;
@@ -196,7 +196,7 @@ export class Router {
       return;
     }
     const parts = operation.divide(indexes, [...groups.keys()]);
-    policy.divided(operation, indexes, parts);
+    policy.onDivided(operation, indexes, parts);
     for (const part of parts) {
       this.#admissionControl.add(part);
       // If one signal aborts several batches, this one can start before its abort is processed. Its parts are
@@ -390,7 +390,7 @@ export class Router {
   #lookUp(operation: Operation): void {
     operation.state = 'routing';
     operation.needsRouteLookup = false;
-    this.#policyFor(operation).unrouted(operation);
+    this.#policyFor(operation).onRouteLost(operation);
     this.#admissionControl.admission.park(operation);
     this.#routeLookups.enqueue(operation);
     this.#admissionControl.admitQueued();
@@ -402,7 +402,7 @@ export class Router {
    */
   lookUpDone(routes: readonly ShardRoute[], problem = 'the placement service knows no shard for the key yet'): void {
     this.applyRoutes(routes);
-    for (const operation of this.#routeLookups.done()) {
+    for (const operation of this.#routeLookups.finishLookup()) {
       if (operation.state !== 'routing') continue;
       if (operation.locate(this.cache) !== null) this.#dispatch(operation);
       else {
@@ -418,7 +418,7 @@ export class Router {
    */
   keyspaceDropped(message: string): void {
     const text = `${message}; the keyspace was dropped`;
-    for (const operation of this.#routeLookups.done()) {
+    for (const operation of this.#routeLookups.finishLookup()) {
       if (operation.state === 'routing') this.#fail(operation, finalError(operation, 'KEYSPACE_NOT_FOUND', null, text));
     }
     this.#routeLookups.startNext();
@@ -437,7 +437,7 @@ export class Router {
   advance(nowMs: number): void {
     this.#wheel.advance(nowMs, (operation) => {
       if (nowMs >= operation.deadlineMs) {
-        this.#load.expired(operation, nowMs);
+        this.#load.recordTimeout(operation, nowMs);
         this.#fail(operation, this.#policyFor(operation).timeoutError(operation));
         return;
       }

@@ -130,7 +130,7 @@ export class Session {
   number(write: SequencedWrite): void {
     assert(write.sequence === 0, 'a write is numbered once');
     write.sequence = this.#nextSequence++;
-    this.#ages?.numbered(write.sequence);
+    this.#ages?.recordSequence(write.sequence);
   }
 
   /** Starts to track the ages of writes. Without a clock, no write counts as recent. */

@@ -39,7 +39,7 @@ export class SessionWrites {
   }
 
   /** Completes the request, with a null id if it failed. Returns the writes that were waiting for it. */
-  opened(sessionId: number | null): WriteOperation[] {
+  completeOpen(sessionId: number | null): WriteOperation[] {
     this.#opening = false;
     if (sessionId !== null) this.session.open(sessionId);
     const waited = [...this.#waiting];

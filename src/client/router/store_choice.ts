@@ -10,7 +10,7 @@ type ChoiceInput = Pick<Operation, 'consistency' | 'attempts' | 'storeId'>;
 
 /** The state of the connection to a store. */
 interface StoreState {
-  connected: boolean;
+  markConnected: boolean;
   /** The reconnect backoff, or 0 if the store was never lost or has responded since. */
   delayMs: number;
   /** The earliest time of the next attempt to connect. */
@@ -36,19 +36,19 @@ export class StoreChoice {
   }
 
   /** Marks a store as unreachable until it reconnects. Call this before failing its operations. */
-  lost(storeId: number, nowMs: number): void {
+  markUnreachable(storeId: number, nowMs: number): void {
     const before = this.#storeStates.get(storeId);
     const isFirst = before === undefined || before.delayMs === 0;
     const delayMs = isFirst ? reconnectFirstMs : Math.min(reconnectMaxMs, before.delayMs * 2);
     // Reconnect immediately the first time, because the store may still be running.
-    const retryMs = isFirst && before?.connected === true ? nowMs : nowMs + delayMs;
-    this.#storeStates.set(storeId, { connected: false, delayMs, retryMs });
+    const retryMs = isFirst && before?.markConnected === true ? nowMs : nowMs + delayMs;
+    this.#storeStates.set(storeId, { markConnected: false, delayMs, retryMs });
   }
 
-  connected(storeId: number): void {
+  markConnected(storeId: number): void {
     const storeState = this.#storeStates.get(storeId);
-    if (storeState === undefined) this.#storeStates.set(storeId, { connected: true, delayMs: 0, retryMs: 0 });
-    else storeState.connected = true;
+    if (storeState === undefined) this.#storeStates.set(storeId, { markConnected: true, delayMs: 0, retryMs: 0 });
+    else storeState.markConnected = true;
   }
 
   /** Records a response from the store, which resets its reconnect backoff. */
@@ -58,14 +58,14 @@ export class StoreChoice {
   }
 
   /** Discards the state of a store whose address has changed. */
-  moved(storeId: number): void {
+  forgetStore(storeId: number): void {
     this.#storeStates.delete(storeId);
   }
 
   /** Whether the store was lost and has not reconnected. */
   isLost(storeId: number): boolean {
     const storeState = this.#storeStates.get(storeId);
-    return storeState !== undefined && !storeState.connected && storeState.delayMs > 0;
+    return storeState !== undefined && !storeState.markConnected && storeState.delayMs > 0;
   }
 
   /** Returns the store to try, or 0 if no replica of the shard can serve the operation. */
@@ -84,7 +84,7 @@ export class StoreChoice {
       if (replica === undefined || (!replica.voter && consistency !== consistencyStale)) continue;
       const { storeId } = replica;
       const isLost = this.isLost(storeId);
-      const isConnected = this.#storeStates.get(storeId)?.connected === true;
+      const isConnected = this.#storeStates.get(storeId)?.markConnected === true;
       if (isLost || (!needsLeader && !isConnected)) this.#scheduleReconnect(storeId, nowMs);
       let rank = storeId === leader ? 1 : 0;
       if (!isLost && storeId === operation.storeId) rank = 2;
@@ -95,7 +95,7 @@ export class StoreChoice {
   }
 
   #scheduleReconnect(storeId: number, nowMs: number): void {
-    const storeState = this.#storeStates.get(storeId) ?? { connected: false, delayMs: 0, retryMs: 0 };
+    const storeState = this.#storeStates.get(storeId) ?? { markConnected: false, delayMs: 0, retryMs: 0 };
     if (nowMs < storeState.retryMs) return;
     storeState.retryMs = nowMs + Math.max(reconnectFirstMs, storeState.delayMs);
     this.#storeStates.set(storeId, storeState);

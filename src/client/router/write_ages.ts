@@ -30,7 +30,7 @@ export class WriteAges {
   }
 
   /** Called for each new sequence, before its write is sent. */
-  numbered(sequence: number): void {
+  recordSequence(sequence: number): void {
     const nowMs = this.#clock.nowMs();
     if (this.#latest !== null && nowMs - this.#latest.nowMs < checkpointMs) return;
     this.#previous = this.#latest;

@@ -53,7 +53,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     return lacksSession ? noSessionError(write) : deadlineError(write);
   }
 
-  unrouted(write: WriteOperation): void {
+  onRouteLost(write: WriteOperation): void {
     if (write.sessionEntry.sequence > 0) this.#writes.assign(write);
   }
 
@@ -69,7 +69,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     return true;
   }
 
-  divided(original: WriteOperation, groups: KeyGroups, parts: readonly WriteOperation[]): void {
+  onDivided(original: WriteOperation, groups: KeyGroups, parts: readonly WriteOperation[]): void {
     this.#admissionControl.divide(original, groups, parts);
     if (!original.maybeApplied) return;
     // Both halves of a split inherit the deduplication state of the original write, so each can check its
@@ -82,7 +82,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     }
   }
 
-  routed(write: WriteOperation, shardId: number): SkerryError | null {
+  onRouted(write: WriteOperation, shardId: number): SkerryError | null {
     const isNew = write.attempts === 0 && !write.maybeApplied;
     if (isNew && this.#writes.session.isBlocked(shardId, this.#context.abandonedMax)) return blockedError();
     this.#writes.assignToShard(write, shardId);
@@ -101,7 +101,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
   attemptSucceeded(write: WriteOperation): void {
     const run = takeRun(write);
     if (run === null) return;
-    this.#completeFollowers(run);
+    this.#completeBatchedWrites(run);
     if (run.outcomes.length === 0) run.separate();
     run.end(false);
   }
@@ -111,7 +111,7 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     const isExpiredUnapplied = kind === 'sessionExpired' && !write.maybeApplied;
     const run = takeRun(write);
     if (run !== null) {
-      this.#completeFollowers(run);
+      this.#completeBatchedWrites(run);
       run.end(!certain);
       if (action === 'fail' && !isExpiredUnapplied && run.outcomes.length === 0) run.separate();
       if (reply?.detail?.$case === 'invalidArgument' && reply.detail.value.field === 'following_writes') {
@@ -126,17 +126,17 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     return isExpiredUnapplied;
   }
 
-  /** Completes the followers for which the store has returned an outcome. */
-  #completeFollowers({ followers, outcomes }: AttemptRun): void {
+  /** Completes the batched writes for which the store has returned an outcome. */
+  #completeBatchedWrites({ batchedWrites, outcomes }: AttemptRun): void {
     const nowMs = this.#context.runtime.nowMs();
     for (const [at, outcome] of outcomes.entries()) {
-      const follower = followers[at];
-      if (follower === undefined || follower.done) continue;
-      follower.isFollowing = false;
-      if ('applied' in outcome) follower.resolve(outcome);
-      else follower.reject(finalError(follower, retryTable[classifyFailure(outcome)].code, outcome, outcome.message));
+      const batched = batchedWrites[at];
+      if (batched === undefined || batched.done) continue;
+      batched.isBatched = false;
+      if ('applied' in outcome) batched.resolve(outcome);
+      else batched.reject(finalError(batched, retryTable[classifyFailure(outcome)].code, outcome, outcome.message));
       this.#context.load.waiting.recordResponse(nowMs);
-      this.#context.finish(follower);
+      this.#context.finish(batched);
     }
   }
 

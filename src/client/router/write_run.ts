@@ -17,16 +17,16 @@ import type { SessionWrites } from './session_writes.js';
  * attempt of that write. Otherwise each would need its own Raft round. The store applies each with its own
  * sequence number, and returns its own revision and result (docs/protocol.md, "Write runs").
  *
- * These followers keep their queue positions, deadlines and signals. Any that the attempt does not complete
- * are sent later, like other queued writes.
+ * The batched writes keep their queue positions, deadlines and signals. Any that the attempt does not
+ * complete are sent later, like other queued writes.
  */
 export class WriteRun implements AttemptRun {
-  readonly followers: readonly WriteOperation[];
+  readonly batchedWrites: readonly WriteOperation[];
   outcomes: readonly (WriteResult | ErrorReply)[] = [];
   readonly #writes: SessionWrites;
 
-  private constructor(followers: readonly WriteOperation[], writes: SessionWrites) {
-    this.followers = followers;
+  private constructor(batchedWrites: readonly WriteOperation[], writes: SessionWrites) {
+    this.batchedWrites = batchedWrites;
     this.#writes = writes;
   }
 
@@ -40,19 +40,19 @@ export class WriteRun implements AttemptRun {
     writes: SessionWrites,
     nowMs: number,
   ): WriteRun | null {
-    const followers = selectFollowers(first, queued, nowMs);
-    if (followers.length === 0) return null;
+    const batchedWrites = selectBatchedWrites(first, queued, nowMs);
+    if (batchedWrites.length === 0) return null;
     // A first attempt uses consecutive sequence numbers, so a shard's watermark cannot expire only a part of
     // the run.
     if (!first.maybeApplied) writes.renumber(first);
-    for (const write of [first, ...followers]) writes.assignToShard(write, first.shardId);
-    for (const follower of followers) {
-      follower.isFollowing = true;
-      follower.shardId = first.shardId;
-      follower.attempts++;
-      follower.encode(writes.session);
+    for (const write of [first, ...batchedWrites]) writes.assignToShard(write, first.shardId);
+    for (const batched of batchedWrites) {
+      batched.isBatched = true;
+      batched.shardId = first.shardId;
+      batched.attempts++;
+      batched.encode(writes.session);
     }
-    return new WriteRun(followers, writes);
+    return new WriteRun(batchedWrites, writes);
   }
 
   unpack(body: Buffer): WireResult | null {
@@ -65,38 +65,40 @@ export class WriteRun implements AttemptRun {
     return first;
   }
 
-  /** Ends the attempt for the unfinished followers. `isUncertain` means that it may have been applied. */
+  /**
+   * Ends the attempt for the unfinished batched writes. `isUncertain` means that it may have been applied.
+   */
   end(isUncertain: boolean): void {
-    for (const follower of this.followers) {
-      follower.isFollowing = false;
-      if (follower.done) continue;
-      follower.maybeApplied ||= isUncertain;
-      if (!follower.maybeApplied) this.#writes.renumber(follower);
+    for (const batched of this.batchedWrites) {
+      batched.isBatched = false;
+      if (batched.done) continue;
+      batched.maybeApplied ||= isUncertain;
+      if (!batched.maybeApplied) this.#writes.renumber(batched);
     }
   }
 
   /**
-   * Stops the followers from forming another run, because the store ignores followers (as older releases do)
+   * Stops the batched writes from forming another run, because the store ignores them (as older releases do)
    * or has rejected the first write. Resending them together each time would cost a quadratic number of
    * bytes.
    */
   separate(): void {
-    for (const follower of this.followers) follower.isSentAlone = true;
+    for (const batched of this.batchedWrites) batched.isSentAlone = true;
   }
 }
 
-function selectFollowers(first: WriteOperation, queued: Iterable<WriteOperation>, nowMs: number): WriteOperation[] {
-  const followers: WriteOperation[] = [];
-  if (!first.canRunWith(first) || first.isSentAlone) return followers;
+function selectBatchedWrites(first: WriteOperation, queued: Iterable<WriteOperation>, nowMs: number): WriteOperation[] {
+  const batchedWrites: WriteOperation[] = [];
+  if (!first.canRunWith(first) || first.isSentAlone) return batchedWrites;
   let bytes = first.encodedBytesMax;
   for (const write of queued) {
     bytes += write.encodedBytesMax;
-    if (followers.length === followingWritesMax || bytes > writeRunBytesMax) break;
+    if (batchedWrites.length === followingWritesMax || bytes > writeRunBytesMax) break;
     // An abandoned write may still arrive, so later ones wait until the shard's watermark has passed it.
     if (write.done || !write.canRunWith(first) || write.deadlineMs <= nowMs) break;
     // A shard may reject a retry as expired but apply a first attempt, so a run never mixes the two.
     if (write.maybeApplied !== first.maybeApplied) break;
-    followers.push(write);
+    batchedWrites.push(write);
   }
-  return followers;
+  return batchedWrites;
 }

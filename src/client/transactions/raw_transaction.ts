@@ -126,7 +126,7 @@ export class TransactionAttempt {
     const pageSize = check.validatePositiveInteger(options.pageSize ?? scanPageRowsDefault, 'pageSize', scanRowsMax);
     const span = this.#toSpan(options);
     if (span === null) return;
-    const buffered = reverse ? this.#bufferedIn(span) : this.#bufferedIn(span).reverse();
+    const buffered = reverse ? this.#bufferedKeysInRange(span) : this.#bufferedKeysInRange(span).reverse();
     const pages = { reverse, keysOnly, pageSize: Math.min(pageSize, left + buffered.length) };
     const range = new ScannedRange(this.#context.core.keyspace.partitioning, span, reverse);
     if (validate) this.reads.addRange(range);
@@ -181,7 +181,7 @@ export class TransactionAttempt {
     const below = check.toKeyBytes(options.below ?? '', 'below');
     const span = this.#toSpan(options);
     if (span === null) return 0;
-    const buffered = this.#bufferedIn(span).filter(({ key }) => below.length === 0 || key.compare(below) < 0);
+    const buffered = this.#bufferedKeysInRange(span).filter(({ key }) => below.length === 0 || key.compare(below) < 0);
     const [range] = await Promise.all([
       CountedRange.read(this.#context, span, below),
       this.reads.prefetch(buffered.map(({ key }) => key)),
@@ -280,7 +280,7 @@ export class TransactionAttempt {
     return span === null ? null : prefixedSpan(partitioning, span, bounds.prefix);
   }
 
-  #bufferedIn({ startKey, endKey, prefix }: PrefixedSpan): BufferedKey[] {
+  #bufferedKeysInRange({ startKey, endKey, prefix }: PrefixedSpan): BufferedKey[] {
     const found = this.#writes.inRange(startKey.toString('latin1'), endKey.toString('latin1'));
     return prefix.length === 0 ? found : found.filter(({ key }) => hasPrefix(key, prefix));
   }

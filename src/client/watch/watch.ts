@@ -108,7 +108,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   }
 
   deliver(changes: readonly KeyChange[], feed: WatchFeed): void {
-    if (changes.length === 0) feed.taken();
+    if (changes.length === 0) feed.recordConsumed();
     else if (!this.#isClosed) {
       this.#feeds.push(feed);
       this.#add(changes);
@@ -237,7 +237,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
     const feeds = this.#feeds;
     this.#blockedProducers = [];
     this.#feeds = [];
-    for (const feed of feeds) feed.taken();
+    for (const feed of feeds) feed.recordConsumed();
     for (const resolve of blockedProducers) resolve();
   }
 }

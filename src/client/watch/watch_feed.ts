@@ -16,7 +16,7 @@ export class WatchFeed {
   readonly #connection: WatchConnection;
   /** Results that have not been consumed yet. */
   readonly #results: WatchResult[] = [];
-  #taken = 0;
+  #recordConsumed = 0;
   /** True once the store will send no more results. */
   isClosed = false;
   #follower: { readonly deliver: (result: WatchResult) => void; readonly end: (since: number | null) => void } | null =
@@ -52,11 +52,11 @@ export class WatchFeed {
   }
 
   /** Records that the consumer has taken a result. Credit is returned to the store in batches. */
-  taken(): void {
-    this.#taken++;
-    if (this.isClosed || this.#taken * 2 < watchWindow) return;
-    this.#connection.allow(this.#taken);
-    this.#taken = 0;
+  recordConsumed(): void {
+    this.#recordConsumed++;
+    if (this.isClosed || this.#recordConsumed * 2 < watchWindow) return;
+    this.#connection.allow(this.#recordConsumed);
+    this.#recordConsumed = 0;
   }
 
   /**

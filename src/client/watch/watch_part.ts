@@ -222,7 +222,7 @@ export class WatchPart {
         for (const { key } of result.changes) unseen.delete(toMapKey(key));
         changes.push(...this.#findChanges(result.changes));
         if (result.sinceRevision > 0) rescanFrom = result.sinceRevision;
-        feed.taken();
+        feed.recordConsumed();
       }
       await this.#host.put(changes);
     }

@@ -1,7 +1,7 @@
 import { type ClientMutation, type OperationOptions, type RawTransaction, SkerryError } from '../../client/index.js';
 import type { Enqueue } from '../../gen/skerry/deno/v1/kv_connect.js';
 import { applyMutation, type DenoMutation, type DenoRow } from './mutations.js';
-import { enqueued, unusedKey } from './queue_rows.js';
+import { enqueueMutations, unusedKey } from './queue_rows.js';
 import { observeRevisions, type Source } from './snapshot_read.js';
 import { DenoKvError, decodeU64 } from './values.js';
 
@@ -41,7 +41,7 @@ export async function atomicWrite(
   const cannotSucceed = indexesWhere(checks, ({ revision }) => revision < 0);
   if (cannotSucceed.length > 0) return { ok: false, failedChecks: cannotSucceed };
   const changes = groupByKey(mutations);
-  const others: ClientMutation[] = messages.flatMap(enqueued);
+  const others: ClientMutation[] = messages.flatMap(enqueueMutations);
   // An empty write still needs a versionstamp of its own.
   if (changes.length + others.length + checks.length === 0) others.push({ type: 'delete', key: unusedKey });
   const write = { checks, changes, others };

@@ -76,13 +76,13 @@ function applySum(row: DenoRow | null, value: StoredValue, bounds: SumBounds | n
   ) {
     operand = { kind: 'u64', n: operand.n };
   }
-  const sum = added(current, operand);
+  const sum = addSummands(current, operand);
   if (sum === null) throw new DenoKvError(`Cannot sum ${names[current.kind]} with ${names[operand.kind]}`);
   return encodeSummand(applyBounds(sum, min, max, bounds?.clamp ?? false));
 }
 
 /** Returns null if the types differ. */
-function added(one: Summand, other: Summand): Summand | null {
+function addSummands(one: Summand, other: Summand): Summand | null {
   if (one.kind === 'number') return other.kind === 'number' ? { kind: 'number', n: one.n + other.n } : null;
   return other.kind === one.kind ? { kind: one.kind, n: one.n + other.n } : null;
 }

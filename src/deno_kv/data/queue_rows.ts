@@ -40,7 +40,7 @@ export const denoMessageFormat: MessageFormat<Enqueue> = {
 };
 
 /** Returns the mutations that add a message to the queue. */
-export function enqueued(message: Enqueue): ClientMutation[] {
+export function enqueueMutations(message: Enqueue): ClientMutation[] {
   return denoQueueLayout.enqueue(newMessageId(), message.deadlineMs, denoMessageFormat.encode(message, false));
 }
 

@@ -12,7 +12,7 @@ import type {
   KvMutation,
   KvSetOptions,
 } from './types.js';
-import { encodeValue, KvU64, serialized } from './value_codec.js';
+import { encodeValue, KvU64, serializeValue } from './value_codec.js';
 
 /** Collects checks, mutations and queue messages, which commit() applies atomically. */
 export class AtomicOperation {
@@ -37,7 +37,7 @@ export class AtomicOperation {
   }
 
   mutate(...mutations: readonly KvMutation[]): this {
-    for (const mutation of mutations) this.#mutations.push(this.#encoded(mutation));
+    for (const mutation of mutations) this.#mutations.push(this.#encodeMutation(mutation));
     return this;
   }
 
@@ -66,7 +66,7 @@ export class AtomicOperation {
     const { delay = 0, keysIfUndelivered = [], backoffSchedule = backoffsDefault } = options;
     if (!(delay >= 0)) throw new DenoKvError('delay must be a non-negative number of milliseconds');
     this.#messages.push({
-      payload: serialized(value),
+      payload: serializeValue(value),
       deadlineMs: this.#wallMs() + delay,
       keysIfUndelivered: keysIfUndelivered.map(encodeKey),
       backoffSchedule: [...backoffSchedule],
@@ -84,7 +84,7 @@ export class AtomicOperation {
     return result.ok ? { ok: true, versionstamp: versionstampText(result.revision) } : { ok: false };
   }
 
-  #encoded(mutation: KvMutation): DenoMutation {
+  #encodeMutation(mutation: KvMutation): DenoMutation {
     const key = encodeKey(mutation.key);
     switch (mutation.type) {
       case 'set': {

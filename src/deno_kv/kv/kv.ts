@@ -70,11 +70,11 @@ export class Kv implements Disposable {
   }
 
   async set(key: KvKey, value: unknown, options: KvSetOptions = {}): Promise<KvCommitResult> {
-    return this.#done(this.atomic().set(key, value, options));
+    return this.#commitUnchecked(this.atomic().set(key, value, options));
   }
 
   async delete(key: KvKey): Promise<void> {
-    await this.#done(this.atomic().delete(key));
+    await this.#commitUnchecked(this.atomic().delete(key));
   }
 
   list<T = unknown>(selector: KvListSelector, options: KvListOptions = {}): KvListIterator<T> {
@@ -125,7 +125,7 @@ export class Kv implements Disposable {
 
   /** Adds a message to the database's queue. */
   async enqueue(value: unknown, options: KvEnqueueOptions = {}): Promise<KvCommitResult> {
-    return this.#done(this.atomic().enqueue(value, options));
+    return this.#commitUnchecked(this.atomic().enqueue(value, options));
   }
 
   /**
@@ -169,7 +169,7 @@ export class Kv implements Disposable {
   }
 
   /** Commits a write without checks, which always returns `ok`. */
-  async #done(write: AtomicOperation): Promise<KvCommitResult> {
+  async #commitUnchecked(write: AtomicOperation): Promise<KvCommitResult> {
     const result = await write.commit();
     if (!result.ok) throw new DenoKvError('the write was rejected');
     return result;

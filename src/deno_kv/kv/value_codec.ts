@@ -34,7 +34,7 @@ KvU64 = sharedClass('KvU64', KvU64);
 export function encodeValue(value: unknown): StoredValue {
   if (value instanceof KvU64) return encodeU64(value.value);
   if (value instanceof Uint8Array) return { tag: codecs.bytes.tag, value: Buffer.from(value) };
-  return { tag: codecs.v8.tag, value: serialized(value) };
+  return { tag: codecs.v8.tag, value: serializeValue(value) };
 }
 
 export function decodeValue(stored: StoredValue): unknown {
@@ -49,7 +49,7 @@ export function decodeValue(stored: StoredValue): unknown {
  * different format.
  * @throws DenoKvError
  */
-export function serialized(value: unknown): Buffer {
+export function serializeValue(value: unknown): Buffer {
   const serializer = new Serializer();
   serializer.writeHeader();
   try {

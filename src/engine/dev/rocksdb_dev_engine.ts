@@ -140,7 +140,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
     if (this.writeBacklogBytes + bytes > (this.#options.writeBacklogBytesMax ?? writeBacklogBytesMax)) {
       this.latch(new EngineError('stalled', `${this.writeBacklogBytes} bytes of writes are queued`, { fatal: true }));
     }
-    if (this.unavailableError() !== null) return this.queued(() => Promise.resolve());
+    if (this.unavailableError() !== null) return this.runInOrder(() => Promise.resolve());
     const payload = Buffer.concat(batch.packed);
     batch.release();
     this.writeBacklogBytes += bytes;
@@ -187,7 +187,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
   async reclaimSpace(isSpaceLow: boolean): Promise<void> {
     if (!isSpaceLow || !this.#mayReclaim) return;
     this.#mayReclaim = false;
-    await this.queued(() => callAsync((done) => this.#db.compactRange(firstKey, afterAllKeys, done)));
+    await this.runInOrder(() => callAsync((done) => this.#db.compactRange(firstKey, afterAllKeys, done)));
   }
 
   protected async finish(): Promise<void> {
@@ -218,10 +218,10 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
       return Promise.reject(new EngineError('busy', `${this.#readBacklog} reads are queued`));
     }
     this.#readBacklog++;
-    return this.queued(work).finally(() => this.#readBacklog--);
+    return this.runInOrder(work).finally(() => this.#readBacklog--);
   }
 
-  protected queued<T>(work: () => T | Promise<T>): Promise<T> {
+  protected runInOrder<T>(work: () => T | Promise<T>): Promise<T> {
     const rejection = this.unavailableError();
     if (rejection !== null) return Promise.reject(rejection);
     const done = this.#last.then(async () => {
@@ -241,7 +241,7 @@ class RocksdbDevEngine extends LocalEngine<DevIterator> implements Engine {
 
   /** Writes the operations as one batch. With `sync`, RocksDB's whole WAL is durable afterwards. */
   #writeOut(find: () => Promise<readonly DevOperation[]>, sync: boolean): Promise<void> {
-    return this.queued(async () => {
+    return this.runInOrder(async () => {
       try {
         const operations = await find();
         await callAsync((done) => this.#db.batch(operations, { sync }, done));

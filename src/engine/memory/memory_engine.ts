@@ -152,7 +152,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
     });
   }
 
-  protected queued<T>(work: () => T | Promise<T>): Promise<T> {
+  protected runInOrder<T>(work: () => T | Promise<T>): Promise<T> {
     const rejection = this.unavailableError();
     if (rejection !== null) return this.#reject(rejection);
     try {

@@ -169,7 +169,7 @@ class Connection {
   }
 
   write(operations: readonly RowWrite[], sync: boolean): void {
-    this.#writing(() => {
+    this.#writeOrLatchFailure(() => {
       this.#deferred.prepareForWrites(operations);
       this.#commit(this.#database, operations);
       if (sync) this.#database.syncWalSync();
@@ -178,7 +178,7 @@ class Connection {
 
   deleteRange(range: RowRange, onTombstone: (key: Buffer) => void): void {
     this.#onTombstone = onTombstone;
-    this.#writing(() => this.#deferred.add(range));
+    this.#writeOrLatchFailure(() => this.#deferred.add(range));
     this.#planStep();
   }
 
@@ -206,7 +206,7 @@ class Connection {
     }
   }
 
-  #writing(write: () => void): void {
+  #writeOrLatchFailure(write: () => void): void {
     try {
       if (this.#failure === null) write();
     } catch (error) {

@@ -57,7 +57,7 @@ export async function openRocksdbEngine(options: RocksdbEngineOptions): Promise<
     workerData: { binding, path, cacheBytes, writeBufferBytes, compression, backgroundJobs },
     name: 'skerry-storage',
   });
-  await opened(worker, path);
+  await waitUntilOpen(worker, path);
   return new RocksdbEngine(worker, options);
 }
 
@@ -65,7 +65,7 @@ const corruptionRemedy =
   '; start this store on an empty data directory: it joins as a new store, and the lost replicas are re-created';
 
 /** Waits until the storage thread has opened the database. On failure, rejects after the thread exits. */
-function opened(worker: Worker, path: string): Promise<void> {
+function waitUntilOpen(worker: Worker, path: string): Promise<void> {
   let failure = new EngineError('died', `the storage thread of ${path} exited before it opened the engine`);
   return new Promise((resolve, reject) => {
     worker.once('exit', () => reject(failure));

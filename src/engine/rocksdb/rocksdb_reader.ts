@@ -70,7 +70,7 @@ export class RangeReader {
     const foundNone = (to: Buffer, valueBytes: number): void => {
       const tookMs = nowMs - fromMs - valueBytes / valueBytesPerMs;
       if (isWide || tookMs >= slowStepMs)
-        this.#emptySpans.found(reverse ? to : from, reverse ? from : to, tookMs, isWide);
+        this.#emptySpans.recordEmpty(reverse ? to : from, reverse ? from : to, tookMs, isWide);
       if (isWide) lostMs += tookMs;
       isWide = false;
     };

@@ -154,7 +154,7 @@ export class EarlyCampaigns {
     if (rank < 0) return;
     // Compute the ticks until this replica's promise expires. The other promises expire at about the same
     // time.
-    const leftMs = peer.core.promiseLeft;
+    const leftMs = peer.core.leaderLeaseLeft;
     const promised = leftMs === 0 ? 0 : Math.ceil(leftMs / host.options.tickMs) + 1;
     let dueTick = host.tick + promised;
     // Estimate when all first-ranked replicas will have campaigned. For hibernating groups, that is once all

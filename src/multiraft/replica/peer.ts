@@ -237,7 +237,7 @@ export class Peer implements Group, Replica {
     const isRoutine =
       flag === HeartbeatFlag.none && !this.stopped && this.#learnedHosts === null && this.hibernation.isAwake;
     if (!isRoutine) return false;
-    if (type === MsgType.MsgHeartbeat) return this.core.repeatHeartbeat(from, term, commit);
+    if (type === MsgType.MsgHeartbeat) return this.core.tryHeartbeatFastPath(from, term, commit);
     return this.core.tryHeartbeatResponseFastPath(from, term, context);
   }
 

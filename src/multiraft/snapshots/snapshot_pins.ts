@@ -17,7 +17,7 @@ export class SnapshotPins {
   }
 
   /** Called after delivery. The pin remains until the follower catches up, but no longer than `untilMs`. */
-  sent(replicaId: number, untilMs: number): void {
+  markSent(replicaId: number, untilMs: number): void {
     const pin = this.#pins?.get(replicaId);
     if (pin !== undefined) pin.untilMs = untilMs;
   }

@@ -80,7 +80,7 @@ export class SnapshotSender {
     this.#active.delete(key);
     if (ok) {
       this.#host.counters.snapshotsSent++;
-      peer.pins.sent(message.to, this.#host.runtime.nowMs() + this.#host.options.compaction.snapshotPinMs);
+      peer.pins.markSent(message.to, this.#host.runtime.nowMs() + this.#host.options.compaction.snapshotPinMs);
     } else {
       peer.pins.unpin(message.to);
     }

@@ -67,13 +67,13 @@ export function encodeConfChange(cc: ConfChange): Buffer {
 export function decodeConfChange(data: Buffer): ConfChange | null {
   if (data.length === 0) return leaveJoint;
   if (data.length < headBytes || data.readUInt8(0) !== format) return null;
-  const transition = known(ConfChangeTransition, data.readUInt8(1));
+  const transition = toEnumValue(ConfChangeTransition, data.readUInt8(1));
   const count = data.readUInt16BE(2);
   const contextAt = headBytes + count * changeBytes;
   if (transition === null || count > confChangesMax || data.length < contextAt) return null;
   const changes: ConfChangeSingle[] = [];
   for (let at = headBytes; at < contextAt; at += changeBytes) {
-    const type = known(ConfChangeType, data.readUInt8(at));
+    const type = toEnumValue(ConfChangeType, data.readUInt8(at));
     const replicaId = smallInteger(data.readDoubleBE(at + 1));
     if (type === null || !Number.isSafeInteger(replicaId) || replicaId < 0) return null;
     changes.push({ type, replicaId });
@@ -81,6 +81,6 @@ export function decodeConfChange(data: Buffer): ConfChange | null {
   return { transition, changes, context: data.subarray(contextAt) };
 }
 
-function known<T extends number>(numbers: Readonly<Record<string, T>>, value: number): T | null {
+function toEnumValue<T extends number>(numbers: Readonly<Record<string, T>>, value: number): T | null {
   return Object.values(numbers).find((number) => number === value) ?? null;
 }

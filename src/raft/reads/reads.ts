@@ -13,7 +13,7 @@ import { broadcastHeartbeat } from '../replication.js';
  *     follower: readIndex ─ MsgReadIndex ─▶ leader as above ─ MsgReadIndexResp ─▶ readStates
  *
  * With `leaseBased`, no round is needed while a quorum's responses are recent, because those voters have
- * promised not to vote yet. holdsPromise (election.ts) enforces that promise. Lease time is the time of the
+ * promised not to vote yet. isInLeaderLease() in election.ts enforces this. Lease time is the time of the
  * LeaseClock, or the replica's tick count if there is none.
  */
 

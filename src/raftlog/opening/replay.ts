@@ -52,7 +52,7 @@ export class Replay implements RecordSink {
     this.#stateLost.delete(groupId);
     if (group === undefined) return;
     group.reset(0, 0);
-    group.moveAnchor(0);
+    group.moveLastRecord(0);
     this.groups.delete(groupId);
     this.#groupCache[groupId % groupCacheSize] = undefined;
   }
@@ -65,7 +65,7 @@ export class Replay implements RecordSink {
     // An append adds new entries. A rewrite relocates entries that already exist.
     const appends = record.count > 0 && record.first + record.count - 1 === record.lastIndex;
     group.restoreBounds(record.baseIndex, record.baseTerm, appends ? record.first - 1 : record.lastIndex);
-    group.moveAnchor(this.#address + position);
+    group.moveLastRecord(this.#address + position);
     if (this.#stateLost.size > 0) this.#stateLost.delete(record.groupId);
     this.#group = group;
   }
@@ -88,7 +88,7 @@ export class Replay implements RecordSink {
     for (const groupId of lost) {
       const group = this.#groupFor(groupId);
       group.forgetEntries();
-      group.moveAnchor(segment.base + offset);
+      group.moveLastRecord(segment.base + offset);
       this.#stateLost.add(groupId);
     }
   }

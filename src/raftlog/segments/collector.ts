@@ -2,7 +2,7 @@ import type { Logger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
 import type { LogEntry } from '../../raft/message.js';
 import { framesOffset } from '../format.js';
-import { collectorGroupsPerYield, collectorSlotsPerYield, collectorWindowBytes, idleRecordBytes } from '../limits.js';
+import { collectorGroupsPerYield, collectorSlotsPerYield, collectorWindowBytes, groupRecordBytes } from '../limits.js';
 import type { LogWriter } from '../log_writer.js';
 import { entryHeaderBytes } from '../record_codec.js';
 import type { EntryAccess, FoundEntry, SegmentedGroup, EntryLocation } from '../segmented_group.js';
@@ -42,7 +42,7 @@ export class Collector {
   #stopped = false;
   /** The bytes of relocated entries, and of relocated group records. */
   #movedBytes = 0;
-  #idleBytes = 0;
+  #movedRecordBytes = 0;
   #loggedFull = false;
 
   constructor(log: CollectedLog) {
@@ -71,7 +71,7 @@ export class Collector {
     const above = sealed > this.#log.logBytesMax;
     if (above && !this.#loggedFull) this.#log.logger.warn({ sealed, needed }, 'raft log exceeds its size limit');
     this.#loggedFull = above;
-    const cost = first.liveBytes + first.anchors * idleRecordBytes;
+    const cost = first.liveBytes + first.lastRecordCount * groupRecordBytes;
     // A mostly dead segment that a few groups pin is cheap to free, but not worth it in a small log.
     const pinned = sealed * 2 > this.#log.logBytesMax && cost * 4 <= first.sizeBytes;
     const isWorthwhile = pinned || (sealed - needed) * (above ? 8 : 2) >= sealed;
@@ -79,14 +79,14 @@ export class Collector {
     // cover the whole log when an eighth of it is garbage.
     const released = addedBytes - needed - this.#movedBytes;
     const allowedBytes = this.#log.writer.batchBytes.sum + released * 8 + first.sizeBytes;
-    const credit = allowedBytes - (this.#movedBytes + this.#idleBytes) * 2;
+    const credit = allowedBytes - (this.#movedBytes + this.#movedRecordBytes) * 2;
     return isWorthwhile && cost <= credit;
   }
 
   async #run(): Promise<void> {
     while (!this.#stopped && !this.#log.writer.hasFailed() && this.#shouldCollect()) {
       const segment = this.#log.table.first;
-      if (segment.needed) await this.#empty(segment);
+      if (segment.needed) await this.#relocateLiveData(segment);
       if (this.#log.writer.hasFailed()) return;
       if (segment.needed) continue;
       this.#log.table.shift();
@@ -96,10 +96,10 @@ export class Collector {
     }
   }
 
-  async #empty(segment: Segment): Promise<void> {
+  async #relocateLiveData(segment: Segment): Promise<void> {
     // Group the entries by address, so that each window of the segment is read only once.
     const windows: EntryLocation[][] = [];
-    const idle: SegmentedGroup[] = [];
+    const pinningGroups: SegmentedGroup[] = [];
     let groupsSeen = 0;
     let slotsSeen = 0;
     for (const group of this.#log.groups.values()) {
@@ -109,7 +109,7 @@ export class Collector {
         await new Promise<void>((resolve) => this.#log.runtime.nextTurn(resolve));
       }
       if (this.#log.groups.get(group.groupId) !== group) continue;
-      if (group.anchor >= segment.base && group.anchor < segment.end) idle.push(group);
+      if (group.lastRecordAddress >= segment.base && group.lastRecordAddress < segment.end) pinningGroups.push(group);
       group.eachEntryIn(segment.base + framesOffset, segment.end, (index, address) => {
         const window = Math.floor((address - segment.base) / collectorWindowBytes);
         (windows[window] ??= []).push({ group, index, address, length: group.dataLength(index) });
@@ -124,11 +124,11 @@ export class Collector {
         await this.#log.writer.synced();
       }
     }
-    for (const group of idle) {
-      const isAnchoredHere = group.anchor >= segment.base && group.anchor < segment.end;
-      if (!isAnchoredHere || this.#log.groups.get(group.groupId) !== group) continue;
+    for (const group of pinningGroups) {
+      const hasLastRecordHere = group.lastRecordAddress >= segment.base && group.lastRecordAddress < segment.end;
+      if (!hasLastRecordHere || this.#log.groups.get(group.groupId) !== group) continue;
       this.#log.rewrite(group, []);
-      this.#idleBytes += idleRecordBytes;
+      this.#movedRecordBytes += groupRecordBytes;
     }
     await this.#log.writer.synced();
   }

@@ -32,7 +32,7 @@ export class Segment {
   /** The bytes of live entries in this segment. */
   liveBytes = 0;
   /** The number of groups whose newest record is in this segment. */
-  anchors = 0;
+  lastRecordCount = 0;
   #readers = 0;
   #idleWaiters: (() => void)[] = [];
 
@@ -54,7 +54,7 @@ export class Segment {
   }
 
   get needed(): boolean {
-    return this.liveBytes > 0 || this.anchors > 0;
+    return this.liveBytes > 0 || this.lastRecordCount > 0;
   }
 
   openFile(): DiskFile {
@@ -112,14 +112,14 @@ export class SegmentTable {
   }
 
   shift(): Segment {
-    return this.#removed(must(this.list.shift(), 'first segment'));
+    return this.#detachSegment(must(this.list.shift(), 'first segment'));
   }
 
   pop(): Segment {
-    return this.#removed(must(this.list.pop(), 'last segment'));
+    return this.#detachSegment(must(this.list.pop(), 'last segment'));
   }
 
-  #removed(segment: Segment): Segment {
+  #detachSegment(segment: Segment): Segment {
     if (this.#hit === segment) this.#hit = null;
     if (this.#newest === segment) this.#newest = null;
     this.sizeBytes -= segment.sizeBytes;
@@ -153,14 +153,14 @@ export class SegmentTable {
     assert(segment.liveBytes >= 0, 'live bytes are not negative');
   }
 
-  /** Moves a group's anchor, the address of its newest record. Address 0 means none. */
-  moveAnchor(from: number, to: number): void {
+  /** Updates the counts when the address of a group's newest record changes. Address 0 means none. */
+  moveLastRecord(from: number, to: number): void {
     if (to !== 0) {
       const target = this.#findNew(to);
       if (from >= target.base && from < target.end && from !== 0) return;
-      target.anchors++;
+      target.lastRecordCount++;
     }
-    if (from !== 0) must(this.find(from), 'segment of an anchor').anchors--;
+    if (from !== 0) must(this.find(from), 'segment of a last record').lastRecordCount--;
   }
 
   /** Finds the segment of a newly written address, which is nearly always the same as last time. */

@@ -33,7 +33,7 @@ export function drive(fixed: FixedView, ids = poolFrom(1_000)): Driven {
 
 function poolFrom(firstId: number): IdPool {
   const ids = new IdPool((count) => ids.add(firstId, count));
-  ids.top();
+  ids.refillIfLow();
   return ids;
 }
 

@@ -242,7 +242,7 @@ export class SimulatedGroup {
   /** Uses the fast path for heartbeats and responses with no new information, as a host does. */
   #tryFastPath(node: LetteredNode, { type, from, to, term, commit, context }: Message): boolean {
     if (type === MsgType.MsgHeartbeatResp) return node.tryHeartbeatResponseFastPath(from, term, context);
-    if (type !== MsgType.MsgHeartbeat || !node.repeatHeartbeat(from, term, commit)) return false;
+    if (type !== MsgType.MsgHeartbeat || !node.tryHeartbeatFastPath(from, term, commit)) return false;
     this.#counts.fastPathCount++;
     this.#send({ ...newMessage(MsgType.MsgHeartbeatResp, to, from), term, context });
     return true;

@@ -63,7 +63,7 @@ async function verifyRepaired(t: Test, world: StoreWorld): Promise<void> {
   await world.clock.advance(1_000);
   for (const { storeId, store, fatals } of world.stores.values()) {
     t.match(store.replicas.machine(1), { timeEpoch: 1 });
-    t.equal(store.replicas.machine(1)?.leadMs(), 0);
+    t.equal(store.replicas.machine(1)?.aheadMs(), 0);
     const values = [];
     for (const key of ['gone-0', 'gone-2999', 'kept', 'plain', 'late'])
       values.push(await world.get(storeId, key, stale));

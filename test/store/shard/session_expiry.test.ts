@@ -84,9 +84,9 @@ t.test('a merge keeps what either shard has expired', async (t) => {
 t.test('a client calls a write recent only while both of its clocks agree', async (t) => {
   const time = { nowMs: 0, wallMs: 0 };
   const ages = new WriteAges({ nowMs: () => time.nowMs, wallMs: () => time.wallMs });
-  ages.numbered(1);
+  ages.recordSequence(1);
   time.nowMs = recentRetryMsMax;
-  ages.numbered(2);
+  ages.recordSequence(2);
   t.same([ages.isRecent(1), ages.isRecent(2)], [true, true]);
   time.nowMs++;
   t.same([ages.isRecent(1), ages.isRecent(2)], [false, true]);
