@@ -7,11 +7,15 @@ import { isMainThread } from 'node:worker_threads';
  * main thread's asynchronous writes and syncs, and the next SIGUSR2 releases them in order. This affects only
  * the calls that the Raft log sends to the Node.js thread pool, so the event loop keeps running, as it does
  * with a real disk stall. The engine's files, which a store writes without syncing, are not affected.
+ *
+ * With SLOW_DISK_MS in the environment, the disk is slow instead: each call is delayed by that long.
  */
 type Call = () => void;
 
 /** Writes to standard output and standard error, which carry the process log, are never held back. */
 const standardFdMax = 2;
+
+const delayMs = Number(process.env['SLOW_DISK_MS'] ?? 0);
 
 if (isMainThread) {
   let held: Call[] | null = null;
@@ -23,6 +27,7 @@ if (isMainThread) {
   const holding = <A extends readonly unknown[]>(real: (fd: number, ...rest: A) => void) => {
     return (fd: number, ...rest: A): void => {
       if (held === null || fd <= standardFdMax) real(fd, ...rest);
+      else if (delayMs > 0) setTimeout(() => real(fd, ...rest), delayMs);
       else held.push(() => real(fd, ...rest));
     };
   };

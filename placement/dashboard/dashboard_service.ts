@@ -1,3 +1,4 @@
+import type { Permissions } from '../../src/access/permissions.js';
 import { DashboardService, type LookRequest, type LookResponse } from '../../src/gen/skerry/v1/dashboard.js';
 import type { Dial } from '../../src/rpc/channel.js';
 import type { PlacementMember } from '../group/placement_member.js';
@@ -10,6 +11,8 @@ import { buildPage } from './pages.js';
 interface CachedResponse {
   readonly json: string;
   readonly untilMs: number;
+  /** The permissions for which it was built. They decide which keys it reveals. */
+  readonly permissions: Permissions | null;
 }
 
 // This is a type alias because grpc-js does not accept an interface as a service implementation.
@@ -18,27 +21,32 @@ export type DashboardHandlers = Readonly<Record<'look', UnaryHandler<LookRequest
 /**
  * Serves the data of the dashboard's pages. In a cluster with many shards, a response is expensive to
  * compute. The leader therefore caches each response, for a time proportional to its cost. This limits the
- * dashboard to a small share of the leader's time, regardless of the number of browsers.
+ * dashboard to a small share of the leader's time, regardless of the number of browsers of each user.
  */
 export function dashboardService(member: PlacementMember, dial: Dial): DashboardHandlers {
   const cache = new Map<string, CachedResponse>();
   let cached: LeaderWork | null = null;
   return {
     look: atLeader(member, DashboardService.look, async ({ page, about }, context) => {
-      // User data depends on the caller's permissions, so it is never cached.
+      // Entries are read from the stores, and are never cached.
       if (page === 'data') return { json: JSON.stringify(await readDataPage(context, about, dial)) };
       const { work } = context;
       if (cached !== work) cache.clear();
       cached = work;
       const { runtime } = member.options;
       const beganMs = runtime.nowMs();
-      const name = JSON.stringify([page, about]);
+      const { permissions = null } = context.caller.admission;
+      const name = JSON.stringify([page, about, permissions?.user]);
       const known = cache.get(name);
-      if (known !== undefined && beganMs < known.untilMs) return { json: known.json };
-      const json = JSON.stringify(buildPage({ member, work }, page, about));
+      if (known?.permissions === permissions && beganMs < known.untilMs) return { json: known.json };
+      const json = JSON.stringify(buildPage(context, page, about));
       cache.delete(name);
       const nowMs = runtime.nowMs();
-      cache.set(name, { json, untilMs: nowMs + Math.max(responseCacheMs, (nowMs - beganMs) / responseTimeShare) });
+      cache.set(name, {
+        json,
+        permissions,
+        untilMs: nowMs + Math.max(responseCacheMs, (nowMs - beganMs) / responseTimeShare),
+      });
       const [oldest = ''] = cache.keys();
       if (cache.size > cachedResponsesMax) cache.delete(oldest);
       return { json };

@@ -4,14 +4,15 @@ import { deadlineExceeded, failedPrecondition, permissionDenied } from '../../sr
 import type { Data, EntryRow } from '../../src/dashboard/answers.js';
 import { KvService, RequestHeader, type ScanRequest, type ScanResponse } from '../../src/gen/skerry/v1/kv.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
-import { type Dial, RpcError } from '../../src/rpc/channel.js';
+import { type Dial, type RpcChannel, RpcError } from '../../src/rpc/channel.js';
 import { revisionText } from '../../src/wire/row_codec.js';
 import { rowsShownMax, shardsReadMax, valueBytesShownMax } from '../limits.js';
 import type { LeaderContext } from '../services/unary.js';
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import { chooseKeyspace, toKeyText } from './key_map.js';
-import type { PageQuery } from './pages.js';
+import type { PageQuery } from './page_query.js';
+import { type KeyScanner, readTupleNode } from './tuple_tree.js';
 
 /** A range of a keyspace. The bounds are encoded keys, and the prefix applies to user keys. */
 interface ScanRange {
@@ -23,18 +24,56 @@ interface ScanRange {
 /**
  * Lists the entries whose keys begin with a prefix, starting at an encoded key. Both parameters are in hex.
  * In a hash keyspace, only the slot of the prefix is scanned, which mainly finds the key equal to the prefix.
- * The entries are read from the shard leaders.
+ * The entries are read from the shard leaders. If the prefix is empty or a tuple, its children are listed too.
  *
  * A store authorizes a caller by its token. If the caller has no token, only this server knows its identity,
  * and the store sees a request from a server. The caller is therefore authorized here as well.
  * @throws TypedFailure
  */
 export async function readDataPage(context: LeaderContext, query: PageQuery, dial: Dial): Promise<Data> {
+  const { shown, ...choice } = chooseKeyspace(context.member.state, query['keyspace'] ?? '');
+  if (shown === undefined) return { ...choice, entries: [], next: '', tree: null };
+  const prefix = parseHexParameter(query, 'prefix');
+  authorizeRead(context, shown.keyspaceId, prefix);
+  const channels = new Map<string, RpcChannel>();
+  const connect = (address: string): RpcChannel => {
+    const channel = channels.get(address) ?? dial(address);
+    channels.set(address, channel);
+    return channel;
+  };
+  try {
+    const page = await readEntries(context, connect, shown, prefix, query);
+    if (choice.isHash) return { ...choice, ...page, tree: null };
+    const scanner = createKeyScanner(context, connect, shown.keyspaceId);
+    return { ...choice, ...page, tree: await readTupleNode(prefix, parseHexParameter(query, 'children'), scanner) };
+  } finally {
+    for (const channel of channels.values()) channel.close();
+  }
+}
+
+function createKeyScanner(context: LeaderContext, dial: Dial, keyspaceId: number): KeyScanner {
+  return async (prefix, startKey, limit) => {
+    const endKey = endOfPrefix(prefix);
+    if (startKey.compare(endKey) >= 0) return { keys: [], next: null };
+    const shard = context.member.state.shards.at(keyspaceId, startKey);
+    if (shard === undefined) throw unreachable();
+    const request = { prefix, startKey, endKey, limit, reverse: false, keysOnly: true };
+    const { rows, more, nextKey } = await scan(context, dial, shard, request);
+    const next = more ? Buffer.from(nextKey) : shard.endKey;
+    const isEnd = next.length === 0 || next.compare(endKey) >= 0;
+    return { keys: rows.map(({ key }) => Buffer.from(key)), next: isEnd ? null : next };
+  };
+}
+
+async function readEntries(
+  context: LeaderContext,
+  dial: Dial,
+  shown: KeyspaceRecord,
+  prefix: Buffer,
+  query: PageQuery,
+): Promise<Pick<Data, 'entries' | 'next'>> {
   const { state } = context.member;
-  const { shown, ...choice } = chooseKeyspace(state, query['keyspace'] ?? '');
-  if (shown === undefined) return { ...choice, entries: [], next: '' };
-  const part = toScanRange(shown, parseHexParameter(query, 'prefix'), parseHexParameter(query, 'from'));
-  authorizeRead(context, shown.keyspaceId, part.prefix);
+  const part = toScanRange(shown, prefix, parseHexParameter(query, 'from'));
   const withValues = query['values'] === 'yes';
   const entries: EntryRow[] = [];
   let { start } = part;
@@ -65,9 +104,9 @@ export async function readDataPage(context: LeaderContext, query: PageQuery, dia
     }
     start = more ? Buffer.from(nextKey) : shard.endKey;
     const isEnd = start.length === 0 || (part.end.length > 0 && start.compare(part.end) >= 0);
-    if (isEnd) return { ...choice, entries, next: '' };
+    if (isEnd) return { entries, next: '' };
   }
-  return { ...choice, entries, next: start.toString('hex') };
+  return { entries, next: start.toString('hex') };
 }
 
 function parseHexParameter(query: PageQuery, name: string): Buffer {
@@ -105,9 +144,8 @@ async function scan(
   const timeoutMs = Math.ceil(context.remainingMs());
   const { clusterId } = member.state;
   const header = { ...RequestHeader.create(), clusterId, shardId, storeId, timeoutMs, allowForward: true };
-  const channel = dial(store.address);
   try {
-    const response = await channel.unary(
+    const response = await dial(store.address).unary(
       KvService.scan,
       { ...request, header },
       { timeoutMs, headers: context.headers() },
@@ -117,8 +155,6 @@ async function scan(
   } catch (error) {
     if (!(error instanceof RpcError)) throw error;
     throw error.failure === 'deadline' ? new TypedFailure(deadlineExceeded()) : unreachable();
-  } finally {
-    channel.close();
   }
 }
 

@@ -2,6 +2,7 @@ import { delayAtQuantile } from '../../src/base/delay_buckets.js';
 import type {
   Answers,
   Drain,
+  HostedShard,
   OperatorRow,
   Overview,
   Page,
@@ -12,21 +13,23 @@ import type {
   Wish,
 } from '../../src/dashboard/answers.js';
 import { Partitioning, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
-import { rowsShownMax } from '../limits.js';
+import { rowsShownMax, slowDiskSyncMs } from '../limits.js';
 import { isFinished, lockedShards, type Operator } from '../operators/operator.js';
 import { describeStep } from '../operators/step.js';
 import { type Decision, explainShard, explainStore } from '../planning/explain.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
+import { findSlowCauses } from '../services/activity_findings.js';
 import { examineCluster } from '../services/cluster_status.js';
-import type { LeaderContext } from '../services/unary.js';
+import { findLimitWarnings } from '../services/limits_service.js';
 import type { StoreRecord } from '../state/state_records.js';
 import { rejectArgument } from '../typed_failure.js';
+import { buildHotKeys, buildSlowList } from './activity_pages.js';
+import { buildBackupList } from './backup_page.js';
 import { buildKeyMap, buildShardRow } from './key_map.js';
+import { buildKeyspaceDetail, buildKeyspaceList } from './keyspace_pages.js';
+import { type PageContext, type PageQuery, parseIdParameter, selectSamples } from './page_query.js';
 
-/** The query parameters of a page, as the browser sent them. */
-export type PageQuery = Readonly<Record<string, string>>;
-type PageContext = Pick<LeaderContext, 'member' | 'work'>;
-/** The pages whose content is the same for every authorized caller. */
+/** The pages that placement builds without asking a store. */
 type ViewPage = Exclude<Page, 'data'>;
 
 /** The handlers of the pages. They only read the leader's state and view. */
@@ -34,9 +37,14 @@ const pages: { readonly [P in ViewPage]: (context: PageContext, query: PageQuery
   overview: buildOverview,
   stores: buildStoreList,
   store: buildStoreDetail,
+  keyspaces: buildKeyspaceList,
+  keyspace: buildKeyspaceDetail,
   keys: ({ work }, query) => buildKeyMap(work, query),
+  hot: buildHotKeys,
+  slow: buildSlowList,
   shard: buildShardDetail,
   moves: buildMovesPage,
+  backups: buildBackupList,
 };
 
 /** @throws TypedFailure */
@@ -45,7 +53,8 @@ export function buildPage(context: PageContext, page: string, query: PageQuery):
   return pages[page as ViewPage](context, query);
 }
 
-function buildOverview({ member, work }: PageContext): Overview {
+function buildOverview(context: PageContext, query: PageQuery): Overview {
+  const { member, work } = context;
   const { view, history, planner } = work;
   const { issues } = examineCluster(member, work);
   const stores = presentStores(member.state.stores.all());
@@ -55,7 +64,11 @@ function buildOverview({ member, work }: PageContext): Overview {
     health: !view.isWarmedUp() ? 'not known yet' : issues.length === 0 ? 'sound' : 'unsound',
     problems: issues.slice(0, problemsShownMax),
     problemsLeftOut: Math.max(0, issues.length - problemsShownMax),
-    drains: listDrains({ member, work }).slice(0, drainsShownMax),
+    warnings: findLimitWarnings(work)
+      .slice(0, problemsShownMax)
+      .map(({ problem, command }) => ({ text: problem, cure: command })),
+    findings: findSlowCauses(context).slice(0, problemsShownMax),
+    drains: listDrains(context).slice(0, drainsShownMax),
     insecure: member.options.insecure ?? false,
     storesUp: stores.filter(({ storeId }) => view.isConnected(storeId)).length,
     stores: stores.length,
@@ -63,13 +76,8 @@ function buildOverview({ member, work }: PageContext): Overview {
     operatorsRunning: planner.table.size,
     usedBytes: reports.reduce((sum, report) => sum + (report?.usedBytes ?? 0), 0),
     capacityBytes: reports.reduce((sum, report) => sum + (report?.capacityBytes ?? 0), 0),
-    samples: history.cluster.samples(15).map(({ atWallMs, readsPerS, writesPerS, writeP50Ms, writeP99Ms }) => ({
-      atS: Math.round(atWallMs / 1_000),
-      readsPerS: Math.round(readsPerS ?? 0),
-      writesPerS: Math.round(writesPerS ?? 0),
-      writeP50Ms,
-      writeP99Ms,
-    })),
+    now: selectSamples(history.cluster, {}).at(-1) ?? null,
+    samples: selectSamples(history.cluster, query),
   };
 }
 
@@ -90,11 +98,11 @@ function buildStoreList({ member, work }: PageContext, { find = '' }: PageQuery)
   return { stores: matching.slice(0, rowsShownMax), matching: matching.length };
 }
 
-function buildStoreRow({ view }: PageContext['work'], store: StoreRecord): StoreRow {
+function buildStoreRow({ view, activity }: PageContext['work'], store: StoreRecord): StoreRow {
   const { storeId, address, labels } = store;
   const report = view.report(storeId);
   const isConnected = view.isConnected(storeId);
-  const load = isConnected ? report?.load : undefined;
+  const summary = activity.summarize(storeId);
   return {
     storeId,
     address,
@@ -104,18 +112,20 @@ function buildStoreRow({ view }: PageContext['work'], store: StoreRecord): Store
     capacityBytes: report?.capacityBytes ?? 0,
     leaders: view.leaders.countOn(storeId),
     replicas: view.state.shards.idsOn(storeId).size,
-    readsPerS: Math.round(load?.readsPerS ?? 0),
-    writesPerS: Math.round(load?.writesPerS ?? 0),
-    writeP99Ms: delayAtQuantile(load?.writeBuckets ?? [], 0.99),
-    syncP99Ms: (report?.fsyncP99Us ?? 0) / 1_000,
-    lagP99Ms: (load?.eventLoopLagP99Us ?? 0) / 1_000,
+    readsPerS: summary?.perSecond.reads ?? null,
+    writesPerS: summary?.perSecond.writes ?? null,
+    readP99Ms: delayAtQuantile(summary?.readBuckets ?? [], 0.99),
+    writeP99Ms: delayAtQuantile(summary?.writeBuckets ?? [], 0.99),
+    syncMs: summary?.syncMs ?? null,
+    lagP99Ms: summary?.lagMs ?? null,
+    cpuCores: summary?.cpuCores ?? null,
     remarks: [
       ...(isConnected || !view.isWarmedUp()
         ? []
         : [`no heartbeat for ${Math.round(view.heartbeatAgeMs(storeId) / 1_000)} s`]),
       ...(report?.diskFull === true ? ['its disk is full'] : []),
       ...(view.isStalled(storeId) ? ['its disk does not sync'] : []),
-      ...(view.isSlow(storeId) ? ['its disk is slow'] : []),
+      ...(view.isSlow(storeId) || (summary?.syncMs ?? 0) >= slowDiskSyncMs ? ['its disk is slow'] : []),
       ...(view.clockErrorS(storeId) === 0 ? [] : ['its clock is wrong']),
       ...(view.isFlapping(storeId) ? ['it disconnects repeatedly'] : []),
       ...((report?.quarantinedCount ?? 0) > 0 ? ['it has replicas that lost data'] : []),
@@ -124,11 +134,38 @@ function buildStoreRow({ view }: PageContext['work'], store: StoreRecord): Store
 }
 
 function buildStoreDetail({ member, work }: PageContext, query: PageQuery): StoreDetail {
-  const store = member.state.stores.find(Number(query['store']));
+  const store = member.state.stores.find(parseIdParameter(query, 'store'));
+  const { storeId, version, engine } = store;
+  const activity = work.activity.latest(storeId);
   return {
-    storeId: store.storeId,
+    store: buildStoreRow(work, store),
+    version,
+    engine,
+    uptimeMs: activity?.uptimeMs ?? null,
+    residentBytes: activity?.residentBytes ?? null,
+    samples: selectSamples(work.history.stores.get(storeId), query),
+    shards: listHostedShards(work, storeId),
     wishes: listPendingChanges(work, explainStore(work.planner.explainContext(), store)),
   };
+}
+
+/** Lists the busiest shards of a store. Among equally busy ones, the largest come first. */
+function listHostedShards({ view }: PageContext['work'], storeId: number): HostedShard[] {
+  const { shards, keyspaces } = view.state;
+  const size = (shardId: number): number => view.status(shardId)?.approximateBytes ?? 0;
+  return [...shards.idsOn(storeId)]
+    .sort((a, b) => view.shardOpsPerSecond(b) - view.shardOpsPerSecond(a) || size(b) - size(a) || a - b)
+    .slice(0, rowsShownMax)
+    .map((shardId) => {
+      const shard = shards.find(shardId);
+      const role = shard.replicas.find((replica) => replica.storeId === storeId)?.role ?? ReplicaRole.UNSPECIFIED;
+      return {
+        ...buildShardRow(view, shard),
+        keyspace: keyspaces.get(shard.keyspaceId)?.name ?? '',
+        isHash: shard.partitioning === Partitioning.HASH,
+        role: view.findLiveLeader(shardId)?.leaderStoreId === storeId ? 'leader' : enumName(ReplicaRole, role),
+      };
+    });
 }
 
 /** Omits decisions that have neither a goal nor a blocking reason. */
@@ -192,8 +229,8 @@ function listDrains({ member, work: { drains } }: PageContext): Drain[] {
   });
 }
 
-function buildMovesPage({ member, work }: PageContext): Answers['moves'] {
-  const { view, planner } = work;
+function buildMovesPage(context: PageContext): Answers['moves'] {
+  const { view, planner } = context.work;
   const running = [...planner.table.running()];
   const rows = (operators: readonly Operator[]): OperatorRow[] =>
     operators.map((operator) => buildOperatorRow(operator, view.nowMs));
@@ -201,7 +238,7 @@ function buildMovesPage({ member, work }: PageContext): Answers['moves'] {
     running: rows(running.slice(0, rowsShownMax)),
     runningLeftOut: Math.max(0, running.length - rowsShownMax),
     ended: rows(planner.table.history().slice(-rowsShownMax).reverse()),
-    drains: listDrains({ member, work }).slice(0, rowsShownMax),
+    drains: listDrains(context).slice(0, rowsShownMax),
   };
 }
 

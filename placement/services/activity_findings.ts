@@ -1,5 +1,6 @@
 import { rankings, selectHighest } from '../../src/base/request_counts.js';
 import { formatKey } from '../../src/base/text_form/keys.js';
+import type { Finding } from '../../src/dashboard/answers.js';
 import {
   contendedConflictsPerS,
   contendedWaitMsPerS,
@@ -15,19 +16,10 @@ import type { LeaderContext } from './unary.js';
 
 type FindingContext = Pick<LeaderContext, 'work' | 'caller'>;
 
-/** A likely cause of slow requests, and the affected store or shard. The other id is 0. */
-export interface ActivityFinding {
-  readonly text: string;
-  readonly storeId: number;
-  readonly shardId: number;
-}
-
-/**
- * Derives the likely causes of slow requests from the recent activity.
- */
-export function findSlowCauses(context: FindingContext): ActivityFinding[] {
+/** Picks the likely causes of slow requests out of the recent activity. */
+export function findSlowCauses(context: FindingContext): Finding[] {
   const { view, activity } = context.work;
-  const found: ActivityFinding[] = [];
+  const found: Finding[] = [];
   let requestsPerS = 0;
   for (const { storeId } of view.state.stores.all()) {
     const summary = activity.summarize(storeId);

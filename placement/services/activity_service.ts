@@ -125,7 +125,7 @@ function describeStore({ view, activity }: ActivityContext['work'], { storeId, a
   };
 }
 
-export function toRates(perSecond: RequestCounts): RequestRates {
+function toRates(perSecond: RequestCounts): RequestRates {
   return {
     readsPerS: perSecond.reads,
     writesPerS: perSecond.writes,

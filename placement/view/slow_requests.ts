@@ -1,4 +1,4 @@
-import { findLongestPhase, noPhases } from '../../src/base/request_phases.js';
+import { findLongestPhase, noPhases, sumPhasesUs } from '../../src/base/request_phases.js';
 import type { SlowRequest } from '../../src/gen/skerry/v1/activity.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import { laggingLoopMs, slowDiskSyncMs, slowRequestsPerStoreMax } from '../limits.js';
@@ -55,11 +55,13 @@ export class SlowRequests {
   /** Explains the longest phase. This is done on arrival, because it depends on the state of other stores. */
   #explain(storeId: number, request: SlowRequest): string {
     const { phases = noPhases } = request;
+    // A blocked event loop lengthens whichever phase a request is in, because the store notices its end late.
+    const lagMs = (this.#view.report(storeId)?.load?.eventLoopLagP99Us ?? 0) / 1_000;
+    if (lagMs >= laggingLoopMs && 2 * lagMs >= sumPhasesUs(phases) / 1_000)
+      return `busy event loop on store ${storeId}`;
     switch (findLongestPhase(phases)) {
       case 'queue':
-        return (this.#activity.summarize(storeId)?.lagMs ?? 0) >= laggingLoopMs
-          ? `busy event loop on store ${storeId}`
-          : `queue on store ${storeId}`;
+        return `queue on store ${storeId}`;
       case 'lockWait':
         return 'another transaction held the key';
       case 'commit':

@@ -6,7 +6,12 @@ export interface Answers {
   readonly overview: Overview;
   readonly stores: StoreList;
   readonly store: StoreDetail;
+  readonly keyspaces: KeyspaceList;
+  readonly keyspace: KeyspaceDetail;
   readonly keys: KeyMap;
+  readonly hot: HotKeys;
+  readonly slow: SlowList;
+  readonly backups: BackupList;
   readonly shard: ShardDetail;
   readonly moves: Moves;
   readonly data: Data;
@@ -26,6 +31,9 @@ export interface Overview {
   readonly health: 'sound' | 'unsound' | 'not known yet';
   readonly problems: readonly Problem[];
   readonly problemsLeftOut: number;
+  /** Conditions that need attention but leave the cluster healthy. */
+  readonly warnings: readonly Problem[];
+  readonly findings: readonly Finding[];
   /** The stores that are being drained. If a drain is blocked, a problem gives the reason. */
   readonly drains: readonly Drain[];
   /** True if TLS is off although other machines can connect. */
@@ -36,19 +44,36 @@ export interface Overview {
   readonly operatorsRunning: number;
   readonly usedBytes: number;
   readonly capacityBytes: number;
+  /** The newest sample, which does not depend on the time range. */
+  readonly now: Sample | null;
   /** Oldest first. */
   readonly samples: readonly Sample[];
 }
 
-/** The cluster's load during an interval of a few seconds. */
+/** A likely cause of slow requests, and the store or the shard at which it is. The other id is 0. */
+export interface Finding {
+  readonly text: string;
+  readonly storeId: number;
+  readonly shardId: number;
+}
+
+/** The load of the cluster or of a store during one step of a chart. A value that was not measured is null. */
 export interface Sample {
-  /** The end of the interval, in seconds since the Unix epoch. */
+  /** The end of the step, in seconds since the Unix epoch. */
   readonly atS: number;
-  readonly readsPerS: number;
-  readonly writesPerS: number;
-  /** The write latency at the stores in milliseconds, or null if there were no writes. */
+  readonly readsPerS: number | null;
+  readonly writesPerS: number | null;
+  readonly errorsPerS: number | null;
+  readonly conflictsPerS: number | null;
+  readonly lockWaitsPerS: number | null;
+  readonly readP50Ms: number | null;
+  readonly readP99Ms: number | null;
   readonly writeP50Ms: number | null;
   readonly writeP99Ms: number | null;
+  readonly syncMs: number | null;
+  readonly lagMs: number | null;
+  readonly cpuCores: number | null;
+  readonly residentBytes: number | null;
 }
 
 export interface StoreList {
@@ -67,11 +92,14 @@ export interface StoreRow {
   readonly capacityBytes: number;
   readonly leaders: number;
   readonly replicas: number;
-  readonly readsPerS: number;
-  readonly writesPerS: number;
+  /** The measurements of the last few seconds. They are null while the store does not report. */
+  readonly readsPerS: number | null;
+  readonly writesPerS: number | null;
+  readonly readP99Ms: number | null;
   readonly writeP99Ms: number | null;
-  readonly syncP99Ms: number;
-  readonly lagP99Ms: number;
+  readonly syncMs: number | null;
+  readonly lagP99Ms: number | null;
+  readonly cpuCores: number | null;
   /** Human-readable descriptions of the store's problems. */
   readonly remarks: readonly string[];
 }
@@ -84,8 +112,122 @@ export interface Wish {
 }
 
 export interface StoreDetail {
-  readonly storeId: number;
+  readonly store: StoreRow;
+  readonly version: string;
+  readonly engine: string;
+  readonly uptimeMs: number | null;
+  readonly residentBytes: number | null;
+  readonly samples: readonly Sample[];
+  /** The busiest shards that have a replica on the store. */
+  readonly shards: readonly HostedShard[];
   readonly wishes: readonly Wish[];
+}
+
+export interface HostedShard extends ShardRow {
+  readonly keyspace: string;
+  readonly isHash: boolean;
+  readonly role: string;
+}
+
+export interface KeyspaceList {
+  /** Largest first. */
+  readonly keyspaces: readonly KeyspaceSummary[];
+  readonly keyspacesLeftOut: number;
+}
+
+export interface KeyspaceSummary {
+  readonly name: string;
+  readonly isHash: boolean;
+  readonly shards: number;
+  readonly replicas: number;
+  readonly bytes: number;
+  readonly keys: number;
+  /** The limits, or 0 for none. The rate limit is in requests per second. */
+  readonly quotaBytes: number;
+  readonly rateLimit: number;
+  readonly readsPerS: number;
+  readonly writesPerS: number;
+  /** The retention of the change log. It is 0 if only a backup keeps the log, and null if there is no log. */
+  readonly retainMs: number | null;
+}
+
+export interface KeyspaceDetail {
+  readonly keyspace: KeyspaceSummary;
+  /** Oldest first. */
+  readonly samples: readonly Readonly<Record<'atS' | 'readsPerS' | 'writesPerS' | 'bytes', number>>[];
+}
+
+/** An empty keyspace or an id of 0 selects all. */
+export interface RequestFilter {
+  readonly keyspace: string;
+  readonly storeId: number;
+  readonly shardId: number;
+}
+
+export interface RateRow {
+  readonly keyspace: string;
+  readonly shardId: number;
+  readonly readsPerS: number;
+  readonly writesPerS: number;
+  readonly readBytesPerS: number;
+  readonly writtenBytesPerS: number;
+  readonly lockWaitsPerS: number;
+  readonly conflictsPerS: number;
+}
+
+export interface HotKeys {
+  readonly filter: RequestFilter;
+  /** The measure by which keys and shards are ranked. */
+  readonly by: string;
+  readonly findings: readonly Finding[];
+  /** A key is null if the user may not read it. */
+  readonly keys: readonly (RateRow & { readonly key: KeyText | null })[];
+  readonly shards: readonly (RateRow & { readonly leaderStoreId: number })[];
+}
+
+export interface SlowList {
+  readonly filter: RequestFilter;
+  readonly slowestFirst: boolean;
+  /** 0 if no store records slow requests. */
+  readonly thresholdMs: number;
+  readonly requests: readonly SlowRow[];
+}
+
+export interface SlowRow {
+  readonly timeMs: number;
+  readonly storeId: number;
+  readonly sequence: number;
+  readonly keyspace: string;
+  readonly shardId: number;
+  readonly operation: string;
+  /** null if the user may not read it, and empty if the request has none. */
+  readonly key: KeyText | null;
+  readonly outcome: string;
+  readonly cause: string;
+  readonly totalMs: number;
+  readonly queueMs: number;
+  readonly lockWaitMs: number;
+  readonly commitMs: number;
+  readonly applyMs: number;
+  readonly engineMs: number;
+}
+
+export interface BackupList {
+  /** Placement's time, from which ages are computed. */
+  readonly nowMs: number;
+  /** Failed ones come first. */
+  readonly backups: readonly BackupRow[];
+  readonly backupsLeftOut: number;
+}
+
+/** Times are in milliseconds since the Unix epoch, or 0 if the event has not happened. */
+export interface BackupRow {
+  readonly destination: string;
+  readonly endedAtMs: number;
+  /** Why the last attempt failed, or null if it did not. */
+  readonly problem: string | null;
+  readonly succeededAtMs: number;
+  readonly archivedToMs: number;
 }
 
 export type Measure = 'reads' | 'writes' | 'bytes';
@@ -192,6 +334,18 @@ export interface Data extends KeyspaceChoice {
   /** In the order of their encoded keys. */
   readonly entries: readonly EntryRow[];
   /** The encoded start key of the next page in hex, or an empty string after the last page. */
+  readonly next: string;
+  /** null in a hash keyspace, and if the prefix is neither empty nor a tuple. */
+  readonly tree: TupleNode | null;
+}
+
+/** A tuple in the tree that tuple keys form. */
+export interface TupleNode {
+  /** The tuple's ancestors and the tuple itself, shortest first. It is empty for the root. */
+  readonly path: readonly KeyText[];
+  /** The tuples that are one part longer, and are a key or the start of one. */
+  readonly children: readonly { readonly key: KeyText; readonly hasChildren: boolean }[];
+  /** The key at which further children begin in hex, or an empty string if there are none. */
   readonly next: string;
 }
 

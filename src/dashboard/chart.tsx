@@ -1,3 +1,4 @@
+import { bytes } from './format.js';
 import { Component, createRef, h, type VNode } from './vendor/preact.js';
 // This import must precede uPlot, which reads the language while it loads.
 import './language.js';
@@ -14,14 +15,16 @@ interface ChartProps {
   readonly times: readonly number[];
   /** At most two lines. The second is dashed, so they can be told apart without color. */
   readonly lines: readonly Line[];
-  readonly format: (value: number | null) => string;
+  readonly format: (value: number) => string;
 }
 
-const heightPx = 180;
+const heightPx = 160;
 /** A smaller range would put fractions on the axis. */
 const axisMin = 4;
 /** The possible steps of the time axis, in seconds. */
-const minutes = [60, 120, 300, 600];
+const minutes = [60, 120, 300, 600, 1_800, 3_600, 7_200, 14_400, 21_600, 43_200];
+/** The steps of an axis of bytes. */
+const powersOfTwo = Array.from({ length: 54 }, (_, n) => 2 ** n);
 const dark = matchMedia('(prefers-color-scheme: dark)');
 
 export class Chart extends Component<ChartProps> {
@@ -83,9 +86,15 @@ export class Chart extends Component<ChartProps> {
             size: 26,
             incrs: minutes,
           },
-          { ...axis, values: (_plot, values) => values.map(format), size: 62, space: 36 },
+          {
+            ...axis,
+            values: (_plot, values) => values.map((value) => format(value)),
+            size: 66,
+            space: 30,
+            ...(format === bytes ? { incrs: powersOfTwo } : {}),
+          },
         ],
-        padding: [10, 6, 0, 0],
+        padding: [10, 16, 0, 0],
         cursor: { drag: { x: false, y: false }, points: { size: 7 } },
         series: [
           { label: 'At', value: (_plot, time: number | null) => (time === null ? 'now' : clock(time)) },
@@ -95,9 +104,10 @@ export class Chart extends Component<ChartProps> {
             stroke: colour(at === 0 ? '--first' : '--second'),
             width: 1.75,
             ...(at === 0 ? {} : { dash: [5, 3] }),
-            points: { show: false },
+            // A value between two gaps has no line, and would be invisible without a point.
+            points: { show: false, size: 4, fill: colour(at === 0 ? '--first' : '--second'), filter: findIsolated },
             value: (_plot: uPlot, value: number | null, _series: number, index: number | null) =>
-              format(index === null ? (this.props.lines[at]?.values.at(-1) ?? null) : value),
+              formatKnown(format, index === null ? this.props.lines[at]?.values.at(-1) : value),
           })),
         ],
       },
@@ -107,14 +117,25 @@ export class Chart extends Component<ChartProps> {
   }
 
   override render({ title, lines, format }: ChartProps): VNode {
-    const last = lines.map(({ name, values }) => `${name} ${format(values.at(-1) ?? null)}`).join(', ');
+    const last = lines.map(({ name, values }) => `${name} ${formatKnown(format, values.at(-1))}`).join(', ');
     return (
       <figure class="chart">
         <figcaption>{title}</figcaption>
-        <div ref={this.#place} role="img" aria-label={`${title} over the last minutes; now: ${last}`} />
+        <div ref={this.#place} role="img" aria-label={`${title} over time; now: ${last}`} />
       </figure>
     );
   }
+}
+
+function formatKnown(format: ChartProps['format'], value: number | null | undefined): string {
+  return value === null || value === undefined ? '–' : format(value);
+}
+
+/** Returns the indexes of the values whose neighbours are both unknown. */
+function findIsolated(plot: uPlot, series: number): number[] {
+  const values = Array.from(plot.data[series] ?? []);
+  const isKnown = (at: number): boolean => typeof values[at] === 'number';
+  return [...values.keys()].filter((at) => isKnown(at) && !isKnown(at - 1) && !isKnown(at + 1));
 }
 
 function clock(atS: number): string {

@@ -19,7 +19,7 @@ interface Cell {
 const dark = matchMedia('(prefers-color-scheme: dark)');
 
 /** The width is divided into at least this many columns, even while the history is shorter. */
-const columnsMin = 45;
+const columnsMin = 15;
 const rowPxMin = 4;
 const heightPx = 430;
 const axisPx = 22;

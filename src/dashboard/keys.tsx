@@ -2,7 +2,7 @@ import type { KeyMap, Measure } from './answers.js';
 import { bytes, count } from './format.js';
 import { HeatMap } from './heat_map.js';
 import { keyText } from './key_text.js';
-import { KeyspaceSelect, ShardLink, StoreLink, Table } from './parts.js';
+import { Choice, KeyspaceSelect, ShardLink, StoreLink, Table } from './parts.js';
 import { Fragment, h, type VNode } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
 
@@ -16,7 +16,7 @@ export const keys: View<'keys'> = {
     const format = (value: number): string => (map.measure === 'bytes' ? bytes(value) : `${count(value)}/s`);
     return (
       <>
-        <Choice {...map} />
+        <Controls {...map} />
         {map.rows.length === 0 ? (
           <p class="none">There is no keyspace yet.</p>
         ) : (
@@ -43,7 +43,7 @@ export const keys: View<'keys'> = {
   },
 };
 
-function Choice({ measure, ...choice }: KeyMap): VNode {
+function Controls({ measure, ...choice }: KeyMap): VNode {
   const { keyspace } = choice;
   return (
     <form>
@@ -51,15 +51,7 @@ function Choice({ measure, ...choice }: KeyMap): VNode {
         choice={choice}
         choose={(requested) => (location.hash = linkTo('keys', { keyspace: requested, by: measure }))}
       />
-      <ul class="choice" aria-label="Coloured by">
-        {Object.entries(measures).map(([by, name]) => (
-          <li key={by}>
-            <a href={linkTo('keys', { keyspace, by })} aria-current={by === measure ? 'true' : undefined}>
-              {name}
-            </a>
-          </li>
-        ))}
-      </ul>
+      <Choice label="Coloured by" options={measures} chosen={measure} link={(by) => linkTo('keys', { keyspace, by })} />
     </form>
   );
 }

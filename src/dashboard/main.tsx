@@ -1,12 +1,17 @@
 import type { Answers, Page } from './answers.js';
+import { backups } from './backups.js';
 import { data } from './data.js';
 import { timeOfDay } from './format.js';
+import { hot } from './hot.js';
 import { keys } from './keys.js';
+import { keyspace, keyspaces } from './keyspaces.js';
 import { moves } from './moves.js';
 import { overview } from './overview.js';
 import { shard } from './shard.js';
-import { store, stores } from './stores.js';
-import { Component, type ComponentChildren, h, render, type VNode } from './vendor/preact.js';
+import { slow } from './slow.js';
+import { store } from './store.js';
+import { stores } from './stores.js';
+import { Component, type ComponentChildren, Fragment, h, render, type VNode } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
 
 /**
@@ -16,10 +21,23 @@ import { linkTo, type View } from './view.js';
  * in this tab's sessionStorage and sent only in a header, so other sites cannot use it.
  */
 
-const views: { readonly [P in Page]: View<P> } = { overview, stores, store, keys, shard, moves, data };
-const listed: readonly Page[] = ['overview', 'stores', 'keys', 'data', 'moves'];
+const views: { readonly [P in Page]: View<P> } = {
+  overview,
+  stores,
+  store,
+  keyspaces,
+  keyspace,
+  keys,
+  hot,
+  slow,
+  shard,
+  data,
+  moves,
+  backups,
+};
+const listed: readonly Page[] = ['overview', 'stores', 'keyspaces', 'keys', 'hot', 'slow', 'data', 'moves', 'backups'];
 /** The navigation entry that each detail page belongs to. */
-const parents: Partial<Record<Page, Page>> = { store: 'stores', shard: 'keys' };
+const parents: Partial<Record<Page, Page>> = { store: 'stores', keyspace: 'keyspaces', shard: 'keys' };
 const tokenKey = 'skerry-token';
 
 /** Parses a URL fragment of the form `#page?name=value`. */
@@ -147,7 +165,8 @@ class Dashboard extends Component<object, State> {
 /** Renders a page. The cast is needed because the compiler cannot correlate the page and its response. */
 function contentOf({ page, answer: response, about }: Shown): ComponentChildren {
   const { show } = views[page] as View<Page>;
-  return show(response, about);
+  // The key keeps the components of one page, such as its charts, from being reused for the next.
+  return <Fragment key={page}>{show(response, about)}</Fragment>;
 }
 
 /** Focuses the content directly, because the URL fragment selects the page and cannot be an anchor. */

@@ -1,39 +1,28 @@
-import type { Drain, Overview, Sample } from './answers.js';
-import { Chart, type Line } from './chart.js';
-import { bytes, count, duration, milliseconds, plural } from './format.js';
-import { State, StoreLink } from './parts.js';
-import { type ComponentChildren, Fragment, h, type VNode } from './vendor/preact.js';
+import type { Drain, Overview } from './answers.js';
+import { bytes, count, duration, milliseconds, plural, rate } from './format.js';
+import { LoadCharts } from './load_charts.js';
+import { type Figure, Figures, State, StoreLink } from './parts.js';
+import { Findings } from './request_parts.js';
+import { Fragment, h, type VNode } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
 
 /** Shows the health and load of the cluster. */
 export const overview: View<'overview'> = {
   title: 'Overview',
   everyMs: 2_000,
-  show: (seen) => {
-    const { samples } = seen;
-    const times = samples.map(({ atS }) => atS);
-    const line = (name: string, of: (sample: Sample) => number | null): Line => ({ name, values: samples.map(of) });
-    return (
-      <>
-        <Health {...seen} />
-        <Figures {...seen} />
-        <div class="charts">
-          <Chart
-            title="Operations per second"
-            times={times}
-            format={(value) => (value === null ? '–' : count(value))}
-            lines={[line('Reads', (s) => s.readsPerS), line('Writes', (s) => s.writesPerS)]}
-          />
-          <Chart
-            title="Write latency, from proposal to result"
-            times={times}
-            format={milliseconds}
-            lines={[line('Median', (s) => s.writeP50Ms), line('99th percentile', (s) => s.writeP99Ms)]}
-          />
-        </div>
-      </>
-    );
-  },
+  show: (cluster, about) => (
+    <>
+      <Health {...cluster} />
+      <Findings findings={cluster.findings} />
+      <Figures figures={listFigures(cluster)} />
+      <LoadCharts
+        page="overview"
+        about={about}
+        samples={cluster.samples}
+        names={['requests', 'reads', 'writes', 'errors', 'contention', 'slowest']}
+      />
+    </>
+  ),
 };
 
 const texts = {
@@ -42,7 +31,7 @@ const texts = {
   'not known yet': 'Unknown: the new placement leader is waiting for heartbeats from the stores.',
 } as const;
 
-function Health({ health, problems, problemsLeftOut, drains, insecure }: Overview): VNode {
+function Health({ health, problems, problemsLeftOut, warnings, drains, insecure }: Overview): VNode {
   return (
     <section class={`health ${health === 'unsound' ? 'bad' : ''}`} aria-label="Health" aria-live="polite">
       <h2>
@@ -63,6 +52,11 @@ function Health({ health, problems, problemsLeftOut, drains, insecure }: Overvie
           )}
         </ul>
       )}
+      {warnings.map(({ text, cure }) => (
+        <p key={text}>
+          <State tone="warning">{text}</State> <code>{cure}</code>
+        </p>
+      ))}
       {drains.map((drain) => (
         <p key={drain.storeId}>
           <StoreLink id={drain.storeId} /> {drainText(drain)}
@@ -85,26 +79,23 @@ function drainText({ state, leaders, replicas, remainingMs }: Drain): string {
   return `${isDrained ? 'is being drained' : 'is in maintenance'}: ${leaves} left${takes}.`;
 }
 
-function Figures({ samples, storesUp, stores, shards, operatorsRunning, usedBytes, capacityBytes }: Overview): VNode {
-  const now = samples.at(-1);
-  const figures: readonly (readonly [name: string, unit: string, value: ComponentChildren])[] = [
-    ['Reads', 'per second', now === undefined ? '–' : count(now.readsPerS)],
-    ['Writes', 'per second', now === undefined ? '–' : count(now.writesPerS)],
+function listFigures({
+  now,
+  storesUp,
+  stores,
+  shards,
+  operatorsRunning,
+  usedBytes,
+  capacityBytes,
+}: Overview): Figure[] {
+  return [
+    ['Reads', 'per second', rate(now?.readsPerS ?? null)],
+    ['Writes', 'per second', rate(now?.writesPerS ?? null)],
+    ['Read latency', '99th percentile', milliseconds(now?.readP99Ms ?? null)],
     ['Write latency', '99th percentile', milliseconds(now?.writeP99Ms ?? null)],
+    ['Errors', 'per second', rate(now?.errorsPerS ?? null)],
     ['Stores up', `of ${count(stores)}`, <a href={linkTo('stores')}>{count(storesUp)}</a>],
-    ['Shards', `${plural(operatorsRunning, 'move')} in progress`, <a href={linkTo('keys')}>{count(shards)}</a>],
+    ['Shards', `${count(operatorsRunning)} moving`, <a href={linkTo('keys')}>{count(shards)}</a>],
     ['Disk used', `of ${bytes(capacityBytes)}`, bytes(usedBytes)],
   ];
-  return (
-    <dl class="figures">
-      {figures.map(([name, unit, value]) => (
-        <div key={name}>
-          <dt>{name}</dt>
-          <dd>
-            <strong>{value}</strong> <span>{unit}</span>
-          </dd>
-        </div>
-      ))}
-    </dl>
-  );
 }

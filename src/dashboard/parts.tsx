@@ -1,4 +1,4 @@
-import type { KeyspaceChoice, OperatorRow, Wish } from './answers.js';
+import type { KeyspaceChoice, OperatorRow, StoreRow, Wish } from './answers.js';
 import { count, duration } from './format.js';
 import { type ComponentChildren, Fragment, h, type VNode } from './vendor/preact.js';
 import { linkTo } from './view.js';
@@ -59,8 +59,60 @@ export function Table<Row>({ label, columns, rows, keyOf, none }: TableProps<Row
 }
 
 /** A status text with an indicator that differs in both shape and color. */
-export function State({ tone, children }: { tone: 'good' | 'bad' | 'calm'; children: ComponentChildren }): VNode {
+export function State({
+  tone,
+  children,
+}: {
+  tone: 'good' | 'bad' | 'warning' | 'calm';
+  children: ComponentChildren;
+}): VNode {
   return <span class={`state ${tone}`}>{children}</span>;
+}
+
+export function StoreState({ store: { state, remarks } }: { store: StoreRow }): VNode {
+  const tone = remarks.length > 0 ? 'bad' : state === 'up' ? 'good' : 'calm';
+  return <State tone={tone}>{[state, ...remarks].join(', ')}</State>;
+}
+
+export type Figure = readonly [name: string, unit: string, value: ComponentChildren];
+
+/** A row of headline numbers. */
+export function Figures({ figures }: { figures: readonly Figure[] }): VNode {
+  return (
+    <dl class="figures">
+      {figures.map(([name, unit, value]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>
+            <strong>{value}</strong> <span>{unit}</span>
+          </dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
+interface ChoiceProps {
+  readonly label: string;
+  /** The names of the options, by their values. */
+  readonly options: Readonly<Record<string, string>>;
+  readonly chosen: string;
+  readonly link: (value: string) => string;
+}
+
+/** A choice among a few options, each of which is a link. */
+export function Choice({ label, options, chosen, link }: ChoiceProps): VNode {
+  return (
+    <ul class="choice" aria-label={label}>
+      {Object.entries(options).map(([value, name]) => (
+        <li key={value}>
+          <a href={link(value)} aria-current={value === chosen ? 'true' : undefined}>
+            {name}
+          </a>
+        </li>
+      ))}
+    </ul>
+  );
 }
 
 export function KeyspaceSelect(props: { choice: KeyspaceChoice; choose: (keyspace: string) => void }): VNode {
@@ -84,6 +136,10 @@ export function KeyspaceSelect(props: { choice: KeyspaceChoice; choose: (keyspac
 
 export function StoreLink({ id }: { id: number }): VNode {
   return <a href={linkTo('store', { store: id })}>{`store ${id}`}</a>;
+}
+
+export function KeyspaceLink({ name }: { name: string }): VNode {
+  return <a href={linkTo('keyspace', { keyspace: name })}>{name}</a>;
 }
 
 export function ShardLink({ id }: { id: number }): VNode {

@@ -1,6 +1,6 @@
 import { bytes, count } from './format.js';
 import { keyText } from './key_text.js';
-import { Operators, State, StoreLink, Table, Wishes } from './parts.js';
+import { KeyspaceLink, Operators, State, StoreLink, Table, Wishes } from './parts.js';
 import { Fragment, h } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
 
@@ -13,13 +13,17 @@ export const shard: View<'shard'> = {
       <h2>{`Shard ${shardId}`}</h2>
       <p>
         {'Keyspace '}
-        <a href={linkTo('keys', { keyspace })}>{keyspace}</a>
+        <KeyspaceLink name={keyspace} />
         {', from '}
         <bdi>{keyText(start, isHash)}</bdi>
         {' up to '}
         <bdi>{end.hex === '' ? 'the end of the keyspace' : keyText(end, isHash)}</bdi>
-        {`. ${count(load.keys)} keys, ${bytes(load.bytes)}, ${count(load.readsPerS)} reads/s, ${count(load.writesPerS)} writes/s. `}
+        {`. ${count(load.keys)} keys, ${bytes(load.bytes)}, ${count(load.readsPerS)} reads/s, ${count(load.writesPerS)} writes/s.`}
+      </p>
+      <p class="summary">
         <a href={linkTo('data', { keyspace, from: start.hex })}>Browse entries</a>
+        <a href={linkTo('hot', { shard: shardId })}>Its hot keys</a>
+        <a href={linkTo('slow', { shard: shardId })}>Its slow requests</a>
       </p>
       <h3>Replicas</h3>
       <Table

@@ -1,6 +1,6 @@
 import type { StoreRow } from './answers.js';
-import { bytes, count, milliseconds, plural } from './format.js';
-import { State, StoreLink, Table, Wishes } from './parts.js';
+import { bytes, count, milliseconds, percent, plural, rate } from './format.js';
+import { StoreLink, StoreState, Table } from './parts.js';
 import { Fragment, h, type VNode } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
 
@@ -26,12 +26,14 @@ export const stores: View<'stores'> = {
           none="No store matches."
           columns={[
             { title: 'Store', cell: ({ storeId }) => <StoreLink id={storeId} /> },
-            { title: 'State', cell: stateOf },
-            { title: 'Reads/s', isNumber: true, cell: ({ readsPerS }) => count(readsPerS) },
-            { title: 'Writes/s', isNumber: true, cell: ({ writesPerS }) => count(writesPerS) },
+            { title: 'State', cell: (row) => <StoreState store={row} /> },
+            { title: 'Reads/s', isNumber: true, cell: ({ readsPerS }) => rate(readsPerS) },
+            { title: 'Writes/s', isNumber: true, cell: ({ writesPerS }) => rate(writesPerS) },
+            { title: 'Read p99', isNumber: true, cell: ({ readP99Ms }) => milliseconds(readP99Ms) },
             { title: 'Write p99', isNumber: true, cell: ({ writeP99Ms }) => milliseconds(writeP99Ms) },
-            { title: 'Sync p99', isNumber: true, cell: ({ syncP99Ms }) => milliseconds(syncP99Ms) },
-            { title: 'Loop lag p99', isNumber: true, cell: ({ lagP99Ms }) => milliseconds(lagP99Ms) },
+            { title: 'Sync', isNumber: true, cell: ({ syncMs }) => milliseconds(syncMs) },
+            { title: 'Loop lag', isNumber: true, cell: ({ lagP99Ms }) => milliseconds(lagP99Ms) },
+            { title: 'CPU', isNumber: true, cell: ({ cpuCores }) => percent(cpuCores) },
             { title: 'Leaders', isNumber: true, cell: ({ leaders }) => count(leaders) },
             { title: 'Replicas', isNumber: true, cell: ({ replicas }) => count(replicas) },
             { title: 'Disk', isNumber: true, cell: diskOf },
@@ -50,11 +52,6 @@ function search({ currentTarget }: { readonly currentTarget: HTMLInputElement })
   location.replace(linkTo('stores', find === '' ? {} : { find }));
 }
 
-function stateOf({ state, remarks }: StoreRow): VNode {
-  const tone = remarks.length > 0 ? 'bad' : state === 'up' ? 'good' : 'calm';
-  return <State tone={tone}>{[state, ...remarks].join(', ')}</State>;
-}
-
 function diskOf({ usedBytes, capacityBytes }: StoreRow): VNode {
   return (
     <>
@@ -65,18 +62,3 @@ function diskOf({ usedBytes, capacityBytes }: StoreRow): VNode {
     </>
   );
 }
-
-/** Explains why a store gains or loses shards. */
-export const store: View<'store'> = {
-  title: 'Store',
-  everyMs: 2_000,
-  show: ({ storeId, wishes }) => (
-    <>
-      <h2>{`Scheduling decisions for store ${storeId}`}</h2>
-      <Wishes wishes={wishes} />
-      <p>
-        <a href={linkTo('stores')}>All stores</a>
-      </p>
-    </>
-  ),
-};

@@ -5,6 +5,8 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { certificatePaths } from '../../src/local_cluster/certificates.js';
 import { AdminClient, SkerryClient } from '../../src/client/index.js';
+import { parseKey } from '../../src/base/text_form/keys.js';
+import { runSkerry } from '../cli/support/run_skerry.js';
 import { clusterFor } from '../cluster/support.js';
 import { findBrowser, startBrowser } from './support/browser.js';
 
@@ -84,9 +86,47 @@ t.test('the dashboard shows the state of a cluster in a browser', { skip }, asyn
     await entries.getByText(`found/${markup}`).waitFor();
   });
 
+  await t.test('walks tuple keys as a tree', async (t) => {
+    for (const id of [7, 8]) await client.set(Buffer.from(parseKey(`["user", ${id}, "name"]`)), 'Ada');
+    await open('Data');
+    const tree = page.getByRole('region', { name: 'Tuple keys' });
+    for (const name of ['"user"', '8']) await tree.getByRole('link', { name, exact: true }).click();
+    await tree.getByRole('link', { name: '"name"' }).waitFor();
+    t.same(await page.getByRole('rowheader').allInnerTexts(), ['["user", 8, "name"]']);
+    t.equal(await page.getByLabel('Key or prefix').inputValue(), '["user", 8]');
+  });
+
+  await t.test('shows the quota and history of a keyspace, backups, and another time range', async (t) => {
+    await cluster.withAdmin((admin) => admin.setKeyspaceLimits('default', { storageBytes: 2 ** 30 }));
+    await client.history.setRetention(2 * 3_600_000);
+    await open('Keyspaces');
+    const keyspaces = page.getByRole('region', { name: 'Keyspaces' });
+    for (const text of ['0% of 1 GiB', '2 h']) await keyspaces.getByText(text).waitFor();
+    await keyspaces.getByRole('link', { name: 'default' }).click();
+    await figure(page, 'Size').getByText('of a quota of 1 GiB').waitFor();
+    await open('Backups');
+    await page.getByText('No backup has been taken').waitFor();
+    const destination = t.testdir();
+    t.equal((await runSkerry(['backup', 'create', '--to', destination], { env: cluster.environment })).code, 0);
+    await page.getByRole('row').filter({ hasText: destination }).getByText('complete', { exact: true }).waitFor();
+    await open('Overview');
+    await page.getByRole('link', { name: '6 hours' }).click();
+    await page.locator('[aria-current]').getByText('6 hours').waitFor();
+  });
+
   await t.test('no page is wider than a phone', async () => {
     await page.setViewportSize({ width: 360, height: 700 });
-    for (const name of ['Overview', 'Stores', 'Key map', 'Data', 'Moves']) {
+    for (const name of [
+      'Overview',
+      'Stores',
+      'Keyspaces',
+      'Key map',
+      'Hot keys',
+      'Slow requests',
+      'Data',
+      'Moves',
+      'Backups',
+    ]) {
       await open(name);
       await page.getByRole('heading', { name, level: 1 }).waitFor({ state: 'attached' });
       t.equal(await page.evaluate('document.documentElement.scrollWidth'), 360, name);
@@ -105,6 +145,9 @@ t.test('the dashboard shows the state of a cluster in a browser', { skip }, asyn
     const first = page.getByRole('region', { name: 'Stores' }).getByRole('row').nth(1);
     await first.getByText(/no heartbeat for/).waitFor();
     t.match(await first.innerText(), /^store 3/, 'it stands first');
+    await first.getByRole('link').click();
+    t.match(await figure(page, 'CPU').innerText(), /–/, 'its page shows no stale measurements');
+    await open('Stores');
     await cluster.addStore();
     await page.getByRole('link', { name: 'store 4' }).waitFor();
     await open('Overview');

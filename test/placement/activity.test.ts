@@ -80,16 +80,15 @@ t.test('a slow request names its phase and its cause', async (t) => {
     t.match(await admin.listSlowRequests(), { requests: { length: 0 }, thresholdMs: 100 });
   });
 
-  await world.test(t, 'the disk of the leader and of one follower', async (t, kv) => {
-    const slow = [leader, must(followers[0], 'a follower')];
-    for (const machine of slow) machine.slowSyncMs = machine === leader ? 300 : 600;
+  await world.test(t, 'the disk of the leader, within seconds', async (t, kv) => {
+    leader.slowSyncMs = 300;
     await repeat(world, 5_000, 700, (n) => kv.set('key', n));
     const request = await newestSlowRequest(world, admin);
     t.match(request, { operation: 'write', shardId, storeId: leader.storeId, outcome: 'ok' });
     t.equal(request.cause, `slow disk on store ${leader.storeId}`);
     t.ok((request.phases?.syncUs ?? 0) >= 300_000);
-    t.match((await admin.getActivity()).findings, [/has a slow disk: a sync takes [36]0\d ms/, /slow disk/]);
-    for (const machine of slow) machine.slowSyncMs = 0;
+    t.match((await admin.getActivity()).findings, [/has a slow disk: a sync takes 30\d ms/]);
+    leader.slowSyncMs = 0;
   });
 
   await world.test(t, 'the disks of the followers', async (t, kv) => {

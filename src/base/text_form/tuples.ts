@@ -36,6 +36,18 @@ export function formatParts(bytes: Uint8Array): string {
   return parts.join(', ');
 }
 
+/** Returns the offset at which each complete part of a key ends. It is empty if the key is not a tuple. */
+export function findPartEnds(key: Uint8Array): number[] {
+  const ends: number[] = [];
+  for (let at = 0; key[at] === (at === 0 ? tupleMark : partSeparator);) {
+    const part = readPart(key.subarray(at + 1));
+    if (part === null) break;
+    at += 1 + part.length;
+    ends.push(at);
+  }
+  return ends;
+}
+
 function formatIncomplete(bytes: Uint8Array): string {
   const text = bytes[0] === codes.string && !bytes.includes(0) ? decodeUtf8(bytes.subarray(1)) : null;
   if (text !== null) return `${formatString(text)}...`;

@@ -1,20 +1,20 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { authorizationKey, formatAuthorization } from '../../../src/access/token.js';
-import type { Data } from '../../../src/dashboard/answers.js';
+import type { Data, Page } from '../../../src/dashboard/answers.js';
 import { prefixOf } from '../../../src/dashboard/key_input.js';
 import { keyText } from '../../../src/dashboard/key_text.js';
 import { Permission } from '../../../src/gen/skerry/v1/access.js';
 import { DashboardService } from '../../../src/gen/skerry/v1/dashboard.js';
 import { VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
-import { rowsShownMax } from '../../../placement/limits.js';
+import { rowsShownMax, treeChildrenShownMax } from '../../../placement/limits.js';
 import { GuardedWorld } from '../../access/support/guarded_world.js';
 import type { CreateKeyspaceOptions } from '../../../src/client/index.js';
 
 /** Sends requests as a browser does. An error is returned as its kind. */
 async function browser(keyspace?: CreateKeyspaceOptions): Promise<{
   guarded: GuardedWorld;
-  look: (about: Record<string, string>, token?: string) => Promise<Data | string>;
+  look: (about: Record<string, string>, token?: string, page?: Page) => Promise<Data | string>;
 }> {
   const guarded = await GuardedWorld.start(keyspace);
   const { clock, cluster } = guarded.world;
@@ -22,9 +22,13 @@ async function browser(keyspace?: CreateKeyspaceOptions): Promise<{
   const dial = cluster.environment.net.rpc.dial('browser', new VirtualRuntime(clock, 7));
   const channel = dial(must(placement, 'a placement member').name);
   const clusterId = must(placement?.member, 'a member').state.clusterId;
-  const look = async (about: Record<string, string>, token = guarded.adminToken): Promise<Data | string> => {
+  const look = async (
+    about: Record<string, string>,
+    token = guarded.adminToken,
+    page = 'data',
+  ): Promise<Data | string> => {
     const headers = { [authorizationKey]: formatAuthorization(token) };
-    const request = { clusterId, page: 'data', about };
+    const request = { clusterId, page, about };
     const { json, error } = await guarded.world.resolve(
       channel.unary(DashboardService.look, request, { timeoutMs: 10_000, headers }),
     );
@@ -96,4 +100,60 @@ t.test('finds a key in a hash keyspace, and lists all keys slot by slot', async 
   await guarded.world.resolve(Promise.all(names.map((name) => kv.set(name, name))));
   t.same(texts(page(await look({ prefix: prefixOf('key-7') }))), ['key-7']);
   t.same(texts(page(await look({}))).sort(), names.sort());
+});
+
+t.test('walks tuple keys as a tree', async (t) => {
+  const { guarded, look } = await browser({ splitKeys: [Buffer.from(prefixOf('["user", 20]'), 'hex')] });
+  const kv = await guarded.connect('writer', guarded.adminToken);
+  const users = Array.from({ length: treeChildrenShownMax + 5 }, (_, id) => id);
+  const keys = [
+    'not a tuple',
+    ['config'],
+    ['user'],
+    ['user\0'],
+    ...users.map((id) => ['user', id]),
+    ...Array.from({ length: 300 }, (_, n) => ['user', 3, 'order', n]),
+    ['user', treeChildrenShownMax - 1, 'name'],
+    [7, true],
+  ];
+  await guarded.world.resolve(Promise.all(keys.map((key) => kv.set(key, 1))));
+  const open = async (tuple: string, children = '', token?: string) => {
+    const node = must(page(await look({ prefix: prefixOf(tuple), children }, token)).tree, 'a node');
+    const names = node.children.map(({ key, hasChildren }) => `${keyText(key, false)}${hasChildren ? '+' : ''}`);
+    return { names, path: node.path.map((key) => keyText(key, false)), next: node.next };
+  };
+  t.same(await open(''), { names: ['["config"]', '["user"]+', '["user\\u0000"]', '[7]+'], path: [], next: '' });
+  const first = await open('["user"]');
+  const second = await open('["user"]', first.next);
+  t.same([first.names.length, second.next], [treeChildrenShownMax, '']);
+  t.same(
+    [...first.names, ...second.names],
+    users.map((id) => `["user", ${id}]${id === 3 || id === treeChildrenShownMax - 1 ? '+' : ''}`),
+  );
+  const inner = { names: ['["user", 3, "order"]+'], path: ['["user"]', '["user", 3]'], next: '' };
+  t.same(await open('["user", 3]'), inner);
+  t.equal(page(await look({ prefix: prefixOf('not') })).tree, null);
+  const grant = Buffer.from(prefixOf('["user", 3]'), 'hex');
+  const { token } = await guarded.user('one', [Permission.READ, grant], [Permission.CLUSTER_READ]);
+  t.same(await open('["user", 3]', '', token), inner);
+  t.same((await open('["user", 3]', prefixOf('["user", 4]'), token)).names, []);
+  t.equal(await look({ prefix: prefixOf('["user"]') }, token), 'permissionDenied');
+});
+
+t.test('a cached page does not reveal a key to another user', async (t) => {
+  const { guarded, look } = await browser();
+  const { world } = guarded;
+  const kv = await guarded.connect('writer', guarded.adminToken);
+  const { token } = await guarded.user('ops', [Permission.CLUSTER_READ]);
+  for (const machine of world.cluster.stores) machine.slowSyncMs = 150;
+  await world.resolve(kv.set('secret', 1));
+  await world.resolve(Promise.all(Array.from({ length: 1_000 }, () => kv.get('secret'))));
+  await world.clock.advance(1_500);
+  const secret = new RegExp(`secret|${prefixOf('secret')}`);
+  for (const name of ['overview', 'hot', 'slow'] as const) {
+    t.match(JSON.stringify(await look({}, guarded.adminToken, name)), secret, name);
+    const restricted = await look({}, token, name);
+    t.type(restricted, 'object');
+    t.notMatch(JSON.stringify(restricted), secret, name);
+  }
 });

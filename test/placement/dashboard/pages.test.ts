@@ -73,3 +73,16 @@ t.test('a drain is not a health issue unless it is blocked', async (t) => {
     return problems.some(({ cure }) => cure.startsWith('skerry shard why'));
   });
 });
+
+t.test('rejects malformed parameters with their name', async (t) => {
+  const cluster = await ScriptedCluster.start(3);
+  for (const [page, name, value] of [
+    ['overview', 'minutes', '7'],
+    ['store', 'store', 'one'],
+    ['hot', 'by', 'toString'],
+    ['slow', 'shard', '-1'],
+  ] as const) {
+    const { error } = await cluster.call(DashboardService.look, { page, about: { [name]: value } });
+    t.match(error?.detail, { $case: 'invalidArgument', value: { field: name } });
+  }
+});

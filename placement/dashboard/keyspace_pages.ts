@@ -1,0 +1,48 @@
+import type { KeyspaceDetail, KeyspaceList, KeyspaceSummary } from '../../src/dashboard/answers.js';
+import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
+import { rowsShownMax } from '../limits.js';
+import type { KeyspaceRecord } from '../state/state_records.js';
+import { measureKeyspace } from '../view/keyspace_sizes.js';
+import type { PageContext, PageQuery } from './page_query.js';
+
+export function buildKeyspaceList(context: PageContext): KeyspaceList {
+  const all = [...context.member.state.keyspaces.all()].filter(({ phase }) => phase !== 'planning');
+  const rows = all.map(summarizer(context)).sort((a, b) => b.bytes - a.bytes || a.name.localeCompare(b.name));
+  return { keyspaces: rows.slice(0, rowsShownMax), keyspacesLeftOut: Math.max(0, rows.length - rowsShownMax) };
+}
+
+export function buildKeyspaceDetail(context: PageContext, { keyspace = '' }: PageQuery): KeyspaceDetail {
+  const record = context.member.state.keyspaces.findNamed(keyspace);
+  const sum = (values: Float32Array): number => Math.round(values.reduce((a, b) => a + b, 0));
+  return {
+    keyspace: summarizer(context)(record),
+    samples: context.work.history.keys.all.flatMap(({ atWallMs, keyspaces }) => {
+      const bands = keyspaces.get(record.keyspaceId);
+      if (bands === undefined) return [];
+      const atS = Math.round(atWallMs / 1_000);
+      return [{ atS, readsPerS: sum(bands.reads), writesPerS: sum(bands.writes), bytes: sum(bands.bytes) }];
+    }),
+  };
+}
+
+/** Returns a function that describes a keyspace. The reports of the stores are combined only once. */
+function summarizer({ work: { view, activity } }: PageContext): (keyspace: KeyspaceRecord) => KeyspaceSummary {
+  const loads = new Map(activity.combine('keyspaces').map(({ keyspaceId, perSecond }) => [keyspaceId, perSecond]));
+  const retentions = new Map<number, number>();
+  for (const { storeId } of view.state.stores.all()) {
+    for (const { keyspaceId, retainMs } of activity.latest(storeId)?.changeLogs ?? []) {
+      retentions.set(keyspaceId, Math.max(retainMs, retentions.get(keyspaceId) ?? 0));
+    }
+  }
+  return ({ keyspaceId, name, partitioning, replicaCount, limits }) => ({
+    name,
+    isHash: partitioning === Partitioning.HASH,
+    replicas: replicaCount,
+    ...measureKeyspace(view, keyspaceId),
+    quotaBytes: limits?.storageBytes ?? 0,
+    rateLimit: limits?.requestsPerSecond ?? 0,
+    readsPerS: loads.get(keyspaceId)?.reads ?? 0,
+    writesPerS: loads.get(keyspaceId)?.writes ?? 0,
+    retainMs: retentions.get(keyspaceId) ?? null,
+  });
+}
