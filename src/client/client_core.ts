@@ -48,6 +48,7 @@ export interface ClientStats extends RouterStats {
 export type OperationSink = Pick<
   ClientCore,
   | 'keyspace'
+  | 'address'
   | 'runtime'
   | 'submit'
   | 'submitStep'
@@ -62,6 +63,8 @@ export type OperationSink = Pick<
 /** Provides the router with I/O: connections and timers. An idle client has no timer running. */
 export class ClientCore implements RouterPort, TransactionPort {
   readonly keyspace: Keyspace;
+  /** The first configured address of placement. It names the cluster in traces. */
+  readonly address: string;
   readonly timeoutMs: number;
   readonly runtime: Runtime;
   /** True if placement's last response said that the keyspace does not exist. */
@@ -98,6 +101,7 @@ export class ClientCore implements RouterPort, TransactionPort {
 
   private constructor(options: CoreOptions, placement: PlacementClient, keyspace: Keyspace) {
     this.keyspace = keyspace;
+    this.address = options.addresses[0] ?? '';
     this.timeoutMs = options.timeoutMs;
     this.runtime = options.runtime;
     this.#placement = placement;

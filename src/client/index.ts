@@ -114,3 +114,4 @@ export type { RawTransactionOptions } from './raw_types.js';
 export type { RawTransaction, TransactionReadOptions, TransactionScanOptions } from './transactions/raw_transaction.js';
 export type { Committed } from './transactions/runner.js';
 export type { ReadOnlyTransaction, Transaction, TransactionListOptions, TransactionOptions } from './kv/transaction.js';
+export { type TracedOperation, type TracedOperationName, tracingChannelName } from './tracing.js';

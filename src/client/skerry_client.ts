@@ -46,6 +46,7 @@ import {
   type WriteAnswer,
   type WriteRequest,
 } from './raw_types.js';
+import { listKeys, nameWrite, shouldTrace, trace } from './tracing.js';
 import { commitAtomically } from './transactions/commit.js';
 import type { RawTransaction } from './transactions/raw_transaction.js';
 import { type Committed, TransactionRunner } from './transactions/runner.js';
@@ -106,6 +107,7 @@ export class SkerryClient {
    * modify the key and value buffers until then.
    */
   set(key: KeyLike, value: ValueLike, options: SetOptions = noOptions): Promise<number> {
+    if (shouldTrace()) return trace(this.#core, 'set', [key], () => this.set(key, value, options));
     return new Promise((resolve, reject) => {
       check.checkOptionNames(options, check.setOptionNames);
       const { tag = 0, expireInMs = 0 } = options;
@@ -116,6 +118,7 @@ export class SkerryClient {
 
   /** Deletes a key, whether or not it exists. Resolves with the revision of the write. */
   delete(key: KeyLike, options: OperationOptions = noOptions): Promise<number> {
+    if (shouldTrace()) return trace(this.#core, 'delete', [key], () => this.delete(key, options));
     return new Promise((resolve, reject) => {
       check.checkOptionNames(options, check.writeOptionNames);
       this.#write(
@@ -134,6 +137,8 @@ export class SkerryClient {
     value: ValueLike | null,
     options: OperationOptions = noOptions,
   ): Promise<SwapResult> {
+    if (shouldTrace())
+      return trace(this.#core, 'compareAndSwap', [key], () => this.compareAndSwap(key, expected, value, options));
     return new Promise((resolve, reject) => {
       check.checkOptionNames(options, check.writeOptionNames);
       const mutation = toWireMutation({ type: 'compareAndSwap', key, expected, value });
@@ -163,6 +168,7 @@ export class SkerryClient {
 
   /** Returns the value of a key, or null if the key does not exist. */
   get(key: KeyLike, options: ReadOptions = noOptions): Promise<Buffer | null> {
+    if (shouldTrace()) return trace(this.#core, 'get', [key], () => this.get(key, options));
     return new Promise((resolve, reject) => {
       this.#getRow(key, options, (row) => resolve(row === null ? null : decodeRow(row).value), reject);
     });
@@ -170,6 +176,7 @@ export class SkerryClient {
 
   /** Returns the value of a key with its revision and expiry, or null if the key does not exist. */
   getEntry(key: KeyLike, options: ReadOptions = noOptions): Promise<DecodedRow | null> {
+    if (shouldTrace()) return trace(this.#core, 'get', [key], () => this.getEntry(key, options));
     return new Promise((resolve, reject) => {
       this.#getRow(key, options, (row) => resolve(row === null ? null : decodeRow(row)), reject);
     });
@@ -198,6 +205,7 @@ export class SkerryClient {
 
   /** Returns whether a key exists. */
   async exists(key: KeyLike, options: ReadOptions = noOptions): Promise<boolean> {
+    if (shouldTrace()) return trace(this.#core, 'exists', [key], () => this.exists(key, options));
     if (this.#binding.isStale) await this.#binding.rebind();
     return new Promise((resolve, reject) => {
       check.checkOptionNames(options, check.readOptionNames);
@@ -235,6 +243,7 @@ export class SkerryClient {
 
   /** Like batchGet(), but includes revisions and expiry times. */
   async getEntries(keys: readonly KeyLike[], options: ReadOptions = noOptions): Promise<(DecodedRow | null)[]> {
+    if (shouldTrace()) return trace(this.#core, 'getMany', keys, () => this.getEntries(keys, options));
     if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.readOptionNames);
     checkBatchSize(keys.length, 'keys');
@@ -281,6 +290,8 @@ export class SkerryClient {
     mutations: readonly ClientMutation[],
     options: BatchWriteOptions = noOptions,
   ): Promise<{ applied: boolean }> {
+    if (shouldTrace())
+      return trace(this.#core, 'batchWrite', listKeys(mutations), () => this.batchWrite(mutations, options));
     if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.batchWriteOptionNames);
     const atomic = options.atomic ?? false;
@@ -304,6 +315,10 @@ export class SkerryClient {
    * applied
    */
   async write(request: WriteRequest, options: OperationOptions = noOptions): Promise<WriteAnswer> {
+    if (shouldTrace())
+      return trace(this.#core, nameWrite(request.mutations), listKeys(request.mutations), () =>
+        this.write(request, options),
+      );
     if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.writeOptionNames);
     const { report = false } = request;
@@ -330,6 +345,7 @@ export class SkerryClient {
     body: (transaction: RawTransaction) => T | Promise<T>,
     options: RawTransactionOptions = noOptions,
   ): Promise<Committed<T>> {
+    if (shouldTrace()) return trace(this.#core, 'transaction', [], () => this.transaction(body, options));
     check.checkOptionNames(options, transactionOptionNames);
     const { report, allowUnlockedRanges } = options;
     const keys = options.keys?.map((key) => check.validateKey(key)) ?? [];
@@ -402,6 +418,7 @@ export class SkerryClient {
    * applies to each page, and `deadline` to the whole count.
    */
   async count(options: CountOptions = noOptions): Promise<number> {
+    if (shouldTrace()) return trace(this.#core, 'count', [], () => this.count(options));
     if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.countOptionNames);
     return countRows(this.#core, {
@@ -478,6 +495,7 @@ export class SkerryClient {
    *   `fullScan`, which scans the whole keyspace and deletes the keys individually.
    */
   async deleteRange(range: UserKeyRange, options: OperationOptions = noOptions): Promise<void> {
+    if (shouldTrace()) return trace(this.#core, 'deleteRange', [], () => this.deleteRange(range, options));
     if (this.#binding.isStale) await this.#binding.rebind();
     const bounds = check.parseDeletionBounds(range);
     check.checkOptionNames(options, check.writeOptionNames);

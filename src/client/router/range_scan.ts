@@ -4,6 +4,7 @@ import type { KeyRow } from '../../wire/kv_codec.js';
 import { computeDeadlineMs, type KeyBounds, type TimeLimits } from '../arguments.js';
 import type { OperationSink } from '../client_core.js';
 import { invalidArgument } from '../errors.js';
+import { shouldTrace, trace } from '../tracing.js';
 import { ScanOperation, type ScanPage } from './repeatable_operations.js';
 
 const noKey: Buffer = Buffer.alloc(0);
@@ -37,12 +38,12 @@ export async function* scanPages(
     range = rangeAfterKey(range, encodeKey(partitioning, request.after), request.reverse);
   }
   let remaining = request.limit;
-  let pending = range === null ? null : fetchPage(core, request, range, remaining);
+  let pending = range === null ? null : fetchTracedPage(core, request, range, remaining);
   while (pending !== null && range !== null) {
     const page: ScanPage = await pending;
     remaining -= page.rows.length;
     range = remaining > 0 ? rangeAfter(page, range, request.reverse) : null;
-    pending = range === null ? null : fetchPage(core, request, range, remaining);
+    pending = range === null ? null : fetchTracedPage(core, request, range, remaining);
     // Avoid an unhandled rejection if the prefetch fails before it is awaited, or after the caller has
     // stopped.
     pending?.catch(() => undefined);
@@ -99,6 +100,17 @@ export function hasHashTag(prefix: Buffer): boolean {
 interface PageRequest extends Omit<ScanRequest, 'start' | 'end' | 'fullScan' | 'limit' | 'after'> {
   /** If this is given, the store counts the rows instead of returning them. See ScanOp. */
   readonly countBelow?: Buffer;
+}
+
+/** Each page is traced by itself, because the time between two pages belongs to the caller. */
+function fetchTracedPage(
+  core: OperationSink,
+  request: PageRequest,
+  range: KeySpan,
+  remaining: number,
+): Promise<ScanPage> {
+  if (shouldTrace()) return trace(core, 'scan', [], () => fetchTracedPage(core, request, range, remaining));
+  return fetchPage(core, request, range, remaining);
 }
 
 export function fetchPage(

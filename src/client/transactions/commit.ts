@@ -84,6 +84,7 @@ export function bypassQueues(core: OperationSink, failsOnLockConflict = false): 
   };
   return {
     keyspace,
+    address: core.address,
     runtime,
     submit,
     submitStep: submit,
