@@ -18,8 +18,8 @@ const newKeyspaceShards = 16;
 const ticksPerSecond = 4;
 
 /**
- * `npm run bench -- placement_scale` runs the planner on a large simulated cluster, on virtual time and without
- * I/O. It reports the CPU time that the placement leader's decisions take per simulated second, and their
+ * `npm run bench -- placement_scale` runs the planner on a large simulated cluster, on virtual time and
+ * without I/O. It reports the CPU time that the leader's decisions take per simulated second, and their
  * longest pause, in a balanced cluster, after a machine is added, and after a machine is lost.
  */
 export const run = workload('placement_scale', specs, ({ hosts, processes, shards, seconds }, report) => {

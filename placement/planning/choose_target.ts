@@ -134,7 +134,7 @@ export function findTarget(
   return best === null ? { store: null, rejected } : { store: best.store };
 }
 
-/** Returns a function that rates the zones of the voters after adding a store. It is computed once per zone. */
+/** Returns a function that rates the zones of the voters after adding a store, once per zone. */
 function zoneRanker(rules: PlacementRules, voters: readonly StoreRecord[]): (store: StoreRecord) => number {
   const ranks = new Map<string | undefined, number>();
   return (store) => {

@@ -24,7 +24,7 @@ export interface InitialPlacement {
   readonly loads: readonly StoreLoad[];
 }
 
-/** The stores that a shard takes from the ring, whose cost is quadratic in them. The others follow in order. */
+/** The stores that a shard takes from the ring, at a quadratic cost. The others follow in order. */
 const ringStoresMax = 64;
 /** The virtual nodes of a store. A cluster with more stores uses fewer, which bounds the cost of the ring. */
 const vnodesPerStore = 40;

@@ -19,7 +19,7 @@ import { SkerryError, type TracedOperation, tracingChannelName } from '../client
 export interface SkerryInstrumentationConfig {
   /** If false, the instrumentation does nothing until enable() is called. Default: true. */
   readonly enabled?: boolean;
-  /** If true, only operations within another span get a span. Lease renewals then have none. Default: false. */
+  /** If true, only operations within another span get a span, unlike lease renewals. Default: false. */
   readonly requireParentSpan?: boolean;
   /** If true, `db.query.text` has the keys of each operation. Values are never recorded. Default: false. */
   readonly recordKeys?: boolean;

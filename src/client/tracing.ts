@@ -91,7 +91,7 @@ export function listKeys(mutations: readonly (ClientMutation | undefined)[] | un
   return isList ? (mutations ?? []).flatMap((mutation) => (mutation?.key === undefined ? [] : [mutation.key])) : [];
 }
 
-/** Names a write of one key after its mutation, because the typed API sends `delete()` and others this way. */
+/** Names a write of one key after its mutation, because the typed API's `delete()` is such a write. */
 export function nameWrite(mutations: readonly (ClientMutation | undefined)[] | undefined): TracedOperationName {
   const only = mutations?.length === 1 ? mutations[0] : undefined;
   return (only?.type === 'fold' ? only.by : only?.type) ?? 'atomic';

@@ -42,7 +42,7 @@ export class SupervisedStore {
     const child = this.#child;
     if (child === null) return;
     const closed = new Promise((resolve) => child.once('close', resolve));
-    // A signal would be the second one after Ctrl-C, which the whole process group gets, and abort the shutdown.
+    // Ctrl-C reaches the whole process group, so a signal would be the second one and abort the shutdown.
     child.stdin?.destroy();
     const timer = setTimeout(() => {
       this.#options.logger.error({ pid: child.pid }, 'a store did not stop in time and is killed');

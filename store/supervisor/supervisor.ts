@@ -39,8 +39,8 @@ export function asSupervisedStore(own: OwnProcess<StoreConfig>): OwnProcess<Stor
 
 /**
  * Runs several stores on one machine, because a store is one event loop (`skerry-store --processes`). Each is
- * an ordinary store process with the supervisor's arguments, followed by the flags of its plan. The supervisor
- * is not on the path of any request.
+ * an ordinary store process with the supervisor's arguments, followed by the flags of its plan. The
+ * supervisor is not on the path of any request.
  */
 export class Supervisor {
   readonly #own: OwnProcess<StoreConfig>;
