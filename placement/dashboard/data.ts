@@ -1,7 +1,7 @@
 import { encodeKey, endOfPrefix, tokenBytes } from '../../src/base/encoded_key.js';
 import { keyBytesMax } from '../../src/base/limits.js';
 import { deadlineExceeded, failedPrecondition, permissionDenied } from '../../src/base/wire_errors.js';
-import type { Data, EntryRow } from '../../src/dashboard/answers.js';
+import type { Data, EntryRow } from '../../src/dashboard/responses.js';
 import { KvService, RequestHeader, type ScanRequest, type ScanResponse } from '../../src/gen/skerry/v1/kv.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { type Dial, type RpcChannel, RpcError } from '../../src/rpc/channel.js';

@@ -1,5 +1,5 @@
 import { keyspaceNotFound } from '../../src/base/wire_errors.js';
-import type { KeyMap, KeyListRow, KeyspaceChoice, KeyText, ShardRow } from '../../src/dashboard/answers.js';
+import type { KeyMap, KeyListRow, KeyspaceChoice, KeyText, ShardRow } from '../../src/dashboard/responses.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { hottestShownMax, keyBytesShownMax, keyRowsShownMax, rowsShownMax } from '../limits.js';
 import type { LeaderWork } from '../leader/leader_work.js';

@@ -1,4 +1,4 @@
-import type { KeyspaceDetail, KeyspaceList, KeyspaceSummary } from '../../src/dashboard/answers.js';
+import type { KeyspaceDetail, KeyspaceList, KeyspaceSummary } from '../../src/dashboard/responses.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { rowsShownMax } from '../limits.js';
 import type { KeyspaceRecord } from '../state/state_records.js';

@@ -1,6 +1,6 @@
 import { delayAtQuantile } from '../../src/base/delay_buckets.js';
 import type {
-  Answers,
+  PageResponses,
   Drain,
   HostedShard,
   OperatorRow,
@@ -10,8 +10,8 @@ import type {
   StoreDetail,
   StoreList,
   StoreRow,
-  Wish,
-} from '../../src/dashboard/answers.js';
+  PendingChange,
+} from '../../src/dashboard/responses.js';
 import { Partitioning, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { rowsShownMax, slowDiskSyncMs } from '../limits.js';
 import { isFinished, lockedShards, type Operator } from '../operators/operator.js';
@@ -33,7 +33,7 @@ import { type PageContext, type PageQuery, parseIdParameter, selectSamples } fro
 type ViewPage = Exclude<Page, 'data'>;
 
 /** The handlers of the pages. They only read the leader's state and view. */
-const pages: { readonly [P in ViewPage]: (context: PageContext, query: PageQuery) => Answers[P] } = {
+const pages: { readonly [P in ViewPage]: (context: PageContext, query: PageQuery) => PageResponses[P] } = {
   overview: buildOverview,
   stores: buildStoreList,
   store: buildStoreDetail,
@@ -48,7 +48,7 @@ const pages: { readonly [P in ViewPage]: (context: PageContext, query: PageQuery
 };
 
 /** @throws TypedFailure */
-export function buildPage(context: PageContext, page: string, query: PageQuery): Answers[ViewPage] {
+export function buildPage(context: PageContext, page: string, query: PageQuery): PageResponses[ViewPage] {
   if (!Object.hasOwn(pages, page)) rejectArgument('page', 'UNKNOWN', `unknown page: ${page}`);
   return pages[page as ViewPage](context, query);
 }
@@ -62,7 +62,7 @@ function buildOverview(context: PageContext, query: PageQuery): Overview {
   return {
     clusterId: member.state.clusterId,
     health: !view.isWarmedUp() ? 'not known yet' : issues.length === 0 ? 'sound' : 'unsound',
-    problems: issues.slice(0, problemsShownMax),
+    problems: issues.slice(0, problemsShownMax).map(({ text, command }) => ({ text, cure: command })),
     problemsLeftOut: Math.max(0, issues.length - problemsShownMax),
     warnings: findLimitWarnings(work)
       .slice(0, problemsShownMax)
@@ -169,7 +169,7 @@ function listHostedShards({ view }: PageContext['work'], storeId: number): Hoste
 }
 
 /** Omits decisions that have neither a goal nor a blocking reason. */
-function listPendingChanges({ view }: PageContext['work'], decisions: readonly Decision[]): Wish[] {
+function listPendingChanges({ view }: PageContext['work'], decisions: readonly Decision[]): PendingChange[] {
   const notable = decisions.filter(({ wants, blocker }) => wants !== '' || blocker !== null);
   return notable.slice(0, rowsShownMax).map(({ by, wants, blocker }) => ({
     by,
@@ -229,7 +229,7 @@ function listDrains({ member, work: { drains } }: PageContext): Drain[] {
   });
 }
 
-function buildMovesPage(context: PageContext): Answers['moves'] {
+function buildMovesPage(context: PageContext): PageResponses['moves'] {
   const { view, planner } = context.work;
   const running = [...planner.table.running()];
   const rows = (operators: readonly Operator[]): OperatorRow[] =>

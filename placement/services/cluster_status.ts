@@ -18,7 +18,7 @@ const listedIssuesMax = 5;
 export interface HealthIssue {
   readonly text: string;
   /** A command that fixes the problem or shows more details. */
-  readonly cure: string;
+  readonly command: string;
 }
 
 interface ShardCounts {
@@ -45,7 +45,7 @@ export function clusterStatus(
     shardsUnderReplicated: underReplicated,
     operatorsRunning: work?.planner.table.size ?? 0,
     findings: issues.map(({ text }) => text),
-    cures: issues.map(({ cure }) => cure),
+    cures: issues.map(({ command }) => command),
     insecure: member.options.insecure ?? false,
     storesUnheard: work !== null && !work.view.isWarmedUp(),
     clusterVersion: state.clusterVersion,
@@ -68,7 +68,7 @@ export function examineCluster(
     // A throttled repair is not an issue, because it will start eventually.
     if (found === undefined || found.blocker.kind === 'limit') continue;
     const reason = `${found.desired.reason}; ${describeBlockingReason(found.blocker, work.view.nowMs)}`;
-    blocked.push({ text: `shard ${shard.shardId}: ${reason}`, cure: `skerry shard why ${shard.shardId}` });
+    blocked.push({ text: `shard ${shard.shardId}: ${reason}`, command: `skerry shard why ${shard.shardId}` });
   }
   return { ...counts, issues: findHealthIssues(member, work, counts, blocked) };
 }
@@ -115,7 +115,7 @@ function findHealthIssues(
     ...findMissingStoreIssues(member, work),
     ...findStoreIssues(member, work),
   ];
-  const add = (text: string, cure: string): void => void found.push({ text, cure });
+  const add = (text: string, command: string): void => void found.push({ text, command });
   for (const keyspace of state.keyspaces.all()) {
     if (keyspace.phase === 'creating') add(`keyspace ${keyspace.name} is still being created`, 'skerry shard list');
   }
@@ -135,7 +135,7 @@ function findHealthIssues(
   }
   const differences = [...(work?.scrubber.inconsistent.values() ?? [])].map((verdict): HealthIssue => ({
     text: differenceLine(verdict),
-    cure: `skerry shard verify ${verdict.shardId}`,
+    command: `skerry shard verify ${verdict.shardId}`,
   }));
   found.push(...differences.slice(0, listedIssuesMax));
   if (differences.length > listedIssuesMax) {
@@ -153,7 +153,7 @@ function shards(count: number): string {
 
 function expiry(server: string, expiresAtMs: number): HealthIssue {
   const at = new Date(expiresAtMs).toISOString();
-  return { text: `the certificate of ${server} expires at ${at}: renew it`, cure: 'skerry cert --hosts HOSTS' };
+  return { text: `the certificate of ${server} expires at ${at}: renew it`, command: 'skerry cert --hosts HOSTS' };
 }
 
 /** Finds issues of placement members. Without a leader, they reflect this member's view. */
@@ -162,13 +162,13 @@ function findMemberIssues(member: PlacementMember, work: LeaderWork | null): Hea
   const found: HealthIssue[] = [];
   const start = 'skerry-placement --config placement.yaml';
   if (work === null)
-    found.push({ text: 'no placement leader is known, so store reports are unavailable', cure: start });
-  if (member.state.clusterId === 0) found.push({ text: 'the cluster is not bootstrapped', cure: start });
+    found.push({ text: 'no placement leader is known, so store reports are unavailable', command: start });
+  if (member.state.clusterId === 0) found.push({ text: 'the cluster is not bootstrapped', command: start });
   const expiresAtMs = member.options.certificateExpiresAtMs?.() ?? 0;
   if (expiresAtMs !== 0) found.push(expiry(`placement member ${memberId}`, expiresAtMs));
   for (const { memberId: id, address } of member.members()) {
     if (id === memberId || transport.isConnected(id)) continue;
-    found.push({ text: `placement member ${id} at ${address} does not respond: start it again`, cure: start });
+    found.push({ text: `placement member ${id} at ${address} does not respond: start it again`, command: start });
   }
   return found;
 }
@@ -184,11 +184,11 @@ function findMissingStoreIssues({ state, options }: PlacementMember, work: Leade
       `stores of cluster ${clusterId} (${named}) are calling ` + `this placement service of cluster ${state.clusterId}`;
     found.push({
       text: `${problem}: correct their configuration or, if placement lost its data, stop it and recover it`,
-      cure: `skerry recover placement plan --config placement.yaml --stores ${named}`,
+      command: `skerry recover placement plan --config placement.yaml --stores ${named}`,
     });
   }
   if (state.clusterId !== 0 && [...state.stores.all()].every((store) => store.state === 'tombstone')) {
-    found.push({ text: 'the cluster has no stores', cure: 'skerry-store --config store.yaml' });
+    found.push({ text: 'the cluster has no stores', command: 'skerry-store --config store.yaml' });
   }
   return found;
 }
@@ -199,7 +199,7 @@ function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): H
   const found: HealthIssue[] = [];
   for (const { storeId, address, state: phase } of state.stores.all()) {
     if (phase === 'tombstone') continue;
-    const add = (text: string, cure: string): void => void found.push({ text: `store ${storeId} ${text}`, cure });
+    const add = (text: string, command: string): void => void found.push({ text: `store ${storeId} ${text}`, command });
     // A disconnected store is not an issue if it holds no replicas and is being drained or is down.
     const isRemoved = state.shards.idsOn(storeId).size === 0 && (phase === 'draining' || view.isDown(storeId));
     if (!isRemoved && view.isWarmedUp() && !view.isConnected(storeId)) {
@@ -237,18 +237,18 @@ function findClockIssues(storeId: number, { jumpMs, unverified, shardsAhead, lea
   if (jumpMs !== 0) {
     const jump = `the wall clock of store ${storeId} jumped ${seconds(jumpMs)} s ${jumpMs > 0 ? 'forward' : 'back'}`;
     const text = `${jump} and is not trusted: correct it, or accept it if it is right now`;
-    found.push({ text, cure: 'skerry cluster repair-time --accept-clocks' });
+    found.push({ text, command: 'skerry cluster repair-time --accept-clocks' });
   }
   if (unverified) {
     const problem =
       `store ${storeId} rejects writes with an expiry ` + 'because no majority of the stores agrees on the time';
-    found.push({ text: `${problem}: correct their clocks, or start the missing stores`, cure: 'skerry store list' });
+    found.push({ text: `${problem}: correct their clocks, or start the missing stores`, command: 'skerry store list' });
   }
   if (shardsAhead > 0) {
     const count = shardsAhead === 1 ? '1 shard' : `${shardsAhead} shards`;
     const text =
       `store ${storeId} leads ${count} whose time is up ` + `to ${seconds(leadMsMax)} s ahead of the cluster time`;
-    found.push({ text, cure: 'skerry cluster repair-time' });
+    found.push({ text, command: 'skerry cluster repair-time' });
   }
   return found;
 }

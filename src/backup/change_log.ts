@@ -4,7 +4,7 @@ import { errorMessage } from '../base/thrown.js';
 import { hasReason } from '../client/history/history_calls.js';
 import type { KeyspaceHistory, LoggedChange } from '../client/index.js';
 import type { ArchivedRangeDeletion, SavedChange } from './change_set.js';
-import { holdRenewalMs, holdTtlMs, requestTimeoutMs, revisionLeadMsMax } from './limits.js';
+import { holdRenewalMs, holdTtlMs, requestTimeoutMs, revisionAheadMsMax } from './limits.js';
 import type { Cut } from './manifest.js';
 
 /** The use of a keyspace's change log by backups and by the archiver. */
@@ -15,7 +15,7 @@ const timeout = { timeoutMs: requestTimeoutMs };
 export function cutAt(revision: number, runtime: Runtime): Cut {
   const revisionMs = Math.floor(revision / 1000);
   const wallMs = Math.floor(runtime.wallMs());
-  return { revision, timeMs: revisionMs <= wallMs + revisionLeadMsMax ? revisionMs : wallMs };
+  return { revision, timeMs: revisionMs <= wallMs + revisionAheadMsMax ? revisionMs : wallMs };
 }
 
 /** Converts a batch of the log to the records of a change set. */

@@ -29,7 +29,7 @@ export const archiveListingsMax = 5;
  * How far a revision may be ahead of the backup command's clock and still count as a time, in milliseconds.
  * Revisions run ahead after a cluster had a wrong time.
  */
-export const revisionLeadMsMax = 60_000;
+export const revisionAheadMsMax = 60_000;
 
 /**
  * How long a backup's hold on the change log lasts without renewal, in milliseconds. After a crash, the

@@ -32,7 +32,7 @@ export function grantsOf(text: string, keyspaces: readonly Keyspace[]): Grant[] 
   }
   const keyspaceId = found?.keyspaceId ?? 0;
   const prefixes =
-    prefix === undefined || prefix === '' ? [Buffer.alloc(0)] : KeyCodec.reachOf(parseGrantPrefix(prefix));
+    prefix === undefined || prefix === '' ? [Buffer.alloc(0)] : KeyCodec.grantPrefixes(parseGrantPrefix(prefix));
   return prefixes.map((one) => ({ permission, keyspaceId, prefix: one }));
 }
 
@@ -50,7 +50,7 @@ export function formatGrant({ permission, keyspaceId, prefix }: Grant, keyspaces
 function parseGrantKey(prefix: Buffer): string | null {
   let key;
   try {
-    key = KeyCodec.prefixOf(prefix);
+    key = KeyCodec.decodeGrantPrefix(prefix);
   } catch {
     // Another client created this grant with a different key encoding.
     return formatKey(prefix);

@@ -1,4 +1,4 @@
-import type { BackupRow } from './answers.js';
+import type { BackupRow } from './responses.js';
 import { dateTime, duration, plural } from './format.js';
 import { State, Table } from './parts.js';
 import { type ComponentChildren, Fragment, h } from './vendor/preact.js';

@@ -1,6 +1,6 @@
-import type { Data, EntryRow } from './answers.js';
+import type { Data, EntryRow } from './responses.js';
 import { dateTime } from './format.js';
-import { prefixOf } from './key_input.js';
+import { parseKeyPrefix } from './key_input.js';
 import { keyText, valueText } from './key_text.js';
 import { KeyspaceSelect, ShardLink, StoreLink, Table } from './parts.js';
 import { TupleTree } from './tuple_tree.js';
@@ -11,22 +11,22 @@ import { linkTo, type View } from './view.js';
 export const data: View<'data'> = {
   title: 'Data',
   everyMs: 10_000,
-  show: (answer, about) => {
-    const asked = Object.fromEntries(about);
-    const withValues = asked['values'] === 'yes';
-    const { tree } = answer;
+  show: (response, params) => {
+    const query = Object.fromEntries(params);
+    const withValues = query['values'] === 'yes';
+    const { tree } = response;
     const hasTree = tree !== null && (tree.path.length > 0 || tree.children.length > 0 || tree.next !== '');
     return (
       <>
-        <Search answer={answer} asked={asked} />
+        <Search response={response} query={query} />
         <div class="browser">
-          {hasTree && <TupleTree node={tree} query={{ ...asked, keyspace: answer.keyspace }} />}
+          {hasTree && <TupleTree node={tree} query={{ ...query, keyspace: response.keyspace }} />}
           <div>
             <Table
               label="Entries"
-              rows={answer.entries}
+              rows={response.entries}
               keyOf={({ key }) => key.hex}
-              none={answer.next === '' ? 'No keys match.' : 'No entries on this page.'}
+              none={response.next === '' ? 'No keys match.' : 'No entries on this page.'}
               columns={[
                 { title: 'Key', cell: ({ key }) => <bdi class="literal">{keyText(key, false)}</bdi> },
                 { title: 'Codec', cell: ({ codec }) => codecs[codec] ?? `custom (${codec})` },
@@ -41,9 +41,11 @@ export const data: View<'data'> = {
                 ...(withValues ? [{ title: 'Value', cell: showValue }] : []),
               ]}
             />
-            {answer.next !== '' && (
+            {response.next !== '' && (
               <p>
-                <a href={linkTo('data', { ...asked, keyspace: answer.keyspace, from: answer.next })}>Next entries</a>
+                <a href={linkTo('data', { ...query, keyspace: response.keyspace, from: response.next })}>
+                  Next entries
+                </a>
               </p>
             )}
           </div>
@@ -53,35 +55,35 @@ export const data: View<'data'> = {
   },
 };
 
-function Search({ answer, asked }: { answer: Data; asked: Readonly<Record<string, string>> }): VNode {
-  const { keyspace, isHash } = answer;
+function Search({ response, query }: { response: Data; query: Readonly<Record<string, string>> }): VNode {
+  const { keyspace, isHash } = response;
   const find = (event: SubmitEvent): void => {
     event.preventDefault();
     const typed = new FormData(event.currentTarget as HTMLFormElement).get('find');
     const text = typeof typed === 'string' ? typed : '';
-    const { values = 'no' } = asked;
+    const { values = 'no' } = query;
     location.hash = linkTo('data', {
       keyspace,
       values,
-      ...(text === '' ? {} : { find: text, prefix: prefixOf(text) }),
+      ...(text === '' ? {} : { find: text, prefix: parseKeyPrefix(text) }),
     });
   };
-  const withValues = asked['values'] === 'yes';
+  const withValues = query['values'] === 'yes';
   return (
     <form role="search" onSubmit={find}>
-      <KeyspaceSelect choice={answer} choose={(wanted) => (location.hash = linkTo('data', { keyspace: wanted }))} />
+      <KeyspaceSelect choice={response} choose={(wanted) => (location.hash = linkTo('data', { keyspace: wanted }))} />
       <label>
         {isHash ? 'Key ' : 'Key or prefix '}
         <input
-          key={asked['find'] ?? ''}
+          key={query['find'] ?? ''}
           type="search"
           name="find"
-          defaultValue={asked['find'] ?? ''}
+          defaultValue={query['find'] ?? ''}
           placeholder={'user/7, ["user", 7]'}
         />
       </label>
       <button type="submit">Find</button>
-      <a href={linkTo('data', { ...asked, keyspace, values: withValues ? 'no' : 'yes' })}>
+      <a href={linkTo('data', { ...query, keyspace, values: withValues ? 'no' : 'yes' })}>
         {withValues ? 'Hide values' : 'Show values'}
       </a>
     </form>

@@ -1,4 +1,4 @@
-import type { KeyMap } from './answers.js';
+import type { KeyMap } from './responses.js';
 import { timeOfDay } from './format.js';
 import { keyText } from './key_text.js';
 import { Component, createRef, h, type VNode } from './vendor/preact.js';
@@ -55,12 +55,12 @@ export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
     dark.removeEventListener('change', this.#redraw);
   }
 
-  get #most(): number {
+  get #maxValue(): number {
     return Math.max(1, ...this.props.map.rows.map(({ values }) => Math.max(0, ...values)));
   }
 
   /** Returns the rectangle of a cell. The newest column is at the right edge. */
-  #placeOf({ row, column }: Cell, width: number, height: number): [x: number, y: number, w: number, h: number] {
+  #cellRect({ row, column }: Cell, width: number, height: number): [x: number, y: number, w: number, h: number] {
     const { rows, columnsAtS } = this.props.map;
     const w = (width - this.#labelsPx) / Math.max(columnsMin, columnsAtS.length);
     const h = height / rows.length;
@@ -77,7 +77,7 @@ export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
     canvas.height = Math.round(clientHeight * scale);
     context.scale(scale, scale);
     // Snap to device pixels, so that no seams show between cells.
-    const snapped = (at: number): number => Math.round(at * scale) / scale;
+    const snap = (at: number): number => Math.round(at * scale) / scale;
     const height = clientHeight - axisPx;
     const { rows, columnsAtS, isHash } = this.props.map;
     const style = getComputedStyle(canvas);
@@ -85,16 +85,16 @@ export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
     const widest = Math.max(0, ...rows.map(({ start }) => context.measureText(keyText(start, isHash)).width));
     this.#labelsPx = Math.ceil(Math.min(widest, width * labelsShareMax)) + gapPx;
     const ramp = style.getPropertyValue('--ramp').match(/#\w{6}/g) ?? [];
-    const most = this.#most;
+    const maxValue = this.#maxValue;
     context.fillStyle = ramp[0] ?? '';
     context.fillRect(this.#labelsPx, 0, width, height);
     rows.forEach(({ values }, row) =>
       values.forEach((value, column) => {
         if (value === 0) return;
-        const [x, y, w, h] = this.#placeOf({ row, column }, width, height);
-        context.fillStyle = colourAt(ramp, Math.log1p(value) / Math.log1p(most));
-        const [left, top] = [snapped(x), snapped(y)];
-        context.fillRect(left, top, snapped(x + w) - left, snapped(y + h) - top);
+        const [x, y, w, h] = this.#cellRect({ row, column }, width, height);
+        context.fillStyle = colourAt(ramp, Math.log1p(value) / Math.log1p(maxValue));
+        const [left, top] = [snap(x), snap(y)];
+        context.fillRect(left, top, snap(x + w) - left, snap(y + h) - top);
       }),
     );
     context.fillStyle = style.getPropertyValue('--quiet');
@@ -102,7 +102,7 @@ export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
     this.#drawTimes(context, width, height, columnsAtS);
     const { at } = this.state;
     if (at === null) return;
-    const [x, y, w, h] = this.#placeOf(at, width, height);
+    const [x, y, w, h] = this.#cellRect(at, width, height);
     context.strokeStyle = style.getPropertyValue('--ink');
     context.lineWidth = 2;
     context.strokeRect(x, y, w, h);
@@ -114,9 +114,9 @@ export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
     context.direction = 'ltr';
     let free = 0;
     rows.forEach(({ start }, row) => {
-      const [, y] = this.#placeOf({ row, column: 0 }, width, height);
+      const [, y] = this.#cellRect({ row, column: 0 }, width, height);
       if (y < free) return;
-      context.fillText(fitting(context, keyText(start, isHash), this.#labelsPx - gapPx + 1), 0, y + 11);
+      context.fillText(truncateToWidth(context, keyText(start, isHash), this.#labelsPx - gapPx + 1), 0, y + 11);
       free = y + labelPx;
     });
   }
@@ -125,23 +125,23 @@ export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
     context.textAlign = 'right';
     let free = width;
     for (let column = times.length - 1; column >= 0; column--) {
-      const [x, , w] = this.#placeOf({ row: 0, column }, width, height);
+      const [x, , w] = this.#cellRect({ row: 0, column }, width, height);
       if (x + w > free || x + w < this.#labelsPx + 50) continue;
       context.fillText(timeOfDay(times[column] ?? 0), x + w, height + 15);
       free = x + w - 130;
     }
   }
 
-  readonly #point = (event: PointerEvent): void => {
+  readonly #onPointer = (event: PointerEvent): void => {
     const { rows, columnsAtS } = this.props.map;
     const { clientWidth, clientHeight } = event.currentTarget as HTMLCanvasElement;
-    const [, , columnPx] = this.#placeOf({ row: 0, column: 0 }, clientWidth, 1);
+    const [, , columnPx] = this.#cellRect({ row: 0, column: 0 }, clientWidth, 1);
     const column = columnsAtS.length - 1 - Math.floor((clientWidth - event.offsetX) / columnPx);
     const row = Math.floor((event.offsetY / (clientHeight - axisPx)) * rows.length);
     this.setState({ at: column < 0 || row >= rows.length ? null : { row, column } });
   };
 
-  readonly #press = (event: KeyboardEvent): void => {
+  readonly #onKeyDown = (event: KeyboardEvent): void => {
     const { rows, columnsAtS } = this.props.map;
     const { at } = this.state;
     const step = steps[event.key];
@@ -163,7 +163,7 @@ export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
   readonly #leave = (): void => this.setState({ at: null });
 
   /** A description of the selected cell. */
-  get #words(): string {
+  get #caption(): string {
     const { map, format } = this.props;
     const { at } = this.state;
     const row = map.rows[at?.row ?? -1];
@@ -183,19 +183,19 @@ export class HeatMap extends Component<HeatMapProps, { at: Cell | null }> {
           tabIndex={0}
           role="application"
           aria-label={`${name} by key and time. Arrow keys move, Enter opens the shard.`}
-          onPointerMove={this.#point}
-          onPointerDown={this.#point}
+          onPointerMove={this.#onPointer}
+          onPointerDown={this.#onPointer}
           onPointerLeave={this.#leave}
           onClick={this.#open}
-          onKeyDown={this.#press}
+          onKeyDown={this.#onKeyDown}
           onBlur={this.#leave}
         />
         <figcaption>
-          <output>{this.#words}</output>
+          <output>{this.#caption}</output>
           <span class="legend">
             {format(0)}
             <span class="ramp" />
-            {format(this.#most)}
+            {format(this.#maxValue)}
           </span>
         </figcaption>
       </figure>
@@ -211,7 +211,7 @@ const steps: Readonly<Partial<Record<string, Cell>>> = {
 };
 
 /** Truncates text with an ellipsis to fit the width. */
-function fitting(context: CanvasRenderingContext2D, text: string, width: number): string {
+function truncateToWidth(context: CanvasRenderingContext2D, text: string, width: number): string {
   if (context.measureText(text).width <= width) return text;
   let length = text.length - 1;
   while (length > 1 && context.measureText(`${text.slice(0, length)}…`).width > width) length--;

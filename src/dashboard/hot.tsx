@@ -1,4 +1,4 @@
-import type { RateRow } from './answers.js';
+import type { RateRow } from './responses.js';
 import { bytes, rate } from './format.js';
 import { Choice, KeyspaceLink, ShardLink, StoreLink, Table, type TableColumn } from './parts.js';
 import { FilterNote, Findings, showKey } from './request_parts.js';
@@ -19,7 +19,7 @@ const rateColumns: readonly TableColumn<RateRow>[] = [
 export const hot: View<'hot'> = {
   title: 'Hot keys',
   everyMs: 2_000,
-  show: ({ filter, by, findings, keys, shards }, about) => (
+  show: ({ filter, by, findings, keys, shards }, params) => (
     <>
       <Findings findings={findings} />
       <div class="controls">
@@ -27,7 +27,7 @@ export const hot: View<'hot'> = {
           label="Ranked by"
           options={rankings}
           chosen={by}
-          link={(wanted) => linkTo('hot', { ...Object.fromEntries(about), by: wanted })}
+          link={(wanted) => linkTo('hot', { ...Object.fromEntries(params), by: wanted })}
         />
         <FilterNote page="hot" filter={filter} />
         <p>The last five seconds. The rates of keys are estimated from samples.</p>

@@ -1,7 +1,7 @@
 import { formatKey } from '../base/text_form/keys.js';
 import { decodeUtf8, fromHex } from '../base/text_form/literals.js';
 import { codecTags, formatValue } from '../base/text_form/values.js';
-import type { KeyText } from './answers.js';
+import type { KeyText } from './responses.js';
 
 /** Formats the keys and values of responses, which may be cut, in the text form of the command line. */
 
@@ -17,7 +17,7 @@ export function keyText(key: KeyText, isHash: boolean): string {
     const slot = Math.floor(token / tokensPerSlot);
     return found.length <= 2 && token % tokensPerSlot === 0 ? `slot ${slot}` : `slot ${slot}, in it`;
   }
-  return key.isCut ? `${formatKey(dropCutCharacter(found))}…` : formatKey(found);
+  return key.isCut ? `${formatKey(dropPartialCharacter(found))}…` : formatKey(found);
 }
 
 export function valueText(value: KeyText, tag: number): string {
@@ -25,11 +25,11 @@ export function valueText(value: KeyText, tag: number): string {
   if (!value.isCut) return formatValue(found, tag);
   // The start of a JSON value is not JSON, but it is readable as text.
   const isText = tag === codecTags.json || tag === codecTags.text;
-  return `${formatValue(dropCutCharacter(found), isText ? codecTags.bytes : tag)}…`;
+  return `${formatValue(dropPartialCharacter(found), isText ? codecTags.bytes : tag)}…`;
 }
 
 /** Removes the first bytes of a character from the end of UTF-8 text. Other bytes are returned unchanged. */
-function dropCutCharacter(bytes: Uint8Array): Uint8Array {
+function dropPartialCharacter(bytes: Uint8Array): Uint8Array {
   const starts = [0, 1, 2, 3].map((dropped) => bytes.subarray(0, bytes.length - dropped));
   return starts.find((start) => decodeUtf8(start) !== null) ?? bytes;
 }

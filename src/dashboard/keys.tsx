@@ -1,4 +1,4 @@
-import type { KeyMap, Measure } from './answers.js';
+import type { KeyMap, Measure } from './responses.js';
 import { bytes, count } from './format.js';
 import { HeatMap } from './heat_map.js';
 import { keyText } from './key_text.js';

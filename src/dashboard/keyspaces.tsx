@@ -1,4 +1,4 @@
-import type { KeyspaceSummary } from './answers.js';
+import type { KeyspaceSummary } from './responses.js';
 import { Chart } from './chart.js';
 import { bytes, count, duration, plural, rate } from './format.js';
 import { type Figure, Figures, KeyspaceLink, State, Table } from './parts.js';
@@ -42,15 +42,15 @@ export const keyspace: View<'keyspace'> = {
   show: ({ keyspace: row, samples }) => {
     const times = samples.map(({ atS }) => atS);
     const quota = row.quotaBytes === 0 ? [] : [{ name: 'Quota', values: samples.map(() => row.quotaBytes) }];
-    const about = { keyspace: row.name };
+    const params = { keyspace: row.name };
     return (
       <>
         <h2>{`Keyspace ${row.name}`}</h2>
         <p class="summary">
-          <a href={linkTo('data', about)}>Browse entries</a>
-          <a href={linkTo('keys', about)}>Its key map</a>
-          <a href={linkTo('hot', about)}>Its hot keys</a>
-          <a href={linkTo('slow', about)}>Its slow requests</a>
+          <a href={linkTo('data', params)}>Browse entries</a>
+          <a href={linkTo('keys', params)}>Its key map</a>
+          <a href={linkTo('hot', params)}>Its hot keys</a>
+          <a href={linkTo('slow', params)}>Its slow requests</a>
         </p>
         <Figures figures={listFigures(row)} />
         <div class="charts">

@@ -1,4 +1,4 @@
-import type { Sample } from './answers.js';
+import type { Sample } from './responses.js';
 import { Chart, type Line } from './chart.js';
 import { bytes, milliseconds, rate } from './format.js';
 import { Choice } from './parts.js';
@@ -56,13 +56,13 @@ const ranges = { 15: '15 minutes', 60: '1 hour', 360: '6 hours', 1440: '24 hours
 
 interface LoadChartsProps {
   readonly page: 'overview' | 'store';
-  readonly about: URLSearchParams;
+  readonly params: URLSearchParams;
   readonly samples: readonly Sample[];
   readonly names: readonly (keyof typeof charts)[];
 }
 
 /** The charts of the cluster or of a store, with the choice of their time range. */
-export function LoadCharts({ page, about, samples, names }: LoadChartsProps): VNode {
+export function LoadCharts({ page, params, samples, names }: LoadChartsProps): VNode {
   const times = samples.map(({ atS }) => atS);
   const toLines = ({ lines }: ChartSpec): Line[] =>
     Object.entries(lines).map(([name, read]) => ({ name, values: samples.map(read) }));
@@ -72,8 +72,8 @@ export function LoadCharts({ page, about, samples, names }: LoadChartsProps): VN
         <Choice
           label="Time range"
           options={ranges}
-          chosen={about.get('minutes') ?? '15'}
-          link={(minutes) => linkTo(page, { ...Object.fromEntries(about), minutes })}
+          chosen={params.get('minutes') ?? '15'}
+          link={(minutes) => linkTo(page, { ...Object.fromEntries(params), minutes })}
         />
       </div>
       <div class="charts">

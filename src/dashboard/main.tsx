@@ -1,4 +1,4 @@
-import type { Answers, Page } from './answers.js';
+import type { PageResponses, Page } from './responses.js';
 import { backups } from './backups.js';
 import { data } from './data.js';
 import { timeOfDay } from './format.js';
@@ -41,22 +41,22 @@ const parents: Partial<Record<Page, Page>> = { store: 'stores', keyspace: 'keysp
 const tokenKey = 'skerry-token';
 
 /** Parses a URL fragment of the form `#page?name=value`. */
-function placeOf(hash: string): { page: Page; about: URLSearchParams } {
+function parseFragment(hash: string): { page: Page; params: URLSearchParams } {
   const [name = '', query = ''] = hash.slice(1).split('?');
   const page = Object.keys(views).find((known): known is Page => known === name) ?? 'overview';
-  return { page, about: new URLSearchParams(query) };
+  return { page, params: new URLSearchParams(query) };
 }
 
 /** A response and the page that it belongs to. */
-interface Shown {
+interface LoadedPage {
   readonly page: Page;
-  readonly about: URLSearchParams;
-  readonly answer: Answers[Page];
+  readonly params: URLSearchParams;
+  readonly response: PageResponses[Page];
 }
 
 interface State {
   readonly hash: string;
-  readonly shown: Shown | null;
+  readonly shown: LoadedPage | null;
   readonly shownAtS: number;
   /** The error of the last request, or an empty string if it succeeded. */
   readonly trouble: string;
@@ -79,30 +79,30 @@ class Dashboard extends Component<object, State> {
 
   readonly #go = (): void => {
     const { hash } = location;
-    const { page } = placeOf(hash);
+    const { page } = parseFragment(hash);
     document.title = `${views[page].title} – Skerry`;
-    if (page !== placeOf(this.state.hash).page) scrollTo(0, 0);
+    if (page !== parseFragment(this.state.hash).page) scrollTo(0, 0);
     this.setState({ hash });
     this.#asking.abort();
     clearTimeout(this.#timer);
     if (document.hidden) return;
     this.#asking = new AbortController();
-    void this.#ask(hash, this.#asking.signal);
+    void this.#fetchPage(hash, this.#asking.signal);
   };
 
-  async #ask(hash: string, signal: AbortSignal): Promise<void> {
-    const { page, about } = placeOf(hash);
+  async #fetchPage(hash: string, signal: AbortSignal): Promise<void> {
+    const { page, params } = parseFragment(hash);
     const token = sessionStorage.getItem(tokenKey);
     try {
-      const reply = await fetch(`/api/${page}?${about.toString()}`, {
+      const reply = await fetch(`/api/${page}?${params.toString()}`, {
         headers: token === null ? {} : { authorization: `Bearer ${token}` },
         signal,
       });
-      const response = (await reply.json()) as Answers[Page] & { readonly error?: string };
+      const response = (await reply.json()) as PageResponses[Page] & { readonly error?: string };
       if (signal.aborted) return;
       const { error = '' } = response;
       const wantsToken = reply.status === 401 || reply.status === 403;
-      if (reply.ok) this.setState({ shown: { page, about, answer: response }, shownAtS: Date.now() / 1_000 });
+      if (reply.ok) this.setState({ shown: { page, params, response }, shownAtS: Date.now() / 1_000 });
       this.setState({ trouble: error, wantsToken });
     } catch (error) {
       if (signal.aborted) return;
@@ -125,7 +125,7 @@ class Dashboard extends Component<object, State> {
   };
 
   override render(_props: object, { hash, shown, shownAtS, trouble, wantsToken }: State): VNode {
-    const { page } = placeOf(hash);
+    const { page } = parseFragment(hash);
     const current = parents[page] ?? page;
     return (
       <div class="frame">
@@ -155,7 +155,7 @@ class Dashboard extends Component<object, State> {
               {shown?.page === page && !wantsToken && ` The data below is from ${timeOfDay(shownAtS)}.`}
             </p>
           )}
-          {wantsToken ? <SignIn signIn={this.#signIn} /> : shown?.page === page && contentOf(shown)}
+          {wantsToken ? <SignIn signIn={this.#signIn} /> : shown?.page === page && renderPage(shown)}
         </main>
       </div>
     );
@@ -163,10 +163,10 @@ class Dashboard extends Component<object, State> {
 }
 
 /** Renders a page. The cast is needed because the compiler cannot correlate the page and its response. */
-function contentOf({ page, answer: response, about }: Shown): ComponentChildren {
+function renderPage({ page, response, params }: LoadedPage): ComponentChildren {
   const { show } = views[page] as View<Page>;
   // The key keeps the components of one page, such as its charts, from being reused for the next.
-  return <Fragment key={page}>{show(response, about)}</Fragment>;
+  return <Fragment key={page}>{show(response, params)}</Fragment>;
 }
 
 /** Focuses the content directly, because the URL fragment selects the page and cannot be an anchor. */

@@ -1,4 +1,4 @@
-import type { Drain, Overview } from './answers.js';
+import type { Drain, Overview } from './responses.js';
 import { bytes, count, duration, milliseconds, plural, rate } from './format.js';
 import { LoadCharts } from './load_charts.js';
 import { type Figure, Figures, State, StoreLink } from './parts.js';
@@ -10,14 +10,14 @@ import { linkTo, type View } from './view.js';
 export const overview: View<'overview'> = {
   title: 'Overview',
   everyMs: 2_000,
-  show: (cluster, about) => (
+  show: (cluster, params) => (
     <>
       <Health {...cluster} />
       <Findings findings={cluster.findings} />
       <Figures figures={listFigures(cluster)} />
       <LoadCharts
         page="overview"
-        about={about}
+        params={params}
         samples={cluster.samples}
         names={['requests', 'reads', 'writes', 'errors', 'contention', 'slowest']}
       />

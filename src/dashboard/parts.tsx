@@ -1,4 +1,4 @@
-import type { KeyspaceChoice, OperatorRow, StoreRow, Wish } from './answers.js';
+import type { KeyspaceChoice, OperatorRow, StoreRow, PendingChange } from './responses.js';
 import { count, duration } from './format.js';
 import { type ComponentChildren, Fragment, h, type VNode } from './vendor/preact.js';
 import { linkTo } from './view.js';
@@ -146,7 +146,7 @@ export function ShardLink({ id }: { id: number }): VNode {
   return <a href={linkTo('shard', { shard: id })}>{`shard ${id}`}</a>;
 }
 
-export function Wishes({ wishes }: { wishes: readonly Wish[] }): VNode {
+export function PendingChanges({ wishes }: { wishes: readonly PendingChange[] }): VNode {
   return (
     <Table
       label="Scheduling decisions"
@@ -172,7 +172,7 @@ export function Operators(props: { label: string; operators: readonly OperatorRo
       columns={[
         { title: 'Operator', cell: ({ kind }) => kind },
         { title: 'Shard', cell: ({ shardId }) => <ShardLink id={shardId} /> },
-        { title: 'State', cell: stateOf },
+        { title: 'State', cell: renderState },
         { title: 'Reason', cell: ({ reason, source }) => `${reason} (${source})` },
         { title: 'Duration', isNumber: true, cell: ({ ageMs, endedAgeMs }) => duration(ageMs - (endedAgeMs ?? 0)) },
         {
@@ -185,7 +185,7 @@ export function Operators(props: { label: string; operators: readonly OperatorRo
   );
 }
 
-function stateOf({ state, step, stepNumber, steps }: OperatorRow): VNode {
+function renderState({ state, step, stepNumber, steps }: OperatorRow): VNode {
   if (step !== '') return <State tone="calm">{`${stepNumber} of ${steps}: ${step}`}</State>;
   return <State tone={state === 'success' ? 'good' : state === 'running' ? 'calm' : 'bad'}>{state}</State>;
 }

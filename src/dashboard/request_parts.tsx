@@ -1,4 +1,4 @@
-import type { Finding, KeyText, RequestFilter } from './answers.js';
+import type { Finding, KeyText, RequestFilter } from './responses.js';
 import { keyText } from './key_text.js';
 import { ShardLink, State, StoreLink } from './parts.js';
 import { type ComponentChildren, h, type VNode } from './vendor/preact.js';

@@ -1,6 +1,6 @@
 import { bytes, count } from './format.js';
 import { keyText } from './key_text.js';
-import { KeyspaceLink, Operators, State, StoreLink, Table, Wishes } from './parts.js';
+import { KeyspaceLink, Operators, State, StoreLink, Table, PendingChanges } from './parts.js';
 import { Fragment, h } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
 
@@ -41,7 +41,7 @@ export const shard: View<'shard'> = {
         ]}
       />
       <h3>Scheduling decisions</h3>
-      <Wishes wishes={wishes} />
+      <PendingChanges wishes={wishes} />
       <h3>History</h3>
       <Operators label="History" operators={operators} none="The shard has not been split, merged or moved recently." />
     </>

@@ -1,4 +1,4 @@
-import type { SlowRow } from './answers.js';
+import type { SlowRow } from './responses.js';
 import { dateTime, milliseconds, timeOfDay } from './format.js';
 import { Choice, ShardLink, State, StoreLink, Table, type TableColumn } from './parts.js';
 import { FilterNote, showKey } from './request_parts.js';
@@ -30,14 +30,14 @@ const phaseColumns = phases.map(([title, field]): TableColumn<SlowRow> => {
 export const slow: View<'slow'> = {
   title: 'Slow requests',
   everyMs: 2_000,
-  show: ({ filter, slowestFirst, thresholdMs, requests }, about) => (
+  show: ({ filter, slowestFirst, thresholdMs, requests }, params) => (
     <>
       <div class="controls">
         <Choice
           label="Order"
           options={{ newest: 'Newest', slowest: 'Slowest' }}
           chosen={slowestFirst ? 'slowest' : 'newest'}
-          link={(by) => linkTo('slow', { ...Object.fromEntries(about), by })}
+          link={(by) => linkTo('slow', { ...Object.fromEntries(params), by })}
         />
         <FilterNote page="slow" filter={filter} />
         <p>

@@ -1,8 +1,8 @@
-import type { StoreDetail } from './answers.js';
+import type { StoreDetail } from './responses.js';
 import { bytes, count, duration, milliseconds, percent, plural, rate } from './format.js';
 import { keyText } from './key_text.js';
 import { LoadCharts } from './load_charts.js';
-import { type Figure, Figures, KeyspaceLink, ShardLink, StoreState, Table, Wishes } from './parts.js';
+import { type Figure, Figures, KeyspaceLink, ShardLink, StoreState, Table, PendingChanges } from './parts.js';
 import { Fragment, h, type VNode } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
 
@@ -10,7 +10,7 @@ import { linkTo, type View } from './view.js';
 export const store: View<'store'> = {
   title: 'Store',
   everyMs: 2_000,
-  show: (detail, about) => {
+  show: (detail, params) => {
     const { storeId, address, labels } = detail.store;
     return (
       <>
@@ -25,7 +25,7 @@ export const store: View<'store'> = {
         <Figures figures={listFigures(detail)} />
         <LoadCharts
           page="store"
-          about={about}
+          params={params}
           samples={detail.samples}
           names={['requests', 'reads', 'writes', 'delays', 'cpu', 'memory']}
         />
@@ -33,7 +33,7 @@ export const store: View<'store'> = {
         {detail.wishes.length > 0 && (
           <details>
             <summary>Why placement does or does not move shards here</summary>
-            <Wishes wishes={detail.wishes} />
+            <PendingChanges wishes={detail.wishes} />
           </details>
         )}
       </>

@@ -1,4 +1,4 @@
-import type { StoreRow } from './answers.js';
+import type { StoreRow } from './responses.js';
 import { bytes, count, milliseconds, percent, plural, rate } from './format.js';
 import { StoreLink, StoreState, Table } from './parts.js';
 import { Fragment, h, type VNode } from './vendor/preact.js';
@@ -8,8 +8,8 @@ import { linkTo, type View } from './view.js';
 export const stores: View<'stores'> = {
   title: 'Stores',
   everyMs: 2_000,
-  show: ({ stores: rows, matching }, about) => {
-    const find = about.get('find') ?? '';
+  show: ({ stores: rows, matching }, params) => {
+    const find = params.get('find') ?? '';
     return (
       <>
         <form role="search">
@@ -36,7 +36,7 @@ export const stores: View<'stores'> = {
             { title: 'CPU', isNumber: true, cell: ({ cpuCores }) => percent(cpuCores) },
             { title: 'Leaders', isNumber: true, cell: ({ leaders }) => count(leaders) },
             { title: 'Replicas', isNumber: true, cell: ({ replicas }) => count(replicas) },
-            { title: 'Disk', isNumber: true, cell: diskOf },
+            { title: 'Disk', isNumber: true, cell: renderDisk },
             { title: 'Address', cell: ({ address }) => <bdi>{address}</bdi> },
             { title: 'Labels', cell: ({ labels }) => <bdi>{labels}</bdi> },
           ]}
@@ -52,7 +52,7 @@ function search({ currentTarget }: { readonly currentTarget: HTMLInputElement })
   location.replace(linkTo('stores', find === '' ? {} : { find }));
 }
 
-function diskOf({ usedBytes, capacityBytes }: StoreRow): VNode {
+function renderDisk({ usedBytes, capacityBytes }: StoreRow): VNode {
   return (
     <>
       {bytes(usedBytes)}{' '}

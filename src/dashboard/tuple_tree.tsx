@@ -1,4 +1,4 @@
-import type { KeyText, TupleNode } from './answers.js';
+import type { KeyText, TupleNode } from './responses.js';
 import { keyText } from './key_text.js';
 import { h, type VNode } from './vendor/preact.js';
 import { linkTo } from './view.js';

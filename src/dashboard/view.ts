@@ -1,4 +1,4 @@
-import type { Answers, Page } from './answers.js';
+import type { PageResponses, Page } from './responses.js';
 import type { ComponentChildren } from './vendor/preact.js';
 
 /**
@@ -9,10 +9,10 @@ export interface View<P extends Page> {
   readonly title: string;
   /** The delay between a response and the next request, in milliseconds. */
   readonly everyMs: number;
-  readonly show: (response: Answers[P], about: URLSearchParams) => ComponentChildren;
+  readonly show: (response: PageResponses[P], params: URLSearchParams) => ComponentChildren;
 }
 
-export function linkTo(page: Page, about: Readonly<Record<string, string | number>> = {}): string {
-  const texts = Object.entries(about).map(([name, value]): [string, string] => [name, String(value)]);
+export function linkTo(page: Page, params: Readonly<Record<string, string | number>> = {}): string {
+  const texts = Object.entries(params).map(([name, value]): [string, string] => [name, String(value)]);
   return texts.length === 0 ? `#${page}` : `#${page}?${new URLSearchParams(texts).toString()}`;
 }

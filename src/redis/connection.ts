@@ -2,7 +2,7 @@ import type { Identity } from '../base/identity.js';
 import { redactSecrets } from '../base/redact.js';
 import { checkArity, type RedisCommand, extractKeys, noKeys, type Waiting, toKeyword } from './commands/command.js';
 import { sessionCommands } from './commands/session.js';
-import { areaOf, slots as slotCount, slotsOf } from './data/rows.js';
+import { areaStart, slots as slotCount, distinctSlots } from './data/rows.js';
 import {
   type Frontend,
   type OpenTransaction,
@@ -23,7 +23,7 @@ import {
 import { peerCommand } from './peers.js';
 import { CommandFormError, queued, RedisError, type Reply, Shaped } from './protocol/reply.js';
 import { ReplyWriter } from './protocol/reply_writer.js';
-import { bytesOf, type Request, RequestParser } from './protocol/request_parser.js';
+import { estimateRequestBytes, type Request, RequestParser } from './protocol/request_parser.js';
 import { toErrorReply, type Task } from './slot_queues.js';
 import { waitElsewhere } from './waiters.js';
 
@@ -133,14 +133,14 @@ export class Connection extends RedisSession {
   }
 
   /** Handles the end of the client's input. Received requests still run, but none of them may block. */
-  ended(): void {
+  onInputEnd(): void {
     this.#isEnded = true;
     if (this.#cancelWait !== null) this.#socket.destroy();
     else this.handleHeld();
   }
 
   /** Handles the close of the socket. */
-  closed(): void {
+  onClose(): void {
     this.#isOver = true;
     this.#isClosed = true;
     this.#held = [];
@@ -172,7 +172,7 @@ export class Connection extends RedisSession {
 
   kill(): void {
     this.#socket.destroy();
-    this.closed();
+    this.onClose();
   }
 
   #disconnect(message: string): void {
@@ -196,7 +196,7 @@ export class Connection extends RedisSession {
     // While a command is blocked, keep reading up to a limit, because that is the only way to notice a
     // disconnect. Otherwise pause at once, so that the end of the input cannot overtake held requests and
     // lose them.
-    const isFull = this.#cancelWait === null ? this.#held.length > 0 : heldBytesOf(this.#held) > heldBytesMax;
+    const isFull = this.#cancelWait === null ? this.#held.length > 0 : sumRequestBytes(this.#held) > heldBytesMax;
     if (isFull === this.#isPaused) return;
     this.#isPaused = isFull;
     if (isFull) this.#socket.pause();
@@ -218,7 +218,7 @@ export class Connection extends RedisSession {
       pending.call = { name, request, beganMs: this.activeAtMs };
     }
     try {
-      if (this.isListening && !listenersMay.test(name)) throw notWhileListening(name);
+      if (this.isListening && !listenersMay.test(name)) throw subscribedModeError(name);
       // Inside MULTI, prefer the variant of a command that can be part of a transaction.
       const isPart = this.transaction !== null && this.frontend.commands[name] !== undefined;
       const session = isPart ? undefined : sessionCommands[name];
@@ -237,7 +237,7 @@ export class Connection extends RedisSession {
 
   #runOnKeys(name: string, args: Request, pending: PendingReply): void {
     const command = this.frontend.commands[name];
-    if (command === undefined) throw unknownCommand(name, args);
+    if (command === undefined) throw unknownCommandError(name, args);
     checkArity(name, command, args);
     if (this.transaction !== null) {
       const part = { name, command: deferArgumentError(command, args), args };
@@ -247,7 +247,7 @@ export class Connection extends RedisSession {
     }
     const keys = extractKeys(command, args);
     this.authorize(name, command, keys);
-    const slots = slotsOf(keys);
+    const slots = distinctSlots(keys);
     // The slot map that cluster clients receive describes database 0.
     if (this.frontend.redirects && keys.length > 0 && this.database === 0) this.#redirect(slots);
     const { waiting } = command;
@@ -339,8 +339,8 @@ export class Connection extends RedisSession {
   #redirect([slot, other]: readonly number[]): void {
     if (slot === undefined || other !== undefined) return;
     const { client, nodes } = this.frontend;
-    const leader = client.leaderOf(areaOf(slot, 0));
-    const address = leader === nodes.own.storeId ? null : nodes.addressOf(leader);
+    const leader = client.leaderOf(areaStart(slot, 0));
+    const address = leader === nodes.own.storeId ? null : nodes.findAddress(leader);
     if (address !== null) throw new RedisError(`MOVED ${slot} ${address}`);
   }
 
@@ -412,7 +412,7 @@ export class Connection extends RedisSession {
   #enqueueReply(request: Request): PendingReply {
     const pending: PendingReply = {
       protocol: this.protocol,
-      bytes: bytesOf(request),
+      bytes: estimateRequestBytes(request),
       reply: undefined,
       begin: null,
       call: null,
@@ -444,7 +444,7 @@ export class Connection extends RedisSession {
       this.#disconnect('disconnected a client that does not read its replies');
       return;
     }
-    const bytes = replyBytesOf(reply);
+    const bytes = estimateReplyBytes(reply);
     pending.bytes += bytes;
     this.#pendingBytes += bytes;
     if (pending === this.#pendingReplies[0]) this.#flushSoon();
@@ -501,29 +501,29 @@ function formatAddress(host = '', port = 0): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-function heldBytesOf(requests: readonly Request[]): number {
-  return requests.reduce((sum, request) => sum + bytesOf(request), 0);
+function sumRequestBytes(requests: readonly Request[]): number {
+  return requests.reduce((sum, request) => sum + estimateRequestBytes(request), 0);
 }
 
 /** Estimates the size of a reply from its values, the only parts that can be large. */
-function replyBytesOf(reply: Reply): number {
+function estimateReplyBytes(reply: Reply): number {
   if (Buffer.isBuffer(reply)) return reply.length;
   const content = reply instanceof Shaped ? reply.content : reply;
   const parts: readonly Reply[] = Array.isArray(content) ? content : [];
-  return parts.reduce<number>((sum, one) => sum + replyBytesOf(one), 0);
+  return parts.reduce<number>((sum, one) => sum + estimateReplyBytes(one), 0);
 }
 
 /** The commands that a subscribed RESP2 client may send. */
 const listenersMay = /^([PS]?(UN)?SUBSCRIBE|PING|QUIT|RESET)$/;
 
-function notWhileListening(name: string): RedisError {
+function subscribedModeError(name: string): RedisError {
   return new RedisError(
     `ERR Can't execute '${name.toLowerCase().slice(0, 128)}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / ` +
       'RESET are allowed in this context',
   );
 }
 
-function unknownCommand(name: string, args: Request): RedisError {
+function unknownCommandError(name: string, args: Request): RedisError {
   const begin = args.map((arg) => `'${redactSecrets(arg.toString('latin1', 0, 128))}' `).join('');
   return new RedisError(
     `ERR unknown command '${redactSecrets(name.slice(0, 128))}', with args beginning with: ${begin.slice(0, 128)}`,

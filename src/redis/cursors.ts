@@ -20,7 +20,7 @@ export class Cursors {
   #serial = 0;
 
   /** Returns a cursor for a position. It is never `0`, which marks the start and the end of a scan. */
-  to({ slot, row }: ScanPosition): string {
+  createCursor({ slot, row }: ScanPosition): string {
     this.#serial = (this.#serial % (serials - 1)) + 1;
     const cursor = slot * serials + this.#serial;
     if (row !== null) {

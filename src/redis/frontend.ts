@@ -8,7 +8,7 @@ import { audiences, type Channels } from './channels.js';
 import type { RedisCaller, RedisCommand, Commands } from './commands/command.js';
 import type { Cursors } from './cursors.js';
 import type { Keys } from './data/keys.js';
-import { slotsOf } from './data/rows.js';
+import { distinctSlots } from './data/rows.js';
 import type { KeyCensus } from './monitoring/key_census.js';
 import type { SlowLog } from './monitoring/slow_log.js';
 import type { Statistics } from './monitoring/statistics.js';
@@ -222,7 +222,7 @@ export abstract class RedisSession implements RedisCaller {
     return new Promise((settle) => {
       this.frontend.queues.submit({
         keys: [],
-        slots: slotsOf(keys),
+        slots: distinctSlots(keys),
         database: this.database,
         isExclusive: true,
         run,

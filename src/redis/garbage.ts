@@ -6,10 +6,10 @@ import type { SkerryClient } from '../client/index.js';
 import { decodeHead, headTag } from './data/head.js';
 import {
   allDatabaseRows,
-  areaOf,
+  areaStart,
   collectionOfRow,
   databaseOfRow,
-  elementsOf,
+  elementPrefix,
   keyOfRow,
   keyRow,
   slotOfRow,
@@ -138,9 +138,9 @@ async function collectionsFrom(
   for await (const { key: row } of client.scan(range)) {
     const database = databaseOfRow(row);
     // The key rows of a slot come before its element rows.
-    if (keyOfRow(row) !== null) return { found, next: areaOf(slotOfRow(row), 1, database) };
+    if (keyOfRow(row) !== null) return { found, next: areaStart(slotOfRow(row), 1, database) };
     const { key, generation } = collectionOfRow(row);
-    const elements = elementsOf(key, generation, database);
+    const elements = elementPrefix(key, generation, database);
     const last = found.at(-1);
     if (last?.elements.equals(elements) === true) last.rows.push(row);
     else found.push({ elements, generation, keyRow: keyRow(key, database), rows: [row] });

@@ -1,6 +1,6 @@
 import type { Logger } from '../base/logger.js';
 import type { Keys } from './data/keys.js';
-import { keyRow, nameOf, slotOf } from './data/rows.js';
+import { keyRow, toMapKey, slotOf } from './data/rows.js';
 import { SortedSet } from './data/sorted_set.js';
 import { indexBuildsMax } from './limits.js';
 import { RedisError, type Reply } from './protocol/reply.js';
@@ -24,7 +24,7 @@ export class IndexBuilds {
   }
 
   add(key: Buffer, database: number): void {
-    const name = nameOf(keyRow(key, database));
+    const name = toMapKey(keyRow(key, database));
     if (this.#running.has(name) || this.#running.size === indexBuildsMax) return;
     this.#running.add(name);
     // A view of the request would retain the whole received chunk.

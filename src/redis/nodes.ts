@@ -48,7 +48,7 @@ export class Nodes {
   }
 
   /** Returns null if the store is down or does not serve Redis clients. */
-  addressOf(storeId: number): string | null {
+  findAddress(storeId: number): string | null {
     return this.#addresses.get(storeId) ?? null;
   }
 

@@ -33,7 +33,7 @@ class Link {
   }
 
   /** Resolves to null if there is no reply. */
-  ask(request: Buffer): Promise<unknown> {
+  sendRequest(request: Buffer): Promise<unknown> {
     if (this.#socket.writableLength > unreadBytesMax) this.close();
     if (this.isOver) return Promise.resolve(null);
     this.#socket.write(request);
@@ -95,13 +95,13 @@ export class Peers {
   }
 
   /** Sends a request to all other stores and returns the replies of those that are reachable. */
-  async ask(args: readonly (string | Buffer)[]): Promise<unknown[]> {
+  async sendRequest(args: readonly (string | Buffer)[]): Promise<unknown[]> {
     const own = this.#nodes.own.storeId;
     const others = this.#nodes.all().filter(({ storeId }) => storeId !== own);
     if (others.length === 0) return [];
     const request = encodeRequest([peerCommand, ...args]);
     const links = others.flatMap(({ address }) => this.#linkTo(address) ?? []);
-    const replies = await Promise.all(links.map((link) => link.ask(request)));
+    const replies = await Promise.all(links.map((link) => link.sendRequest(request)));
     return replies.filter((response) => response !== null);
   }
 

@@ -14,7 +14,7 @@ import { commands } from './commands/index.js';
 import { keyspaceCommandsWithin } from './commands/keyspace.js';
 import { publish, publishingWithin } from './commands/publishing.js';
 import { Connection } from './connection.js';
-import { areaOf, slots } from './data/rows.js';
+import { areaStart, slots } from './data/rows.js';
 import { Cursors } from './cursors.js';
 import type { Frontend } from './frontend.js';
 import { Garbage } from './garbage.js';
@@ -74,7 +74,9 @@ export class RedisServer {
     this.#server = server;
     this.#threads = new ScriptThreads(options.runtime);
     const { cluster, runtime, logger } = options;
-    const splitKeys = Array.from({ length: shardsFirst - 1 }, (_, at) => areaOf(((at + 1) * slots) / shardsFirst, 0));
+    const splitKeys = Array.from({ length: shardsFirst - 1 }, (_, at) =>
+      areaStart(((at + 1) * slots) / shardsFirst, 0),
+    );
     this.#keyspace = new KeyspaceOpener({ ...cluster, runtime }, { splitKeys }, logger);
     this.#frontend = this.#open();
   }
@@ -129,11 +131,11 @@ export class RedisServer {
     this.#connections.set(connection, socket);
     socket.allowHalfOpen = true;
     socket.on('data', (chunk: Buffer) => connection.receive(chunk));
-    socket.once('end', () => connection.ended());
+    socket.once('end', () => connection.onInputEnd());
     socket.on('drain', () => connection.handleHeld());
     socket.once('close', () => {
       this.#connections.delete(connection);
-      connection.closed();
+      connection.onClose();
     });
   }
 

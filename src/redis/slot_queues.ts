@@ -10,7 +10,7 @@ import {
   type RowTransactionOptions,
 } from './data/row_transaction.js';
 import { Keys } from './data/keys.js';
-import { keyRow, keyRowIn, nameOf, type RedisRow } from './data/rows.js';
+import { keyRow, keyRowIn, toMapKey, type RedisRow } from './data/rows.js';
 import { commandMsMax, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
 import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
@@ -209,7 +209,7 @@ export class SlotQueues {
   #extendBatch(batch: Batch): boolean {
     let rows: Set<string> | null = null;
     const isKnown = (row: Buffer): boolean =>
-      (rows ??= new Set(batch.tasks.flatMap(knownRows).map(nameOf))).has(nameOf(row));
+      (rows ??= new Set(batch.tasks.flatMap(knownRows).map(toMapKey))).has(toMapKey(row));
     return this.#fill(batch, (task) => task.isOrdered === true || knownRows(task).every(isKnown));
   }
 

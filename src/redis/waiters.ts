@@ -4,7 +4,7 @@ import type { Waiting } from './commands/command.js';
 import type { RowTransaction } from './data/row_transaction.js';
 import { decodeHead, type HeadContent, headTag } from './data/head.js';
 import type { Keys } from './data/keys.js';
-import { keyRow, nameOf, slotsOf } from './data/rows.js';
+import { keyRow, toMapKey, distinctSlots } from './data/rows.js';
 import { decodeStreamState } from './data/stream_state.js';
 import { waitersMax, waitingMsMax } from './limits.js';
 import { RedisError, type Reply } from './protocol/reply.js';
@@ -89,7 +89,7 @@ export class BlockedClients {
       args,
       group: waiting.group?.(args),
       rows,
-      slots: slotsOf(keys),
+      slots: distinctSlots(keys),
       database,
       settle,
       ...state,
@@ -123,7 +123,7 @@ export class BlockedClients {
       awaited.waiters.delete(waiter);
       if (awaited.waiters.size === 0) {
         awaited.watch?.abort();
-        this.#awaitedKeys.delete(nameOf(awaited.row));
+        this.#awaitedKeys.delete(toMapKey(awaited.row));
       }
       // The element that woke this client may still be there for the next one.
       const isLeft = waiter.isTrying || waiter.again || waiter.rows.length > 1 || reply instanceof RedisError;
@@ -185,7 +185,7 @@ export class BlockedClients {
 
   /** Returns whether all clients that have waited longer for this key have taken an element in this batch. */
   #isNext(waiter: Waiter, source: Buffer, keys: Keys): boolean {
-    for (const one of this.#awaitedKeys.get(nameOf(keyRow(source, waiter.database)))?.waiters ?? []) {
+    for (const one of this.#awaitedKeys.get(toMapKey(keyRow(source, waiter.database)))?.waiters ?? []) {
       if (one === waiter) break;
       if (one.waiting.type === waiter.waiting.type && one.takenIn !== keys.tx) return false;
     }
@@ -198,14 +198,14 @@ export class BlockedClients {
   }
 
   #getOrAddKey(row: Buffer): AwaitedKey {
-    const name = nameOf(row);
+    const name = toMapKey(row);
     const awaited = this.#awaitedKeys.get(name) ?? { row, waiters: new Set(), watch: null };
     this.#awaitedKeys.set(name, awaited);
     return awaited;
   }
 
   #findKeys({ rows }: Waiter): AwaitedKey[] {
-    return rows.flatMap((row) => this.#awaitedKeys.get(nameOf(row)) ?? []);
+    return rows.flatMap((row) => this.#awaitedKeys.get(toMapKey(row)) ?? []);
   }
 
   /**

@@ -59,7 +59,7 @@ export class StoreWatch {
   readonly permissions: Permissions | null;
   readonly target: Target;
   /** The flow control credit: how many more results may be sent. */
-  allowed = 0;
+  credit = 0;
   /** True if the watch is queued to be flushed at the end of this turn. */
   isDue = false;
   /** The undelivered bytes that are charged to the store's limit for this watch. */
@@ -81,7 +81,7 @@ export class StoreWatch {
     return this.#mustRead || this.#changes !== null;
   }
 
-  note(name: string, change: Change): void {
+  addChange(name: string, change: Change): void {
     // The client will see this change when it rereads the range.
     if (this.#mustRead) return;
     this.#changes ??= new Map();
@@ -210,7 +210,7 @@ export class ShardWatches implements ChangeListener {
     let change: Change | null = null;
     const notifyOne = (watch: StoreWatch): void => {
       change ??= { key: shardKeys.userKey(key), row: getRow(), encodedResult: null };
-      watch.note(name, change);
+      watch.addChange(name, change);
       this.#markPending(watch);
     };
     this.#byKey.get(name)?.forEach(notifyOne);

@@ -75,7 +75,7 @@ export class Watches {
     this.count++;
     caller.watches.set(watch.id, {
       allow: (results) => {
-        watch.allowed += results;
+        watch.credit += results;
         this.#markPending(watch);
       },
       end: () => this.#end(watch),
@@ -145,7 +145,7 @@ export class Watches {
     this.#parked.delete(watch);
     this.#countedBytes -= watch.countedBytes;
     watch.countedBytes = 0;
-    watch.allowed = 0;
+    watch.credit = 0;
     // Drop the pending changes.
     watch.requireReread();
     if (!watches.isEmpty) return;
@@ -174,12 +174,12 @@ export class Watches {
   #send(watch: StoreWatch): void {
     const machine = this.#shards.get(watch.shardId)?.machine;
     if (machine === undefined) return;
-    while (watch.allowed > 0 && watch.hasPendingUpdates) {
+    while (watch.credit > 0 && watch.hasPendingUpdates) {
       if (!this.#admission.hasCapacityFor(watch.caller.load)) {
         this.#parked.add(watch);
         break;
       }
-      watch.allowed--;
+      watch.credit--;
       watch.caller.respond(watch, ResultKind.watch, watch.take(machine.revision));
     }
     if (this.#countedBytes - watch.countedBytes + watch.bytes > this.limits.bytes) watch.requireReread();

@@ -70,7 +70,7 @@ t.test('a permission error names the keyspace, whichever server returns it', asy
 t.test('a prefix grant allows acquiring and waiting for locks with that prefix', async (t) => {
   const guarded = await GuardedWorld.start();
   const { world, admin } = guarded;
-  const specs = KeyCodec.reachOf('web/').flatMap((prefix): GrantSpec[] => [
+  const specs = KeyCodec.grantPrefixes('web/').flatMap((prefix): GrantSpec[] => [
     [READ, prefix],
     [WRITE, prefix],
   ]);

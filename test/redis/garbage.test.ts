@@ -4,7 +4,7 @@ import { SkerryClient } from '../../src/client/index.js';
 import { Dictionary, noValue } from '../../src/redis/data/dictionary.js';
 import { RowTransaction } from '../../src/redis/data/row_transaction.js';
 import { Keys } from '../../src/redis/data/keys.js';
-import { allDatabaseRows, areaOf, keyOfRow } from '../../src/redis/data/rows.js';
+import { allDatabaseRows, areaStart, keyOfRow } from '../../src/redis/data/rows.js';
 import { rowsInPlaceMax, scannedRowsMax, sweepIntervalMs, writeAheadMsMax } from '../../src/redis/limits.js';
 import { sweepStep } from '../../src/redis/garbage.js';
 import type { TestCluster } from '../../src/testing/index.js';
@@ -88,7 +88,7 @@ t.test(
     });
     await t.rejects(failing, { message: 'no commit' });
     const removed: Buffer[] = [];
-    for (let from: Buffer | null = areaOf(0, 0); from !== null;) {
+    for (let from: Buffer | null = areaStart(0, 0); from !== null;) {
       from = await sweepStep(client, from, (elements) => removed.push(elements));
     }
     t.same(removed, [], 'a commit may still come');

@@ -13,20 +13,20 @@ import { redisFor } from './support.js';
 async function guarded(
   t: Test,
 ): Promise<{ admin: Redis; signIn: () => Promise<Redis>; revoke: (...permissions: Permission[]) => void }> {
-  const rightsTo = (...permissions: Permission[]): Permissions => {
+  const permissionsFor = (...permissions: Permission[]): Permissions => {
     const grants = permissions.map((permission) => ({ permission, keyspaceId: 0, prefix: Buffer.from('app:') }));
     return new Permissions({ name: 'app', number: 1 }, grants);
   };
-  let rights = rightsTo(Permission.READ, Permission.WRITE);
+  let granted = permissionsFor(Permission.READ, Permission.WRITE);
   const { connect } = await redisFor(t, {
-    admit: ({ tokenHash }) => (tokenHash === null ? unrestricted : { permissions: rights }),
+    admit: ({ tokenHash }) => (tokenHash === null ? unrestricted : { permissions: granted }),
   });
   const signIn = async (): Promise<Redis> => {
     const client = connect();
     await client.auth('token');
     return client;
   };
-  return { admin: connect(), signIn, revoke: (...permissions) => (rights = rightsTo(...permissions)) };
+  return { admin: connect(), signIn, revoke: (...permissions) => (granted = permissionsFor(...permissions)) };
 }
 
 t.test('disconnects a subscriber whose grant was revoked before the next message', async (t) => {

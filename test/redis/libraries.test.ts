@@ -62,7 +62,7 @@ t.test('rate-limiter-flexible counts points across its clients', async (t) => {
     Array.from({ length: 8 }, () =>
       limiter.consume('caller').then(
         () => 'served',
-        (refusal: unknown) => (refusal instanceof RateLimiterRes ? 'refused' : refusal),
+        (rejection: unknown) => (rejection instanceof RateLimiterRes ? 'refused' : rejection),
       ),
     ),
   );

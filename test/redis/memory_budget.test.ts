@@ -7,7 +7,7 @@ import { keyspaceCommands } from '../../src/redis/commands/keyspace.js';
 import { RowTransaction } from '../../src/redis/data/row_transaction.js';
 import { type CollectionType, encodeHead, headTag, stringTag } from '../../src/redis/data/head.js';
 import { Keys } from '../../src/redis/data/keys.js';
-import { areaOf, generationBytes } from '../../src/redis/data/rows.js';
+import { areaStart, generationBytes } from '../../src/redis/data/rows.js';
 import type { RedisSession } from '../../src/redis/frontend.js';
 import { commandMemoryBytesMax } from '../../src/redis/limits.js';
 import { redisFor } from './support.js';
@@ -117,7 +117,7 @@ t.test('limits the memory of the strings that a script or transaction creates', 
 });
 
 t.test('limits the memory of KEYS', async (t) => {
-  const key = Buffer.concat([areaOf(0, 0), Buffer.alloc(elementBytes)]);
+  const key = Buffer.concat([areaStart(0, 0), Buffer.alloc(elementBytes)]);
   const client = {
     async *scan(): AsyncGenerator<Partial<KeyEntry>> {
       await Promise.resolve();

@@ -3,7 +3,7 @@ import { BTree } from '../../src/base/btree.js';
 import { endOfPrefix } from '../../src/base/encoded_key.js';
 import type { ClientMutation, KeyEntry, RawTransaction, SkerryClient } from '../../src/client/index.js';
 import type { RedisRowRange } from '../../src/redis/data/row_transaction.js';
-import { nameOf } from '../../src/redis/data/rows.js';
+import { toMapKey } from '../../src/redis/data/rows.js';
 
 /** The rows of a keyspace with one client, for tests that need thousands of transactions or count reads. */
 export class MemoryRows {
@@ -19,7 +19,7 @@ export class MemoryRows {
   }
 
   getEntry(key: Buffer): KeyEntry | null {
-    return this.#rows.get(nameOf(key)) ?? null;
+    return this.#rows.get(toMapKey(key)) ?? null;
   }
 
   *scan({
@@ -29,8 +29,8 @@ export class MemoryRows {
     reverse = false,
     keysOnly = false,
   }: RedisRowRange): Generator<KeyEntry, void, undefined> {
-    const low = nameOf(must(start ?? prefix, 'the start of a scan'));
-    const high = nameOf(end ?? endOfPrefix(must(prefix, 'the end of a scan')));
+    const low = toMapKey(must(start ?? prefix, 'the start of a scan'));
+    const high = toMapKey(end ?? endOfPrefix(must(prefix, 'the end of a scan')));
     const rows = this.#rows.clone();
     for (const [name, row] of reverse ? rows.entriesReversed(high, undefined, true) : rows.entries(low)) {
       if (name < low || name >= high) return;
@@ -81,10 +81,10 @@ export class MemoryRows {
   #apply(mutation: ClientMutation): void {
     this.counts.rowsWritten++;
     const key = mutation.key as Buffer;
-    if (mutation.type !== 'set') this.#rows.delete(nameOf(key));
+    if (mutation.type !== 'set') this.#rows.delete(toMapKey(key));
     else {
       const { value, tag = 0, expiresAtMs = 0 } = mutation;
-      this.#rows.set(nameOf(key), { key, value: value as Buffer, tag, expiresAtMs, revision: 1 });
+      this.#rows.set(toMapKey(key), { key, value: value as Buffer, tag, expiresAtMs, revision: 1 });
     }
   }
 }

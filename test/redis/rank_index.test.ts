@@ -10,7 +10,7 @@ import { Keys } from '../../src/redis/data/keys.js';
 import type { RankIndexShape } from '../../src/redis/data/rank_index.js';
 import { decodeNode, type RankNode, totalCount } from '../../src/redis/data/rank_node.js';
 import { RowTransaction } from '../../src/redis/data/row_transaction.js';
-import { elementsOf, keyRow } from '../../src/redis/data/rows.js';
+import { elementPrefix, keyRow } from '../../src/redis/data/rows.js';
 import {
   compareScored,
   everything,
@@ -39,7 +39,7 @@ async function storedNodes(key: string, rows: SkerryClient | MemoryRows = client
   const nodes = new Map<number, RankNode>();
   const head = await rows.getEntry(keyRow(Buffer.from(key), 0));
   if (head === null) return nodes;
-  const prefix = Buffer.concat([elementsOf(Buffer.from(key), decodeHead(head.value).generation, 0), Buffer.of(2)]);
+  const prefix = Buffer.concat([elementPrefix(Buffer.from(key), decodeHead(head.value).generation, 0), Buffer.of(2)]);
   for await (const row of rows.scan({ prefix })) nodes.set(row.key.readUIntBE(prefix.length, 6), decodeNode(row.value));
   return nodes;
 }

@@ -6,11 +6,11 @@ import { type Commands, extractKeys } from '../../src/redis/commands/command.js'
 import { must } from '../../src/base/assert.js';
 import type { SkerryClient } from '../../src/client/index.js';
 import type { RowTransaction } from '../../src/redis/data/row_transaction.js';
-import { slotsOf } from '../../src/redis/data/rows.js';
+import { distinctSlots } from '../../src/redis/data/rows.js';
 import { callChannelBytes, scriptThreadsMax } from '../../src/redis/limits.js';
 import type { Reply } from '../../src/redis/protocol/reply.js';
 import { compilesQuickly, InlineScripts } from '../../src/redis/scripts/inline_scripts.js';
-import { listOf, type LuaValue, recordOf } from '../../src/redis/scripts/lua_value.js';
+import { toLuaList, type LuaValue, toLuaRecord } from '../../src/redis/scripts/lua_value.js';
 import { type ScriptHost, ScriptThreads } from '../../src/redis/scripts/script_threads.js';
 import { Scripts } from '../../src/redis/scripts/scripts.js';
 import { queuesFor } from './support.js';
@@ -20,7 +20,7 @@ const stoppedClock = Object.assign(Object.create(nodeRuntime()) as ReturnType<ty
 const range = <T>(count: number, make: (at: number) => T): T[] => Array.from({ length: count }, (_, at) => make(at));
 
 const values: Readonly<Record<string, LuaValue>> = {
-  nested: listOf([1.5, false, 'a\0\xff', listOf([]), recordOf({ ok: 'OK' })]),
+  nested: toLuaList([1.5, false, 'a\0\xff', toLuaList([]), toLuaRecord({ ok: 'OK' })]),
   large: 'x'.repeat(callChannelBytes),
 };
 const host: ScriptHost = {
@@ -116,7 +116,7 @@ t.test('scripts of a job queue', async (t) => {
     const run = (found: Parameters<typeof command.run>[0]): Reply | Promise<Reply> =>
       command.run(found, args, { authorize: () => undefined });
     return new Promise((settle) =>
-      queues.submit({ keys, slots: slotsOf(keys), scriptArgs, isOrdered: true, run, settle }),
+      queues.submit({ keys, slots: distinctSlots(keys), scriptArgs, isOrdered: true, run, settle }),
     );
   };
   const jobs = 60;

@@ -1,7 +1,7 @@
 import t from 'tap';
 import type { SkerryClient } from '../../src/client/index.js';
 import type { Keys } from '../../src/redis/data/keys.js';
-import { keyRow, slotsOf } from '../../src/redis/data/rows.js';
+import { keyRow, distinctSlots } from '../../src/redis/data/rows.js';
 import { argumentBytesMax, redisKeyBytesMax } from '../../src/redis/limits.js';
 import { RedisError, type Reply } from '../../src/redis/protocol/reply.js';
 import type { Task } from '../../src/redis/slot_queues.js';
@@ -11,7 +11,7 @@ t.test('a failing command does not fail the others in its batch', async (t) => {
   const { queues } = await queuesFor(t);
   const counter = Buffer.from('{a}');
   const run = (key: Buffer, work: (keys: Keys) => Reply | Promise<Reply>): Promise<Reply> =>
-    new Promise((settle) => queues.submit({ keys: [key], slots: slotsOf([counter]), run: work, settle }));
+    new Promise((settle) => queues.submit({ keys: [key], slots: distinctSlots([counter]), run: work, settle }));
   const count = (): Promise<Reply> =>
     run(counter, async (keys) => {
       const next = Number((await keys.string(counter))?.value ?? 0) + 1;
@@ -43,7 +43,7 @@ t.test('a failing command does not fail the others in its batch', async (t) => {
 
 t.test('a command that exceeds the size of a transaction does not fail the others in its batch', async (t) => {
   const { queues } = await queuesFor(t);
-  const slots = slotsOf([Buffer.from('{k}')]);
+  const slots = distinctSlots([Buffer.from('{k}')]);
   const write = (count: number, value: Buffer): Promise<Reply> => {
     const run: Task['run'] = (keys) => {
       for (let at = 0; at < count; at++) keys.setString(Buffer.from(`{k}${at}`), value);
@@ -82,7 +82,7 @@ t.test('commands that arrive while a batch waits for its turn join it, and do no
     return (await keys.string(key))?.value.toString() ?? null;
   };
   const read = (): Promise<Reply> =>
-    new Promise((settle) => queues.submit({ keys: [key], slots: slotsOf([key]), run, settle }));
+    new Promise((settle) => queues.submit({ keys: [key], slots: distinctSlots([key]), run, settle }));
   await read();
   const attemptsOfFirst = attempts.size;
   t.same(await Promise.all(late), ['new', 'new']);

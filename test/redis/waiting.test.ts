@@ -6,7 +6,7 @@ import type { SkerryClient } from '../../src/client/index.js';
 import { commands } from '../../src/redis/commands/index.js';
 import { type RedisCommand, extractKeys } from '../../src/redis/commands/command.js';
 import type { Keys } from '../../src/redis/data/keys.js';
-import { slotsOf } from '../../src/redis/data/rows.js';
+import { distinctSlots } from '../../src/redis/data/rows.js';
 import { waitersMax } from '../../src/redis/limits.js';
 import type { Reply } from '../../src/redis/protocol/reply.js';
 import type { Request } from '../../src/redis/protocol/request_parser.js';
@@ -114,7 +114,7 @@ t.test('puts an element back if its client disconnects while it is being taken',
     const { command, args } = commandOf(line);
     const work = (keys: Keys): Reply | Promise<Reply> => command.run(keys, args, { authorize: () => undefined });
     return new Promise((settle) => {
-      queues.submit({ keys: [], slots: slotsOf(args.slice(0, 1)), run: work, settle });
+      queues.submit({ keys: [], slots: distinctSlots(args.slice(0, 1)), run: work, settle });
     });
   };
   for (const [fill, pop, look] of [
@@ -137,7 +137,7 @@ t.test('on shutdown, an attempt in progress gets its element and all other clien
   const { queues, waiters } = await queuesFor(t);
   const { command, args } = commandOf('RPUSH jobs one');
   const push = (keys: Keys): Reply | Promise<Reply> => command.run(keys, args, { authorize: () => undefined });
-  await new Promise((settle) => queues.submit({ keys: [], slots: slotsOf(args.slice(0, 1)), run: push, settle }));
+  await new Promise((settle) => queues.submit({ keys: [], slots: distinctSlots(args.slice(0, 1)), run: push, settle }));
   const wait = (): Promise<Reply> => {
     const { command, args } = commandOf('BLPOP jobs 0');
     return new Promise((settle) => {
@@ -156,7 +156,9 @@ t.test('a stream entry wakes few of the 200 consumers of a group, and a rewind s
   const run = (line: string): Promise<Reply> => {
     const { command, args } = commandOf(line);
     const work = (keys: Keys): Reply | Promise<Reply> => command.run(keys, args, { authorize: () => undefined });
-    return new Promise((settle) => queues.submit({ keys: [], slots: slotsOf([Buffer.from('s')]), run: work, settle }));
+    return new Promise((settle) =>
+      queues.submit({ keys: [], slots: distinctSlots([Buffer.from('s')]), run: work, settle }),
+    );
   };
   let attempts = 0;
   const wait = (consumer: number): Promise<Reply> => {

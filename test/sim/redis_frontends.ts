@@ -6,7 +6,7 @@ import { KeyspaceOpener } from '../../src/client/open_keyspace.js';
 import type { OwnStore } from '../../src/rpc/own_store.js';
 import { commands } from '../../src/redis/commands/index.js';
 import type { Keys } from '../../src/redis/data/keys.js';
-import { slotsOf } from '../../src/redis/data/rows.js';
+import { distinctSlots } from '../../src/redis/data/rows.js';
 import { Garbage } from '../../src/redis/garbage.js';
 import { Members, RedisError, type Reply } from '../../src/redis/protocol/reply.js';
 import { SlotQueues, type Task } from '../../src/redis/slot_queues.js';
@@ -94,9 +94,9 @@ export class RedisFrontends {
   async check(): Promise<void> {
     if (this.#plan.redisFrontends === 0) return;
     const client = this.#newClient(this.#plan.redisFrontends);
-    const front = await this.#around.clock.resolve(Front.open(client));
+    const frontend = await this.#around.clock.resolve(SimFrontend.open(client));
     const contents = new Map<string, Content>();
-    const last = front.run([...groups.flatMap(typesOf), queue, counter], async (keys) => {
+    const last = frontend.run([...groups.flatMap(typesOf), queue, counter], async (keys) => {
       for (const group of groups) contents.set(group, await contentOf(keys, group));
       return [await call(keys, 'LRANGE', queue, '0', '-1'), await call(keys, 'GET', counter)];
     });
@@ -135,7 +135,7 @@ export class RedisFrontends {
   }
 
   async #live(client: SimClient, store: StoreMachine | undefined): Promise<void> {
-    const front = await Front.open(client, store);
+    const frontend = await SimFrontend.open(client, store);
     const repeat = async (work: () => Promise<void>): Promise<void> => {
       while (!this.#stopped) {
         await client.pause(client.prng.random() * pauseMs);
@@ -143,11 +143,11 @@ export class RedisFrontends {
       }
       this.#lanes--;
     };
-    await Promise.all([repeat(() => this.#transact(client, front)), repeat(() => this.#single(client, front))]);
-    await front.close();
+    await Promise.all([repeat(() => this.#transact(client, frontend)), repeat(() => this.#single(client, frontend))]);
+    await frontend.close();
   }
 
-  async #transact(client: SimClient, front: Front): Promise<void> {
+  async #transact(client: SimClient, frontend: SimFrontend): Promise<void> {
     const { clock } = this.#around;
     const seen = groups.filter(() => client.prng.chance(0.5));
     const appends = new Map(
@@ -166,7 +166,7 @@ export class RedisFrontends {
       hadNoEffect: false,
     };
     this.#transactions.push(kept);
-    const reply = await front.run(seen.flatMap(typesOf), async (keys) => {
+    const reply = await frontend.run(seen.flatMap(typesOf), async (keys) => {
       for (const group of seen) contents.set(group, await contentOf(keys, group));
       for (const [group, element] of appends) await append(keys, group, String(element));
       return null;
@@ -183,29 +183,29 @@ export class RedisFrontends {
   }
 
   /** Runs concurrent commands. Those for the same slot are batched into one write. */
-  async #single({ prng, name, number }: SimClient, front: Front): Promise<void> {
+  async #single({ prng, name, number }: SimClient, frontend: SimFrontend): Promise<void> {
     const tasks = Array.from({ length: prng.int(1, 4) }, () => {
       const roll = prng.random();
-      if (roll < 0.2) return this.#count(front);
-      if (roll < 0.4) return this.#add(front);
-      return roll < 0.6 ? this.#take(front) : this.#useRegister(number, front, prng.chance(0.4));
+      if (roll < 0.2) return this.#count(frontend);
+      if (roll < 0.4) return this.#add(frontend);
+      return roll < 0.6 ? this.#take(frontend) : this.#useRegister(number, frontend, prng.chance(0.4));
     });
     this.#around.log(`${name} ${(await Promise.all(tasks)).join(', ')}`);
   }
 
-  async #count(front: Front): Promise<string> {
-    const reply = await front.run([counter], (keys) => call(keys, 'INCR', counter));
+  async #count(frontend: SimFrontend): Promise<string> {
+    const reply = await frontend.run([counter], (keys) => call(keys, 'INCR', counter));
     if (!(reply instanceof RedisError)) this.#counted++;
     else if (isOpen(reply)) this.#openCounts++;
     return `counts: ${outcomeOf(reply)}`;
   }
 
-  async #useRegister(client: number, front: Front, isWrite: boolean): Promise<string> {
+  async #useRegister(client: number, frontend: SimFrontend, isWrite: boolean): Promise<string> {
     const { clock } = this.#around;
     const value = String(++this.#lastElement);
     const call = isWrite ? ({ kind: 'set', value } as const) : ({ kind: 'get' } as const);
     const id = this.#history.begin(client, register, call, clock.nowMs);
-    const reply = await (isWrite ? front.command('SET', register, value) : front.command('GET', register));
+    const reply = await (isWrite ? frontend.command('SET', register, value) : frontend.command('GET', register));
     if (reply instanceof RedisError) {
       if (!isWrite || !isOpen(reply)) this.#history.leaveOut(id);
     } else {
@@ -215,15 +215,15 @@ export class RedisFrontends {
     return `${isWrite ? `sets ${value}` : 'reads'}: ${outcomeOf(reply)}`;
   }
 
-  async #add(front: Front): Promise<string> {
+  async #add(frontend: SimFrontend): Promise<string> {
     const element = ++this.#lastElement;
-    const reply = await front.run([queue], (keys) => call(keys, 'RPUSH', queue, String(element)));
+    const reply = await frontend.run([queue], (keys) => call(keys, 'RPUSH', queue, String(element)));
     if (!(reply instanceof RedisError)) this.#added.add(element);
     return `adds ${element}: ${outcomeOf(reply)}`;
   }
 
-  async #take(front: Front): Promise<string> {
-    const reply = await front.run([queue], (keys) => call(keys, 'LPOP', queue));
+  async #take(frontend: SimFrontend): Promise<string> {
+    const reply = await frontend.run([queue], (keys) => call(keys, 'LPOP', queue));
     if (reply instanceof RedisError) {
       if (isOpen(reply)) this.#openPops++;
     } else if (reply !== null) {
@@ -236,7 +236,7 @@ export class RedisFrontends {
 }
 
 /** A store's Redis frontend without its network connections. */
-class Front {
+class SimFrontend {
   readonly #queues: SlotQueues;
   readonly #garbage: Garbage;
   readonly #keyspace: KeyspaceOpener;
@@ -254,7 +254,7 @@ class Front {
   }
 
   /** `store` is the store that hosts the frontend. */
-  static async open(client: SimClient, store?: StoreMachine): Promise<Front> {
+  static async open(client: SimClient, store?: StoreMachine): Promise<SimFrontend> {
     const ownStore = store && nearbyReads(store);
     const { runtime } = client;
     const keyspace = await client.open(async (options) => {
@@ -271,12 +271,12 @@ class Front {
       clusterVersion,
       discard: (elements) => garbage.add(elements),
     });
-    return new Front(queues, garbage, keyspace);
+    return new SimFrontend(queues, garbage, keyspace);
   }
 
   /** @throws RedisError for errors that the state of the cluster does not explain */
   run(keys: readonly string[], run: Task['run'], single?: Task['single']): Promise<Reply> {
-    const slots = slotsOf(keys.map((key) => Buffer.from(key)));
+    const slots = distinctSlots(keys.map((key) => Buffer.from(key)));
     return new Promise((resolve, reject) => {
       const settle = (reply: Reply): void => {
         if (reply instanceof RedisError && reply.message.startsWith('ERR')) reject(reply);

@@ -28,13 +28,13 @@ export function checkShard(context: PlanningContext, shard: ShardRecord): CheckR
   if (context.view.findLiveLeader(shard.shardId) === undefined) return leaderless;
   // The stores reject any change until the merge has completed or been rolled back.
   if (shard.merge?.into !== undefined) return blocked('merge-shards', 'a merge is in progress', { kind: 'merging' });
-  let waiting = healthy;
+  let deferred = healthy;
   for (const [, check] of checkers) {
     const result = check(context, shard);
     if (result.kind === 'plan' || result.kind === 'blocked') return result;
-    if (result.kind === 'deferred') waiting = result;
+    if (result.kind === 'deferred') deferred = result;
   }
-  return waiting;
+  return deferred;
 }
 
 /** The result for every shard without a leader. */

@@ -27,7 +27,7 @@ export function certCommand(): Command {
     .addOption(
       new Option('--users <names>', 'create certificates for these users (default on the first run: admin)').argParser(
         (text) => {
-          const names = listOf(text);
+          const names = parseList(text);
           const invalid = names.find((name) => !userNamePattern.test(name));
           if (invalid === undefined) return names;
           throw new InvalidArgumentError(
@@ -57,13 +57,13 @@ export function certCommand(): Command {
 }
 
 function parseHosts(text: string): string[] {
-  const hosts = listOf(text);
+  const hosts = parseList(text);
   const invalid = hosts.find((host) => normalizeHost(host) === null);
   if (invalid === undefined) return hosts;
   throw new InvalidArgumentError(`"${invalid}" is neither a host name nor an IP address: omit any scheme and port.`);
 }
 
-function listOf(text: string): string[] {
+function parseList(text: string): string[] {
   return text
     .split(',')
     .map((name) => name.trim())

@@ -127,25 +127,25 @@ export class KeyCodec {
   /**
    * Returns the encoded prefixes that a grant on `prefix` must cover: entries, locks and both kinds of queue.
    */
-  static reachOf(prefix: string | readonly KeyPart[]): Buffer[] {
+  static grantPrefixes(prefix: string | readonly KeyPart[]): Buffer[] {
     const { whole } = KeyCodec;
     const waiters = new KeyCodec(Buffer.of(waiterTag));
     const entries = whole.#encodePrefix(prefix);
-    const reach = [
+    const prefixes = [
       entries,
       whole.locks.#encodePrefix(prefix),
       waiters.at(['{']).#encodePrefix(prefix),
       KeyCodec.#queues.#encodePrefix(prefix),
     ];
     // A tuple prefix also covers the wait queues of the subspace with that prefix.
-    return typeof prefix === 'string' ? reach : [...reach, retagRoot(entries, waiterTag)];
+    return typeof prefix === 'string' ? prefixes : [...prefixes, retagRoot(entries, waiterTag)];
   }
 
-  /** Decodes a result of reachOf() to its tuple or string. Returns null for a lock or queue prefix. */
-  static prefixOf(reach: Buffer): Key | null {
-    const tag = reach[0] ?? 0;
+  /** Decodes a result of grantPrefixes() to its tuple or string. Returns null for a lock or queue prefix. */
+  static decodeGrantPrefix(prefixes: Buffer): Key | null {
+    const tag = prefixes[0] ?? 0;
     if (tag >= lockTag) return null;
-    return KeyCodec.whole.decode(tag === tupleTag ? reach.subarray(0, -1) : reach);
+    return KeyCodec.whole.decode(tag === tupleTag ? prefixes.subarray(0, -1) : prefixes);
   }
 
   /**
@@ -162,13 +162,13 @@ export class KeyCodec {
 
   /** The subspace of the keys that begin with these parts. */
   at(parts: readonly KeyPart[]): KeyCodec {
-    return new KeyCodec(written(this.#write(parts)));
+    return new KeyCodec(copyScratch(this.#write(parts)));
   }
 
   /** @throws SkerryError INVALID_ARGUMENT */
   encode(key: Key): Buffer {
     if (this.#root.length > 0) return this.#tuple(toParts(key));
-    if (typeof key === 'string') return Buffer.from(wellFormed(key), 'utf8');
+    if (typeof key === 'string') return Buffer.from(requireWellFormed(key), 'utf8');
     if (key instanceof Uint8Array) return Buffer.concat([Buffer.of(bytesTag), key]);
     return this.#tuple(key);
   }
@@ -176,7 +176,7 @@ export class KeyCodec {
   #tuple(parts: readonly KeyPart[]): Buffer {
     const end = this.#write(parts);
     if (parts.length === 0) throw invalidArgument('key', 'KEY_EMPTY', 'a tuple must have at least one part');
-    return written(end - 1);
+    return copyScratch(end - 1);
   }
 
   /**
@@ -214,7 +214,7 @@ export class KeyCodec {
   #encodePrefix(prefix: Key): Buffer {
     if (prefix === '')
       throw invalidArgument('prefix', 'KEY_EMPTY', 'prefix must not be empty: omit it to select all keys');
-    if (typeof prefix !== 'string' && !(prefix instanceof Uint8Array)) return written(this.#write(prefix));
+    if (typeof prefix !== 'string' && !(prefix instanceof Uint8Array)) return copyScratch(this.#write(prefix));
     const encoded = this.encode(prefix);
     // In a subspace, a string is a tuple part. Dropping its terminator makes it match longer strings.
     return this.#root.length > 0 ? encoded.subarray(0, -1) : encoded;
@@ -241,7 +241,7 @@ export function toParts(key: Key): readonly KeyPart[] {
   return typeof key === 'string' || key instanceof Uint8Array ? [key] : key;
 }
 
-function written(end: number): Buffer {
+function copyScratch(end: number): Buffer {
   if (end > copyLoopBytesMax) return Buffer.from(scratch.subarray(0, end));
   const key = Buffer.allocUnsafe(end);
   for (let i = 0; i < end; i++) key[i] = scratch[i] ?? 0;
@@ -285,7 +285,7 @@ function writeText(text: string, start: number): number {
   let at = start;
   for (let i = 0; i < text.length; i++) {
     const unit = text.charCodeAt(i);
-    if (unit === 0 || unit > 0x7f) return writeEscaped(Buffer.from(wellFormed(text), 'utf8'), start);
+    if (unit === 0 || unit > 0x7f) return writeEscaped(Buffer.from(requireWellFormed(text), 'utf8'), start);
     scratch[at++] = unit;
   }
   scratch[at++] = 0;
@@ -340,7 +340,7 @@ class PartReader {
   #part(): KeyPart {
     switch (this.#bytes[this.#at++]) {
       case bytesCode:
-        return Buffer.from(this.#escaped());
+        return Buffer.from(this.#readEscaped());
       case stringCode:
         return this.#text();
       case numberCode:
@@ -361,7 +361,7 @@ class PartReader {
     const bytes = this.#bytes;
     let end = this.#at;
     while ((bytes[end] ?? 0) > 0 && (bytes[end] ?? 0) < 0x80) end++;
-    if (bytes[end] !== 0 || bytes[end + 1] === 0xff) return decodeText(this.#escaped(), bytes);
+    if (bytes[end] !== 0 || bytes[end + 1] === 0xff) return decodeText(this.#readEscaped(), bytes);
     const text = bytes.toString('latin1', this.#at, end);
     this.#at = end + 1;
     return text;
@@ -386,7 +386,7 @@ class PartReader {
     return slice;
   }
 
-  #escaped(): Buffer {
+  #readEscaped(): Buffer {
     const pieces: Buffer[] = [];
     for (;;) {
       const zero = this.#bytes.indexOf(0, this.#at);
@@ -416,7 +416,7 @@ function decodeText(bytes: Buffer, key: Buffer): string {
   return text;
 }
 
-function wellFormed(text: string): string {
+function requireWellFormed(text: string): string {
   if (!loneSurrogate.test(text)) return text;
   throw invalidArgument('key', 'NOT_UNICODE', 'a string in a key contains an unpaired surrogate: use a Uint8Array');
 }

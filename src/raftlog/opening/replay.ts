@@ -110,8 +110,8 @@ export class Replay implements RecordSink {
   }
 
   #groupFor(groupId: number): SegmentedGroup {
-    const groupCache = this.#groupCache[groupId % groupCacheSize];
-    if (groupCache?.groupId === groupId) return groupCache;
+    const cached = this.#groupCache[groupId % groupCacheSize];
+    if (cached?.groupId === groupId) return cached;
     let group = this.groups.get(groupId);
     if (group === undefined) {
       group = new SegmentedGroup(groupId, this.#host);

@@ -1,5 +1,5 @@
 import { combineBits, countOnes, findBit, getBit, readBits, setBit, writeBits } from '../algorithms/bits.js';
-import { type Keys, stringOf } from '../data/keys.js';
+import { type Keys, requireStringRow } from '../data/keys.js';
 import { RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type Commands, none, onKey, type RedisCommand, rowReadCommand, toKeyword } from './command.js';
@@ -95,7 +95,7 @@ async function findFirstBit(keys: Keys, [key = none, text = none, ...rest]: Requ
   return found === -1 && bit === 0 && rest.length < 2 && from < end ? end : found;
 }
 
-async function operate(keys: Keys, [name, target = none, ...sources]: Request): Promise<Reply> {
+async function bitOperation(keys: Keys, [name, target = none, ...sources]: Request): Promise<Reply> {
   const operation = toKeyword(name);
   if (operation !== 'AND' && operation !== 'OR' && operation !== 'XOR' && operation !== 'NOT') throw syntaxError();
   if (operation === 'NOT' && sources.length > 1) {
@@ -190,12 +190,12 @@ function bitField(access: 'read' | 'both'): RedisCommand {
 export const bitmapCommands: Commands = {
   GETBIT: rowReadCommand(3, (row, [, offset = none]) => {
     const at = parseOffset(offset);
-    return getBit(stringOf(row)?.value ?? none, at);
+    return getBit(requireStringRow(row)?.value ?? none, at);
   }),
   SETBIT: onKey('both', 4, setOneBit),
   BITCOUNT: onKey('read', -2, countBits),
   BITPOS: onKey('read', -3, findFirstBit),
-  BITOP: { arity: -4, keys: { first: 1, last: -1, step: 1 }, access: 'both', run: operate },
+  BITOP: { arity: -4, keys: { first: 1, last: -1, step: 1 }, access: 'both', run: bitOperation },
   BITFIELD: bitField('both'),
   BITFIELD_RO: bitField('read'),
 };

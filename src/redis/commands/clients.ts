@@ -76,7 +76,7 @@ export function describeOwnClients(frontend: Frontend, filter: Request): string 
 async function describeAllClients(session: RedisSession, [, ...filter]: Request): Promise<Reply> {
   session.requireKeyspaceGrant('read');
   const here = describeOwnClients(session.frontend, filter);
-  const elsewhere = await session.frontend.peers.ask(['CLIENTS', 'list', ...filter]);
+  const elsewhere = await session.frontend.peers.sendRequest(['CLIENTS', 'list', ...filter]);
   return new Verbatim([here, ...elsewhere.filter((text) => typeof text === 'string')].join(''));
 }
 
@@ -132,7 +132,7 @@ async function killClients(session: RedisSession, [, ...args]: Request): Promise
   const isAddress = args.length === 1;
   const options = isAddress ? [Buffer.from('ADDR'), ...args, Buffer.from('SKIPME'), Buffer.from('no')] : args;
   const here = killOwnClients(session.frontend, options, session);
-  const elsewhere = await session.frontend.peers.ask(['CLIENTS', 'kill', ...options]);
+  const elsewhere = await session.frontend.peers.sendRequest(['CLIENTS', 'kill', ...options]);
   const count = elsewhere.reduce((sum: number, killed) => sum + Number(killed), here);
   if (isAddress && count === 0) throw new RedisError('ERR No such client');
   return isAddress ? ok : count;

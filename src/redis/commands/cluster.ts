@@ -1,11 +1,11 @@
 import type { KnownShard } from '../../client/index.js';
-import { areaOf, keyOfRow, slotOf, slotOfRow, slots } from '../data/rows.js';
+import { areaStart, keyOfRow, slotOf, slotOfRow, slots } from '../data/rows.js';
 import type { Frontend, RedisSession, SessionCommand, SessionCommands } from '../frontend.js';
 import { scannedRowsMax } from '../limits.js';
 import { ok, Pairs, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, toKeyword } from './command.js';
-import { linesOf } from './info.js';
+import { formatInfoLines } from './info.js';
 import { parseIntegerArgument } from './numbers.js';
 
 /** Consecutive slots that are on the same stores. */
@@ -20,7 +20,7 @@ interface SlotRange {
 /** Maps slot ranges to stores. A slot that spans shards belongs to the shard where its key rows start. */
 function slotRanges(shards: readonly KnownShard[]): SlotRange[] {
   const ranges: SlotRange[] = [];
-  const firsts = shards.map(({ startKey }) => firstSlotOf(startKey));
+  const firsts = shards.map(({ startKey }) => findFirstSlot(startKey));
   for (const [at, { leaderStoreId: leader, storeIds }] of shards.entries()) {
     const first = firsts[at] ?? 0;
     const last = Math.min(firsts[at + 1] ?? slots, slots) - 1;
@@ -35,17 +35,17 @@ function slotRanges(shards: readonly KnownShard[]): SlotRange[] {
 }
 
 /** Returns the first slot whose key rows start at or after `startKey`. */
-function firstSlotOf(startKey: Buffer): number {
-  const first = areaOf(0, 0);
+function findFirstSlot(startKey: Buffer): number {
+  const first = areaStart(0, 0);
   if (startKey.compare(first) <= 0) return 0;
-  if (startKey.compare(areaOf(slots - 1, 0)) > 0) return slots;
+  if (startKey.compare(areaStart(slots - 1, 0)) > 0) return slots;
   // A shard's start key may be shorter than a slot prefix, so pad it with zeros.
   const slot = slotOfRow(Buffer.concat([startKey], first.length));
-  return startKey.compare(areaOf(slot, 0)) <= 0 ? slot : slot + 1;
+  return startKey.compare(areaStart(slot, 0)) <= 0 ? slot : slot + 1;
 }
 
 /** A Redis Cluster node id has 40 hex digits. */
-function nodeIdOf(storeId: number): string {
+function formatNodeId(storeId: number): string {
   return storeId.toString(16).padStart(40, '0');
 }
 
@@ -55,17 +55,17 @@ interface NodeView {
   readonly port: number;
 }
 
-function nodeOf(frontend: Frontend, storeId: number): NodeView | null {
-  const address = frontend.nodes.addressOf(storeId);
+function findNode(frontend: Frontend, storeId: number): NodeView | null {
+  const address = frontend.nodes.findAddress(storeId);
   if (address === null) return null;
   const colon = address.lastIndexOf(':');
   return { storeId, host: address.slice(0, colon).replace(/^\[|\]$/g, ''), port: Number(address.slice(colon + 1)) };
 }
 
 /** Returns the nodes of a range, leader first. If the leader's address is unknown, this store stands in. */
-function nodesOf(frontend: Frontend, { leader, followers }: SlotRange): NodeView[] {
-  const first = nodeOf(frontend, leader) ?? nodeOf(frontend, frontend.nodes.own.storeId);
-  const others = followers.filter((id) => id !== first?.storeId).map((id) => nodeOf(frontend, id));
+function listRangeNodes(frontend: Frontend, { leader, followers }: SlotRange): NodeView[] {
+  const first = findNode(frontend, leader) ?? findNode(frontend, frontend.nodes.own.storeId);
+  const others = followers.filter((id) => id !== first?.storeId).map((id) => findNode(frontend, id));
   return [first, ...others].filter((node) => node !== null);
 }
 
@@ -73,16 +73,16 @@ function listSlots({ frontend }: RedisSession): Reply {
   return slotRanges(frontend.client.shards()).map((range) => [
     range.first,
     range.last,
-    ...nodesOf(frontend, range).map(({ storeId, host, port }) => [host, port, nodeIdOf(storeId), []]),
+    ...listRangeNodes(frontend, range).map(({ storeId, host, port }) => [host, port, formatNodeId(storeId), []]),
   ]);
 }
 
 function listShards({ frontend }: RedisSession): Reply {
   return slotRanges(frontend.client.shards()).map((range) => {
-    const nodes = nodesOf(frontend, range).map(
+    const nodes = listRangeNodes(frontend, range).map(
       ({ storeId, host, port }, at) =>
         new Pairs([
-          ['id', nodeIdOf(storeId)],
+          ['id', formatNodeId(storeId)],
           ['port', port],
           ['ip', host],
           ['endpoint', host],
@@ -100,20 +100,23 @@ function listShards({ frontend }: RedisSession): Reply {
 
 /** CLUSTER NODES. Every store appears as the master of the slots that it leads. */
 function listNodes({ frontend }: RedisSession): Reply {
-  const ranges = slotRanges(frontend.client.shards()).map((range) => ({ ...range, node: nodesOf(frontend, range)[0] }));
+  const ranges = slotRanges(frontend.client.shards()).map((range) => ({
+    ...range,
+    node: listRangeNodes(frontend, range)[0],
+  }));
   const lines = frontend.nodes.all().map(({ storeId }) => {
-    const { host = '', port = 0 } = nodeOf(frontend, storeId) ?? {};
+    const { host = '', port = 0 } = findNode(frontend, storeId) ?? {};
     const flags = storeId === frontend.nodes.own.storeId ? 'myself,master' : 'master';
     const led = ranges.filter(({ node }) => node?.storeId === storeId);
     const parts = led.map(({ first, last }) => (first === last ? String(first) : `${first}-${last}`));
-    return [nodeIdOf(storeId), `${host}:${port}@${port}`, flags, '- 0 0 1 connected', ...parts].join(' ');
+    return [formatNodeId(storeId), `${host}:${port}@${port}`, flags, '- 0 0 1 connected', ...parts].join(' ');
   });
   return `${lines.join('\n')}\n`;
 }
 
 function info({ frontend }: RedisSession): Reply {
   const known = frontend.nodes.all().length;
-  return linesOf({
+  return formatInfoLines({
     cluster_enabled: 1,
     cluster_state: 'ok',
     cluster_slots_assigned: slots,
@@ -133,8 +136,8 @@ async function keysInSlot(session: RedisSession, [slotText, countText]: Request)
   const found: Buffer[] = [];
   const { database } = session;
   const rows = {
-    start: areaOf(slot, 0, database),
-    end: areaOf(slot, 1, database),
+    start: areaStart(slot, 0, database),
+    end: areaStart(slot, 1, database),
     keysOnly: true,
     pageSize: scannedRowsMax,
   };
@@ -149,7 +152,7 @@ const subcommands: Readonly<Record<string, SessionCommand['run']>> = {
   SHARDS: listShards,
   NODES: listNodes,
   INFO: info,
-  MYID: ({ frontend }) => nodeIdOf(frontend.nodes.own.storeId),
+  MYID: ({ frontend }) => formatNodeId(frontend.nodes.own.storeId),
   KEYSLOT: (_connection, args) => slotOf(argument(args, 0)),
   COUNTKEYSINSLOT: async (session, args) => (await keysInSlot(session, args.slice(0, 1))).length,
   GETKEYSINSLOT: keysInSlot,

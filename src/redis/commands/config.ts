@@ -74,7 +74,7 @@ async function changeSettings({ settings, peers, client }: Frontend, values: Map
   // An interrupted CONFIG SET may have left rows that no command has kept up to date.
   if (isNewIndex) await deleteIndex();
   await settings.store(values, isNewIndex ? [startBackfill] : []);
-  await Promise.all([settings.load(), peers.ask(['SETTINGS', 'load'])]);
+  await Promise.all([settings.load(), peers.sendRequest(['SETTINGS', 'load'])]);
   // The backfill starts again, because it may have passed keys that other stores changed before they knew.
   if (isNewIndex) await client.batchWrite([startBackfill]);
   if (hadIndex && !needsIndex) await deleteIndex();

@@ -1,6 +1,6 @@
 import { Dictionary, type Element } from '../data/dictionary.js';
 import type { CollectionType } from '../data/head.js';
-import { contentOf } from '../data/keys.js';
+import { decodeCollectionHead } from '../data/keys.js';
 import { Pattern } from '../glob.js';
 import { randomRepeatsMax, scannedRowsMax } from '../limits.js';
 import { PairList, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
@@ -11,12 +11,12 @@ import { int64Max, parseInt64Argument, parseIntegerArgument, integerWithin } fro
 /** Code shared by the commands on collections. */
 
 /** LLEN, HLEN, SCARD, ZCARD and XLEN. */
-export function sizeOf(type: CollectionType): RedisCommand {
-  return rowReadCommand(2, (row) => contentOf(row, type)?.size ?? 0);
+export function sizeCommand(type: CollectionType): RedisCommand {
+  return rowReadCommand(2, (row) => decodeCollectionHead(row, type)?.size ?? 0);
 }
 
 /** HDEL and SREM. */
-export function removing(type: 'hash' | 'set'): RedisCommand {
+export function removeCommand(type: 'hash' | 'set'): RedisCommand {
   return onKey('both', -3, async (keys, [key = none, ...names]) => {
     const elements = await Dictionary.open(keys, key, type);
     const removed = await elements.remove(names);
@@ -26,12 +26,12 @@ export function removing(type: 'hash' | 'set'): RedisCommand {
 }
 
 /** A filter for keys or elements. */
-export interface Wanted {
+export interface ScanFilter {
   readonly pattern: Pattern | null;
   readonly type: string | null;
 }
 
-interface ScanOptions extends Wanted {
+interface ScanOptions extends ScanFilter {
   /** The number of keys or elements to examine. */
   readonly count: number;
   readonly hasValues: boolean;
@@ -128,7 +128,7 @@ function parseRandomCount(text: Buffer, partsEach: 1 | 2): { readonly count: num
 }
 
 /** Parses an optional `LIMIT count`. Returns Infinity if there is no limit. */
-export function limitOf(options: Request): number {
+export function parseLimit(options: Request): number {
   let limit = 0;
   for (let at = 0; at < options.length; at += 2) {
     const value = argument(options, at + 1);

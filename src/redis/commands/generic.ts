@@ -1,4 +1,4 @@
-import { type Keys, typeOf } from '../data/keys.js';
+import { type Keys, readKeyType } from '../data/keys.js';
 import { ok, RedisError, Status, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import {
@@ -80,7 +80,7 @@ function timeToLive(unitMs: number, isLength: boolean): RedisCommand {
 async function copyKey(keys: Keys, from: Buffer, to: Buffer, targetKeys = keys): Promise<void> {
   const row = await keys.row(from);
   if (row === null) return;
-  const type = typeOf(row);
+  const type = readKeyType(row);
   await targetKeys.delete(to);
   if (type === 'string') {
     targetKeys.setString(to, row.value, row.expiresAtMs);
@@ -150,7 +150,7 @@ export const genericCommands: Commands = {
   UNLINK: { arity: -2, keys: allAreKeys, access: 'write', run: deleteKeys },
   EXISTS: { arity: -2, keys: allAreKeys, access: 'read', run: countKeys },
   TOUCH: { arity: -2, keys: allAreKeys, access: 'read', run: countKeys },
-  TYPE: rowReadCommand(2, (row) => new Status(row === null ? 'none' : typeOf(row))),
+  TYPE: rowReadCommand(2, (row) => new Status(row === null ? 'none' : readKeyType(row))),
   OBJECT: object,
   MEMORY: memory,
   RENAME: rename(false),

@@ -3,7 +3,7 @@ import type { Keys } from '../data/keys.js';
 import { ok, Pairs, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, none, onKey } from './command.js';
-import { randomElementsCommand, removing, scanCommand, sizeOf } from './elements.js';
+import { randomElementsCommand, removeCommand, scanCommand, sizeCommand } from './elements.js';
 import { parseDecimal, parseInt64Argument, sumOfDecimals, sumOfInt64 } from './numbers.js';
 
 const zero = Buffer.from('0');
@@ -24,7 +24,7 @@ function setFields(name: string, toReply: (added: number) => Reply): RedisComman
   });
 }
 
-async function setNew(keys: Keys, [key = none, name = none, value = none]: Request): Promise<Reply> {
+async function setIfAbsent(keys: Keys, [key = none, name = none, value = none]: Request): Promise<Reply> {
   const hash = await open(keys, key);
   const [old = null] = await hash.get([name]);
   if (old !== null) return 0;
@@ -84,16 +84,16 @@ function listFields(toReply: (fields: readonly Element[]) => Reply, keysOnly = f
 export const hashCommands: Commands = {
   HSET: setFields('hset', (added) => added),
   HMSET: setFields('hmset', () => ok),
-  HSETNX: onKey('both', 4, setNew),
+  HSETNX: onKey('both', 4, setIfAbsent),
   HGET: onKey('read', 3, getField),
   HMGET: onKey('read', -3, getFields),
   HGETALL: listFields((fields) => new Pairs(fields.map(({ name, value }) => [name, value]))),
   HKEYS: listFields((fields) => fields.map(({ name }) => name), true),
   HVALS: listFields((fields) => fields.map(({ value }) => value)),
-  HDEL: removing('hash'),
+  HDEL: removeCommand('hash'),
   HEXISTS: onKey('read', 3, async (keys, args) => ((await getField(keys, args)) === null ? 0 : 1)),
   HSTRLEN: onKey('read', 3, async (keys, args) => (await getField(keys, args))?.length ?? 0),
-  HLEN: sizeOf('hash'),
+  HLEN: sizeCommand('hash'),
   HINCRBY: onKey('both', 4, incrementBy),
   HINCRBYFLOAT: onKey('both', 4, incrementByFloat),
   HRANDFIELD: randomElementsCommand('hash', 'WITHVALUES', ({ value }) => value),

@@ -12,8 +12,8 @@ export const redisVersion = '7.2.0';
 type Fields = Readonly<Record<string, string | number>>;
 
 /** Formats fields as the `name:value` lines of INFO. */
-export function linesOf(facts: Fields): string {
-  const lines = Object.entries(facts).map(([name, value]) => `${name}:${value}\r\n`);
+export function formatInfoLines(fields: Fields): string {
+  const lines = Object.entries(fields).map(([name, value]) => `${name}:${value}\r\n`);
   return lines.join('');
 }
 
@@ -147,7 +147,7 @@ function selectSections(args: Request, caller: RedisCaller): string[] {
 /** Returns the reply to INFO, with the latest key counts. */
 export function serverInfo(frontend: Frontend, args: Request, caller: RedisCaller): Reply {
   const texts = selectSections(args, caller).map(
-    (title) => `# ${title}\r\n${linesOf(sections[title]?.(frontend) ?? {})}`,
+    (title) => `# ${title}\r\n${formatInfoLines(sections[title]?.(frontend) ?? {})}`,
   );
   return new Verbatim(texts.join('\r\n'));
 }

@@ -1,9 +1,9 @@
 import type { RedisRowRange } from '../data/row_transaction.js';
 import { MemoryBudget } from '../data/memory_budget.js';
-import { typeOf } from '../data/keys.js';
+import { readKeyType } from '../data/keys.js';
 import {
   allDatabaseRows,
-  areaOf,
+  areaStart,
   databaseOfRow,
   databaseRows,
   keyOfRow,
@@ -20,7 +20,7 @@ import { expiryIndexPrefix } from '../notifications/expiry_index.js';
 import { ok, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type Commands, noKeys, none, type RedisCommand, toKeyword } from './command.js';
-import { scanOptions, type Wanted } from './elements.js';
+import { scanOptions, type ScanFilter } from './elements.js';
 import { serverInfo } from './info.js';
 import { parseDatabase, parseInt64Argument } from './numbers.js';
 
@@ -31,7 +31,7 @@ interface DatabaseView {
   readonly rows: { scan(range: RedisRowRange): AsyncIterable<RedisRow & { readonly key: Buffer }> };
 }
 
-const any: Wanted = { pattern: null, type: null };
+const any: ScanFilter = { pattern: null, type: null };
 
 /**
  * Scans the keys from `start` in slot order, skipping the elements of collections. `key` is null for a key
@@ -40,7 +40,7 @@ const any: Wanted = { pattern: null, type: null };
 async function* keysFrom(
   { rows, database }: DatabaseView,
   start: Buffer,
-  { pattern, type }: Wanted,
+  { pattern, type }: ScanFilter,
   expectedKeys: number,
 ): AsyncGenerator<{ readonly row: Buffer; readonly key: Buffer | null }, void, undefined> {
   const { end } = databaseRows(database);
@@ -53,12 +53,12 @@ async function* keysFrom(
       const key = keyOfRow(entry.key);
       if (key !== null) {
         skipped = 0;
-        const isWanted = (pattern === null || pattern.matches(key)) && (type === null || typeOf(entry) === type);
+        const isWanted = (pattern === null || pattern.matches(key)) && (type === null || readKeyType(entry) === type);
         yield { row: entry.key, key: isWanted ? key : null };
       } else if (++skipped === pageSize) {
         // Seeking to the next slot costs a page, so it pays off only after a page of elements.
         const slot = slotOfRow(entry.key) + 1;
-        from = slot === slots ? null : areaOf(slot, 0, database);
+        from = slot === slots ? null : areaStart(slot, 0, database);
         break;
       }
     }
@@ -72,11 +72,11 @@ async function scan(view: DatabaseView, args: Request): Promise<Reply> {
   const { count, ...wanted } = scanOptions(args.slice(1), 'TYPE');
   // The cursor may come from a scan of another database.
   const isKnown = position.row !== null && databaseOfRow(position.row) === database;
-  const start = isKnown ? position.row : areaOf(position.slot, 0, database);
+  const start = isKnown ? position.row : areaStart(position.slot, 0, database);
   const found: Buffer[] = [];
   let passed = 0;
   for await (const { row, key } of keysFrom(view, start, wanted, count + 1)) {
-    if (passed === count) return [frontend.cursors.to({ slot: slotOfRow(row), row }), found];
+    if (passed === count) return [frontend.cursors.createCursor({ slot: slotOfRow(row), row }), found];
     passed++;
     if (key !== null) found.push(key);
   }
@@ -104,13 +104,13 @@ async function countKeys(view: DatabaseView): Promise<Reply> {
 /** Returns the first key at or after a random slot. This favors keys that follow empty slots. */
 async function randomKey(view: DatabaseView): Promise<Reply> {
   for (const slot of [Math.floor(view.frontend.runtime.random() * slots), 0]) {
-    for await (const { key } of keysFrom(view, areaOf(slot, 0, view.database), any, 1)) return key;
+    for await (const { key } of keysFrom(view, areaStart(slot, 0, view.database), any, 1)) return key;
   }
   return null;
 }
 
 /** Deletes shard by shard, not atomically. Concurrent writes may survive. */
-function flushing(scope: 'database' | 'all'): SessionCommand {
+function flushCommand(scope: 'database' | 'all'): SessionCommand {
   const run: SessionCommand['run'] = async (session, args) => {
     if (!['', 'SYNC', 'ASYNC'].includes(args.map(toKeyword).join(' '))) throw syntaxError();
     const { client, settings } = session.frontend;
@@ -158,8 +158,8 @@ export const keyspaceCommands: SessionCommands = {
     access: 'read',
     run: ({ frontend, database }, args) => run({ frontend, database, rows: frontend.client }, args),
   })),
-  FLUSHDB: flushing('database'),
-  FLUSHALL: flushing('all'),
+  FLUSHDB: flushCommand('database'),
+  FLUSHALL: flushCommand('all'),
   SWAPDB: { arity: 3, isExclusive: true, access: 'write', run: swap },
 };
 

@@ -3,9 +3,9 @@ import { RedisList, type Side } from '../data/list.js';
 import { noArray, ok, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, firstTwoAreKeys, none, onKey, toKeyword } from './command.js';
-import { sizeOf } from './elements.js';
-import { countOf, parseIntegerArgument, integerWithin, partOf } from './numbers.js';
-import { blockingPop, type Popping, popSeveral, taking } from './taking.js';
+import { sizeCommand } from './elements.js';
+import { parseCount, parseIntegerArgument, integerWithin, parseIndexRange } from './numbers.js';
+import { blockingPop, type PopSpec, popSeveral, blockingCommand } from './taking.js';
 
 function push(side: Side, onlyIfThere: boolean): RedisCommand {
   return onKey('both', -3, async (keys, [key = none, ...values]) => {
@@ -30,11 +30,11 @@ function pop(side: Side, name: string): RedisCommand {
   return onKey('both', -2, async (keys, [key = none, count, more]) => {
     if (more !== undefined) throw new RedisError(`ERR wrong number of arguments for '${name}' command`);
     if (count === undefined) return (await take(keys, key, side, 1))?.[0] ?? null;
-    return (await take(keys, key, side, countOf(count))) ?? noArray;
+    return (await take(keys, key, side, parseCount(count))) ?? noArray;
   });
 }
 
-const popping: Popping = {
+const popping: PopSpec = {
   type: 'list',
   take: (keys, key, where, count) => take(keys, key, parseSide(where), count),
   giveBack: async (keys, key, where, values) => {
@@ -52,7 +52,7 @@ function parseSide(word: string): Side {
 
 /** Moves an element from one list to another, which may be the same list. */
 function move(arity: number, sides: (args: Request) => readonly [Side, Side], isWaiting: boolean): RedisCommand {
-  return taking({
+  return blockingCommand({
     arity,
     type: 'list',
     sources: (args) => args.slice(0, 1),
@@ -80,14 +80,14 @@ const parseSides = (args: Request): readonly [Side, Side] => [
 ];
 
 async function range(keys: Keys, [key = none, start = none, end = none]: Request): Promise<Reply> {
-  const part = partOf(start, end);
+  const part = parseIndexRange(start, end);
   const list = await RedisList.open(keys, key);
   const { from, count } = part(list.size);
   return list.slice(from, count);
 }
 
 async function trim(keys: Keys, [key = none, start = none, end = none]: Request): Promise<Reply> {
-  const part = partOf(start, end);
+  const part = parseIndexRange(start, end);
   const list = await RedisList.open(keys, key);
   const { from, count } = part(list.size);
   if (count === list.size) return ok;
@@ -206,7 +206,7 @@ export const listCommands: Commands = {
   BLMOVE: move(6, parseSides, true),
   RPOPLPUSH: move(3, () => ['right', 'left'], false),
   BRPOPLPUSH: move(4, () => ['right', 'left'], true),
-  LLEN: sizeOf('list'),
+  LLEN: sizeCommand('list'),
   LINDEX: onKey('read', 3, getAt),
   LRANGE: onKey('read', 4, range),
   LPOS: onKey('read', -3, position),

@@ -62,12 +62,12 @@ export function parseDatabase(text: Buffer): number {
 }
 
 /** Parses a non-negative element count. */
-export function countOf(text: Buffer): number {
+export function parseCount(text: Buffer): number {
   return integerWithin(text, 0, 'ERR value is out of range, must be positive');
 }
 
 /** Parses an inclusive index range. Negative indexes count from the end. */
-export function partOf(
+export function parseIndexRange(
   start: Buffer,
   end: Buffer,
 ): (length: number) => { readonly from: number; readonly count: number } {

@@ -1,6 +1,6 @@
 import type { RedisRow } from '../data/rows.js';
 import { decodeHead, type Head } from '../data/head.js';
-import { type Keys, type KeyType, typeOf } from '../data/keys.js';
+import { type Keys, type KeyType, readKeyType } from '../data/keys.js';
 import { scannedRowsMax } from '../limits.js';
 import { CommandFormError, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
@@ -22,8 +22,8 @@ const largeEncodings: Readonly<Record<Exclude<KeyType, 'string'>, string>> = {
 };
 
 /** Returns the encoding that Redis would most likely report. Skerry stores all types as rows. */
-function encodingOf(row: RedisRow): string {
-  const type = typeOf(row);
+function guessEncoding(row: RedisRow): string {
+  const type = readKeyType(row);
   if (type === 'stream') return type;
   if (type !== 'string') return decodeHead(row.value).size <= packedElementsMax ? 'listpack' : largeEncodings[type];
   try {
@@ -36,7 +36,7 @@ function encodingOf(row: RedisRow): string {
 
 /** The subcommands of OBJECT. */
 const facts: Readonly<Record<string, (row: RedisRow) => Reply>> = {
-  ENCODING: encodingOf,
+  ENCODING: guessEncoding,
   REFCOUNT: () => 1,
   IDLETIME: () => 0,
 };
@@ -68,17 +68,17 @@ export const memory: RedisCommand = {
   run: async (keys, [verb = none, key = none, ...options]) => {
     if (toKeyword(verb) !== 'USAGE')
       throw new RedisError(`ERR MEMORY ${verb.toString('latin1', 0, 128)} is not supported`);
-    const samples = samplesOf(options);
+    const samples = parseSampleCount(options);
     const row = await keys.row(key);
     if (row === null) return null;
     const own = key.length + row.value.length;
-    const type = typeOf(row);
+    const type = readKeyType(row);
     return type === 'string' ? own : own + (await elementBytes(keys, await keys.collection(key, type), samples));
   },
 };
 
 /** SAMPLES 0 asks for all elements, but the number is capped. */
-function samplesOf([option, count, ...more]: Request): number {
+function parseSampleCount([option, count, ...more]: Request): number {
   if (option === undefined) return samplesDefault;
   if (toKeyword(option) !== 'SAMPLES' || count === undefined || more.length > 0) throw syntaxError();
   const wanted = parseIntegerArgument(count);

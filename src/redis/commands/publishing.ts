@@ -7,7 +7,7 @@ import { Push, RedisError, type Reply, Several } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, none, onKey, toKeyword } from './command.js';
 
-type Where = Exclude<Audience, 'pattern'>;
+type PublishScope = Exclude<Audience, 'pattern'>;
 
 /** @throws RedisError if a name is too long */
 function checkNames(names: Request): void {
@@ -19,11 +19,11 @@ function checkNames(names: Request): void {
 export async function publish(
   channels: Channels,
   peers: Peers,
-  where: Where,
+  where: PublishScope,
   [channel = none, message = none]: Request,
 ): Promise<number> {
   const here = channels.deliver(where, channel, message);
-  const elsewhere = await peers.ask(['PUBLISH', where, channel, message]);
+  const elsewhere = await peers.sendRequest(['PUBLISH', where, channel, message]);
   return elsewhere.reduce((sum: number, count) => sum + Number(count), here);
 }
 
@@ -32,16 +32,16 @@ export async function publish(
  * counts only this store's subscribers.
  */
 export function publishingWithin(channels: Channels, peers: Peers): Commands {
-  const publishing = (where: Where): RedisCommand =>
+  const publishCommand = (where: PublishScope): RedisCommand =>
     onKey('write', 3, ({ tx }, args) => {
       checkNames(args.slice(0, 1));
       tx.afterCommit(() => void publish(channels, peers, where, args));
       return channels.count(where, argument(args, 0).toString('latin1'));
     });
-  return { PUBLISH: publishing('channel'), SPUBLISH: publishing('shard') };
+  return { PUBLISH: publishCommand('channel'), SPUBLISH: publishCommand('shard') };
 }
 
-function publishing(where: Where): SessionCommand {
+function publishCommand(where: PublishScope): SessionCommand {
   return {
     arity: 3,
     run: (session, args) => {
@@ -53,11 +53,11 @@ function publishing(where: Where): SessionCommand {
 }
 
 /** Returns the subscription count for a reply. Shard channels are counted separately. */
-function countOf({ subscriptions }: RedisSession, audience: Audience): number {
+function subscriptionCount({ subscriptions }: RedisSession, audience: Audience): number {
   return audience === 'shard' ? subscriptions.shard.size : subscriptions.channel.size + subscriptions.pattern.size;
 }
 
-function subscribing(word: string, audience: Audience): SessionCommand {
+function subscribeCommand(word: string, audience: Audience): SessionCommand {
   return {
     arity: -2,
     isExclusive: true,
@@ -74,7 +74,7 @@ function subscribing(word: string, audience: Audience): SessionCommand {
         names.map((name) => {
           present.set(name.toString('latin1'), Buffer.from(name));
           session.frontend.channels.join(audience, name, session);
-          return new Push([word, name, countOf(session, audience)]);
+          return new Push([word, name, subscriptionCount(session, audience)]);
         }),
       );
     },
@@ -82,33 +82,36 @@ function subscribing(word: string, audience: Audience): SessionCommand {
 }
 
 /** Without arguments, the command removes all subscriptions of its kind. */
-function unsubscribing(word: string, audience: Audience): SessionCommand {
+function unsubscribeCommand(word: string, audience: Audience): SessionCommand {
   return {
     arity: -1,
     isExclusive: true,
     run: (session, args) => {
       const names = args.length > 0 ? args : [...session.subscriptions[audience].values()];
-      if (names.length === 0) return new Push([word, null, countOf(session, audience)]);
+      if (names.length === 0) return new Push([word, null, subscriptionCount(session, audience)]);
       return new Several(
         names.map((name) => {
           session.subscriptions[audience].delete(name.toString('latin1'));
           session.frontend.channels.leave(audience, name, session);
-          return new Push([word, name, countOf(session, audience)]);
+          return new Push([word, name, subscriptionCount(session, audience)]);
         }),
       );
     },
   };
 }
 
-async function namesOf({ frontend: { channels, peers } }: RedisSession, audience: Audience): Promise<Buffer[]> {
-  const elsewhere = await peers.ask(['NAMES', audience]);
+async function listChannelNames(
+  { frontend: { channels, peers } }: RedisSession,
+  audience: Audience,
+): Promise<Buffer[]> {
+  const elsewhere = await peers.sendRequest(['NAMES', audience]);
   const names = new Set([...channels.names(audience), ...elsewhere.flatMap((names) => names as string[])]);
   return [...names].map((name) => Buffer.from(name, 'latin1'));
 }
 
 async function countSubscribers(session: RedisSession, audience: Audience, names: Request): Promise<Reply> {
   const { channels, peers } = session.frontend;
-  const elsewhere = (await peers.ask(['COUNTS', audience, ...names])) as number[][];
+  const elsewhere = (await peers.sendRequest(['COUNTS', audience, ...names])) as number[][];
   return names.flatMap((name, at) => {
     const here = channels.count(audience, name.toString('latin1'));
     return [name, elsewhere.reduce((sum, counts) => sum + (counts[at] ?? 0), here)];
@@ -121,7 +124,7 @@ async function pubsubCommand(session: RedisSession, [verb, ...args]: Request): P
   switch (word) {
     case 'CHANNELS':
     case 'SHARDCHANNELS': {
-      const names = await namesOf(session, word === 'CHANNELS' ? 'channel' : 'shard');
+      const names = await listChannelNames(session, word === 'CHANNELS' ? 'channel' : 'shard');
       const read = session.grants()?.read;
       const wanted = pattern === undefined ? null : new Pattern(pattern);
       return names.filter((name) => read?.has(name) !== false && wanted?.matches(name) !== false);
@@ -131,7 +134,7 @@ async function pubsubCommand(session: RedisSession, [verb, ...args]: Request): P
       session.authorize('pubsub', { access: 'read' }, args);
       return countSubscribers(session, word === 'NUMSUB' ? 'channel' : 'shard', args);
     case 'NUMPAT':
-      return (await namesOf(session, 'pattern')).length;
+      return (await listChannelNames(session, 'pattern')).length;
     default:
       throw new RedisError(`ERR unknown subcommand '${word.slice(0, 128)}'. Try PUBSUB HELP.`);
   }
@@ -139,13 +142,13 @@ async function pubsubCommand(session: RedisSession, [verb, ...args]: Request): P
 
 /** Pub/Sub between the clients of all stores. As in Redis, messages are not stored for absent subscribers. */
 export const publishingCommands: SessionCommands = {
-  PUBLISH: publishing('channel'),
-  SPUBLISH: publishing('shard'),
-  SUBSCRIBE: subscribing('subscribe', 'channel'),
-  PSUBSCRIBE: subscribing('psubscribe', 'pattern'),
-  SSUBSCRIBE: subscribing('ssubscribe', 'shard'),
-  UNSUBSCRIBE: unsubscribing('unsubscribe', 'channel'),
-  PUNSUBSCRIBE: unsubscribing('punsubscribe', 'pattern'),
-  SUNSUBSCRIBE: unsubscribing('sunsubscribe', 'shard'),
+  PUBLISH: publishCommand('channel'),
+  SPUBLISH: publishCommand('shard'),
+  SUBSCRIBE: subscribeCommand('subscribe', 'channel'),
+  PSUBSCRIBE: subscribeCommand('psubscribe', 'pattern'),
+  SSUBSCRIBE: subscribeCommand('ssubscribe', 'shard'),
+  UNSUBSCRIBE: unsubscribeCommand('unsubscribe', 'channel'),
+  PUNSUBSCRIBE: unsubscribeCommand('punsubscribe', 'pattern'),
+  SUNSUBSCRIBE: unsubscribeCommand('sunsubscribe', 'shard'),
   PUBSUB: { arity: -2, isExclusive: true, run: pubsubCommand },
 };

@@ -8,7 +8,7 @@ import type { Request } from '../protocol/request_parser.js';
 import { argument, toKeyword } from './command.js';
 
 /** A script never makes the store busy, and the store terminates one that runs too long. */
-function notBusy(): RedisError {
+function notBusyError(): RedisError {
   return new RedisError('NOTBUSY No scripts in execution right now.');
 }
 
@@ -26,7 +26,7 @@ async function script(session: RedisSession, [verb, ...args]: Request): Promise<
     await scripts.flush();
     return ok;
   }
-  if (word === 'KILL') throw notBusy();
+  if (word === 'KILL') throw notBusyError();
   if (word === 'LOAD' || word === 'EXISTS') throw syntaxError();
   throw new RedisError(`ERR unknown subcommand '${word.slice(0, 128)}'. Try LOAD, EXISTS or FLUSH.`);
 }
@@ -35,10 +35,10 @@ async function functionCommand(session: RedisSession, [verb, ...args]: Request):
   const { functions } = session.frontend.scripts;
   const word = toKeyword(verb);
   const [first = '', ...more] = args.map((arg) => arg.toString('latin1'));
-  if (word === 'LIST') return listOf(session, [first, ...more]);
+  if (word === 'LIST') return listFunctions(session, [first, ...more]);
   if (word === 'STATS' && args.length === 0) return describeEngine(session);
   if (word === 'DUMP' && args.length === 0) return dumpLibraries(session);
-  if (word === 'KILL' && args.length === 0) throw notBusy();
+  if (word === 'KILL' && args.length === 0) throw notBusyError();
   session.requireKeyspaceGrant('write');
   if (word === 'RESTORE' && args.length >= 1 && args.length <= 2) return restoreLibraries(session, args);
   const replaces = first.toUpperCase() === 'REPLACE';
@@ -100,7 +100,7 @@ async function restoreLibraries(session: RedisSession, args: Request): Promise<R
 }
 
 /** FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE] */
-async function listOf(session: RedisSession, args: readonly string[]): Promise<Reply> {
+async function listFunctions(session: RedisSession, args: readonly string[]): Promise<Reply> {
   const words = args.filter((arg) => arg !== '');
   const withCode = words.at(-1)?.toUpperCase() === 'WITHCODE';
   const [option, pattern = '*', ...more] = withCode ? words.slice(0, -1) : words;

@@ -55,7 +55,7 @@ function hello(session: RedisSession, args: Request): Reply {
   ]);
 }
 
-function plain(arity: number, run: PlainCommand): SessionCommand {
+function simpleCommand(arity: number, run: PlainCommand): SessionCommand {
   return { arity, inTransaction: 'queued', run: ({ frontend }, args) => run(args, frontend.runtime.wallMs()) };
 }
 
@@ -75,7 +75,7 @@ export const sessionCommands: SessionCommands = {
     inTransaction: 'queued',
     run: (session, args) => (session.isListening ? ['pong', args[0] ?? ''] : plainCommands.PING(args)),
   },
-  ECHO: plain(2, plainCommands.ECHO),
+  ECHO: simpleCommand(2, plainCommands.ECHO),
   SELECT: {
     arity: 2,
     run: (session, args) => {
@@ -83,7 +83,7 @@ export const sessionCommands: SessionCommands = {
       return ok;
     },
   },
-  TIME: plain(1, plainCommands.TIME),
+  TIME: simpleCommand(1, plainCommands.TIME),
   AUTH: { arity: -2, isOpen: true, run: auth },
   HELLO: { arity: -1, isOpen: true, run: hello },
   QUIT: {

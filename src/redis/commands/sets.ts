@@ -5,8 +5,8 @@ import type { Keys } from '../data/keys.js';
 import { Members, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { allAreKeys, type RedisCommand, type Commands, countedKeys, firstTwoAreKeys, none, onKey } from './command.js';
-import { randomElementsCommand, limitOf, removing, scanCommand, sizeOf } from './elements.js';
-import { countOf } from './numbers.js';
+import { randomElementsCommand, parseLimit, removeCommand, scanCommand, sizeCommand } from './elements.js';
+import { parseCount } from './numbers.js';
 
 const open = (keys: Keys, key: Buffer): Promise<Dictionary> => Dictionary.open(keys, key, 'set');
 
@@ -17,7 +17,7 @@ async function add(keys: Keys, [key = none, ...names]: Request): Promise<Reply> 
   return added;
 }
 
-async function contain(keys: Keys, [key = none, ...names]: Request): Promise<number[]> {
+async function checkMembership(keys: Keys, [key = none, ...names]: Request): Promise<number[]> {
   const found = await (await open(keys, key)).get(names);
   return found.map((value) => (value === null ? 0 : 1));
 }
@@ -25,7 +25,7 @@ async function contain(keys: Keys, [key = none, ...names]: Request): Promise<num
 /** SPOP removes and returns random members. */
 async function pop(keys: Keys, [key = none, count, more]: Request): Promise<Reply> {
   if (more !== undefined) throw syntaxError();
-  const requested = count === undefined ? 1 : countOf(count);
+  const requested = count === undefined ? 1 : parseCount(count);
   const set = await open(keys, key);
   const names = (await set.sample(requested, false)).map(({ name }) => name);
   if (names.length === set.size) await keys.delete(key);
@@ -50,7 +50,7 @@ async function move(keys: Keys, [from = none, to = none, name = none]: Request):
   return 1;
 }
 
-async function* combined(
+async function* combineSets(
   keys: Keys,
   names: readonly Buffer[],
   combine: Combine,
@@ -58,28 +58,28 @@ async function* combined(
   for await (const { name } of combine(await openAll(keys, names, 'set'))) yield name;
 }
 
-function show(combine: Combine, arity = -2): RedisCommand {
+function combineCommand(combine: Combine, arity = -2): RedisCommand {
   return {
     arity,
     keys: allAreKeys,
     access: 'read',
     run: async (keys, args) => {
       const names: Buffer[] = [];
-      for await (const name of combined(keys, args, combine)) names.push(name);
+      for await (const name of combineSets(keys, args, combine)) names.push(name);
       return new Members(names);
     },
   };
 }
 
 /** Overwrites the destination key. An empty result deletes it. */
-function store(combine: Combine): RedisCommand {
+function combineAndStoreCommand(combine: Combine): RedisCommand {
   return {
     arity: -3,
     keys: allAreKeys,
     access: 'both',
     run: async (keys, [target = none, ...sources]) => {
       const created = new Dictionary(keys, keys.newCollection(target, 'set'));
-      for await (const name of combined(keys, sources, combine)) created.set(name, noValue, true);
+      for await (const name of combineSets(keys, sources, combine)) created.set(name, noValue, true);
       await keys.delete(target);
       if (created.size > 0) created.save();
       return created.size;
@@ -91,26 +91,26 @@ const sourcesCounted = countedKeys(0);
 
 async function countInAll(keys: Keys, args: Request): Promise<Reply> {
   const sources = sourcesCounted(args);
-  const limit = limitOf(args.slice(1 + sources.length));
-  return countUpTo(limit, combined(keys, sources, common));
+  const limit = parseLimit(args.slice(1 + sources.length));
+  return countUpTo(limit, combineSets(keys, sources, common));
 }
 
 export const setCommands: Commands = {
   SADD: onKey('both', -3, add),
-  SREM: removing('set'),
-  SMEMBERS: show(union, 2),
-  SISMEMBER: onKey('read', 3, async (keys, args) => (await contain(keys, args))[0] ?? 0),
-  SMISMEMBER: onKey('read', -3, contain),
-  SCARD: sizeOf('set'),
+  SREM: removeCommand('set'),
+  SMEMBERS: combineCommand(union, 2),
+  SISMEMBER: onKey('read', 3, async (keys, args) => (await checkMembership(keys, args))[0] ?? 0),
+  SMISMEMBER: onKey('read', -3, checkMembership),
+  SCARD: sizeCommand('set'),
   SPOP: onKey('both', -2, pop),
   SRANDMEMBER: randomElementsCommand('set', null, () => null),
   SMOVE: { arity: 4, keys: firstTwoAreKeys, access: 'both', run: move },
   SSCAN: scanCommand('set', ({ name }) => [name]),
-  SINTER: show(intersection),
-  SUNION: show(union),
-  SDIFF: show(difference),
-  SINTERSTORE: store(intersection),
-  SUNIONSTORE: store(union),
-  SDIFFSTORE: store(difference),
+  SINTER: combineCommand(intersection),
+  SUNION: combineCommand(union),
+  SDIFF: combineCommand(difference),
+  SINTERSTORE: combineAndStoreCommand(intersection),
+  SUNIONSTORE: combineAndStoreCommand(union),
+  SDIFFSTORE: combineAndStoreCommand(difference),
   SINTERCARD: { arity: -3, keys: sourcesCounted, access: 'read', run: countInAll },
 };

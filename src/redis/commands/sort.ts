@@ -119,7 +119,7 @@ async function readElements(keys: Keys, key: Buffer, from = 0, count = Infinity,
   }
 }
 
-interface Weighed {
+interface WeightedElement {
   readonly element: Buffer;
   readonly weight: number;
   /** Decides between equal weights. */
@@ -130,7 +130,7 @@ async function readSorted(keys: Keys, key: Buffer, options: SortOptions, lookUp:
   const { isAlphabetic, isDescending, from, count, by } = options;
   const elements = await readElements(keys, key);
   const values = await lookUp(by, elements);
-  const weighed: Weighed[] = [];
+  const weighed: WeightedElement[] = [];
   await keys.forEachPaced(elements.entries(), ([at, element]) => {
     const value = values[at] ?? null;
     // In alphabetic order, a missing value precedes all others.
@@ -138,7 +138,7 @@ async function readSorted(keys: Keys, key: Buffer, options: SortOptions, lookUp:
     else weighed.push({ element, weight: parseWeight(value ?? none), text: element });
   });
   const sign = isDescending ? -1 : 1;
-  const compare = (one: Weighed, other: Weighed): number =>
+  const compare = (one: WeightedElement, other: WeightedElement): number =>
     sign * (one.weight === other.weight ? one.text.compare(other.text) : one.weight < other.weight ? -1 : 1);
   const inOrder = await sortPaced(weighed, compare, () => keys.pace());
   return inOrder.slice(from, from + count).map(({ element }) => element);

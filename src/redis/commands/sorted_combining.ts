@@ -5,7 +5,7 @@ import { compareScored, decodeScore, type Scored } from '../data/sorted_set.js';
 import { RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, toKeyword } from './command.js';
-import { limitOf } from './elements.js';
+import { parseLimit } from './elements.js';
 import { parseFloatArgument, parseIntegerArgument } from './numbers.js';
 import { storeScored } from './sorted_ranges.js';
 import { scoredReply } from './sorted_sets.js';
@@ -20,7 +20,7 @@ const aggregates: Readonly<Record<string, Aggregate>> = {
   MAX: (one, other) => Math.max(one, other),
 };
 
-interface Combining {
+interface CombineOptions {
   /** One weight per source key. */
   readonly weights: readonly number[];
   readonly aggregate: Aggregate;
@@ -37,7 +37,7 @@ function keysAfter(at: number, name: string): (args: Request) => readonly Buffer
   };
 }
 
-function parseCombineOptions(options: Request, keys: number, isWeighed: boolean, isStored: boolean): Combining {
+function parseCombineOptions(options: Request, keys: number, isWeighed: boolean, isStored: boolean): CombineOptions {
   let weights: readonly number[] = Array.from({ length: keys }, () => 1);
   let aggregate = sum;
   let hasScores = false;
@@ -59,7 +59,7 @@ function parseCombineOptions(options: Request, keys: number, isWeighed: boolean,
 }
 
 /** ZUNION, ZINTER and ZDIFF. With `hasTarget`, their STORE variants, whose first key is the destination. */
-function combining(name: string, combine: Combine, hasTarget: boolean): RedisCommand {
+function combineCommand(name: string, combine: Combine, hasTarget: boolean): RedisCommand {
   const at = hasTarget ? 1 : 0;
   const parseKeys = keysAfter(at, name);
   return {
@@ -91,15 +91,15 @@ const cardinalityKeys = keysAfter(0, 'zintercard');
 async function countInAll(keys: Keys, args: Request): Promise<Reply> {
   const names = cardinalityKeys(args);
   const sources = await openAll(keys, names, 'zset');
-  return countUpTo(limitOf(args.slice(1 + names.length)), common(sources));
+  return countUpTo(parseLimit(args.slice(1 + names.length)), common(sources));
 }
 
 export const sortedCombiningCommands: Commands = {
-  ZUNION: combining('zunion', union, false),
-  ZINTER: combining('zinter', intersection, false),
-  ZDIFF: combining('zdiff', difference, false),
-  ZUNIONSTORE: combining('zunionstore', union, true),
-  ZINTERSTORE: combining('zinterstore', intersection, true),
-  ZDIFFSTORE: combining('zdiffstore', difference, true),
+  ZUNION: combineCommand('zunion', union, false),
+  ZINTER: combineCommand('zinter', intersection, false),
+  ZDIFF: combineCommand('zdiff', difference, false),
+  ZUNIONSTORE: combineCommand('zunionstore', union, true),
+  ZINTERSTORE: combineCommand('zinterstore', intersection, true),
+  ZDIFFSTORE: combineCommand('zdiffstore', difference, true),
   ZINTERCARD: { arity: -3, keys: cardinalityKeys, access: 'read', run: countInAll },
 };

@@ -11,14 +11,14 @@ import {
 import { RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, firstTwoAreKeys, none, onKey, toKeyword } from './command.js';
-import { parseFloatArgument, parseIntegerArgument, partOf } from './numbers.js';
+import { parseFloatArgument, parseIntegerArgument, parseIndexRange } from './numbers.js';
 import { removeScored, scoredReply } from './sorted_sets.js';
 
 /** The criterion by which a range selects elements. */
 type Order = 'rank' | 'score' | 'name';
 
 /** A selection of elements from a sorted set. */
-interface Choice {
+interface RangeQuery {
   readonly reverse: boolean;
   /** null for a range by rank, which `slice` alone selects. */
   readonly part: ((set: SortedSet) => Part | Promise<Part>) | null;
@@ -26,22 +26,22 @@ interface Choice {
 }
 
 /** @throws RedisError */
-function parseChoice(order: Order, reverse: boolean, min: Buffer, max: Buffer, slice = wholeSlice): Choice {
+function parseRangeQuery(order: Order, reverse: boolean, min: Buffer, max: Buffer, slice = wholeSlice): RangeQuery {
   switch (order) {
     case 'rank':
-      return { reverse, part: null, slice: partOf(min, max) };
+      return { reverse, part: null, slice: parseIndexRange(min, max) };
     case 'score': {
       const part = { start: parseScoreBound(min, false), end: parseScoreBound(max, true) };
       return { reverse, part: () => part, slice };
     }
     case 'name': {
       const [start, end] = [parseNameBound(min, false), parseNameBound(max, true)];
-      return { reverse, part: (set) => set.named(start, end), slice };
+      return { reverse, part: (set) => set.rangeByName(start, end), slice };
     }
   }
 }
 
-const wholeSlice: Choice['slice'] = () => ({ from: 0, count: Infinity });
+const wholeSlice: RangeQuery['slice'] = () => ({ from: 0, count: Infinity });
 
 const openMark = 0x28;
 const closedMark = 0x5b;
@@ -65,7 +65,7 @@ function parseNameBound(text: Buffer, isMax: boolean): Buffer | null {
   return (text[0] === openMark) === isMax ? name : justAfter(name);
 }
 
-async function choose(set: SortedSet, { reverse, part, slice }: Choice): Promise<Scored[]> {
+async function runRangeQuery(set: SortedSet, { reverse, part, slice }: RangeQuery): Promise<Scored[]> {
   const { from, count } = slice(set.size);
   if (part === null) return set.slice(from, count, reverse);
   return count <= 0 || from < 0 ? [] : set.take(await part(set), from, count, reverse);
@@ -79,7 +79,7 @@ function parseRange(
   args: Request,
   named: { readonly order?: Order | undefined; readonly reverse?: boolean | undefined },
   hasTarget: boolean,
-): Choice & { readonly hasScores: boolean } {
+): RangeQuery & { readonly hasScores: boolean } {
   const [first = none, second = none, ...options] = args;
   let { order, reverse } = named;
   let hasScores = false;
@@ -104,13 +104,13 @@ function parseRange(
   const [min, max] = reverse === true && !isByRank ? [second, first] : [first, second];
   const [from, count] = limit ?? [0, -1];
   const slice = (): { from: number; count: number } => ({ from, count: count < 0 ? Infinity : count });
-  return { ...parseChoice(order ?? 'rank', reverse ?? false, min, max, slice), hasScores };
+  return { ...parseRangeQuery(order ?? 'rank', reverse ?? false, min, max, slice), hasScores };
 }
 
 function range(order?: Order, reverse?: boolean): RedisCommand {
   return onKey('read', -4, async (keys, [key = none, ...rest]) => {
     const choice = parseRange(rest, { order, reverse }, false);
-    return scoredReply(await choose(await SortedSet.open(keys, key), choice), choice.hasScores);
+    return scoredReply(await runRangeQuery(await SortedSet.open(keys, key), choice), choice.hasScores);
   });
 }
 
@@ -125,12 +125,12 @@ export async function storeScored(keys: Keys, key: Buffer, elements: readonly Sc
 
 async function storeRange(keys: Keys, [to = none, from = none, ...rest]: Request): Promise<Reply> {
   const choice = parseRange(rest, {}, true);
-  return storeScored(keys, to, await choose(await SortedSet.open(keys, from), choice));
+  return storeScored(keys, to, await runRangeQuery(await SortedSet.open(keys, from), choice));
 }
 
 function count(order: 'score' | 'name'): RedisCommand {
   return onKey('read', 4, async (keys, [key = none, min = none, max = none]) => {
-    const { part } = parseChoice(order, false, min, max);
+    const { part } = parseRangeQuery(order, false, min, max);
     const set = await SortedSet.open(keys, key);
     return set.count((await part?.(set)) ?? everything);
   });
@@ -138,9 +138,9 @@ function count(order: 'score' | 'name'): RedisCommand {
 
 function remove(order: Order): RedisCommand {
   return onKey('both', 4, async (keys, [key = none, min = none, max = none]) => {
-    const choice = parseChoice(order, false, min, max);
+    const choice = parseRangeQuery(order, false, min, max);
     const set = await SortedSet.open(keys, key);
-    const found = await choose(set, choice);
+    const found = await runRangeQuery(set, choice);
     await removeScored(keys, set, found);
     return found.length;
   });

@@ -3,9 +3,9 @@ import { everything, decodeScore, type Scored, SortedSet } from '../data/sorted_
 import { PairList, Double, doubleText, noArray, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, none, onKey, toKeyword } from './command.js';
-import { randomElementsCommand, scanCommand, sizeOf } from './elements.js';
-import { countOf, parseScore } from './numbers.js';
-import { blockingPop, type Popping, popSeveral } from './taking.js';
+import { randomElementsCommand, scanCommand, sizeCommand } from './elements.js';
+import { parseCount, parseScore } from './numbers.js';
+import { blockingPop, type PopSpec, popSeveral } from './taking.js';
 
 export function scoredReply(elements: readonly Scored[], hasScores: boolean): Reply {
   if (!hasScores) return elements.map(({ name }) => name);
@@ -144,14 +144,14 @@ async function take(keys: Keys, key: Buffer, reverse: boolean, count: number): P
 function pop(reverse: boolean): RedisCommand {
   return onKey('both', -2, async (keys, [key = none, count, more]) => {
     if (more !== undefined) throw syntaxError();
-    const wanted = count === undefined ? 1 : countOf(count);
+    const wanted = count === undefined ? 1 : parseCount(count);
     const found = (await take(keys, key, reverse, wanted)) ?? [];
     if (count !== undefined) return scoredReply(found, true);
     return found.flatMap(({ name, score }) => [name, new Double(score)]);
   });
 }
 
-const popping: Popping = {
+const popping: PopSpec = {
   type: 'zset',
   take: async (keys, key, where, count) => {
     if (where !== 'MIN' && where !== 'MAX') throw syntaxError();
@@ -176,7 +176,7 @@ export const sortedSetCommands: Commands = {
     addElements(keys, key, { words: incr, elements: [{ name, score: parseScore(by) }] }),
   ),
   ZREM: onKey('both', -3, removeNamed),
-  ZCARD: sizeOf('zset'),
+  ZCARD: sizeCommand('zset'),
   ZSCORE: onKey('read', 3, async (keys, args) => (await readScores(keys, args))[0] ?? null),
   ZMSCORE: onKey('read', -3, readScores),
   ZRANK: rank(false),

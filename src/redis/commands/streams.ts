@@ -13,7 +13,7 @@ import { approximateTrimMax } from '../limits.js';
 import { noArray, ok, RedisError, type Reply, syntaxError } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, none, onKey, toKeyword } from './command.js';
-import { sizeOf } from './elements.js';
+import { sizeCommand } from './elements.js';
 import { parseInt64Argument, parseIntegerArgument } from './numbers.js';
 import { entryReply, parseIdBound, parseStreamId } from './stream_arguments.js';
 import { streamClaimCommands } from './stream_claims.js';
@@ -22,15 +22,15 @@ import { streamInfoCommands } from './stream_info.js';
 import { streamReadCommands } from './stream_reads.js';
 
 /** The id argument of XADD: `*`, `1526919030474-*` or a complete id. The stream chooses the missing parts. */
-type WantedId = Partial<StreamId>;
+type RequestedId = Partial<StreamId>;
 
-function parseWantedId(text: Buffer): WantedId {
+function parseRequestedId(text: Buffer): RequestedId {
   if (text.toString('latin1') === '*') return {};
   const isOpen = /^[^-]*-\*$/.test(text.toString('latin1'));
   return isOpen ? { ms: parseStreamId(text.subarray(0, -2)).ms } : parseStreamId(text);
 }
 
-function nextId({ ms, serial }: WantedId, last: StreamId, nowMs: number): StreamId {
+function nextId({ ms, serial }: RequestedId, last: StreamId, nowMs: number): StreamId {
   if (isSameId(last, streamIdMax)) {
     throw new RedisError('ERR The stream has exhausted the last possible ID, unable to add more items');
   }
@@ -76,7 +76,7 @@ function parseWriteOptions(args: Request, command: 'XADD' | 'XTRIM'): WriteOptio
     else if (word === 'NOMKSTREAM') options.mayCreate = false;
     else {
       // Redis reports an invalid id before an invalid combination of options.
-      parseWantedId(argument(args, options.end));
+      parseRequestedId(argument(args, options.end));
       break;
     }
   }
@@ -112,7 +112,7 @@ async function add(keys: Keys, args: Request): Promise<Reply> {
   if (fields.length === 0 || fields.length % 2 !== 0) {
     throw new RedisError("ERR wrong number of arguments for 'xadd' command");
   }
-  const wanted = parseWantedId(argument(args, options.end));
+  const wanted = parseRequestedId(argument(args, options.end));
   if (wanted.ms === 0n && wanted.serial === 0n) {
     throw new RedisError('ERR The ID specified in XADD must be greater than 0-0');
   }
@@ -183,7 +183,7 @@ async function setLastId(keys: Keys, [key = none, text = none, ...options]: Requ
 
 export const streamCommands: Commands = {
   XADD: onKey('both', -5, add),
-  XLEN: sizeOf('stream'),
+  XLEN: sizeCommand('stream'),
   XRANGE: range(false),
   XREVRANGE: range(true),
   XDEL: onKey('both', -3, (keys, [key = none, ...ids]) =>

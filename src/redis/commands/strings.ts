@@ -1,6 +1,6 @@
 import type { RedisRow } from '../data/rows.js';
 import { stringTag } from '../data/head.js';
-import { type Keys, stringOf, typeOf } from '../data/keys.js';
+import { type Keys, requireStringRow, readKeyType } from '../data/keys.js';
 import { argumentBytesMax } from '../limits.js';
 import { ok, RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
@@ -53,7 +53,7 @@ function parseSetOptions(args: Request, nowMs: number): SetOptions {
 }
 
 /** The fast path for a plain SET, with or without an expiry. */
-function putOf(args: Request, nowMs: number): RedisRow | null {
+function tryPlainSet(args: Request, nowMs: number): RedisRow | null {
   const { condition, returnsOld, keepsExpiry, expiresAtMs } = parseSetOptions(args, nowMs);
   const hasPassed = expiresAtMs !== 0 && expiresAtMs <= nowMs;
   if (condition !== null || returnsOld || keepsExpiry || hasPassed) return null;
@@ -117,7 +117,7 @@ async function incrementByFloat(keys: Keys, [key = none, by = none]: Request): P
 /** Unlike in LRANGE, an end before the first byte is clamped to the first byte. */
 const getRange = rowReadCommand(4, (row, [, start = none, end = none]) => {
   const [first, last] = [parseIntegerArgument(start), parseIntegerArgument(end)];
-  const value = stringOf(row)?.value ?? none;
+  const value = requireStringRow(row)?.value ?? none;
   if (first < 0 && last < 0 && first > last) return none;
   const at = (index: number): number => Math.max(index < 0 ? index + value.length : index, 0);
   return value.subarray(at(first), at(last) + 1);
@@ -169,8 +169,8 @@ function setSeveral(onlyNew: boolean): RedisCommand {
 }
 
 export const stringCommands: Commands = {
-  GET: rowReadCommand(2, (row) => stringOf(row)?.value ?? null),
-  SET: { ...onKey('both', -3, set), isBlind: true, put: putOf },
+  GET: rowReadCommand(2, (row) => requireStringRow(row)?.value ?? null),
+  SET: { ...onKey('both', -3, set), isBlind: true, put: tryPlainSet },
   SETEX: setFor('EX', 'setex'),
   PSETEX: setFor('PX', 'psetex'),
   SETNX: onKey('both', 3, async (keys, [key = none, value = none]) => {
@@ -198,7 +198,7 @@ export const stringCommands: Commands = {
     async (keys, [key = none, value = none]) =>
       (await change(keys, key, (old) => Buffer.concat([old?.value ?? none, value]))).length,
   ),
-  STRLEN: rowReadCommand(2, (row) => stringOf(row)?.value.length ?? 0),
+  STRLEN: rowReadCommand(2, (row) => requireStringRow(row)?.value.length ?? 0),
   MGET: {
     arity: -2,
     keys: allAreKeys,
@@ -208,7 +208,7 @@ export const stringCommands: Commands = {
       const { memory } = keys.tx;
       const value = async (key: Buffer): Promise<Reply> => {
         const row = await keys.row(key);
-        return row !== null && typeOf(row) === 'string' ? memory.add(row.value) : null;
+        return row !== null && readKeyType(row) === 'string' ? memory.add(row.value) : null;
       };
       return Promise.all(args.map(value));
     },

@@ -6,7 +6,7 @@ import { argument, type RedisCommand, type Waiting, toKeyword } from './command.
 import { parseFloatArgument, integerWithin } from './numbers.js';
 
 /** Describes a command that takes elements from the first non-empty one of several collections. */
-export interface Taking extends Pick<Waiting, 'type' | 'sources' | 'take' | 'giveBack'> {
+export interface BlockingCommandSpec extends Pick<Waiting, 'type' | 'sources' | 'take' | 'giveBack'> {
   /**
    * The reply if all sources are empty and the command does not block. A timeout always gives a null array.
    */
@@ -19,10 +19,10 @@ export interface Taking extends Pick<Waiting, 'type' | 'sources' | 'take' | 'giv
 }
 
 /** Defines such a command. As in Redis, it never blocks inside a transaction or script. */
-export function taking(how: Taking): RedisCommand {
+export function blockingCommand(how: BlockingCommandSpec): RedisCommand {
   const { arity, sources, take, nothing = noArray, timeoutAt } = how;
   const run: RedisCommand['run'] = async (keys, args) => {
-    if (timeoutAt !== undefined) timeoutOf(argument(args, timeoutAt(args)));
+    if (timeoutAt !== undefined) parseTimeoutMs(argument(args, timeoutAt(args)));
     for (const source of sources(args)) {
       const reply = await take(keys, source, args);
       if (reply !== null) return reply;
@@ -31,7 +31,7 @@ export function taking(how: Taking): RedisCommand {
   };
   const command = { arity, keys: how.keys ?? sources, access: 'both', run } as const;
   if (timeoutAt === undefined) return command;
-  const timeoutMs = (args: Request): number => timeoutOf(argument(args, timeoutAt(args)));
+  const timeoutMs = (args: Request): number => parseTimeoutMs(argument(args, timeoutAt(args)));
   return {
     ...command,
     waiting: { type: how.type, sources, take, giveBack: how.giveBack, nothing: noArray, timeoutMs },
@@ -39,7 +39,7 @@ export function taking(how: Taking): RedisCommand {
 }
 
 /** Parses a timeout in fractional seconds and returns milliseconds. 0 means forever. */
-function timeoutOf(text: Buffer): number {
+function parseTimeoutMs(text: Buffer): number {
   const seconds = parseFloatArgument(text, 'ERR timeout is not a float or out of range', true);
   if (seconds < 0) throw new RedisError('ERR timeout is negative');
   if (seconds * 1000 > Number.MAX_SAFE_INTEGER) throw new RedisError('ERR timeout is out of range');
@@ -47,7 +47,7 @@ function timeoutOf(text: Buffer): number {
 }
 
 /** Describes how to pop from a collection type. `where` names the end, such as LEFT or MIN. */
-export interface Popping {
+export interface PopSpec {
   readonly type: CollectionType;
   /**
    * Returns null if the key does not exist.
@@ -59,44 +59,44 @@ export interface Popping {
 }
 
 /** `key [key ...] timeout`: BLPOP, BRPOP, BZPOPMIN and BZPOPMAX. */
-export function blockingPop(popping: Popping, where: string): RedisCommand {
-  return taking({
+export function blockingPop(popping: PopSpec, where: string): RedisCommand {
+  return blockingCommand({
     arity: -3,
     type: popping.type,
     sources: (args) => args.slice(0, -1),
     take: async (keys, key) => {
       const found = await popping.take(keys, key, where, 1);
-      return found === null ? null : [key, ...partsOf(found)];
+      return found === null ? null : [key, ...replyItems(found)];
     },
-    giveBack: (keys, reply) => returned(keys, reply, where, popping),
+    giveBack: (keys, reply) => restorePopped(keys, reply, where, popping),
     timeoutAt: (args) => args.length - 1,
   });
 }
 
 /** `[timeout] numkeys key [key ...] WHERE [COUNT count]`: LMPOP, ZMPOP and their blocking variants. */
-export function popSeveral(popping: Popping, isWaiting: boolean): RedisCommand {
+export function popSeveral(popping: PopSpec, isWaiting: boolean): RedisCommand {
   const at = isWaiting ? 1 : 0;
-  return taking({
+  return blockingCommand({
     arity: -4 - at,
     type: popping.type,
     sources: sourcesFrom(at),
     take: async (keys, key, args) => {
-      const { where, count } = whereOf(args, at);
+      const { where, count } = parseSideAndCount(args, at);
       const found = await popping.take(keys, key, where, count);
       return found === null ? null : [key, found];
     },
-    giveBack: (keys, reply, args) => returned(keys, reply, whereOf(args, at).where, popping),
+    giveBack: (keys, reply, args) => restorePopped(keys, reply, parseSideAndCount(args, at).where, popping),
     ...(isWaiting ? { timeoutAt: () => 0 } : {}),
   });
 }
 
-async function returned(keys: Keys, reply: Reply, where: string, { giveBack }: Popping): Promise<void> {
-  const [key, ...elements] = partsOf(reply);
+async function restorePopped(keys: Keys, reply: Reply, where: string, { giveBack }: PopSpec): Promise<void> {
+  const [key, ...elements] = replyItems(reply);
   if (key instanceof Buffer) await giveBack(keys, key, where, elements);
 }
 
-function partsOf(reply: Reply): readonly Reply[] {
-  return Array.isArray(reply) ? (reply as readonly Reply[]).flatMap(partsOf) : [reply];
+function replyItems(reply: Reply): readonly Reply[] {
+  return Array.isArray(reply) ? (reply as readonly Reply[]).flatMap(replyItems) : [reply];
 }
 
 /** Extracts the keys of `numkeys key [key ...] WHERE [COUNT count]`, where `numkeys` is at position `at`. */
@@ -109,7 +109,7 @@ function sourcesFrom(at: number): (args: Request) => readonly Buffer[] {
 }
 
 /** Parses the `WHERE [COUNT count]` that follows the keys. */
-function whereOf(args: Request, at: number): { readonly where: string; readonly count: number } {
+function parseSideAndCount(args: Request, at: number): { readonly where: string; readonly count: number } {
   const [where, option, count, ...rest] = args.slice(at + 1 + sourcesFrom(at)(args).length);
   const word = toKeyword(where);
   if (option === undefined) return { where: word, count: 1 };

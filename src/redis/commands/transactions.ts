@@ -47,12 +47,12 @@ async function watch(session: RedisSession, keys: Request): Promise<Reply> {
   const watchName = (key: Buffer): string => `${database} ${key.toString('latin1')}`;
   const all = new Set([...session.watched.keys(), ...keys.map(watchName)]);
   if (all.size > watchedKeysMax) throw new RedisError(`ERR a connection can watch at most ${watchedKeysMax} keys`);
-  return session.onKeys(keys, async (found) => {
-    await found.prepare(keys);
+  return session.onKeys(keys, async (keyAccess) => {
+    await keyAccess.prepare(keys);
     for (const key of keys) {
       const name = watchName(key);
       if (!session.watched.has(name)) {
-        session.watched.set(name, { database, key: Buffer.from(key), revision: await found.revision(key) });
+        session.watched.set(name, { database, key: Buffer.from(key), revision: await keyAccess.revision(key) });
       }
     }
     return ok;
@@ -71,13 +71,13 @@ async function execute(session: RedisSession): Promise<Reply> {
   const keys = transaction.commands.flatMap(({ command, args }) => extractKeys(command, args));
   const all = [...watched.map(({ key }) => key), ...keys];
   if (transaction.commands.length === 0 && all.length === 0) return [];
-  return session.onKeys(all, async (found) => {
-    await found.prepare(watched.filter(({ database }) => database === found.database).map(({ key }) => key));
+  return session.onKeys(all, async (keyAccess) => {
+    await keyAccess.prepare(watched.filter(({ database }) => database === keyAccess.database).map(({ key }) => key));
     for (const { database, key, revision } of watched) {
-      if ((await found.inDatabase(database).revision(key)) !== revision) return noArray;
+      if ((await keyAccess.inDatabase(database).revision(key)) !== revision) return noArray;
     }
-    const replies = await runAll(found, transaction, session);
-    found.tx.afterCommit(() => (session.database = found.database));
+    const replies = await runAll(keyAccess, transaction, session);
+    keyAccess.tx.afterCommit(() => (session.database = keyAccess.database));
     return replies;
   });
 }

@@ -38,11 +38,13 @@ export class Dictionary extends Collection {
     if (this.size === 0) return names.map(() => null);
     const [only, second] = names;
     if (only !== undefined && second === undefined) {
-      return [(await this.keys.tx.element(this.#rowOf(only)))?.value ?? null];
+      return [(await this.keys.tx.element(this.#rowKeyForName(only)))?.value ?? null];
     }
     const found: (Buffer | null)[] = [];
     for (let at = 0; at < names.length; at += scannedRowsMax) {
-      const rows = await this.keys.tx.elements(names.slice(at, at + scannedRowsMax).map((name) => this.#rowOf(name)));
+      const rows = await this.keys.tx.elements(
+        names.slice(at, at + scannedRowsMax).map((name) => this.#rowKeyForName(name)),
+      );
       found.push(...rows.map((row) => row?.value ?? null));
     }
     return found;
@@ -57,7 +59,7 @@ export class Dictionary extends Collection {
   }
 
   set(name: Buffer, value: Buffer, isNew: boolean): void {
-    this.setRow(this.#rowOf(name), value);
+    this.setRow(this.#rowKeyForName(name), value);
     if (isNew) this.head.size++;
   }
 
@@ -72,7 +74,7 @@ export class Dictionary extends Collection {
 
   /** The element must exist. */
   delete(name: Buffer): void {
-    this.deleteRow(this.#rowOf(name));
+    this.deleteRow(this.#rowKeyForName(name));
     this.head.size--;
   }
 
@@ -109,10 +111,11 @@ export class Dictionary extends Collection {
   async sample(count: number, hasRepeats: boolean): Promise<Element[]> {
     if (this.size === 0) return [];
     const pool = await this.#pool(Math.max(2 * count, randomPoolMin));
-    if (hasRepeats) return Array.from({ length: count }, () => pool[this.#lot(0, pool.length)]).filter((one) => !!one);
+    if (hasRepeats)
+      return Array.from({ length: count }, () => pool[this.#randomBetween(0, pool.length)]).filter((one) => !!one);
     const wanted = Math.min(count, pool.length);
     for (let at = 0; at < wanted; at++) {
-      const other = this.#lot(at, pool.length);
+      const other = this.#randomBetween(at, pool.length);
       const [one, two] = [pool[at], pool[other]];
       if (one !== undefined && two !== undefined) [pool[at], pool[other]] = [two, one];
     }
@@ -122,7 +125,7 @@ export class Dictionary extends Collection {
   async #pool(count: number): Promise<Element[]> {
     if (count >= this.size) return this.all();
     const pool: Element[] = [];
-    const from = this.#lot(0, hashesEnd);
+    const from = this.#randomBetween(0, hashesEnd);
     for (const start of [from, 0]) {
       for await (const { name, value } of this.scan(start, Math.min(count, scannedRowsMax))) {
         pool.push({ name: this.keep(name), value: this.keep(value) });
@@ -132,7 +135,7 @@ export class Dictionary extends Collection {
     return pool;
   }
 
-  #lot(from: number, end: number): number {
+  #randomBetween(from: number, end: number): number {
     return from + Math.floor(this.keys.random() * (end - from));
   }
 
@@ -153,7 +156,7 @@ export class Dictionary extends Collection {
     return key;
   }
 
-  #rowOf(name: Buffer): Buffer {
+  #rowKeyForName(name: Buffer): Buffer {
     return this.#rowKey(crc32(name), name);
   }
 }

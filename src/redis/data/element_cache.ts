@@ -9,7 +9,7 @@ import {
   readAheadValueBytesMax,
 } from '../limits.js';
 import type { NamedRange } from './empty_ranges.js';
-import { elementsOfRow, type KeyedRow, nameOf, type RedisRow } from './rows.js';
+import { elementsOfRow, type KeyedRow, toMapKey, type RedisRow } from './rows.js';
 
 interface NamedRow {
   readonly name: string;
@@ -39,7 +39,7 @@ export interface ElementScan {
 }
 
 /** Scans the rows as the transaction sees them. */
-export type ReadRange = (range: NamedRange, pageSize: number) => AsyncIterable<KeyedRow>;
+export type NamedRangeReader = (range: NamedRange, pageSize: number) => AsyncIterable<KeyedRow>;
 
 /**
  * The element rows that one attempt of a transaction has read, kept up to date with its own writes. The
@@ -62,7 +62,7 @@ export class ElementCache {
   /** Returns undefined if the row is not cached. */
   get(key: Buffer): RedisRow | null | undefined {
     if (this.#bytes === 0) return undefined;
-    const name = nameOf(key);
+    const name = toMapKey(key);
     const range = this.#rangesAround(key).find((one) => one.hasValues && contains(one, name));
     if (range === undefined) return this.#rows.get(name);
     const found = range.rows[lowerBound(range, name)];
@@ -71,14 +71,14 @@ export class ElementCache {
 
   /** `version` is the version at which the read began. */
   add(key: Buffer, row: RedisRow | null, version: number): void {
-    if (version === this.version && isSmall(row) && this.#reserve(key, row)) this.#rows.set(nameOf(key), row);
+    if (version === this.version && isSmall(row) && this.#reserve(key, row)) this.#rows.set(toMapKey(key), row);
   }
 
   /** Call it for each write of the transaction. A null row is a delete. */
   write(key: Buffer, row: RedisRow | null): void {
     this.version++;
     if (this.#bytes === 0) return;
-    const name = nameOf(key);
+    const name = toMapKey(key);
     // The transaction itself serves point reads of its writes.
     this.#rows.delete(name);
     const ranges = this.#rangesAround(key);
@@ -100,7 +100,7 @@ export class ElementCache {
   }
 
   /** The caller must not write to the part of the range that the scan has yet to reach. */
-  async *scan(scan: ElementScan, read: ReadRange): AsyncGenerator<KeyedRow, void, undefined> {
+  async *scan(scan: ElementScan, read: NamedRangeReader): AsyncGenerator<KeyedRow, void, undefined> {
     const { reverse } = scan;
     let rest = scan.range;
     for (let mayReadAhead = true; rest.start < rest.end;) {
@@ -121,7 +121,7 @@ export class ElementCache {
   }
 
   /** Extends a range by the rows after it. A range that has become long is continued by a new one. */
-  async #readAhead(scan: ElementScan, cached: CachedRange, read: ReadRange): Promise<void> {
+  async #readAhead(scan: ElementScan, cached: CachedRange, read: NamedRangeReader): Promise<void> {
     const { area, reverse, keysOnly } = scan;
     const { version } = this;
     const before = { ...cached, rows: [...cached.rows] };
@@ -129,7 +129,7 @@ export class ElementCache {
     const rows: NamedRow[] = [];
     let isComplete = true;
     for await (const row of read(ahead, cached.readAheadRows)) {
-      if (isSmall(row)) rows.push({ name: nameOf(row.key), row });
+      if (isSmall(row)) rows.push({ name: toMapKey(row.key), row });
       isComplete = isSmall(row) && rows.length < cached.readAheadRows;
       if (!isComplete) break;
     }
@@ -149,7 +149,7 @@ export class ElementCache {
   async *#readAndRecord(
     { collection, reverse, keysOnly, pageSize }: ElementScan,
     range: NamedRange,
-    read: ReadRange,
+    read: NamedRangeReader,
   ): AsyncGenerator<KeyedRow, void, undefined> {
     const edge = reverse ? range.end : range.start;
     const readAheadRows = readAheadRowsMin;
@@ -164,7 +164,7 @@ export class ElementCache {
         isSmall(row) &&
         this.#reserve(row.key, row);
       if (isRecording) {
-        const name = nameOf(row.key);
+        const name = toMapKey(row.key);
         recorded.rows.splice(reverse ? 0 : recorded.rows.length, 0, { name, row });
         if (reverse) recorded.start = name;
         else recorded.end = `${name}\0`;
@@ -184,7 +184,7 @@ export class ElementCache {
 
   #rangesAround(key: Buffer): CachedRange[] {
     const collection = this.#ranges.size === 0 ? null : elementsOfRow(key);
-    return (collection && this.#ranges.get(nameOf(collection))) ?? [];
+    return (collection && this.#ranges.get(toMapKey(collection))) ?? [];
   }
 
   /** Accounts for a row. If the cache is full, it is emptied instead, and the result is false. */

@@ -1,6 +1,6 @@
 import type { SkerryClient } from '../../client/index.js';
 import { scannedRowsMax } from '../limits.js';
-import { allDatabaseRows, areaOf, databaseOfRow, keyOfRow, slotOfRow } from './rows.js';
+import { allDatabaseRows, areaStart, databaseOfRow, keyOfRow, slotOfRow } from './rows.js';
 
 export interface KeyRowPage {
   readonly rows: readonly { readonly key: Buffer; readonly expiresAtMs: number }[];
@@ -16,7 +16,7 @@ export async function readKeyRows(client: SkerryClient, start: Buffer): Promise<
   const last = found[scannedRowsMax - 1]?.key;
   if (last === undefined) return { rows: found.filter(isKeyRow), next: null };
   // The last row of a full page begins the next one.
-  const next = keyOfRow(last) === null ? areaOf(slotOfRow(last) + 1, 0, databaseOfRow(last)) : last;
+  const next = keyOfRow(last) === null ? areaStart(slotOfRow(last) + 1, 0, databaseOfRow(last)) : last;
   return { rows: found.slice(0, -1).filter(isKeyRow), next: next.equals(allDatabaseRows.end) ? null : next };
 }
 

@@ -11,7 +11,7 @@ import {
   headTag,
   stringTag,
 } from './head.js';
-import { elementsOf, generationBytes, keyRow, type RedisRow } from './rows.js';
+import { elementPrefix, generationBytes, keyRow, type RedisRow } from './rows.js';
 
 export type KeyType = 'string' | CollectionType;
 
@@ -64,7 +64,7 @@ export class Keys {
 
   async type(key: Buffer): Promise<KeyType | null> {
     const row = await this.row(key);
-    return row === null ? null : typeOf(row);
+    return row === null ? null : readKeyType(row);
   }
 
   /** Returns the row of a key of any type. */
@@ -79,7 +79,7 @@ export class Keys {
 
   /** @throws RedisError WRONGTYPE */
   async string(key: Buffer): Promise<RedisRow | null> {
-    return stringOf(await this.row(key));
+    return requireStringRow(await this.row(key));
   }
 
   /** Overwrites a key of any type. With an `expiresAtMs` of 0 the key does not expire. */
@@ -93,7 +93,7 @@ export class Keys {
    */
   async collection(key: Buffer, type: CollectionType): Promise<Head> {
     const row = await this.tx.read(this.#rowKey(key));
-    const content = contentOf(row, type);
+    const content = decodeCollectionHead(row, type);
     return row === null || content === null ? this.newCollection(key, type) : this.#openHead(key, row, content);
   }
 
@@ -101,7 +101,7 @@ export class Keys {
   newCollection(key: Buffer, type: CollectionType): Head {
     const generation = Buffer.allocUnsafe(generationBytes);
     for (const at of [0, 4]) generation.writeUInt32BE(Math.floor(this.random() * 2 ** 32), at);
-    const elements = elementsOf(checked(key), generation, this.database);
+    const elements = elementPrefix(validateKeyLength(key), generation, this.database);
     return { key, type, generation, elements, size: 0, first: 0, expiresAtMs: 0, isNew: true };
   }
 
@@ -140,12 +140,12 @@ export class Keys {
   }
 
   #rowKey(key: Buffer): Buffer {
-    return keyRow(checked(key), this.database);
+    return keyRow(validateKeyLength(key), this.database);
   }
 
   #openHead(key: Buffer, { value, expiresAtMs }: RedisRow, content = decodeHead(value)): Head {
     const { type, generation, size, first, streamState } = content;
-    const elements = elementsOf(key, generation, this.database);
+    const elements = elementPrefix(key, generation, this.database);
     return { key, type, generation, size, first, streamState, elements, expiresAtMs };
   }
 }
@@ -198,7 +198,7 @@ export abstract class Collection {
   }
 }
 
-export function typeOf({ tag, value }: RedisRow): KeyType {
+export function readKeyType({ tag, value }: RedisRow): KeyType {
   return tag === headTag ? decodeHead(value).type : 'string';
 }
 
@@ -206,7 +206,7 @@ export function typeOf({ tag, value }: RedisRow): KeyType {
  * Decodes the metadata of a collection. Returns null if the key does not exist.
  * @throws RedisError WRONGTYPE
  */
-export function contentOf(row: RedisRow | null, type: CollectionType): HeadContent | null {
+export function decodeCollectionHead(row: RedisRow | null, type: CollectionType): HeadContent | null {
   if (row === null) return null;
   const content = row.tag === headTag ? decodeHead(row.value) : null;
   if (content?.type !== type) throw wrongType();
@@ -214,12 +214,12 @@ export function contentOf(row: RedisRow | null, type: CollectionType): HeadConte
 }
 
 /** @throws RedisError WRONGTYPE */
-export function stringOf(row: RedisRow | null): RedisRow | null {
+export function requireStringRow(row: RedisRow | null): RedisRow | null {
   if (row !== null && row.tag === headTag) throw wrongType();
   return row;
 }
 
-function checked(key: Buffer): Buffer {
+function validateKeyLength(key: Buffer): Buffer {
   if (key.length <= redisKeyBytesMax) return key;
   throw new RedisError(`ERR the key has ${key.length} bytes; at most ${redisKeyBytesMax} are allowed`);
 }

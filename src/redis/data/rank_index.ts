@@ -93,7 +93,7 @@ export class RankIndex {
         before: range.before + totalCount(children.slice(0, at)),
       };
       if (level === 0) return { ...range, count: child.count };
-      children = await this.#childrenOf(child);
+      children = await this.#readChildren(child);
     }
   }
 
@@ -116,7 +116,7 @@ export class RankIndex {
     }
     for (; level > 0 && children.length === 1; level--) {
       const only = must(children[0], 'the only child');
-      children = update.nodes.get(only.id)?.children ?? (await this.#childrenOf(only));
+      children = update.nodes.get(only.id)?.children ?? (await this.#readChildren(only));
       update.nodes.set(only.id, null);
     }
     update.nodes.set(rootId, { level, nextId: update.nextId, children });
@@ -156,7 +156,13 @@ export class RankIndex {
         const count = own.reduce((sum, { delta }) => sum + delta, child.count);
         replacements[at] = await this.#splitBucket(update, { start, end, count });
       } else {
-        const below = await this.#updateChildren(update, level - 1, await this.#childrenOf(child), { start, end }, own);
+        const below = await this.#updateChildren(
+          update,
+          level - 1,
+          await this.#readChildren(child),
+          { start, end },
+          own,
+        );
         replacements[at] = this.#makeNodes(update, level - 1, below, id);
       }
     };
@@ -209,7 +215,7 @@ export class RankIndex {
   }
 
   /** If another client has changed the set, the node may be missing. The transaction then runs again. */
-  async #childrenOf({ id }: Child): Promise<readonly Child[]> {
+  async #readChildren({ id }: Child): Promise<readonly Child[]> {
     const [row = null] = await this.#tx.elements([this.#nodeRow(id)]);
     if (row === null) throw new Error(`node ${id} of a rank index is missing`);
     return decodeNode(row.value).children;

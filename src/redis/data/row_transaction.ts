@@ -16,7 +16,7 @@ import { RedisError, type Reply } from '../protocol/reply.js';
 import { ElementCache } from './element_cache.js';
 import { EmptyRanges, type NamedRange } from './empty_ranges.js';
 import { MemoryBudget } from './memory_budget.js';
-import { databaseOfRow, isElementRow, type KeyedRow, nameOf, type RedisRow } from './rows.js';
+import { databaseOfRow, isElementRow, type KeyedRow, toMapKey, type RedisRow } from './rows.js';
 import { WriteAhead } from './write_ahead.js';
 
 /**
@@ -172,7 +172,7 @@ export class RowTransaction {
 
   /** Returns the deferred writes of the collection with this element prefix, and creates them if needed. */
   defer(elements: Buffer, create: () => DeferredWrites): DeferredWrites {
-    const name = nameOf(elements);
+    const name = toMapKey(elements);
     const existing = this.#deferred.get(name);
     if (existing !== undefined) return existing.writes;
     const writes = create();
@@ -183,7 +183,7 @@ export class RowTransaction {
 
   /** Carries out the deferred writes of a collection. Call it before reading the rows that they change. */
   async writeDeferred(elements: Buffer): Promise<void> {
-    const name = nameOf(elements);
+    const name = toMapKey(elements);
     const deferred = this.#deferred.get(name);
     if (deferred === undefined) return;
     deferred.writing ??= deferred.writes
@@ -226,7 +226,7 @@ export class RowTransaction {
 
   /** Reads a key row and adds it to the read set. Its revision is 0 if this transaction has written it. */
   read(key: Buffer): Promise<KeyRow | null> {
-    const name = nameOf(key);
+    const name = toMapKey(key);
     this.#needsValidation ||= this.#hasReadElement || (this.#lastKey !== null && this.#lastKey !== name);
     this.#lastKey = name;
     this.#keyReads++;
@@ -301,9 +301,10 @@ export class RowTransaction {
   ): ScannedRows {
     this.#needsValidation = true;
     const { prefix, reverse = false, keysOnly = false, pageSize = scannedRowsMax } = range;
-    const bounds = { range: boundsOf(prefix, range), area: boundsOf(prefix, area) };
-    return this.#cache.scan({ collection: nameOf(collection), ...bounds, reverse, keysOnly, pageSize }, (part, rows) =>
-      this.scan({ ...range, ...toBounds(part), pageSize: rows }),
+    const bounds = { range: toNamedRange(prefix, range), area: toNamedRange(prefix, area) };
+    return this.#cache.scan(
+      { collection: toMapKey(collection), ...bounds, reverse, keysOnly, pageSize },
+      (part, rows) => this.scan({ ...range, ...toBounds(part), pageSize: rows }),
     );
   }
 
@@ -324,7 +325,7 @@ export class RowTransaction {
     // A scan of the bare element prefix, as in COPY, includes the rows that deferred writes change.
     await this.writeDeferred(prefix);
     const { reverse = false } = range;
-    const whole = boundsOf(prefix, range);
+    const whole = toNamedRange(prefix, range);
     if (this.#writeAhead?.has(prefix) === true) {
       yield* this.#writeAhead.scan(prefix, whole, reverse);
       return;
@@ -336,7 +337,7 @@ export class RowTransaction {
     let isFirst = true;
     for await (const row of this.#scanStored({ ...range, ...toBounds({ start, end }) })) {
       if (isFirst) {
-        const name = nameOf(row.key);
+        const name = toMapKey(row.key);
         empty?.add(reverse ? { ...whole, start: `${name}\0` } : { ...whole, end: name }, version);
       }
       isFirst = false;
@@ -378,13 +379,13 @@ export class RowTransaction {
         row && { key, value: row.value, tag: row.tag, expiresAtMs: row.expiresAtMs },
       );
       this.onRollback(() => writeAhead.set(key, previous));
-    } else this.#transaction.add(mutationOf(key, row));
+    } else this.#transaction.add(toMutation(key, row));
     if (isElementRow(key)) this.#cache.write(key, row);
     else this.#rememberKeyRow(key, row);
   }
 
   #rememberKeyRow(key: Buffer, row: RedisRow | null): void {
-    const name = nameOf(key);
+    const name = toMapKey(key);
     if (!this.#keyRows.has(name)) return;
     const written = row && { value: row.value, tag: row.tag, expiresAtMs: row.expiresAtMs, revision: 0 };
     this.#keyRows.set(name, Promise.resolve(written));
@@ -401,7 +402,7 @@ export class RowTransaction {
 
   /** Schedules the elements with this prefix for garbage collection after the commit. */
   discard(elements: Buffer): void {
-    this.#removeDeferred(nameOf(elements));
+    this.#removeDeferred(toMapKey(elements));
     this.afterCommit(() => this.#discard(elements));
   }
 
@@ -434,11 +435,11 @@ function shorten(bound: Buffer | undefined): Buffer | undefined {
   return bound === undefined || bound.length <= keyBytesMax ? bound : endOfPrefix(bound.subarray(0, keyBytesMax));
 }
 
-function boundsOf(prefix: Buffer, { start, end }: RedisRowRange): NamedRange {
+function toNamedRange(prefix: Buffer, { start, end }: RedisRowRange): NamedRange {
   const prefixEnd = endOfPrefix(prefix);
   return {
-    start: nameOf(start !== undefined && start.compare(prefix) > 0 ? start : prefix),
-    end: nameOf(end !== undefined && end.compare(prefixEnd) < 0 ? end : prefixEnd),
+    start: toMapKey(start !== undefined && start.compare(prefix) > 0 ? start : prefix),
+    end: toMapKey(end !== undefined && end.compare(prefixEnd) < 0 ? end : prefixEnd),
   };
 }
 
@@ -446,7 +447,7 @@ function toBounds({ start, end }: NamedRange): Pick<RedisRowRange, 'start' | 'en
   return { start: Buffer.from(start, 'latin1'), end: Buffer.from(end, 'latin1') };
 }
 
-function mutationOf(key: Buffer, row: RedisRow | null): ClientMutation & { readonly key: Buffer } {
+function toMutation(key: Buffer, row: RedisRow | null): ClientMutation & { readonly key: Buffer } {
   if (row === null) return { type: 'delete', key };
   const { value, tag, expiresAtMs } = row;
   return { type: 'set', key, value, tag, expiresAtMs };

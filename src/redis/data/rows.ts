@@ -50,7 +50,7 @@ export function slotOf(key: Buffer): number {
 }
 
 /** Returns the distinct slots of the keys. A command without keys runs on slot 0. */
-export function slotsOf(keys: readonly Buffer[]): number[] {
+export function distinctSlots(keys: readonly Buffer[]): number[] {
   const [only] = keys;
   return keys.length === 1 && only !== undefined
     ? [slotOf(only)]
@@ -69,7 +69,7 @@ export function keyRowIn(slot: number, key: Buffer, database: number): Buffer {
 }
 
 /** Returns the prefix of a collection's element rows. */
-export function elementsOf(key: Buffer, generation: Buffer, database: number): Buffer {
+export function elementPrefix(key: Buffer, generation: Buffer, database: number): Buffer {
   const row = rowIn(database, slotOf(key), elementArea, 2 + key.length + generationBytes);
   row.writeUInt16BE(key.length, areaBytes);
   key.copy(row, areaBytes + 2);
@@ -101,7 +101,7 @@ export function elementsOfRow(row: Buffer): Buffer | null {
 }
 
 /** Converts a row key or prefix to a string for use as a Map key. */
-export function nameOf(row: Buffer): string {
+export function toMapKey(row: Buffer): string {
   return row.toString('latin1');
 }
 
@@ -114,13 +114,13 @@ export function databaseOfRow(row: Buffer): number {
 }
 
 /** Returns the start of a slot's key rows (area 0) or element rows (area 1). */
-export function areaOf(slot: number, area: 0 | 1, database = 0): Buffer {
+export function areaStart(slot: number, area: 0 | 1, database = 0): Buffer {
   return rowIn(database, slot, area, 0);
 }
 
 /** Returns the range of the key rows and element rows of a database. */
 export function databaseRows(database: number): { readonly start: Buffer; readonly end: Buffer } {
-  return { start: areaOf(0, 0, database), end: areaOf(slots, 0, database) };
+  return { start: areaStart(0, 0, database), end: areaStart(slots, 0, database) };
 }
 
 export const allDatabaseRows = { start: databaseRows(1).start, end: databaseRows(0).end };

@@ -6,7 +6,7 @@ import type { Keys } from './keys.js';
 import { type Bucket, lastPosition, RankIndex, type RankIndexShape, scoreArea } from './rank_index.js';
 import type { RankNode } from './rank_node.js';
 import { RankUpdates } from './rank_updates.js';
-import { nameOf } from './rows.js';
+import { toMapKey } from './rows.js';
 
 export interface Scored {
   readonly name: Buffer;
@@ -101,7 +101,7 @@ export class SortedSet extends Dictionary {
   }
 
   async #count(part: Part, knownRoot?: RankNode): Promise<number> {
-    const [start, end] = [nameOf(part.start), part.end && nameOf(part.end)];
+    const [start, end] = [toMapKey(part.start), part.end && toMapKey(part.end)];
     if (this.size === 0 || (end !== null && start >= end)) return 0;
     if (start === '' && end === null) return this.size;
     const root = knownRoot ?? (await this.#root());
@@ -138,7 +138,7 @@ export class SortedSet extends Dictionary {
    * Returns the range between two names. It assumes that all scores are equal, and covers only the elements
    * with the lowest score. A null bound is past all names.
    */
-  async named(start: Buffer | null, end: Buffer | null): Promise<Part> {
+  async rangeByName(start: Buffer | null, end: Buffer | null): Promise<Part> {
     const [first] = await this.slice(0, 1);
     if (first === undefined || start === null) return nothing;
     const encoded = encodeScore(first.score);

@@ -4,7 +4,7 @@ import { RedisError } from '../protocol/reply.js';
 import { stringTag } from './head.js';
 import { IdBlocks, type IdItem } from './id_blocks.js';
 import type { RowTransaction } from './row_transaction.js';
-import { nameOf } from './rows.js';
+import { toMapKey } from './rows.js';
 import type { Stream } from './stream.js';
 import {
   decodeStreamId,
@@ -151,7 +151,7 @@ export class StreamGroup {
   }
 
   async consumer(name: Buffer): Promise<StreamConsumer | null> {
-    const opened = this.#opened.get(nameOf(name));
+    const opened = this.#opened.get(toMapKey(name));
     if (opened !== undefined) return opened;
     const key = this.#consumerKey(name);
     const [row = null] = this.consumerCount === 0 || key.length > keyBytesMax ? [] : await this.#tx.elements([key]);
@@ -180,7 +180,7 @@ export class StreamGroup {
     const ids: StreamId[] = [];
     for await (const [id] of pending.scan(streamIdMin, streamIdMax, Infinity)) ids.push(id);
     await this.changePending([], ids);
-    this.#opened.delete(nameOf(name));
+    this.#opened.delete(toMapKey(name));
     this.#tx.delete(this.#consumerKey(name));
     this.consumerCount--;
   }
@@ -256,8 +256,8 @@ export class StreamGroup {
     const replaced = await this.#pending.update(changes);
     const owned = new Map<string, IdItem<Buffer | null>[]>();
     const change = (consumer: Buffer, item: IdItem<Buffer | null>): void => {
-      const items = owned.get(nameOf(consumer));
-      if (items === undefined) owned.set(nameOf(consumer), [item]);
+      const items = owned.get(toMapKey(consumer));
+      if (items === undefined) owned.set(toMapKey(consumer), [item]);
       else items.push(item);
     };
     for (const [at, [id]] of changes.entries()) {
@@ -272,7 +272,7 @@ export class StreamGroup {
   }
 
   #track(consumer: StreamConsumer): StreamConsumer {
-    this.#opened.set(nameOf(consumer.name), consumer);
+    this.#opened.set(toMapKey(consumer.name), consumer);
     return consumer;
   }
 

@@ -2,7 +2,7 @@ import { swappedRowsMax } from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
 import { decodeHead, encodeHead, headTag } from './head.js';
 import type { Keys } from './keys.js';
-import { collectionOfRow, databaseRows, elementsOf, keyOfRow, keyRow, nameOf, type RedisRow } from './rows.js';
+import { collectionOfRow, databaseRows, elementPrefix, keyOfRow, keyRow, toMapKey, type RedisRow } from './rows.js';
 
 type StoredRow = RedisRow & { readonly key: Buffer };
 
@@ -42,15 +42,15 @@ async function moveRows(rows: readonly StoredRow[], from: Keys, to: Keys): Promi
     const key = keyOfRow(row.key);
     if (key === null) {
       const collection = collectionOfRow(row.key);
-      const old = elementsOf(collection.key, collection.generation, from.database);
-      const prefix = prefixes.get(nameOf(old));
+      const old = elementPrefix(collection.key, collection.generation, from.database);
+      const prefix = prefixes.get(toMapKey(old));
       // Without a prefix, the row belongs to a deleted collection.
       if (prefix !== undefined) tx.set(Buffer.concat([prefix, row.key.subarray(old.length)]), row);
     } else if (row.tag === headTag) {
       const content = decodeHead(row.value);
-      const old = elementsOf(key, content.generation, from.database);
+      const old = elementPrefix(key, content.generation, from.database);
       const { generation, elements } = to.newCollection(key, content.type);
-      prefixes.set(nameOf(old), elements);
+      prefixes.set(toMapKey(old), elements);
       tx.discard(old);
       tx.set(keyRow(key, to.database), { ...row, value: encodeHead({ ...content, generation }) });
     } else tx.set(keyRow(key, to.database), row);

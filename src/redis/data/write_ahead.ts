@@ -3,7 +3,7 @@ import { forEachBounded } from '../../client/bounded.js';
 import { type ClientMutation, type RawTransaction, type SkerryClient, SkerryError } from '../../client/index.js';
 import { argumentOverheadBytes, rowsInPlaceMax, writeAheadCollectionsMax, writeAheadMsMax } from '../limits.js';
 import type { NamedRange } from './empty_ranges.js';
-import { elementsOfRow, nameOf } from './rows.js';
+import { elementsOfRow, toMapKey } from './rows.js';
 
 export interface StagedRow {
   readonly key: Buffer;
@@ -39,7 +39,7 @@ export class WriteAhead {
 
   /** Stages the rows with this prefix from now on. */
   addCollection(elements: Buffer): void {
-    const name = nameOf(elements);
+    const name = toMapKey(elements);
     if (!this.#staged.has(name)) this.#staged.set(name, new BTree());
   }
 
@@ -49,13 +49,13 @@ export class WriteAhead {
   }
 
   get(key: Buffer): StagedRow | null {
-    return this.#rowsAround(key)?.get(nameOf(key)) ?? null;
+    return this.#rowsAround(key)?.get(toMapKey(key)) ?? null;
   }
 
   /** A null row is a delete. Returns the previous row. */
   set(key: Buffer, row: StagedRow | null): StagedRow | null {
     const rows = this.#rowsAround(key);
-    const name = nameOf(key);
+    const name = toMapKey(key);
     const previous = rows?.get(name) ?? null;
     if (row === null) rows?.delete(name);
     else rows?.set(name, row);
@@ -96,7 +96,7 @@ export class WriteAhead {
 
   #rowsAround(key: Buffer): BTree<string, StagedRow> | undefined {
     const elements = elementsOfRow(key);
-    return elements === null ? undefined : this.#staged.get(nameOf(elements));
+    return elements === null ? undefined : this.#staged.get(toMapKey(elements));
   }
 }
 

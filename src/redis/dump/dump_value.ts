@@ -1,5 +1,5 @@
 import { Dictionary } from '../data/dictionary.js';
-import { type Keys, typeOf } from '../data/keys.js';
+import { type Keys, readKeyType } from '../data/keys.js';
 import { RedisList } from '../data/list.js';
 import { everything, SortedSet } from '../data/sorted_set.js';
 import { rdbTypes, rdbVersions, sealPayload } from './payload.js';
@@ -14,7 +14,7 @@ import { dumpStream } from './streams.js';
 export async function dumpValue(keys: Keys, key: Buffer): Promise<Buffer | null> {
   const row = await keys.row(key);
   if (row === null) return null;
-  const type = typeOf(row);
+  const type = readKeyType(row);
   const body = new RdbWriter();
   let version: number = rdbVersions.redis5;
   switch (type) {

@@ -1,5 +1,5 @@
 import type { Keys } from '../data/keys.js';
-import { nameOf } from '../data/rows.js';
+import { toMapKey } from '../data/rows.js';
 import { Stream } from '../data/stream.js';
 import { type PendingDelivery, StreamGroup } from '../data/stream_group.js';
 import {
@@ -135,7 +135,7 @@ export async function restoreStream(body: RdbReader, keys: Keys, key: Buffer, ty
   // The groups come first because they read rows, and entries that precede a read are not written ahead.
   const names = new Set<string>();
   for (const name of body.readEach(() => body.readString())) {
-    if (names.size === names.add(nameOf(name)).size) throw badFormat();
+    if (names.size === names.add(toMapKey(name)).size) throw badFormat();
     const lastId = readId(body);
     const read = revision >= 2 ? BigInt.asIntN(64, body.readBigLength()) : countAddedUpTo(state, size, lastId);
     const position = { lastId, entriesRead: read === null || read < 0n ? null : read };
@@ -164,18 +164,18 @@ async function restoreGroup(body: RdbReader, keys: Keys, group: StreamGroup, rev
   const unowned = new Map<string, Omit<PendingDelivery, 'consumer'>>();
   await keys.forEachPaced(body.readEach(readRawId), (id) => {
     const entry = { id: decodeStreamId(id), deliveredAtMs: body.readTime(), deliveries: body.readBigLength() };
-    if (unowned.size === unowned.set(nameOf(group.stream.keep(id)), entry).size) throw badFormat();
+    if (unowned.size === unowned.set(toMapKey(group.stream.keep(id)), entry).size) throw badFormat();
   });
   const names = new Set<string>();
   const pending: PendingDelivery[] = [];
   for (const name of body.readEach(() => body.readString())) {
-    if (names.size === names.add(nameOf(group.stream.keep(name))).size) throw badFormat();
+    if (names.size === names.add(toMapKey(group.stream.keep(name))).size) throw badFormat();
     const consumer = group.addConsumer(name, body.readTime());
     consumer.activeAtMs = revision >= 3 ? body.readTime() : consumer.seenAtMs;
     await keys.forEachPaced(body.readEach(readRawId), (id) => {
-      const entry = unowned.get(nameOf(id));
+      const entry = unowned.get(toMapKey(id));
       if (entry === undefined) throw badFormat();
-      unowned.delete(nameOf(id));
+      unowned.delete(toMapKey(id));
       pending.push({ ...entry, consumer: name });
     });
     await keys.pace();

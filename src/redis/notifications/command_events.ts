@@ -41,7 +41,7 @@ function changes(eventClass: EventClass, name: Name): EventRule {
     ]);
 }
 
-function sizeOf(row: RedisRow | null): number {
+function collectionSize(row: RedisRow | null): number {
   return row === null ? 0 : decodeHead(row.value).size;
 }
 
@@ -50,7 +50,7 @@ function resizes(eventClass: EventClass, name: string): EventRule {
   const rule = changes(eventClass, name);
   return (written, args) =>
     rule(
-      written.filter(({ before, after }) => sizeOf(before) !== sizeOf(after)),
+      written.filter(({ before, after }) => collectionSize(before) !== collectionSize(after)),
       args,
     );
 }
@@ -61,7 +61,11 @@ function replaces(eventClass: EventClass, name: string): EventRule {
 }
 
 /** The rule for commands whose event has the name of the command. */
-function namesakes(rule: typeof replaces, eventClass: EventClass, commands: string): Record<string, EventRule> {
+function rulesByCommandName(
+  rule: typeof replaces,
+  eventClass: EventClass,
+  commands: string,
+): Record<string, EventRule> {
   return Object.fromEntries(commands.split(' ').map((name) => [name, rule(eventClass, name.toLowerCase())]));
 }
 
@@ -116,7 +120,7 @@ function afterKeys(args: Request, at: number): Buffer | undefined {
 
 const addsEntry: EventRule = (written) =>
   written.flatMap((one) => {
-    const hasGrown = sizeOf(one.after) > sizeOf(one.before);
+    const hasGrown = collectionSize(one.after) > collectionSize(one.before);
     return [eventOn(one, 't', 'xadd'), ...(hasGrown ? [] : [eventOn(one, 't', 'xtrim')])];
   });
 
@@ -142,12 +146,12 @@ export const eventRules: Readonly<Record<string, EventRule>> = {
   ...sameRule('SETEX PSETEX', (written) => setsString(written, [])),
   ...sameRule('SETNX GETSET MSET MSETNX BITOP', replaces('$', 'set')),
   ...sameRule('INCR DECR INCRBY DECRBY', changes('$', 'incrby')),
-  ...namesakes(changes, '$', 'SETRANGE APPEND INCRBYFLOAT'),
+  ...rulesByCommandName(changes, '$', 'SETRANGE APPEND INCRBYFLOAT'),
   ...sameRule('SETBIT BITFIELD', changes('$', 'setbit')),
   ...sameRule('PFADD PFMERGE', changes('$', 'pfadd')),
 
   ...sameRule('HSET HMSET HSETNX', changes('h', 'hset')),
-  ...namesakes(changes, 'h', 'HDEL HINCRBY HINCRBYFLOAT'),
+  ...rulesByCommandName(changes, 'h', 'HDEL HINCRBY HINCRBYFLOAT'),
 
   ...sameRule('LPUSH LPUSHX', changes('l', 'lpush')),
   ...sameRule('RPUSH RPUSHX', changes('l', 'rpush')),
@@ -163,26 +167,26 @@ export const eventRules: Readonly<Record<string, EventRule>> = {
     ),
   ),
   ...sameRule('RPOPLPUSH BRPOPLPUSH', movesElement('rpop', 'lpush')),
-  ...namesakes(changes, 'l', 'LSET LTRIM LINSERT LREM'),
+  ...rulesByCommandName(changes, 'l', 'LSET LTRIM LINSERT LREM'),
   SORT: replaces('l', 'sortstore'),
 
-  ...namesakes(resizes, 's', 'SADD SREM SPOP'),
+  ...rulesByCommandName(resizes, 's', 'SADD SREM SPOP'),
   SMOVE: both(onArgument(0, resizes('s', 'srem')), onArgument(1, resizes('s', 'sadd'))),
-  ...namesakes(replaces, 's', 'SINTERSTORE SUNIONSTORE SDIFFSTORE'),
+  ...rulesByCommandName(replaces, 's', 'SINTERSTORE SUNIONSTORE SDIFFSTORE'),
 
   ZADD: changes('z', nameOfZadd),
   ZINCRBY: changes('z', 'zincr'),
-  ...namesakes(changes, 'z', 'ZREM ZREMRANGEBYRANK ZREMRANGEBYSCORE ZREMRANGEBYLEX'),
+  ...rulesByCommandName(changes, 'z', 'ZREM ZREMRANGEBYRANK ZREMRANGEBYSCORE ZREMRANGEBYLEX'),
   ...sameRule('ZPOPMIN BZPOPMIN', resizes('z', 'zpopmin')),
   ...sameRule('ZPOPMAX BZPOPMAX', resizes('z', 'zpopmax')),
   ZMPOP: changes('z', (args) => `zpop${toKeyword(afterKeys(args, 0)).toLowerCase()}`),
   BZMPOP: changes('z', (args) => `zpop${toKeyword(afterKeys(args, 1)).toLowerCase()}`),
-  ...namesakes(replaces, 'z', 'ZUNIONSTORE ZINTERSTORE ZDIFFSTORE ZRANGESTORE GEOSEARCHSTORE'),
+  ...rulesByCommandName(replaces, 'z', 'ZUNIONSTORE ZINTERSTORE ZDIFFSTORE ZRANGESTORE GEOSEARCHSTORE'),
   GEOADD: changes('z', 'zadd'),
   ...sameRule('GEORADIUS GEORADIUSBYMEMBER', replaces('z', 'georadiusstore')),
 
   XADD: addsEntry,
-  ...namesakes(changes, 't', 'XDEL XTRIM XSETID'),
+  ...rulesByCommandName(changes, 't', 'XDEL XTRIM XSETID'),
   XGROUP: changes('t', (args) => `xgroup-${toKeyword(args[0]).toLowerCase()}`),
   ...sameRule('XREADGROUP XACK XCLAIM XAUTOCLAIM', noEvents),
 };

@@ -3,7 +3,7 @@ import { type Runtime, sleep } from '../../base/runtime.js';
 import type { SkerryClient } from '../../client/index.js';
 import { type Commands, extractKeys, type RedisCommand } from '../commands/command.js';
 import type { Keys } from '../data/keys.js';
-import { databaseOfRow, databases, keyOfRow, nameOf } from '../data/rows.js';
+import { databaseOfRow, databases, keyOfRow, toMapKey } from '../data/rows.js';
 import { expiredKeysPerStepMax, expiryPollMs } from '../limits.js';
 import type { Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
@@ -100,7 +100,7 @@ export class Notifier {
     const seen = new Map<string, { row: Buffer; key: Buffer; before: Promise<WrittenKey['before']> }>();
     tx.beforeWrite = (row) => {
       const key = keyOfRow(row);
-      if (key !== null && !seen.has(nameOf(row))) seen.set(nameOf(row), { row, key, before: tx.read(row) });
+      if (key !== null && !seen.has(toMapKey(row))) seen.set(toMapKey(row), { row, key, before: tx.read(row) });
     };
     let reply: Reply;
     try {

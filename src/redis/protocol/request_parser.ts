@@ -22,7 +22,7 @@ const none: Buffer = Buffer.alloc(0);
 export type Request = readonly Buffer[];
 
 /** Estimates the memory that a request uses. */
-export function bytesOf(request: Request): number {
+export function estimateRequestBytes(request: Request): number {
   let bytes = argumentOverheadBytes * request.length;
   for (const { length } of request) bytes += length;
   return bytes;
@@ -79,7 +79,7 @@ export class RequestParser {
       const begin = this.#at;
       const end = this.#line();
       if (end === -1) return null;
-      if (this.#bytes[begin] !== star) return wordsOf(this.#bytes.toString('latin1', begin, end));
+      if (this.#bytes[begin] !== star) return splitInlineCommand(this.#bytes.toString('latin1', begin, end));
       this.#missing = this.#count(begin + 1, end, argumentsMax, 'invalid multibulk length');
       this.#open = [];
       this.#openBytes = argumentOverheadBytes * this.#missing;
@@ -159,7 +159,7 @@ export class RequestParser {
 }
 
 /** Splits an inline command into words. Quotes preserve spaces, and double quotes allow escape sequences. */
-function wordsOf(line: string): Buffer[] {
+function splitInlineCommand(line: string): Buffer[] {
   const words: Buffer[] = [];
   const word = /\s*(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|([^\s"']+))(?=\s|$)/y;
   const end = line.trimEnd().length;
@@ -167,7 +167,7 @@ function wordsOf(line: string): Buffer[] {
     const match = word.exec(line);
     if (match === null) throw new RedisError('ERR Protocol error: unbalanced quotes in request');
     const [, double, single, plain] = match;
-    const text = double === undefined ? (single?.replaceAll("\\'", "'") ?? plain ?? '') : unescaped(double);
+    const text = double === undefined ? (single?.replaceAll("\\'", "'") ?? plain ?? '') : unescapeText(double);
     words.push(Buffer.from(text, 'latin1'));
   }
   return words;
@@ -175,7 +175,7 @@ function wordsOf(line: string): Buffer[] {
 
 const escapes: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', b: '\b', a: '\x07' };
 
-function unescaped(text: string): string {
+function unescapeText(text: string): string {
   return text.replace(/\\(?:x([0-9a-fA-F]{2})|(.))/g, (_all, hex: string | undefined, character: string | undefined) =>
     hex === undefined ? (escapes[character ?? ''] ?? character ?? '') : String.fromCharCode(parseInt(hex, 16)),
   );

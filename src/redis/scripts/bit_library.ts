@@ -5,7 +5,7 @@ const scratch = new DataView(new ArrayBuffer(8));
 const integerShift = 2 ** 52 + 2 ** 51;
 
 /** Converts a number of any size, or a string that contains one, to a signed 32-bit integer. */
-function bitsOf(value: LuaValue): number {
+function toBits(value: LuaValue): number {
   const number = typeof value === 'string' && value.trim() !== '' ? Number(value) : value;
   const isNumber = typeof value === 'number' || !Number.isNaN(number);
   if (typeof number !== 'number' || !isNumber) throw new LuaError('bad argument #1 (number expected)');
@@ -15,15 +15,15 @@ function bitsOf(value: LuaValue): number {
 
 const several =
   (combine: (a: number, b: number) => number): LuaFunction =>
-  (args) => [args.map(bitsOf).reduce(combine)];
+  (args) => [args.map(toBits).reduce(combine)];
 
 const shift =
   (move: (bits: number, by: number) => number): LuaFunction =>
-  ([value, by]) => [move(bitsOf(value), bitsOf(by) & 31) | 0];
+  ([value, by]) => [move(toBits(value), toBits(by) & 31) | 0];
 
 function hex([value, wanted]: readonly LuaValue[]): LuaValue[] {
-  const count = wanted === undefined ? 8 : bitsOf(wanted);
-  const text = (bitsOf(value) >>> 0).toString(16).padStart(8, '0');
+  const count = wanted === undefined ? 8 : toBits(wanted);
+  const text = (toBits(value) >>> 0).toString(16).padStart(8, '0');
   const shown = text.slice(-Math.min(Math.abs(count), 8));
   return [count === 0 ? '' : count < 0 ? shown.toUpperCase() : shown];
 }
@@ -36,8 +36,8 @@ function swap(bits: number): number {
 
 /** `bit` (LuaBitOp). */
 export const bitLibrary = {
-  tobit: (([value]) => [bitsOf(value)]) satisfies LuaFunction,
-  bnot: (([value]) => [~bitsOf(value)]) satisfies LuaFunction,
+  tobit: (([value]) => [toBits(value)]) satisfies LuaFunction,
+  bnot: (([value]) => [~toBits(value)]) satisfies LuaFunction,
   band: several((a, b) => a & b),
   bor: several((a, b) => a | b),
   bxor: several((a, b) => a ^ b),
@@ -46,6 +46,6 @@ export const bitLibrary = {
   arshift: shift((bits, by) => bits >> by),
   rol: shift((bits, by) => (bits << by) | (bits >>> (32 - by))),
   ror: shift((bits, by) => (bits >>> by) | (bits << (32 - by))),
-  bswap: (([value]) => [swap(bitsOf(value))]) satisfies LuaFunction,
+  bswap: (([value]) => [swap(toBits(value))]) satisfies LuaFunction,
   tohex: hex satisfies LuaFunction,
 };

@@ -2,7 +2,7 @@ import type { RawTransaction, SkerryClient } from '../../client/index.js';
 import { functionRow, functionRows, libraryRow, libraryRows } from '../data/rows.js';
 import { libraryFunctionsMax } from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
-import { fieldOf, isTable, type LuaValue, formatLuaValue } from './lua_value.js';
+import { getField, isTable, type LuaValue, formatLuaValue } from './lua_value.js';
 import type { ScriptHost, ScriptThreads } from './script_threads.js';
 
 /** A library as FUNCTION LIST reports it. */
@@ -57,10 +57,10 @@ export class Functions {
    * Returns a script that calls the function.
    * @throws RedisError
    */
-  async scriptOf(name: string): Promise<string> {
+  async buildCallScript(name: string): Promise<string> {
     const library = (await this.#client.getEntry(functionRow(name)))?.value.toString() ?? null;
     const entry = library === null ? null : await this.#client.getEntry(libraryRow(library));
-    const { source = '', functions = [] } = entry === null ? {} : libraryOf(entry.value);
+    const { source = '', functions = [] } = entry === null ? {} : decodeLibrary(entry.value);
     // The library may have been replaced between the two reads.
     const found = functions.find((one) => one.name === name);
     if (found === undefined) throw new RedisError('ERR Function not found');
@@ -77,13 +77,13 @@ export class Functions {
     for (const source of sources) {
       const [, name, code] = /^#!lua[ \t]+name=(\w+)[ \t]*\n([^]*)$/i.exec(source) ?? [];
       if (name === undefined || code === undefined) throw new RedisError('ERR Missing library metadata');
-      libraries.push({ name, source, functions: await this.#functionsOf(code) });
+      libraries.push({ name, source, functions: await this.#loadFunctions(code) });
     }
     await this.#client.transaction(async (transaction) => {
       if (policy === 'FLUSH') for (const old of await readLibraries(transaction)) removeLibrary(transaction, old);
       for (const { name } of policy === 'REPLACE' ? libraries : []) {
         const old = await transaction.getEntry(libraryRow(name));
-        if (old !== null) removeLibrary(transaction, libraryOf(old.value));
+        if (old !== null) removeLibrary(transaction, decodeLibrary(old.value));
       }
       for (const library of libraries) await addLibrary(transaction, library);
     }, transactionOptions);
@@ -95,7 +95,7 @@ export class Functions {
     await this.#client.transaction(async (transaction) => {
       const library = await transaction.getEntry(libraryRow(name));
       if (library === null) throw new RedisError('ERR Library not found');
-      removeLibrary(transaction, libraryOf(library.value));
+      removeLibrary(transaction, decodeLibrary(library.value));
     });
   }
 
@@ -112,12 +112,12 @@ export class Functions {
    * Runs the library and returns the functions that it registers.
    * @throws RedisError
    */
-  async #functionsOf(source: string): Promise<LibraryFunction[]> {
+  async #loadFunctions(source: string): Promise<LibraryFunction[]> {
     const script = { source: `\n${registering}${source}\nreturn flags`, keys: [], args: [] };
     const { outcome } = await this.#threads.run(script, noCalls);
     if (!outcome.ok) {
       const { error } = outcome;
-      const text = formatLuaValue(isTable(error) ? fieldOf(error, 'err') : error);
+      const text = formatLuaValue(isTable(error) ? getField(error, 'err') : error);
       throw new RedisError(`ERR Error registering functions: ${text}`);
     }
     const lines: readonly LuaValue[] = isTable(outcome.value) ? outcome.value.list : [];
@@ -141,7 +141,7 @@ export class Functions {
 
 async function readLibraries(rows: SkerryClient | RawTransaction): Promise<FunctionLibrary[]> {
   const found: FunctionLibrary[] = [];
-  for await (const { value } of rows.scan({ prefix: libraryRows })) found.push(libraryOf(value));
+  for await (const { value } of rows.scan({ prefix: libraryRows })) found.push(decodeLibrary(value));
   return found;
 }
 
@@ -165,6 +165,6 @@ function removeLibrary(transaction: RawTransaction, { name, functions }: Functio
   }
 }
 
-function libraryOf(value: Buffer): FunctionLibrary {
+function decodeLibrary(value: Buffer): FunctionLibrary {
   return JSON.parse(value.toString()) as FunctionLibrary;
 }

@@ -10,9 +10,9 @@ import {
 } from '../limits.js';
 import { scriptLibraries } from './libraries.js';
 import { LuaMachine, suspend } from './lua_machine.js';
-import { estimateBytes, listOf, type LuaFunction, recordOf } from './lua_value.js';
+import { estimateBytes, toLuaList, type LuaFunction, toLuaRecord } from './lua_value.js';
 import type { ScriptCall, ScriptRun } from './messages.js';
-import { formatCall, redisLibrary, type StoreAccess } from './redis_library.js';
+import { formatCall, redisLibrary, type ScriptCallTarget } from './redis_library.js';
 import { inlineSandbox } from './sandbox.js';
 import { type ScriptEnd, type ScriptHost, scriptTimeoutError } from './script_threads.js';
 
@@ -24,7 +24,7 @@ function moveToThread(): never {
 /** A Lua interpreter on the main thread. A script is a coroutine, which is suspended for each call. */
 class InlineInterpreter {
   readonly #runtime: Runtime;
-  readonly #store: StoreAccess = { protocol: 2, call: moveToThread, log: moveToThread };
+  readonly #store: ScriptCallTarget = { protocol: 2, call: moveToThread, log: moveToThread };
   #pending: { readonly call: ScriptCall; readonly isProtected: boolean } | null = null;
   #resumedAtMs = 0;
   readonly #machine: Promise<LuaMachine>;
@@ -56,14 +56,14 @@ class InlineInterpreter {
     const runtime = this.#runtime;
     this.#store.protocol = 2;
     this.#resumedAtMs = runtime.nowMs();
-    let step = machine.start(source, { KEYS: listOf(keys), ARGV: listOf(args) });
+    let step = machine.start(source, { KEYS: toLuaList(keys), ARGV: toLuaList(args) });
     while (step.state === 'suspended' && this.#pending !== null) {
       if (runtime.nowMs() > endsAtMs) throw scriptTimeoutError();
       const { call, isProtected } = this.#pending;
       const reply = await host.call(call);
       if (reply.ok ? estimateBytes(reply.value) > inlineBytesPerScriptMax : !isProtected) return null;
       this.#resumedAtMs = runtime.nowMs();
-      step = machine.resume(reply.ok ? reply.value : recordOf({ err: reply.error }));
+      step = machine.resume(reply.ok ? reply.value : toLuaRecord({ err: reply.error }));
     }
     if (step.state !== 'returned') return null;
     return { type: 'end', outcome: { ok: true, value: step.value }, protocol: this.#store.protocol };
@@ -88,7 +88,7 @@ export class InlineScripts {
 
   /** Returns false if the input is too large or all interpreters are busy. */
   accepts({ keys, args }: ScriptRun): boolean {
-    const inputBytes = estimateBytes(listOf(keys)) + estimateBytes(listOf(args));
+    const inputBytes = estimateBytes(toLuaList(keys)) + estimateBytes(toLuaList(args));
     return inputBytes <= inlineBytesPerScriptMax && (this.#idle.length > 0 || this.#count < inlineInterpretersMax);
   }
 

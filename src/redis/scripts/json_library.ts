@@ -1,12 +1,12 @@
 import {
   isTable,
-  listOf,
+  toLuaList,
   LuaError,
   type LuaFunction,
   type LuaTable,
   type LuaValue,
   numberText,
-  textOf,
+  stringArgument,
 } from './lua_value.js';
 
 const nestingMax = 1_000;
@@ -20,7 +20,7 @@ function encodeString(text: string): string {
 }
 
 /** Returns a table as a JSON array, or null if it must be encoded as an object. */
-function arrayOf({ list, fields }: LuaTable): readonly LuaValue[] | null {
+function toJsonArray({ list, fields }: LuaTable): readonly LuaValue[] | null {
   if (fields.length === 0) return list.length > 0 ? list : null;
   let length = list.length;
   for (const [key] of fields) {
@@ -44,7 +44,7 @@ function encode(value: LuaValue, nesting: number): string {
   }
   if (!isTable(value)) throw new LuaError('Cannot serialise function: type not supported');
   if (nesting > nestingMax) throw new LuaError(`Cannot serialise, excessive nesting (${nesting})`);
-  const array = arrayOf(value);
+  const array = toJsonArray(value);
   if (array !== null) return `[${array.map((one) => encode(one, nesting + 1)).join(',')}]`;
   const all: readonly (readonly [LuaValue, LuaValue])[] = [
     ...value.list.map((one, at) => [at + 1, one] as const),
@@ -60,10 +60,10 @@ function encode(value: LuaValue, nesting: number): string {
 }
 
 /** Converts the result of JSON.parse() to a Lua value. */
-function valueOf(parsed: unknown): LuaValue {
+function toLuaValue(parsed: unknown): LuaValue {
   if (typeof parsed !== 'object' || parsed === null) return parsed as null | boolean | number | string;
-  if (Array.isArray(parsed)) return listOf(parsed.map(valueOf));
-  const fields = Object.entries(parsed).map(([key, value]) => [valueOf(key), valueOf(value)] as const);
+  if (Array.isArray(parsed)) return toLuaList(parsed.map(toLuaValue));
+  const fields = Object.entries(parsed).map(([key, value]) => [toLuaValue(key), toLuaValue(value)] as const);
   return { list: [], fields };
 }
 
@@ -79,7 +79,7 @@ function escapeBytewise(text: string): string {
 /** As in cjson, strings keep their bytes even if these are not valid UTF-8. */
 function decode(text: string): LuaValue {
   try {
-    return valueOf(JSON.parse(escapeBytewise(text)));
+    return toLuaValue(JSON.parse(escapeBytewise(text)));
   } catch (error) {
     throw new LuaError(`Expected value but found invalid token: ${error instanceof Error ? error.message : ''}`);
   }
@@ -91,7 +91,7 @@ const none: LuaFunction = () => [];
 export const jsonLibrary = {
   null: null,
   encode: ((args) => [encode(args[0], 1)]) satisfies LuaFunction,
-  decode: ((args) => [decode(textOf(args))]) satisfies LuaFunction,
+  decode: ((args) => [decode(stringArgument(args))]) satisfies LuaFunction,
   encode_keep_buffer: none,
   encode_max_depth: none,
   decode_max_depth: none,

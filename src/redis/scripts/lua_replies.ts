@@ -1,6 +1,6 @@
 import { int64Within } from '../commands/numbers.js';
 import { Double, Members, noArray, Pairs, RedisError, type Reply, Shaped, Status } from '../protocol/reply.js';
-import { fieldOf, isTable, listOf, type LuaTable, type LuaValue, recordOf } from './lua_value.js';
+import { getField, isTable, toLuaList, type LuaTable, type LuaValue, toLuaRecord } from './lua_value.js';
 
 /** Converts a reply to a Lua value. In RESP2 null becomes false, because a table cannot hold nil. */
 export function replyToLua(reply: Reply, protocol: 2 | 3): LuaValue {
@@ -11,16 +11,16 @@ export function replyToLua(reply: Reply, protocol: 2 | 3): LuaValue {
   if (typeof reply === 'boolean') return protocol === 3 ? reply : Number(reply);
   if (typeof reply === 'string') return Buffer.from(reply).toString('latin1');
   if (Buffer.isBuffer(reply)) return reply.toString('latin1');
-  if (reply instanceof RedisError) return recordOf({ err: reply.message });
-  if (!(reply instanceof Shaped)) return listOf(reply.map(of));
-  if (reply instanceof Status) return recordOf({ ok: reply.content });
+  if (reply instanceof RedisError) return toLuaRecord({ err: reply.message });
+  if (!(reply instanceof Shaped)) return toLuaList(reply.map(of));
+  if (reply instanceof Status) return toLuaRecord({ ok: reply.content });
   if (protocol === 2) return of(reply.plain);
-  if (reply instanceof Double) return recordOf({ double: reply.content });
+  if (reply instanceof Double) return toLuaRecord({ double: reply.content });
   if (reply instanceof Members) {
-    return recordOf({ set: { list: [], fields: reply.content.map((member) => [of(member), true]) } });
+    return toLuaRecord({ set: { list: [], fields: reply.content.map((member) => [of(member), true]) } });
   }
   if (reply instanceof Pairs) {
-    return recordOf({ map: { list: [], fields: reply.content.map(([key, value]) => [of(key), of(value)]) } });
+    return toLuaRecord({ map: { list: [], fields: reply.content.map(([key, value]) => [of(key), of(value)]) } });
   }
   return of(reply.content);
 }
@@ -42,11 +42,11 @@ function integerReply(value: number): Reply {
 
 function tableReply(table: LuaTable, protocol: 2 | 3): Reply {
   const of = (value: LuaValue): Reply => luaToReply(value, protocol);
-  const [error, status, double] = ['err', 'ok', 'double'].map((name) => fieldOf(table, name));
+  const [error, status, double] = ['err', 'ok', 'double'].map((name) => getField(table, name));
   if (typeof error === 'string') return new RedisError(error);
   if (typeof status === 'string') return new Status(status.replace(/[\r\n]/g, ' '));
   if (typeof double === 'number') return new Double(double);
-  const [map, set] = [fieldOf(table, 'map'), fieldOf(table, 'set')];
+  const [map, set] = [getField(table, 'map'), getField(table, 'set')];
   if (map !== undefined && isTable(map))
     return new Pairs(tableEntries(map).map(([key, value]) => [of(key), of(value)]));
   if (set !== undefined && isTable(set)) return new Members(tableEntries(set).map(([member]) => of(member)));

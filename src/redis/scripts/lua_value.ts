@@ -15,15 +15,15 @@ export function isTable(value: LuaValue): value is LuaTable {
   return typeof value === 'object' && value !== null;
 }
 
-export function listOf(list: readonly LuaValue[]): LuaTable {
+export function toLuaList(list: readonly LuaValue[]): LuaTable {
   return { list, fields: [] };
 }
 
-export function recordOf(fields: Readonly<Record<string, LuaValue>>): LuaTable {
+export function toLuaRecord(fields: Readonly<Record<string, LuaValue>>): LuaTable {
   return { list: [], fields: Object.entries(fields) };
 }
 
-export function fieldOf({ fields }: LuaTable, name: string): LuaValue {
+export function getField({ fields }: LuaTable, name: string): LuaValue {
   return fields.find(([key]) => key === name)?.[1];
 }
 
@@ -58,7 +58,7 @@ export function numberText(given: number): string {
 }
 
 /** Returns the first argument as a string. A number is converted, as in Lua's built-in functions. */
-export function textOf([value]: readonly LuaValue[]): string {
+export function stringArgument([value]: readonly LuaValue[]): string {
   if (typeof value === 'string') return value;
   if (typeof value === 'number') return numberText(value);
   throw new LuaError('bad argument #1 (string expected)');

@@ -1,4 +1,4 @@
-import { listOf, LuaError, type LuaFunction, type LuaTable, type LuaValue, textOf } from './lua_value.js';
+import { toLuaList, LuaError, type LuaFunction, type LuaTable, type LuaValue, stringArgument } from './lua_value.js';
 
 /** As in Redis, values that are nested deeper become nil. */
 const nestingMax = 16;
@@ -117,7 +117,7 @@ class Unpacker {
 
   #list(length: number): LuaTable {
     this.#expect(length);
-    return listOf(Array.from({ length }, () => this.read()));
+    return toLuaList(Array.from({ length }, () => this.read()));
   }
 
   #map(length: number): LuaTable {
@@ -169,14 +169,14 @@ function unpackSome(
 
 /** Unpacks up to `limit` values from an offset. The first result is the next offset, or -1 at the end. */
 function unpackPart(args: readonly LuaValue[], limit: LuaValue, from: LuaValue): LuaValue[] {
-  const { values, next } = unpackSome(textOf(args), from, typeof limit === 'number' ? limit : Infinity);
+  const { values, next } = unpackSome(stringArgument(args), from, typeof limit === 'number' ? limit : Infinity);
   return [next, ...values];
 }
 
 /** `cmsgpack`. */
 export const messagePackLibrary = {
   pack: pack satisfies LuaFunction,
-  unpack: ((args) => unpackSome(textOf(args), 0, Infinity).values) satisfies LuaFunction,
+  unpack: ((args) => unpackSome(stringArgument(args), 0, Infinity).values) satisfies LuaFunction,
   unpack_one: ((args) => unpackPart(args, 1, args[1])) satisfies LuaFunction,
   unpack_limit: ((args) => unpackPart(args, args[1], args[2])) satisfies LuaFunction,
 };

@@ -1,5 +1,5 @@
 import type { LuaLimits, LuaOutcome } from './lua_machine.js';
-import { isTable, listOf, type LuaValue, formatLuaValue } from './lua_value.js';
+import { isTable, toLuaList, type LuaValue, formatLuaValue } from './lua_value.js';
 
 /** The messages between a store's main thread and a script thread. Strings hold one byte per character. */
 
@@ -39,7 +39,7 @@ export type ScriptReply =
 
 /** A CallChannel carries Lua values, so calls and replies have a form as such values. */
 export function encodeCall({ args, protocol }: ScriptCall): LuaValue {
-  return listOf([protocol, ...args]);
+  return toLuaList([protocol, ...args]);
 }
 
 export function decodeCall(value: LuaValue): ScriptCall {
@@ -49,7 +49,7 @@ export function decodeCall(value: LuaValue): ScriptCall {
 
 export function encodeReply(reply: ScriptReply): LuaValue {
   if (reply === 'abort') return undefined;
-  return reply.ok ? listOf([reply.value]) : reply.error;
+  return reply.ok ? toLuaList([reply.value]) : reply.error;
 }
 
 export function decodeReply(value: LuaValue): ScriptReply {

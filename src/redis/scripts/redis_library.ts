@@ -1,10 +1,18 @@
 import { createHash } from 'node:crypto';
 import type { LuaLibraries } from './lua_machine.js';
-import { isTable, LuaError, recordOf, type LuaFunction, type LuaValue, formatLuaValue, textOf } from './lua_value.js';
+import {
+  isTable,
+  LuaError,
+  toLuaRecord,
+  type LuaFunction,
+  type LuaValue,
+  formatLuaValue,
+  stringArgument,
+} from './lua_value.js';
 import type { ScriptReply } from './messages.js';
 
 /** The interface from a script to the store. */
-export interface StoreAccess {
+export interface ScriptCallTarget {
   /** The protocol whose reply types the script receives. */
   protocol: 2 | 3;
   /** Runs a command and blocks until it has the reply. */
@@ -17,7 +25,7 @@ const argumentProblem = 'ERR Lua redis lib command arguments must be strings or 
 /** Formats a command argument. Integers have no exponent, and other numbers keep their full precision. */
 function formatArgument(value: LuaValue): string {
   if (typeof value === 'string') return value;
-  if (typeof value !== 'number') throw raised(argumentProblem);
+  if (typeof value !== 'number') throw toLuaError(argumentProblem);
   return Number.isInteger(value) && Math.abs(value) < 2 ** 63 ? String(BigInt(value)) : String(value);
 }
 
@@ -27,26 +35,26 @@ export function formatCall(args: readonly LuaValue[]): string[] | null {
   return isValid ? args.map(formatArgument) : null;
 }
 
-function raised(message: string): LuaError {
-  return new LuaError(recordOf({ err: message }), false);
+function toLuaError(message: string): LuaError {
+  return new LuaError(toLuaRecord({ err: message }), false);
 }
 
 /** redis.error_reply(). The first word is the error code, and a single word gets the code ERR. */
 function errorReply(args: readonly LuaValue[]): LuaValue[] {
-  const text = textOf(args);
-  return [recordOf({ err: text.startsWith('-') ? text.slice(1) : text.includes(' ') ? text : `ERR ${text}` })];
+  const text = stringArgument(args);
+  return [toLuaRecord({ err: text.startsWith('-') ? text.slice(1) : text.includes(' ') ? text : `ERR ${text}` })];
 }
 
 /** The `redis` library of Redis 7. */
-export function redisLibrary(store: StoreAccess): LuaLibraries[string] {
-  const runCommand = (args: readonly LuaValue[]): ReturnType<StoreAccess['call']> => {
-    if (args.length === 0) throw raised('ERR Please specify at least one argument for this redis lib call');
+export function redisLibrary(store: ScriptCallTarget): LuaLibraries[string] {
+  const runCommand = (args: readonly LuaValue[]): ReturnType<ScriptCallTarget['call']> => {
+    if (args.length === 0) throw toLuaError('ERR Please specify at least one argument for this redis lib call');
     return store.call(args.map(formatArgument));
   };
   const call: LuaFunction = (args) => {
     const response = runCommand(args);
     if (response.ok) return [response.value];
-    throw raised(response.error);
+    throw toLuaError(response.error);
   };
   const protectedCall: LuaFunction = (args) => {
     try {
@@ -63,7 +71,7 @@ export function redisLibrary(store: StoreAccess): LuaLibraries[string] {
     return [];
   };
   const setProtocol: LuaFunction = ([protocol]) => {
-    if (protocol !== 2 && protocol !== 3) throw raised('ERR RESP version must be 2 or 3.');
+    if (protocol !== 2 && protocol !== 3) throw toLuaError('ERR RESP version must be 2 or 3.');
     store.protocol = protocol;
     return [];
   };
@@ -71,8 +79,8 @@ export function redisLibrary(store: StoreAccess): LuaLibraries[string] {
     call,
     pcall: protectedCall,
     error_reply: errorReply,
-    status_reply: (args) => [recordOf({ ok: textOf(args) })],
-    sha1hex: (args) => [createHash('sha1').update(textOf(args), 'latin1').digest('hex')],
+    status_reply: (args) => [toLuaRecord({ ok: stringArgument(args) })],
+    sha1hex: (args) => [createHash('sha1').update(stringArgument(args), 'latin1').digest('hex')],
     log,
     setresp: setProtocol,
     // Skerry always replicates the effects of a script, not the script itself.

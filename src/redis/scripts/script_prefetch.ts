@@ -1,7 +1,7 @@
 import { Dictionary } from '../data/dictionary.js';
-import { contentOf, type Keys, typeOf } from '../data/keys.js';
+import { decodeCollectionHead, type Keys, readKeyType } from '../data/keys.js';
 import { MemoryBudget } from '../data/memory_budget.js';
-import { nameOf } from '../data/rows.js';
+import { toMapKey } from '../data/rows.js';
 import { prefetchedCallsMax, prefetchedElementsMax, redisKeyBytesMax } from '../limits.js';
 import { RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
@@ -85,7 +85,7 @@ export class ScriptPrefetch {
   #inLaterRuns({ key, names }: Read): Read[] {
     const runs = this.#listLaterRuns();
     if (runs.length === 0) return [];
-    const [declared, args] = [this.#input.keys.map(nameOf), this.#input.args.map(nameOf)];
+    const [declared, args] = [this.#input.keys.map(toMapKey), this.#input.args.map(toMapKey)];
     const stem = declared.filter((one) => key.startsWith(one)).sort((a, b) => b.length - a.length)[0];
     if (stem === undefined) return [];
     const keyAt = declared.indexOf(stem);
@@ -129,7 +129,9 @@ class Ids {
   has(id: string): boolean {
     if (this.#index === null) {
       const values = typeof this.#source === 'function' ? this.#source() : this.#source;
-      const ids = values.flatMap((one) => (Buffer.isBuffer(one) && one.length <= redisKeyBytesMax ? nameOf(one) : []));
+      const ids = values.flatMap((one) =>
+        Buffer.isBuffer(one) && one.length <= redisKeyBytesMax ? toMapKey(one) : [],
+      );
       this.#index = { ids, positions: new Map(ids.map((one, at) => [one, at])) };
     }
     return this.#index.positions.has(id);
@@ -145,9 +147,9 @@ class Ids {
 async function readElements(keys: Keys, { key, names }: Read): Promise<void> {
   if (names.length === 0) return;
   const row = await keys.row(toBytes(key));
-  const type = row && typeOf(row);
+  const type = row && readKeyType(row);
   if (type !== 'hash' && type !== 'set' && type !== 'zset') return;
-  if (names === 'all' && (contentOf(row, type)?.size ?? 0) > prefetchedElementsMax) return;
+  if (names === 'all' && (decodeCollectionHead(row, type)?.size ?? 0) > prefetchedElementsMax) return;
   const dictionary = await Dictionary.open(keys, toBytes(key), type);
   try {
     await (names === 'all' ? dictionary.all() : dictionary.get(names.map(toBytes)));

@@ -4,7 +4,7 @@ import { CallChannel } from './call_channel.js';
 import { scriptLibraries } from './libraries.js';
 import { scriptLogsMax } from '../limits.js';
 import { LuaMachine } from './lua_machine.js';
-import { listOf, type LuaValue } from './lua_value.js';
+import { toLuaList, type LuaValue } from './lua_value.js';
 import {
   decodeReply,
   encodeCall,
@@ -13,7 +13,7 @@ import {
   type ScriptRun,
   type ThreadSettings,
 } from './messages.js';
-import { redisLibrary, type StoreAccess } from './redis_library.js';
+import { redisLibrary, type ScriptCallTarget } from './redis_library.js';
 
 /**
  * A worker thread that runs one script at a time. When a script calls a command, the thread blocks until the
@@ -35,7 +35,7 @@ function receiveReply(): LuaValue {
 /** The number of lines that the current script has logged. */
 let logged = 0;
 
-const store: StoreAccess = {
+const store: ScriptCallTarget = {
   protocol: 2,
   call: (args) => {
     const call: ScriptCall = { type: 'call', args, protocol: store.protocol };
@@ -57,7 +57,7 @@ function run({ source, keys, args }: ScriptRun): FromScript {
   store.protocol = 2;
   logged = 0;
   try {
-    const outcome = machine.run(source, { KEYS: listOf(keys), ARGV: listOf(args) });
+    const outcome = machine.run(source, { KEYS: toLuaList(keys), ARGV: toLuaList(args) });
     return { type: 'end', outcome, protocol: store.protocol };
   } catch (error) {
     const message = error instanceof Error ? error.message : String(error);

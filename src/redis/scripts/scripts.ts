@@ -13,13 +13,13 @@ import {
 import { parseIntegerArgument } from '../commands/numbers.js';
 import { MemoryBudget } from '../data/memory_budget.js';
 import type { Keys } from '../data/keys.js';
-import { nameOf, scriptRow, scriptRows } from '../data/rows.js';
+import { toMapKey, scriptRow, scriptRows } from '../data/rows.js';
 import { readAheadValueBytesMax, scriptsKnownBytesMax, scriptsKnownMax } from '../limits.js';
 import { RedisError, type Reply, Status } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { Functions } from './functions.js';
 import { replyToLua, luaToReply } from './lua_replies.js';
-import { estimateBytes, fieldOf, isTable, formatLuaValue } from './lua_value.js';
+import { estimateBytes, getField, isTable, formatLuaValue } from './lua_value.js';
 import { type ScriptInput, ScriptPrefetch } from './script_prefetch.js';
 import { ScriptRunner } from './script_runner.js';
 import type { ScriptEnd, ScriptHost, ScriptThreads } from './script_threads.js';
@@ -68,12 +68,12 @@ export class Scripts {
   /** The loaded libraries, whose functions also run as scripts. */
   readonly functions: Functions;
   readonly commands: Commands = {
-    EVAL: this.#evaluating('both', (text) => this.#remember(text)),
-    EVAL_RO: this.#evaluating('read', (text) => this.#remember(text)),
-    EVALSHA: this.#evaluating('both', (text) => this.#find(text)),
-    EVALSHA_RO: this.#evaluating('read', (text) => this.#find(text)),
-    FCALL: this.#evaluating('both', (name) => this.functions.scriptOf(name)),
-    FCALL_RO: this.#evaluating('read', (name) => this.functions.scriptOf(name)),
+    EVAL: this.#evalCommand('both', (text) => this.#remember(text)),
+    EVAL_RO: this.#evalCommand('read', (text) => this.#remember(text)),
+    EVALSHA: this.#evalCommand('both', (text) => this.#find(text)),
+    EVALSHA_RO: this.#evalCommand('read', (text) => this.#find(text)),
+    FCALL: this.#evalCommand('both', (name) => this.functions.buildCallScript(name)),
+    FCALL_RO: this.#evalCommand('read', (name) => this.functions.buildCallScript(name)),
   };
 
   /** Caches a script and returns its digest. With `isForAll` it also stores the script for other stores. */
@@ -85,7 +85,7 @@ export class Scripts {
   }
 
   async exist(digests: readonly string[]): Promise<number[]> {
-    const found = await Promise.all(digests.map((digest) => this.#sourceOf(digest.toLowerCase())));
+    const found = await Promise.all(digests.map((digest) => this.#loadSource(digest.toLowerCase())));
     return found.map((source) => (source === null ? 0 : 1));
   }
 
@@ -96,7 +96,7 @@ export class Scripts {
     await this.#client.deleteRange({ prefix: scriptRows });
   }
 
-  #evaluating(access: RedisCommand['access'], find: (text: string) => string | Promise<string>): RedisCommand {
+  #evalCommand(access: RedisCommand['access'], find: (text: string) => string | Promise<string>): RedisCommand {
     return {
       arity: -3,
       keys: keysOfScript,
@@ -139,10 +139,10 @@ export class Scripts {
         this.#logger.info({ script: (digest ??= computeDigest(script.source)), text }, 'message from redis.log()'),
     });
     await outer.pace();
-    const run = { source, keys: input.keys.map(nameOf), args: input.args.map(nameOf) };
+    const run = { source, keys: input.keys.map(toMapKey), args: input.args.map(toMapKey) };
     // A SELECT in the script does not outlast it.
     const end = await this.#runner.run(run, tx, () => createHost(outer.inDatabase(outer.database)));
-    return resultOf(end, script.source);
+    return toScriptReply(end, script.source);
   }
 
   /** A failed command is rolled back and returns its RedisError. Any other error aborts the script. */
@@ -159,7 +159,7 @@ export class Scripts {
     const run = (): Reply | Promise<Reply> => {
       const plain = (plainCommands as Readonly<Record<string, PlainCommand>>)[word];
       if (plain !== undefined) return plain(request, keys.nowMs);
-      const command = allowed(word, this.#callable[word], isReadOnly);
+      const command = requireScriptCommand(word, this.#callable[word], isReadOnly);
       checkArguments(word, command, request);
       caller.authorize(word, command, extractKeys(command, request));
       // The reply is handed to the script, which has its own memory limit.
@@ -190,12 +190,12 @@ export class Scripts {
   }
 
   async #find(digest: string): Promise<string> {
-    const source = await this.#sourceOf(digest.toLowerCase());
+    const source = await this.#loadSource(digest.toLowerCase());
     if (source === null) throw new RedisError('NOSCRIPT No matching script. Please use EVAL.');
     return this.#remember(source, digest.toLowerCase());
   }
 
-  async #sourceOf(digest: string): Promise<string | null> {
+  async #loadSource(digest: string): Promise<string | null> {
     const known = this.#known.get(digest);
     if (known !== undefined || !/^[0-9a-f]{40}$/.test(digest)) return known ?? null;
     return (await this.#client.get(scriptRow(digest)))?.toString('latin1') ?? null;
@@ -233,7 +233,7 @@ function withoutShebang({ source, isReadOnly }: Script): { readonly source: stri
 }
 
 /** @throws RedisError */
-function allowed(name: string, command: RedisCommand | undefined, isReadOnly: boolean): RedisCommand {
+function requireScriptCommand(name: string, command: RedisCommand | undefined, isReadOnly: boolean): RedisCommand {
   if (command === undefined) throw new RedisError(`ERR Unknown Redis command called from script: '${name}'`);
   if (!isReadOnly || command.access === 'read') return command;
   throw new RedisError('ERR Write commands are not allowed from read-only scripts.');
@@ -248,10 +248,10 @@ function checkArguments(name: string, command: RedisCommand, args: Request): voi
 }
 
 /** @throws RedisError */
-function resultOf({ outcome, protocol }: ScriptEnd, source: string): Reply {
+function toScriptReply({ outcome, protocol }: ScriptEnd, source: string): Reply {
   if (outcome.ok) return luaToReply(outcome.value, protocol);
   const { error, location } = outcome;
-  const message = isTable(error) ? formatLuaValue(fieldOf(error, 'err')) : `ERR ${formatLuaValue(error)}`;
+  const message = isTable(error) ? formatLuaValue(getField(error, 'err')) : `ERR ${formatLuaValue(error)}`;
   const where = location === '' ? '' : ` script: ${computeDigest(source)}, on @${location}.`;
   throw new RedisError(`${message}${where}`);
 }

@@ -1,4 +1,4 @@
-import { LuaError, type LuaFunction, type LuaValue, numberText, textOf } from './lua_value.js';
+import { LuaError, type LuaFunction, type LuaValue, numberText, stringArgument } from './lua_value.js';
 
 /** The sizes of the options that have a fixed one, as on a 64-bit platform. */
 const fixedSizes: Readonly<Record<string, number>> = {
@@ -103,7 +103,7 @@ function packValue(field: Field, value: LuaValue, position: number): string {
 function pack(args: readonly LuaValue[]): LuaValue[] {
   let packed = '';
   let used = 1;
-  for (const field of parseFormat(textOf(args), 'pack')) {
+  for (const field of parseFormat(stringArgument(args), 'pack')) {
     packed += '\0'.repeat(paddingBefore(field, packed.length));
     packed += field.option === 'x' ? '\0' : packValue(field, args[used++], used);
   }
@@ -124,7 +124,7 @@ function unpack(args: readonly LuaValue[]): LuaValue[] {
     return data.slice(at, (at += size));
   };
   const values: LuaValue[] = [];
-  for (const field of parseFormat(textOf(args), 'unpack')) {
+  for (const field of parseFormat(stringArgument(args), 'unpack')) {
     at += paddingBefore(field, at);
     const bytes = take(field.size);
     if (field.option === 's') {
@@ -142,7 +142,7 @@ function unpack(args: readonly LuaValue[]): LuaValue[] {
 
 function size(args: readonly LuaValue[]): LuaValue[] {
   let total = 0;
-  for (const field of parseFormat(textOf(args), 'size')) {
+  for (const field of parseFormat(stringArgument(args), 'size')) {
     if (field.option === 's') throw badArgument(1, 'size', "option 's' has no fixed size");
     if (field.option === 'c' && field.size === 0) throw badArgument(1, 'size', "option 'c0' has no fixed size");
     total += paddingBefore(field, total) + field.size;

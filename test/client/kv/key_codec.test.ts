@@ -41,7 +41,7 @@ const { whole } = KeyCodec;
 
 t.test('a prefix covers its entries, its locks and their wait queues', async (t) => {
   const reaches = (prefix: string | readonly KeyPart[], encoded: Buffer): boolean =>
-    KeyCodec.reachOf(prefix).some((one) => encoded.subarray(0, one.length).equals(one));
+    KeyCodec.grantPrefixes(prefix).some((one) => encoded.subarray(0, one.length).equals(one));
   const web = whole.at(['web']);
   const keys: readonly [string | readonly KeyPart[], Buffer, boolean][] = [
     ['web/', whole.encode('web/1'), true],
@@ -64,7 +64,7 @@ t.test('a prefix covers its entries, its locks and their wait queues', async (t)
   ];
   for (const [prefix, encoded, expected] of keys) t.equal(reaches(prefix, encoded), expected, encoded.toString('hex'));
   t.same(
-    KeyCodec.reachOf(['web', 7]).map((one) => KeyCodec.prefixOf(one)),
+    KeyCodec.grantPrefixes(['web', 7]).map((one) => KeyCodec.decodeGrantPrefix(one)),
     [['web', 7], null, null, null, null],
   );
 });

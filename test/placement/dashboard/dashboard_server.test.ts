@@ -1,7 +1,7 @@
 import { request as httpRequest } from 'node:http';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import type { Overview, StoreList } from '../../../src/dashboard/answers.js';
+import type { Overview, StoreList } from '../../../src/dashboard/responses.js';
 import { Permission } from '../../../src/gen/skerry/v1/access.js';
 import { parseHostPort } from '../../../src/transport/port/host_port.js';
 import { startDashboardServer } from '../../../placement/dashboard/dashboard_server.js';

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import type { Answers, Page } from '../../../src/dashboard/answers.js';
+import type { PageResponses, Page } from '../../../src/dashboard/responses.js';
 import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
 import { DashboardService } from '../../../src/gen/skerry/v1/dashboard.js';
 import { rowsShownMax } from '../../../placement/limits.js';
@@ -11,10 +11,10 @@ async function look<P extends Page>(
   page: P,
   about: Record<string, string> = {},
   machine = cluster.group.leader,
-): Promise<Answers[P]> {
+): Promise<PageResponses[P]> {
   const { json, error } = await cluster.call(DashboardService.look, { page, about }, machine);
   t.equal(error, undefined);
-  return JSON.parse(json) as Answers[P];
+  return JSON.parse(json) as PageResponses[P];
 }
 
 t.test('a long store list shows stores with problems first, and counts the omitted ones', async (t) => {

@@ -16,7 +16,7 @@ export const protobufFileName = 'skerry/v1/dashboard.proto';
 /** LookRequest specifies a page and its parameters. */
 export interface LookRequest {
   clusterId: number;
-  /** One of the pages in src/dashboard/answers.ts. */
+  /** One of the pages in src/dashboard/responses.ts. */
   page: string;
   about: { [key: string]: string };
 }
@@ -29,7 +29,7 @@ export interface LookRequest_AboutEntry {
 /** LookResponse is only for a dashboard of the same version. Other programs should use Admin. */
 export interface LookResponse {
   error: Error | undefined;
-  /** The page's data, with a type from src/dashboard/answers.ts. */
+  /** The page's data, with a type from src/dashboard/responses.ts. */
   json: string;
 }
 

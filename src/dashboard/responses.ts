@@ -2,7 +2,7 @@
  * The JSON responses that placement sends to the dashboard's pages. Both sides always have the same version.
  * Every response has a bounded size, regardless of the size of the cluster, and counts what it omits.
  */
-export interface Answers {
+export interface PageResponses {
   readonly overview: Overview;
   readonly stores: StoreList;
   readonly store: StoreDetail;
@@ -17,7 +17,7 @@ export interface Answers {
   readonly data: Data;
 }
 
-export type Page = keyof Answers;
+export type Page = keyof PageResponses;
 
 export interface Problem {
   readonly text: string;
@@ -105,7 +105,7 @@ export interface StoreRow {
 }
 
 /** The action that a checker or scheduler proposes, and what blocks it. */
-export interface Wish {
+export interface PendingChange {
   readonly by: string;
   readonly wants: string;
   readonly heldBy: string;
@@ -120,7 +120,7 @@ export interface StoreDetail {
   readonly samples: readonly Sample[];
   /** The busiest shards that have a replica on the store. */
   readonly shards: readonly HostedShard[];
-  readonly wishes: readonly Wish[];
+  readonly wishes: readonly PendingChange[];
 }
 
 export interface HostedShard extends ShardRow {
@@ -291,7 +291,7 @@ export interface ShardDetail {
   readonly keyspace: string;
   readonly isHash: boolean;
   readonly replicas: readonly { readonly storeId: number; readonly role: string; readonly state: string }[];
-  readonly wishes: readonly Wish[];
+  readonly wishes: readonly PendingChange[];
   /** Newest first. */
   readonly operators: readonly OperatorRow[];
 }
