@@ -345,7 +345,7 @@ export const rowsShownMax = 100;
 export const hottestShownMax = 10;
 /** How many hot keys and hot shards the page of hot keys lists. */
 export const hotKeysShownMax = 15;
-/** Maximum children of a tuple on one page of the data browser, and the scans that may be used to find them. */
+/** Maximum children of a tuple on one page of the data browser, and maximum scans to find them. */
 export const treeChildrenShownMax = 50;
 export const treeScansMax = 64;
 /** Maximum bytes of a key that are sent to a browser. */

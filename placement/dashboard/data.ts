@@ -24,7 +24,7 @@ interface ScanRange {
 /**
  * Lists the entries whose keys begin with a prefix, starting at an encoded key. Both parameters are in hex.
  * In a hash keyspace, only the slot of the prefix is scanned, which mainly finds the key equal to the prefix.
- * The entries are read from the shard leaders. If the prefix is empty or a tuple, its children are listed too.
+ * The entries are read from the shard leaders. The children of an empty or tuple prefix are listed too.
  *
  * A store authorizes a caller by its token. If the caller has no token, only this server knows its identity,
  * and the store sees a request from a server. The caller is therefore authorized here as well.

@@ -32,8 +32,8 @@ export const archiveListingsMax = 5;
 export const revisionAheadMsMax = 60_000;
 
 /**
- * How long a backup's hold on the change log lasts without renewal, in milliseconds. After a crash, the
- * stores keep logging for this long.
+ * The TTL of a backup's hold, which keeps the change log from being trimmed, in milliseconds. After a crash,
+ * the stores keep logging for this long.
  */
 export const holdTtlMs = 600_000;
 /** How often the hold is renewed, in milliseconds. Each renewal is one Raft entry per shard. */

@@ -3,7 +3,7 @@ import { decodeUtf8, fromHex } from '../base/text_form/literals.js';
 import { codecTags, formatValue } from '../base/text_form/values.js';
 import type { KeyText } from './responses.js';
 
-/** Formats the keys and values of responses, which may be cut, in the text form of the command line. */
+/** Formats the keys and values of responses, which may be truncated, as the command line does. */
 
 /** The first two bytes of a key in a hash keyspace are its token, and each slot has four tokens. */
 const tokensPerSlot = 4;

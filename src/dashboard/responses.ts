@@ -50,14 +50,14 @@ export interface Overview {
   readonly samples: readonly Sample[];
 }
 
-/** A likely cause of slow requests, and the store or the shard at which it is. The other id is 0. */
+/** A likely cause of slow requests, and the affected store or shard. The other id is 0. */
 export interface Finding {
   readonly text: string;
   readonly storeId: number;
   readonly shardId: number;
 }
 
-/** The load of the cluster or of a store during one step of a chart. A value that was not measured is null. */
+/** The load of the cluster or of a store during one step of a chart. Unknown values are null. */
 export interface Sample {
   /** The end of the step, in seconds since the Unix epoch. */
   readonly atS: number;

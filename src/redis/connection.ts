@@ -56,7 +56,7 @@ interface PendingReply {
   call: Call | null;
 }
 
-/** What the statistics and the slow log need to know about a request. */
+/** The details of a request for the statistics and the slow log. */
 interface Call {
   readonly name: string;
   readonly request: Request;
@@ -285,8 +285,9 @@ export class Connection extends RedisSession {
   }
 
   /**
-   * A script may use keys that it does not declare, so the queues of its slots cannot keep it in order with the
-   * rest of the pipeline. It therefore also joins a queue of the connection, and so do the commands behind it.
+   * A script may use keys that it does not declare, so its slot queues cannot keep it in order with the
+   * rest of the pipeline. It therefore also joins a queue of the connection, and so do the commands behind
+   * it.
    */
   #submitOrdered(task: Omit<Task, 'settle'>, pending: PendingReply): void {
     this.#orderedTasks++;

@@ -16,7 +16,7 @@ import { slowDiskEnvironment, toggleSlowDisk } from './support/slow_disk.js';
  *     npm run screenshots -- [DIRECTORY] [SECONDS]
  *
  * Without a directory, it writes only the published screenshots, to docs/images. The load consists of readers
- * of a catalog keyed by country, an import that moves from one country to the next, and a shop with a hot key.
+ * of a catalog keyed by country, an import that proceeds country by country, and a shop with a hot key.
  * Every page is taken three times: under this load, with a slow disk, and after a store has been killed.
  */
 const published = 'docs/images';

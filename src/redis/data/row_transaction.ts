@@ -88,7 +88,7 @@ export class RowTransaction {
   readonly #buildIndex: RowTransactionOptions['buildIndex'];
   readonly #writeAhead: WriteAhead | null;
   readonly #cache = new ElementCache();
-  /** The key rows that have been read, with the writes since. A script uses the same few in most of its calls. */
+  /** Caches the key rows that were read, including later writes. Most calls of a script use the same few. */
   readonly #keyRows = new Map<string, Promise<KeyRow | null>>();
   /** By element prefix. `writing` is set while the writes are in progress. */
   readonly #deferred = new Map<string, { readonly writes: DeferredWrites; writing: Promise<void> | null }>();
@@ -209,7 +209,7 @@ export class RowTransaction {
     if (this.#writeAhead !== null) await this.#writeAhead.flush();
   }
 
-  /** Call it after flush(). It saves the validation of a lone read that cannot be inconsistent. */
+  /** Call it after flush(). It skips validation if there was only a single read, which is consistent. */
   end(): void {
     if (this.#commands === 1 && !this.#needsValidation) this.#transaction.declareConsistent();
   }

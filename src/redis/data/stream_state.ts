@@ -9,7 +9,7 @@ import {
 } from './stream_id.js';
 
 /**
- * What the head of a stream records beside its length. Integers are big-endian.
+ * The metadata of a stream, other than its length. Integers are big-endian.
  *
  *   first id ‖ last id ‖ max deleted id ‖ entries added u64 ‖ groups u32 ‖ wakeups u32
  */

@@ -12,7 +12,7 @@ export interface StagedRow {
   readonly expiresAtMs: number;
 }
 
-/** A marker costs the commit a check and a delete, so it saves nothing for this many rows. */
+/** Up to this many rows, writing ahead saves nothing, because its marker row costs a check and a delete. */
 const markerRows = 2;
 
 /**

@@ -48,7 +48,7 @@ export class RequestParser {
   readonly #authorizeLarge: () => void;
 
   /**
-   * `authorizeLarge` is called when a request exceeds the limits for unauthenticated clients, after all earlier
+   * `authorizeLarge` is called if a request exceeds the limits for unauthenticated clients, after all earlier
    * requests have been yielded. It must throw unless the client is authenticated.
    */
   constructor(authorizeLarge: () => void) {

@@ -21,7 +21,7 @@ const valueBytesMax = 9;
 /**
  * Passes the calls of a script and their replies between two threads through shared memory. A message would
  * cost a structured clone in each direction and a turn of the event loop, which is several times as much as
- * most commands. Messages remain the fallback for large values, and for a script that computes for longer than
+ * most commands. Messages are the fallback for large values, and for a script that computes for longer than
  * the main thread can wait. Each thread has its own instance.
  */
 export class CallChannel {
@@ -74,7 +74,7 @@ export class CallChannel {
 
   /** Script thread: ends the wait of the main thread, and posts a message to it. */
   post(send: () => void): void {
-    // The state must change first, because the main thread may resume the script as soon as it has the message.
+    // Change the state first, because the main thread may resume the script as soon as it has the message.
     Atomics.store(this.#state, 0, states.posted);
     send();
     Atomics.notify(this.#state, 0);

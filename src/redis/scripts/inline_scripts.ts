@@ -71,7 +71,7 @@ class InlineInterpreter {
 }
 
 /**
- * Runs short scripts on the main thread. A script on a worker thread needs two context switches for each call,
+ * Runs short scripts on the main thread. A script on a worker thread needs two context switches per call,
  * which cost more than most commands, and far more on a busy machine.
  *
  * This is only a fast path. A script that fails, comes near a limit or uses a function that might be slow is
@@ -93,7 +93,7 @@ export class InlineScripts {
   }
 
   /**
-   * Call it right after accepts(). Returns null if the caller must roll the script back and run it on a thread.
+   * Call it right after accepts(). Returns null if the script must be rolled back and run on a thread.
    * @throws RedisError, or the error that the host threw
    */
   async run(script: ScriptRun, host: ScriptHost, endsAtMs: number): Promise<ScriptEnd | null> {

@@ -301,7 +301,7 @@ export class LuaMachine {
   }
 
   /**
-   * Handles a call from Lua. An exception must not pass through the interpreter, because that would leak a part
+   * Handles a call from Lua. An exception must not pass through the interpreter, as that would leak a part
    * of its C stack. Lua itself unwinds by throwing values that are not errors.
    */
   #dispatch(L: State): number {
@@ -479,7 +479,7 @@ interface Image {
 }
 
 /**
- * Returns the addresses of the blocks that a new interpreter uses. All-zero blocks are either the stack, which
+ * Returns the addresses of the blocks used by a new interpreter. All-zero blocks are either the stack, which
  * is empty between calls, or unallocated.
  */
 function usedBlocks(memory: Buffer): number[] {

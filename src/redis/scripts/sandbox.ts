@@ -43,7 +43,7 @@ setmetatable(_G, {
 /**
  * Further restrictions for a script on the main thread (inline_scripts.ts). They precede the sandbox.
  * The time limit is checked only
- * between instructions, so no built-in function may run for long. A call that might do so moves the script to a
+ * between instructions, so no built-in function may run for long. A call that might moves the script to a
  * thread, and so does a caught error, whose text or cause may differ here.
  */
 export const inlineSandbox = `

@@ -27,13 +27,14 @@ function elementNames(command: string, args: readonly string[]): Read['names'] {
 }
 
 /**
- * Prefetches for scripts. A script waits for each call, so it would pay a round trip for every key that it does
+ * Prefetches for scripts. A script waits for each call, so it would pay a round trip per key that it does
  * not declare and for most elements. When a call has needed one, the same call is likely to come again with
  * other values, and those are fetched concurrently:
  *
  * - The later runs of the script in the batch use their own KEYS and ARGV. A key may have a suffix, as in
  *   `KEYS[1] .. ':lock'`.
- * - A key or element that contains an id from a list, range or counter, as in `'job:' .. id`, is followed by those of the next ids.
+ * - A key or element that contains an id from a list, range or counter, as in `'job:' .. id`, is followed by
+ *   those of the next ids.
  *
  * A wrong guess costs a read. It does not change the result.
  */
