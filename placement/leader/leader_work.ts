@@ -123,7 +123,11 @@ export class LeaderWork {
     const catalog = new CatalogFeed(state(), options.applied);
     this.allowances = new KeyspaceAllowances(this.view);
     const feeds = { catalog, allowances: this.allowances };
-    this.sessions = new StoreSessions(runtime, state, options.memberList, (id) => this.view.sessionEnded(id), feeds);
+    const onSessionClosed = (storeId: number): void => {
+      this.view.sessionEnded(storeId);
+      this.activity.forgetStore(storeId);
+    };
+    this.sessions = new StoreSessions(runtime, state, options.memberList, onSessionClosed, feeds);
     this.#ids = new IdPool((count) => this.#refillIds(count));
     const toLog = {
       propose: (command: PlacementCommand) => proposer.tryPropose(command),
@@ -301,7 +305,6 @@ export class LeaderWork {
   }
 
   #forgetActivity(storeId: number): void {
-    this.activity.forgetStore(storeId);
     this.slowRequests.forgetStore(storeId);
     this.history.stores.delete(storeId);
   }

@@ -111,7 +111,7 @@ function describeStore({ view, activity }: ActivityContext['work'], { storeId, a
   return {
     storeId,
     address,
-    connected: view.isConnected(storeId),
+    connected: summary !== null || view.isPresent(storeId),
     leaders: view.leaders.countOn(storeId),
     rates: toRates(summary?.perSecond ?? zeroCounts()),
     errorsPerS: summary?.errorsPerS ?? 0,

@@ -24,8 +24,9 @@ export interface StoreSummary {
   readonly syncMs: number | null;
   /** The highest 99th percentile of the event loop delay in any interval. */
   readonly lagMs: number;
-  readonly cpuCores: number;
-  readonly residentBytes: number;
+  /** null if the store does not report them. */
+  readonly cpuCores: number | null;
+  readonly residentBytes: number | null;
 }
 
 /** The load of a keyspace, shard or key during the window, on all stores together. */
@@ -60,6 +61,7 @@ export class RecentActivity {
     }
   }
 
+  /** Called when a store's session ends. Other stores take over its load, which must not count twice. */
   forgetStore(storeId: number): void {
     this.#intervals.delete(storeId);
   }
@@ -117,12 +119,15 @@ export class RecentActivity {
   }
 
   #window(storeId: number): readonly Interval[] {
-    return this.#view.isConnected(storeId) ? (this.#intervals.get(storeId) ?? []) : [];
+    const intervals = this.#intervals.get(storeId) ?? [];
+    const last = intervals.at(-1);
+    const isCurrent = last !== undefined && this.#view.nowMs - last.atMs < activityWindowMs + last.activity.intervalMs;
+    return isCurrent && this.#view.isConnected(storeId) ? intervals : [];
   }
 
   /** A store of version 3 or older reports only a part of the measurements. */
   #summarizeWithoutActivity(storeId: number): StoreSummary | null {
-    const load = this.#view.isConnected(storeId) ? this.#view.report(storeId)?.load : undefined;
+    const load = this.#view.isPresent(storeId) ? this.#view.report(storeId)?.load : undefined;
     if (load === undefined) return null;
     return {
       perSecond: { ...zeroCounts(), reads: load.readsPerS, writes: load.writesPerS },
@@ -132,8 +137,8 @@ export class RecentActivity {
       writeBuckets: load.writeBuckets,
       syncMs: null,
       lagMs: load.eventLoopLagP99Us / 1_000,
-      cpuCores: 0,
-      residentBytes: 0,
+      cpuCores: null,
+      residentBytes: null,
     };
   }
 }

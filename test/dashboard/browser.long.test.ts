@@ -131,6 +131,9 @@ t.test('the dashboard shows the state of a cluster in a browser', { skip }, asyn
       await page.getByRole('heading', { name, level: 1 }).waitFor({ state: 'attached' });
       t.equal(await page.evaluate('document.documentElement.scrollWidth'), 360, name);
     }
+    await page.goto(`${cluster.dashboard}#store?store=1`);
+    await figure(page, 'Uptime').waitFor();
+    t.equal(await page.evaluate('document.documentElement.scrollWidth'), 360, 'Store');
     await page.setViewportSize({ width: 1280, height: 800 });
   });
 

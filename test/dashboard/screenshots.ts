@@ -20,7 +20,7 @@ import { slowDiskEnvironment, toggleSlowDisk } from './support/slow_disk.js';
  * Every page is taken three times: under this load, with a slow disk, and after a store has been killed.
  */
 const published = 'docs/images';
-const [, , directory = published, seconds = '140'] = process.argv;
+const [, , directory = published, seconds = '135'] = process.argv;
 
 const countries = [
   'AR',

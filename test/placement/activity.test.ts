@@ -139,6 +139,19 @@ t.test('a slow request names its phase and its cause', async (t) => {
   });
 });
 
+t.test('the last load of a killed store is not added to that of its successors', async (t) => {
+  const world = await SimWorld.start({});
+  const admin = await world.resolve(world.cluster.admin());
+  const leader = world.leaderOf(must(world.shardIds()[0], 'a shard'));
+  await world.test(t, 'before placement counts it as disconnected', async (t, kv) => {
+    await repeat(world, 2_000, 50, (n) => kv.set('key', n));
+    leader.kill();
+    await world.pass(300);
+    const { stores } = await admin.getActivity({ storeId: leader.storeId });
+    t.match(stores, [{ connected: false, rates: { writesPerS: 0 } }]);
+  });
+});
+
 t.test('a new placement leader gets the slow requests again, each once', async (t) => {
   const { clock, cluster, connect, admin } = await startWholeCluster(t, { stores: 3, placements: 3 });
   const client = await connect();
