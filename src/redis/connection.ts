@@ -158,9 +158,9 @@ export class Connection extends RedisSession {
 
   /** Queues a Pub/Sub message ahead of the replies that are still pending. */
   push(message: Reply): void {
-    const mayListen = this.mayListen();
-    if (this.#socket.writableLength > unreadBytesMax || !mayListen) {
-      const reason = mayListen ? 'does not read its messages' : 'is no longer permitted to subscribe';
+    const maySubscribe = this.maySubscribe();
+    if (this.#socket.writableLength > unreadBytesMax || !maySubscribe) {
+      const reason = maySubscribe ? 'does not read its messages' : 'is no longer permitted to subscribe';
       this.#disconnect(`disconnected a subscriber that ${reason}`);
       return;
     }
@@ -218,7 +218,7 @@ export class Connection extends RedisSession {
       pending.call = { name, request, beganMs: this.activeAtMs };
     }
     try {
-      if (this.isListening && !listenersMay.test(name)) throw subscribedModeError(name);
+      if (this.isInSubscribedMode && !subscribedModeCommands.test(name)) throw subscribedModeError(name);
       // Inside MULTI, prefer the variant of a command that can be part of a transaction.
       const isPart = this.transaction !== null && this.frontend.commands[name] !== undefined;
       const session = isPart ? undefined : sessionCommands[name];
@@ -347,7 +347,7 @@ export class Connection extends RedisSession {
 
   #runSession(name: string, command: SessionCommand, args: Request, pending: PendingReply): void {
     checkArity(name, command, args);
-    if (command.isOpen !== true) this.grants();
+    if (command.allowsUnauthenticated !== true) this.grants();
     const run = (): Reply | Promise<Reply> => {
       if (command.access !== undefined) this.requireKeyspaceGrant(command.access);
       return command.run(this, args);
@@ -515,7 +515,7 @@ function estimateReplyBytes(reply: Reply): number {
 }
 
 /** The commands that a subscribed RESP2 client may send. */
-const listenersMay = /^([PS]?(UN)?SUBSCRIBE|PING|QUIT|RESET)$/;
+const subscribedModeCommands = /^([PS]?(UN)?SUBSCRIBE|PING|QUIT|RESET)$/;
 
 function subscribedModeError(name: string): RedisError {
   return new RedisError(

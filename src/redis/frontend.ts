@@ -137,7 +137,7 @@ export abstract class RedisSession implements RedisCaller {
   }
 
   /** True for a subscribed RESP2 client. It may send few commands, because replies look like messages. */
-  get isListening(): boolean {
+  get isInSubscribedMode(): boolean {
     return this.protocol === 2 && this.isSubscribed;
   }
 
@@ -203,7 +203,7 @@ export abstract class RedisSession implements RedisCaller {
   }
 
   /** Returns whether the current permissions allow all of the client's subscriptions. */
-  protected mayListen(): boolean {
+  protected maySubscribe(): boolean {
     const { credentials, subscriptions } = this;
     const listensWith = this.#listensWith;
     const { error, permissions } = this.frontend.admit(credentials);
@@ -236,7 +236,7 @@ export abstract class RedisSession implements RedisCaller {
 export interface SessionCommand {
   readonly arity: number;
   /** True if unauthenticated clients may run it. */
-  readonly isOpen?: boolean;
+  readonly allowsUnauthenticated?: boolean;
   /** Whether it runs immediately inside MULTI or is queued until EXEC. If unset, it is rejected there. */
   readonly inTransaction?: 'now' | 'queued';
   /**

@@ -3,7 +3,7 @@ import { connect } from 'node:http2';
 import { promisify } from 'node:util';
 import { Client, credentials, Server, ServerCredentials, type ServiceDefinition, status } from '@grpc/grpc-js';
 import t from 'tap';
-import { boundOpenCalls, boundRequests } from '../../src/transport/port/request_bounds.js';
+import { limitOpenCalls, limitRequests } from '../../src/transport/port/request_bounds.js';
 
 const path = '/test/Ask';
 const answer = Buffer.alloc(2_000);
@@ -12,8 +12,8 @@ t.test('new calls fail before unread responses can exhaust memory', async (t) =>
   const same = (bytes: Buffer): Buffer => bytes;
   const codecs = { requestSerialize: same, requestDeserialize: () => ({}), responseDeserialize: same };
   const method = { path, requestStream: false, responseStream: false, responseSerialize: () => answer, ...codecs };
-  const definition: ServiceDefinition = boundRequests({ ask: method });
-  const server = new Server({ interceptors: [boundOpenCalls(1_000)] });
+  const definition: ServiceDefinition = limitRequests({ ask: method });
+  const server = new Server({ interceptors: [limitOpenCalls(1_000)] });
   server.addService(definition, {
     ask: (_call: unknown, reply: (error: null, value: object) => void) => reply(null, {}),
   });

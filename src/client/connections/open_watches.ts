@@ -11,10 +11,10 @@ export class OpenWatches {
   readonly #feeds = new Map<number, WatchFeed>();
   /** Control messages (flow-control credits and cancellations) to send with the next frame. */
   #controlOps: WireOp[] = [];
-  readonly #hasControlOps: () => void;
+  readonly #onControlOp: () => void;
 
-  constructor(hasControlOps: () => void) {
-    this.#hasControlOps = hasControlOps;
+  constructor(onControlOp: () => void) {
+    this.#onControlOp = onControlOp;
   }
 
   get hasControlOps(): boolean {
@@ -60,6 +60,6 @@ export class OpenWatches {
 
   #queueControlOp(id: number, results: number): void {
     this.#controlOps.push({ ...controlOpHeader, id, kind: OpKind.watchMore, body: encodeWatchMore(results) });
-    this.#hasControlOps();
+    this.#onControlOp();
   }
 }

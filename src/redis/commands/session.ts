@@ -33,8 +33,8 @@ function auth(session: RedisSession, args: Request): Reply {
 }
 
 function hello(session: RedisSession, args: Request): Reply {
-  const [version3, ...options] = args.map((arg) => arg.toString('latin1'));
-  const protocol = version3 === undefined ? session.protocol : Number(version3);
+  const [requestedVersion, ...options] = args.map((arg) => arg.toString('latin1'));
+  const protocol = requestedVersion === undefined ? session.protocol : Number(requestedVersion);
   if (protocol !== 2 && protocol !== 3) throw new RedisError('NOPROTO unsupported protocol version');
   for (let at = 0; at < options.length; at++) {
     const word = options[at]?.toUpperCase();
@@ -73,7 +73,7 @@ export const sessionCommands: SessionCommands = {
   PING: {
     arity: -1,
     inTransaction: 'queued',
-    run: (session, args) => (session.isListening ? ['pong', args[0] ?? ''] : plainCommands.PING(args)),
+    run: (session, args) => (session.isInSubscribedMode ? ['pong', args[0] ?? ''] : plainCommands.PING(args)),
   },
   ECHO: simpleCommand(2, plainCommands.ECHO),
   SELECT: {
@@ -84,11 +84,11 @@ export const sessionCommands: SessionCommands = {
     },
   },
   TIME: simpleCommand(1, plainCommands.TIME),
-  AUTH: { arity: -2, isOpen: true, run: auth },
-  HELLO: { arity: -1, isOpen: true, run: hello },
+  AUTH: { arity: -2, allowsUnauthenticated: true, run: auth },
+  HELLO: { arity: -1, allowsUnauthenticated: true, run: hello },
   QUIT: {
     arity: -1,
-    isOpen: true,
+    allowsUnauthenticated: true,
     inTransaction: 'now',
     run: (session) => {
       session.finish();
@@ -97,7 +97,7 @@ export const sessionCommands: SessionCommands = {
   },
   RESET: {
     arity: 1,
-    isOpen: true,
+    allowsUnauthenticated: true,
     inTransaction: 'now',
     run: (session) => {
       session.reset();

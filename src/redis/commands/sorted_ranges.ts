@@ -48,11 +48,11 @@ const closedMark = 0x5b;
 
 /** Parses a score bound such as `1.5`, `(1.5` or `-inf`. With `isMax` it is the upper bound. */
 function parseScoreBound(text: Buffer, isMax: boolean): Buffer {
-  const isOpen = text[0] === openMark;
-  const number = isOpen ? text.subarray(1) : text;
+  const isExclusive = text[0] === openMark;
+  const number = isExclusive ? text.subarray(1) : text;
   // Redis reads an empty bound as 0.
   const score = number.length === 0 ? 0 : parseFloatArgument(number, 'ERR min or max is not a float', true);
-  return isOpen === isMax ? encodeScore(score) : afterScore(score);
+  return isExclusive === isMax ? encodeScore(score) : afterScore(score);
 }
 
 /** Parses a lexicographic bound: `-`, `+`, `[name` or `(name`. Returns null for `+`. */

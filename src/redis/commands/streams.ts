@@ -26,8 +26,8 @@ type RequestedId = Partial<StreamId>;
 
 function parseRequestedId(text: Buffer): RequestedId {
   if (text.toString('latin1') === '*') return {};
-  const isOpen = /^[^-]*-\*$/.test(text.toString('latin1'));
-  return isOpen ? { ms: parseStreamId(text.subarray(0, -2)).ms } : parseStreamId(text);
+  const hasAutoSequence = /^[^-]*-\*$/.test(text.toString('latin1'));
+  return hasAutoSequence ? { ms: parseStreamId(text.subarray(0, -2)).ms } : parseStreamId(text);
 }
 
 function nextId({ ms, serial }: RequestedId, last: StreamId, nowMs: number): StreamId {

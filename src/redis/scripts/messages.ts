@@ -37,7 +37,7 @@ export type ScriptReply =
   /** A cluster request failed or the script ran too long. The script must stop immediately. */
   | 'abort';
 
-/** A CallChannel carries Lua values, so calls and replies have a form as such values. */
+/** A CallChannel carries Lua values, so calls and replies are encoded as such. */
 export function encodeCall({ args, protocol }: ScriptCall): LuaValue {
   return toLuaList([protocol, ...args]);
 }

@@ -30,7 +30,7 @@ import {
 } from '../limits.js';
 import { tuneSessions } from './http2_sessions.js';
 import { type FramesAcceptor, PortListener, type PortListenerOptions } from './port_listener.js';
-import { boundLibraries, boundOpenCalls, boundRequests } from './request_bounds.js';
+import { limitHealthAndReflection, limitOpenCalls, limitRequests } from './request_bounds.js';
 import { getCallIdentity } from './tls_acceptor.js';
 
 export interface GrpcService {
@@ -82,10 +82,10 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   // Health and reflection use fully qualified names, such as `skerry.v1.Kv`.
   const serviceNames = services.flatMap(({ definition }) => Object.values(definition)[0]?.path.split('/')[1] ?? []);
   const healthNames = ['', ...serviceNames];
-  const interceptors = [boundOpenCalls(), boundLibraries(healthNames)];
+  const interceptors = [limitOpenCalls(), limitHealthAndReflection(healthNames)];
   if (tls !== null) interceptors.push(denyNonServers(new Set(serverOnlyMethods)));
   const server = new Server({ ...serverOptions, interceptors });
-  for (const { definition, implementation } of services) server.addService(boundRequests(definition), implementation);
+  for (const { definition, implementation } of services) server.addService(limitRequests(definition), implementation);
   const health = new HealthImplementation();
   const setServing = (serving: boolean): void => {
     for (const name of healthNames) health.setStatus(name, serving ? 'SERVING' : 'NOT_SERVING');

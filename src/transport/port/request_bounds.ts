@@ -3,7 +3,7 @@ import { BinaryReader } from '@bufbuild/protobuf/wire';
 import { openRequestsBytesMax, requestNumbersMax, streamedNumbersMax } from '../limits.js';
 
 /** Rejects requests that have too many elements. The generated decoders impose no limit of their own. */
-export function boundRequests(definition: ServiceDefinition): ServiceDefinition {
+export function limitRequests(definition: ServiceDefinition): ServiceDefinition {
   const methods = Object.entries(definition).map(([name, method]) => {
     const numbersMax = method.requestStream ? streamedNumbersMax : requestNumbersMax;
     const requestDeserialize = (bytes: Buffer): object => {
@@ -56,7 +56,7 @@ class BoundedReader extends BinaryReader {
  * Rejects new requests while the requests of open calls use too much memory, and drops responses while too
  * many are unsent. This protects against clients that never finish their calls or never read.
  */
-export function boundOpenCalls(bytesMax = openRequestsBytesMax): ServerInterceptor {
+export function limitOpenCalls(bytesMax = openRequestsBytesMax): ServerInterceptor {
   let openBytes = 0;
   let responseBytes = 0;
   class CountedCall extends ServerInterceptingCall {
@@ -128,7 +128,7 @@ export function boundOpenCalls(bytesMax = openRequestsBytesMax): ServerIntercept
 /**
  * Limits the memory of the health and reflection services. `services` lists the known health service names.
  */
-export function boundLibraries(services: readonly string[]): ServerInterceptor {
+export function limitHealthAndReflection(services: readonly string[]): ServerInterceptor {
   return ({ path }, call) => {
     if (path.startsWith('/grpc.reflection.')) return new PacedCall(call);
     if (path !== '/grpc.health.v1.Health/Watch') return new ServerInterceptingCall(call);

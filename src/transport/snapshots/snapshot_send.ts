@@ -54,7 +54,7 @@ export class OutgoingSnapshot {
         throw new SnapshotError('lost', `the receiver has ${ack.chunks} chunks, but had acknowledged ${this.acked}`);
       }
       this.wasAccepted = true;
-      this.#take(ack);
+      this.#applyAck(ack);
       this.#next = this.acked;
       this.#inFlightBytes = 0;
       await this.#sendChunks(channel);
@@ -97,10 +97,10 @@ export class OutgoingSnapshot {
   }
 
   async #readAck(channel: SnapshotChannel): Promise<void> {
-    this.#take(await nextAck(channel));
+    this.#applyAck(await nextAck(channel));
   }
 
-  #take(ack: AckFrame): void {
+  #applyAck(ack: AckFrame): void {
     if (ack.chunks < this.acked || ack.chunks > this.#next) {
       throw new SnapshotError('broken', `the receiver acknowledged ${ack.chunks} chunks of ${this.#next}`);
     }
