@@ -1,8 +1,7 @@
-import { isLock } from '../../src/client/locks/is_lock.js';
-import { isConsumerRow } from '../../src/client/queue/message_codec.js';
 import { isLeasedDenoMessage } from '../../src/deno_kv/data/queue_rows.js';
 import { type Engine, EngineError } from '../../src/engine/engine.js';
 import { isNodeRow } from '../../src/redis/data/rows.js';
+import { isConsumerRow, isLockRow } from '../../src/wire/client_rows.js';
 import { counterBytes, type Mutation } from '../../src/wire/kv_codec.js';
 import { decodeRow, rowHeaderBytesMax } from '../../src/wire/row_codec.js';
 import type { ShardWrite } from '../shard/shard_write.js';
@@ -75,12 +74,6 @@ function storedValueBytes(mutation: Mutation): number | null {
  * may move a message to another shard, which does not see the matching delete. Redis frontends need their
  * registration rows to discover each other.
  */
-function isBookkeeping(mutation: Extract<Mutation, { kind: 'set' }>): boolean {
-  const { key, value, tag = 0, expireInMs = 0, expiresAtMs = 0 } = mutation;
-  return (
-    isLock({ key, value, tag, expiresAtMs: expireInMs + expiresAtMs }) ||
-    isConsumerRow(key, value) ||
-    isLeasedDenoMessage(key, value) ||
-    isNodeRow(key)
-  );
+function isBookkeeping({ key, value }: Extract<Mutation, { kind: 'set' }>): boolean {
+  return isLockRow(key, value) || isConsumerRow(key, value) || isLeasedDenoMessage(key, value) || isNodeRow(key);
 }

@@ -1,5 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { tracingChannel } from 'node:diagnostics_channel';
+import { subscribe, tracingChannel, unsubscribe } from 'node:diagnostics_channel';
 import {
   type Attributes,
   type MeterProvider,
@@ -9,7 +9,7 @@ import {
   type TracerProvider,
 } from '@opentelemetry/api';
 import t, { type Test } from 'tap';
-import { SkerryInstrumentation, type SkerryInstrumentationConfig } from '../../src/adapters/opentelemetry.js';
+import { SkerryInstrumentation, type SkerryInstrumentationConfig } from '../../src/client/opentelemetry.js';
 import { type TracedOperation, tracingChannelName } from '../../src/client/index.js';
 import { startCluster } from '../../src/testing/index.js';
 
@@ -25,8 +25,8 @@ function listen(t: Test, event: 'start' | 'asyncEnd' | 'error', see = (): void =
     messages.push(message as TracedOperation);
     see();
   };
-  channel[event].subscribe(subscriber);
-  t.teardown(() => void channel[event].unsubscribe(subscriber));
+  subscribe(channel[event].name, subscriber);
+  t.teardown(() => void unsubscribe(channel[event].name, subscriber));
   return messages;
 }
 

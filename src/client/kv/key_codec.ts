@@ -1,4 +1,5 @@
 import { keyBytesMax } from '../../base/limits.js';
+import { lockTag, queueTag, waiterTag } from '../../wire/client_rows.js';
 import { checkRange } from '../arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 
@@ -65,9 +66,6 @@ export function isInRange(key: Buffer, { prefix, start, end }: EncodedRange): bo
  */
 const bytesTag = 0xf8;
 const tupleTag = 0xf9;
-const lockTag = 0xfa;
-const waiterTag = 0xfb;
-export const queueTag = 0xfc;
 const separator = 1;
 const bytesCode = 1;
 const stringCode = 2;

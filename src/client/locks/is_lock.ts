@@ -1,10 +1,7 @@
+import { isLockRecord } from '../../wire/client_rows.js';
 import { codecs } from '../kv/codecs.js';
 import { KeyCodec } from '../kv/key_codec.js';
 import type { KeyEntry } from '../raw_types.js';
-
-/** Matches the start of a lock record (lock.ts). */
-const owner = /^\{"owner":"[0-9a-f]{24}"/;
-const ownerBytes = 36;
 
 /**
  * Whether an entry is a lock or an entry in a lock's wait queue. Such entries end with their holders and must
@@ -13,5 +10,5 @@ const ownerBytes = 36;
  */
 export function isLock({ key, value, tag, expiresAtMs }: Omit<KeyEntry, 'revision'>): boolean {
   if (KeyCodec.whole.has(key) || expiresAtMs === 0 || tag !== codecs.json.tag) return false;
-  return owner.test(value.toString('latin1', 0, ownerBytes));
+  return isLockRecord(value);
 }

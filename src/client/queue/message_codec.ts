@@ -1,5 +1,5 @@
+import { messageFormatVersion as formatVersion, messageOffsets as offsets } from '../../wire/client_rows.js';
 import { SkerryError } from '../errors.js';
-import { queueTag } from '../kv/key_codec.js';
 
 /** A message of a native queue, with its value still encoded. */
 export interface StoredMessage {
@@ -18,8 +18,6 @@ export interface StoredMessage {
  *
  *     1 as u8 | leased u8 | tag u8 | failures u32 | enqueued at u48 | error length u16 | error | value
  */
-const formatVersion = 1;
-const offsets = { leased: 1, tag: 2, failures: 3, enqueuedAt: 7, errorLength: 13, error: 15 } as const;
 const timeBytes = 6;
 
 export function encodeMessage(message: StoredMessage, isLeased: boolean): Buffer {
@@ -48,15 +46,4 @@ export function decodeMessage(bytes: Buffer): { readonly message: StoredMessage;
     value: bytes.subarray(valueOffset),
   };
   return { message, isLeased: bytes[offsets.leased] === 1 };
-}
-
-/**
- * Whether a row is one that consumers write: a message that has been claimed or has failed, or the empty
- * notification that accompanies a dead letter. A new message is neither.
- */
-export function isConsumerRow(key: Buffer, value: Buffer): boolean {
-  if (key[0] !== queueTag) return false;
-  if (value.length < offsets.error || value[0] !== formatVersion) return value.length === 0;
-  const hasFailed = value.readUInt32BE(offsets.failures) > 0 || value.readUInt16BE(offsets.errorLength) > 0;
-  return hasFailed || value[offsets.leased] === 1;
 }

@@ -14,7 +14,8 @@ import {
 } from '@opentelemetry/api';
 import { libraryRuntime } from '../base/node_runtime.js';
 import { formatKey } from '../base/text_form/keys.js';
-import { SkerryError, type TracedOperation, tracingChannelName } from '../client/index.js';
+import { SkerryError } from './errors.js';
+import { type TracedOperation, tracingChannelName } from './tracing.js';
 
 export interface SkerryInstrumentationConfig {
   /** If false, the instrumentation does nothing until enable() is called. Default: true. */
@@ -47,6 +48,7 @@ const keyCharactersMax = 200;
  *
  * It subscribes to the client's diagnostics channel and patches no module, so it needs no loader hook and may
  * be created at any time. It has the shape of `Instrumentation` without depending on that package.
+ * No other module imports this one, so the client itself does not depend on OpenTelemetry.
  */
 export class SkerryInstrumentation {
   readonly instrumentationName = 'skerry';

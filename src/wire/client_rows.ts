@@ -1,0 +1,37 @@
+/**
+ * The rows in which clients keep locks and queue messages. Stores treat them as ordinary entries, except that
+ * a keyspace at its quota must recognize them (store/quotas/write_growth.ts).
+ */
+
+/** The first bytes of their keys. The client's key_codec.ts has the whole key encoding. */
+export const lockTag = 0xfa;
+export const waiterTag = 0xfb;
+export const queueTag = 0xfc;
+
+/** The header of a queue message. The client's message_codec.ts describes its format. */
+export const messageFormatVersion = 1;
+export const messageOffsets = { leased: 1, tag: 2, failures: 3, enqueuedAt: 7, errorLength: 13, error: 15 } as const;
+
+/** Matches the start of a lock record. */
+const lockOwner = /^\{"owner":"[0-9a-f]{24}"/;
+const lockOwnerBytes = 36;
+
+export function isLockRecord(value: Buffer): boolean {
+  return lockOwner.test(value.toString('latin1', 0, lockOwnerBytes));
+}
+
+/** Whether a row is a lock or an entry in the wait queue of one. */
+export function isLockRow(key: Buffer, value: Buffer): boolean {
+  return (key[0] === lockTag || key[0] === waiterTag) && isLockRecord(value);
+}
+
+/**
+ * Whether a row is one that consumers write: a message that has been claimed or has failed, or the empty
+ * notification that accompanies a dead letter. A new message is neither.
+ */
+export function isConsumerRow(key: Buffer, value: Buffer): boolean {
+  if (key[0] !== queueTag) return false;
+  const { error, failures, errorLength, leased } = messageOffsets;
+  if (value.length < error || value[0] !== messageFormatVersion) return value.length === 0;
+  return value[leased] === 1 || value.readUInt32BE(failures) > 0 || value.readUInt16BE(errorLength) > 0;
+}
