@@ -13,7 +13,7 @@ export interface WatchSink {
   write(frame: WatchRoutesResponse): boolean;
   end(): void;
   /** Whether the watcher is still authorized after the access rules changed. The default is true. */
-  mayStay?(): boolean;
+  isStillAuthorized?(): boolean;
 }
 
 export interface Watcher {
@@ -105,7 +105,7 @@ export class RouteFeed {
   }
 
   accessChanged(): void {
-    for (const watcher of [...this.#watchers]) if (watcher.sink.mayStay?.() === false) this.#end(watcher);
+    for (const watcher of [...this.#watchers]) if (watcher.sink.isStillAuthorized?.() === false) this.#end(watcher);
   }
 
   /** Closes all streams. The watchers must subscribe again, because any route may have changed. */

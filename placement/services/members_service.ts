@@ -12,7 +12,7 @@ import { addressBytesMax } from '../limits.js';
 import { describeLag } from '../members/member_changes.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { rejectArgument, rejectPrecondition, TypedFailure } from '../typed_failure.js';
-import { atLeader, clusterFault, type LeaderContext, local, timeoutError, serve } from './unary.js';
+import { atLeader, findClusterError, type LeaderContext, local, timeoutError, serve } from './unary.js';
 
 /** Requests about the placement group's members. The leader's Membership class carries out the changes. */
 export function membersService(member: PlacementMember): MembersServer {
@@ -39,8 +39,8 @@ export function membersService(member: PlacementMember): MembersServer {
     tell: serve(member, methods.tell, async ({ clusterId, list, moved }) => {
       const isOwnGroup = list?.transportId === member.options.transportId;
       // A founding member may have lost power before it stored the cluster id. It needs the list to rejoin.
-      const fault = member.clusterId === 0 && isOwnGroup ? null : clusterFault(member.clusterId, clusterId);
-      if (fault !== null) throw new TypedFailure(fault);
+      const rejection = member.clusterId === 0 && isOwnGroup ? null : findClusterError(member.clusterId, clusterId);
+      if (rejection !== null) throw new TypedFailure(rejection);
       if (list !== undefined) member.learnMembers(list);
       if (moved !== undefined && isOwnGroup && member.clusterId !== 0) await recordMove(member, moved);
       return {};

@@ -50,7 +50,7 @@ import { redirect, closingFrame, type StoreSession } from '../leader/store_sessi
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { keyspaceToWire, buildRoute, storeToWire } from './convert.js';
 import { identifyCaller, isForwarded, authorizeRequest } from './call_guard.js';
-import { atLeader, catchUp, clusterFault, local, type UnaryContext } from './unary.js';
+import { atLeader, catchUp, findClusterError, local, type UnaryContext } from './unary.js';
 
 /** The service for stores and routing clients. */
 export function placementService(member: PlacementMember): PlacementServer {
@@ -90,8 +90,9 @@ export function placementService(member: PlacementMember): PlacementServer {
       checkRegistration(request);
       checkOwner(request, work);
       const { storeId, address, labels, version, engine, directoryId, raftTiming } = request;
-      const fault = versionFault(member, storeId, request) ?? timingFault(member, work, storeId, raftTiming);
-      if (fault !== null) throw new TypedFailure(fault);
+      const rejection =
+        findVersionError(member, storeId, request) ?? findTimingError(member, work, storeId, raftTiming);
+      if (rejection !== null) throw new TypedFailure(rejection);
       const id = await member.proposer.propose({
         kind: 'registerStore',
         storeId,
@@ -242,9 +243,9 @@ function watchRoutes(
   // call.
   const { path } = mirror ? PlacementService.storeSession : PlacementService.watchRoutes;
   const denied = (): TypedError | null => authorizeRequest(member, path, call.request, identifyCaller(member, call));
-  const fault =
+  const rejection =
     denied() ??
-    clusterFault(member.state.clusterId, clusterId) ??
+    findClusterError(member.state.clusterId, clusterId) ??
     (mirror && member.leading === null ? placementUnavailable(member.leaderAddress()) : null) ??
     (keyspaceId !== 0 && visible(member.state.keyspaces.get(keyspaceId)) === undefined
       ? keyspaceNotFound('', keyspaceId)
@@ -252,11 +253,11 @@ function watchRoutes(
   const sink: WatchSink = {
     write: (frame) => call.write(frame),
     end: () => call.end(),
-    mayStay: () => denied() === null,
+    isStillAuthorized: () => denied() === null,
   };
-  const watcher = fault === null ? member.feed.watch(keyspaceId, mirror, sink) : null;
+  const watcher = rejection === null ? member.feed.watch(keyspaceId, mirror, sink) : null;
   if (watcher === null) {
-    const error = fault ?? serverIsBusy('placement.watchers', 1_000);
+    const error = rejection ?? serverIsBusy('placement.watchers', 1_000);
     call.write({ error, routes: [], stores: [], initialDone: false, memberList: undefined });
     call.end();
     return;
@@ -291,15 +292,15 @@ function storeSession(
       return;
     }
     if (session === null) {
-      const fault =
+      const rejection =
         authorizeRequest(member, PlacementService.storeSession.path, frame, identifyCaller(member, call)) ??
-        foreignStoreFault(member, work, frame) ??
-        generationFault(member, frame) ??
-        storeFault(member, frame.storeId) ??
-        (frame.store === undefined ? null : versionFault(member, frame.storeId, frame.store)) ??
-        timingFault(member, work, frame.storeId, frame.store?.raftTiming);
-      if (fault !== null) {
-        end(closingFrame(fault));
+        findForeignStoreError(member, work, frame) ??
+        findGenerationError(member, frame) ??
+        findStoreError(member, frame.storeId) ??
+        (frame.store === undefined ? null : findVersionError(member, frame.storeId, frame.store)) ??
+        findTimingError(member, work, frame.storeId, frame.store?.raftTiming);
+      if (rejection !== null) {
+        end(closingFrame(rejection));
         return;
       }
       session = work.openSession(frame.storeId, {
@@ -323,7 +324,7 @@ function storeSession(
  * counted, a cluster could never change its timing. Two stores that register concurrently miss each other, so
  * the check is repeated when a session opens.
  */
-function timingFault(
+function findTimingError(
   { state }: PlacementMember,
   { sessions, view }: LeaderWork,
   storeId: number,
@@ -339,9 +340,13 @@ function timingFault(
 }
 
 /** Rejects a store of another cluster, and records its call for the cluster's health. */
-function foreignStoreFault(member: PlacementMember, work: LeaderWork, frame: StoreSessionRequest): TypedError | null {
-  const fault = clusterFault(member.state.clusterId, frame.clusterId);
-  if (fault?.detail?.$case !== 'clusterMismatch') return fault;
+function findForeignStoreError(
+  member: PlacementMember,
+  work: LeaderWork,
+  frame: StoreSessionRequest,
+): TypedError | null {
+  const rejection = findClusterError(member.state.clusterId, frame.clusterId);
+  if (rejection?.detail?.$case !== 'clusterMismatch') return rejection;
   const { runtime, logger } = member.options;
   const store = { clusterId: frame.clusterId, address: (frame.store?.address ?? '').slice(0, addressBytesMax) };
   if (work.foreignStores.recordCall(store, runtime.nowMs())) {
@@ -350,21 +355,21 @@ function foreignStoreFault(member: PlacementMember, work: LeaderWork, frame: Sto
       'a store of another cluster is calling; if placement lost its data, see skerry recover placement',
     );
   }
-  return fault;
+  return rejection;
 }
 
 type GenerationEvidence = Pick<StoreSessionRequest, 'generation'>;
 
 /** A store that knows a later generation of the group must try another member. */
-function generationFault(member: PlacementMember, { generation = 0 }: GenerationEvidence): TypedError | null {
+function findGenerationError(member: PlacementMember, { generation = 0 }: GenerationEvidence): TypedError | null {
   if (generation <= member.state.generation) return null;
   member.suspectGeneration(generation);
   return placementUnavailable('');
 }
 
 function checkGeneration(member: PlacementMember, request: GenerationEvidence): void {
-  const fault = generationFault(member, request);
-  if (fault !== null) throw new TypedFailure(fault);
+  const rejection = findGenerationError(member, request);
+  if (rejection !== null) throw new TypedFailure(rejection);
 }
 
 /** The part of a registration or report that shows the version of a store. */
@@ -375,13 +380,13 @@ function storeVersions(store: VersionEvidence): VersionRange {
   return store.supportedVersions ?? (store.raftTiming === undefined ? version0Only : version1Only);
 }
 
-function versionFault({ state }: PlacementMember, storeId: number, store: VersionEvidence): TypedError | null {
+function findVersionError({ state }: PlacementMember, storeId: number, store: VersionEvidence): TypedError | null {
   const name = storeId === 0 ? 'this store' : `store ${storeId}`;
   const conflict = versionConflict(name, storeVersions(store), state.clusterVersion);
   return conflict === null ? null : failedPrecondition('VERSION_UNSUPPORTED', conflict);
 }
 
-function storeFault({ state }: PlacementMember, storeId: number): TypedError | null {
+function findStoreError({ state }: PlacementMember, storeId: number): TypedError | null {
   if (state.wasRemoved(storeId)) return storeRemoved(storeId);
   return state.stores.get(storeId) === undefined ? storeNotFound(storeId) : null;
 }

@@ -92,7 +92,7 @@ export function atLeader<Q extends object, A extends UnaryReply>(
   repetition: Repetition = 'repeatable',
 ): UnaryHandler<Q, A> {
   return serve(member, method, async (request, ctx, forwarded) => {
-    const known = (): boolean => member.leading !== null || (!forwarded && notLeaderError(member));
+    const known = (): boolean => member.leading !== null || (!forwarded && knowsOtherLeader(member));
     await member.waiters.wait(known, Math.min(leaderWaitMs, ctx.remainingMs()));
     const work = member.leading;
     if (work !== null) {
@@ -103,12 +103,12 @@ export function atLeader<Q extends object, A extends UnaryReply>(
       };
       return handle(request, { ...ctx, work, until });
     }
-    if (forwarded || !notLeaderError(member)) throw new TypedFailure(placementUnavailable(member.leaderAddress()));
+    if (forwarded || !knowsOtherLeader(member)) throw new TypedFailure(placementUnavailable(member.leaderAddress()));
     return forward(member, method, request, ctx, repetition);
   });
 }
 
-function notLeaderError(member: PlacementMember): boolean {
+function knowsOtherLeader(member: PlacementMember): boolean {
   const leaderId = member.leaderId();
   return leaderId !== 0 && leaderId !== member.options.memberId;
 }
@@ -143,11 +143,11 @@ async function checkCluster(request: object, ctx: UnaryContext): Promise<void> {
   const { member } = ctx;
   // A member that has just been added has no state yet.
   if (member.state.clusterId === 0) await catchUp(ctx);
-  const fault = clusterFault(member.state.clusterId, request.clusterId);
-  if (fault !== null) throw new TypedFailure(fault);
+  const error = findClusterError(member.state.clusterId, request.clusterId);
+  if (error !== null) throw new TypedFailure(error);
 }
 
-export function clusterFault(actual: number, clusterId: number): TypedError | null {
+export function findClusterError(actual: number, clusterId: number): TypedError | null {
   if (actual === 0) return failedPrecondition('NOT_BOOTSTRAPPED', 'the cluster is not bootstrapped yet');
   return resolveClusterId(clusterId) === actual ? null : clusterMismatch(clusterId, actual);
 }
@@ -162,20 +162,20 @@ export function serve<Q extends object, A extends UnaryReply>(
   const rejected = (error: TypedError): A => ({ ...method.responseDeserialize(Buffer.alloc(0)), error });
   return (call, callback) => {
     const ctx = createContext(member, call);
-    const response = (reply: A): void => {
+    const respond = (reply: A): void => {
       auditCall(member, method.path, call, ctx.caller, reply.error);
       callback(null, reply);
     };
     const denied = authorizeRequest(member, method.path, call.request, ctx.caller);
     if (denied !== null) {
-      response(rejected(denied));
+      respond(rejected(denied));
       return;
     }
     handle(call.request, ctx, isForwarded(call)).then(
-      (reply) => response({ error: undefined, ...reply } as unknown as A),
+      (reply) => respond({ error: undefined, ...reply } as unknown as A),
       (error: unknown) => {
         if (error instanceof TypedFailure) {
-          response(rejected(error.typed));
+          respond(rejected(error.typed));
           return;
         }
         callback({ code: status.INTERNAL, details: 'internal error; see the log of the placement member' });

@@ -53,7 +53,7 @@ function keyNotFoundError(key: Buffer, flags: SyntaxFlags): CommandError {
   return new CommandError(exitCodes.notFound, `no value at key ${showKey(key, flags)}`);
 }
 
-function noKeyNamed(): CommandError {
+function keyOrPrefixError(): CommandError {
   return new CommandError(exitCodes.usage, 'specify either a key or --prefix');
 }
 
@@ -117,11 +117,11 @@ interface ScanFlags extends RangeFlags {
 }
 
 async function scan(client: SkerryClient, flags: ScanFlags): Promise<void> {
-  const isOpen = hidesInternalKeys(flags);
+  const hidesKeys = hidesInternalKeys(flags);
   const { limit = Infinity } = flags;
   const rows = client.scan({
     ...parseRange(flags),
-    ...(isOpen ? {} : { limit: flags.limit }),
+    ...(hidesKeys ? {} : { limit: flags.limit }),
     reverse: flags.reverse,
     keysOnly: flags.keysOnly,
     consistency: flags.consistency,
@@ -130,7 +130,7 @@ async function scan(client: SkerryClient, flags: ScanFlags): Promise<void> {
   let count = 0;
   for await (const entry of rows) {
     const { key } = entry;
-    if (isOpen && !KeyCodec.whole.has(key)) continue;
+    if (hidesKeys && !KeyCodec.whole.has(key)) continue;
     // One object per line, because the result may not fit into memory.
     if (asJson) {
       const row = flags.keysOnly === true ? bytesToJson({ key }, flags.base64) : entryToJson(entry, flags.base64);
@@ -301,7 +301,7 @@ export function kvCommand(): Command {
     .option('--full-scan', 'scan a whole hash keyspace to find the keys with the prefix')
     .option('--limit <changes>', 'exit after this many lines', wholeNumber(1))
     .action((key: string | undefined, flags: WatchFlags, command: Command) => {
-      if ((key === undefined) === (flags.prefix === undefined)) throw noKeyNamed();
+      if ((key === undefined) === (flags.prefix === undefined)) throw keyOrPrefixError();
       return withClient(command, (client) => watch(client, key, flags));
     });
   const verbs = [

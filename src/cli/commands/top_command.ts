@@ -86,8 +86,8 @@ const keyColumns: readonly Column<TopView['keys'][number]>[] = [
 /** Returns the sections of the report, each as its lines. */
 function formatSections({ findings, stores, shards, keys }: TopView): string[][] {
   const connected = stores.filter((store) => store.connected);
-  const silent = stores.filter((store) => !store.connected);
-  const notes = [...silent.map((s) => `store ${s.storeId} at ${s.address} does not report`), ...findings];
+  const disconnected = stores.filter((store) => !store.connected);
+  const notes = [...disconnected.map((s) => `store ${s.storeId} at ${s.address} does not report`), ...findings];
   const lines = <Row>(rows: readonly Row[], columns: readonly Column<Row>[], none: string): string[] =>
     rows.length === 0 ? [none] : table(rows, columns).trimEnd().split('\n');
   return [

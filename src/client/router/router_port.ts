@@ -8,7 +8,7 @@ export interface RouterPort {
    * handleFailure().
    */
   send(storeId: number, operation: Operation): void;
-  /** Starts connecting, if necessary. stores.connected() or stores.lost() is called asynchronously. */
+  /** Starts connecting, if necessary. The outcome is reported to `Router.stores` asynchronously. */
   connect(storeId: number): void;
   /** Withdraws a finished operation, so that a late response is ignored. */
   withdraw(storeId: number, operation: Operation): void;

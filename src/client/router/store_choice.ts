@@ -10,7 +10,7 @@ type ChoiceInput = Pick<Operation, 'consistency' | 'attempts' | 'storeId'>;
 
 /** The state of the connection to a store. */
 interface StoreState {
-  markConnected: boolean;
+  isConnected: boolean;
   /** The reconnect backoff, or 0 if the store was never lost or has responded since. */
   delayMs: number;
   /** The earliest time of the next attempt to connect. */
@@ -30,7 +30,7 @@ export class StoreChoice {
   readonly #connect: (storeId: number) => void;
   #rotation = 0;
 
-  /** `connect` starts connecting, if necessary. It must call connected() or lost() asynchronously. */
+  /** `connect` starts connecting, if necessary. It must call markConnected() or markUnreachable() asynchronously. */
   constructor(connect: (storeId: number) => void) {
     this.#connect = connect;
   }
@@ -41,14 +41,14 @@ export class StoreChoice {
     const isFirst = before === undefined || before.delayMs === 0;
     const delayMs = isFirst ? reconnectFirstMs : Math.min(reconnectMaxMs, before.delayMs * 2);
     // Reconnect immediately the first time, because the store may still be running.
-    const retryMs = isFirst && before?.markConnected === true ? nowMs : nowMs + delayMs;
-    this.#storeStates.set(storeId, { markConnected: false, delayMs, retryMs });
+    const retryMs = isFirst && before?.isConnected === true ? nowMs : nowMs + delayMs;
+    this.#storeStates.set(storeId, { isConnected: false, delayMs, retryMs });
   }
 
   markConnected(storeId: number): void {
     const storeState = this.#storeStates.get(storeId);
-    if (storeState === undefined) this.#storeStates.set(storeId, { markConnected: true, delayMs: 0, retryMs: 0 });
-    else storeState.markConnected = true;
+    if (storeState === undefined) this.#storeStates.set(storeId, { isConnected: true, delayMs: 0, retryMs: 0 });
+    else storeState.isConnected = true;
   }
 
   /** Records a response from the store, which resets its reconnect backoff. */
@@ -65,7 +65,7 @@ export class StoreChoice {
   /** Whether the store was lost and has not reconnected. */
   isLost(storeId: number): boolean {
     const storeState = this.#storeStates.get(storeId);
-    return storeState !== undefined && !storeState.markConnected && storeState.delayMs > 0;
+    return storeState !== undefined && !storeState.isConnected && storeState.delayMs > 0;
   }
 
   /** Returns the store to try, or 0 if no replica of the shard can serve the operation. */
@@ -84,7 +84,7 @@ export class StoreChoice {
       if (replica === undefined || (!replica.voter && consistency !== consistencyStale)) continue;
       const { storeId } = replica;
       const isLost = this.isLost(storeId);
-      const isConnected = this.#storeStates.get(storeId)?.markConnected === true;
+      const isConnected = this.#storeStates.get(storeId)?.isConnected === true;
       if (isLost || (!needsLeader && !isConnected)) this.#scheduleReconnect(storeId, nowMs);
       let rank = storeId === leader ? 1 : 0;
       if (!isLost && storeId === operation.storeId) rank = 2;
@@ -95,7 +95,7 @@ export class StoreChoice {
   }
 
   #scheduleReconnect(storeId: number, nowMs: number): void {
-    const storeState = this.#storeStates.get(storeId) ?? { markConnected: false, delayMs: 0, retryMs: 0 };
+    const storeState = this.#storeStates.get(storeId) ?? { isConnected: false, delayMs: 0, retryMs: 0 };
     if (nowMs < storeState.retryMs) return;
     storeState.retryMs = nowMs + Math.max(reconnectFirstMs, storeState.delayMs);
     this.#storeStates.set(storeId, storeState);

@@ -10,13 +10,13 @@ export interface WatchConnection {
 
 /**
  * The stream of results of an open watch, with credit-based flow control. At most watchWindow results arrive
- * before the first taken().
+ * before the first recordConsumed().
  */
 export class WatchFeed {
   readonly #connection: WatchConnection;
   /** Results that have not been consumed yet. */
   readonly #results: WatchResult[] = [];
-  #recordConsumed = 0;
+  #consumed = 0;
   /** True once the store will send no more results. */
   isClosed = false;
   #follower: { readonly deliver: (result: WatchResult) => void; readonly end: (since: number | null) => void } | null =
@@ -53,10 +53,10 @@ export class WatchFeed {
 
   /** Records that the consumer has taken a result. Credit is returned to the store in batches. */
   recordConsumed(): void {
-    this.#recordConsumed++;
-    if (this.isClosed || this.#recordConsumed * 2 < watchWindow) return;
-    this.#connection.allow(this.#recordConsumed);
-    this.#recordConsumed = 0;
+    this.#consumed++;
+    if (this.isClosed || this.#consumed * 2 < watchWindow) return;
+    this.#connection.allow(this.#consumed);
+    this.#consumed = 0;
   }
 
   /**

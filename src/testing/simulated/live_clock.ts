@@ -80,7 +80,7 @@ export class LiveClock extends VirtualClock {
   }
 
   async #passThrough(): Promise<void> {
-    let makeUpToMs = 0;
+    let catchUpToMs = 0;
     for (;;) {
       await this.settle();
       const dueMs = this.#dueMs();
@@ -91,8 +91,8 @@ export class LiveClock extends VirtualClock {
       }
       this.timers.delete(timer);
       if (timer.cancelled) continue;
-      if (this.now >= makeUpToMs && dueMs - timer.atMs > lateMs) makeUpToMs = dueMs;
-      this.now = Math.max(this.now, timer.atMs, this.now < makeUpToMs ? 0 : dueMs);
+      if (this.now >= catchUpToMs && dueMs - timer.atMs > lateMs) catchUpToMs = dueMs;
+      this.now = Math.max(this.now, timer.atMs, this.now < catchUpToMs ? 0 : dueMs);
       timer.fn();
     }
   }
