@@ -4,7 +4,6 @@ import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { commands } from '../../src/redis/commands/index.js';
 import { type Commands, extractKeys } from '../../src/redis/commands/command.js';
 import { must } from '../../src/base/assert.js';
-import type { SkerryClient } from '../../src/client/index.js';
 import type { RowTransaction } from '../../src/redis/data/row_transaction.js';
 import { distinctSlots } from '../../src/redis/data/rows.js';
 import { callChannelBytes, scriptThreadsMax } from '../../src/redis/limits.js';
@@ -89,10 +88,10 @@ t.test('scripts that wait for a thread fail when the store closes', async (t) =>
 });
 
 t.test('scripts of a job queue', async (t) => {
-  const { queues } = await queuesFor(t);
+  const { queues, client } = await queuesFor(t);
   const threads = new ScriptThreads(stoppedClock);
   t.teardown(() => threads.close());
-  const threadRuns = t.capture(threads, 'run', ScriptThreads.prototype.run);
+  const threadRuns = t.capture(threads, 'run', threads.run.bind(threads));
   const transactions = new Set<RowTransaction>();
   let waits = 0;
   const counting: Commands = Object.fromEntries(
@@ -107,7 +106,7 @@ t.test('scripts of a job queue', async (t) => {
       return [name, { ...command, run }];
     }),
   );
-  const scripts = new Scripts({} as SkerryClient, threads, stoppedClock, silentLogger, counting);
+  const scripts = new Scripts(client, threads, stoppedClock, silentLogger, counting);
   const call = (name: string, ...words: (string | number)[]): Promise<Reply> => {
     const command = must({ ...commands, ...scripts.commands }[name], name);
     const args = words.map((word) => Buffer.from(String(word)));

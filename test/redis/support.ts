@@ -47,7 +47,7 @@ export function serveRedis(
 export async function queuesFor(
   t: Test,
   seen = (client: SkerryClient): SkerryClient => client,
-): Promise<{ readonly queues: SlotQueues; readonly waiters: BlockedClients }> {
+): Promise<{ readonly queues: SlotQueues; readonly waiters: BlockedClients; readonly client: SkerryClient }> {
   const cluster = await startCluster();
   const runtime = nodeRuntime();
   const client = await SkerryClient.connect({ ...cluster.connection, runtime });
@@ -56,7 +56,7 @@ export async function queuesFor(
     await cluster.stop();
   });
   const queues = new SlotQueues({ client: seen(client), runtime, clusterVersion, discard: () => undefined });
-  return { queues, waiters: new BlockedClients(client, queues, runtime) };
+  return { client, queues, waiters: new BlockedClients(client, queues, runtime) };
 }
 
 /** Starts an in-process cluster whose first stores serve Redis, and waits until they discover each other. */

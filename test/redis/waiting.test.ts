@@ -185,7 +185,7 @@ t.test('a stream entry wakes few of the 200 consumers of a group, and a rewind s
   await Promise.all(reads.slice(0, 2 * entries));
   t.equal(waiters.count, reads.length - 2 * entries);
   await run('XGROUP DESTROY s g');
-  for (const reply of await Promise.all(reads.slice(2 * entries))) assert.match(String(reply), /NOGROUP/);
+  for (const reply of await Promise.all(reads.slice(2 * entries))) assert.match((reply as Error).message, /NOGROUP/);
 });
 
 t.test('an element moves from list to list through blocked clients', async (t) => {
