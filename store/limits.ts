@@ -302,7 +302,7 @@ export const mergeRollbackAfterMs = 5_000;
 /**
  * How long a source's leader waits without a local target before it transfers leadership, in milliseconds.
  */
-export const mergeBlindMs = 2_000;
+export const mergeTargetMissingMs = 2_000;
 /** Keys kept as samples of the shard. When there are more, every second one is dropped. */
 export const splitSamplesMax = 4_096;
 

@@ -4,7 +4,7 @@ import type { MergingInto } from '../../src/gen/skerry/v1/meta.js';
 import { chooseTransferTarget, type Group } from '../../src/multiraft/host.js';
 import type { MultiRaft } from '../../src/multiraft/multiraft.js';
 import { sameEpoch } from '../shard/descriptor.js';
-import { mergeBlindMs, mergeRollbackAfterMs } from '../limits.js';
+import { mergeTargetMissingMs, mergeRollbackAfterMs } from '../limits.js';
 import { findMergeOutcome } from '../shard/merge_rules.js';
 import { proposeAdmin } from '../shard/own_proposals.js';
 import type { Replicas } from './replicas.js';
@@ -106,7 +106,7 @@ export class MergeDriver {
       // Either this replica is about to be destroyed, or only another store knows the outcome of the merge.
       case 'merged':
       case 'forgotten':
-        if (this.#ageMs(source) > mergeBlindMs)
+        if (this.#ageMs(source) > mergeTargetMissingMs)
           this.#transferLeadership(source, group, chooseTransferTarget(group.status()));
     }
   }
@@ -167,7 +167,7 @@ export class MergeDriver {
 
   #transferLeadership(source: Watched, group: Group, toReplicaId: number | null): void {
     const nowMs = this.#options.runtime.nowMs();
-    if (toReplicaId === null || nowMs - source.transferredAtMs < mergeBlindMs) return;
+    if (toReplicaId === null || nowMs - source.transferredAtMs < mergeTargetMissingMs) return;
     source.transferredAtMs = nowMs;
     group.transferLeader(toReplicaId);
   }

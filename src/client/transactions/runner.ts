@@ -33,7 +33,7 @@ export interface TransactionRequest<T> extends Pick<CommitRequest, 'report' | 'a
   readonly context: BatchContext;
   /** If set, each read and each commit of ordinary size fails after this time, before the deadline. */
   readonly requestTimeoutMs?: number | undefined;
-  /** True if the callback never waits for another transaction, so its first turn need not lapse either. */
+  /** True if the callback never waits for another transaction, so its first turn need not expire. */
   readonly isIndependent?: boolean | undefined;
 }
 

@@ -128,9 +128,9 @@ export class Inbound implements TransportHandlers {
     this.#parts.forwarding.onResponse(fromHost, id, payload);
   }
 
-  onRemoved(_fromHost: number, onRemoved: RemovalNotice): void {
+  onRemoved(_fromHost: number, notice: RemovalNotice): void {
     if (!isRunning(this.#host)) return;
-    this.#host.callbacks.onRemoved(onRemoved.groupId, onRemoved.replicaId, onRemoved.confVer, onRemoved.version);
+    this.#host.callbacks.onRemoved(notice.groupId, notice.replicaId, notice.confVer, notice.version);
   }
 
   snapshot(fromHost: number, head: SnapshotHeadInfo): Promise<SnapshotSink> {

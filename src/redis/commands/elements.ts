@@ -74,7 +74,7 @@ export function scanCommand(type: CollectionType, toReply: (element: Element) =>
       if (passed++ >= count && element.hash !== last) return [String(element.hash), found];
       last = element.hash;
       if (pattern !== null && !pattern.matches(element.name)) continue;
-      if (hasValues) elements.keep(element.value);
+      if (hasValues) elements.retain(element.value);
       found.push(...(hasValues ? toReply(element) : [element.name]));
     }
     return ['0', found];
@@ -106,7 +106,7 @@ export function randomElementsCommand(
     const found = await elements.sample(draw?.count ?? 1, draw?.hasRepeats ?? false);
     if (draw === null) return found[0]?.name ?? null;
     // Each repetition takes memory in the reply.
-    if (draw.hasRepeats) for (const { name, value } of found) elements.keep(name, hasValues ? value.length : 0);
+    if (draw.hasRepeats) for (const { name, value } of found) elements.retain(name, hasValues ? value.length : 0);
     return hasValues ? new PairList(found.map((one) => [one.name, getValue(one)])) : found.map(({ name }) => name);
   });
 }

@@ -36,7 +36,7 @@ async function setIfAbsent(keys: Keys, [key = none, name = none, value = none]: 
 async function getFields(keys: Keys, [key = none, ...names]: Request): Promise<(Buffer | null)[]> {
   const hash = await open(keys, key);
   const found = await hash.get(names);
-  for (const value of found) if (value !== null) hash.keep(value);
+  for (const value of found) if (value !== null) hash.retain(value);
   return found;
 }
 

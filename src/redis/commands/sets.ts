@@ -89,7 +89,7 @@ function combineAndStoreCommand(combine: Combine): RedisCommand {
 
 const sourcesCounted = countedKeys(0);
 
-async function countInAll(keys: Keys, args: Request): Promise<Reply> {
+async function countIntersection(keys: Keys, args: Request): Promise<Reply> {
   const sources = sourcesCounted(args);
   const limit = parseLimit(args.slice(1 + sources.length));
   return countUpTo(limit, combineSets(keys, sources, common));
@@ -112,5 +112,5 @@ export const setCommands: Commands = {
   SINTERSTORE: combineAndStoreCommand(intersection),
   SUNIONSTORE: combineAndStoreCommand(union),
   SDIFFSTORE: combineAndStoreCommand(difference),
-  SINTERCARD: { arity: -3, keys: sourcesCounted, access: 'read', run: countInAll },
+  SINTERCARD: { arity: -3, keys: sourcesCounted, access: 'read', run: countIntersection },
 };

@@ -88,7 +88,7 @@ function combineCommand(name: string, combine: Combine, hasTarget: boolean): Red
 
 const cardinalityKeys = keysAfter(0, 'zintercard');
 
-async function countInAll(keys: Keys, args: Request): Promise<Reply> {
+async function countIntersection(keys: Keys, args: Request): Promise<Reply> {
   const names = cardinalityKeys(args);
   const sources = await openAll(keys, names, 'zset');
   return countUpTo(parseLimit(args.slice(1 + names.length)), common(sources));
@@ -101,5 +101,5 @@ export const sortedCombiningCommands: Commands = {
   ZUNIONSTORE: combineCommand('zunionstore', union, true),
   ZINTERSTORE: combineCommand('zinterstore', intersection, true),
   ZDIFFSTORE: combineCommand('zdiffstore', difference, true),
-  ZINTERCARD: { arity: -3, keys: cardinalityKeys, access: 'read', run: countInAll },
+  ZINTERCARD: { arity: -3, keys: cardinalityKeys, access: 'read', run: countIntersection },
 };

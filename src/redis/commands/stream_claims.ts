@@ -52,8 +52,8 @@ class Claims {
     const { consumer, deliveredAtMs, deliveries: given, isIdOnly } = this.#options;
     const deliveries = given >= 0n ? given : earlierDeliveries + (isIdOnly ? 0n : 1n);
     const text = formatStreamId(entry.id);
-    this.claimed.set(text, { id: entry.id, consumer: this.#group.stream.keep(consumer), deliveredAtMs, deliveries });
-    this.replies.push(isIdOnly ? text : entryReply(this.#group.stream.keepEntry(entry)));
+    this.claimed.set(text, { id: entry.id, consumer: this.#group.stream.retain(consumer), deliveredAtMs, deliveries });
+    this.replies.push(isIdOnly ? text : entryReply(this.#group.stream.retainEntry(entry)));
   }
 
   async save(): Promise<void> {

@@ -140,7 +140,7 @@ async function listPending(keys: Keys, [key = none, name = none, ...options]: Re
   for await (const entry of group.scanPending(from, to, idleMsMin > 0 ? Infinity : count, owner)) {
     const idleMs = Math.max(keys.nowMs - entry.deliveredAtMs, 0);
     if (idleMs < idleMsMin) continue;
-    found.push([formatStreamId(entry.id), group.stream.keep(entry.consumer), idleMs, entry.deliveries]);
+    found.push([formatStreamId(entry.id), group.stream.retain(entry.consumer), idleMs, entry.deliveries]);
     if (found.length === count) break;
   }
   return found;

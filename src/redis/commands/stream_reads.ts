@@ -159,7 +159,7 @@ async function redeliver(group: StreamGroup, after: StreamId, options: ReadOptio
   const replies: Reply[] = [];
   for (const one of pending) {
     const entry = (await entries.next()).value ?? null;
-    replies.push(entry === null ? [formatStreamId(one.id), noArray] : entryReply(stream.keepEntry(entry)));
+    replies.push(entry === null ? [formatStreamId(one.id), noArray] : entryReply(stream.retainEntry(entry)));
     if (entry !== null) delivered.push({ ...one, deliveredAtMs: nowMs, deliveries: one.deliveries + 1n });
   }
   await group.changePending(delivered);

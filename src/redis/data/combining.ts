@@ -41,7 +41,7 @@ export const difference = withMemoryAccounting(async function* (sources) {
 function withMemoryAccounting(combine: Combine): Combine {
   return async function* (sources) {
     for await (const combined of combine(sources)) {
-      sources[0]?.keep(combined.name);
+      sources[0]?.retain(combined.name);
       yield combined;
     }
   };
@@ -55,7 +55,7 @@ export const union: Combine = async function* (sources) {
       const id = name.toString('latin1');
       let combined = found.get(id);
       if (combined === undefined)
-        found.set(id, (combined = { name: source.keep(name, 8 * sources.length), values: sources.map(() => null) }));
+        found.set(id, (combined = { name: source.retain(name, 8 * sources.length), values: sources.map(() => null) }));
       combined.values[at] = value;
     }
   }

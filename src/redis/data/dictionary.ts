@@ -96,7 +96,7 @@ export class Dictionary extends Collection {
   async all(keysOnly = false): Promise<Element[]> {
     const found: Element[] = [];
     for await (const { name, value } of this.scan(0, Math.min(this.size + 1, scannedRowsMax), keysOnly)) {
-      found.push({ name: this.keep(name), value: this.keep(value) });
+      found.push({ name: this.retain(name), value: this.retain(value) });
       // After a full page, the scan would need another round trip to find its end. A small collection is
       // scanned to its end, so that the cache knows all of it.
       if (found.length === this.size && this.size >= scannedRowsMax) break;
@@ -128,7 +128,7 @@ export class Dictionary extends Collection {
     const from = this.#randomBetween(0, hashesEnd);
     for (const start of [from, 0]) {
       for await (const { name, value } of this.scan(start, Math.min(count, scannedRowsMax))) {
-        pool.push({ name: this.keep(name), value: this.keep(value) });
+        pool.push({ name: this.retain(name), value: this.retain(value) });
         if (pool.length === count) return pool;
       }
     }

@@ -168,7 +168,7 @@ export abstract class Collection {
    * Counts data that the command retains against its memory limit.
    * @throws RedisError above the limit
    */
-  keep(part: Buffer, more = 0): Buffer {
+  retain(part: Buffer, more = 0): Buffer {
     return this.keys.tx.memory.add(part, more);
   }
 

@@ -65,7 +65,7 @@ export class RedisList extends Collection {
       const value = await this.at(from);
       return value === null ? values : [value];
     }
-    for await (const { value } of this.#scanPart(from, count, false)) values.push(this.keep(value));
+    for await (const { value } of this.#scanPart(from, count, false)) values.push(this.retain(value));
     return values;
   }
 

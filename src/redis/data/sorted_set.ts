@@ -179,7 +179,7 @@ export class SortedSet extends Dictionary {
     const found: Scored[] = [];
     let at = 0;
     for await (const { name, score } of this.inOrder(part, reverse, skipped + count)) {
-      if (at++ >= skipped) found.push({ name: this.keep(name), score });
+      if (at++ >= skipped) found.push({ name: this.retain(name), score });
       if (found.length === count) break;
     }
     return found;

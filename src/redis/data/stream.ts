@@ -120,13 +120,13 @@ export class Stream extends Collection {
   /** Like scan(), but collects the entries and counts them against the command's memory limit. */
   async read(from: StreamId, to: StreamId, count: number, reverse = false): Promise<StreamEntry[]> {
     const entries: StreamEntry[] = [];
-    for await (const entry of this.scan(from, to, count, reverse)) entries.push(this.keepEntry(entry));
+    for await (const entry of this.scan(from, to, count, reverse)) entries.push(this.retainEntry(entry));
     return entries;
   }
 
   /** @throws RedisError above the command's memory limit */
-  keepEntry(entry: StreamEntry): StreamEntry {
-    for (const field of entry.fields) this.keep(field);
+  retainEntry(entry: StreamEntry): StreamEntry {
+    for (const field of entry.fields) this.retain(field);
     return entry;
   }
 
@@ -190,7 +190,7 @@ export class Stream extends Collection {
     const { groupRows: prefix } = this;
     const groupRows: [suffix: Buffer, value: Buffer][] = [];
     for await (const { key, value } of this.keys.tx.scan({ prefix, pageSize: scannedRowsMax })) {
-      if (key.length > prefix.length) groupRows.push([key.subarray(prefix.length), this.keep(value)]);
+      if (key.length > prefix.length) groupRows.push([key.subarray(prefix.length), this.retain(value)]);
     }
     this.startNewGeneration();
     for (const { id, fields } of entries) this.setRow(this.#rowKey(id), encodeFields(fields));

@@ -103,7 +103,7 @@ export class StreamGroup {
     if (stream.state.groups === 0) return groups;
     const prefix = groupKey(stream, noBytes);
     for await (const { key, value } of tx.scan({ prefix, pageSize: scannedRowsMax })) {
-      groups.push(new StreamGroup(tx, stream, stream.keep(key.subarray(prefix.length)), value));
+      groups.push(new StreamGroup(tx, stream, stream.retain(key.subarray(prefix.length)), value));
     }
     return groups;
   }
@@ -190,7 +190,7 @@ export class StreamGroup {
     const prefix = this.#consumerKey(noBytes);
     const consumers: StreamConsumer[] = [];
     for await (const { key, value } of this.#tx.scan({ prefix, pageSize: scannedRowsMax })) {
-      consumers.push(this.#decodeConsumer(this.stream.keep(key.subarray(prefix.length)), value));
+      consumers.push(this.#decodeConsumer(this.stream.retain(key.subarray(prefix.length)), value));
     }
     return consumers;
   }
@@ -234,7 +234,7 @@ export class StreamGroup {
   async readPending(from: StreamId, count: number, owner?: StreamConsumer): Promise<PendingDelivery[]> {
     const entries: PendingDelivery[] = [];
     for await (const entry of this.scanPending(from, streamIdMax, count, owner)) {
-      this.stream.keep(entry.consumer);
+      this.stream.retain(entry.consumer);
       if (entries.push(entry) === count) break;
     }
     return entries;

@@ -41,14 +41,14 @@ export async function dumpValue(keys: Keys, key: Buffer): Promise<Buffer | null>
 async function dumpList(body: RdbWriter, list: RedisList): Promise<void> {
   body.writeByte(rdbTypes.list);
   body.writeLength(list.size);
-  for await (const { value } of list.scan(0, list.size)) body.writeString(list.keep(value));
+  for await (const { value } of list.scan(0, list.size)) body.writeString(list.retain(value));
 }
 
 async function dumpDictionary(body: RdbWriter, elements: Dictionary, type: 'set' | 'hash'): Promise<void> {
   body.writeByte(rdbTypes[type]);
   body.writeLength(elements.size);
   for await (const { name, value } of elements.scan()) {
-    body.writeString(elements.keep(name, value.length));
+    body.writeString(elements.retain(name, value.length));
     if (type === 'hash') body.writeString(value);
   }
 }
@@ -58,7 +58,7 @@ async function dumpSortedSet(body: RdbWriter, set: SortedSet): Promise<void> {
   body.writeLength(set.size);
   // Redis builds its skip list fastest from descending scores.
   for await (const { name, score } of set.inOrder(everything, true)) {
-    body.writeString(set.keep(name));
+    body.writeString(set.retain(name));
     body.writeDouble(score);
   }
 }

@@ -68,7 +68,7 @@ async function dumpEntries(body: RdbWriter, stream: Stream): Promise<void> {
     node ??= new StreamNodeWriter(entry);
     node.add(entry);
     if (!node.isFull) continue;
-    strings.push(encodeStreamId(node.id), stream.keep(node.finish()));
+    strings.push(encodeStreamId(node.id), stream.retain(node.finish()));
     node = null;
   }
   if (node !== null) strings.push(encodeStreamId(node.id), node.finish());
@@ -82,7 +82,7 @@ async function dumpGroup(body: RdbWriter, group: StreamGroup): Promise<void> {
   body.writeLength(BigInt.asUintN(64, group.position.entriesRead ?? -1n));
   body.writeLength(group.pendingCount);
   for await (const { id, deliveredAtMs, deliveries } of group.scanPending(streamIdMin, streamIdMax, Infinity)) {
-    body.writeBytes(group.stream.keep(encodeStreamId(id)));
+    body.writeBytes(group.stream.retain(encodeStreamId(id)));
     body.writeTime(deliveredAtMs);
     body.writeLength(BigInt.asUintN(64, deliveries));
   }
@@ -117,7 +117,7 @@ export async function restoreStream(body: RdbReader, keys: Keys, key: Buffer, ty
     body.readEach(() => body.readString()),
     (id) => {
       if (id.length !== streamIdBytes) throw badFormat();
-      nodes.push([decodeStreamId(id), stream.keep(body.readString())]);
+      nodes.push([decodeStreamId(id), stream.retain(body.readString())]);
     },
   );
   const size = body.readLength();
@@ -164,12 +164,12 @@ async function restoreGroup(body: RdbReader, keys: Keys, group: StreamGroup, rev
   const unowned = new Map<string, Omit<PendingDelivery, 'consumer'>>();
   await keys.forEachPaced(body.readEach(readRawId), (id) => {
     const entry = { id: decodeStreamId(id), deliveredAtMs: body.readTime(), deliveries: body.readBigLength() };
-    if (unowned.size === unowned.set(toMapKey(group.stream.keep(id)), entry).size) throw badFormat();
+    if (unowned.size === unowned.set(toMapKey(group.stream.retain(id)), entry).size) throw badFormat();
   });
   const names = new Set<string>();
   const pending: PendingDelivery[] = [];
   for (const name of body.readEach(() => body.readString())) {
-    if (names.size === names.add(toMapKey(group.stream.keep(name))).size) throw badFormat();
+    if (names.size === names.add(toMapKey(group.stream.retain(name))).size) throw badFormat();
     const consumer = group.addConsumer(name, body.readTime());
     consumer.activeAtMs = revision >= 3 ? body.readTime() : consumer.seenAtMs;
     await keys.forEachPaced(body.readEach(readRawId), (id) => {
