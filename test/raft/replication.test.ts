@@ -382,7 +382,7 @@ void t.test('replication to a follower pauses until its entries are loaded from 
 void t.test('an acknowledgement beyond the leader’s log fails an assertion', (t) => {
   const group = new Group(2);
   group.elect(1);
-  t.throws(() => group.peer(1).node.step(message(MsgType.MsgAppResp, 2, 1, { term: 1, index: 99 })), /has not/);
+  t.throws(() => group.peer(1).node.step(message(MsgType.MsgAppResp, 2, 1, { term: 1, index: 99 })), /leader lacks/);
   t.end();
 });
 
