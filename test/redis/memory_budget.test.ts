@@ -124,7 +124,7 @@ t.test('limits the memory of KEYS', async (t) => {
       for (let at = 0; at < elementsFitting + 2; at++) yield { key };
     },
   };
-  const session = { front: { client }, database: 0 } as unknown as RedisSession;
+  const session = { frontend: { client }, database: 0 } as unknown as RedisSession;
   const run = async (): Promise<unknown> => must(keyspaceCommands['KEYS'], 'KEYS').run(session, [Buffer.from('*')]);
   await t.rejects(run(), { name: 'RedisError', message: /read in parts with SCAN/ });
 });

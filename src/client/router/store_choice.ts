@@ -30,7 +30,7 @@ export class StoreChoice {
   readonly #connect: (storeId: number) => void;
   #rotation = 0;
 
-  /** `connect` starts connecting, if necessary. It must call markConnected() or markUnreachable() asynchronously. */
+  /** `connect` starts connecting, if necessary. markConnected() or markUnreachable() must follow later. */
   constructor(connect: (storeId: number) => void) {
     this.#connect = connect;
   }
