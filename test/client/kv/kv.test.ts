@@ -281,7 +281,7 @@ await world.test(t, 'mistyped arguments are rejected with a clear message', asyn
     [/unknown option limit; known: prefix/, () => keysOf(kv, any({ limit: 1 }))],
     [/unknown option prefix; known: limit/, () => keysOf(kv, {}, any({ prefix: 'k' }))],
     [/unknown option sinceRevision; known: since/, async () => kv.watch('k', any({ sinceRevision: 1 })).next()],
-    [/what get\(\) returned, not a string/, async () => kv.atomic().check(any('k')).commit()],
+    [/an entry that get\(\) returned, not a string/, async () => kv.atomic().check(any('k')).commit()],
     [/unknown option ttlMs; known: ttl/, () => kv.lock('k', any({ ttlMs: 5_000 }))],
     [/such as { ttl }, not/, () => kv.lease(none)],
   ];
