@@ -1,6 +1,10 @@
 import { supportedVersions } from '../../src/base/cluster_version.js';
 import { failedPrecondition, type TypedError } from '../../src/base/wire_errors.js';
-import type { MembersMeetRequest, MembersMeetResponse } from '../../src/gen/skerry/v1/members.js';
+import {
+  type MemberDirectoryId,
+  type MembersMeetRequest,
+  MembersMeetResponse,
+} from '../../src/gen/skerry/v1/members.js';
 import { responseOrNull } from '../members/member_connections.js';
 import { type FirstDirectory, MemberDirectoryError, type MemberIdentity } from './member_directory.js';
 
@@ -21,6 +25,9 @@ import { type FirstDirectory, MemberDirectoryError, type MemberIdentity } from '
  *   cannot work anyway.
  * - Once the group may have started without this member, either all other members, or a majority of them that
  *   already participate. At least one of those has seen the first directory for this id.
+ *
+ * Responses also list the first directories that the responder has seen. If one of them differs from this
+ * member's record, the recorded directory may be a second one, so it neither counts nor is vouched for.
  *
  * One case is indistinguishable from a first start: so many disks were lost that the intact members are not a
  * majority, and those members do not respond.
@@ -50,6 +57,26 @@ export class MemberDirectories {
 
   get takesPart(): boolean {
     return this.#identity.takesPart;
+  }
+
+  get firstDirectories(): readonly FirstDirectory[] {
+    return this.#identity.firstDirectories;
+  }
+
+  /**
+   * Marks the records that another member contradicts as late, and returns their member ids. Resolves after
+   * that is durable.
+   */
+  async markDisputed(seenByOthers: readonly MemberDirectoryId[]): Promise<number[]> {
+    const isDisputed = ({ memberId, directoryId }: FirstDirectory): boolean =>
+      seenByOthers.some((seen) => seen.memberId === memberId && seen.directoryId !== directoryId);
+    const records = this.firstDirectories;
+    const disputed = records.filter(isDisputed);
+    if (disputed.some(({ late }) => !late)) {
+      this.#update({ firstDirectories: records.map((one) => (isDisputed(one) ? { ...one, late: true } : one)) });
+    }
+    await this.#saved;
+    return disputed.map(({ memberId }) => memberId);
   }
 
   /**
@@ -123,13 +150,15 @@ export async function introduce(introduction: Introduction): Promise<boolean> {
   const { others, directories } = introduction;
   const found = (await Promise.all(others.map((id) => introduceTo(introduction, id)))).filter((a) => a !== null);
   if (directories.takesPart) return true;
-  const responses = found.filter((response) => response !== 'unknownMember');
-  if (responses.length < found.length) return false;
-  const hasStarted = responses.some(({ late }) => late);
+  const fromGroup = found.filter((response) => response !== 'unknownMember');
+  if (fromGroup.length < found.length) return false;
+  const disputed = await directories.markDisputed(fromGroup.flatMap(({ firstDirectories }) => firstDirectories));
+  const responses = fromGroup.filter(({ memberId }) => !disputed.includes(memberId));
+  const hasStarted = fromGroup.some(({ late }) => late);
   const isMajority = hasStarted
     ? responses.filter(({ takesPart }) => takesPart).length > others.length / 2
     : responses.length + 1 > (others.length + 1) / 2;
-  if (!isMajority && responses.length < others.length) return false;
+  if (!isMajority && fromGroup.length < others.length) return false;
   await directories.startParticipating(hasStarted);
   return true;
 }
@@ -162,13 +191,20 @@ export async function handleIntroduction(
   acknowledged: number,
 ): Promise<MembersMeetResponse> {
   const { directoryId, takesPart } = directories;
-  const onUnknownMember = { error: undefined, memberId: 0, directoryId: '', takesPart: false, late: false };
-  if (request.transportId !== transportId) return onUnknownMember;
+  const empty = MembersMeetResponse.create();
+  if (request.transportId !== transportId) return empty;
   const first = await directories.recordDirectory(request.memberId, request.directoryId);
   const isOther = first.directoryId !== request.directoryId;
   if (isOther || acknowledged > request.lastIndex)
-    return { ...onUnknownMember, error: directoryMismatchError(request.memberId, isOther) };
-  return { error: undefined, memberId, directoryId, takesPart, late: first.late };
+    return { ...empty, error: directoryMismatchError(request.memberId, isOther) };
+  return {
+    error: undefined,
+    memberId,
+    directoryId,
+    takesPart,
+    late: first.late,
+    firstDirectories: [...directories.firstDirectories],
+  };
 }
 
 function directoryMismatchError(memberId: number, isOther: boolean): TypedError {

@@ -77,7 +77,7 @@ class Group {
         lastIndex,
         others,
         sendIntroduction,
-        onUnknownMember: onUnknownMember,
+        onUnknownMember,
       });
       return takesPart ? 'takes part' : 'waits';
     } catch (error) {
@@ -171,6 +171,14 @@ async function run(group: Group, ids: readonly number[], up: number): Promise<Ma
   return outcomes;
 }
 
+/** Member 2 first meets the second directory of member 4, and later only second directories are running. */
+const secondDirectories = [
+  { up: 0b10010, loses: 0 },
+  { up: 0b11101, loses: 4 },
+  { up: 0b11010, loses: 5 },
+  { up: 0b11010, loses: 0 },
+];
+
 const idsOf = (size: number): number[] => Array.from({ length: size }, (_, at) => at + 1);
 
 t.test('a second directory never participates under an id while a majority of the disks is intact', async (t) => {
@@ -192,7 +200,11 @@ t.test('a second directory never participates under an id while a majority of th
         wiped++;
       }
     }),
-    { numRuns: 500 },
+    {
+      numRuns: Number(process.env['RUNS'] ?? 1_000),
+      seed: Number(process.env['SEED'] ?? 1),
+      examples: [[5, secondDirectories]],
+    },
   );
   t.ok(wiped > 0 && refused > 0, `${wiped} disks were lost, ${refused} starts refused`);
 });

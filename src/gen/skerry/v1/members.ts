@@ -148,6 +148,13 @@ export interface MembersMeetResponse {
   takesPart: boolean;
   /** True if the group may have started without the caller's directory. */
   late: boolean;
+  /** The first directory that the responding member has seen for each member. Earlier releases send none. */
+  firstDirectories: MemberDirectoryId[];
+}
+
+export interface MemberDirectoryId {
+  memberId: number;
+  directoryId: string;
 }
 
 function createBaseMemberAddress(): MemberAddress {
@@ -1115,7 +1122,7 @@ export const MembersMeetRequest: MessageFns<MembersMeetRequest> = {
 };
 
 function createBaseMembersMeetResponse(): MembersMeetResponse {
-  return { error: undefined, memberId: 0, directoryId: '', takesPart: false, late: false };
+  return { error: undefined, memberId: 0, directoryId: '', takesPart: false, late: false, firstDirectories: [] };
 }
 
 export const MembersMeetResponse: MessageFns<MembersMeetResponse> = {
@@ -1134,6 +1141,9 @@ export const MembersMeetResponse: MessageFns<MembersMeetResponse> = {
     }
     if (message.late !== false) {
       writer.uint32(40).bool(message.late);
+    }
+    for (const v of message.firstDirectories) {
+      MemberDirectoryId.encode(v!, writer.uint32(50).fork()).join();
     }
     return writer;
   },
@@ -1191,6 +1201,14 @@ export const MembersMeetResponse: MessageFns<MembersMeetResponse> = {
             message.late = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.firstDirectories.push(MemberDirectoryId.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1213,6 +1231,74 @@ export const MembersMeetResponse: MessageFns<MembersMeetResponse> = {
     message.directoryId = object.directoryId ?? '';
     message.takesPart = object.takesPart ?? false;
     message.late = object.late ?? false;
+    message.firstDirectories = object.firstDirectories?.map((e) => MemberDirectoryId.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseMemberDirectoryId(): MemberDirectoryId {
+  return { memberId: 0, directoryId: '' };
+}
+
+export const MemberDirectoryId: MessageFns<MemberDirectoryId> = {
+  encode(message: MemberDirectoryId, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.memberId !== 0) {
+      writer.uint32(8).uint64(message.memberId);
+    }
+    if (message.directoryId !== '') {
+      writer.uint32(18).string(message.directoryId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MemberDirectoryId {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMemberDirectoryId();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.memberId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.directoryId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MemberDirectoryId>): MemberDirectoryId {
+    return MemberDirectoryId.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MemberDirectoryId>): MemberDirectoryId {
+    const message = createBaseMemberDirectoryId();
+    message.memberId = object.memberId ?? 0;
+    message.directoryId = object.directoryId ?? '';
     return message;
   },
 };
