@@ -90,9 +90,8 @@ export function placementService(member: PlacementMember): PlacementServer {
       checkRegistration(request);
       checkOwner(request, work);
       const { storeId, address, labels, version, engine, directoryId, raftTiming } = request;
-      const rejection =
-        findVersionError(member, storeId, request) ?? findTimingError(member, work, storeId, raftTiming);
-      if (rejection !== null) throw new TypedFailure(rejection);
+      const error = findVersionError(member, storeId, request) ?? findTimingError(member, work, storeId, raftTiming);
+      if (error !== null) throw new TypedFailure(error);
       const id = await member.proposer.propose({
         kind: 'registerStore',
         storeId,

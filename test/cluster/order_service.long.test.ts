@@ -74,10 +74,15 @@ async function countItems(source: Kv<number> | Snapshot<number>): Promise<number
 
 const emails = kv.queue('emails');
 const startConsumer = (handle: (id: string) => Promise<unknown>) =>
-  emails.consume(async ({ id }) => void (await handle(id)), {
-    concurrency: 8,
-    onError: (error) => t.comment(String(error)),
-  });
+  emails.consume(
+    async ({ id }) => {
+      await handle(id);
+    },
+    {
+      concurrency: 8,
+      onError: (error) => t.comment(String(error)),
+    },
+  );
 const drained = (): Promise<true> =>
   eventually('the queue is empty', async () => (await emails.count()) === 0 || null, 120_000);
 
