@@ -1,6 +1,6 @@
 import type { Data, EntryRow } from './responses.js';
 import { dateTime } from './format.js';
-import { parseKeyPrefix } from './key_input.js';
+import { prefixOf } from './key_input.js';
 import { keyText, valueText } from './key_text.js';
 import { KeyspaceSelect, ShardLink, StoreLink, Table } from './parts.js';
 import { TupleTree } from './tuple_tree.js';
@@ -65,7 +65,7 @@ function Search({ response, query }: { response: Data; query: Readonly<Record<st
     location.hash = linkTo('data', {
       keyspace,
       values,
-      ...(text === '' ? {} : { find: text, prefix: parseKeyPrefix(text) }),
+      ...(text === '' ? {} : { find: text, prefix: prefixOf(text) }),
     });
   };
   const withValues = query['values'] === 'yes';

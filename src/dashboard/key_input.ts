@@ -5,6 +5,6 @@ import { toHex } from '../base/text_form/literals.js';
  * Converts search input to a key prefix in hex. The text form never has spaces at its ends, so those that
  * come with a pasted key are dropped. A tuple finds itself as well as the longer tuples.
  */
-export function parseKeyPrefix(typed: string): string {
+export function prefixOf(typed: string): string {
   return toHex(parseKey(typed.trim()));
 }

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { codecTags } from '../../src/base/text_form/values.js';
 import { KeyCodec } from '../../src/client/kv/key_codec.js';
-import { parseKeyPrefix } from '../../src/dashboard/key_input.js';
+import { prefixOf } from '../../src/dashboard/key_input.js';
 import { keyText, valueText } from '../../src/dashboard/key_text.js';
 
 const text = (key: Buffer, isHash = false): string => keyText({ hex: key.toString('hex'), isCut: false }, isHash);
@@ -9,7 +9,7 @@ const text = (key: Buffer, isHash = false): string => keyText({ hex: key.toStrin
 t.test('the search field finds every key that the table shows', async (t) => {
   for (const key of ['user/7', ' a ', '0xabcdef', '[7]', [7], ['order', 8n, Buffer.of(0)], Buffer.of(1)]) {
     const encoded = KeyCodec.whole.encode(key);
-    t.equal(parseKeyPrefix(` ${text(encoded)}\t`), encoded.toString('hex'), text(encoded));
+    t.equal(prefixOf(` ${text(encoded)}\t`), encoded.toString('hex'), text(encoded));
   }
   t.equal(text(Buffer.alloc(0)), 'first key');
 });

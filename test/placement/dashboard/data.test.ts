@@ -2,7 +2,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { authorizationKey, formatAuthorization } from '../../../src/access/token.js';
 import type { Data, Page } from '../../../src/dashboard/responses.js';
-import { parseKeyPrefix } from '../../../src/dashboard/key_input.js';
+import { prefixOf } from '../../../src/dashboard/key_input.js';
 import { keyText } from '../../../src/dashboard/key_text.js';
 import { Permission } from '../../../src/gen/skerry/v1/access.js';
 import { DashboardService } from '../../../src/gen/skerry/v1/dashboard.js';
@@ -60,16 +60,16 @@ t.test('lists keys by prefix across all shards', async (t) => {
   const second = page(await look({ from: first.next }));
   t.equal(second.next, '');
   t.same([...texts(first), ...texts(second)], [...names.sort(), '["user", 7, true]']);
-  const [entry] = page(await look({ prefix: parseKeyPrefix('z/1001'), values: 'yes' })).entries;
+  const [entry] = page(await look({ prefix: prefixOf('z/1001'), values: 'yes' })).entries;
   const { value, codec, revision, storeIds, expiresAtMs } = must(entry, 'the entry');
   t.same([Buffer.from(must(value, 'a value').hex, 'hex').toString(), codec, expiresAtMs], ['{"name":"z/1001"}', 1, 0]);
   t.equal(storeIds.length, 3);
   t.equal(revision, (await world.resolve(kv.get('z/1001'))).revision);
   const long = 'long/'.repeat(100);
   await world.resolve(kv.set(long, 1));
-  t.same(texts(page(await look({ prefix: parseKeyPrefix(long) }))), [long], 'a key is not cut, so it can be copied');
-  t.same(texts(page(await look({ prefix: parseKeyPrefix('["user", 7]') }))), ['["user", 7, true]']);
-  t.same(page(await look({ prefix: parseKeyPrefix('none') })).entries, []);
+  t.same(texts(page(await look({ prefix: prefixOf(long) }))), [long], 'a key is not cut, so it can be copied');
+  t.same(texts(page(await look({ prefix: prefixOf('["user", 7]') }))), ['["user", 7, true]']);
+  t.same(page(await look({ prefix: prefixOf('none') })).entries, []);
   t.equal(await look({ prefix: 'abc' }), 'invalidArgument');
   t.equal(await look({ keyspace: 'none' }), 'keyspaceNotFound');
 });
@@ -80,14 +80,14 @@ t.test('shows a key only to a user who may read it', async (t) => {
   await guarded.world.resolve(kv.set('a/1', 1));
   await guarded.world.resolve(kv.set('b/1', 1));
   const { token } = await guarded.user('half', [Permission.READ, 'a/'], [Permission.CLUSTER_READ]);
-  t.same(texts(page(await look({ prefix: parseKeyPrefix('a/') }, token))), ['a/1']);
-  t.equal(await look({ prefix: parseKeyPrefix('b/') }, token), 'permissionDenied');
+  t.same(texts(page(await look({ prefix: prefixOf('a/') }, token))), ['a/1']);
+  t.equal(await look({ prefix: prefixOf('b/') }, token), 'permissionDenied');
   t.equal(await look({}, token), 'permissionDenied');
   const from = Buffer.from('b').toString('hex');
-  t.same(texts(page(await look({ prefix: parseKeyPrefix('a/'), from }, token))), [], 'no way round the prefix');
+  t.same(texts(page(await look({ prefix: prefixOf('a/'), from }, token))), [], 'no way round the prefix');
   const reader = await guarded.user('reader', [Permission.READ]);
   t.equal(
-    await look({ prefix: parseKeyPrefix('a/') }, reader.token),
+    await look({ prefix: prefixOf('a/') }, reader.token),
     'permissionDenied',
     'the dashboard needs its own grant',
   );
@@ -98,12 +98,12 @@ t.test('finds a key in a hash keyspace, and lists all keys slot by slot', async 
   const kv = await guarded.connect('writer', guarded.adminToken);
   const names = Array.from({ length: 30 }, (_, n) => `key-${n}`);
   await guarded.world.resolve(Promise.all(names.map((name) => kv.set(name, name))));
-  t.same(texts(page(await look({ prefix: parseKeyPrefix('key-7') }))), ['key-7']);
+  t.same(texts(page(await look({ prefix: prefixOf('key-7') }))), ['key-7']);
   t.same(texts(page(await look({}))).sort(), names.sort());
 });
 
 t.test('walks tuple keys as a tree', async (t) => {
-  const { guarded, look } = await browser({ splitKeys: [Buffer.from(parseKeyPrefix('["user", 20]'), 'hex')] });
+  const { guarded, look } = await browser({ splitKeys: [Buffer.from(prefixOf('["user", 20]'), 'hex')] });
   const kv = await guarded.connect('writer', guarded.adminToken);
   const users = Array.from({ length: treeChildrenShownMax + 5 }, (_, id) => id);
   const keys = [
@@ -118,7 +118,7 @@ t.test('walks tuple keys as a tree', async (t) => {
   ];
   await guarded.world.resolve(Promise.all(keys.map((key) => kv.set(key, 1))));
   const open = async (tuple: string, children = '', token?: string) => {
-    const node = must(page(await look({ prefix: parseKeyPrefix(tuple), children }, token)).tree, 'a node');
+    const node = must(page(await look({ prefix: prefixOf(tuple), children }, token)).tree, 'a node');
     const names = node.children.map(({ key, hasChildren }) => `${keyText(key, false)}${hasChildren ? '+' : ''}`);
     return { names, path: node.path.map((key) => keyText(key, false)), next: node.next };
   };
@@ -132,12 +132,12 @@ t.test('walks tuple keys as a tree', async (t) => {
   );
   const inner = { names: ['["user", 3, "order"]+'], path: ['["user"]', '["user", 3]'], next: '' };
   t.same(await open('["user", 3]'), inner);
-  t.equal(page(await look({ prefix: parseKeyPrefix('not') })).tree, null);
-  const grant = Buffer.from(parseKeyPrefix('["user", 3]'), 'hex');
+  t.equal(page(await look({ prefix: prefixOf('not') })).tree, null);
+  const grant = Buffer.from(prefixOf('["user", 3]'), 'hex');
   const { token } = await guarded.user('one', [Permission.READ, grant], [Permission.CLUSTER_READ]);
   t.same(await open('["user", 3]', '', token), inner);
-  t.same((await open('["user", 3]', parseKeyPrefix('["user", 4]'), token)).names, []);
-  t.equal(await look({ prefix: parseKeyPrefix('["user"]') }, token), 'permissionDenied');
+  t.same((await open('["user", 3]', prefixOf('["user", 4]'), token)).names, []);
+  t.equal(await look({ prefix: prefixOf('["user"]') }, token), 'permissionDenied');
 });
 
 t.test('a cached page does not reveal a key to another user', async (t) => {
@@ -149,7 +149,7 @@ t.test('a cached page does not reveal a key to another user', async (t) => {
   await world.resolve(kv.set('secret', 1));
   await world.resolve(Promise.all(Array.from({ length: 1_000 }, () => kv.get('secret'))));
   await world.clock.advance(1_500);
-  const secret = new RegExp(`secret|${parseKeyPrefix('secret')}`);
+  const secret = new RegExp(`secret|${prefixOf('secret')}`);
   for (const name of ['overview', 'hot', 'slow'] as const) {
     t.match(JSON.stringify(await look({}, guarded.adminToken, name)), secret, name);
     const restricted = await look({}, token, name);
