@@ -152,6 +152,7 @@ export interface MembersMeetResponse {
   firstDirectories: MemberDirectoryId[];
 }
 
+/** The id of the data directory with which a placement member has run. */
 export interface MemberDirectoryId {
   memberId: number;
   directoryId: string;
