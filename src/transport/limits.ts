@@ -178,6 +178,3 @@ assert(
   'a client has the whole keepalive timeout to acknowledge a ping',
 );
 assert(reconnectDelays.maxMs * 2 <= rejectedRetryMs, 'the backoff increases');
-
-/** Up to this size, copying a frame behind its header is cheaper than writing the two as separate buffers. */
-export const copiedFrameBytesMax = 2 * 1024;

@@ -74,20 +74,10 @@ export function decodePreamble(bytes: Buffer): StreamKind {
 }
 
 export function encodeFrameHeader(kind: FrameKind, lengthBytes: number): Buffer {
-  return writeHeader(Buffer.allocUnsafe(frameHeaderBytes), kind, lengthBytes);
-}
-
-/** Returns a header followed by a copy of the payload. */
-export function encodeFrame(kind: FrameKind, payload: Buffer): Buffer {
-  const frame = Buffer.allocUnsafe(frameHeaderBytes + payload.length);
-  frame.set(payload, frameHeaderBytes);
-  return writeHeader(frame, kind, payload.length);
-}
-
-function writeHeader(out: Buffer, kind: FrameKind, lengthBytes: number): Buffer {
-  out[0] = frameKinds.indexOf(kind);
-  out.writeUInt32BE(lengthBytes, 1);
-  return out;
+  const head = Buffer.allocUnsafe(frameHeaderBytes);
+  head[0] = frameKinds.indexOf(kind);
+  head.writeUInt32BE(lengthBytes, 1);
+  return head;
 }
 
 export interface FrameHandler {

@@ -3,7 +3,6 @@ import { frameBytesMax } from '../../base/limits.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import { describeError } from '../../tls/tls_dialler.js';
 import {
-  encodeFrame,
   encodeFrameHeader,
   encodePreamble,
   FrameParser,
@@ -15,7 +14,6 @@ import {
 } from './frame_format.js';
 import type { FrameListener, FrameStream, StreamClose } from './frame_stream.js';
 import {
-  copiedFrameBytesMax,
   failureTextMax,
   hostKeepalive,
   lingerMs,
@@ -137,20 +135,16 @@ export class TcpStream implements FrameStream {
     this.#socket.destroy(new Error(reason));
   }
 
-  /** Sends all parts in one system call. Only a small frame is copied. */
+  /** Sends all parts in one system call, without copying the frame. */
   #send(kind: FrameKind, payload: Buffer, tail: readonly Buffer[] = []): void {
     const socket = this.#socket;
-    this.#wrote = true;
-    if (tail.length === 0 && payload.length <= copiedFrameBytesMax) {
-      socket.write(encodeFrame(kind, payload));
-      return;
-    }
     const bytes = tail.reduce((sum, piece) => sum + piece.length, payload.length);
     socket.cork();
     socket.write(encodeFrameHeader(kind, bytes));
     socket.write(payload);
     for (const piece of tail) socket.write(piece);
     socket.uncork();
+    this.#wrote = true;
   }
 
   #handleData(chunk: Buffer): void {
