@@ -2,22 +2,19 @@ import type { Permissions } from '../../src/access/permissions.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { encodeKey } from '../../src/base/encoded_key.js';
 import type { Identity } from '../../src/base/identity.js';
-import type { Runtime } from '../../src/base/runtime.js';
 import {
   clusterMismatch,
   diskFull,
   invalidArgument,
   keyspaceRateLimit,
   serverIsBusy,
-  sessionExpired,
   shardNotFound,
   storeNotMatch,
   type TypedError,
   undetermined,
 } from '../../src/base/wire_errors.js';
-import { EngineError, isCorruptionError } from '../../src/engine/engine.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
-import type { EntryTiming, Group, ProposalOutcome } from '../../src/multiraft/host.js';
+import type { Group } from '../../src/multiraft/host.js';
 import { ForwardError } from '../../src/multiraft/turn/forwarding.js';
 import type { Command } from '../../src/wire/entry_codec.js';
 import {
@@ -31,15 +28,11 @@ import {
   encodeErrorResult,
   encodeOp,
   encodeResult,
-  encodeRunResult,
-  encodeWriteResult,
-  encodeWritten,
   type Mutation,
   OpKind,
   ResultKind,
   WireError,
   type WireOp,
-  type WireResult,
 } from '../../src/wire/kv_codec.js';
 import {
   authorizeOperation,
@@ -54,7 +47,6 @@ import type { RequestMeter } from '../activity/request_meter.js';
 import {
   busyRetryAfterMs,
   engineBacklogBytesMax,
-  immediateResultsMax,
   opTimeoutDefaultMs,
   opTimeoutMaxMs,
   writeBytesMax,
@@ -62,39 +54,30 @@ import {
 import { HistoryService } from '../history/history_service.js';
 import { ReadSnapshots } from '../history/read_snapshots.js';
 import { LoadMeter } from '../load_meter.js';
-import { type KeyspaceLimiter, KeyspaceLimiters } from '../quotas/keyspace_limiter.js';
-import { grows, mayGrow } from '../quotas/write_growth.js';
+import { KeyspaceLimiters } from '../quotas/keyspace_limiter.js';
+import { mayGrow } from '../quotas/write_growth.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { getEpoch } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import { ShardWrite, writeWeight } from '../shard/shard_write.js';
-import type { WriteOutcome } from '../shard/write_outcome.js';
+import { ShardWrite } from '../shard/shard_write.js';
 import type { StoreParts } from '../store_parts.js';
 import { Watches } from '../watches/watches.js';
 import { type Caller, DeadlineWheel, KvCall, type LockListener, noKvCounts } from './kv_call.js';
 import { checkKeys, checkSpan, checkVersion, checkWrite, writeTooLarge } from './kv_checks.js';
 import { KvReads } from './kv_reads.js';
+import { KvWrites } from './kv_writes.js';
 import { ReadBatcher } from './read_batcher.js';
 import { type Load, StoreAdmission } from './store_admission.js';
-import { type FinalOutcome, finalOutcomes, followingCommands, isPlainRun, assignRevisions } from './write_run.js';
-import { droppedError, epochError, leaderError, needsLeader, routedByEpoch } from './wrong_replica.js';
+import { followingCommands } from './write_run.js';
+import { epochError, leaderError, needsLeader, routedByEpoch } from './wrong_replica.js';
 import type { ClusterClock } from '../clock/cluster_clock.js';
 import { RevisionBounds } from '../clock/revision_bounds.js';
 import { checkTime } from './time_checks.js';
 import { addsData } from '../shard/adds_data.js';
 import { Reservations } from '../transactions/reservations.js';
-import { lateCommitToResult, statusToResult } from '../../src/wire/transaction_status.js';
 
 const noCommands: readonly Command[] = [];
 const linearizableGet = { kind: OpKind.get, consistency: Consistency.LINEARIZABLE };
-
-/** The default fields of a WriteResult. */
-const emptyWriteResult = { applied: false, current: null, revision: 0, failedChecks: [], findings: [] } as const;
-
-const foldErrors = {
-  NOT_A_COUNTER: 'the value is not a counter; counters are created by increment(), sum(), min() or max()',
-  COUNTER_OVERFLOW: 'the sum overflows a signed 64-bit integer; the counter is unchanged',
-} as const;
 
 /** The identity for forwarded operations. The forwarding store has already authorized the client. */
 const otherStore: Identity = Object.freeze({ kind: 'server', role: 'store' });
@@ -141,11 +124,11 @@ export class KvService {
   diskFull = false;
   /** When true, new operations are rejected and those in flight continue. */
   stopping = false;
-  readonly #runtime: Runtime;
   readonly #replicas: Replicas;
   readonly #access: StoreAccess;
   readonly #batcher: ReadBatcher;
   readonly #reads: KvReads;
+  readonly #writes: KvWrites;
   readonly #revisionBounds: RevisionBounds;
   /** Used outside the hot path. */
   readonly #options: KvServiceOptions;
@@ -154,7 +137,6 @@ export class KvService {
     const { runtime, replicas, access } = options;
     this.clusterId = options.clusterId;
     this.storeId = options.storeId;
-    this.#runtime = runtime;
     this.#replicas = replicas;
     this.#access = access;
     this.lockConflict = options.lockConflict;
@@ -174,6 +156,8 @@ export class KvService {
     const { deadlines, admission } = this;
     const batcher = this.#batcher;
     const revisionBounds = this.#revisionBounds;
+    const auditOutcome = this.#auditOutcome.bind(this);
+    this.#writes = new KvWrites({ runtime, replicas, context: this, batcher, auditOutcome, fatal: options.fatal });
     this.history = new HistoryService({ ...options, batcher, deadlines, revisionBounds });
     this.readSnapshots = new ReadSnapshots({ ...options, admission, deadlines });
     this.#options = options;
@@ -374,36 +358,10 @@ export class KvService {
           );
     if ('message' in following) return following;
     return this.#admit(op, caller, machine, group, (call) => {
-      if (limiter?.isQuotaReached === true && mayGrow(write)) this.#writeAtQuota(call, write, following, limiter);
-      else this.#startWrite(call, write, following);
+      if (limiter?.isQuotaReached === true && mayGrow(write))
+        this.#writes.startAtQuota(call, write, following, limiter);
+      else this.#writes.start(call, write, following);
     });
-  }
-
-  #startWrite(call: KvCall, write: ShardWrite, following: readonly Command[]): void {
-    this.counters.writes += 1 + following.length;
-    call.key = write.keys[0] ?? write.checkKeys[0];
-    this.meter.countWrite(call, write.keys, 1 + following.length);
-    this.#auditOutcome(call, write.mutations);
-    if (this.reservations.isIdle) this.#write(call, write, following);
-    else this.reservations.admit(call, write, () => this.#write(call, write, following));
-  }
-
-  /** Starts a write to a keyspace at its quota, unless the write would increase its size. */
-  #writeAtQuota(call: KvCall, write: ShardWrite, following: readonly Command[], limiter: KeyspaceLimiter): void {
-    grows(this.#replicas.engine, write)
-      .then(
-        (isGrowing) => {
-          if (call.isDone) return;
-          if (isGrowing) call.fail(limiter.rejectForQuota());
-          else this.#startWrite(call, write, following);
-        },
-        (error: unknown) => {
-          if (!(error instanceof EngineError)) throw error;
-          if (isCorruptionError(error)) this.#replicas.reportCorruption(call.machine.shardId, call.machine.replicaId);
-          call.fail(serverIsBusy('engine_reads', busyRetryAfterMs));
-        },
-      )
-      .catch(this.#options.fatal);
   }
 
   #admit(
@@ -419,99 +377,6 @@ export class KvService {
     this.deadlines.add(call, opTimeoutMs(op));
     start(call);
     return null;
-  }
-
-  /** `following` holds the remaining commands of a write run. */
-  #write(call: KvCall, write: ShardWrite, following: readonly Command[]): void {
-    call.proposed = true;
-    call.enter('commit');
-    const { writes } = this.admission;
-    const beganMs = this.#runtime.nowMs();
-    writes.enter();
-    // Pending writes are limited by their encoded size. Many small mutations take far more memory when
-    // decoded.
-    const content = write.mutations.length <= 1 ? write : undefined;
-    const command: Command = { kind: 'write', bytes: call.op.body, content, weight: writeWeight(write) };
-    const done = (outcome: ProposalOutcome, timing?: EntryTiming): void => {
-      writes.leave();
-      if (timing !== undefined) call.replicated(timing);
-      if (outcome.status === 'applied') {
-        const nowMs = this.#runtime.nowMs();
-        writes.observe(beganMs, nowMs);
-        this.load.writes.add(nowMs - beganMs);
-        if (following.length === 0) this.#finishWrite(call, write, following, outcome.result as WriteOutcome);
-        else this.#finishRun(call, write, following, outcome.result as [WriteOutcome, ...WriteOutcome[]]);
-      } else if (outcome.status === 'dropped') {
-        // A dropped proposal is not a latency sample.
-        call.fail(droppedError(call, outcome.reason, outcome.leaderId));
-      } else call.fail(undetermined(call.op.shardId, call.machine.findHost(outcome.leaderId)));
-    };
-    if (following.length === 0) call.group.propose(command, done);
-    else call.group.proposeAtomically([command, ...following], done);
-  }
-
-  #finishRun(
-    call: KvCall,
-    write: ShardWrite,
-    following: readonly Command[],
-    [first, ...rest]: readonly [WriteOutcome, ...WriteOutcome[]],
-  ): void {
-    const outcomes = isPlainRun(write, following) ? [] : finalOutcomes([first, ...rest]);
-    if (outcomes.length > 0) {
-      for (const { kind } of outcomes) if (kind === 'conflict') this.meter.countConflict(call.machine, call.key);
-      const finish = (): void => call.complete(ResultKind.run, encodeRunResult(outcomes.map(toRunEntry)));
-      // The response may be large, so it waits until its client has capacity for it.
-      if (outcomes.length * write.mutations.length <= immediateResultsMax) finish();
-      else this.#batcher.respondFromMemory({ call, engineKeys: [], finish });
-      return;
-    }
-    if (first.kind !== 'written') {
-      this.#finishWrite(call, write, following, first);
-      return;
-    }
-    const result = {
-      ...emptyWriteResult,
-      applied: true,
-      revision: first.revision,
-      followingRevisions: assignRevisions(rest),
-    };
-    call.complete(ResultKind.write, encodeWriteResult(result));
-  }
-
-  #finishWrite(call: KvCall, write: ShardWrite, following: readonly Command[], result: WriteOutcome): void {
-    const { machine } = call;
-    if (result.kind === 'keyNotInShard') call.fail(epochError(this.#replicas, machine));
-    else if (result.kind === 'conflict') {
-      this.meter.countConflict(machine, write.checkKeys[result.failedChecks[0] ?? -1] ?? call.key);
-      // The response may contain a large value.
-      const finish = (): void => call.complete(ResultKind.write, encodeWriteResult({ ...emptyWriteResult, ...result }));
-      this.#batcher.respondFromMemory({ call, engineKeys: [], finish });
-    } else if (result.kind !== 'locked') {
-      // A small write can have a large response: the results of an earlier attempt, or a transaction's keys.
-      const items =
-        result.kind === 'written'
-          ? result.findings
-          : result.kind === 'status' && result.status.kind === 'committed'
-            ? result.status.keys
-            : [];
-      if (result.kind === 'written' && write.step === null) this.reservations.committed(machine.shardId, write);
-      if (items.length <= immediateResultsMax) this.#respondToWrite(call, result);
-      else this.#batcher.respondFromMemory({ call, engineKeys: [], finish: () => this.#respondToWrite(call, result) });
-    } else if (write.step === null) {
-      call.proposed = false;
-      call.waitForLock(result, () => this.#write(call, write, following), [...write.keys, ...write.checkKeys]);
-    } else {
-      // A transaction may hold locks itself, so it fails instead of waiting. This prevents deadlocks.
-      this.lockConflict(machine, result);
-      call.failAsLocked(result.key);
-    }
-  }
-
-  #respondToWrite(call: KvCall, result: Parameters<typeof encodeWriteResponse>[0]): void {
-    const response = encodeWriteResponse(result, call.machine.shardId);
-    if (response === null) this.#options.fatal(new Error(`a client write had the unexpected outcome ${result.kind}`));
-    else if (Buffer.isBuffer(response)) call.complete(ResultKind.write, response);
-    else call.fail(response);
   }
 
   /** On a follower, forwards the operation if the caller allows it, and otherwise returns NotLeader. */
@@ -605,49 +470,4 @@ function findSpanError(
 
 function opTimeoutMs(op: WireOp): number {
   return op.timeoutMs === 0 ? opTimeoutDefaultMs : Math.min(op.timeoutMs, opTimeoutMaxMs);
-}
-
-function counterError({ reason, key }: Extract<WriteOutcome, { kind: 'counterFailed' }>): TypedError {
-  return { message: foldErrors[reason], detail: { $case: 'failedPrecondition', value: { reason, storeIds: [], key } } };
-}
-
-/** Encodes the outcome of one write of a run. */
-function toRunEntry(outcome: FinalOutcome): WireResult {
-  if (outcome.kind === 'counterFailed')
-    return { id: 0, kind: ResultKind.error, body: encodeErrorResult(counterError(outcome)) };
-  const result = { ...emptyWriteResult, ...outcome, applied: outcome.kind === 'written' };
-  return { id: 0, kind: ResultKind.write, body: encodeWriteResult(result) };
-}
-
-/** Returns the encoded WriteResult or error, or null for an outcome that a client write cannot have. */
-function encodeWriteResponse(
-  result: Exclude<WriteOutcome, { kind: 'keyNotInShard' | 'conflict' | 'locked' }>,
-  shardId: number,
-): Buffer | TypedError | null {
-  switch (result.kind) {
-    case 'written': {
-      const { revision, findings } = result;
-      if (findings.length === 0) return encodeWritten(revision);
-      return encodeWriteResult({ ...emptyWriteResult, applied: true, revision, findings });
-    }
-    case 'late':
-      return encodeWriteResult(lateCommitToResult(result.clock));
-    case 'status':
-      return encodeWriteResult(statusToResult(result.status));
-    case 'released':
-      return encodeWriteResult({ ...emptyWriteResult, ...result, applied: true });
-    case 'counterFailed':
-      return counterError(result);
-    case 'sessionExpired':
-      return sessionExpired(result.sessionId);
-    case 'removed':
-      // An earlier entry removed this replica. The others apply the write.
-      return undetermined(shardId, 0);
-    case 'split':
-    case 'refused':
-    case 'changed':
-    case 'checksum':
-    case 'repairTime':
-      return null;
-  }
 }

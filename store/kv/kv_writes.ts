@@ -1,0 +1,235 @@
+import type { Runtime } from '../../src/base/runtime.js';
+import { serverIsBusy, sessionExpired, type TypedError, undetermined } from '../../src/base/wire_errors.js';
+import { EngineError, isCorruptionError } from '../../src/engine/engine.js';
+import type { EntryTiming, ProposalOutcome } from '../../src/multiraft/host.js';
+import type { Command } from '../../src/wire/entry_codec.js';
+import {
+  encodeErrorResult,
+  encodeRunResult,
+  encodeWriteResult,
+  encodeWritten,
+  ResultKind,
+  type WireResult,
+} from '../../src/wire/kv_codec.js';
+import { lateCommitToResult, statusToResult } from '../../src/wire/transaction_status.js';
+import { busyRetryAfterMs, immediateResultsMax } from '../limits.js';
+import type { LoadMeter } from '../load_meter.js';
+import type { KeyspaceLimiter } from '../quotas/keyspace_limiter.js';
+import { grows } from '../quotas/write_growth.js';
+import type { Replicas } from '../replicas/replicas.js';
+import { type ShardWrite, writeWeight } from '../shard/shard_write.js';
+import type { WriteOutcome } from '../shard/write_outcome.js';
+import type { Reservations } from '../transactions/reservations.js';
+import type { KvCall, KvCallContext } from './kv_call.js';
+import type { ReadBatcher } from './read_batcher.js';
+import { assignRevisions, type FinalOutcome, finalOutcomes, isPlainRun } from './write_run.js';
+import { droppedError, epochError } from './wrong_replica.js';
+
+/** The default fields of a WriteResult. */
+const emptyWriteResult = { applied: false, current: null, revision: 0, failedChecks: [], findings: [] } as const;
+
+const foldErrors = {
+  NOT_A_COUNTER: 'the value is not a counter; counters are created by increment(), sum(), min() or max()',
+  COUNTER_OVERFLOW: 'the sum overflows a signed 64-bit integer; the counter is unchanged',
+} as const;
+
+interface WriteContext extends KvCallContext {
+  readonly load: LoadMeter;
+  readonly reservations: Reservations;
+}
+
+export interface KvWritesOptions {
+  readonly runtime: Runtime;
+  readonly replicas: Replicas;
+  readonly context: WriteContext;
+  readonly batcher: ReadBatcher;
+  /** Records the outcome of the call in the audit log, if the write needs it. */
+  readonly auditOutcome: (call: KvCall, mutations: ShardWrite['mutations']) => void;
+  readonly fatal: (error: unknown) => void;
+}
+
+/** Proposes writes that the KV service has validated and admitted, and responds with their outcomes. */
+export class KvWrites {
+  readonly #runtime: Runtime;
+  readonly #replicas: Replicas;
+  readonly #context: WriteContext;
+  readonly #batcher: ReadBatcher;
+  readonly #auditOutcome: KvWritesOptions['auditOutcome'];
+  readonly #fatal: KvWritesOptions['fatal'];
+
+  constructor(options: KvWritesOptions) {
+    this.#runtime = options.runtime;
+    this.#replicas = options.replicas;
+    this.#context = options.context;
+    this.#batcher = options.batcher;
+    this.#auditOutcome = options.auditOutcome;
+    this.#fatal = options.fatal;
+  }
+
+  start(call: KvCall, write: ShardWrite, following: readonly Command[]): void {
+    this.#context.counters.writes += 1 + following.length;
+    call.key = write.keys[0] ?? write.checkKeys[0];
+    this.#context.meter.countWrite(call, write.keys, 1 + following.length);
+    this.#auditOutcome(call, write.mutations);
+    if (this.#context.reservations.isIdle) this.#write(call, write, following);
+    else this.#context.reservations.admit(call, write, () => this.#write(call, write, following));
+  }
+
+  /** Starts a write to a keyspace at its quota, unless the write would increase its size. */
+  startAtQuota(call: KvCall, write: ShardWrite, following: readonly Command[], limiter: KeyspaceLimiter): void {
+    grows(this.#replicas.engine, write)
+      .then(
+        (isGrowing) => {
+          if (call.isDone) return;
+          if (isGrowing) call.fail(limiter.rejectForQuota());
+          else this.start(call, write, following);
+        },
+        (error: unknown) => {
+          if (!(error instanceof EngineError)) throw error;
+          if (isCorruptionError(error)) this.#replicas.reportCorruption(call.machine.shardId, call.machine.replicaId);
+          call.fail(serverIsBusy('engine_reads', busyRetryAfterMs));
+        },
+      )
+      .catch(this.#fatal);
+  }
+
+  /** `following` holds the remaining commands of a write run. */
+  #write(call: KvCall, write: ShardWrite, following: readonly Command[]): void {
+    call.proposed = true;
+    call.enter('commit');
+    const { writes } = this.#context.admission;
+    const beganMs = this.#runtime.nowMs();
+    writes.enter();
+    // Pending writes are limited by their encoded size. Many small mutations take far more memory when
+    // decoded.
+    const content = write.mutations.length <= 1 ? write : undefined;
+    const command: Command = { kind: 'write', bytes: call.op.body, content, weight: writeWeight(write) };
+    const done = (outcome: ProposalOutcome, timing?: EntryTiming): void => {
+      writes.leave();
+      if (timing !== undefined) call.replicated(timing);
+      if (outcome.status === 'applied') {
+        const nowMs = this.#runtime.nowMs();
+        writes.observe(beganMs, nowMs);
+        this.#context.load.writes.add(nowMs - beganMs);
+        if (following.length === 0) this.#finishWrite(call, write, following, outcome.result as WriteOutcome);
+        else this.#finishRun(call, write, following, outcome.result as [WriteOutcome, ...WriteOutcome[]]);
+      } else if (outcome.status === 'dropped') {
+        // A dropped proposal is not a latency sample.
+        call.fail(droppedError(call, outcome.reason, outcome.leaderId));
+      } else call.fail(undetermined(call.op.shardId, call.machine.findHost(outcome.leaderId)));
+    };
+    if (following.length === 0) call.group.propose(command, done);
+    else call.group.proposeAtomically([command, ...following], done);
+  }
+
+  #finishRun(
+    call: KvCall,
+    write: ShardWrite,
+    following: readonly Command[],
+    [first, ...rest]: readonly [WriteOutcome, ...WriteOutcome[]],
+  ): void {
+    const outcomes = isPlainRun(write, following) ? [] : finalOutcomes([first, ...rest]);
+    if (outcomes.length > 0) {
+      for (const { kind } of outcomes)
+        if (kind === 'conflict') this.#context.meter.countConflict(call.machine, call.key);
+      const finish = (): void => call.complete(ResultKind.run, encodeRunResult(outcomes.map(toRunEntry)));
+      // The response may be large, so it waits until its client has capacity for it.
+      if (outcomes.length * write.mutations.length <= immediateResultsMax) finish();
+      else this.#batcher.respondFromMemory({ call, engineKeys: [], finish });
+      return;
+    }
+    if (first.kind !== 'written') {
+      this.#finishWrite(call, write, following, first);
+      return;
+    }
+    const result = {
+      ...emptyWriteResult,
+      applied: true,
+      revision: first.revision,
+      followingRevisions: assignRevisions(rest),
+    };
+    call.complete(ResultKind.write, encodeWriteResult(result));
+  }
+
+  #finishWrite(call: KvCall, write: ShardWrite, following: readonly Command[], result: WriteOutcome): void {
+    const { machine } = call;
+    if (result.kind === 'keyNotInShard') call.fail(epochError(this.#replicas, machine));
+    else if (result.kind === 'conflict') {
+      this.#context.meter.countConflict(machine, write.checkKeys[result.failedChecks[0] ?? -1] ?? call.key);
+      // The response may contain a large value.
+      const finish = (): void => call.complete(ResultKind.write, encodeWriteResult({ ...emptyWriteResult, ...result }));
+      this.#batcher.respondFromMemory({ call, engineKeys: [], finish });
+    } else if (result.kind !== 'locked') {
+      // A small write can have a large response: the results of an earlier attempt, or a transaction's keys.
+      const items =
+        result.kind === 'written'
+          ? result.findings
+          : result.kind === 'status' && result.status.kind === 'committed'
+            ? result.status.keys
+            : [];
+      if (result.kind === 'written' && write.step === null)
+        this.#context.reservations.committed(machine.shardId, write);
+      if (items.length <= immediateResultsMax) this.#respondToWrite(call, result);
+      else this.#batcher.respondFromMemory({ call, engineKeys: [], finish: () => this.#respondToWrite(call, result) });
+    } else if (write.step === null) {
+      call.proposed = false;
+      call.waitForLock(result, () => this.#write(call, write, following), [...write.keys, ...write.checkKeys]);
+    } else {
+      // A transaction may hold locks itself, so it fails instead of waiting. This prevents deadlocks.
+      this.#context.lockConflict(machine, result);
+      call.failAsLocked(result.key);
+    }
+  }
+
+  #respondToWrite(call: KvCall, result: Parameters<typeof encodeWriteResponse>[0]): void {
+    const response = encodeWriteResponse(result, call.machine.shardId);
+    if (response === null) this.#fatal(new Error(`a client write had the unexpected outcome ${result.kind}`));
+    else if (Buffer.isBuffer(response)) call.complete(ResultKind.write, response);
+    else call.fail(response);
+  }
+}
+
+function counterError({ reason, key }: Extract<WriteOutcome, { kind: 'counterFailed' }>): TypedError {
+  return { message: foldErrors[reason], detail: { $case: 'failedPrecondition', value: { reason, storeIds: [], key } } };
+}
+
+/** Encodes the outcome of one write of a run. */
+function toRunEntry(outcome: FinalOutcome): WireResult {
+  if (outcome.kind === 'counterFailed')
+    return { id: 0, kind: ResultKind.error, body: encodeErrorResult(counterError(outcome)) };
+  const result = { ...emptyWriteResult, ...outcome, applied: outcome.kind === 'written' };
+  return { id: 0, kind: ResultKind.write, body: encodeWriteResult(result) };
+}
+
+/** Returns the encoded WriteResult or error, or null for an outcome that a client write cannot have. */
+function encodeWriteResponse(
+  result: Exclude<WriteOutcome, { kind: 'keyNotInShard' | 'conflict' | 'locked' }>,
+  shardId: number,
+): Buffer | TypedError | null {
+  switch (result.kind) {
+    case 'written': {
+      const { revision, findings } = result;
+      if (findings.length === 0) return encodeWritten(revision);
+      return encodeWriteResult({ ...emptyWriteResult, applied: true, revision, findings });
+    }
+    case 'late':
+      return encodeWriteResult(lateCommitToResult(result.clock));
+    case 'status':
+      return encodeWriteResult(statusToResult(result.status));
+    case 'released':
+      return encodeWriteResult({ ...emptyWriteResult, ...result, applied: true });
+    case 'counterFailed':
+      return counterError(result);
+    case 'sessionExpired':
+      return sessionExpired(result.sessionId);
+    case 'removed':
+      // An earlier entry removed this replica. The others apply the write.
+      return undetermined(shardId, 0);
+    case 'split':
+    case 'refused':
+    case 'changed':
+    case 'checksum':
+    case 'repairTime':
+      return null;
+  }
+}
