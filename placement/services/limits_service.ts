@@ -14,7 +14,8 @@ export async function setLimits(
   const { keyspaceId } = state.keyspaces.findNamed(name);
   const { active } = state.clusterVersion;
   if (active < keyspaceLimitsVersion) {
-    const problem = `keyspace limits need cluster version ${keyspaceLimitsVersion}, but the cluster has version ${active}`;
+    const requirement = `keyspace limits need cluster version ${keyspaceLimitsVersion}`;
+    const problem = `${requirement}, but the cluster has version ${active}`;
     rejectPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);
   }
   await proposer.propose({ kind: 'setKeyspaceLimits', keyspaceId, storageBytes, requestsPerSecond });

@@ -21,7 +21,8 @@ export function findMachineWarnings(state: ClusterState): HealthWarning[] {
   const warnings = [...machines.values()].flatMap((storeIds) => {
     const shards = storeIds.length === 1 ? 0 : countDependentShards(state, storeIds);
     if (shards === 0) return [];
-    const risk = `stores ${storeIds.join(', ')} run on one machine, and ${plural(shards, 'shard')} would lose the quorum with it`;
+    const cause = `stores ${storeIds.join(', ')} run on one machine`;
+    const risk = `${cause}, and ${plural(shards, 'shard')} would lose the quorum with it`;
     return [{ problem: `${risk}: add stores on other machines`, command: 'skerry store list' }];
   });
   if (warnings.length <= listedMachinesMax) return warnings;

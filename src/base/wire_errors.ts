@@ -163,9 +163,9 @@ export const quotaExceededReason = 'QUOTA_EXCEEDED';
 export const keyspaceRateLimit = 'keyspace_rate';
 
 export function quotaExceeded(keyspace: string, quotaBytes: number): TypedError {
-  const problem = `keyspace ${keyspace} has reached its storage quota of ${quotaBytes} bytes, so the write was rejected`;
+  const problem = `keyspace ${keyspace} has reached its storage quota of ${quotaBytes} bytes`;
   const remedy = 'delete data, or raise the quota with `skerry keyspace limits set`';
-  return failedPrecondition(quotaExceededReason, `${problem}: ${remedy}`);
+  return failedPrecondition(quotaExceededReason, `${problem}, so the write was rejected: ${remedy}`);
 }
 
 export function rateLimited(keyspace: string, requestsPerSecond: number, retryAfterMs: number): TypedError {

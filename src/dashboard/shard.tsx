@@ -18,7 +18,8 @@ export const shard: View<'shard'> = {
         <bdi>{keyText(start, isHash)}</bdi>
         {' up to '}
         <bdi>{end.hex === '' ? 'the end of the keyspace' : keyText(end, isHash)}</bdi>
-        {`. ${count(load.keys)} keys, ${bytes(load.bytes)}, ${count(load.readsPerS)} reads/s, ${count(load.writesPerS)} writes/s.`}
+        {`. ${count(load.keys)} keys, ${bytes(load.bytes)}, `}
+        {`${count(load.readsPerS)} reads/s, ${count(load.writesPerS)} writes/s.`}
       </p>
       <p class="summary">
         <a href={linkTo('data', { keyspace, from: start.hex })}>Browse entries</a>

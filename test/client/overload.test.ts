@@ -163,7 +163,8 @@ for (const [clients, servedPerMs] of [
   [8, 2],
 ] as const) {
   t.test(
-    `${clients} clients at three times a store's capacity (${servedPerMs} per ms) build no queue that outlasts their timeouts`,
+    `${clients} clients at three times a store's capacity (${servedPerMs} per ms) ` +
+      'build no queue that outlasts their timeouts',
     async (t) => {
       const world = new World(clients);
       const seconds = 6;

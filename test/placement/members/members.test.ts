@@ -80,7 +80,8 @@ t.test('a member that is down is a health issue until it is back', async (t) => 
   disconnected.powerCut();
   await cluster.until('it is missed', async () => (await problems()).length > 0);
   t.match(await problems(), [
-    `placement member ${disconnected.memberId} at ${disconnected.name} does not respond: start it again; skerry-placement --config`,
+    `placement member ${disconnected.memberId} at ${disconnected.name} does not respond: ` +
+      'start it again; skerry-placement --config',
   ]);
   disconnected.boot();
   await cluster.until('all is well again', async () => (await problems()).length === 0);
