@@ -1,6 +1,6 @@
 import { decodeKey, endOfPrefix, hasPrefix, inRange, rangesOverlap } from '../base/encoded_key.js';
 import { forEachBounded } from '../client/bounded.js';
-import type { ClientMutation, SkerryClient } from '../client/index.js';
+import { type ClientMutation, type SkerryClient, SkerryError } from '../client/index.js';
 import { isLock } from '../client/locks/is_lock.js';
 import { PlacementPolicy } from '../gen/skerry/v1/admin.js';
 import { Partitioning } from '../gen/skerry/v1/meta.js';
@@ -100,16 +100,22 @@ async function readDeletedRanges(target: BackupTarget, plan: RestorePlan, progre
 /** Creates the keyspace pre-split as in the backup, so that all stores share the load from the start. */
 async function createKeyspace(
   { admin }: BackupCluster,
-  { isHash, replicas, policy, shards }: SavedKeyspace,
+  { name: savedName, isHash, replicas, policy, shards }: SavedKeyspace,
   { name, policies, prefix = noBytes }: RestoreOptions,
 ): Promise<void> {
   const starts = shards.slice(1).map(({ start }) => Buffer.from(start, 'base64'));
   const splitKeys = starts.filter((key) => inRange(key, prefix, endOfPrefix(prefix)));
-  await admin.createKeyspace(name, {
-    ...(policies ? { policy: PlacementPolicy.decode(Buffer.from(policy, 'base64')) } : { replicas }),
-    wait: true,
-    ...(isHash ? { shards: shards.length } : { splitKeys }),
-  });
+  try {
+    await admin.createKeyspace(name, {
+      ...(policies ? { policy: PlacementPolicy.decode(Buffer.from(policy, 'base64')) } : { replicas }),
+      wait: true,
+      ...(isHash ? { shards: shards.length } : { splitKeys }),
+    });
+  } catch (error) {
+    if (!(error instanceof SkerryError) || error.code !== 'ALREADY_EXISTS') throw error;
+    const remedy = `restore it under another name with --keyspace ${savedName} --as NAME, or drop the existing one first`;
+    throw new SkerryError(error.code, `${error.message}: ${remedy}`, { details: error.details, cause: error });
+  }
 }
 
 interface RestoreContext extends RestoreOptions {

@@ -101,7 +101,7 @@ export async function planPointInTime(
   for (let attempt = 1; attempt <= archiveListingsMax; attempt++) {
     const windows = (await findWindows(target, backups)).filter(({ keyspace }) => keyspace.name === name);
     const window = windows.findLast((one) => contains(one, point));
-    if (window === undefined) throw outsideArchive(name, windows, formatTime);
+    if (window === undefined) throw outsideArchive(name, windows, point, formatTime);
     const revision = revisionAt(window, point);
     const count =
       window.first.revision < revision ? window.segments.findIndex(({ cut }) => cut.revision >= revision) + 1 : 0;
@@ -145,7 +145,26 @@ function revisionAt({ first, last, segments }: RestoreWindow, point: RestorePoin
   return Math.min(last.revision, Math.max(before.revision, point.timeMs * 1000));
 }
 
-function outsideArchive(name: string, windows: readonly RestoreWindow[], formatTime: (timeMs: number) => string) {
+function isAfter({ last }: RestoreWindow, point: RestorePoint): boolean {
+  if (point === 'latest') return false;
+  return 'revision' in point ? point.revision > last.revision : point.timeMs > last.timeMs;
+}
+
+function suggestRemedy(windows: readonly RestoreWindow[], point: RestorePoint): string {
+  if (windows.every(({ segments }) => segments.length === 0)) {
+    return '; `skerry backup create --continuous` archives the changes between backups';
+  }
+  // Directly after a mistake, the moment before it has usually not been archived yet.
+  const isTooRecent = windows.every((window) => isAfter(window, point));
+  return isTooRecent ? '; wait until a running continuous backup has archived that point, or use --at latest' : '';
+}
+
+function outsideArchive(
+  name: string,
+  windows: readonly RestoreWindow[],
+  point: RestorePoint,
+  formatTime: (timeMs: number) => string,
+) {
   const periods = mergeWindows(windows).map(({ first, last }) =>
     first.timeMs === last.timeMs
       ? `at ${formatTime(first.timeMs)}`
@@ -155,7 +174,5 @@ function outsideArchive(name: string, windows: readonly RestoreWindow[], formatT
     periods.length === 0
       ? `there is no consistent backup of keyspace ${name} at this location`
       : `that point is outside the archive of keyspace ${name}, which is available ${periods.join(', and ')}`;
-  const isArchived = windows.some(({ segments }) => segments.length > 0);
-  const remedy = isArchived ? '' : '; `skerry backup create --continuous` archives the changes between backups';
-  return new BackupError('NOT_FOUND', `${problem}${remedy}`);
+  return new BackupError('NOT_FOUND', `${problem}${suggestRemedy(windows, point)}`);
 }

@@ -86,9 +86,10 @@ t.test('every archived point in time can be restored, by time or revision and fo
   t.same(await restore({ revision }), entries);
   t.same(await restore({ revision }, Buffer.from('order/')), entries.slice(1));
   t.same(await restore('latest'), []);
-  const window = new RegExp(`outside the archive .* available from \\S+ to ${iso(writer.position.timeMs)}$`);
-  for (const timeMs of [cluster.now() - hourMs, cluster.now() + 1]) {
-    await t.rejects(restore({ timeMs }), { code: 'NOT_FOUND', message: window });
+  const window = `outside the archive .* available from \\S+ to ${iso(writer.position.timeMs)}`;
+  await t.rejects(restore({ timeMs: cluster.now() - hourMs }), { code: 'NOT_FOUND', message: RegExp(`${window}$`) });
+  for (const point of [{ timeMs: cluster.now() + 1 }, { revision: writer.position.revision + 1 }]) {
+    await t.rejects(restore(point), { code: 'NOT_FOUND', message: RegExp(`${window}; wait .* --at latest$`) });
   }
 });
 

@@ -51,6 +51,23 @@ t.test('all keys are restored except locks and their wait queues', async (t) => 
   await waiting;
 });
 
+t.test('a restore into an existing keyspace changes nothing and names the remedy', async (t) => {
+  const { cluster, saved } = await clusterFor(t);
+  const kv = await cluster.connect();
+  await kv.set('a', 'saved');
+  const target = memoryTarget();
+  const plan = planBackup(await createBackup(saved, target, fullBackup), 'default');
+  await kv.set('a', 'current');
+  await t.rejects(
+    restoreKeyspace(saved, target, plan, { name: 'default', policies: false, progress: () => undefined }),
+    {
+      code: 'ALREADY_EXISTS',
+      message: /"default" already exists.* --keyspace default --as NAME/,
+    },
+  );
+  t.equal((await kv.get('a')).value, 'current');
+});
+
 t.test('only one of two simultaneous backups runs', async (t) => {
   const { cluster, saved } = await clusterFor(t);
   const kv = await cluster.connect();
