@@ -22,7 +22,12 @@ async function warmUp(cluster: MockServers, client: SkerryClient): Promise<void>
 t.test('a write that certainly had no effect fails with DEADLINE_EXCEEDED and names the last failure', async (t) => {
   const { cluster, client } = await setUp(t);
   cluster.fault = () => notLeader;
-  const error = await errorOf(client.set('k', 'x', { timeoutMs: 3_000 }));
+  const write = (key: string) => errorOf(client.set(key, 'x', { timeoutMs: 3_000 }));
+  let error = await write('k');
+  // If an attempt is in flight at the deadline, the client cannot be certain, so that write shows nothing.
+  for (let left = 5; left > 0 && error.message.includes('it was waiting for a response'); left--) {
+    error = await write(`k${left}`);
+  }
   t.equal(error.code, 'DEADLINE_EXCEEDED');
   t.equal(error.retryable, true);
   t.match(error.message, /notLeader/);

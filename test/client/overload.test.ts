@@ -334,3 +334,13 @@ t.test('an operation with less time left than the minimum latency is not sent', 
   t.equal(world.lastError?.code, 'DEADLINE_EXCEEDED');
   t.match(world.lastError?.message, /^not sent: /);
 });
+
+t.test('a retry that is not sent for lack of time names the last failure', async (t) => {
+  const world = new World();
+  world.write(1_000);
+  world.refuse('apply_backlog', 100);
+  while (world.nowMs < 999) world.pass();
+  world.nowMs += 0.5;
+  world.flush();
+  t.match(world.lastError, { code: 'DEADLINE_EXCEEDED', message: /^not sent: .*serverIsBusy/ });
+});

@@ -65,9 +65,12 @@ export function noSessionError(operation: Operation): SkerryError {
   return timeoutError(operation, `timed out: ${cause} (a majority of the placement members must be running)`);
 }
 
+function describeLastFailure({ lastFailure: failure }: Operation): string {
+  return failure === null ? '' : ` (last, store ${failure.storeId}: ${failure.kind}, ${failure.message})`;
+}
+
 export function deadlineError(operation: Operation): SkerryError {
-  const failure = operation.lastFailure;
-  const last = failure === null ? '' : ` (last, store ${failure.storeId}: ${failure.kind}, ${failure.message})`;
+  const last = describeLastFailure(operation);
   return timeoutError(
     operation,
     `timed out after ${plural(operation.attempts, 'attempt')}: ${describeWait[operation.state]}${last}`,
@@ -77,9 +80,10 @@ export function deadlineError(operation: Operation): SkerryError {
 /** The error for an operation that is not sent or retried, because a response would arrive too late. */
 export function tooLateError(operation: Operation, leftMs: number, neededMs: number): SkerryError {
   const left = Math.max(0, Math.round(leftMs));
+  const last = describeLastFailure(operation);
   return timeoutError(
     operation,
-    `not sent: ${left} ms are left and responses currently take at least ${Math.ceil(neededMs)} ms`,
+    `not sent: ${left} ms are left and responses currently take at least ${Math.ceil(neededMs)} ms${last}`,
   );
 }
 
