@@ -60,9 +60,12 @@ export function retryUntilDone<T>(what: string, attempt: () => Promise<T | null>
   });
 }
 
-/** Finds a shard with exactly three replicas. A fourth one would mean that a move is in progress. */
+/**
+ * Finds a shard that has a leader and exactly three replicas. A fourth one would mean that a move is in
+ * progress.
+ */
 export function wholeOne(shards: readonly ShardStatus[]): ShardStatus | undefined {
-  return shards.find((shard) => storesOf(shard).length === 3);
+  return shards.find((shard) => storesOf(shard).length === 3 && shard.route?.leaderStoreId !== 0);
 }
 
 export async function shardsOf(admin: AdminClient, keyspace: string): Promise<ShardStatus[]> {
