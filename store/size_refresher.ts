@@ -4,6 +4,7 @@ import { type Engine, isCorruptionError, type RangeSize } from '../src/engine/en
 import { dataRange } from '../src/engine/keys.js';
 import { partialSizeMin, sizeCountMsMax, sizeRefreshBusiestMax, sizeRefreshShardsMax } from './limits.js';
 import type { Replicas } from './replicas/replicas.js';
+import { getEpoch } from './shard/descriptor.js';
 import type { ShardStateMachine } from './shard/shard_state_machine.js';
 
 interface SizeRefresherOptions {
@@ -17,16 +18,17 @@ interface SizeRefresherOptions {
 /**
  * Estimates the sizes of the shards that this store leads, from which placement decides splits and merges.
  *
- * Each refresh first measures the shards with the most new writes, so that a growing shard splits on time
- * however many shards the store has. It then continues a round-robin pass over all shards.
+ * Each refresh first measures the shards that were split or merged, whose old size could cause another split.
+ * Next come those with the most new writes, so that a growing shard splits on time however many shards the
+ * store has. The refresh then continues a round-robin pass over all shards.
  *
  * The engine must count the rows of a shard once after every start, which takes many estimates. They are made
  * one at a time and within a time budget, so that counting does not slow down the reads of clients.
  */
 export class SizeRefresher {
   readonly #options: SizeRefresherOptions;
-  /** The write count of each shard when it was last measured. */
-  readonly #measuredWrites = new WeakMap<ShardStateMachine, number>();
+  /** The write count and the epoch version of each shard when it was last measured. */
+  readonly #measuredAt = new WeakMap<ShardStateMachine, { readonly writes: number; readonly version: number }>();
   /** The shards that the current pass has not reached yet, with the next one last. */
   #pass: ShardStateMachine[] = [];
   /** The time that this refresh has spent on shards that are not fully counted. */
@@ -44,13 +46,13 @@ export class SizeRefresher {
     this.#countingMs = 0;
     const led = [...this.#options.replicas.machines()].filter((machine) => this.#isLed(machine));
     const estimatesMax = Math.max(1, Math.floor(sizeRefreshShardsMax / Math.max(1, led.length)));
-    const busiest = this.#findBusiest(led);
-    for (const machine of busiest) await this.#measure(machine, estimatesMax);
+    const urgent = new Set([...led.filter((machine) => this.#isReshaped(machine)), ...this.#findBusiest(led)]);
+    for (const machine of urgent) await this.#measure(machine, estimatesMax);
     if (this.#pass.length === 0) this.#pass = led.reverse();
     for (let left = sizeRefreshShardsMax; left > 0; left--) {
       const machine = this.#pass.pop();
       if (machine === undefined) break;
-      if (!busiest.includes(machine)) await this.#measure(machine, estimatesMax);
+      if (!urgent.has(machine)) await this.#measure(machine, estimatesMax);
       if (this.#countingMs >= sizeCountMsMax) break;
     }
     this.#isRunning = false;
@@ -61,9 +63,14 @@ export class SizeRefresher {
     return replicas.machine(machine.shardId) === machine && replicas.group(machine.shardId)?.isLeader() === true;
   }
 
+  #isReshaped(machine: ShardStateMachine): boolean {
+    const version = this.#measuredAt.get(machine)?.version;
+    return version !== undefined && version !== getEpoch(machine.shard).version;
+  }
+
   #findBusiest(led: readonly ShardStateMachine[]): ShardStateMachine[] {
     const newWrites = (machine: ShardStateMachine): number =>
-      machine.writeCount - (this.#measuredWrites.get(machine) ?? 0);
+      machine.writeCount - (this.#measuredAt.get(machine)?.writes ?? 0);
     return led
       .filter((machine) => newWrites(machine) > 0)
       .sort((a, b) => newWrites(b) - newWrites(a))
@@ -79,7 +86,7 @@ export class SizeRefresher {
     const { runtime, engine, logger, replicas, measured } = this.#options;
     const { shardId, replicaId, shard } = machine;
     const { start, end } = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
-    this.#measuredWrites.set(machine, machine.writeCount);
+    this.#measuredAt.set(machine, { writes: machine.writeCount, version: getEpoch(shard).version });
     try {
       for (let left = estimatesMax; left > 0; left--) {
         const beganMs = runtime.nowMs();

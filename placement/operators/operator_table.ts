@@ -1,7 +1,7 @@
 import { assert } from '../../src/base/assert.js';
 import type { BlockingReason } from '../planning/blocking_reason.js';
 import { splitMergeRetryMs, moveCooldownMs, operatorHistoryMax, transferCooldownMs } from '../limits.js';
-import { shardSizesDefault } from '../planning/planning_settings.js';
+import { growingCooldownMs, shardSizesDefault } from '../planning/planning_settings.js';
 import { computePlanEffect, isFinished, type Operator, lockedShards } from './operator.js';
 
 /** The running operators, at most one per shard, and the most recently finished ones. */
@@ -14,6 +14,8 @@ export class OperatorTable {
   readonly #transferCooldowns = new Map<number, number>();
   /** When the cooldown ends for shards that were split or merged, manually or automatically. */
   readonly #reshapeCooldowns = new Map<number, number>();
+  /** When the shorter cooldown ends after which such a shard may be split because it has grown. */
+  readonly #growthCooldowns = new Map<number, number>();
   readonly #reshapeCooldownMs: number;
 
   /** `reshapeCooldownMs` is the cooldown of a shard after a split or merge. */
@@ -78,6 +80,11 @@ export class OperatorTable {
     return this.#blocker(shardId, this.#reshapeCooldowns, nowMs);
   }
 
+  /** Returns why the shard may not be split now although it has grown, or null if it may. */
+  growthBlocker(shardId: number, nowMs: number): BlockingReason | null {
+    return this.#blocker(shardId, this.#growthCooldowns, nowMs);
+  }
+
   #blocker(shardId: number, cooldowns: ReadonlyMap<number, number>, nowMs: number): BlockingReason | null {
     const operator = this.#byShard.get(shardId);
     if (operator !== undefined) return { kind: 'operatorRunning', operatorId: operator.operatorId };
@@ -87,7 +94,7 @@ export class OperatorTable {
 
   /** Removes expired cooldowns. */
   prune(nowMs: number): void {
-    for (const cooldowns of [this.#moveCooldowns, this.#transferCooldowns]) {
+    for (const cooldowns of [this.#moveCooldowns, this.#transferCooldowns, this.#growthCooldowns]) {
       // The map is in order of expiry, because all cooldowns of one kind have the same length.
       for (const [shardId, untilMs] of cooldowns) {
         if (untilMs > nowMs) break;
@@ -111,11 +118,14 @@ export class OperatorTable {
   #startReshapeCooldown({ plan, state }: Operator, nowMs: number): void {
     const untilMs =
       nowMs + (state === 'success' ? this.#reshapeCooldownMs : Math.min(splitMergeRetryMs, this.#reshapeCooldownMs));
-    for (const step of plan.steps) {
-      if (step.kind === 'mergeShards') for (const id of lockedShards(plan)) this.#reshapeCooldowns.set(id, untilMs);
-      if (step.kind !== 'splitShard') continue;
-      this.#reshapeCooldowns.set(plan.shardId, untilMs);
-      this.#reshapeCooldowns.set(step.newShardId, untilMs);
+    const shardIds = plan.steps.flatMap((step) => {
+      if (step.kind === 'mergeShards') return lockedShards(plan);
+      return step.kind === 'splitShard' ? [plan.shardId, step.newShardId] : [];
+    });
+    for (const shardId of shardIds) {
+      this.#reshapeCooldowns.set(shardId, untilMs);
+      this.#growthCooldowns.delete(shardId);
+      this.#growthCooldowns.set(shardId, Math.min(untilMs, nowMs + growingCooldownMs));
     }
   }
 }

@@ -36,7 +36,7 @@ export const shardSizes = z.object({
     .describe('shards per store into which a growing ordered keyspace is split early; 0 disables early splits'),
   restMs: amount
     .default(60 * 60_000)
-    .describe('cooldown in milliseconds between automatic splits or merges of a shard; early splits wait 10 s'),
+    .describe('cooldown in milliseconds before a split or merged shard is merged, or is split because of its load'),
 });
 export type ShardSizes = Readonly<z.output<typeof shardSizes>>;
 export const shardSizesDefault: ShardSizes = shardSizes.parse({});
@@ -48,7 +48,10 @@ export interface PlanningSettings {
 
 /** Early splits stop at this many shards per keyspace, regardless of the number of stores. */
 export const growingShardsMax = 32;
-/** The cooldown between early splits, in milliseconds. It gives the halves time to report their sizes. */
+/**
+ * The cooldown before an early split or a split by size, in milliseconds. It gives the halves of the previous
+ * split time to report their sizes.
+ */
 export const growingCooldownMs = 10_000;
 
 /** A merged shard is at most this fraction of the split thresholds, so that it is not split again soon. */

@@ -10,7 +10,7 @@ function leadShards(count: number, { complete = true, estimateMs = 0 } = {}) {
   const machines = Array.from({ length: count }, (_, shardId) => ({
     shardId,
     writeCount: 0,
-    shard: { keyspaceId: shardId + 1, startKey: noKey, endKey: noKey },
+    shard: { keyspaceId: shardId + 1, startKey: noKey, endKey: noKey, epoch: { version: 1 } },
   }));
   const replicas = {
     machines: () => machines.values(),
@@ -60,4 +60,17 @@ t.test('counting after a start makes one estimate at a time and stops at its tim
   t.same(seen.measured, [], 'a small partial count is not reported');
   await refresher.refresh();
   t.equal(seen.estimates, 10, 'the next refresh has a new budget');
+});
+
+t.test('shards that were split are measured at once, so that their old sizes cause no further split', async (t) => {
+  const { machines, seen, refresher } = leadShards(10_000);
+  await refresher.refresh();
+  const split = machines.slice(0, 20);
+  for (const { shard } of split) shard.epoch = { version: 2 };
+  seen.measured = [];
+  await refresher.refresh();
+  t.same(
+    seen.measured.slice(0, split.length),
+    split.map(({ shardId }) => shardId),
+  );
 });

@@ -1,8 +1,7 @@
 import { replicaOn } from '../../../src/base/shard_rules.js';
 import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import type { ShardStatus } from '../../view/cluster_view.js';
-import type { BlockingReason } from '../blocking_reason.js';
-import { growingCooldownMs, type ShardSizes } from '../planning_settings.js';
+import type { ShardSizes } from '../planning_settings.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { PlanningContext } from '../planning_context.js';
 import { type CheckResult, repair, healthy } from './check_result.js';
@@ -17,18 +16,24 @@ const tokensPerSlot = 4;
  * Splits a shard that has too many bytes or keys, or too much load. While an ordered keyspace has few shards,
  * the thresholds are scaled down: with a quarter of its target number of shards, they are a quarter of their
  * values.
+ *
+ * A split for load has a long cooldown, because it does not help if the load is on one key. A shard that has
+ * grown waits only briefly: with ascending keys, the last shard receives all writes and is soon full again.
  */
 export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckResult {
   const { view, operators, sizes } = context;
   const status = view.status(shard.shardId);
   const share = Math.min(1, view.state.shards.countShards(shard.keyspaceId) / context.targetShardCount(shard));
-  const reason = status === undefined ? null : describeExcess(status, sizes, share);
+  if (status === undefined) return healthy;
+  const excessSize = describeExcessSize(status, sizes, share);
+  const reason = excessSize ?? describeExcessLoad(status, sizes, share);
   if (reason === null || maxParts(shard) < 2) return healthy;
   const desired = { kind, reason };
-  const blocker = operators.reshapeBlocker(shard.shardId, view.nowMs);
-  if (blocker !== null && !(share < 1 && isCooldownOver(blocker, sizes, view.nowMs))) {
-    return { kind: 'deferred', desired, blocker };
-  }
+  const blocker =
+    excessSize !== null || share < 1
+      ? operators.growthBlocker(shard.shardId, view.nowMs)
+      : operators.reshapeBlocker(shard.shardId, view.nowMs);
+  if (blocker !== null) return { kind: 'deferred', desired, blocker };
   // Every store must apply the split. An unreachable store would later receive messages for a shard that it
   // does not know.
   if (!view.isHealthy(shard)) return { kind: 'deferred', desired, blocker: { kind: 'unhealthy' } };
@@ -45,22 +50,21 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
   ]);
 }
 
-/** Describes the threshold that the shard exceeds, or returns null if there is none. */
-function describeExcess(status: ShardStatus, sizes: ShardSizes, share: number): string | null {
+/** Describes the size threshold that the shard exceeds, or returns null if there is none. */
+function describeExcessSize(status: ShardStatus, sizes: ShardSizes, share: number): string | null {
   const splitBytes = Math.ceil(sizes.splitBytes * share);
   const splitKeys = Math.ceil(sizes.splitKeys * share);
-  const splitWork = Math.ceil(sizes.splitWork * share);
-  const { approximateBytes, approximateKeys, readsPerS, writesPerS } = status;
+  const { approximateBytes, approximateKeys } = status;
   if (splitBytes > 0 && approximateBytes > splitBytes) return `${approximateBytes} bytes, above ${splitBytes}`;
   if (splitKeys > 0 && approximateKeys > splitKeys) return `${approximateKeys} keys, above ${splitKeys}`;
-  const work = readsPerS + writesPerS;
-  if (splitWork > 0 && work > splitWork) return `${Math.round(work)} operations per second, above ${splitWork}`;
   return null;
 }
 
-/** Whether the shorter cooldown of a growing keyspace has passed since the last split. */
-function isCooldownOver(blocker: BlockingReason, { restMs }: ShardSizes, nowMs: number): boolean {
-  return blocker.kind === 'resting' && blocker.untilMs - restMs + growingCooldownMs <= nowMs;
+/** Describes the shard's load if it exceeds the threshold, or else returns null. */
+function describeExcessLoad(status: ShardStatus, sizes: ShardSizes, share: number): string | null {
+  const splitWork = Math.ceil(sizes.splitWork * share);
+  const work = status.readsPerS + status.writesPerS;
+  return splitWork > 0 && work > splitWork ? `${Math.round(work)} operations per second, above ${splitWork}` : null;
 }
 
 /** The number of parts into which the shard could be split, which is Infinity in an ordered keyspace. */

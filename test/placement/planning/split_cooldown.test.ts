@@ -1,0 +1,43 @@
+import t from 'tap';
+import { newOperator, transition } from '../../../placement/operators/operator.js';
+import { checkSplit } from '../../../placement/planning/checkers/split_checker.js';
+import { growingCooldownMs, shardSizesDefault } from '../../../placement/planning/planning_settings.js';
+import { must } from '../../../src/base/assert.js';
+import { fixedView, nowMs, type ShardSpec } from '../support/fixed_view.js';
+
+const { splitBytes, splitKeys, splitWork, restMs } = shardSizesDefault;
+const replicas = { 1: 'v', 2: 'v', 3: 'v' };
+
+/** Returns what the checker decides for a shard whose last split ended `agoMs` ago. */
+function decide(status: Omit<ShardSpec, 'replicas'>, agoMs: number, perStore = 0, succeeded = true): string {
+  const view = fixedView({ stores: [{}, {}, {}], shards: [{ replicas, ...status }] });
+  const context = view.context({ perStore });
+  const shard = must(view.shards[0], 'a shard');
+  const first = checkSplit(context, shard);
+  if (first.kind !== 'plan') throw new Error('the shard must exceed a threshold');
+  const operator = newOperator(1, first.plan, nowMs - agoMs);
+  transition(operator, succeeded ? 'success' : 'timeout', '', nowMs - agoMs);
+  context.operators.remember(operator, nowMs - agoMs);
+  const result = checkSplit(context, shard);
+  const isResting = result.kind === 'deferred' && result.blocker.kind === 'resting';
+  return isResting ? `wait ${result.blocker.untilMs - nowMs}` : result.kind;
+}
+
+t.test('a shard that outgrows its limits again, as with ascending keys, waits only briefly', async (t) => {
+  for (const status of [{ bytes: splitBytes + 1 }, { keys: splitKeys + 1 }]) {
+    t.equal(decide(status, growingCooldownMs - 1), 'wait 1');
+    t.equal(decide(status, growingCooldownMs), 'plan');
+  }
+});
+
+t.test('a shard that is still busy after a split waits for the full cooldown', async (t) => {
+  t.equal(decide({ writes: splitWork + 1 }, restMs - 1), 'wait 1');
+  t.equal(decide({ writes: splitWork + 1 }, restMs), 'plan');
+});
+
+t.test('early splits wait briefly, after a success and after a failure', async (t) => {
+  for (const succeeded of [true, false]) {
+    t.equal(decide({ writes: splitWork }, growingCooldownMs - 1, 4, succeeded), 'wait 1');
+    t.equal(decide({ writes: splitWork }, growingCooldownMs, 4, succeeded), 'plan');
+  }
+});
