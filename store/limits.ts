@@ -305,6 +305,8 @@ export const mergeRollbackAfterMs = 5_000;
 export const mergeTargetMissingMs = 2_000;
 /** Keys kept as samples of the shard. When there are more, every second one is dropped. */
 export const splitSamplesMax = 4_096;
+/** The bytes of rows that one page of the search for a split key passes. Writes wait while a page is read. */
+export const splitPageBytesMax: number = 4 * 1024 * 1024;
 
 assert(commandBytesMax + opOverheadBytes <= shardBytesMax, 'the largest command fits the bounds of a shard');
 assert(Math.max(writeBytesMax, lockTableLimits.bytes) * 1.25 <= engineValueBytesMax, 'the locks of a key fit a row');

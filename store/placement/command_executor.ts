@@ -33,7 +33,8 @@ import type { Replicas } from '../replicas/replicas.js';
 import type { StaleReplicas } from '../replicas/stale_replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { leaderError } from '../kv/wrong_replica.js';
-import { isSplitKey, middleKey, splitShard } from '../shard/split_shard.js';
+import { MiddleKeyFinder } from '../shard/middle_key.js';
+import { isSplitKey, splitShard } from '../shard/split_shard.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
 import { clockAgreementMs } from '../clock/limits.js';
 import type { TimeRepair } from '../clock/time_repair.js';
@@ -56,10 +57,12 @@ interface CommandHelpers {
 export class CommandExecutor {
   readonly #replicas: Replicas;
   readonly #helpers: CommandHelpers;
+  readonly #middleKeys: MiddleKeyFinder;
 
   constructor(replicas: Replicas, helpers: CommandHelpers) {
     this.#replicas = replicas;
     this.#helpers = helpers;
+    this.#middleKeys = new MiddleKeyFinder(replicas.engine);
   }
 
   /** Resolves with null on success. Rejects only if the store itself has failed. */
@@ -119,7 +122,7 @@ export class CommandExecutor {
     if (!sameEpoch(shard.epoch, epoch)) return epochNotMatch([shard]);
     let key;
     try {
-      key = splitKey.length > 0 ? Buffer.from(splitKey) : await middleKey(this.#replicas.engine, shard);
+      key = splitKey.length > 0 ? Buffer.from(splitKey) : await this.#middleKeys.find(shard);
     } catch (error) {
       return this.#unreadable(machine, error);
     }

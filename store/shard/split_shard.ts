@@ -1,12 +1,7 @@
 import { inRange, partitioningHash, tokenBytes } from '../../src/base/encoded_key.js';
-import { scanBytesMax } from '../../src/base/limits.js';
 import { isJointShard } from '../../src/base/shard_rules.js';
-import type { Engine } from '../../src/engine/engine.js';
-import { dataRange, toEncodedKey } from '../../src/engine/keys.js';
-import { nextStart } from '../../src/engine/packed_rows.js';
 import type { SplitCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { pageRowsMax, splitSamplesMax } from '../limits.js';
 import { getEpoch, sameEpoch } from './descriptor.js';
 import type { WriteOutcome } from './write_outcome.js';
 
@@ -49,35 +44,8 @@ export function splitShard(shard: Shard, command: SplitCommand): Extract<WriteOu
 /** Tokens of one slot of a hash keyspace. */
 const slotTokens = 4;
 
-/**
- * Returns an encoded key near the median key of a shard, or null if the shard has too few keys to be split.
- * It scans the keys in pages and samples every n-th one. To bound memory, n doubles whenever the sample is
- * full.
- */
-export async function middleKey(engine: Engine, shard: Shard): Promise<Buffer | null> {
-  const { start, end } = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
-  let samples: Buffer[] = [];
-  let stride = 1;
-  let seen = 0;
-  const limits = { limit: pageRowsMax, maxBytes: scanBytesMax, valueBytesMax: 0 };
-  for (let next: Buffer | null = start; next !== null;) {
-    const page = await engine.scan({ start: next, end, ...limits, reverse: false });
-    for (const { key } of page.rows) {
-      if (seen % stride === 0) samples.push(key);
-      seen++;
-      if (samples.length > splitSamplesMax) {
-        samples = samples.filter((_, at) => at % 2 === 0);
-        stride *= 2;
-      }
-    }
-    next = nextStart(page);
-  }
-  const middle = samples[Math.floor(samples.length / 2)];
-  return middle === undefined ? null : splitKeyAt(shard, toEncodedKey(middle));
-}
-
 /** Returns a split key at or near an encoded key, or null. In a hash keyspace it is a slot boundary. */
-function splitKeyAt(shard: Shard, encodedKey: Buffer): Buffer | null {
+export function splitKeyAt(shard: Shard, encodedKey: Buffer): Buffer | null {
   if (shard.partitioning !== partitioningHash) return isInside(shard, encodedKey) ? Buffer.from(encodedKey) : null;
   const token = Buffer.concat([encodedKey, Buffer.alloc(tokenBytes)]).readUInt16BE(0);
   const below = token - (token % slotTokens);

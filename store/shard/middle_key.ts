@@ -1,0 +1,68 @@
+import { scanBytesMax } from '../../src/base/limits.js';
+import type { Engine } from '../../src/engine/engine.js';
+import { dataRange, toEncodedKey } from '../../src/engine/keys.js';
+import { nextStart } from '../../src/engine/packed_rows.js';
+import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import { pageRowsMax, splitPageBytesMax, splitSamplesMax } from '../limits.js';
+import { splitKeyAt } from './split_shard.js';
+
+type KeySource = Pick<Engine, 'scan' | 'approximateSize'>;
+
+/** Finds the key at which a shard is split when placement names none. */
+export class MiddleKeyFinder {
+  readonly #engine: KeySource;
+  /** The running searches by descriptor. A shard gets a new descriptor whenever its epoch changes. */
+  readonly #searches = new Map<Shard, Promise<Buffer | null>>();
+
+  constructor(engine: KeySource) {
+    this.#engine = engine;
+  }
+
+  /**
+   * Returns an encoded key near the median key of the shard, or null if it has too few keys to be split.
+   *
+   * Placement repeats its command until the shard is split, and a large shard takes longer to read than that
+   * interval. Repeated calls therefore share one search. Separate searches would slow each other down, which
+   * would cause yet more of them.
+   */
+  find(shard: Shard): Promise<Buffer | null> {
+    let search = this.#searches.get(shard);
+    if (search === undefined) {
+      search = this.#search(shard).finally(() => this.#searches.delete(shard));
+      this.#searches.set(shard, search);
+    }
+    return search;
+  }
+
+  /**
+   * Scans the keys in pages. If the number of keys is known and large, the scan stops after half of them, so
+   * it ends even while keys are appended. In case the keys end earlier, it also samples every n-th key. To
+   * bound memory, n doubles whenever the sample is full.
+   */
+  async #search(shard: Shard): Promise<Buffer | null> {
+    const { start, end } = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
+    const size = await this.#engine.approximateSize(start, end);
+    const half = size.complete && size.keys > splitSamplesMax ? size.keys / 2 : Infinity;
+    // A scan of keys still reads the blocks that hold their values.
+    const rowsPerPage = Math.ceil((splitPageBytesMax * (size.keys + 1)) / (size.bytes + 1));
+    const limits = { limit: Math.min(pageRowsMax, rowsPerPage), maxBytes: scanBytesMax, valueBytesMax: 0 };
+    let samples: Buffer[] = [];
+    let stride = 1;
+    let seen = 0;
+    for (let next: Buffer | null = start; next !== null;) {
+      const page = await this.#engine.scan({ start: next, end, ...limits, reverse: false });
+      for (const { key } of page.rows) {
+        if (seen >= half) return splitKeyAt(shard, toEncodedKey(key));
+        if (seen % stride === 0) samples.push(key);
+        seen++;
+        if (samples.length > splitSamplesMax) {
+          samples = samples.filter((_, at) => at % 2 === 0);
+          stride *= 2;
+        }
+      }
+      next = nextStart(page);
+    }
+    const middle = samples[Math.floor(samples.length / 2)];
+    return middle === undefined ? null : splitKeyAt(shard, toEncodedKey(middle));
+  }
+}
