@@ -99,6 +99,8 @@ export const sizeRecheckEstimatesMax = 32;
 export const sizeSampleStride = 16;
 /** After a thorough estimate, the size map tracks every put of at least this many bytes without sampling. */
 export const sizeTrackedPutBytes = 2_048;
+/** A bucket of the size map is divided once it has grown by this many bytes since it was counted. */
+export const sizeBucketGrowthBytes = 4 * 1024 * 1024;
 /** The maximum number of buckets in the size map, at about 200 bytes each. Above it, neighbors are merged. */
 export const sizeBucketsMax = 131_072;
 

@@ -3,6 +3,7 @@ import { firstIndex } from '../base/first_index.js';
 import { Prng } from '../base/prng.js';
 import type { RangeSize } from './engine.js';
 import {
+  sizeBucketGrowthBytes,
   sizeBucketsMax,
   sizeSampleStride,
   sizeRecheckKeys,
@@ -78,6 +79,8 @@ const samplePutsMin = 256;
  * - Between counts, a bucket tracks its writes by sampling about one in sizeSampleStride. The intervals are
  *   random so that a regular pattern cannot bias the sample. Recounts calibrate the fraction of puts that
  *   create new keys.
+ * - A bucket that grows faster than it is counted is divided at a written key. Nothing shows where inside a
+ *   bucket its rows are, so this bounds the error at the ends of a range, such as the halves of a split shard.
  * - Sampling is unreliable for small buckets: deleting 90 rows may produce one sample or none. They are
  *   therefore recounted periodically as long as there are any writes.
  * - Storage quotas need thorough estimates. From the first of those on, all deletes and large puts are
@@ -111,6 +114,9 @@ export class SizeMap {
     const bucket = this.#findBucket(key);
     bucket.putKeys += weight;
     bucket.putBytes += weight * (key.length + value.length);
+    if (this.#newKeyShare(bucket) * bucket.putBytes <= sizeBucketGrowthBytes) return;
+    if (this.#buckets.length >= sizeBucketsMax) this.#coarsen();
+    this.#cutAt(key);
   }
 
   noteDelete(key: Buffer): void {

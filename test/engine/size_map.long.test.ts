@@ -273,3 +273,25 @@ void t.test('a small range whose counts keep matching is recounted less and less
   t.ok(recounts < estimates / 8, `${recounts} of ${estimates} estimates recounted the range`);
   t.end();
 });
+
+void t.test('rows that arrive faster than they are counted are attributed to the right ranges', (t) => {
+  const valueBytes = 16_384;
+  const count = 20_000;
+  const orders = {
+    ascending: (i: number) => i,
+    descending: (i: number) => count - 1 - i,
+    scattered: (i: number) => (i * 12_361) % count,
+  };
+  for (const [name, position] of Object.entries(orders)) {
+    const rows = new Rows();
+    const value = Buffer.alloc(valueBytes);
+    for (let i = 0; i < count; i++) {
+      rows.map.put(Buffer.from(key(position(i))), value);
+      rows.sizes.notePut(Buffer.from(key(position(i))), value);
+    }
+    t.comment(name);
+    near(t, rows.ask('', key(count / 4)).keys, count / 4);
+    near(t, rows.ask(key(count / 4), '').keys, (count * 3) / 4);
+  }
+  t.end();
+});
