@@ -22,6 +22,9 @@ interface SizeRefresherOptions {
  * Next come those with the most new writes, so that a growing shard splits on time however many shards the
  * store has. The refresh then continues a round-robin pass over all shards.
  *
+ * The busiest shards that the store only follows are measured too, but not reported. Until the engine has
+ * counted a shard, it takes every overwrite for a new row, and a new leader would report far too much.
+ *
  * The engine must count the rows of a shard once after every start, which takes many estimates. They are made
  * one at a time and within a time budget, so that counting does not slow down the reads of clients.
  */
@@ -44,7 +47,9 @@ export class SizeRefresher {
     if (this.#isRunning) return;
     this.#isRunning = true;
     this.#countingMs = 0;
-    const led = [...this.#options.replicas.machines()].filter((machine) => this.#isLed(machine));
+    const led: ShardStateMachine[] = [];
+    const followed: ShardStateMachine[] = [];
+    for (const machine of this.#options.replicas.machines()) (this.#isLed(machine) ? led : followed).push(machine);
     const estimatesMax = Math.max(1, Math.floor(sizeRefreshShardsMax / Math.max(1, led.length)));
     const urgent = new Set([...led.filter((machine) => this.#isReshaped(machine)), ...this.#findBusiest(led)]);
     for (const machine of urgent) await this.#measure(machine, estimatesMax);
@@ -55,12 +60,14 @@ export class SizeRefresher {
       if (!urgent.has(machine)) await this.#measure(machine, estimatesMax);
       if (this.#countingMs >= sizeCountMsMax) break;
     }
+    for (const machine of this.#findBusiest(followed)) {
+      if (this.#countingMs < sizeCountMsMax) await this.#measure(machine, 1);
+    }
     this.#isRunning = false;
   }
 
   #isLed(machine: ShardStateMachine): boolean {
-    const { replicas } = this.#options;
-    return replicas.machine(machine.shardId) === machine && replicas.group(machine.shardId)?.isLeader() === true;
+    return this.#options.replicas.group(machine.shardId)?.isLeader() === true;
   }
 
   #isReshaped(machine: ShardStateMachine): boolean {
@@ -68,23 +75,23 @@ export class SizeRefresher {
     return version !== undefined && version !== getEpoch(machine.shard).version;
   }
 
-  #findBusiest(led: readonly ShardStateMachine[]): ShardStateMachine[] {
+  #findBusiest(machines: readonly ShardStateMachine[]): ShardStateMachine[] {
     const newWrites = (machine: ShardStateMachine): number =>
       machine.writeCount - (this.#measuredAt.get(machine)?.writes ?? 0);
-    return led
+    return machines
       .filter((machine) => newWrites(machine) > 0)
       .sort((a, b) => newWrites(b) - newWrites(a))
       .slice(0, sizeRefreshBusiestMax);
   }
 
   /**
-   * Reports the size of a shard. A partial count would look like a small shard, which placement would merge,
-   * so it is reported only if it is large.
+   * Measures a shard, and reports its size if this store leads it. A partial count would look like a small
+   * shard, which placement would merge, so it is reported only if it is large.
    */
   async #measure(machine: ShardStateMachine, estimatesMax: number): Promise<void> {
-    if (!this.#isLed(machine)) return;
     const { runtime, engine, logger, replicas, measured } = this.#options;
     const { shardId, replicaId, shard } = machine;
+    if (replicas.machine(shardId) !== machine) return;
     const { start, end } = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
     this.#measuredAt.set(machine, { writes: machine.writeCount, version: getEpoch(shard).version });
     try {
@@ -93,7 +100,7 @@ export class SizeRefresher {
         const size = await engine.approximateSize(start, end);
         if (!size.complete) this.#countingMs += runtime.nowMs() - beganMs;
         if (size.complete || size.bytes >= partialSizeMin) {
-          measured(shardId, size);
+          if (this.#isLed(machine)) measured(shardId, size);
           return;
         }
         if (this.#countingMs >= sizeCountMsMax) return;

@@ -5,7 +5,7 @@ import type { Replicas } from '../../store/replicas/replicas.js';
 import { SizeRefresher } from '../../store/size_refresher.js';
 
 /** A store that leads `count` shards, whose estimates each take `estimateMs`. */
-function leadShards(count: number, { complete = true, estimateMs = 0 } = {}) {
+function leadShards(count: number, { complete = true, estimateMs = 0, isLeader = true } = {}) {
   const noKey = Buffer.alloc(0);
   const machines = Array.from({ length: count }, (_, shardId) => ({
     shardId,
@@ -15,7 +15,7 @@ function leadShards(count: number, { complete = true, estimateMs = 0 } = {}) {
   const replicas = {
     machines: () => machines.values(),
     machine: (shardId: number) => machines[shardId],
-    group: () => ({ isLeader: () => true }),
+    group: () => ({ isLeader: () => isLeader }),
   } as unknown as Replicas;
   const seen = { nowMs: 0, estimates: 0, inFlight: 0, inFlightMax: 0, measured: [] as number[] };
   const approximateSize = async () => {
@@ -73,4 +73,11 @@ t.test('shards that were split are measured at once, so that their old sizes cau
     seen.measured.slice(0, split.length),
     split.map(({ shardId }) => shardId),
   );
+});
+
+t.test('a busy shard is counted on its followers too, but only its leader reports it', async (t) => {
+  const { machines, seen, refresher } = leadShards(3, { isLeader: false });
+  for (const machine of machines.slice(1)) machine.writeCount++;
+  await refresher.refresh();
+  t.match(seen, { estimates: 2, measured: { length: 0 } });
 });
