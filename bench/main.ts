@@ -22,6 +22,7 @@ const workloads: Readonly<Record<string, string>> = {
   groups: 'the cost of active and idle shards',
   failover: 'the time from kill -9 of a store until all shards accept writes',
   rebalance: 'adding one store and draining another',
+  growth: 'throughput, latency, memory and restart time as a store fills',
   restart: 'the startup time of a store with many shards',
   mixed: 'YCSB A to F through the byte-level client',
   overload: 'three times the load that the cluster can sustain',

@@ -1,4 +1,8 @@
-import { type LocalCluster, startLocalCluster } from '../../src/local_cluster/local_cluster.js';
+import {
+  type LocalCluster,
+  type LocalClusterOptions,
+  startLocalCluster,
+} from '../../src/local_cluster/local_cluster.js';
 import type { ServerProcess } from '../../src/local_cluster/server_process.js';
 import { type CreateKeyspaceOptions, SkerryClient } from '../../src/client/index.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
@@ -11,7 +15,7 @@ import { scrape } from './prometheus_text.js';
 /** The keyspace that the benchmarks use. */
 export const keyspace = 'bench';
 
-/** Three stores and a placement member in separate processes, with helpers for benchmarks. */
+/** Stores (three by default) and a placement member in separate processes, with helpers for benchmarks. */
 export class BenchCluster implements AsyncDisposable {
   readonly local: LocalCluster;
   readonly #clients: SkerryClient[] = [];
@@ -22,11 +26,11 @@ export class BenchCluster implements AsyncDisposable {
 
   /** Starts the cluster. `nodeOptions` is appended to NODE_OPTIONS for the stores. */
   static async start(
-    options: { readonly nodeOptions?: string; readonly tls?: boolean; readonly redis?: boolean } = {},
+    options: Pick<LocalClusterOptions, 'stores' | 'tls' | 'redis'> & { readonly nodeOptions?: string } = {},
   ): Promise<BenchCluster> {
-    const { nodeOptions = '', tls, redis } = options;
+    const { nodeOptions = '', ...cluster } = options;
     const storeEnvironment = { NODE_OPTIONS: `${process.env['NODE_OPTIONS'] ?? ''} ${nodeOptions}` };
-    return new BenchCluster(await startLocalCluster({ storeEnvironment, tls, redis }));
+    return new BenchCluster(await startLocalCluster({ ...cluster, storeEnvironment }));
   }
 
   /** Creates the keyspace and waits until every shard has had a leader. */

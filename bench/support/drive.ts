@@ -1,5 +1,5 @@
 import { openLoopOutstandingMax } from './limits.js';
-import { createHistogram, type Histogram } from 'node:perf_hooks';
+import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import { SkerryError } from '../../src/client/index.js';
 
 /** The result of running a load. */
@@ -7,7 +7,7 @@ export interface LoadOutcome {
   readonly done: number;
   readonly seconds: number;
   /** The latency of successful operations in microseconds. An open loop measures from the scheduled start. */
-  readonly latency: Histogram;
+  readonly latency: RecordableHistogram;
   /** The number of failed operations by error code. */
   readonly errors: ReadonlyMap<string, number>;
   /** The number of failed operations by their code, limit or reason, cause, and message without numbers. */

@@ -1,5 +1,6 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { cpus, totalmem } from 'node:os';
+import { join } from 'node:path';
 import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
 import { GCProfiler, getHeapStatistics } from 'node:v8';
 
@@ -34,9 +35,25 @@ export function machineCpuSeconds(): number {
 
 /** Returns the resident size of a process in bytes, or NaN if /proc or the process does not exist. */
 export function rssBytes(pid: number): number {
+  return readStatusBytes(pid, 'VmRSS');
+}
+
+/** Like rssBytes(), but returns the largest resident size since the process started. */
+export function peakRssBytes(pid: number): number {
+  return readStatusBytes(pid, 'VmHWM');
+}
+
+function readStatusBytes(pid: number, field: string): number {
   const file = `/proc/${pid}/status`;
   if (!existsSync(file)) return NaN;
-  return Number(/^VmRSS:\s+(\d+) kB$/m.exec(readFileSync(file, 'utf8'))?.[1] ?? NaN) * 1024;
+  return Number(new RegExp(`^${field}:\\s+(\\d+) kB$`, 'm').exec(readFileSync(file, 'utf8'))?.[1] ?? NaN) * 1024;
+}
+
+/** Returns the total size of the files in a directory and its subdirectories. */
+export function directoryBytes(directory: string): number {
+  const names = readdirSync(directory, { recursive: true, encoding: 'utf8' });
+  // A running store may have deleted a file since the directory was listed.
+  return names.reduce((sum, name) => sum + (statSync(join(directory, name), { throwIfNoEntry: false })?.size ?? 0), 0);
 }
 
 const mainThread = `/proc/self/task/${process.pid}/schedstat`;
