@@ -18,7 +18,7 @@ interface SizeRefresherOptions {
 /**
  * Estimates the sizes of the shards that this store leads, from which placement decides splits and merges.
  *
- * Each refresh first measures the shards that were split or merged, whose old size could cause another split.
+ * Each refresh first measures the shards that were split or merged, whose old size is no longer valid.
  * Next come those with the most new writes, so that a growing shard splits on time however many shards the
  * store has. The refresh then continues a round-robin pass over all shards.
  *
@@ -100,7 +100,7 @@ export class SizeRefresher {
         const size = await engine.approximateSize(start, end);
         if (!size.complete) this.#countingMs += runtime.nowMs() - beganMs;
         if (size.complete || size.bytes >= partialSizeMin) {
-          if (this.#isLed(machine)) measured(shardId, size);
+          if (this.#isLed(machine) && machine.shard === shard) measured(shardId, size);
           return;
         }
         if (this.#countingMs >= sizeCountMsMax) return;

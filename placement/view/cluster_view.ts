@@ -23,8 +23,10 @@ export interface ShardStatus {
   readonly progress: readonly ReplicaProgress[];
   readonly approximateBytes: number;
   readonly approximateKeys: number;
-  /** False if no leader has measured the size yet. */
+  /** False if no leader has measured the size since the shard was created, split or merged. */
   readonly sizeKnown: boolean;
+  /** The version of the shard's epoch in the report. */
+  readonly version: number;
   readonly readsPerS: number;
   readonly writesPerS: number;
 }
@@ -168,15 +170,17 @@ export class ClusterView {
     });
     const { progress } = report;
     // Until a new leader has measured the size, keep the size that the former leader reported.
-    const { approximateBytes, approximateKeys, sizeKnown } = report.sizeKnown
-      ? report
-      : (this.#statuses.get(reported.shardId) ?? report);
+    const former = this.#statuses.get(reported.shardId);
+    const { approximateBytes, approximateKeys } = report.sizeKnown ? report : (former ?? report);
+    const { version } = reported.epoch;
+    const sizeKnown = report.sizeKnown || (former?.sizeKnown === true && former.version === version);
     const { readsPerS, writesPerS } = this.#loadWithHeld(reported.shardId, report);
     this.#statuses.set(reported.shardId, {
       progress,
       approximateBytes,
       approximateKeys,
       sizeKnown,
+      version,
       readsPerS,
       writesPerS,
     });

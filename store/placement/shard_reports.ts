@@ -137,7 +137,8 @@ export class ShardReports {
   readonly #reported = new Map<number, { readonly print: string; readonly size: ShardSize | undefined }>();
   /** Shards that this session has not mentioned yet. Placement may still list this store as their leader. */
   readonly #unreported = new Set<number>();
-  readonly #sizes = new Map<number, ShardSize>();
+  /** The last size of each shard, and the version of the shard's epoch when it was measured. */
+  readonly #sizes = new Map<number, { readonly size: ShardSize; readonly version: number }>();
   readonly #loads: ShardLoads;
   /** When each unresponsive replica stopped responding, by shard and replica. */
   readonly #silent = new Map<number, Map<number, number>>();
@@ -161,14 +162,14 @@ export class ShardReports {
   }
 
   setSize(shardId: number, size: ShardSize): void {
-    this.#sizes.set(shardId, size);
+    this.#storeSize(shardId, size);
     const known = this.#reported.get(shardId)?.size;
     if (known === undefined || changedSignificantly(known, size)) this.#dirty.add(shardId);
   }
 
   /** Like setSize(), for a shard whose size counts towards a quota. Any change is reported. */
   setQuotaSize(shardId: number, size: ShardSize): void {
-    this.#sizes.set(shardId, size);
+    this.#storeSize(shardId, size);
     const known = this.#reported.get(shardId);
     if (known?.size?.bytes === size.bytes) return;
     if (known !== undefined) this.#reported.set(shardId, { ...known, size: undefined });
@@ -249,7 +250,7 @@ export class ShardReports {
         }
         const report = this.#report(machine, group);
         const print = fingerprint(report);
-        const size = this.#sizes.get(shardId);
+        const size = this.#currentSize(machine);
         const known = this.#reported.get(shardId);
         const resized = size !== undefined && (known?.size === undefined || changedSignificantly(known.size, size));
         if (known?.print === print && !resized && !this.#loads.hasChanged(shardId)) continue;
@@ -270,9 +271,20 @@ export class ShardReports {
     return delta;
   }
 
+  #storeSize(shardId: number, size: ShardSize): void {
+    const machine = this.#replicas.machine(shardId);
+    if (machine !== undefined) this.#sizes.set(shardId, { size, version: getEpoch(machine.shard).version });
+  }
+
+  /** Ignores a size from before a split or merge, because placement would split the shard again. */
+  #currentSize({ shardId, shard }: ShardStateMachine): ShardSize | undefined {
+    const measured = this.#sizes.get(shardId);
+    return measured?.version === getEpoch(shard).version ? measured.size : undefined;
+  }
+
   #report(machine: ShardStateMachine, group: Group): ShardReport {
     const status = group.status();
-    const size = this.#sizes.get(machine.shardId);
+    const size = this.#currentSize(machine);
     return {
       shard: machine.shard,
       leaderReplicaId: machine.replicaId,

@@ -62,7 +62,7 @@ t.test('counting after a start makes one estimate at a time and stops at its tim
   t.equal(seen.estimates, 10, 'the next refresh has a new budget');
 });
 
-t.test('shards that were split are measured at once, so that their old sizes cause no further split', async (t) => {
+t.test('shards that were split are measured at once', async (t) => {
   const { machines, seen, refresher } = leadShards(10_000);
   await refresher.refresh();
   const split = machines.slice(0, 20);

@@ -25,7 +25,7 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
   const status = view.status(shard.shardId);
   const share = Math.min(1, view.state.shards.countShards(shard.keyspaceId) / context.targetShardCount(shard));
   if (status === undefined) return healthy;
-  const excessSize = describeExcessSize(status, sizes, share);
+  const excessSize = status.sizeKnown ? describeExcessSize(status, sizes, share) : null;
   const reason = excessSize ?? describeExcessLoad(status, sizes, share);
   if (reason === null || maxParts(shard) < 2) return healthy;
   const desired = { kind, reason };

@@ -3,6 +3,8 @@ import { newOperator, transition } from '../../../placement/operators/operator.j
 import { checkSplit } from '../../../placement/planning/checkers/split_checker.js';
 import { growingCooldownMs, shardSizesDefault } from '../../../placement/planning/planning_settings.js';
 import { must } from '../../../src/base/assert.js';
+import { Shard } from '../../../src/gen/skerry/v1/meta.js';
+import { ShardReport } from '../../../src/gen/skerry/v1/placement.js';
 import { fixedView, nowMs, type ShardSpec } from '../support/fixed_view.js';
 
 const { splitBytes, splitKeys, splitWork, restMs } = shardSizesDefault;
@@ -40,4 +42,22 @@ t.test('early splits wait briefly, after a success and after a failure', async (
     t.equal(decide({ writes: splitWork }, growingCooldownMs - 1, 4, succeeded), 'wait 1');
     t.equal(decide({ writes: splitWork }, growingCooldownMs, 4, succeeded), 'plan');
   }
+});
+
+t.test('a size from before a split causes no further split', async (t) => {
+  const { view, shards, context } = fixedView({ stores: [{}, {}, {}], shards: [{ replicas, bytes: 2 * splitBytes }] });
+  const shard = must(shards[0], 'a shard');
+  const { progress } = must(view.status(shard.shardId), 'a status');
+  const reportWithoutSize = (version: number) => {
+    const descriptor = Shard.create({ shardId: shard.shardId, epoch: { ...shard.epoch, version } });
+    const leader = must(view.findLeader(shard.shardId), 'a leader');
+    view.shardReport(
+      leader.leaderStoreId,
+      ShardReport.create({ ...leader, shard: descriptor, progress: [...progress] }),
+    );
+    return checkSplit(context(), shard).kind;
+  };
+  t.equal(reportWithoutSize(shard.epoch.version), 'plan', 'the size outlasts a restart of the leader');
+  t.equal(reportWithoutSize(shard.epoch.version + 1), 'healthy');
+  t.equal(reportWithoutSize(shard.epoch.version + 1), 'healthy');
 });

@@ -13,6 +13,7 @@ type Progress = GroupStatus['progress'][number];
  */
 class LedShards {
   readonly learnerMatch = new Map<number, number>();
+  version = 1;
 
   constructor(count: number) {
     for (let shardId = 1; shardId <= count; shardId++) this.learnerMatch.set(shardId, 0);
@@ -23,7 +24,7 @@ class LedShards {
       shardId,
       replicaId: 1,
       phase: 'normal',
-      shard: { shardId, epoch: { confVer: 2, version: 1 } },
+      shard: { shardId, epoch: { confVer: 2, version: this.version } },
       readCount: 0,
       writeCount: 0,
     });
@@ -128,3 +129,15 @@ t.test(
     await world.close();
   },
 );
+
+t.test('a size from before a split is not reported', async (t) => {
+  const led = new LedShards(1);
+  const reports = new ShardReports(led.replicas(), runtime);
+  reports.setSize(1, { bytes: 1_000, keys: 10 });
+  t.match(reports.take(1).shards, [{ sizeKnown: true }]);
+  led.version++;
+  reports.changed(1);
+  t.match(reports.take(1).shards, [{ sizeKnown: false }]);
+  reports.setSize(1, { bytes: 1_000, keys: 10 });
+  t.match(reports.take(1).shards, [{ sizeKnown: true }], 'the next measurement is reported even if it is equal');
+});
