@@ -100,6 +100,11 @@ export interface RangeSize {
    * bound that grows with each call. A small range is complete and exact on the first call.
    */
   readonly complete: boolean;
+  /**
+   * A position that divides `bytes` into about equal parts, which need not be the key of a row. It is present
+   * only for large ranges, and only if the engine knows one without a scan.
+   */
+  readonly middle?: Buffer;
 }
 
 /** An atomic write batch. Keys and values are copied immediately, so their buffers may be reused. */

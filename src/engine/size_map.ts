@@ -64,6 +64,10 @@ const deviationMin = 0.1;
 const recountFactorMax = 16;
 /** The minimum number of puts needed to estimate the fraction that create new keys. */
 const samplePutsMin = 256;
+/** In a smaller range, the errors of single buckets would place the middle too inaccurately. */
+const middleBytesMin = 8 * sizeBucketGrowthBytes;
+/** The largest share of a range that may lie before its reported middle. */
+const middleShareMax = 0.65;
 
 /**
  * Estimates the size of key ranges. Each estimate does a bounded amount of work, and there is no background
@@ -153,7 +157,20 @@ export class SizeMap {
       keys += this.#estimateKeys(bucket);
       if (bucket.accuracy === 'unseen') complete = false;
     }
-    return { bytes: Math.round(bytes), keys: Math.round(keys), complete };
+    const size = { bytes: Math.round(bytes), keys: Math.round(keys), complete };
+    const middle = bytes < middleBytesMin ? null : this.#findMiddle(first, last, bytes);
+    return middle === null ? size : { ...size, middle };
+  }
+
+  /** Returns the first bucket boundary that has about half of `totalBytes` before it, or null. */
+  #findMiddle(first: number, last: number, totalBytes: number): Buffer | null {
+    let bytes = 0;
+    for (let i = first; i < last; i++) {
+      const bucket = must(this.#buckets[i], 'a bucket');
+      if (bytes >= totalBytes / 2) return bytes <= totalBytes * middleShareMax ? bucket.start : null;
+      bytes += this.#estimateBytes(bucket);
+    }
+    return null;
   }
 
   #shouldSample(): boolean {

@@ -1,12 +1,14 @@
 import { scanBytesMax } from '../../src/base/limits.js';
-import type { Engine } from '../../src/engine/engine.js';
+import type { Engine, RangeSize } from '../../src/engine/engine.js';
 import { dataRange, toEncodedKey } from '../../src/engine/keys.js';
 import { nextStart } from '../../src/engine/packed_rows.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { pageRowsMax, splitPageBytesMax, splitSamplesMax } from '../limits.js';
+import { pageRowsMax, partialSizeMin, splitPageBytesMax, splitSamplesMax } from '../limits.js';
 import { splitKeyAt } from './split_shard.js';
 
 type KeySource = Pick<Engine, 'scan' | 'approximateSize'>;
+
+const keysOnly = { maxBytes: scanBytesMax, valueBytesMax: 0, reverse: false };
 
 /** Finds the key at which a shard is split when placement names none. */
 export class MiddleKeyFinder {
@@ -34,23 +36,33 @@ export class MiddleKeyFinder {
     return search;
   }
 
+  /** Prefers the engine's estimate of the middle, because scans do not keep up with a bulk load. */
+  async #search(shard: Shard): Promise<Buffer | null> {
+    const { start, end } = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
+    const size = await this.#engine.approximateSize(start, end);
+    if (size.middle !== undefined && (size.complete || size.bytes >= partialSizeMin)) {
+      const { rows } = await this.#engine.scan({ start: size.middle, end, limit: 1, ...keysOnly });
+      if (rows[0] !== undefined) return splitKeyAt(shard, toEncodedKey(rows[0].key));
+    }
+    return this.#scan(shard, size);
+  }
+
   /**
    * Scans the keys in pages. If the number of keys is known and large, the scan stops after half of them, so
    * it ends even while keys are appended. In case the keys end earlier, it also samples every n-th key. To
    * bound memory, n doubles whenever the sample is full.
    */
-  async #search(shard: Shard): Promise<Buffer | null> {
+  async #scan(shard: Shard, size: RangeSize): Promise<Buffer | null> {
     const { start, end } = dataRange(shard.keyspaceId, shard.startKey, shard.endKey);
-    const size = await this.#engine.approximateSize(start, end);
     const half = size.complete && size.keys > splitSamplesMax ? size.keys / 2 : Infinity;
     // A scan of keys still reads the blocks that hold their values.
     const rowsPerPage = Math.ceil((splitPageBytesMax * (size.keys + 1)) / (size.bytes + 1));
-    const limits = { limit: Math.min(pageRowsMax, rowsPerPage), maxBytes: scanBytesMax, valueBytesMax: 0 };
+    const limit = Math.min(pageRowsMax, rowsPerPage);
     let samples: Buffer[] = [];
     let stride = 1;
     let seen = 0;
     for (let next: Buffer | null = start; next !== null;) {
-      const page = await this.#engine.scan({ start: next, end, ...limits, reverse: false });
+      const page = await this.#engine.scan({ start: next, end, limit, ...keysOnly });
       for (const { key } of page.rows) {
         if (seen >= half) return splitKeyAt(shard, toEncodedKey(key));
         if (seen % stride === 0) samples.push(key);

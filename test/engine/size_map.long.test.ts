@@ -1,5 +1,6 @@
 import t from 'tap';
 import { Prng } from '../../src/base/prng.js';
+import type { RangeSize } from '../../src/engine/engine.js';
 import { sizeBucketsMax, sizeRecheckKeys, sizeRecheckEstimatesMax } from '../../src/engine/limits.js';
 import { type CountedSlice, SizeMap } from '../../src/engine/size_map.js';
 import { SortedMap } from '../../src/engine/memory/memory_engine.js';
@@ -33,7 +34,7 @@ class Rows {
     this.sizes.noteRange(Buffer.from(start), Buffer.from(end));
   }
 
-  ask(start = '', end = ''): { bytes: number; keys: number; complete: boolean } {
+  ask(start = '', end = ''): RangeSize {
     return this.sizes.estimate(Buffer.from(start), Buffer.from(end));
   }
 
@@ -290,6 +291,7 @@ void t.test('rows that arrive faster than they are counted are attributed to the
       rows.sizes.notePut(Buffer.from(key(position(i))), value);
     }
     t.comment(name);
+    near(t, Number(rows.ask().middle?.toString().slice(1, 7)), count / 2);
     near(t, rows.ask('', key(count / 4)).keys, count / 4);
     near(t, rows.ask(key(count / 4), '').keys, (count * 3) / 4);
   }

@@ -181,11 +181,11 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   approximateSize(start: Buffer, end: Buffer, thorough = false): Promise<RangeSize> {
     assert(start.length <= engineKeyBytesMax && end.length <= engineKeyBytesMax, 'range bounds are engine keys');
     const call = { kind: 'size', thorough } as const;
-    return this.#request(call, [start, end], ({ numbers: [bytes = 0, keys = 0, complete] = [] }) => ({
-      bytes,
-      keys,
-      complete: complete === 1,
-    }));
+    return this.#request(call, [start, end], ({ numbers: [bytes = 0, keys = 0, complete] = [], packed }) => {
+      const size = { bytes, keys, complete: complete === 1 };
+      const [middle = null] = unpackBuffers(packed);
+      return middle === null ? size : { ...size, middle };
+    });
   }
 
   diskBytes(): Promise<number> {

@@ -157,8 +157,8 @@ class Storage {
         return;
       case 'size':
         this.#read(id, () => {
-          const { bytes, keys, complete } = this.#sizes.estimate(start, end, call.thorough);
-          return { numbers: [bytes, keys, Number(complete)] };
+          const { bytes, keys, complete, middle } = this.#sizes.estimate(start, end, call.thorough);
+          return { numbers: [bytes, keys, Number(complete)], packed: packBuffers([middle ?? null]) };
         });
         return;
       case 'diskBytes':

@@ -54,3 +54,14 @@ t.test('an empty shard has no split key', async (t) => {
   const { finder } = await shardWith(0);
   t.equal(await finder.find(shard), null);
 });
+
+t.test("the engine's estimate of the middle replaces the scan, unless it covers little of the shard", async (t) => {
+  const middle = dataKey(1, Buffer.from('009000x'));
+  const estimated = await shardWith(rows, { middle });
+  t.equal(await estimated.find(), 9_001, 'the split key is the key of a row');
+  t.equal(estimated.rowsRead(), 1);
+  for (const estimate of [{ middle, complete: false }, { middle: dataKey(1, Buffer.from('z')) }]) {
+    const { find } = await shardWith(rows, estimate);
+    t.ok(Math.abs((await find()) - rows / 2) <= 8);
+  }
+});
