@@ -32,9 +32,9 @@ interface Setup {
 }
 
 /**
- * `npm run bench -- growth --gb 10 --order ascending` fills an ordered keyspace that starts as one shard, with
- * default settings and incompressible values. At a tenth of the size and at the full size, it reports the load
- * so far, uniform gets, puts while replicas move to a new store, and the restart of a killed store.
+ * `npm run bench -- growth --gb 10 --order ascending` fills an ordered keyspace that starts as one shard,
+ * with default settings and incompressible values. At a tenth of the size and at the full size, it reports
+ * the load so far, the restart of a killed store, uniform gets, and puts while replicas move to a new store.
  */
 export const run = workload('growth', specs, async ({ gb, order, stores, value, seconds }, report) => {
   await using cluster = await BenchCluster.start({ stores });

@@ -42,6 +42,7 @@ export class GrowingData {
   largestShardBytes(startKeys: readonly Uint8Array[]): number {
     const end = this.#isAscending ? this.loaded : this.rows;
     const starts = startKeys.map((start) => firstIndex(end, (at) => Buffer.from(keyAt(at)).compare(start) >= 0));
+    starts.sort((a, b) => a - b);
     const widest = Math.max(...starts.map((start, i) => (starts[i + 1] ?? end) - start));
     return widest * (this.loaded / end) * this.#valueBytes;
   }

@@ -84,7 +84,7 @@ const middleShareMax = 0.65;
  *   random so that a regular pattern cannot bias the sample. Recounts calibrate the fraction of puts that
  *   create new keys.
  * - A bucket that grows faster than it is counted is divided at a written key. Nothing shows where inside a
- *   bucket its rows are, so this bounds the error at the ends of a range, such as the halves of a split shard.
+ *   bucket its rows are, so this bounds the error at the ends of a range, such as a shard after a split.
  * - Sampling is unreliable for small buckets: deleting 90 rows may produce one sample or none. They are
  *   therefore recounted periodically as long as there are any writes.
  * - Storage quotas need thorough estimates. From the first of those on, all deletes and large puts are
