@@ -69,6 +69,11 @@ export class DelayWindow {
     return this.#delayMs;
   }
 
+  /** Whether the latency of the last interval was below a quarter of the target. */
+  get isUncongested(): boolean {
+    return this.#delayMs * 4 < this.#limits.targetMs;
+  }
+
   get hasCapacity(): boolean {
     return this.#ops < this.#opsMax;
   }
@@ -99,7 +104,7 @@ export class DelayWindow {
       this.#shrink(nowMs);
       return;
     }
-    const grown = this.#delayMs * 4 < targetMs ? this.#opsMax * 2 : this.#opsMax + growthOps;
+    const grown = this.isUncongested ? this.#opsMax * 2 : this.#opsMax + growthOps;
     this.#opsMax = Math.min(opsMax, grown);
     this.#begin(nowMs);
   }

@@ -31,9 +31,9 @@ export interface ConnectOptions extends ClusterOptions {
    */
   readonly waitingOps?: number | undefined;
   /**
-   * By default, an operation fails at once with CLIENT_OVERLOADED if those queued before it are expected to
-   * use up its timeout. Set this to false in a batch job that limits its own concurrency. Its operations
-   * then wait until their deadline, so that it is not rejected after a stall such as an election.
+   * By default, an operation fails at once with CLIENT_OVERLOADED if calls have been arriving faster than the
+   * stores serve them for a fifth of its timeout, and those queued before it are expected to use up that
+   * timeout. If this is false, operations always wait until their deadline.
    */
   readonly shedLoad?: boolean | undefined;
   /**

@@ -16,12 +16,23 @@ export const waitingOpBytes = 1_024;
 /** This many operations (half a frame) may always be queued, so that the response rate is still measured. */
 export const sheddingQueueLengthMin: number = 64;
 /**
- * An operation is rejected unless its timeout exceeds the expected queueing time by waitingMarginMs, or the
- * queueing time is at most waitingShareMin of the timeout. The margin allows for an election, a slower store,
- * other clients or a pause of this process.
+ * Under sustained overload, an operation is rejected unless its timeout exceeds the expected queueing time by
+ * waitingMarginMs, or the queueing time is at most waitingShareMin of the timeout. The margin allows for an
+ * election, a slower store, other clients or a pause of this process.
  */
 export const waitingMarginMs = 1_500;
 export const waitingShareMin = 0.25;
+/**
+ * Overload counts as sustained once it has lasted for this share of an operation's timeout. At up to five
+ * times the stores' capacity, the queue that has formed by then can still be served within that timeout.
+ */
+export const excessDemandTimeoutShare = 0.2;
+/** Demand must exceed the responses by this share, so that a few failing calls do not count as overload. */
+export const excessDemandShareMin = 1 / 32;
+/** While no response arrives, this many calls must fail before that counts as excess demand. */
+export const excessDemandDropsMin = 16;
+/** A period of overload ends after this time without excess demand. */
+export const excessDemandGapMs = 1_000;
 /**
  * The sampling interval of the response rate while operations are queued, and the half-life of old samples.
  */

@@ -79,12 +79,13 @@ class World {
     return router;
   }
 
-  write(timeoutMs: number, key = `k${this.#submitted}`): void {
+  write(timeoutMs: number, key = `k${this.#submitted}`, onEnd?: () => void): void {
     const beganMs = this.nowMs;
     const ended = (outcome: string): void => {
       if (outcome === 'done') this.tookMs.push(this.nowMs - beganMs);
       this.outcomes.set(outcome, this.count(outcome) + 1);
       this.slowestMs = Math.max(this.slowestMs, this.nowMs - beganMs);
+      onEnd?.();
     };
     const init = {
       key: Buffer.from(key),
@@ -135,6 +136,40 @@ class World {
   pass(): void {
     this.nowMs++;
     for (const router of this.#routers) router.advance(this.nowMs);
+  }
+}
+
+/** Callers that each await a batch of writes before they start the next one. */
+class ClosedLoop {
+  readonly #world: World;
+  readonly #batchSize: number;
+  #idle = 0;
+
+  constructor(world: World, batchSize: number) {
+    this.#world = world;
+    this.#batchSize = batchSize;
+  }
+
+  addCallers(count: number): void {
+    this.#idle += count;
+  }
+
+  /** Simulates `durationMs`, in which the store serves `servedPerMs` operations per millisecond. */
+  run(durationMs: number, servedPerMs: number, timeoutMs = 10_000): void {
+    for (let ms = 0; ms < durationMs; ms++) {
+      const starting = this.#idle;
+      this.#idle = 0;
+      for (let caller = 0; caller < starting; caller++) this.#startBatch(timeoutMs);
+      this.#world.serve(Math.floor((ms + 1) * servedPerMs) - Math.floor(ms * servedPerMs));
+    }
+  }
+
+  #startBatch(timeoutMs: number): void {
+    let pending = this.#batchSize;
+    const onEnd = (): void => {
+      if (--pending === 0) this.#idle++;
+    };
+    for (let i = 0; i < this.#batchSize; i++) this.#world.write(timeoutMs, undefined, onEnd);
   }
 }
 
@@ -203,18 +238,140 @@ t.test('consecutive bursts are queued and served within their timeouts, even onc
   t.same([...world.outcomes], [['done', rounds * burst]]);
 });
 
-t.test('without load shedding, a caller with bounded concurrency is not rejected after a stall', async (t) => {
-  const countRejections = (shedLoad: boolean): number => {
-    const world = new World(1, shedLoad);
-    let started = 0;
-    for (let ms = 0; ms < 6_000; ms++) {
-      for (; started - world.tookMs.length < 2_048; started++) world.write(10_000);
-      world.serve(ms >= 500 && ms < 5_500 ? 0 : 2);
+/** Each phase is a duration and the operations that the store serves per millisecond. */
+const slowdowns: Record<string, readonly (readonly [durationMs: number, servedPerMs: number])[]> = {
+  'a slow start': [[1_500, 0.2]],
+  'a dip in throughput': [
+    [2_000, 1],
+    [2_000, 0.2],
+  ],
+  'a stall': [
+    [2_000, 1],
+    [4_000, 0],
+  ],
+  'repeated stalls': Array.from({ length: 8 }, (_, at) => [1_200, at % 2 === 0 ? 1.5 : 0]),
+};
+
+for (const [name, phases] of Object.entries(slowdowns)) {
+  for (const batchSize of [1, 20]) {
+    t.test(`callers that await batches of ${batchSize} are not rejected because of ${name}`, async (t) => {
+      const world = new World();
+      const loop = new ClosedLoop(world, batchSize);
+      loop.addCallers(4_000 / batchSize);
+      for (const [durationMs, servedPerMs] of phases) loop.run(durationMs, servedPerMs);
+      loop.run(5_000, 1);
+      t.same([...world.outcomes.keys()], ['done']);
+    });
+  }
+}
+
+t.test('callers that start one after another during a slow start are not rejected', async (t) => {
+  const world = new World();
+  const loop = new ClosedLoop(world, 20);
+  for (let caller = 0; caller < 200; caller++) {
+    loop.addCallers(1);
+    loop.run(10, 0.2);
+  }
+  loop.run(5_000, 1);
+  t.same([...world.outcomes.keys()], ['done']);
+});
+
+t.test('callers are not rejected while their queue takes almost the whole timeout', async (t) => {
+  const world = new World();
+  const loop = new ClosedLoop(world, 20);
+  loop.addCallers(230);
+  loop.run(15_000, 0.5);
+  t.same([...world.outcomes.keys()], ['done']);
+  t.ok(world.slowestMs > 9_000);
+});
+
+t.test('a few calls with a short timeout do not get the other callers rejected after a dip', async (t) => {
+  const world = new World();
+  const loop = new ClosedLoop(world, 20);
+  loop.addCallers(200);
+  const rounds = 20;
+  for (let round = 0; round < rounds; round++) {
+    loop.run(500, round === 10 || round === 11 ? 0.1 : 1);
+    world.write(300);
+  }
+  loop.run(500, 1);
+  t.equal(world.count('CLIENT_OVERLOADED') + world.count('DEADLINE_EXCEEDED'), rounds, 'only those calls fail');
+});
+
+t.test('a steady rate of calls below the capacity is not rejected because of a stall', async (t) => {
+  const world = new World();
+  for (let ms = 0; ms < 9_000; ms++) {
+    world.write(10_000);
+    // The first burst builds a queue, from which the client learns the response rate.
+    if (ms === 0) for (let i = 0; i < 2_000; i++) world.write(10_000);
+    world.serve(ms >= 500 && ms < 4_500 ? 0 : 3);
+  }
+  t.same([...world.outcomes.keys()], ['done']);
+});
+
+t.test('callers that keep more calls pending than their timeout allows are shed once calls time out', async (t) => {
+  const world = new World();
+  const loop = new ClosedLoop(world, 1);
+  loop.addCallers(3_000);
+  // The callers start their next calls every 100 ms.
+  for (let round = 0; round < 90; round++) {
+    if (round === 60) world.outcomes.clear();
+    loop.run(1, 1, 2_000);
+    for (let ms = 1; ms < 100; ms++) world.serve(1);
+  }
+  t.same([...world.outcomes.keys()].sort(), ['CLIENT_OVERLOADED', 'done']);
+  t.ok(world.count('done') >= 0.9 * 3_000, `${world.count('done')} of 3000 possible`);
+});
+
+t.test('load is shed again after a stall, and no longer once the overload has ended', async (t) => {
+  const world = new World();
+  const run = (durationMs: number, offeredPerMs: number, servedPerMs: number): string[] => {
+    world.outcomes.clear();
+    for (let ms = 0; ms < durationMs; ms++) {
+      for (let i = 0; i < offeredPerMs; i++) world.write(2_000);
+      world.serve(servedPerMs);
     }
-    return world.count('CLIENT_OVERLOADED');
+    return [...world.outcomes.keys()].sort();
   };
-  t.ok(countRejections(true) > 0);
-  t.equal(countRejections(false), 0);
+  run(2_000, 3, 1);
+  run(1_500, 3, 0);
+  run(2_500, 3, 1);
+  t.same(run(1_000, 3, 1), ['CLIENT_OVERLOADED', 'done']);
+  run(2_000, 1, 2);
+  for (let i = 0; i < 1_000; i++) world.write(2_000);
+  t.same(run(2_000, 1, 2), ['done']);
+});
+
+t.test('overload that begins during a long stall is shed afterwards', async (t) => {
+  const world = new World();
+  for (let ms = 0; ms < 10_000; ms++) {
+    if (ms === 9_000) world.outcomes.clear();
+    for (let i = 0; i < 2; i++) world.write(2_000);
+    world.serve(ms < 3_000 ? 0 : 1);
+  }
+  t.same([...world.outcomes.keys()].sort(), ['CLIENT_OVERLOADED', 'done']);
+  t.ok(world.count('done') >= 900, `${world.count('done')} of 1000 possible`);
+});
+
+t.test('overload is shed even if its queue stays shorter than that of an earlier burst', async (t) => {
+  const world = new World();
+  for (let i = 0; i < 8_000; i++) world.write(10_000);
+  for (let ms = 0; ms < 1_500; ms++) world.serve(5);
+  for (let ms = 0; ms < 7_000; ms++) {
+    if (ms === 6_000) world.outcomes.clear();
+    for (let i = 0; i < 2; i++) world.write(2_000);
+    world.serve(1);
+  }
+  t.same([...world.outcomes.keys()].sort(), ['CLIENT_OVERLOADED', 'done']);
+});
+
+t.test('without load shedding, sustained overload rejects nothing early', async (t) => {
+  const world = new World(1, false);
+  for (let ms = 0; ms < 3_000; ms++) {
+    for (let i = 0; i < 3; i++) world.write(2_000);
+    world.serve(1);
+  }
+  t.equal(world.count('CLIENT_OVERLOADED'), 0);
 });
 
 t.test('concurrent writes to one key do not each need a round trip', async (t) => {

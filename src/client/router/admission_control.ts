@@ -52,11 +52,13 @@ export class AdmissionControl {
   /** Admits or queues an operation. Returns an error if neither is possible. */
   enter(operation: Operation): SkerryError | null {
     const nowMs = this.#runtime.nowMs();
-    const rejection = this.#shedsLoad ? this.#load.checkQueueDelay(operation, this.admission.waiting, nowMs) : null;
+    const rejection = this.#shedsLoad ? this.#load.checkQueueDelay(operation, this.admission, nowMs) : null;
     if (rejection !== null) return rejection;
     const entry = this.admission.enter(operation);
-    if (entry === 'refused')
+    if (entry === 'refused') {
+      this.#load.recordQueueFull(nowMs);
       return overloadedError(this.admission.isQueueFull ? 'waitingOpsMax' : 'waitingBytesMax', 0);
+    }
     this.#wheel.add(operation, operation.deadlineMs);
     if (entry === 'admitted') this.#begin(operation);
     else this.#load.waiting.begin(nowMs);
