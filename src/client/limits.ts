@@ -139,6 +139,10 @@ export const waitingTransactionsMax = 250_000;
 export const conflictsWithoutBackoffMax = 2;
 /** A retry fetches the keys of its last attempt in one round trip, unless there are more than this. */
 export const prefetchedKeysMax = 64;
+/** A second attempt reuses the counts of the first, unless there are more than this. */
+export const reusedCountsMax = 16;
+/** How long a client reuses no counts after one was out of date. It bounds the share of wasted attempts. */
+export const countReusePauseMs = 1_000;
 /** How many keys, and for how long, a client remembers as contended. It reserves them before it reads. */
 export const contendedKeysMax = 4_096;
 export const contendedKeyMs = 1_000;

@@ -107,6 +107,8 @@ export class CountedRange implements RangeRead {
   readonly requested: PrefixedSpan;
   readonly covered: PrefixedSpan;
   readonly entries: number;
+  /** True once a validation has found a different number. */
+  hasChanged = false;
   readonly #below: Buffer;
 
   private constructor(span: PrefixedSpan, below: Buffer, entries: number) {
@@ -123,7 +125,20 @@ export class CountedRange implements RangeRead {
     return new CountedRange(span, below, entries);
   }
 
+  /** Whether this is the count of the same entries. */
+  matches({ startKey, endKey, prefix }: PrefixedSpan, below: Buffer): boolean {
+    const own = this.covered;
+    return (
+      own.startKey.equals(startKey) &&
+      own.endKey.equals(endKey) &&
+      own.prefix.equals(prefix) &&
+      this.#below.equals(below)
+    );
+  }
+
   async isUnchanged(context: BatchContext): Promise<boolean> {
-    return (await CountedRange.read(context, this.covered, this.#below)).entries === this.entries;
+    const { entries } = await CountedRange.read(context, this.covered, this.#below);
+    if (entries !== this.entries) this.hasChanged = true;
+    return entries === this.entries;
   }
 }

@@ -11,7 +11,7 @@ import { type ClientMutation, toWireMutation } from '../mutations.js';
 import type { BatchContext } from '../router/batch.js';
 import { encodedRange, rangeAfterKey } from '../router/range_scan.js';
 import type { PrefixedSpan } from './commit_plan.js';
-import { CountedRange, prefixedSpan, readPages, ScannedRange } from './range_reads.js';
+import { prefixedSpan, readPages, ScannedRange } from './range_reads.js';
 import { ReadSet } from './read_set.js';
 import {
   type BufferedKey,
@@ -183,7 +183,7 @@ export class TransactionAttempt {
     if (span === null) return 0;
     const buffered = this.#bufferedKeysInRange(span).filter(({ key }) => below.length === 0 || key.compare(below) < 0);
     const [range] = await Promise.all([
-      CountedRange.read(this.#context, span, below),
+      this.reads.count(span, below),
       this.reads.prefetch(buffered.map(({ key }) => key)),
     ]);
     this.reads.addRange(range);

@@ -7,7 +7,7 @@ import { transactionKeysMax, transactionRangesMax, transactionReadBytesMax } fro
 import { type BatchContext, batchGet, toBatchItem } from '../router/batch.js';
 import { getOperation } from '../router/repeatable_operations.js';
 import type { PrefixedSpan } from './commit_plan.js';
-import type { RangeRead } from './range_reads.js';
+import { CountedRange, type RangeRead } from './range_reads.js';
 import type { CachedShard } from '../router/shard_cache.js';
 
 interface FetchedKey {
@@ -27,6 +27,7 @@ export class ReadSet {
   readonly #context: BatchContext;
   /** Also contains prefetched keys that the transaction has not used. */
   readonly #fetched = new Map<string, FetchedKey>();
+  #assumedCounts: readonly CountedRange[] = [];
   #bytes = 0;
 
   constructor(context: BatchContext) {
@@ -42,6 +43,19 @@ export class ReadSet {
     this.#fetched.set(this.toMapKey(key), { key, row });
     this.responses = Infinity;
     this.hasAssumedRows = true;
+  }
+
+  /** Supplies the counts of an earlier attempt. Like all counts, they are validated if they are used. */
+  assumeCounts(counts: readonly CountedRange[]): void {
+    this.#assumedCounts = counts;
+  }
+
+  /** Counts the entries of a span. The caller adds the result to the read set. */
+  async count(span: PrefixedSpan, below: Buffer): Promise<CountedRange> {
+    const assumed = this.#assumedCounts.find((count) => count.matches(span, below));
+    if (assumed === undefined) return CountedRange.read(this.#context, span, below);
+    this.hasAssumedRows = true;
+    return assumed;
   }
 
   async prefetch(keys: readonly Buffer[]): Promise<void> {

@@ -12,6 +12,7 @@ import * as limits from '../limits.js';
 import type { BatchContext } from '../router/batch.js';
 import { bypassQueues, commitAtomically, type CommitRequest, isLargeCommit } from './commit.js';
 import { contentionError, LocalQueue } from './local_queue.js';
+import { CountedRange } from './range_reads.js';
 import { type RawTransaction, TransactionAttempt } from './raw_transaction.js';
 import { Reservation } from './reservation.js';
 import type { BufferedMutation } from './write_buffer.js';
@@ -45,6 +46,8 @@ interface Progress {
   reservation: Reservation | null;
   /** The number of attempts that failed although they had a local turn from their start. */
   remoteConflicts: number;
+  /** The counts of the first attempt, until the second has used them. */
+  counts: readonly CountedRange[];
 }
 
 /**
@@ -63,6 +66,8 @@ export class TransactionRunner {
   readonly #contended = new Map<string, number>();
   /** Rows that a transaction has just committed. The next queued transaction uses them instead of reading. */
   readonly #handedOver = new Map<string, { readonly key: Buffer; readonly row: DecodedRow | null }>();
+  /** No attempt reuses counts before this time, because one has recently been out of date. */
+  #reuseCountsFromMs = -Infinity;
 
   constructor(core: ClientCore) {
     this.core = core;
@@ -73,7 +78,7 @@ export class TransactionRunner {
     const { runtime } = this.core;
     const names = new Set(request.keys.map((key) => this.core.encodedKey(key).toString('latin1')));
     const footprint = names.size === 0 ? null : { reads: names, ranges: [], writes: names };
-    const progress: Progress = { footprint, claim: null, reservation: null, remoteConflicts: 0 };
+    const progress: Progress = { footprint, claim: null, reservation: null, remoteConflicts: 0, counts: [] };
     try {
       for (;;) {
         await this.#waitForKeys(progress, request);
@@ -82,9 +87,18 @@ export class TransactionRunner {
         const context = { ...request.context, core: progress.reservation === null ? core : bypassQueues(core) };
         const transaction = new TransactionAttempt(withRequestTimeout(context, request.requestTimeoutMs));
         const beganMs = runtime.nowMs();
+        const counts = beganMs >= this.#reuseCountsFromMs ? progress.counts : [];
+        progress.counts = [];
+        transaction.reads.assumeCounts(counts);
         const committed = await this.#attempt(transaction, progress, { ...request, context });
         if (committed !== null) return committed;
         if (runtime.nowMs() >= context.deadlineMs) throw contentionError();
+        if (counts.some(({ hasChanged }) => hasChanged)) {
+          // The count changed before this transaction had its turn, so it keeps the turn and counts again.
+          this.#reuseCountsFromMs = runtime.nowMs() + limits.countReusePauseMs;
+          continue;
+        }
+        if (progress.footprint === null) progress.counts = findReusableCounts(transaction);
         this.#learnFromConflict(transaction, progress, hadClaim, runtime.nowMs() - beganMs);
         const pauses = progress.remoteConflicts - limits.conflictsWithoutBackoffMax;
         if (pauses > 0) await sleep(runtime, backoffMs(pauses - 1, limits.lockDelays, runtime.random()));
@@ -272,6 +286,17 @@ export class TransactionRunner {
       this.#contended.delete(oldest);
     }
   }
+}
+
+/**
+ * Returns the counts that the next attempt need not repeat. The commit counts again in any case, and others
+ * wait for every round trip of a transaction that has its turn. A transaction that writes nothing is excluded,
+ * because with fresh reads it may need no validation.
+ */
+function findReusableCounts(transaction: TransactionAttempt): CountedRange[] {
+  const counts = transaction.reads.ranges.filter((range) => range instanceof CountedRange);
+  if (counts.length === 0 || counts.length > limits.reusedCountsMax) return [];
+  return transaction.footprint(false).writes.size === 0 ? [] : counts.filter(({ hasChanged }) => !hasChanged);
 }
 
 /** Returns a context whose deadline is `timeoutMs` after the start of each request, at the latest. */

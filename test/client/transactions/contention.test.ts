@@ -1,6 +1,6 @@
 import t, { type Test } from 'tap';
 import { reservationMs } from '../../../src/base/limits.js';
-import { connect } from '../../../src/client/index.js';
+import { connect, type Kv } from '../../../src/client/index.js';
 import { SimWorld } from '../support/sim_world.js';
 import { collect, once, times } from './support.js';
 
@@ -64,6 +64,64 @@ test('transfers in opposite key orders neither deadlock nor lose money', async (
   );
   t.ok(attempts < 3 * 200, `${attempts} attempts`);
 });
+
+/** Takes an item from the stock, and numbers the order by a count of the buyer's earlier orders. */
+function placeOrder(client: Kv<number>, buyer: number, onAttempt?: () => void): Promise<number> {
+  return client.transaction(async (tx) => {
+    onAttempt?.();
+    const { value: sold } = await tx.get('a');
+    const earlier = await tx.count({ start: `b${buyer}/`, end: `b${buyer}0` });
+    tx.set('a', (sold ?? 0) + 1).set(`b${buyer}/${earlier}`, 1);
+    return earlier;
+  });
+}
+
+function sentOperations(client: Kv<number>): number {
+  return Object.values(client.raw.stats().stores).reduce((sum, { operations }) => sum + operations, 0);
+}
+
+test('a transaction that has waited for a key does not repeat its counts while it holds the key', async (t) => {
+  await using client = await newClient();
+  const before = sentOperations(client);
+  await times(100, (buyer) => placeOrder(client, buyer));
+  t.equal((await kv.get('a')).value, 100);
+  // The first attempt gets and counts. The second locks the range, validates it, commits and releases it.
+  t.equal(Math.round((sentOperations(client) - before) / 100), 6, 'operations per transaction');
+});
+
+for (const clientCount of [1, 3]) {
+  test(`counts that change while ${clientCount} clients wait are read again, with few extra attempts`, async (t) => {
+    const clients = await times(clientCount, () => newClient());
+    let attempts = 0;
+    const numbers = await times(60, (at) => placeOrder(clients[at % clientCount] ?? kv, 0, () => attempts++));
+    t.same(
+      numbers.sort((a, b) => a - b),
+      Array.from({ length: 60 }, (_, at) => at),
+    );
+    t.ok(attempts <= 2 * 60 + 4 * clientCount, `${attempts} attempts`);
+  });
+}
+
+for (const outcome of ['commits', 'writes nothing', 'throws'] as const) {
+  test(`a retry that ${outcome} does not rely on a count that has changed`, async (t) => {
+    await using client = await newClient();
+    const interfere = once(() => other.set('a', 1));
+    const insert = once(() => other.set('c', 1));
+    let attempts = 0;
+    const result = client.transaction(async (tx) => {
+      await tx.get('a');
+      if (++attempts === 2) await insert();
+      const count = await tx.count({ start: 'c', end: 'd' });
+      await interfere();
+      if (attempts > 1 && outcome === 'throws') throw new Error(`counted ${count}`);
+      if (attempts === 1 || outcome === 'commits') tx.set('b', count);
+      return count;
+    });
+    if (outcome === 'throws') await t.rejects(result, { message: 'counted 1' });
+    else t.equal(await result, 1);
+    t.equal((await kv.get('b')).value, outcome === 'commits' ? 1 : null);
+  });
+}
 
 const smallWrite = (at: number) =>
   other
