@@ -1,6 +1,7 @@
 import { RateLimiterRes } from 'rate-limiter-flexible';
 import t from 'tap';
 import { RateLimiterSkerry } from '../../src/adapters/rate_limiter_flexible.js';
+import { startCluster } from '../../src/testing/index.js';
 import { kvsFor } from './support.js';
 
 /** Runs the real rate-limiter-flexible against real servers. Each client stands for one process. */
@@ -23,14 +24,15 @@ t.test('concurrent processes share the points exactly', async (t) => {
 });
 
 t.test('a new window begins when the old one has expired', async (t) => {
-  const [limiter] = limiters('windows', { points: 1, duration: 1 });
-  if (limiter === undefined) throw new Error('no limiter');
+  // This test advances the clock, so it has a cluster of its own.
+  await using cluster = await startCluster();
+  const limiter = new RateLimiterSkerry({ storeClient: await cluster.connect(), points: 1, duration: 60 });
   t.match(await limiter.consume('a'), { isFirstInDuration: true, remainingPoints: 0 });
   const refused = await limiter.consume('a').catch((reason: unknown) => reason);
   if (!(refused instanceof RateLimiterRes)) throw refused;
-  await new Promise((resolve) => setTimeout(resolve, refused.msBeforeNext + 1));
-  // The window expires by the store's clock, so poll.
-  for (let answer = null; answer === null;) answer = await limiter.consume('a').catch(() => null);
+  // The margin covers the difference between the clocks of the client and the stores.
+  await cluster.advance(refused.msBeforeNext + 1_000);
+  t.match(await limiter.consume('a'), { isFirstInDuration: true });
   t.match(await limiter.get('a'), { consumedPoints: 1 });
 });
 

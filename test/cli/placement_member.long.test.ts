@@ -16,7 +16,8 @@ t.setTimeout(280_000);
 const directory = t.testdir();
 
 t.test('skerry placement member remove names the stores that would be cut off, and obeys --force', async (t) => {
-  const members = await startMembers(directory);
+  // The scripted store talks to the first leader only, so a stall must not cause an election.
+  const members = await startMembers(directory, { raft: { tickMs: 400 } });
   t.teardown(() => Promise.all(members.map((m) => m.stop())));
   await until('the members are on record', () => members.some((m) => m.server.isLeading && m.server.clusterId !== 0));
   const leader = must(

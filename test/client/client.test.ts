@@ -46,7 +46,11 @@ t.test('compareAndSwap replaces an expected value, and otherwise returns the cur
 });
 
 t.test('operations of one tick are batched into few frames of bounded size', async (t) => {
-  const { cluster, client } = await setUp(t, { stores: 1, shards: 1 });
+  // The clock does not advance, because slow responses would shrink the window and thereby the frames.
+  const real = nodeRuntime();
+  const startMs = real.nowMs();
+  const runtime = { ...real, nowMs: () => startMs };
+  const { cluster, client } = await setUp(t, { stores: 1, shards: 1 }, { runtime });
   await client.set('first', 'opens the connection and the session');
   const before = client.stats().stores[0]?.frames ?? 0;
   await Promise.all(Array.from({ length: batchOpsMax * 3 }, (_, i) => client.set(`k${i}`, `${i}`)));

@@ -47,8 +47,15 @@ async function member(test: Test, answer: Answer): Promise<{ address: string; ca
   return { address: `127.0.0.1:${port}`, calls: () => calls };
 }
 
+/** Waits for a connection to succeed or fail, so that a busy machine does not make a call skip a member. */
+const dialWithoutTimeout: Dial = (address) => {
+  const channel = dialGrpc(runtime)(address);
+  const connected = channel.connected.bind(channel);
+  return Object.assign(channel, { connected: () => connected(60_000) });
+};
+
 function membersOf(test: Test, addresses: readonly string[], clock: Runtime = runtime): PlacementMembers {
-  const members = new PlacementMembers(addresses, clock, dialGrpc(runtime));
+  const members = new PlacementMembers(addresses, clock, dialWithoutTimeout);
   test.teardown(() => members.close());
   return members;
 }
@@ -138,7 +145,11 @@ t.test('a non-repeatable call is not retried once it may have been applied', asy
   const limits = { deadlineMs: within(30_000), repeatable: false, attemptMs: 2_000 };
   t.equal((await errorOf(members.call(method, request, limits))).code, 'UNDETERMINED');
   t.equal(good.calls(), 0);
-  t.equal((await members.call(method, request, limits)).firstId, 7, 'the next call goes to the next member');
+  t.equal(
+    (await members.call(method, request, { ...limits, attemptMs: 20_000 })).firstId,
+    7,
+    'the next call goes to the next member',
+  );
   const elsewhere = membersOf(t, ['127.0.0.1:1', good.address]);
   const reply = await elsewhere.call(method, request, { deadlineMs: within(30_000), repeatable: false });
   t.equal(reply.firstId, 7, 'another member may be tried if nothing was sent');
@@ -170,7 +181,7 @@ t.test('an address that another cluster has taken over is skipped', async (t) =>
 
 t.test('a call that a member does not know asks for an upgrade', async (t) => {
   const members = membersOf(t, [(await member(t, answering(7))).address]);
-  const limits = () => ({ deadlineMs: within(2_000), repeatable: true });
+  const limits = () => ({ deadlineMs: within(5_000), repeatable: true });
   const { listRoutes, getClusterInfo } = PlacementService;
   const [newer, first] = await Promise.all([
     errorOf(members.call(listRoutes, listRoutes.requestDeserialize(Buffer.alloc(0)), limits())),
@@ -251,7 +262,7 @@ t.test('a client with a cluster id skips members of other clusters', async (t) =
     close: () => undefined,
   });
   const connect = (clusterId?: number): Promise<PlacementClient> =>
-    PlacementClient.connect({ addresses: ['a:1', 'b:1'], runtime, dial, clusterId }, within(1_000));
+    PlacementClient.connect({ addresses: ['a:1', 'b:1'], runtime, dial, clusterId }, within(5_000));
   t.equal((await connect()).clusterId, 1);
   t.equal((await connect(2)).clusterId, 2);
   t.equal((await errorOf(connect(3))).code, 'CLUSTER_MISMATCH');

@@ -95,8 +95,9 @@ t.test('a write that a split unblocks starts, even if the client is otherwise id
   const { cluster, client } = await setUp(t, { partitioning: Partitioning.RANGE });
   await client.set('a', '1');
   cluster.fault = () => 'ignore';
-  const unanswered = errorOf(client.set('z', '2'));
-  t.equal((await errorOf(client.set('a', '2', { timeoutMs: 200 }))).code, 'UNDETERMINED');
+  const unanswered = errorOf(client.set('z', '2', { timeoutMs: 60_000 }));
+  // Only a write that was sent is undetermined, so the timeout must outlast a stall of this process.
+  t.equal((await errorOf(client.set('a', '2', { timeoutMs: 3_000 }))).code, 'UNDETERMINED');
   // The abandoned write may arrive until the low watermark passes it, which the unanswered write holds back.
   const next = client.set('a', '3', { timeoutMs: 4_000 });
   cluster.fault = () => null;

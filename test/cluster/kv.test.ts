@@ -7,6 +7,15 @@ import { clusterFor, connectionsBetween, eventually, shardId, shardsOf } from '.
 // The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(300_000);
 
+/** Repeats a call while its shard changes leaders, which every gRPC client has to do. */
+function callLeader(store: ReflectionClient, method: string, request: object): Promise<Record<string, unknown>> {
+  return eventually(`${method} reaches the leader`, async () => {
+    const reply = await store.call(method, request);
+    const detail = (reply['error'] as { detail: string } | null)?.detail;
+    return detail === 'notLeader' || detail === 'undetermined' ? null : reply;
+  });
+}
+
 /** Tests three stores and one placement member through the Skerry client and a generic gRPC client. */
 t.test('a cluster of real processes serves keys and values', async (t) => {
   const cluster = await clusterFor(t);
@@ -104,10 +113,10 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
     // Any store accepts the request and forwards it if it does not lead the key's shard.
     for (let i = 0; i < 8; i++) {
       const key = Buffer.from(`stranger-${i}`);
-      t.equal((await store.call('Set', { header, key, value: Buffer.from('hello') }))['error'], null);
-      t.same((await store.call('Get', { header, key }))['value'], Buffer.from('hello'));
-      t.equal((await store.call('Delete', { header, key }))['error'], null);
-      t.equal((await store.call('Exists', { header, key }))['exists'], false);
+      t.equal((await callLeader(store, 'Set', { header, key, value: Buffer.from('hello') }))['error'], null);
+      t.same((await callLeader(store, 'Get', { header, key }))['value'], Buffer.from('hello'));
+      t.equal((await callLeader(store, 'Delete', { header, key }))['error'], null);
+      t.equal((await callLeader(store, 'Exists', { header, key }))['exists'], false);
     }
     await client.set('stranger-scan', 'row');
     const routes = await placement.call('ListRoutes', { clusterId, keyspaceId });
@@ -115,7 +124,7 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
     t.equal(list.length, 16);
     let rows = 0;
     for (const route of list) {
-      const page = await store.call('Scan', {
+      const page = await callLeader(store, 'Scan', {
         header: { ...header, shardId: route.shard.shardId },
         prefix: Buffer.from('stranger-scan'),
       });
@@ -136,7 +145,7 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
     const header = { clusterId, keyspaceId, allowForward: true, timeoutMs: 20_000 };
     const kv = { key: Buffer.from('k'), value: Buffer.from('v') };
     const detailOf = async (request: object): Promise<unknown> =>
-      ((await store.call('Set', request))['error'] as { detail: string } | null)?.detail;
+      ((await callLeader(store, 'Set', request))['error'] as { detail: string } | null)?.detail;
 
     t.equal(await detailOf({ ...kv, header: { ...header, clusterId: clusterId + 1 } }), 'clusterMismatch');
     t.equal(await detailOf({ ...kv, header: { ...header, clusterId: 0 } }), 'clusterMismatch');
@@ -187,10 +196,8 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
     for (const [i, a] of pids.entries()) {
       for (const b of pids.slice(i + 1)) {
         // On a busy machine, a connection may have timed out and be reconnecting.
-        await eventually(`stores ${a} and ${b} have one connection`, () =>
-          connectionsBetween(a, b) === 1 ? true : null,
-        );
-        t.equal(connectionsBetween(a, b), 1, `stores ${a} and ${b}`);
+        const hasOne = eventually('there is one connection', () => connectionsBetween(a, b) === 1 || null);
+        await t.resolves(hasOne, `stores ${a} and ${b}`);
       }
     }
   });

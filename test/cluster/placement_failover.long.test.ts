@@ -15,16 +15,17 @@ t.test('clients keep working while the placement leader is stopped and another m
   load.start();
   await load.ackedMore(200);
 
-  const status = await cluster.withAdmin((admin) => admin.clusterStatus());
-  const leader = cluster.placements.find((member) => member.ready.memberId === status.leaderId);
-  if (leader === undefined) throw new Error(`no member ${status.leaderId}`);
+  const leader = await eventually('a member leads', async () => {
+    const { leaderId } = await cluster.withAdmin((admin) => admin.clusterStatus());
+    return cluster.placements.find((member) => member.ready.memberId === leaderId) ?? null;
+  });
   await leader.kill('SIGKILL');
   await load.ackedMore(200);
 
   await cluster.withAdmin((admin) =>
     eventually('another member leads', async () => {
       const { leaderId } = await admin.clusterStatus();
-      return leaderId !== 0 && leaderId !== status.leaderId ? leaderId : null;
+      return leaderId !== 0 && leaderId !== leader.ready.memberId ? leaderId : null;
     }),
   );
   await cluster.withAdmin(async (admin) => {

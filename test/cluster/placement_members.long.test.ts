@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { freePorts } from '../../src/local_cluster/free_ports.js';
 import { ServerProcess } from '../../src/local_cluster/server_process.js';
-import { AdminClient, SkerryClient } from '../../src/client/index.js';
+import { AdminClient, SkerryClient, SkerryError } from '../../src/client/index.js';
 import { RegisterLoad } from './register_load.js';
 import { clusterFor, eventually } from './support.js';
 
@@ -37,7 +37,15 @@ t.test('the only placement member is replaced by another under load, and stores 
 
   const first = cluster.placements[0];
   if (first === undefined) throw new Error('a placement member');
-  await cluster.withAdmin((admin) => admin.removeMember(first.ready.memberId ?? 0));
+  await eventually('the stores know the new member, so that the first one can be removed', async () => {
+    try {
+      await cluster.withAdmin((admin) => admin.removeMember(first.ready.memberId ?? 0));
+      return true;
+    } catch (error) {
+      if (error instanceof SkerryError && error.details['reason'] === 'STORES_NOT_TOLD') return null;
+      throw error;
+    }
+  });
   await eventually('the process of a removed member ends by itself', () => (first.running ? null : true));
   await load.ackedMore(100);
 

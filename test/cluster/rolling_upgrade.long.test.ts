@@ -41,7 +41,7 @@ t.test('a rolling upgrade from 4643a14e under load fails no operation', requires
       await steps.restartStore(must(store, 'a store'));
       await load.advance(5);
     }
-    await t.resolves(steps.command.text('shard verify --all'), 'replicas on old and new stores are equal');
+    await t.resolves(steps.command.verifyAllShards(), 'replicas on old and new stores are equal');
     t.match(await steps.version(), { active: 1, required: 1, blockers: [/store 3 supports only cluster version 1/] });
 
     await steps.restartStore(must(last, 'a store'));
@@ -52,5 +52,5 @@ t.test('a rolling upgrade from 4643a14e under load fails no operation', requires
   t.match(await steps.command.json('cluster status'), { clusterVersion: { active: supportedVersions.max } });
   t.notOk(heldLock.signal.aborted, 'a lock that was acquired before the upgrade is still held');
   t.equal(await clients.current.lock('held throughout', { wait: false }), null);
-  await t.resolves(steps.command.text('shard verify --all'), 'all replicas are equal');
+  await t.resolves(steps.command.verifyAllShards(), 'all replicas are equal');
 });

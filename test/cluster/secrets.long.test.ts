@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { AdminClient, SkerryClient, SkerryError } from '../../src/client/index.js';
-import { clusterFor, eventually, shardId, shardsOf } from './support.js';
+import { clusterFor, eventually, retryUntilDone, shardId, shardsOf } from './support.js';
 
 t.setTimeout(300_000);
 
@@ -30,7 +30,9 @@ t.test('keys, values and tokens appear in no log or error, even at the most verb
   await fails(client.set('hidden-key-0'.repeat(1_000), 'hidden-value'));
   const [shard] = await shardsOf(admin, 'default');
   const splitKey = Buffer.from('hidden-key-3');
-  await admin.splitShard({ shardId: shard === undefined ? 0 : shardId(shard), splitKey, wait: true });
+  await retryUntilDone('a split', () =>
+    admin.splitShard({ shardId: shard === undefined ? 0 : shardId(shard), splitKey, wait: true }),
+  );
   await eventually('two shards', async () => ((await shardsOf(admin, 'default')).length === 2 ? true : null));
   await admin.setUser('ada', ['admin']);
   const { token } = await admin.createToken('ada');

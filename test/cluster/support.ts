@@ -5,7 +5,7 @@ import {
   type LocalCluster,
   type LocalClusterOptions,
 } from '../../src/local_cluster/local_cluster.js';
-import { type AdminClient, SkerryError } from '../../src/client/index.js';
+import type { AdminClient, SkerryError } from '../../src/client/index.js';
 import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';
 
 /** A test that releases resources in its teardown. */
@@ -39,9 +39,10 @@ export async function eventually<T>(
 }
 
 /**
- * The errors of an operator when the balancer works on its shard, or has changed it since the test read it.
+ * The errors of an operator when the balancer works on its shard or has changed it since the test read it, or
+ * during an election.
  */
-const overtaken = ['OPERATOR_RUNNING', 'JOINT', 'NO_REPLICA', 'NOT_A_VOTER', 'HOST_TAKEN'];
+const overtaken = ['OPERATOR_RUNNING', 'JOINT', 'NO_REPLICA', 'NOT_A_VOTER', 'HOST_TAKEN', 'NO_LEADER'];
 
 /**
  * Retries an admin request that conflicts with the balancer, which may be working on the same shard. Each
@@ -52,8 +53,9 @@ export function retryUntilDone<T>(what: string, attempt: () => Promise<T | null>
     try {
       return await attempt();
     } catch (error) {
-      if (!(error instanceof SkerryError)) throw error;
-      const { code, details } = error;
+      // The client of a release has its own error class, so `instanceof` would not recognize its errors.
+      if (!(error instanceof Error) || error.name !== 'SkerryError') throw error;
+      const { code, details } = error as SkerryError;
       if (code === 'ALREADY_EXISTS' || overtaken.includes(String(details['reason']))) return null;
       throw error;
     }

@@ -108,23 +108,27 @@ function keepBusy(client: SkerryClient): { stop: () => Promise<{ done: number; f
   };
 }
 
-/** Returns why the cluster rejects a client, or null if it accepts the client. */
+/** Returns why a certificate was rejected, or null if the cluster accepts the client. */
 async function rejectionOf(tls: ClientTls): Promise<string | null> {
-  try {
-    const client = await SkerryClient.connect({ placement: cluster.placement, tls, connectTimeoutMs: 3_000 });
-    client.close();
-    return null;
-  } catch (error) {
-    if (error instanceof SkerryError) return error.message;
-    throw error;
-  }
+  const { rejection } = await eventually('a handshake completes or fails', async () => {
+    try {
+      const client = await SkerryClient.connect({ placement: cluster.placement, tls, connectTimeoutMs: 3_000 });
+      client.close();
+      return { rejection: null };
+    } catch (error) {
+      if (!(error instanceof SkerryError)) throw error;
+      // On a busy machine, the time can run out before either side has checked a certificate.
+      return /certificate/.test(error.message) ? { rejection: error.message } : null;
+    }
+  });
+  return rejection;
 }
 
 t.test('revoking a key rejects that user and closes its open connections, without affecting other users', async (t) => {
   await writeCertificates({ directory: certificates, hosts: [], users: ['ada'], days: 1 });
   const ada: TlsSources = { ca, ...certificatePaths(certificates, 'user-ada') };
   const [thief, other] = await Promise.all(
-    [ada, admin].map((tls) => SkerryClient.connect({ placement: cluster.placement, tls, timeoutMs: 1_000 })),
+    [ada, admin].map((tls) => SkerryClient.connect({ placement: cluster.placement, tls, timeoutMs: 60_000 })),
   );
   for (const client of [thief, other]) {
     t.teardown(() => client?.close());
@@ -132,7 +136,7 @@ t.test('revoking a key rejects that user and closes its open connections, withou
   }
   await appendFile(revokedPath(certificates), await readFile(certificatePaths(certificates, 'user-ada').cert));
   await eventually('the open connection is rejected too', async () => {
-    const outcome = await thief?.get('key/leaked').catch((error: unknown) => error);
+    const outcome = await thief?.get('key/leaked', { timeoutMs: 5_000 }).catch((error: unknown) => error);
     return outcome instanceof SkerryError ? true : null;
   });
   t.match(await rejectionOf(ada), /the key of this certificate was revoked/);

@@ -28,10 +28,12 @@ const untilWritable = (wanted: boolean): Promise<boolean> =>
   eventually(`writable: ${wanted}`, async () => ((await isWritable()) === wanted ? true : null));
 
 t.test('with RocksDB, deleting a few large entries among many small ones frees the quota', async (t) => {
-  t.match(await skerry.json('keyspace limits set default --storage 8MiB'), { storageBytes: 8 * 2 ** 20 });
+  // The quota is lowered after the writes, because it could otherwise reject the last of them.
+  await skerry.text('keyspace limits set default --storage 1GiB');
   const writes = Array.from({ length: 12_000 }, (_, i) => kv.set(['key', i], 'small'));
   for (let i = 0; i < 12_000; i += 500) writes.push(kv.set(['key', i, 'large'], 'x'.repeat(350_000)));
   await Promise.all(writes);
+  t.match(await skerry.json('keyspace limits set default --storage 8MiB'), { storageBytes: 8 * 2 ** 20 });
   await untilWritable(false);
   const health = await skerry.run('cluster health');
   t.match(health.stdout.toString(), /^sound\n.*warning: keyspace default uses 10\d% of its storage quota/s);

@@ -39,7 +39,7 @@ t.test('removes the elements of keys that are deleted, expired or overwritten by
   await redis.hset('stays', { one: 1, two: 2 });
   await redis.zadd('{same}stays', 1, 'one');
   await redis.set('other', 'a string');
-  for (const key of ['{same}a', '{same}b', 'large']) await redis.pexpire(key, 1_000);
+  for (const key of ['{same}a', '{same}b', 'large']) await redis.pexpire(key, 20_000);
   t.equal(await elements(), 6 + many.length + 4);
   // If a sweep fails, the next one catches up.
   await until('only the elements of two keys are left', async () => {

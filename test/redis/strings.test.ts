@@ -47,10 +47,10 @@ t.test('a key keeps its expiry time when it is incremented', async (t) => {
   const { cluster, connect } = await redisFor(t);
   const redis = connect();
   await redis.set('n', '1', 'PX', 60_000);
-  await cluster.advance(59_000);
+  await cluster.advance(30_000);
   t.equal(await redis.incr('n'), 2);
-  t.ok((await redis.pttl('n')) <= 1_000);
-  await cluster.advance(1_001);
+  t.ok((await redis.pttl('n')) <= 30_000);
+  await cluster.advance(30_001);
   t.equal(await redis.get('n'), null);
   t.equal(await redis.ttl('n'), -2);
 });

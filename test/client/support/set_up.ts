@@ -1,6 +1,7 @@
 import type { Test } from 'tap';
 import type { ConnectOptions } from '../../../src/client/index.js';
 import { SkerryClient, SkerryError } from '../../../src/client/index.js';
+import { eventually } from '../../cluster/support.js';
 import type { MockOptions } from './mock_servers.js';
 import { MockServers } from './mock_servers.js';
 
@@ -16,6 +17,8 @@ export async function setUp(
     client.close();
     cluster.stop();
   });
+  // On a busy machine, connect() can return before the routes arrive, and tests count the lookups.
+  await eventually('the client has its routes', () => client.leaderOf('key') !== 0 || null);
   return { cluster, client };
 }
 

@@ -1,6 +1,8 @@
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
+import { exitCodes } from '../../../src/base/exit_codes.js';
 import { type Ended, ended } from '../../cli/support/run_skerry.js';
+import { eventually } from '../../cluster/support.js';
 
 type Environment = Readonly<Record<string, string>>;
 /** A string is split at spaces. */
@@ -33,6 +35,15 @@ export class SkerryCommand {
     const { code, stdout, stderr } = await this.run(args);
     if (code === 0) return stdout.toString();
     throw new Error(`skerry ${split(args).join(' ')} exited with ${String(code)}: ${stderr}${stdout.toString()}`);
+  }
+
+  /** Throws if replicas differ. A replica that is being moved cannot be compared, so that is waited out. */
+  async verifyAllShards(): Promise<void> {
+    const { code, stdout, stderr } = await eventually('every replica was compared', async () => {
+      const run = await this.run('shard verify --all');
+      return run.code === exitCodes.unavailable ? null : run;
+    });
+    if (code !== 0) throw new Error(`skerry shard verify exited with ${String(code)}: ${stderr}${stdout.toString()}`);
   }
 
   async json<T = unknown>(args: Arguments): Promise<T> {
