@@ -1,3 +1,4 @@
+import { plural } from '../../src/base/plural.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { GetClusterStatusResponse } from '../../src/gen/skerry/v1/admin.js';
 import type { LeaderWork } from '../leader/leader_work.js';
@@ -148,7 +149,7 @@ function findHealthIssues(
 }
 
 function shards(count: number): string {
-  return count === 1 ? '1 shard has' : `${count} shards have`;
+  return plural(count, 'shard has', 'shards have');
 }
 
 function expiry(server: string, expiresAtMs: number): HealthIssue {
@@ -224,7 +225,7 @@ function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): H
     if (report.clock !== undefined && view.isConnected(storeId)) found.push(...findClockIssues(storeId, report.clock));
     if (report.certificateExpiresAtMs !== 0) found.push(expiry(`store ${storeId}`, report.certificateExpiresAtMs));
     if (report.quarantinedCount > 0) {
-      const replicas = report.quarantinedCount === 1 ? '1 replica' : `${report.quarantinedCount} replicas`;
+      const replicas = plural(report.quarantinedCount, 'replica');
       add(`has ${replicas} that lost data`, 'skerry operator list');
     }
   }
@@ -245,7 +246,7 @@ function findClockIssues(storeId: number, { jumpMs, unverified, shardsAhead, lea
     found.push({ text: `${problem}: correct their clocks, or start the missing stores`, command: 'skerry store list' });
   }
   if (shardsAhead > 0) {
-    const count = shardsAhead === 1 ? '1 shard' : `${shardsAhead} shards`;
+    const count = plural(shardsAhead, 'shard');
     const text =
       `store ${storeId} leads ${count} whose time is up ` + `to ${seconds(leadMsMax)} s ahead of the cluster time`;
     found.push({ text, command: 'skerry cluster repair-time' });

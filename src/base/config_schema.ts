@@ -114,7 +114,8 @@ export function parseConfigString(kind: ConfigKind, text: string): unknown {
   }
 }
 
-function splitList(text: string): string[] {
+/** Splits a comma-separated list, and drops the spaces around items and the empty items. */
+export function splitList(text: string): string[] {
   return text
     .split(',')
     .map((item) => item.trim())

@@ -46,6 +46,21 @@ export function hasPrefix(key: Buffer, prefix: Buffer): boolean {
   return key.length >= prefix.length && key.compare(prefix, 0, prefix.length, 0, prefix.length) === 0;
 }
 
+const zeroByte = Buffer.of(0);
+
+/** Returns the smallest key that is greater than `key`. */
+export function keyAfter(key: Uint8Array): Buffer {
+  return Buffer.concat([key, zeroByte]);
+}
+
+/**
+ * Converts a key for use in a Map. latin1 maps each byte string to a distinct JavaScript string, and
+ * preserves their order.
+ */
+export function toMapKey(key: Buffer): string {
+  return key.toString('latin1');
+}
+
 /** Returns the first key after all keys with a prefix, or an empty buffer if there is none. */
 export function endOfPrefix(prefix: Buffer): Buffer {
   let length = prefix.length;

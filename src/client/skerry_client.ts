@@ -1,4 +1,4 @@
-import { partitioningHash } from '../base/encoded_key.js';
+import { partitioningHash, toMapKey } from '../base/encoded_key.js';
 import { scanRowsMax } from '../base/limits.js';
 import {
   anyRevision,
@@ -36,7 +36,7 @@ import { mutationBytes, readsValue, toWireMutation, type ClientMutation } from '
 import { countRows } from './router/range_count.js';
 import { scanPages } from './router/range_scan.js';
 import { parseSubject, Watch } from './watch/watch.js';
-import { type KeyChange, toMapKey } from './watch/watch_part.js';
+import type { KeyChange } from './watch/watch_part.js';
 import { type ConnectOptions, toCoreOptions } from './connect_options.js';
 import {
   type KeyEntry,

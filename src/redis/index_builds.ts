@@ -1,6 +1,7 @@
+import { toMapKey } from '../base/encoded_key.js';
 import type { Logger } from '../base/logger.js';
 import type { Keys } from './data/keys.js';
-import { keyRow, toMapKey, slotOf } from './data/rows.js';
+import { keyRow, slotOf } from './data/rows.js';
 import { SortedSet } from './data/sorted_set.js';
 import { indexBuildsMax } from './limits.js';
 import { RedisError, type Reply } from './protocol/reply.js';

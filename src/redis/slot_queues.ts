@@ -1,3 +1,4 @@
+import { toMapKey } from '../base/encoded_key.js';
 import type { Runtime } from '../base/runtime.js';
 import { must } from '../base/assert.js';
 import { keyspaceRateLimit } from '../base/wire_errors.js';
@@ -10,7 +11,7 @@ import {
   type RowTransactionOptions,
 } from './data/row_transaction.js';
 import { Keys } from './data/keys.js';
-import { keyRow, keyRowIn, toMapKey, type RedisRow } from './data/rows.js';
+import { keyRow, keyRowIn, type RedisRow } from './data/rows.js';
 import { commandMsMax, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
 import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';

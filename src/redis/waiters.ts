@@ -1,10 +1,11 @@
+import { toMapKey } from '../base/encoded_key.js';
 import type { Runtime, TimerHandle } from '../base/runtime.js';
 import type { SkerryClient } from '../client/index.js';
 import type { Waiting } from './commands/command.js';
 import type { RowTransaction } from './data/row_transaction.js';
 import { decodeHead, type HeadContent, headTag } from './data/head.js';
 import type { Keys } from './data/keys.js';
-import { keyRow, toMapKey, distinctSlots } from './data/rows.js';
+import { keyRow, distinctSlots } from './data/rows.js';
 import { decodeStreamState } from './data/stream_state.js';
 import { waitersMax, waitingMsMax } from './limits.js';
 import { RedisError, type Reply } from './protocol/reply.js';

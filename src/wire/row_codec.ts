@@ -1,3 +1,4 @@
+import { readU64, writeU64 } from '../base/uint64.js';
 import { WireError } from './wire_error.js';
 
 /**
@@ -101,16 +102,6 @@ function headerLength(row: Buffer): number {
   const headBytes = row[0] === plainLayout ? plainHeaderBytes : row[0] === expiringLayout ? expiringHeaderBytes : 0;
   if (headBytes === 0 || row.length < headBytes) throw new WireError(`a row of unknown layout ${row[0] ?? 'none'}`);
   return headBytes;
-}
-
-function writeU64(out: Buffer, at: number, value: number): void {
-  const high = Math.floor(value / twoTo32);
-  out.writeUInt32BE(high, at);
-  out.writeUInt32BE(value - high * twoTo32, at + 4);
-}
-
-function readU64(from: Buffer, at: number): number {
-  return from.readUInt32BE(at) * twoTo32 + from.readUInt32BE(at + 4);
 }
 
 const hexDigitCodes = Buffer.from('0123456789abcdef', 'latin1');

@@ -1,4 +1,5 @@
 import { inRange, type KeySpan, rangesOverlap } from '../../src/base/encoded_key.js';
+import { readU64, writeU64 } from '../../src/base/uint64.js';
 import type { EngineBatch, Row } from '../../src/engine/engine.js';
 import { toEncodedKey, readKeyspaceId, type RowRange } from '../../src/engine/keys.js';
 import type { ChangeRecord, LogStream } from '../../src/gen/skerry/v1/history.js';
@@ -22,7 +23,6 @@ const streamOffset = 5;
 const positionOffset = 13;
 const orderOffset = 21;
 const keyOffset = 22;
-const twoTo32 = 2 ** 32;
 const empty: Buffer = Buffer.alloc(0);
 
 /** The size of a position without its key. */
@@ -122,14 +122,4 @@ function logKey(keyspaceId: number, shardId: number, revision: number, order = 0
 
 function deletesRange(key: Buffer): boolean {
   return (key[orderOffset] ?? 0) % 2 === 1;
-}
-
-function writeU64(out: Buffer, at: number, value: number): void {
-  const high = Math.floor(value / twoTo32);
-  out.writeUInt32BE(high, at);
-  out.writeUInt32BE(value - high * twoTo32, at + 4);
-}
-
-function readU64(from: Buffer, at: number): number {
-  return from.readUInt32BE(at) * twoTo32 + from.readUInt32BE(at + 4);
 }

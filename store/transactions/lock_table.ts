@@ -1,6 +1,6 @@
 import { assert } from '../../src/base/assert.js';
 import { BTree } from '../../src/base/btree.js';
-import { hasPrefix, tokenBytes } from '../../src/base/encoded_key.js';
+import { hasPrefix, tokenBytes, toMapKey } from '../../src/base/encoded_key.js';
 import { transactionMsMax } from '../../src/base/limits.js';
 import type { Row } from '../../src/engine/engine.js';
 import { lockKeyToDataKey, dataRange, toEncodedKey, readKeyspaceId } from '../../src/engine/keys.js';
@@ -363,10 +363,6 @@ function rangeEnd(start: Buffer, { range }: Lock): Buffer {
 
 function countItems({ locks, ranges, records }: RowContent): number {
   return locks.length + ranges.length + records.length;
-}
-
-function toMapKey(key: Buffer): string {
-  return key.toString('latin1');
 }
 
 export function isSameTransaction(one: TransactionId | undefined, other: TransactionId | null | undefined): boolean {

@@ -1,9 +1,8 @@
 import { must } from '../../src/base/assert.js';
 import { BTree } from '../../src/base/btree.js';
-import { endOfPrefix } from '../../src/base/encoded_key.js';
+import { endOfPrefix, toMapKey } from '../../src/base/encoded_key.js';
 import type { ClientMutation, KeyEntry, RawTransaction, SkerryClient } from '../../src/client/index.js';
 import type { RedisRowRange } from '../../src/redis/data/row_transaction.js';
-import { toMapKey } from '../../src/redis/data/rows.js';
 
 /** The rows of a keyspace with one client, for tests that need thousands of transactions or count reads. */
 export class MemoryRows {

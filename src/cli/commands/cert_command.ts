@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { splitList } from '../../base/config_schema.js';
 import { userNamePattern } from '../../base/identity.js';
 import { certificatePaths, loopbackNames, writeCertificates } from '../../local_cluster/certificates.js';
 import { normalizeHost } from '../../local_cluster/host_names.js';
@@ -27,7 +28,7 @@ export function certCommand(): Command {
     .addOption(
       new Option('--users <names>', 'create certificates for these users (default on the first run: admin)').argParser(
         (text) => {
-          const names = parseList(text);
+          const names = splitList(text);
           const invalid = names.find((name) => !userNamePattern.test(name));
           if (invalid === undefined) return names;
           throw new InvalidArgumentError(
@@ -57,15 +58,8 @@ export function certCommand(): Command {
 }
 
 function parseHosts(text: string): string[] {
-  const hosts = parseList(text);
+  const hosts = splitList(text);
   const invalid = hosts.find((host) => normalizeHost(host) === null);
   if (invalid === undefined) return hosts;
   throw new InvalidArgumentError(`"${invalid}" is neither a host name nor an IP address: omit any scheme and port.`);
-}
-
-function parseList(text: string): string[] {
-  return text
-    .split(',')
-    .map((name) => name.trim())
-    .filter((name) => name !== '');
 }

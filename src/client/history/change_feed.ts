@@ -1,4 +1,4 @@
-import type { KeySpan } from '../../base/encoded_key.js';
+import { keyAfter, type KeySpan } from '../../base/encoded_key.js';
 import { historyStepMs } from '../../base/limits.js';
 import { asBuffer } from '../../wire/generated_messages.js';
 import { readRevision } from '../../wire/row_codec.js';
@@ -147,7 +147,7 @@ export class ChangeFeed {
         for await (const rows of snapshot.pages(scan, this.#limits)) {
           const last = rows.at(-1);
           if (last === undefined) continue;
-          position = positionAt(spanFrom(Buffer.concat([last.key, Buffer.of(0)]), span));
+          position = positionAt(spanFrom(keyAfter(last.key), span));
           const changes = rows.map(({ key, row }): LoggedChange => {
             return { type: 'set', revision: readRevision(asBuffer(row)), key: Buffer.from(key), row: Buffer.from(row) };
           });

@@ -1,3 +1,4 @@
+import { toMapKey } from '../../base/encoded_key.js';
 import { expireInMsMax } from '../../base/limits.js';
 import { revisionText } from '../../wire/row_codec.js';
 import {
@@ -13,7 +14,6 @@ import type { ClientMutation } from '../mutations.js';
 import { enqueueMutations, type Queue } from '../queue/queue.js';
 import type { EnqueueOptions } from '../queue/types.js';
 import type { WriteAnswer } from '../raw_types.js';
-import { toMapKey } from '../watch/watch_part.js';
 import { explainCounterError } from './counter_errors.js';
 import { revisionNumber, type Revision, type Scope } from './entry.js';
 import { KeyCodec, type Key } from './key_codec.js';

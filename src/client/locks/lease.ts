@@ -1,3 +1,4 @@
+import { toMapKey } from '../../base/encoded_key.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import { validateWholeNumber } from '../arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
@@ -13,7 +14,6 @@ import {
 import type { SkerryClient } from '../skerry_client.js';
 import type { ClientMutation } from '../mutations.js';
 import { closedError } from '../router/operation_errors.js';
-import { toMapKey } from '../watch/watch_part.js';
 
 /** A reading of both clocks. The monotonic clock stops during a suspend, and the wall clock can be set. */
 interface ClockReading {

@@ -1,5 +1,5 @@
 import { inMicrotask } from '../../base/microtask.js';
-import type { KeySpan } from '../../base/encoded_key.js';
+import { keyAfter, type KeySpan, toMapKey } from '../../base/encoded_key.js';
 import { parseBounds, checkRange, type KeyLike, validateKey, type UserKeyRange } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import type { Signals } from '../abort_signals.js';
@@ -7,7 +7,7 @@ import { invalidArgument, SkerryError } from '../errors.js';
 import { watchKeysMax, watchReadsMax } from '../limits.js';
 import { encodedRange } from '../router/range_scan.js';
 import type { WatchFeed } from './watch_feed.js';
-import { type KeyChange, toMapKey, type PartHost, WatchPart } from './watch_part.js';
+import { type KeyChange, type PartHost, WatchPart } from './watch_part.js';
 
 /** What to watch. */
 type WatchSubject =
@@ -171,7 +171,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
     if ('keys' in subject) {
       return subject.keys.map((key) => {
         const startKey = this.core.encodedKey(key);
-        const span = { startKey, endKey: Buffer.concat([startKey, Buffer.alloc(1)]) };
+        const span = { startKey, endKey: keyAfter(startKey) };
         // Treat the key as if an entry had already been reported, so that a missing key produces an event
         // too.
         return new WatchPart(this, span, key, new Map([[toMapKey(key), subject.sinceRevision ?? 0]]));

@@ -1,6 +1,6 @@
 import { sleep } from '../../base/runtime.js';
 import { backoffMs } from '../../base/backoff.js';
-import { inRange, type KeySpan } from '../../base/encoded_key.js';
+import { inRange, type KeySpan, toMapKey } from '../../base/encoded_key.js';
 import type { KeyRow } from '../../wire/kv_codec.js';
 import { type Cause, readTombstoneCause, decodeRow, type DecodedRow, readRevision } from '../../wire/row_codec.js';
 import type { ClientCore } from '../client_core.js';
@@ -298,9 +298,4 @@ export class WatchPart {
     }
     return changed;
   }
-}
-
-/** Converts a key for use in a Map. latin1 maps each byte string to a distinct JavaScript string. */
-export function toMapKey(key: Buffer): string {
-  return key.toString('latin1');
 }

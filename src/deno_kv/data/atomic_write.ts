@@ -1,3 +1,4 @@
+import { toMapKey } from '../../base/encoded_key.js';
 import { type ClientMutation, type OperationOptions, type RawTransaction, SkerryError } from '../../client/index.js';
 import type { Enqueue } from '../../gen/skerry/deno/v1/kv_connect.js';
 import { applyMutation, type DenoMutation, type DenoRow } from './mutations.js';
@@ -142,8 +143,4 @@ function toClientMutation(change: Change, current: DenoRow | null | undefined): 
 
 function indexesWhere<T>(items: readonly T[], test: (item: T) => boolean): number[] {
   return items.flatMap((item, at) => (test(item) ? [at] : []));
-}
-
-function toMapKey(key: Buffer): string {
-  return key.toString('latin1');
 }

@@ -1,3 +1,4 @@
+import { keyAfter } from '../../base/encoded_key.js';
 import type { Runtime } from '../../base/runtime.js';
 import type { KeyEntry, RawTransaction, ReadOptions, SkerryClient } from '../../client/index.js';
 import { entriesEnd } from './queue_rows.js';
@@ -27,7 +28,7 @@ export interface ReadRange {
 
 /** Returns the range that contains only this key. */
 export function singleKeyRange(key: Buffer): ReadRange {
-  return { start: key, end: Buffer.concat([key, Buffer.alloc(1)]), limit: 1, reverse: false };
+  return { start: key, end: keyAfter(key), limit: 1, reverse: false };
 }
 
 /**

@@ -1,3 +1,4 @@
+import { keyAfter } from '../../base/encoded_key.js';
 import type { KeyEntry, ReadOptions } from '../../client/index.js';
 import { readSnapshot, type Source } from '../data/snapshot_read.js';
 import { DenoKvError } from '../data/values.js';
@@ -42,7 +43,7 @@ function resolveBounds({ prefix, start, end }: { readonly [name in 'prefix' | 's
   if (start !== undefined && end !== undefined)
     throw new DenoKvError('a list selector with a prefix cannot have both a start and an end');
   return {
-    start: start === undefined ? Buffer.concat([encodedPrefix, Buffer.of(0)]) : checkWithinPrefix(encodeKey(start)),
+    start: start === undefined ? keyAfter(encodedPrefix) : checkWithinPrefix(encodeKey(start)),
     end: end === undefined ? Buffer.concat([encodedPrefix, Buffer.of(0xff)]) : checkWithinPrefix(encodeKey(end)),
   };
 }
@@ -108,7 +109,7 @@ async function* readRows(
   const read = toReadOptions(options);
   const resumeAfter = (last: Buffer): void => {
     if (reverse) end = last;
-    else start = Buffer.concat([last, Buffer.of(0)]);
+    else start = keyAfter(last);
   };
   if (after !== null) {
     if (decodeKey(after).length === 0 || after.compare(start) < 0 || after.compare(end) >= 0) {

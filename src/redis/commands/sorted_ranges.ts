@@ -1,13 +1,6 @@
+import { keyAfter } from '../../base/encoded_key.js';
 import type { Keys } from '../data/keys.js';
-import {
-  afterScore,
-  everything,
-  justAfter,
-  type Part,
-  encodeScore,
-  type Scored,
-  SortedSet,
-} from '../data/sorted_set.js';
+import { afterScore, everything, type Part, encodeScore, type Scored, SortedSet } from '../data/sorted_set.js';
 import { RedisError, syntaxError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { argument, type RedisCommand, type Commands, firstTwoAreKeys, none, onKey, toKeyword } from './command.js';
@@ -62,7 +55,7 @@ function parseNameBound(text: Buffer, isMax: boolean): Buffer | null {
   if (text.equals(Buffer.from('+'))) return null;
   if (text[0] !== openMark && text[0] !== closedMark)
     throw new RedisError('ERR min or max not valid string range item');
-  return (text[0] === openMark) === isMax ? name : justAfter(name);
+  return (text[0] === openMark) === isMax ? name : keyAfter(name);
 }
 
 async function runRangeQuery(set: SortedSet, { reverse, part, slice }: RangeQuery): Promise<Scored[]> {

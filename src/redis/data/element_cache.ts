@@ -1,3 +1,4 @@
+import { toMapKey } from '../../base/encoded_key.js';
 import { firstIndex } from '../../base/first_index.js';
 import {
   argumentOverheadBytes,
@@ -9,7 +10,7 @@ import {
   readAheadValueBytesMax,
 } from '../limits.js';
 import type { NamedRange } from './empty_ranges.js';
-import { elementsOfRow, type KeyedRow, toMapKey, type RedisRow } from './rows.js';
+import { elementsOfRow, type KeyedRow, type RedisRow } from './rows.js';
 
 interface NamedRow {
   readonly name: string;

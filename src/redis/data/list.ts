@@ -1,3 +1,4 @@
+import { keyAfter } from '../../base/encoded_key.js';
 import { scannedRowsMax, searchPageRowsMin } from '../limits.js';
 import { Collection, type Keys } from './keys.js';
 
@@ -158,7 +159,7 @@ export class RedisList extends Collection {
 
   /** A scan that starts right after the previous element continues that element's range in the cache. */
   #startKey(index: number): Buffer {
-    return Buffer.concat([this.#rowKey(index - 1), Buffer.of(0)]);
+    return keyAfter(this.#rowKey(index - 1));
   }
 
   #rowKey(index: number): Buffer {

@@ -1,5 +1,5 @@
 import { initialClusterVersion, redisLayoutVersion } from '../../base/cluster_version.js';
-import { endOfPrefix } from '../../base/encoded_key.js';
+import { endOfPrefix, toMapKey } from '../../base/encoded_key.js';
 import { keyBytesMax } from '../../base/limits.js';
 import type { ClientMutation, RawTransaction, SkerryClient } from '../../client/index.js';
 import {
@@ -16,7 +16,7 @@ import { RedisError, type Reply } from '../protocol/reply.js';
 import { ElementCache } from './element_cache.js';
 import { EmptyRanges, type NamedRange } from './empty_ranges.js';
 import { MemoryBudget } from './memory_budget.js';
-import { databaseOfRow, isElementRow, type KeyedRow, toMapKey, type RedisRow } from './rows.js';
+import { databaseOfRow, isElementRow, type KeyedRow, type RedisRow } from './rows.js';
 import { WriteAhead } from './write_ahead.js';
 
 /**

@@ -100,11 +100,6 @@ export function elementsOfRow(row: Buffer): Buffer | null {
   return row.length < length ? null : row.subarray(0, length);
 }
 
-/** Converts a row key or prefix to a string for use as a Map key. */
-export function toMapKey(row: Buffer): string {
-  return row.toString('latin1');
-}
-
 export function slotOfRow(row: Buffer): number {
   return row.readUIntBE(0, areaAt) % slots;
 }

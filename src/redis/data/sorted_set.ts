@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.js';
+import { keyAfter, toMapKey } from '../../base/encoded_key.js';
 import { rankIndexShape, scannedRowsMax } from '../limits.js';
 import { Dictionary, noValue } from './dictionary.js';
 import type { Head } from './head.js';
@@ -6,7 +7,6 @@ import type { Keys } from './keys.js';
 import { type Bucket, lastPosition, RankIndex, type RankIndexShape, scoreArea } from './rank_index.js';
 import type { RankNode } from './rank_node.js';
 import { RankUpdates } from './rank_updates.js';
-import { toMapKey } from './rows.js';
 
 export interface Scored {
   readonly name: Buffer;
@@ -130,7 +130,7 @@ export class SortedSet extends Dictionary {
   /** Counts the elements before the given one, or those after it with `reverse`. */
   async rank({ name, score }: Scored, reverse: boolean): Promise<number> {
     const encoded = Buffer.concat([encodeScore(score), name]);
-    const part = reverse ? { start: justAfter(encoded), end: null } : { start: everything.start, end: encoded };
+    const part = reverse ? { start: keyAfter(encoded), end: null } : { start: everything.start, end: encoded };
     return this.count(part);
   }
 
@@ -244,9 +244,4 @@ export function afterScore(score: number): Buffer {
   const encoded = encodeScore(score);
   encoded.writeBigUInt64BE(encoded.readBigUInt64BE() + 1n);
   return encoded;
-}
-
-/** Returns the smallest byte string that is greater than `name`. */
-export function justAfter(name: Buffer): Buffer {
-  return Buffer.concat([name, Buffer.of(0)]);
 }

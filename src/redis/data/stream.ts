@@ -1,4 +1,5 @@
 import { redisLayoutVersion } from '../../base/cluster_version.js';
+import { keyAfter } from '../../base/encoded_key.js';
 import { scannedRowsMax } from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
 import type { Head } from './head.js';
@@ -108,7 +109,7 @@ export class Stream extends Collection {
     const start = isLess(from, this.state.firstId) ? this.state.firstId : from;
     if (left <= 0 || isLess(to, start)) return;
     const { elements: prefix } = this.head;
-    const end = Buffer.concat([this.#rowKey(to), Buffer.of(0)]);
+    const end = keyAfter(this.#rowKey(to));
     const all = { start: this.#rowKey(this.state.firstId) };
     const range = { prefix, start: this.#rowKey(start), end, reverse, pageSize: Math.min(left, scannedRowsMax) };
     for await (const { key, value } of this.keys.tx.scanElements(prefix, range, all)) {

@@ -1,10 +1,10 @@
+import { toMapKey } from '../../base/encoded_key.js';
 import { keyBytesMax } from '../../base/limits.js';
 import { scannedRowsMax } from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
 import { stringTag } from './head.js';
 import { IdBlocks, type IdItem } from './id_blocks.js';
 import type { RowTransaction } from './row_transaction.js';
-import { toMapKey } from './rows.js';
 import type { Stream } from './stream.js';
 import {
   decodeStreamId,

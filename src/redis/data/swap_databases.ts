@@ -1,8 +1,9 @@
+import { toMapKey } from '../../base/encoded_key.js';
 import { swappedRowsMax } from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
 import { decodeHead, encodeHead, headTag } from './head.js';
 import type { Keys } from './keys.js';
-import { collectionOfRow, databaseRows, elementPrefix, keyOfRow, keyRow, toMapKey, type RedisRow } from './rows.js';
+import { collectionOfRow, databaseRows, elementPrefix, keyOfRow, keyRow, type RedisRow } from './rows.js';
 
 type StoredRow = RedisRow & { readonly key: Buffer };
 

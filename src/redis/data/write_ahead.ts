@@ -1,9 +1,10 @@
 import { BTree } from '../../base/btree.js';
+import { toMapKey } from '../../base/encoded_key.js';
 import { forEachBounded } from '../../client/bounded.js';
 import { type ClientMutation, type RawTransaction, type SkerryClient, SkerryError } from '../../client/index.js';
 import { argumentOverheadBytes, rowsInPlaceMax, writeAheadCollectionsMax, writeAheadMsMax } from '../limits.js';
 import type { NamedRange } from './empty_ranges.js';
-import { elementsOfRow, toMapKey } from './rows.js';
+import { elementsOfRow } from './rows.js';
 
 export interface StagedRow {
   readonly key: Buffer;

@@ -1,5 +1,5 @@
+import { toMapKey } from '../../base/encoded_key.js';
 import type { Keys } from '../data/keys.js';
-import { toMapKey } from '../data/rows.js';
 import { Stream } from '../data/stream.js';
 import { type PendingDelivery, StreamGroup } from '../data/stream_group.js';
 import {

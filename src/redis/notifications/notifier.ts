@@ -1,9 +1,10 @@
+import { toMapKey } from '../../base/encoded_key.js';
 import type { Logger } from '../../base/logger.js';
 import { type Runtime, sleep } from '../../base/runtime.js';
 import type { SkerryClient } from '../../client/index.js';
 import { type Commands, extractKeys, type RedisCommand } from '../commands/command.js';
 import type { Keys } from '../data/keys.js';
-import { databaseOfRow, databases, keyOfRow, toMapKey } from '../data/rows.js';
+import { databaseOfRow, databases, keyOfRow } from '../data/rows.js';
 import { expiredKeysPerStepMax, expiryPollMs } from '../limits.js';
 import type { Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';

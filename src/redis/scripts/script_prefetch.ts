@@ -1,7 +1,7 @@
+import { toMapKey } from '../../base/encoded_key.js';
 import { Dictionary } from '../data/dictionary.js';
 import { decodeCollectionHead, type Keys, readKeyType } from '../data/keys.js';
 import { MemoryBudget } from '../data/memory_budget.js';
-import { toMapKey } from '../data/rows.js';
 import { prefetchedCallsMax, prefetchedElementsMax, redisKeyBytesMax } from '../limits.js';
 import { RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { toMapKey } from '../../base/encoded_key.js';
 import type { Logger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
 import type { SkerryClient } from '../../client/index.js';
@@ -13,7 +14,7 @@ import {
 import { parseIntegerArgument } from '../commands/numbers.js';
 import { MemoryBudget } from '../data/memory_budget.js';
 import type { Keys } from '../data/keys.js';
-import { toMapKey, scriptRow, scriptRows } from '../data/rows.js';
+import { scriptRow, scriptRows } from '../data/rows.js';
 import { readAheadValueBytesMax, scriptsKnownBytesMax, scriptsKnownMax } from '../limits.js';
 import { RedisError, type Reply, Status } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
