@@ -14,6 +14,7 @@ import type { ConfState } from '../../src/raft/message.js';
 import type { Dial } from '../../src/rpc/channel.js';
 import type { StreamTransport } from '../../src/transport/stream_transport.js';
 import type { Audit } from '../audit_log.js';
+import { PeerAddresses } from '../members/peer_addresses.js';
 import type { MemberDirectories } from './member_directories.js';
 import { LeaderMirror } from '../view/leader_mirror.js';
 import { LeaderTable } from '../view/leader_table.js';
@@ -103,9 +104,7 @@ export class PlacementMember {
   /** Runs even before start(), because members can be removed while this one still waits to participate. */
   readonly #removalWatch: RemovalWatch;
   #notices: MemberNotices | null = null;
-  readonly #peers = new Map<number, string>();
-  /** Members that are dialled at their configured address because the recorded one was unreachable. */
-  readonly #moved = new Set<number>();
+  readonly #peerAddresses: PeerAddresses;
   #retry: TimerHandle | null = null;
   #closed = false;
   #isSuperseded = false;
@@ -123,6 +122,7 @@ export class PlacementMember {
     this.multi = host;
     this.#group = group;
     this.#machine = machine;
+    this.#peerAddresses = new PeerAddresses(options);
     this.feed = new RouteFeed(
       runtime,
       () => machine.state,
@@ -215,33 +215,9 @@ export class PlacementMember {
           : { memberId, address: this.ownAddress };
       },
       isConnected: (id) => transport.isConnected(id),
-      unreachable: (id) => this.#tryOtherAddress(id),
+      unreachable: (id) => this.#peerAddresses.tryOtherAddress(id, this.#others()),
     });
     this.#roleChanged();
-  }
-
-  /**
-   * Alternates between the recorded and the configured address of an unreachable member. Normally the leader
-   * records the new address of a member that has moved, but if a majority moved at the same time, there is no
-   * leader. Members with lower ids are skipped because they dial this one.
-   */
-  #tryOtherAddress(memberId: number): void {
-    if (memberId < this.options.memberId || this.options.transport.isConnected(memberId)) return;
-    const addressIn = (list: readonly MemberAddress[]): string | undefined =>
-      list.find((member) => member.memberId === memberId)?.address;
-    const recorded = addressIn(this.#others());
-    const configured = addressIn(this.options.members);
-    if (recorded === undefined || configured === undefined || recorded === configured) return;
-    const hasMoved = this.#peers.get(memberId) === recorded;
-    if (hasMoved) this.#moved.add(memberId);
-    else this.#moved.delete(memberId);
-    this.#setPeerAddress(memberId, hasMoved ? configured : recorded);
-  }
-
-  #setPeerAddress(memberId: number, address: string): void {
-    this.#peers.set(memberId, address);
-    this.options.transport.setPeer(memberId, address);
-    this.options.connections.setMember(memberId, address);
   }
 
   /**
@@ -402,20 +378,7 @@ export class PlacementMember {
 
   /** Updates the transport and the connections after members were added, moved or removed. */
   #followMembers(): void {
-    const { transport, connections } = this.options;
-    const addresses = new Map(this.#others().map((m) => [m.memberId, m.address]));
-    for (const [id, address] of addresses) {
-      if (this.#moved.has(id) && transport.isConnected(id)) continue;
-      this.#moved.delete(id);
-      if (this.#peers.get(id) !== address) this.#setPeerAddress(id, address);
-    }
-    for (const id of [...this.#peers.keys()]) {
-      if (addresses.has(id)) continue;
-      this.#peers.delete(id);
-      this.#moved.delete(id);
-      transport.removePeer(id);
-      connections.removeMember(id);
-    }
+    this.#peerAddresses.follow(this.#others());
     this.feed.membersChanged();
     this.#work?.sessions.membersChanged();
   }

@@ -1,55 +1,39 @@
-import { machineLabelKey } from '../../src/base/store_labels.js';
 import type { ServerDuplexStream, ServerWritableStream } from '@grpc/grpc-js';
 import { sessionIdFor } from '../../src/access/session_owner.js';
-import {
-  supportedVersions,
-  version0Only,
-  version1Only,
-  versionConflict,
-  type VersionRange,
-} from '../../src/base/cluster_version.js';
-import { type RaftTiming, timingConflict } from '../../src/base/raft_timing.js';
+import { supportedVersions } from '../../src/base/cluster_version.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
-import {
-  failedPrecondition,
-  keyspaceNotFound,
-  placementUnavailable,
-  serverIsBusy,
-  shardNotFound,
-  storeNotFound,
-} from '../../src/base/wire_errors.js';
+import { keyspaceNotFound, placementUnavailable, serverIsBusy, shardNotFound } from '../../src/base/wire_errors.js';
 import type { ShardRoute, Store } from '../../src/gen/skerry/v1/meta.js';
 import type {
   ListRoutesRequest,
   PlacementServer,
-  RegisterStoreRequest,
   StoreSessionRequest,
   StoreSessionResponse,
   WatchRoutesRequest,
   WatchRoutesResponse,
 } from '../../src/gen/skerry/v1/placement.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
-import { isWildcard, wildcardProblem } from '../../src/transport/port/host_port.js';
 import { isVersion1Alias, version1Alias } from '../../src/wire/wire_version.js';
-import {
-  addressBytesMax,
-  firstVersionWaitMs,
-  idsPerCallMax,
-  labelBytesMax,
-  labelsPerStoreMax,
-  routesPerPageDefault,
-  routesPerPageMax,
-} from '../limits.js';
+import { firstVersionWaitMs, idsPerCallMax, routesPerPageDefault, routesPerPageMax } from '../limits.js';
 import { makeDefaultKeyspace } from '../leader/keyspace_creation.js';
-import type { LeaderWork } from '../leader/leader_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { defaultKeyspaceName, type KeyspaceRecord } from '../state/state_records.js';
-import { storeRemoved } from '../state/store_table.js';
 import type { WatchSink } from '../leader/route_feed.js';
 import { redirect, closingFrame, type StoreSession } from '../leader/store_sessions.js';
-import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
+import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import { keyspaceToWire, buildRoute, storeToWire } from './convert.js';
 import { identifyCaller, isForwarded, authorizeRequest } from './call_guard.js';
+import {
+  checkGeneration,
+  checkOwner,
+  checkRegistration,
+  findForeignStoreError,
+  findGenerationError,
+  findStoreError,
+  findTimingError,
+  findVersionError,
+  storeVersions,
+} from './store_checks.js';
 import { atLeader, catchUp, findClusterError, local, type UnaryContext } from './unary.js';
 
 /** The service for stores and routing clients. */
@@ -202,36 +186,6 @@ function listStores(member: PlacementMember, routes: readonly ShardRoute[]): Sto
   });
 }
 
-function checkRegistration(request: RegisterStoreRequest): void {
-  const bytes = (text: string): number => Buffer.byteLength(text, 'utf8');
-  if (request.address === '') rejectArgument('address', 'ADDRESS_EMPTY');
-  if (isWildcard(request.address)) rejectArgument('address', 'ADDRESS_WILDCARD', wildcardProblem(request.address));
-  if (bytes(request.address) > addressBytesMax) rejectArgument('address', 'ADDRESS_TOO_LONG');
-  if (request.directoryId === '') rejectArgument('directory_id', 'DIRECTORY_ID_EMPTY');
-  if (bytes(request.directoryId) > labelBytesMax) rejectArgument('directory_id', 'DIRECTORY_ID_TOO_LONG');
-  const configured = request.labels.length - Number(request.labels.some(({ key }) => key === machineLabelKey));
-  if (configured > labelsPerStoreMax) rejectArgument('labels', 'TOO_MANY_LABELS');
-  for (const { key, value } of request.labels) {
-    if (key === '' || value === '') rejectArgument('labels', 'LABEL_EMPTY');
-    if (bytes(key) > labelBytesMax || bytes(value) > labelBytesMax) rejectArgument('labels', 'LABEL_TOO_LONG');
-  }
-  if (new Set(request.labels.map((l) => l.key)).size !== request.labels.length) rejectArgument('labels', 'LABEL_TWICE');
-}
-
-/** A store may register any address, unless another connected store already advertises it. */
-function checkOwner({ address, directoryId }: RegisterStoreRequest, work: LeaderWork): void {
-  const owner = work.view.state.stores.atAddress(address);
-  if (owner === undefined || owner.directoryId === directoryId || owner.state === 'tombstone') return;
-  const { storeId } = owner;
-  if (work.advertises(storeId, address)) {
-    const message =
-      `store ${storeId} is connected and advertises ${address}: ` + 'give this store an advertise_address of its own';
-    rejectPrecondition('ADDRESS_TAKEN', message, [storeId]);
-  }
-  // A new leader does not know yet which stores are connected. The store retries.
-  if (!work.view.isWarmedUp()) throw new TypedFailure(placementUnavailable(''));
-}
-
 function watchRoutes(
   member: PlacementMember,
   call: ServerWritableStream<WatchRoutesRequest, WatchRoutesResponse>,
@@ -316,76 +270,4 @@ function storeSession(
   call.on('end', () => end(null));
   call.on('cancelled', () => end(null));
   call.on('error', () => end(null));
-}
-
-/**
- * Compares a store's Raft timing with that of the stores that have a session. If all registered stores
- * counted, a cluster could never change its timing. Two stores that register concurrently miss each other, so
- * the check is repeated when a session opens.
- */
-function findTimingError(
-  { state }: PlacementMember,
-  { sessions, view }: LeaderWork,
-  storeId: number,
-  timing: RaftTiming | undefined,
-): TypedError | null {
-  const name = storeId === 0 ? 'this store' : `store ${storeId}`;
-  for (const { storeId: otherId } of state.stores.all()) {
-    if (otherId === storeId || !sessions.has(otherId)) continue;
-    const conflict = timingConflict(name, timing, `store ${otherId}`, view.report(otherId)?.raftTiming);
-    if (conflict !== null) return failedPrecondition('RAFT_TIMING_DIFFERS', conflict, [otherId]);
-  }
-  return null;
-}
-
-/** Rejects a store of another cluster, and records its call for the cluster's health. */
-function findForeignStoreError(
-  member: PlacementMember,
-  work: LeaderWork,
-  frame: StoreSessionRequest,
-): TypedError | null {
-  const rejection = findClusterError(member.state.clusterId, frame.clusterId);
-  if (rejection?.detail?.$case !== 'clusterMismatch') return rejection;
-  const { runtime, logger } = member.options;
-  const store = { clusterId: frame.clusterId, address: (frame.store?.address ?? '').slice(0, addressBytesMax) };
-  if (work.foreignStores.recordCall(store, runtime.nowMs())) {
-    logger.error(
-      store,
-      'a store of another cluster is calling; if placement lost its data, see skerry recover placement',
-    );
-  }
-  return rejection;
-}
-
-type GenerationEvidence = Pick<StoreSessionRequest, 'generation'>;
-
-/** A store that knows a later generation of the group must try another member. */
-function findGenerationError(member: PlacementMember, { generation = 0 }: GenerationEvidence): TypedError | null {
-  if (generation <= member.state.generation) return null;
-  member.suspectGeneration(generation);
-  return placementUnavailable('');
-}
-
-function checkGeneration(member: PlacementMember, request: GenerationEvidence): void {
-  const rejection = findGenerationError(member, request);
-  if (rejection !== null) throw new TypedFailure(rejection);
-}
-
-/** The part of a registration or report that shows the version of a store. */
-type VersionEvidence = Pick<RegisterStoreRequest, 'supportedVersions' | 'raftTiming'>;
-
-/** Stores of versions 0 and 1 report no range. Only those of version 1 report their Raft timing. */
-function storeVersions(store: VersionEvidence): VersionRange {
-  return store.supportedVersions ?? (store.raftTiming === undefined ? version0Only : version1Only);
-}
-
-function findVersionError({ state }: PlacementMember, storeId: number, store: VersionEvidence): TypedError | null {
-  const name = storeId === 0 ? 'this store' : `store ${storeId}`;
-  const conflict = versionConflict(name, storeVersions(store), state.clusterVersion);
-  return conflict === null ? null : failedPrecondition('VERSION_UNSUPPORTED', conflict);
-}
-
-function findStoreError({ state }: PlacementMember, storeId: number): TypedError | null {
-  if (state.wasRemoved(storeId)) return storeRemoved(storeId);
-  return state.stores.get(storeId) === undefined ? storeNotFound(storeId) : null;
 }

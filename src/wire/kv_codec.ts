@@ -7,7 +7,7 @@ import { currentWireVersion } from './wire_version.js';
 
 /**
  * The frames of the batch stream, which carry many operations in one direction and many results in the other.
- * Their bodies stay encoded here, and read_codec.ts and write_codec.ts decode them.
+ * Their bodies stay encoded here, and read_codec.ts, write_codec.ts and write_result_codec.ts decode them.
  */
 
 /** The kind of an operation, as the field number in BatchOp's oneof. Unrecognized kinds are `unknown`. */
@@ -354,5 +354,16 @@ function readResult(reader: Reader): WireResult {
 export * from './copy_codec.js';
 export * from './read_codec.js';
 export * from './watch_codec.js';
+export {
+  counterBytes,
+  counterTag,
+  foldCounter,
+  type Folding,
+  foldings,
+  type FoldMutation,
+  type Mutation,
+  needsFullEntry,
+} from './mutation_codec.js';
 export * from './write_codec.js';
+export * from './write_result_codec.js';
 export { WireError };

@@ -1,4 +1,4 @@
-import type { WriteResult } from './write_codec.js';
+import type { WriteResult } from './write_result_codec.js';
 
 /**
  * The typed results of the steps of two-phase commit. On the wire, each is a WriteResult (kv.proto), and only

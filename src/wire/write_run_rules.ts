@@ -1,4 +1,5 @@
-import type { Mutation, WriteCommand } from './write_codec.js';
+import type { Mutation } from './mutation_codec.js';
+import type { WriteCommand } from './write_codec.js';
 
 /**
  * Which writes may form a write run (docs/protocol.md). Clients and stores apply the same rules.

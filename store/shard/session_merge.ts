@@ -1,5 +1,6 @@
 import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
-import { historyRecordId, SessionOwners, tableRecord, tableRecordId } from './session_table.js';
+import { SessionOwners } from './session_owners.js';
+import { historyRecordId, tableRecord, tableRecordId } from './session_table.js';
 import { initialClock, mergeClocks } from './shard_clock.js';
 
 type Rows = Iterable<readonly [sessionId: number, record: SessionRecord]>;

@@ -1,9 +1,9 @@
-import { ownerTag } from '../../src/access/session_owner.js';
 import { assert, must } from '../../src/base/assert.js';
 import { appendCompact } from '../../src/base/short_list.js';
 import { type Finding as StoredFinding, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { MutationResult, WriteCommand } from '../../src/wire/kv_codec.js';
 import { sessionResultsMax, sessionSequencesMax, shardSessionsMax } from '../limits.js';
+import { SessionOwners } from './session_owners.js';
 import { type ClockRecord, ShardClock } from './shard_clock.js';
 import type { ShardHistory } from '../../src/gen/skerry/v1/history.js';
 
@@ -30,7 +30,7 @@ import type { ShardHistory } from '../../src/gen/skerry/v1/history.js';
  * (session_merge.ts).
  *
  * The table is bounded. It evicts the least recently used session of the user who has the most sessions, and
- * remembers the highest evicted id of each user (SessionOwners). An unknown session whose id is not above
+ * remembers the highest evicted id of each user (session_owners.ts). An unknown session whose id is not above
  * that id may have been evicted:
  *
  * - A retry in such a session is `expired`, because the first attempt may have been applied.
@@ -342,53 +342,6 @@ export class SessionTable {
     owners.noteDropped(oldest);
     this.#changed(oldest);
     this.#changed(tableRecordId);
-  }
-}
-
-/**
- * Counts a shard's sessions per user. The user with the most sessions loses one first, so a user who opens
- * many sessions or invents ids cannot evict the sessions of others.
- */
-export class SessionOwners {
-  readonly #sessions = new Map<number, number>();
-  /** The highest id of the dropped sessions of each user. */
-  readonly #droppedUpTo = new Map<number, number>();
-
-  /** `dropped` lists the ids of evicted sessions. */
-  constructor(dropped: readonly number[] = []) {
-    for (const sessionId of dropped) this.noteDropped(sessionId);
-  }
-
-  add(sessionId: number): void {
-    const owner = ownerTag(sessionId);
-    this.#sessions.set(owner, (this.#sessions.get(owner) ?? 0) + 1);
-  }
-
-  remove(sessionId: number): void {
-    const owner = ownerTag(sessionId);
-    const left = (this.#sessions.get(owner) ?? 0) - 1;
-    if (left > 0) this.#sessions.set(owner, left);
-    else this.#sessions.delete(owner);
-  }
-
-  noteDropped(sessionId: number): void {
-    if (!this.mayHaveDropped(sessionId)) this.#droppedUpTo.set(ownerTag(sessionId), sessionId);
-  }
-
-  /** A user's session ids increase, so the highest evicted id is an upper bound for all evicted ones. */
-  mayHaveDropped(sessionId: number): boolean {
-    return sessionId <= (this.#droppedUpTo.get(ownerTag(sessionId)) ?? 0);
-  }
-
-  /** Returns the highest evicted id of each user, in ascending order. */
-  droppedIds(): number[] {
-    return [...this.#droppedUpTo.values()].sort((a, b) => a - b);
-  }
-
-  /** Returns a predicate for the sessions that may be evicted: those of the users with the most sessions. */
-  evictionFilter(): (sessionId: number) => boolean {
-    const most = Math.max(...this.#sessions.values());
-    return (sessionId) => this.#sessions.get(ownerTag(sessionId)) === most;
   }
 }
 

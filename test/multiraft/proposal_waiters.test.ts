@@ -1,5 +1,5 @@
 import t from 'tap';
-import { ProposalWaiters, type PendingEntry } from '../../src/multiraft/replica/proposals.js';
+import { type PendingEntry, ProposalWaiters } from '../../src/multiraft/replica/proposal_waiters.js';
 
 function entry(index: number, term: number): PendingEntry {
   return {

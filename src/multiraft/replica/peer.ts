@@ -20,7 +20,8 @@ import type { Group, GroupSpec, GroupStatus, StagedForInstall, StateMachine } fr
 import type { Command } from '../../wire/entry_codec.js';
 import { learnedHostsMax } from '../limits.js';
 import { Hibernation } from '../liveness/hibernation.js';
-import { Proposals, type ProposalDone } from './proposals.js';
+import type { ProposalDone } from './proposal_waiters.js';
+import { Proposals } from './proposals.js';
 import type { PeerParts } from './peer_parts.js';
 import { Reads, type ReadDone } from './reads.js';
 import type { Replica } from './replica.js';

@@ -1,59 +1,21 @@
 import { assert } from '../../base/assert.js';
 import { compiledScriptBytesMax, compiledScriptsMax } from '../limits.js';
+import {
+  collectGarbage,
+  countMask,
+  firstUpvalue,
+  globals,
+  type Lua51,
+  type LuaState,
+  statusYield,
+  typeBoolean,
+  typeNumber,
+  typePointer,
+  typeString,
+  typeTable,
+} from './lua_api.js';
 import { LuaError, type LuaFunction, type LuaTable, type LuaValue, formatLuaValue } from './lua_value.js';
 import { sandbox } from './sandbox.js';
-
-type State = number;
-
-/** The functions of the Lua 5.1 C API that are used here, as the WebAssembly module exports them. */
-interface Lua51 {
-  readonly HEAPU8: Uint8Array;
-  addFunction(run: (...args: number[]) => number | undefined, signature: string): number;
-  _malloc(bytes: number): number;
-  _free(at: number): void;
-  _realloc(at: number, bytes: number): number;
-  _lua_newstate(allocate: number, userData: number): State;
-  _lua_close(L: State): void;
-  _luaL_openlibs(L: State): void;
-  _luaL_loadbuffer(L: State, source: number, bytes: number, name: number): number;
-  _luaL_where(L: State, level: number): void;
-  _lua_pcall(L: State, args: number, results: number, handler: number): number;
-  _lua_sethook(L: State, hook: number, mask: number, count: number): void;
-  _lua_gc(L: State, action: number, data: number): number;
-  _lua_resume(L: State, args: number): number;
-  _lua_yield(L: State, results: number): number;
-  _lua_error(L: State): number;
-  _lua_concat(L: State, count: number): void;
-  _lua_checkstack(L: State, count: number): number;
-  _lua_gettop(L: State): number;
-  _lua_settop(L: State, index: number): void;
-  _lua_type(L: State, index: number): number;
-  _lua_toboolean(L: State, index: number): number;
-  _lua_tonumber(L: State, index: number): number;
-  _lua_tolstring(L: State, index: number, lengthAt: number): number;
-  _lua_next(L: State, index: number): number;
-  _lua_pushnil(L: State): void;
-  _lua_pushboolean(L: State, value: number): void;
-  _lua_pushnumber(L: State, value: number): void;
-  _lua_pushlstring(L: State, at: number, bytes: number): void;
-  _lua_pushlightuserdata(L: State, pointer: number): void;
-  _lua_pushcclosure(L: State, run: number, values: number): void;
-  _lua_createtable(L: State, list: number, fields: number): void;
-  _lua_rawset(L: State, index: number): void;
-  _lua_rawseti(L: State, index: number, at: number): void;
-}
-
-/** Constants from lua.h. */
-const globals = -10002;
-const firstUpvalue = globals - 1;
-const countMask = 8;
-const collectGarbage = 2;
-const statusYield = 1;
-const typeBoolean = 1;
-const typePointer = 2;
-const typeNumber = 3;
-const typeString = 4;
-const typeTable = 5;
 
 /** The number of instructions between two checks of the instruction limit. */
 const countStep = 100_000;
@@ -116,7 +78,7 @@ export class LuaMachine {
   readonly #handler: number;
   #heap: Buffer;
   /** The initialized Lua state. */
-  readonly #L: State;
+  readonly #L: LuaState;
   /** The memory image after initialization. */
   readonly #image: Image;
   /** The recent scripts by source, least recently used first. One that has run only once has no image yet. */
@@ -219,7 +181,7 @@ export class LuaMachine {
   }
 
   /** Creates a state that has the libraries loaded and the error handler on its stack. */
-  #prepare(libraries: LuaLibraries): State {
+  #prepare(libraries: LuaLibraries): LuaState {
     const lua = this.#lua;
     const L = lua._lua_newstate(this.#allocator, 0);
     lua._luaL_openlibs(L);
@@ -275,13 +237,13 @@ export class LuaMachine {
     this.#abortError = null;
   }
 
-  #setGlobal(L: State, name: string, pushValue: () => void): void {
+  #setGlobal(L: LuaState, name: string, pushValue: () => void): void {
     this.#push(L, name);
     pushValue();
     this.#lua._lua_rawset(L, globals);
   }
 
-  #pushLibrary(L: State, library: LuaLibraries[string]): void {
+  #pushLibrary(L: LuaState, library: LuaLibraries[string]): void {
     const lua = this.#lua;
     lua._lua_createtable(L, 0, 0);
     for (const [name, value] of Object.entries(library)) {
@@ -294,7 +256,7 @@ export class LuaMachine {
     }
   }
 
-  #load(L: State, source: string, name: string): number {
+  #load(L: LuaState, source: string, name: string): number {
     return this.#withBytes(source, (at) =>
       this.#withBytes(`${name}\0`, (nameAt) => this.#lua._luaL_loadbuffer(L, at, source.length, nameAt), 0),
     );
@@ -304,7 +266,7 @@ export class LuaMachine {
    * Handles a call from Lua. An exception must not pass through the interpreter, as that would leak a part
    * of its C stack. Lua itself unwinds by throwing values that are not errors.
    */
-  #dispatch(L: State): number {
+  #dispatch(L: LuaState): number {
     try {
       if (this.#abortError === null) return this.#callLibrary(L);
     } catch (error) {
@@ -314,7 +276,7 @@ export class LuaMachine {
     return this.#terminate(L, 'the script was aborted');
   }
 
-  #callLibrary(L: State): number {
+  #callLibrary(L: LuaState): number {
     const lua = this.#lua;
     const run = this.#functions[lua._lua_tonumber(L, firstUpvalue)];
     let results: readonly LuaValue[];
@@ -335,7 +297,7 @@ export class LuaMachine {
   }
 
   /** The error handler. It records the location of an error that ends the script. */
-  #locate(L: State): number {
+  #locate(L: LuaState): number {
     // Skip the frames of built-in and sandbox functions.
     for (let level = 1; level <= callsBetweenMax && this.#location === ''; level++) {
       this.#lua._luaL_where(L, level);
@@ -358,7 +320,7 @@ export class LuaMachine {
     return address;
   }
 
-  #count(L: State): undefined {
+  #count(L: LuaState): undefined {
     const { instructionsPerCheck = countStep, isOutOfTime } = this.#options;
     this.#instructions += instructionsPerCheck;
     if (this.#instructions < this.#limits.instructions && isOutOfTime?.() !== true) return;
@@ -366,14 +328,14 @@ export class LuaMachine {
   }
 
   /** From now on every instruction fails, so the script cannot continue by catching the error. */
-  #terminate(L: State, message: string): number {
+  #terminate(L: LuaState, message: string): number {
     this.#instructions = Infinity;
     this.#lua._lua_sethook(L, this.#hook, countMask, 1);
     this.#push(L, message);
     return this.#lua._lua_error(L);
   }
 
-  #push(L: State, value: LuaValue): void {
+  #push(L: LuaState, value: LuaValue): void {
     const lua = this.#lua;
     if (value === undefined) lua._lua_pushnil(L);
     else if (value === null) lua._lua_pushlightuserdata(L, 0);
@@ -383,7 +345,7 @@ export class LuaMachine {
     else this.#pushTable(L, value);
   }
 
-  #pushTable(L: State, { list, fields }: LuaTable): void {
+  #pushTable(L: LuaState, { list, fields }: LuaTable): void {
     const lua = this.#lua;
     lua._lua_checkstack(L, stackPerTable);
     lua._lua_createtable(L, list.length, fields.length);
@@ -399,7 +361,7 @@ export class LuaMachine {
   }
 
   /** Functions and threads are read as nil. */
-  #read(L: State, index: number, nesting: number): LuaValue {
+  #read(L: LuaState, index: number, nesting: number): LuaValue {
     const lua = this.#lua;
     this.#countRead(valueBytes);
     switch (lua._lua_type(L, index)) {
@@ -429,7 +391,7 @@ export class LuaMachine {
     throw new LuaError(`the script passed or returned more than ${this.#limits.bytes} bytes`);
   }
 
-  #readTable(L: State, index: number, nesting: number): LuaTable {
+  #readTable(L: LuaState, index: number, nesting: number): LuaTable {
     const lua = this.#lua;
     if (nesting > nestingMax || lua._lua_checkstack(L, stackPerTable) === 0) {
       throw new LuaError(`Cannot serialise, excessive nesting (${nesting})`);

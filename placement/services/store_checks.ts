@@ -1,0 +1,124 @@
+import { machineLabelKey } from '../../src/base/store_labels.js';
+import { version0Only, version1Only, versionConflict, type VersionRange } from '../../src/base/cluster_version.js';
+import { type RaftTiming, timingConflict } from '../../src/base/raft_timing.js';
+import type { TypedError } from '../../src/base/wire_errors.js';
+import { failedPrecondition, placementUnavailable, storeNotFound } from '../../src/base/wire_errors.js';
+import type { RegisterStoreRequest, StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
+import { isWildcard, wildcardProblem } from '../../src/transport/port/host_port.js';
+import { addressBytesMax, labelBytesMax, labelsPerStoreMax } from '../limits.js';
+import type { LeaderWork } from '../leader/leader_work.js';
+import type { PlacementMember } from '../group/placement_member.js';
+import { storeRemoved } from '../state/store_table.js';
+import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
+import { findClusterError } from './unary.js';
+
+/* The checks that a store must pass to register or to open a session. */
+
+export function checkRegistration(request: RegisterStoreRequest): void {
+  const bytes = (text: string): number => Buffer.byteLength(text, 'utf8');
+  if (request.address === '') rejectArgument('address', 'ADDRESS_EMPTY');
+  if (isWildcard(request.address)) rejectArgument('address', 'ADDRESS_WILDCARD', wildcardProblem(request.address));
+  if (bytes(request.address) > addressBytesMax) rejectArgument('address', 'ADDRESS_TOO_LONG');
+  if (request.directoryId === '') rejectArgument('directory_id', 'DIRECTORY_ID_EMPTY');
+  if (bytes(request.directoryId) > labelBytesMax) rejectArgument('directory_id', 'DIRECTORY_ID_TOO_LONG');
+  const configured = request.labels.length - Number(request.labels.some(({ key }) => key === machineLabelKey));
+  if (configured > labelsPerStoreMax) rejectArgument('labels', 'TOO_MANY_LABELS');
+  for (const { key, value } of request.labels) {
+    if (key === '' || value === '') rejectArgument('labels', 'LABEL_EMPTY');
+    if (bytes(key) > labelBytesMax || bytes(value) > labelBytesMax) rejectArgument('labels', 'LABEL_TOO_LONG');
+  }
+  if (new Set(request.labels.map((l) => l.key)).size !== request.labels.length) rejectArgument('labels', 'LABEL_TWICE');
+}
+
+/** A store may register any address, unless another connected store already advertises it. */
+export function checkOwner({ address, directoryId }: RegisterStoreRequest, work: LeaderWork): void {
+  const owner = work.view.state.stores.atAddress(address);
+  if (owner === undefined || owner.directoryId === directoryId || owner.state === 'tombstone') return;
+  const { storeId } = owner;
+  if (work.advertises(storeId, address)) {
+    const message =
+      `store ${storeId} is connected and advertises ${address}: ` + 'give this store an advertise_address of its own';
+    rejectPrecondition('ADDRESS_TAKEN', message, [storeId]);
+  }
+  // A new leader does not know yet which stores are connected. The store retries.
+  if (!work.view.isWarmedUp()) throw new TypedFailure(placementUnavailable(''));
+}
+
+/**
+ * Compares a store's Raft timing with that of the stores that have a session. If all registered stores
+ * counted, a cluster could never change its timing. Two stores that register concurrently miss each other, so
+ * the check is repeated when a session opens.
+ */
+export function findTimingError(
+  { state }: PlacementMember,
+  { sessions, view }: LeaderWork,
+  storeId: number,
+  timing: RaftTiming | undefined,
+): TypedError | null {
+  const name = storeId === 0 ? 'this store' : `store ${storeId}`;
+  for (const { storeId: otherId } of state.stores.all()) {
+    if (otherId === storeId || !sessions.has(otherId)) continue;
+    const conflict = timingConflict(name, timing, `store ${otherId}`, view.report(otherId)?.raftTiming);
+    if (conflict !== null) return failedPrecondition('RAFT_TIMING_DIFFERS', conflict, [otherId]);
+  }
+  return null;
+}
+
+/** Rejects a store of another cluster, and records its call for the cluster's health. */
+export function findForeignStoreError(
+  member: PlacementMember,
+  work: LeaderWork,
+  frame: StoreSessionRequest,
+): TypedError | null {
+  const rejection = findClusterError(member.state.clusterId, frame.clusterId);
+  if (rejection?.detail?.$case !== 'clusterMismatch') return rejection;
+  const { runtime, logger } = member.options;
+  const store = { clusterId: frame.clusterId, address: (frame.store?.address ?? '').slice(0, addressBytesMax) };
+  if (work.foreignStores.recordCall(store, runtime.nowMs())) {
+    logger.error(
+      store,
+      'a store of another cluster is calling; if placement lost its data, see skerry recover placement',
+    );
+  }
+  return rejection;
+}
+
+type GenerationEvidence = Pick<StoreSessionRequest, 'generation'>;
+
+/** A store that knows a later generation of the group must try another member. */
+export function findGenerationError(
+  member: PlacementMember,
+  { generation = 0 }: GenerationEvidence,
+): TypedError | null {
+  if (generation <= member.state.generation) return null;
+  member.suspectGeneration(generation);
+  return placementUnavailable('');
+}
+
+export function checkGeneration(member: PlacementMember, request: GenerationEvidence): void {
+  const rejection = findGenerationError(member, request);
+  if (rejection !== null) throw new TypedFailure(rejection);
+}
+
+/** The part of a registration or report that shows the version of a store. */
+type VersionEvidence = Pick<RegisterStoreRequest, 'supportedVersions' | 'raftTiming'>;
+
+/** Stores of versions 0 and 1 report no range. Only those of version 1 report their Raft timing. */
+export function storeVersions(store: VersionEvidence): VersionRange {
+  return store.supportedVersions ?? (store.raftTiming === undefined ? version0Only : version1Only);
+}
+
+export function findVersionError(
+  { state }: PlacementMember,
+  storeId: number,
+  store: VersionEvidence,
+): TypedError | null {
+  const name = storeId === 0 ? 'this store' : `store ${storeId}`;
+  const conflict = versionConflict(name, storeVersions(store), state.clusterVersion);
+  return conflict === null ? null : failedPrecondition('VERSION_UNSUPPORTED', conflict);
+}
+
+export function findStoreError({ state }: PlacementMember, storeId: number): TypedError | null {
+  if (state.wasRemoved(storeId)) return storeRemoved(storeId);
+  return state.stores.get(storeId) === undefined ? storeNotFound(storeId) : null;
+}
