@@ -46,7 +46,7 @@ export class DiskWatch {
     this.#reclaimTimer?.cancel();
   }
 
-  /** Also false for a while after a snapshot did not fit, because an immediate retry would fail again. */
+  /** It is also false for a while after a snapshot did not fit, because an early retry would fail again. */
   get acceptsReplicas(): boolean {
     return this.#level === 'enough' && this.#parts.runtime.nowMs() >= this.#pausedUntilMs;
   }

@@ -28,7 +28,7 @@ export async function readTupleNode(parent: Buffer, from: Buffer, scan: KeyScann
     const { keys, next } = await scan(prefix, start, treeChildrenShownMax + 1 - children.length);
     for (const key of keys) {
       const end = findPartEnds(key)[ends.length];
-      // The byte-level client can write keys that begin like a tuple but are none.
+      // The byte-level client can write keys that begin like a tuple but are not valid tuples.
       if (end === undefined) continue;
       const last = children.at(-1);
       if (last?.key.equals(key.subarray(0, end)) === true) last.hasChildren = true;

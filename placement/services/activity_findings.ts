@@ -16,7 +16,7 @@ import type { LeaderContext } from './unary.js';
 
 type FindingContext = Pick<LeaderContext, 'work' | 'caller'>;
 
-/** Picks the likely causes of slow requests out of the recent activity. */
+/** Finds the likely causes of slow requests in the recent activity. */
 export function findSlowCauses(context: FindingContext): Finding[] {
   const { view, activity } = context.work;
   const found: Finding[] = [];

@@ -19,7 +19,7 @@ export interface ScanOp {
   readonly prefix: Buffer;
   /** If true, the rows of the page are counted instead of returned. */
   readonly countOnly?: boolean;
-  /** With countOnly: unless it is empty, only user keys below this one are counted. */
+  /** If this key is not empty, a scan with countOnly counts only the user keys below it. */
   readonly countBelow?: Buffer;
 }
 

@@ -18,7 +18,7 @@ interface Candidate {
 /**
  * Records the slowest requests of each interval. During a stall every request is slow, so the log keeps a few
  * examples and counts the rest. The server log gets the slowest one every few seconds. It gets no keys,
- * because those who read logs may have no access to the data.
+ * because log readers may have no access to the data.
  */
 export class SlowRequestLog {
   /** The number of requests above the threshold since the store started. */

@@ -90,7 +90,7 @@ const noMutationResults: readonly MutationResult[] = [];
 const emptyRecord = { ...SessionRecord.create(), reports: [] } satisfies SessionRecord;
 
 export class SessionTable {
-  /** In the order of lastIndex: the least recently used first. */
+  /** The sessions are ordered by lastIndex, so the least recently used one is first. */
   #sessions = noSessions;
   /** The id of the most recently used session, or 0 if it is unknown. */
   #newest = 0;

@@ -22,7 +22,7 @@ export interface PlannedProcess {
 
 const portMax = 65_535;
 
-/** Whether this configuration needs a supervisor. Stores that exist are never left behind. */
+/** Whether this configuration needs a supervisor. The stores of existing directories always run. */
 export function needsSupervisor({ processes, dataDir }: StoreConfig): boolean {
   return processes !== '1' || findExistingIndexes(dataDir).length > 0;
 }

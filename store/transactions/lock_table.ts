@@ -37,7 +37,7 @@ export interface LockUsage {
   bytes: number;
 }
 
-/** Rows by engine key. latin1 maps byte strings to JavaScript strings and preserves their order. */
+/** Rows by engine key, as toMapKey() converts it. */
 type Rows = BTree<string, LockRow>;
 
 const emptyContent: RowContent = { locks: [], ranges: [], records: [] };

@@ -23,7 +23,7 @@ const markerRows = 2;
  * The stores have no rows of a new collection, so its rows are staged and read in memory until all commands
  * have run. They are then written, but remain invisible until the commit adds the key that refers to them.
  * Meanwhile a marker row, whose key is the bare element prefix, protects them from garbage collection
- * (garbage.ts). If the marker is gone by then, the commit fails.
+ * (garbage.ts). If the marker was deleted, the commit fails.
  */
 export class WriteAhead {
   /** The memory of the staged rows. */

@@ -1,7 +1,7 @@
 import { callChannelBytes } from '../limits.js';
 import type { LuaValue } from './lua_value.js';
 
-/** Who acts next. The value is the first word of the shared memory. */
+/** The state of the channel, which says which thread acts next. It is the first word of the shared memory. */
 const states = {
   /** The script runs, and the main thread waits for its next call. */
   running: 0,

@@ -6,7 +6,7 @@ import { compilesQuickly, InlineScripts } from './inline_scripts.js';
 import type { ScriptRun } from './messages.js';
 import type { ScriptEnd, ScriptHost, ScriptThreads } from './script_threads.js';
 
-/** It is thrown only to roll a script back. */
+/** This error is thrown only to roll a script back. */
 const rollback = new RedisError('ERR the script must run on a thread');
 
 /** Runs a script on the main thread if it can, and otherwise on a worker thread. */
@@ -14,7 +14,10 @@ export class ScriptRunner {
   readonly #runtime: Runtime;
   readonly #threads: ScriptThreads;
   readonly #inline: InlineScripts;
-  /** By source, the runs until a script is tried on the main thread. The oldest entry is evicted first. */
+  /**
+   * Maps a script's source to the number of runs until it is tried on the main thread again. The oldest
+   * entry is evicted first.
+   */
   readonly #threadRuns = new Map<string, number>();
 
   constructor(runtime: Runtime, threads: ScriptThreads) {
