@@ -82,6 +82,8 @@ export const groupLogLoadsMax = 4;
 export const stagedChunkBytesMax = 32 * 1024 * 1024;
 /** Bytes of a staged file that are received but not yet written. Above it, the sender waits. */
 export const stagedUnwrittenBytesMax = 2 * 1024 * 1024;
+/** A staged file is synced in the background each time it has grown by this many bytes. */
+export const stagedSyncBytes = 16 * 1024 * 1024;
 /** Bytes per read when installing a staged file: four chunks of the usual size with their headers. */
 export const stagedReadBytes = 1024 * 1024 + 4 * 1024;
 /** Leadership transfers attempted per tick for a stalled or full disk. Each one scans a group's members. */

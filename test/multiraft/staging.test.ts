@@ -1,6 +1,6 @@
 import t from 'tap';
 import { Prng } from '../../src/base/prng.js';
-import { stagedUnwrittenBytesMax } from '../../src/multiraft/limits.js';
+import { stagedSyncBytes, stagedUnwrittenBytesMax } from '../../src/multiraft/limits.js';
 import { openStagedSnapshot, StagedFileError, StagedFileWriter } from '../../src/multiraft/snapshots/staging.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
 
@@ -143,4 +143,25 @@ t.test('a staged file whose last sync failed is closed once, and removed', async
   await writer.abort();
   t.equal(closes, 1);
   t.same(disk.paths(), []);
+});
+
+/** A disk on which the first sync of a file fails some time after it began, and later syncs succeed. */
+class FailingOnceDisk extends MemoryDisk {
+  override async open(...args: Parameters<MemoryDisk['open']>): ReturnType<MemoryDisk['open']> {
+    const file = await super.open(...args);
+    let syncs = 0;
+    const datasync = async (): Promise<void> => {
+      if (syncs++ > 0) return;
+      await new Promise((resolve) => setImmediate(resolve));
+      throw new Error('EIO');
+    };
+    return { ...file, datasync };
+  }
+}
+
+t.test('a failed background sync fails the staged file, even if a later sync would succeed', async (t) => {
+  const writer = await StagedFileWriter.create(new FailingOnceDisk(), '/staging', 'large.staged');
+  await writer.write(Buffer.alloc(stagedSyncBytes));
+  await t.rejects(writer.finish(), /EIO/);
+  await writer.abort();
 });

@@ -2,7 +2,7 @@ import { crc32 } from 'node:zlib';
 import type { Disk, DiskFile } from '../../base/disk.js';
 import { hasCode } from '../../base/thrown.js';
 import type { StagedSnapshot } from '../host.js';
-import { stagedUnwrittenBytesMax, stagedChunkBytesMax, stagedReadBytes } from '../limits.js';
+import { stagedUnwrittenBytesMax, stagedChunkBytesMax, stagedReadBytes, stagedSyncBytes } from '../limits.js';
 
 /*
  * A snapshot staged on disk before it is installed. Layout, little endian:
@@ -35,6 +35,9 @@ export class StagedFileWriter {
   /** Bytes received and not yet written. */
   #unwrittenBytes = 0;
   #writing: Promise<void> | null = null;
+  /** The background sync in progress, and the position at which the last one began. */
+  #syncing: Promise<void> | null = null;
+  #syncedPosition = 0;
   #failure: { readonly error: unknown } | null = null;
   #chunks = 0;
   #closed = false;
@@ -75,7 +78,7 @@ export class StagedFileWriter {
     trailer.writeDoubleLE(this.#chunks, 4);
     trailer.writeUInt32LE(crc32(trailer.subarray(0, 12)), 12);
     this.#put([trailer]);
-    while (this.#writing !== null) await this.#writing;
+    await this.#untilIdle();
     this.#checkDisk();
     await this.#file.datasync();
     await this.#close();
@@ -86,9 +89,14 @@ export class StagedFileWriter {
   /** Closes and deletes the file, even if it is finished. */
   async abort(): Promise<void> {
     this.#waiting = [];
-    while (this.#writing !== null) await this.#writing;
+    await this.#untilIdle();
     await this.#close();
     await this.#disk.unlink(this.path);
+  }
+
+  async #untilIdle(): Promise<void> {
+    while (this.#writing !== null) await this.#writing;
+    await this.#syncing;
   }
 
   /** Closes the file at most once, because its descriptor may be reused afterwards. */
@@ -122,12 +130,23 @@ export class StagedFileWriter {
           this.#position += length;
           this.#unwrittenBytes -= length;
         }
+        if (this.#position - this.#syncedPosition >= stagedSyncBytes) this.#syncing ??= this.#syncWritten();
       }
     } catch (error) {
       this.#failure = { error };
       this.#waiting = [];
     }
     this.#writing = null;
+  }
+
+  /**
+   * Syncs while further chunks arrive, so that little is left for finish(). It never rejects. The error is
+   * kept, because the kernel may not report it again to a later sync.
+   */
+  async #syncWritten(): Promise<void> {
+    this.#syncedPosition = this.#position;
+    await this.#file.datasync().catch((error: unknown) => (this.#failure ??= { error }));
+    this.#syncing = null;
   }
 }
 
