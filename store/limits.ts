@@ -164,6 +164,8 @@ export const watchResultBytesMax = 256 * 1024;
 export const replyResultsMax = 512;
 /** Bytes per reply frame, after which the next frame begins. One result may exceed it. */
 export const replyBytesMax = 1024 * 1024;
+/** The largest result that is copied into its frame. A larger one ends the frame and is sent as it is. */
+export const replyCopyBytesMax = 256 * 1024;
 
 /** The timeout of an operation that specifies none, in milliseconds. */
 export const opTimeoutDefaultMs = 10_000;

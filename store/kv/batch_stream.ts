@@ -13,6 +13,7 @@ import {
   ResultKind,
   WireError,
 } from '../../src/wire/kv_codec.js';
+import { emptyBytes } from '../../src/wire/reader.js';
 import { negotiateWireVersion, resolveClusterId, valuesWireVersion } from '../../src/wire/wire_version.js';
 import { invalidArgument } from '../../src/base/wire_errors.js';
 import type { Requester } from '../access/store_access.js';
@@ -24,6 +25,7 @@ import {
   clientStreamsMax,
   opTimeoutMaxMs,
   replyBytesMax,
+  replyCopyBytesMax,
   replyResultsMax,
   resultOverheadBytes,
   streamReplyBytesMax,
@@ -170,7 +172,7 @@ export class BatchStream implements Caller {
     const result =
       this.#wireVersion === valuesWireVersion
         ? { id, ...toVersion1Result(op.kind, kind, body), tail }
-        : { id, kind, body, tail };
+        : toQueuedResult(id, kind, body, tail);
     this.#results.push(result);
     const bytes = resultSize(result);
     this.#resultBytes += bytes;
@@ -305,6 +307,12 @@ export class ClientStreams {
   close(): void {
     for (const batch of [...this.#streams]) batch.clientEnded();
   }
+}
+
+/** A large body, such as a page of a scan, becomes the tail, so that it is not copied into the frame. */
+function toQueuedResult(id: number, kind: ResultKind, body: Buffer, tail: readonly Buffer[]): QueuedResult {
+  if (body.length <= replyCopyBytesMax) return { id, kind, body, tail };
+  return { id, kind, body: emptyBytes, tail: [body, ...tail] };
 }
 
 /** The approximate memory use of a queued result, in bytes. */

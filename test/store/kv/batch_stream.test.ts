@@ -56,8 +56,8 @@ class Harness {
     };
     this.stream = new BatchStream(service, {
       identity: anonymous,
-      write: (frame) => {
-        this.frames.push(decodeBatchResponse(frame));
+      write: (frame, tail) => {
+        this.frames.push(decodeBatchResponse(Buffer.concat([frame, ...tail])));
         return this.writable;
       },
       pause: () => void this.events.push('pause'),

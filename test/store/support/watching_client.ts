@@ -43,8 +43,8 @@ export class WatchingClient {
     this.#kv = kv;
     this.stream = new BatchStream(kv, {
       identity: anonymous,
-      write: (frame) => {
-        for (const result of decodeBatchResponse(frame)) this.#handleResult(result);
+      write: (frame, tail) => {
+        for (const result of decodeBatchResponse(Buffer.concat([frame, ...tail]))) this.#handleResult(result);
         return this.writable;
       },
       pause: () => undefined,
