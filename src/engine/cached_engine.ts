@@ -2,6 +2,8 @@ import { assert, must } from '../base/assert.js';
 import { inRange } from '../base/encoded_key.js';
 import type {
   CacheStats,
+  EncodedPage,
+  EncodedScan,
   Engine,
   EngineBatch,
   EngineLoader,
@@ -154,6 +156,12 @@ export class CachedEngine implements Engine {
     this.#heldOperations = heldOperationsMin;
     this.writeHeld();
     return this.#inner.scan(options);
+  }
+
+  scanEncoded(options: EncodedScan): Promise<EncodedPage> {
+    this.#heldOperations = heldOperationsMin;
+    this.writeHeld();
+    return this.#inner.scanEncoded(options);
   }
 
   openView(): Promise<EngineView> {

@@ -59,6 +59,11 @@ export interface Engine {
    */
   scan(options: RangeScan): Promise<RangePage>;
   /**
+   * Like scan() over data rows, but returns the page as the response to a client. The storage thread encodes
+   * it, so the event loop does no work per row.
+   */
+  scanEncoded(options: EncodedScan): Promise<EncodedPage>;
+  /**
    * Opens a consistent snapshot that includes all writes issued before this call. The caller must close it.
    * Rejects with `tooManyViews` if openViewsMax are open. A view's reads may settle after later engine calls.
    */
@@ -148,6 +153,18 @@ export interface RangePage {
   readonly more: boolean;
 }
 
+export interface EncodedScan extends RangeScan {
+  /** The offset of the user key in the engine keys of the range. */
+  readonly userKeyAt: number;
+}
+
+export interface EncodedPage {
+  /** A RowsResult (src/wire/read_codec.ts). It includes expired rows. */
+  readonly body: Buffer;
+  /** True if a row of the page has an expiry. */
+  readonly mayExpire: boolean;
+}
+
 /** A consistent snapshot of the engine, unaffected by later writes. */
 export interface EngineView {
   /** Scans forwards only. */
@@ -160,7 +177,7 @@ export interface EngineView {
 export interface PackOptions extends Pick<RangeScan, 'start' | 'end' | 'limit' | 'maxBytes'> {
   /** The tag written before each row. */
   readonly tag: number;
-  /** The length of the key prefix to omit. */
+  /** The length of the key prefix to omit, at most 9 bytes. */
   readonly skip: number;
   readonly chunkBytes: number;
 }

@@ -39,7 +39,7 @@ export const mergedBatchBytesMax = 4 * 1024 * 1024;
 export const deleteRangePointsMax = 1_000;
 /** The maximum bytes of values read for a page of truncated values. It matches the largest ordinary page. */
 export const cutPageBytesMax = 16 * 1024 * 1024;
-/** A view reads slices of about this size, and buffers at most one beyond the page that it returned. */
+/** A view reads slices of about this size, and buffers at most two beyond the page that it returned. */
 export const viewSliceBytes = 512 * 1024;
 /** The maximum number of rows in such a slice. */
 export const viewSliceRows = 4_096;

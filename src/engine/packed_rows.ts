@@ -1,4 +1,5 @@
 import { assert, must } from '../base/assert.js';
+import { isBelow } from '../base/encoded_key.js';
 import { EngineError, type LoadTarget, type RangePage, type Row } from './engine.js';
 import { packedRowBytesMax } from './limits.js';
 import { keyAfter } from './scan_options.js';
@@ -35,15 +36,15 @@ export function packedBytes(rows: readonly Row[], skip: number): number {
 
 /** Writes the rows to `out` at offset `at` and returns the end offset. */
 export function packRows(out: Buffer, at: number, rows: readonly Row[], tag: number, skip: number): number {
-  assert(tag !== endTag, 'the row tag is valid');
+  assert(tag !== endTag && skip <= headBytes, 'the row tag and the omitted prefix are valid');
   for (const { key, value } of rows) {
     const keyLength = key.length - skip;
+    // The header overwrites the omitted prefix. Copying a part of the key would allocate a view of it.
+    out.set(key, at + headBytes - skip);
     out[at] = tag;
     out.writeUInt32BE(keyLength, at + 1);
     out.writeUInt32BE(value.length, at + 5);
-    at += headBytes;
-    key.copy(out, at, skip);
-    at += keyLength;
+    at += headBytes + keyLength;
     out.set(value, at);
     at += value.length;
   }
@@ -161,7 +162,7 @@ export function rowLoader(targets: readonly LoadTarget[], put: (key: Buffer, val
     bytes.set(prefix, keyAt - prefix.length);
     const key = bytes.subarray(keyAt - prefix.length, keyAt + keyLength);
     const fits = target.keyBytes === undefined || target.keyBytes === keyLength;
-    if (!fits || Buffer.compare(key, start) < 0 || Buffer.compare(key, end) >= 0) {
+    if (!fits || isBelow(key, start) || !isBelow(key, end)) {
       throw malformedRowsError('a packed row lies outside of its range');
     }
     put(key, bytes.subarray(keyAt + keyLength, keyAt + keyLength + valueLength));

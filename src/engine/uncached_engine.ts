@@ -1,4 +1,7 @@
+import { encodePage } from './encoded_page.js';
 import {
+  type EncodedPage,
+  type EncodedScan,
   type EngineBatch,
   EngineError,
   type EngineLoader,
@@ -86,6 +89,10 @@ export abstract class LocalEngine<View> extends UncachedEngine {
 
   scan(options: RangeScan): Promise<RangePage> {
     return this.page(null, options);
+  }
+
+  async scanEncoded(options: EncodedScan): Promise<EncodedPage> {
+    return encodePage(await this.scan(options), options);
   }
 
   openView(): Promise<EngineView> {

@@ -4,7 +4,6 @@ import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import type { Group } from '../../src/multiraft/host.js';
 import type { CopyOp, RowsResult, ScanOp, WireOp } from '../../src/wire/kv_codec.js';
 import {
-  countRowsBelow,
   encodeExistsResult,
   encodeRowsResult,
   encodeValueResult,
@@ -20,7 +19,7 @@ import type { LockConflict } from '../transactions/lock_table.js';
 import type { Caller, KvCall, KvCallContext } from './kv_call.js';
 import type { ReadBatcher, ShardRead } from './read_batcher.js';
 import { anyMayExpire, ExpiryFilter, type Rows } from './expiry_filter.js';
-import { scanShard } from './scan_shard.js';
+import { scanShardEncoded } from './scan_shard.js';
 import { ShardCopies } from './shard_copies.js';
 import { droppedError, epochError, needsLeader, type OpDemand } from './wrong_replica.js';
 import { findKeysBlocker, findRowsBlocker, pendingWrites } from '../transactions/visibility.js';
@@ -119,10 +118,10 @@ export class KvReads {
       call,
       [],
       async (_found, filter, retry) => {
-        const result = unchanged() ? await scanShard(this.#replicas.engine, shard, filter, scan, locks) : null;
+        const result = unchanged() ? await scanShardEncoded(this.#replicas.engine, shard, filter, scan, locks) : null;
         if (filter.isClockBehind) retry();
         else if (result === null || !unchanged()) call.fail(epochError(this.#replicas, machine));
-        else if ('rows' in result) call.complete(ResultKind.rows, encodeRowsResult(countIfRequested(scan, result)));
+        else if (Buffer.isBuffer(result)) call.complete(ResultKind.rows, result);
         else retry(result);
       },
       range,
@@ -214,11 +213,6 @@ export class KvReads {
 /** Returns the leader's clock for reads that require the leader, and null for other reads. */
 function leaderTimeFor(op: OpDemand, machine: ShardStateMachine): (() => number) | null {
   return needsLeader(op) ? () => machine.nextTimeMs() : null;
-}
-
-/** Replaces the rows of a page by their number if the scan only counts. */
-function countIfRequested({ countOnly = false, countBelow }: ScanOp, page: RowsResult): RowsResult {
-  return countOnly ? { ...page, rows: [], count: countRowsBelow(page.rows, countBelow) } : page;
 }
 
 /** Builds the result from the rows that were read, which may cover only the first keys. */

@@ -4,6 +4,7 @@ import { keyAfter } from '../../src/engine/scan_options.js';
 import { toEncodedKey } from '../../src/engine/keys.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { KeyRow, RowsResult, ScanOp } from '../../src/wire/kv_codec.js';
+import { countRowsBelow, decodeRowsResult, encodeRowsResult } from '../../src/wire/kv_codec.js';
 import { rowHeaderBytesMax, sliceRowHeader } from '../../src/wire/row_codec.js';
 import { scanBytesMax, scanRowsDefault, scanRowsMax } from '../../src/base/limits.js';
 import type { ExpiryFilter } from './expiry_filter.js';
@@ -11,6 +12,39 @@ import { scanStepRowsMax, scanVisitedRowsMax } from '../limits.js';
 import { ShardKeys } from '../shard/shard_keys.js';
 import type { LockConflict, LockTable } from '../transactions/lock_table.js';
 import { findRangeBlocker } from '../transactions/visibility.js';
+
+/**
+ * Returns the encoded result of scanShard(), or the lock that blocks it. If no row has to be examined, the
+ * engine encodes the page and the event loop only passes it on.
+ */
+export async function scanShardEncoded(
+  engine: Engine,
+  shard: Shard,
+  expiry: ExpiryFilter,
+  scan: ScanOp,
+  locks: LockTable | null,
+): Promise<Buffer | LockConflict> {
+  const keys = new ShardKeys(shard);
+  const { start, end } = keys.scanRange(scan);
+  const { reverse, keysOnly, countOnly = false, countBelow } = scan;
+  const isFiltered = keys.hashed && scan.prefix.length > 0;
+  if (keysOnly || countOnly || isFiltered || locks?.isEmpty === false || Buffer.compare(start, end) >= 0) {
+    const page = await scanShard(engine, shard, expiry, scan, locks);
+    if (!('rows' in page)) return page;
+    return encodeRowsResult(countOnly ? { ...page, rows: [], count: countRowsBelow(page.rows, countBelow) } : page);
+  }
+  const limit = Math.min(pageRows(scan), scanStepRowsMax);
+  const options = { start, end, limit, maxBytes: scanBytesMax, reverse, userKeyAt: keys.userKeyAt };
+  const { body, mayExpire } = await engine.scanEncoded(options);
+  if (!mayExpire) return body;
+  const page = decodeRowsResult(body);
+  const rows = page.rows.filter(({ row }) => !expiry.hasExpired(row));
+  return rows.length === page.rows.length ? body : encodeRowsResult({ ...page, rows });
+}
+
+function pageRows({ limit }: ScanOp): number {
+  return limit === 0 ? scanRowsDefault : Math.min(limit, scanRowsMax);
+}
 
 /**
  * Reads one page of a scan within the shard, and omits expired entries. The bounds are encoded keys.
@@ -31,7 +65,7 @@ export async function scanShard(
 ): Promise<RowsResult | LockConflict> {
   const keys = new ShardKeys(shard);
   let { start, end } = keys.scanRange(scan);
-  const limit = scan.limit === 0 ? scanRowsDefault : Math.min(scan.limit, scanRowsMax);
+  const limit = pageRows(scan);
   const filter = keys.hashed && scan.prefix.length > 0 ? scan.prefix : null;
   const rows: KeyRow[] = [];
   let bytes = 0;

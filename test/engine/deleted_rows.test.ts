@@ -9,6 +9,7 @@ import {
   scanCheckpointsMax,
   scanCheckpointStride,
   scanHoldMs,
+  scanStepRows,
   sizePiecesMax,
   slowStepMs,
 } from '../../src/engine/limits.js';
@@ -243,5 +244,26 @@ t.test('scan checkpoints are thinned out and empty spans are evicted above their
       slow.recordEmpty(keyAfter(keyOf(2 * i)), keyOf(2 * i + 1), slowStepMs, false);
   }
   t.equal(slow.count, emptySpansMax);
+  t.end();
+});
+
+t.test('a scan reads in batches again after a pause has made one batch slow', (t) => {
+  const rows = new TombstoneBinding(1_000);
+  const counts: number[] = [];
+  const binding: IteratorBinding = {
+    iterator_init: (db, options) => rows.iterator_init(db, options),
+    iterator_nextv_sync: (iterator, count) => {
+      counts.push(count);
+      return rows.iterator_nextv_sync(iterator);
+    },
+    iterator_close: (iterator) => rows.iterator_close(iterator),
+  };
+  const reader = new RangeReader(binding, {} as Database, rows.stretches, () => (counts.length < 3 ? 0 : 10));
+  const { rows: found } = reader.read({ ...everything, limit: 1_000, reverse: false });
+  t.same(
+    found.map(({ key }) => key),
+    Array.from({ length: 1_000 }, (_, i) => keyOf(i)),
+  );
+  t.ok(counts.filter((count) => count === 1).length < 2 * scanStepRows);
   t.end();
 });

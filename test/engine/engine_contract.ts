@@ -1,7 +1,9 @@
 import t, { type Test } from 'tap';
+import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import { CachedEngine } from '../../src/engine/cached_engine.js';
 import type { Engine, RangeScan, RangePage } from '../../src/engine/engine.js';
+import { dataKey, dataRange } from '../../src/engine/keys.js';
 import {
   cutPageBytesMax,
   deleteRangePointsMax,
@@ -11,7 +13,10 @@ import {
   openViewsMax,
 } from '../../src/engine/limits.js';
 import { MemoryEngine } from '../../src/engine/memory/memory_engine.js';
+import { nextStart } from '../../src/engine/packed_rows.js';
 import { valueIn } from '../../src/engine/scan_options.js';
+import { decodeRowsResult } from '../../src/wire/read_codec.js';
+import { encodeRowHeader } from '../../src/wire/row_codec.js';
 import {
   all,
   bytes,
@@ -170,6 +175,28 @@ function testScans(test: Define): void {
     t.equal(await page({ start: bytes('f'), end: bytes('c') }), '');
     t.equal(await page({ start: bytes('f'), end: bytes('c'), reverse: true }), '');
     t.equal(await page({ start: bytes('f'), end: bytes('f') }), '');
+  });
+
+  test('an encoded page has the user keys, the next key and whether a row may expire', async (t, { engine }) => {
+    const batch = engine.newBatch();
+    batch.put(dataKey(1, bytes('a')), bytes('small'), encodeRowHeader(0, 1, 0));
+    batch.put(dataKey(1, bytes('b')), Buffer.alloc(20_000), encodeRowHeader(0, 1, 0));
+    batch.put(dataKey(1, bytes('c')), none, encodeRowHeader(0, 1, 5));
+    await engine.write(batch);
+    const page = async (limit: number, reverse: boolean): Promise<unknown[]> => {
+      const options = { ...all({ ...dataRange(1, none, none), limit, reverse }), userKeyAt: dataKey(1, none).length };
+      const { body, mayExpire } = await engine.scanEncoded(options);
+      const { rows, more, nextKey } = decodeRowsResult(body);
+      return [
+        rows.map(({ key, row }) => `${key.toString()}:${row.length}`).join(),
+        more,
+        nextKey.toString(),
+        mayExpire,
+      ];
+    };
+    t.same(await page(1, false), ['a:15', true, 'a\0', false]);
+    t.same(await page(2, true), ['c:18,b:20010', true, 'b', true]);
+    t.same(await page(3, false), ['a:15,b:20010,c:18', false, '', true]);
   });
 
   test('a page ends at its limit or once it holds maxBytes, and says whether more follows', async (t, { engine }) => {
@@ -332,6 +359,22 @@ function testViews(test: Define): void {
       Array.from({ length: 6_000 }, (_, i) => numbered(i)),
     );
     t.ok(pages.every((page) => !page.more));
+    await view.close();
+  });
+
+  test('a view that is read page by page can be read elsewhere or closed at any time', async (t, { engine }) => {
+    await fill(engine, 100);
+    const view = await engine.openView();
+    let start: Buffer = none;
+    for (let first = 0; first < 90; first += 10) {
+      const page = await view.scan(all({ start, limit: 10 }));
+      t.same(
+        keysOf(page),
+        Array.from({ length: 10 }, (_, i) => numbered(first + i)),
+      );
+      start = must(nextStart(page), 'another page');
+      if (first === 40) t.equal((await valueIn(view, bytes(numbered(3))))?.toString(), '3');
+    }
     await view.close();
   });
 

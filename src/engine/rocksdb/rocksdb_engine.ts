@@ -1,6 +1,8 @@
 import { Worker } from 'node:worker_threads';
-import { assert } from '../../base/assert.js';
+import { assert, must } from '../../base/assert.js';
 import {
+  type EncodedPage,
+  type EncodedScan,
   type Engine,
   type EngineBatch,
   EngineError,
@@ -152,6 +154,15 @@ class RocksdbEngine extends UncachedEngine implements Engine {
 
   scan(options: RangeScan): Promise<RangePage> {
     return this.#scanView(0, options);
+  }
+
+  scanEncoded(options: EncodedScan): Promise<EncodedPage> {
+    assertScan(options);
+    const { start, end, ...limits } = options;
+    return this.#request({ kind: 'scanEncoded', limits }, [start, end], ({ numbers, packed }) => ({
+      body: Buffer.from(must(packed, 'the body of a page')),
+      mayExpire: numbers?.[0] === 1,
+    }));
   }
 
   async openView(): Promise<EngineView> {

@@ -1,4 +1,13 @@
-import type { EngineError, LoadTarget, PackedPage, PackOptions, RangePage, RangeScan } from '../engine.js';
+import type {
+  EncodedPage,
+  EncodedScan,
+  EngineError,
+  LoadTarget,
+  PackedPage,
+  PackOptions,
+  RangePage,
+  RangeScan,
+} from '../engine.js';
 import { cutChunks, nextStart, packedBytes, packRows } from '../packed_rows.js';
 
 /**
@@ -27,6 +36,8 @@ export type StorageCall =
    * Sends start and end. Returns alternating keys and values, and numbers [more]. View 0 is the live data.
    */
   | { readonly kind: 'scan'; readonly view: number; readonly limits: Omit<RangeScan, 'start' | 'end'> }
+  /** Sends start and end, and returns the result of toEncodedReply(). */
+  | { readonly kind: 'scanEncoded'; readonly limits: Omit<EncodedScan, 'start' | 'end'> }
   /** Sends start and end, and returns the result of packPage(). */
   | { readonly kind: 'pack'; readonly view: number; readonly limits: Omit<PackOptions, 'start' | 'end' | 'chunkBytes'> }
   /** Sends start and end, and returns numbers [bytes, keys, complete]. */
@@ -108,6 +119,13 @@ export function unpackPage({ numbers = [], packed }: Omit<StorageReply, 'id'>, c
   const all = Buffer.from(packed ?? new ArrayBuffer(0));
   const next = bytes === all.length ? null : Buffer.from(all.subarray(bytes));
   return { chunks: cutChunks(all.subarray(0, bytes), chunkBytes), rows, next };
+}
+
+/** Returns the page's body in memory that can be transferred, with numbers [mayExpire]. */
+export function toEncodedReply({ body, mayExpire }: EncodedPage): Omit<StorageReply, 'id'> {
+  // A small buffer is a part of Node's shared pool, so it must be copied.
+  const { buffer } = body.length === body.buffer.byteLength ? body : new Uint8Array(body);
+  return { numbers: [Number(mayExpire)], packed: buffer };
 }
 
 /** Returns the transfer list for these requests or replies. All other memory is shared. */

@@ -1,3 +1,4 @@
+import { isBelow } from '../../base/encoded_key.js';
 import type { EmptySpans } from '../empty_spans.js';
 import type { RangePage, RangeScan, Row } from '../engine.js';
 import { rowBounds, type RowRange } from '../keys.js';
@@ -66,7 +67,9 @@ export class RangeReader {
     let from = reverse ? end : start;
     let fromMs = nowMs;
     let isWide = false;
-    let isBatched = true;
+    /** The number of rows that are still to be read one at a time, and the slow batches so far. */
+    let singleRows = 0;
+    let slowBatches = 0;
     const foundNone = (to: Buffer, valueBytes: number): void => {
       const tookMs = nowMs - fromMs - valueBytes / valueBytesPerMs;
       if (isWide || tookMs >= slowStepMs)
@@ -91,7 +94,7 @@ export class RangeReader {
       let wasSlow = false;
       try {
         // The first row is read alone, because a run of tombstones most often precedes it.
-        for (let count = 1; ; count = isBatched ? Math.min(page.rowsLeft + 1, scanStepRows) : 1) {
+        for (let count = 1; ; count = singleRows-- > 0 ? 1 : Math.min(page.rowsLeft + 1, scanStepRows)) {
           const { rows: flat, finished } = this.#binding.iterator_nextv_sync(iterator, count);
           nowMs = this.#nowMs();
           wasSlow = count > 1 && nowMs - fromMs - sumLengths(flat) / valueBytesPerMs >= slowStepMs;
@@ -112,8 +115,9 @@ export class RangeReader {
         this.#binding.iterator_close(iterator);
       }
       if (wasSlow) {
-        // A batch does not show where its tombstones are, so its rows are read again one at a time.
-        isBatched = false;
+        // A batch does not show where its tombstones are, so its rows are read again one at a time. A
+        // garbage collection also makes a batch slow, so batching resumes, but later after each slow batch.
+        singleRows = scanStepRows * 2 ** slowBatches++;
         fromMs = nowMs;
         if (reverse) end = from;
         else start = from;
@@ -161,6 +165,8 @@ export class RocksdbView {
   readonly #emptySpans: EmptySpans;
   /** Rows that were read beyond the last page. The next page usually begins with them. */
   #leftover: Slice | null = null;
+  /** The slice after `leftover`, which is read while a sequential reader handles its last page. */
+  #ahead: Promise<IteratorRows> | null = null;
   #last: Promise<unknown> = Promise.resolve();
 
   constructor(binding: RocksdbBinding, db: Database, emptySpans: EmptySpans) {
@@ -177,8 +183,33 @@ export class RocksdbView {
   }
 
   /** Closes the view after the pages that were requested so far. */
-  close(): Promise<void> {
-    return this.#last.then(() => this.#binding.iterator_close(this.#iterator));
+  async close(): Promise<void> {
+    await this.#last;
+    await this.#discardAhead();
+    this.#binding.iterator_close(this.#iterator);
+  }
+
+  /** Waits until the iterator is idle. A failure is ignored, because no page needs those rows. */
+  async #discardAhead(): Promise<void> {
+    await this.#ahead?.catch(noop);
+    this.#ahead = null;
+  }
+
+  #read(rows: number): Promise<IteratorRows> {
+    return callAsync<IteratorRows>((done) => this.#binding.iterator_nextv(this.#iterator, rows, done));
+  }
+
+  /** Returns the next slice. With `readsAhead`, it starts to read the one after it, unless the range ends. */
+  async #nextSlice(rows: number, end: Buffer, readsAhead: boolean): Promise<IteratorRows> {
+    const pending = this.#ahead ?? this.#read(rows);
+    this.#ahead = null;
+    const slice = await pending;
+    if (readsAhead && !slice.finished && isBelow(slice.rows.at(-2) ?? end, end)) {
+      this.#ahead = this.#read(rows);
+      // The page that needs the slice reports its failure.
+      this.#ahead.catch(noop);
+    }
+    return slice;
   }
 
   async #page(options: RangeScan): Promise<RangePage> {
@@ -188,14 +219,17 @@ export class RocksdbView {
     const { rows } = page;
     let slice = this.#leftover?.start.equals(start) === true && this.#leftover.end.equals(end) ? this.#leftover : null;
     this.#leftover = null;
-    if (slice === null) this.#binding.iterator_seek(this.#iterator, this.#emptySpans.skipUp(start), end);
+    const isSequential = slice !== null;
+    if (!isSequential) {
+      await this.#discardAhead();
+      this.#binding.iterator_seek(this.#iterator, this.#emptySpans.skipUp(start), end);
+    }
     for (;;) {
       const count = Math.min(limit - rows.length + 1, viewSliceRows);
-      const { rows: flat, finished } =
-        slice ?? (await callAsync<IteratorRows>((done) => this.#binding.iterator_nextv(this.#iterator, count, done)));
+      const { rows: flat, finished } = slice ?? (await this.#nextSlice(count, end, isSequential));
       for (let i = slice?.from ?? 0; i < flat.length; i += 2) {
         const key = flat[i] ?? emptyBuffer;
-        if (Buffer.compare(key, end) >= 0) return { rows, more: false };
+        if (!isBelow(key, end)) return { rows, more: false };
         if (page.isFull) {
           this.#leftover = { rows: flat, from: i, finished, start: keyAfter(rows.at(-1)?.key ?? emptyBuffer), end };
           return { rows, more: true };

@@ -3,6 +3,7 @@ import { parentPort, workerData } from 'node:worker_threads';
 import { AssertionError, must } from '../../base/assert.js';
 import { errorMessage } from '../../base/thrown.js';
 import { EmptySpans, type ScanProgress } from '../empty_spans.js';
+import { encodePage } from '../encoded_page.js';
 import { EngineError, type RangePage, type RangeScan } from '../engine.js';
 import { rowBounds } from '../keys.js';
 import { getManyKeysMax, openLoadersMax, openViewsMax } from '../limits.js';
@@ -24,6 +25,7 @@ import {
 } from './rocksdb_binding.js';
 import {
   type StorageCall,
+  toEncodedReply,
   transferList,
   packBuffers,
   packPage,
@@ -48,6 +50,7 @@ interface Scan {
   readonly id: number;
   readonly options: RangeScan;
   readonly progress: ScanProgress;
+  readonly toReply: (page: RangePage) => ReplyBody;
 }
 
 type ReplyBody = Omit<StorageReply, 'id'>;
@@ -127,8 +130,13 @@ class Storage {
         return;
       case 'scan': {
         const options = { ...call.limits, start, end };
-        if (call.view === 0) this.#handleScan(id, options);
+        if (call.view === 0) this.#handleScan(id, options, toPageReply);
         else this.#readView(id, call.view, options, toPageReply);
+        return;
+      }
+      case 'scanEncoded': {
+        const options = { ...call.limits, start, end };
+        this.#handleScan(id, options, (page) => toEncodedReply(encodePage(page, options)));
         return;
       }
       case 'pack':
@@ -307,19 +315,19 @@ class Storage {
     return values as (Buffer | undefined)[];
   }
 
-  #handleScan(id: number, options: RangeScan): void {
+  #handleScan(id: number, options: RangeScan, toReply: Scan['toReply']): void {
     const { start, end } = rowBounds(options.start, options.end);
     const from = options.reverse ? end : start;
-    const scan = { id, options, progress: { reverse: options.reverse, from, next: from } };
+    const scan = { id, options, toReply, progress: { reverse: options.reverse, from, next: from } };
     this.#read(id, () => (this.#slowScans.length === 0 ? this.#continueScan(scan) : this.#postpone(scan)));
   }
 
   /** Returns the scan's result, or postpones it behind other requests and returns null. */
-  #continueScan({ id, options, progress }: Scan): ReplyBody | null {
+  #continueScan({ id, options, progress, toReply }: Scan): ReplyBody | null {
     const rest = options.reverse ? { ...options, end: progress.next } : { ...options, start: progress.next };
     const { rows, next } = this.#reader.read(rest);
-    if (rows.length > 0 || next === null) return toPageReply({ rows, more: next !== null });
-    return this.#postpone({ id, options, progress: { ...progress, next } });
+    if (rows.length > 0 || next === null) return toReply({ rows, more: next !== null });
+    return this.#postpone({ id, options, toReply, progress: { ...progress, next } });
   }
 
   #postpone(scan: Scan): null {
@@ -348,7 +356,7 @@ class Storage {
   }
 
   /** Reads a page of a view concurrently with other requests. */
-  #readView(id: number, viewId: number, options: RangeScan, toReply: (page: RangePage) => ReplyBody): void {
+  #readView(id: number, viewId: number, options: RangeScan, toReply: Scan['toReply']): void {
     const view = this.#views.get(viewId);
     if (this.#failure !== null) this.#finish(id);
     else if (view === undefined) this.#replyWithError(id, new EngineError('closed', 'the view is closed'));
