@@ -290,8 +290,8 @@ export class TransactionRunner {
 
 /**
  * Returns the counts that the next attempt need not repeat. The commit counts again in any case, and others
- * wait for every round trip of a transaction that has its turn. A transaction that writes nothing is excluded,
- * because with fresh reads it may need no validation.
+ * wait for every round trip of a transaction that has its turn. A transaction that writes nothing is
+ * excluded, because with fresh reads it may need no validation.
  */
 function findReusableCounts(transaction: TransactionAttempt): CountedRange[] {
   const counts = transaction.reads.ranges.filter((range) => range instanceof CountedRange);
