@@ -351,7 +351,7 @@ export const processesMax = 128;
 /** With `processes: auto`, a store gets a core for its event loop and one for its disk work. */
 export const coresPerProcess = 2;
 /** The memory that a store needs with the default caches, in bytes. */
-export const memoryBytesPerProcess: number = 1024 * 1024 * 1024;
+export const memoryBytesPerProcess: number = 1536 * 1024 * 1024;
 /** The smallest share of a cache that a supervised store gets, in bytes. */
 export const cacheShareBytesMin: number = 4 * 1024 * 1024;
 /** The backoff before a supervised store is restarted. It starts over once a store has run for `maxMs`. */

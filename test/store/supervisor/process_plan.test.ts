@@ -34,7 +34,7 @@ t.test('each store gets a directory and the next port of every listener', async 
 });
 
 t.test('auto is limited by the cores and by the memory', async (t) => {
-  const counts = [{}, { memoryBytes: 3 * gibibyte }, { cores: 0.5 }].map((one) => plan({ processes: 'auto' }, one));
+  const counts = [{}, { memoryBytes: 5 * gibibyte }, { cores: 0.5 }].map((one) => plan({ processes: 'auto' }, one));
   t.same(
     counts.map(({ length }) => length),
     [8, 3, 1],
@@ -46,7 +46,7 @@ t.test('configured caches are divided, and defaults shrink only if memory is sho
   const settings = plan({ processes: 4, engine }, {}, ['engine.cache_bytes', 'engine.value_cache_bytes'])[0]?.settings;
   t.has(settings, { 'engine.cache_bytes': 512 * mebibyte, 'raft.cache_bytes': 128 * mebibyte });
   t.equal(settings?.['engine.value_cache_bytes'], undefined, 'a disabled cache stays disabled');
-  t.has(plan({ processes: 4 }, { memoryBytes: 2 * gibibyte })[0]?.settings, { 'raft.cache_bytes': 64 * mebibyte });
+  t.has(plan({ processes: 4 }, { memoryBytes: 3 * gibibyte })[0]?.settings, { 'raft.cache_bytes': 64 * mebibyte });
 });
 
 t.test('stores share the disk that they are on', async (t) => {
