@@ -20,7 +20,7 @@ const specs = {
 
 const callers = 256;
 /** The rate of the puts whose latency is measured while replicas move. */
-const putsPerSecondDuringMoves = 500;
+const putsPerSecondDuringMoves = 200;
 const mebibyte = 2 ** 20;
 
 interface Setup {

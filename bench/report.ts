@@ -17,19 +17,21 @@ import { fillPage, result, type Result } from './support/page.js';
  */
 const workloads: Readonly<Record<string, string>> = {
   puts: 'compare --operations put --callers 256 --rounds 5 --warmup 6',
-  putLoads: 'compare --operations put --callers 1,64,1024 --rounds 3 --warmup 6',
-  gets: 'compare --operations get --callers 256 --rounds 5 --warmup 4 --uncached no',
-  uncachedGets: 'compare --operations get --callers 256 --rounds 3 --warmup 4',
+  putLoads: 'compare --operations put --callers 1,1024 --rounds 3 --warmup 6',
+  gets: 'compare --operations get --callers 256 --rounds 5 --warmup 4',
+  application: 'application --length short',
+  random: 'growth --order random --stores 1 --value 16384 --seconds 10',
+  ascending: 'growth --order ascending --stores 1 --value 16384 --seconds 10',
   active: 'groups --active 16,4096 --idle= --warmup 10 --seconds 5 --runs 2',
   idle: 'groups --active= --idle 16,10000 --warmup 15 --seconds 10 --runs 1',
   snapshot: 'snapshot --mib 256 --rounds 2',
   failover: 'failover --shards 10000 --runs 1',
-  lease: 'lease --runs 6',
-  transaction: 'transaction --runs 6',
-  watch: 'watch --runs 3',
-  atomic: 'atomic --runs 6',
-  singleAtomic: 'atomic --clients 1 --runs 6',
-  backup: 'backup --runs 4',
+  lease: 'lease --runs 3',
+  transaction: 'transaction --runs 3',
+  watch: 'watch --runs 2 --seconds 5',
+  atomic: 'atomic --runs 3',
+  singleAtomic: 'atomic --clients 1 --runs 3',
+  backup: 'backup --runs 2',
 };
 
 const specs = {

@@ -22,4 +22,4 @@ export const signalMs = 100;
 /** The warm-up before each run, in seconds. A target is idle while the other targets are measured. */
 export const settleSeconds = 0.3;
 /** The maximum number of lines in docs/benchmarks.md. */
-export const pageLinesMax = 180;
+export const pageLinesMax = 240;
