@@ -1,6 +1,5 @@
 import { AbstractIterator, AbstractLevel } from 'abstract-level';
 import type { AbstractBatchOperation, AbstractDatabaseOptions, AbstractIteratorOptions } from 'abstract-level';
-import { keyAfter } from '../base/encoded_key.js';
 import { codecs, type Entry, type Key, type Kv } from '../client/index.js';
 
 type Bytes = Buffer;
@@ -149,7 +148,7 @@ class SkerryIterator<D, K, V> extends AbstractIterator<D, K, V> {
     const range = this.#range;
     const isInside = range !== null && target.compare(range.start) >= 0 && isBelow(target, range.end);
     if (!isInside) this.#left = null;
-    else this.#left = this.#options.reverse ? { ...range, end: keyAfter(target) } : { ...range, start: target };
+    else this.#left = this.#options.reverse ? { ...range, end: successor(target) } : { ...range, start: target };
   }
 
   /** @internal */
@@ -170,10 +169,15 @@ function unwrapKey(key: Key): unknown {
 /** Converts the bounds to a half-open range. Returns null if it is empty. */
 function toRange({ gt, gte, lt, lte }: Bounds): Range | null {
   const prefix = Buffer.alloc(0);
-  const start = gte ?? (gt === undefined ? prefix : keyAfter(gt));
-  const end = lte === undefined ? lt : keyAfter(lte);
+  const start = gte ?? (gt === undefined ? prefix : successor(gt));
+  const end = lte === undefined ? lt : successor(lte);
   if (end === undefined) return { prefix, start };
   return start.compare(end) < 0 ? { prefix, start, end } : null;
+}
+
+/** Returns the smallest key that is greater than `key`. */
+function successor(key: Bytes): Bytes {
+  return Buffer.concat([key, Buffer.of(0)]);
 }
 
 function isBelow(key: Bytes, end: Bytes | undefined): boolean {

@@ -1,5 +1,5 @@
-import { emptyBytes, Reader } from './reader.js';
-import { bytesFieldSize, numberFieldSize, optionalBytesFieldSize, plainBytesFieldSize, Writer } from './writer.js';
+import { emptyBytes, type Reader } from './reader.js';
+import { bytesFieldSize, numberFieldSize, optionalBytesFieldSize, plainBytesFieldSize, type Writer } from './writer.js';
 import { WireError } from './wire_error.js';
 
 /** One change within a write (Mutation in kv.proto). Decoded byte strings are views of the write. */

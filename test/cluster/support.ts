@@ -55,7 +55,7 @@ export function retryUntilDone<T>(what: string, attempt: () => Promise<T | null>
     } catch (error) {
       // The client of a release has its own error class, so `instanceof` would not recognize its errors.
       if (!(error instanceof Error) || error.name !== 'SkerryError') throw error;
-      const { code, details } = error as SkerryError;
+      const { code, details } = error as Error & Pick<SkerryError, 'code' | 'details'>;
       if (code === 'ALREADY_EXISTS' || overtaken.includes(String(details['reason']))) return null;
       throw error;
     }
