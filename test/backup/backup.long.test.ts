@@ -5,7 +5,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { exitCodes } from '../../src/cli/command_errors.js';
 import { AdminClient, MetaClient, SkerryClient } from '../../src/client/index.js';
-import { clusterFor, eventually, shardId, shardsOf } from '../cluster/support.js';
+import { clusterFor, eventually, retryUntilDone, shardId, shardsOf } from '../cluster/support.js';
 import { type Ended, runSkerry } from '../cli/support/run_skerry.js';
 
 // Real processes can be slow on a busy machine.
@@ -58,11 +58,9 @@ t.test('a backup of a busy cluster contains all previously acknowledged writes',
   // The rate limit makes the backup slow enough for all these events to happen during it.
   const creating = backup('create', '--to', place, '--bytes-per-second', '400000');
   const shards = await shardsOf(admin, 'default');
-  await admin.splitShard({
-    shardId: shardId(must(shards[1], 'a shard')),
-    splitKey: Buffer.from('key-1-5'),
-    wait: true,
-  });
+  await retryUntilDone('a split', () =>
+    admin.splitShard({ shardId: shardId(must(shards[1], 'a shard')), splitKey: Buffer.from('key-1-5'), wait: true }),
+  );
   await must(cluster.stores[3], 'a store').kill();
   const created = await creating;
   stopped = true;

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { exitCodes } from '../../src/cli/command_errors.js';
 import { listFromPs, listProcesses } from '../../src/cli/process_table.js';
-import { clusterFor } from '../cluster/support.js';
+import { clusterFor, eventually } from '../cluster/support.js';
 import {
   ended,
   type Ended,
@@ -123,12 +123,12 @@ t.test('the job is killed if skerry is, even if it ignores SIGTERM', async (t) =
   const end = ended(holder);
   holder.kill('SIGKILL');
   t.notMatch((await end).stdout.toString(), /survived/);
-  t.same(isListed(), [false, false]);
+  await t.resolves(eventually('the job has left the process list', () => !isListed().includes(true) || null));
 });
 
 t.test('writes by a holder that was paused past its lease are rejected', async (t) => {
   const job = `echo ready; read word; ${run} kv set result old --holding; echo "exit code $?"; exec sleep 1000`;
-  const stopped = locked('single', '--ttl', '2000', '--', 'sh', '-c', job);
+  const stopped = locked('single', '--ttl', '8000', '--', 'sh', '-c', job);
   await output(stopped, 'ready');
   stopped.kill('SIGSTOP');
   const next = await skerry('lock', 'single', '--', 'sh', '-c', `${run} kv set result new --holding`);

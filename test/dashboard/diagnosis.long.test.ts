@@ -4,9 +4,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package_root.js';
-import { connect } from '../../src/client/index.js';
+import { type AdminClient, connect } from '../../src/client/index.js';
 import { ended, runSkerry } from '../cli/support/run_skerry.js';
-import { clusterFor, eventually } from '../cluster/support.js';
+import { clusterFor, eventually, retryUntilDone, shardId, shardsOf } from '../cluster/support.js';
 import { findBrowser, startBrowser } from './support/browser.js';
 import { slowDiskEnvironment, toggleSlowDisk } from './support/slow_disk.js';
 
@@ -34,9 +34,16 @@ t.test('a hot key and a slow disk are found on real processes', async (t) => {
     if (code !== 0) throw new Error(`skerry ${args.join(' ')} failed: ${stderr}`);
     return stdout.toString();
   };
-  const [first] = JSON.parse(await skerry('shard', 'list', '--output', 'json')) as { leaderStoreId: number }[];
-  const slowId = must(first, 'a shard').leaderStoreId;
-  const slowStore = must(cluster.stores[slowId - 1], 'the leader of the first shard');
+  const slowId = 1;
+  const slowStore = must(cluster.stores[slowId - 1], 'a store');
+  /** Makes the slow store the leader of the first shard, which any election can undo. */
+  const leadFirstShard = (admin: AdminClient): Promise<unknown> =>
+    retryUntilDone('the slow store leads the first shard', async () => {
+      const first = must((await shardsOf(admin, 'default'))[0], 'a shard');
+      if (first.route?.leaderStoreId === slowId) return true;
+      return admin.transferLeader({ shardId: shardId(first), storeId: slowId, wait: true });
+    });
+  await cluster.withAdmin(leadFirstShard);
 
   let isRunning = true;
   const repeat = async (step: (n: number) => Promise<unknown>): Promise<void> => {
@@ -52,6 +59,7 @@ t.test('a hot key and a slow disk are found on real processes', async (t) => {
   const cause = `slow disk on store ${slowId}`;
   await eventually('placement knows both causes', () =>
     cluster.withAdmin(async (admin) => {
+      await leadFirstShard(admin);
       const findings = (await admin.getActivity()).findings.join('\n');
       const { requests } = await admin.listSlowRequests();
       return (slowDisk.test(findings) && findings.includes(isHot) && requests.some((r) => r.cause === cause)) || null;
