@@ -110,11 +110,10 @@ t.test('orders on one item are serializable and complete while a store is killed
   const killLeader = async (): Promise<ServerProcess> => {
     await eventually('some orders are placed', () => orders > 20 || null, timeoutMs);
     await report();
-    const leaderId = kv.raw.leaderOf(KeyCodec.whole.encode(['stock', 'popular']));
-    const leader = must(
-      cluster.stores.find(({ ready }) => ready.storeId === leaderId),
-      'the leader of the stock',
-    );
+    const leader = await eventually('the client knows the leader of the stock', () => {
+      const leaderId = kv.raw.leaderOf(KeyCodec.whole.encode(['stock', 'popular']));
+      return cluster.stores.find(({ ready }) => ready.storeId === leaderId) ?? null;
+    });
     await leader.kill();
     await report();
     return leader;
