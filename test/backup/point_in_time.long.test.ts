@@ -91,8 +91,8 @@ async function move(): Promise<void> {
     const shards = await shardsOf(admin, 'bank');
     const shard = must(shards[randomInt(shards.length)], 'a shard');
     const toStoreId = [1, 2, 3, 4].find((store) => !storesOf(shard).includes(store));
-    if (toStoreId === undefined) return null;
-    const fromStoreId = must(shard.route?.leaderStoreId, 'a leader');
+    const fromStoreId = shard.route?.leaderStoreId ?? 0;
+    if (toStoreId === undefined || fromStoreId === 0) return null;
     return admin.moveReplica({ shardId: shardId(shard), fromStoreId, toStoreId, wait: true });
   });
 }
