@@ -59,7 +59,7 @@ t.test('a rollback to 4643a14e is possible until the version rises', requiresRel
     await kv.atomic().set(`a/${stage}`, stage).set(`z/${stage}`, stage, { expireIn: 3_600_000 }).commit();
     await kv.set(`z/${stage}/expired`, stage, { expireIn: 1 });
     written.push(stage);
-    await steps.command.text('shard verify --all');
+    await steps.command.verifyAllShards();
     for (const prefix of ['a/', 'z/']) {
       t.same(
         (await collect(kv.list({ prefix }))).map(({ value }) => value),

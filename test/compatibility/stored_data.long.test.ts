@@ -118,7 +118,7 @@ t.test('the data of 4643a14e stays readable', requiresRelease('4643a14e'), async
     await user.command.text('kv set --keyspace later a b');
     t.equal(await user.command.text('kv get --keyspace later a'), 'b');
     await t.resolves(user.command.text(['backup', 'create', '--keyspace', 'later', '--to', join(files, 'later')]));
-    await t.resolves(user.command.text('shard verify --all'), 'all replicas are equal');
+    await t.resolves(user.command.verifyAllShards(), 'all replicas are equal');
   });
   await cluster.stop();
 

@@ -1,5 +1,6 @@
 import { deepStrictEqual as same } from 'node:assert/strict';
 import { fileURLToPath } from 'node:url';
+import { eventually } from '../../cluster/support.js';
 import type { ClusterUser, Fixture } from './cluster_user.js';
 import { collect, runNode } from './command.js';
 
@@ -19,8 +20,12 @@ function interruptedWrite(name: string, point: 'prepared' | 'committed', expecte
     async create(user) {
       await crashClient(user, point);
       // A stale read ignores locks, so it does not resolve the transaction.
-      const stale = await (await user.kv(point)).get('a', { consistency: 'stale' });
-      same(stale.value, 'before', 'the transaction was resolved too early');
+      const kv = await user.kv(point);
+      const stale = await eventually(
+        'the replica has the key',
+        async () => (await kv.get('a', { consistency: 'stale' })).value,
+      );
+      same(stale, 'before', 'the transaction was resolved too early');
       return async (user) => {
         const entries = await (await user.kv(point)).getMany(['a', 'z1', 'z2']);
         same(
