@@ -33,6 +33,7 @@ t.test('shards split as rows are added and merge as they are deleted, without cl
   const client = await SkerryClient.connect({ placement: cluster.placement });
   t.teardown(() => client.close());
   const load = new RegisterLoad(client, 'small', 12, { pauseMs: 10 });
+  load.allowsMerges = true;
   load.start();
   await load.ackedMore(50);
   const names = Array.from({ length: rows }, (_, at) => `row/${at}`);

@@ -133,10 +133,12 @@ async function splitAndMerge({ admin, load, phases }: Scenario): Promise<void> {
   await untilCount(admin, before.length + split.length);
   await load.ackedMore(100);
   await phases.end('splits');
+  load.allowsMerges = true;
   for (const id of split) await insist(`shard ${id} is merged`, () => mergeWithRightNeighbour(admin, id));
   await untilCount(admin, before.length);
   await load.ackedMore(100);
   await phases.end('merges');
+  load.allowsMerges = false;
 }
 
 async function fiveReplicasAndThree(scenario: Scenario): Promise<void> {

@@ -24,7 +24,7 @@ export interface LoadOptions {
 export interface LoadReport {
   readonly writes: number;
   readonly reads: number;
-  /** Writes that ended as UNDETERMINED, by code. */
+  /** The number of failed calls by their code and message. */
   readonly failures: ReadonlyMap<string, number>;
   /** The results that violate linearizability. */
   readonly violations: readonly string[];
@@ -39,6 +39,11 @@ export interface LoadReport {
  * Wing 1990, section 3).
  */
 export class RegisterLoad {
+  /**
+   * While this is true, a write may fail because a merge has dropped its deduplication state after an attempt
+   * with an unknown outcome (docs/shards.md). Its writer stops, but no failure is reported.
+   */
+  allowsMerges = false;
   readonly #client: SkerryClient;
   readonly #timeoutMs: number;
   readonly #pauseMs: number;
@@ -164,7 +169,9 @@ export class RegisterLoad {
   }
 
   #noteFailure(error: unknown): void {
-    const code = error instanceof SkerryError ? error.code : `not a SkerryError: ${String(error)}`;
-    this.#failures.set(code, (this.#failures.get(code) ?? 0) + 1);
+    if (this.allowsMerges && error instanceof SkerryError && error.details['kind'] === 'sessionExpired') return;
+    const failure =
+      error instanceof SkerryError ? `${error.code}: ${error.message}` : `not a SkerryError: ${String(error)}`;
+    this.#failures.set(failure, (this.#failures.get(failure) ?? 0) + 1);
   }
 }
