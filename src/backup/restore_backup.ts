@@ -113,7 +113,8 @@ async function createKeyspace(
     });
   } catch (error) {
     if (!(error instanceof SkerryError) || error.code !== 'ALREADY_EXISTS') throw error;
-    const remedy = `restore it under another name with --keyspace ${savedName} --as NAME, or drop the existing one first`;
+    const flags = `--keyspace ${savedName} --as NAME`;
+    const remedy = `restore it under another name with ${flags}, or drop the existing one first`;
     throw new SkerryError(error.code, `${error.message}: ${remedy}`, { details: error.details, cause: error });
   }
 }
