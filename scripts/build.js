@@ -5,6 +5,7 @@ import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import { dirname, join } from 'node:path';
 import { compiledProductFiles, filesIn, hasSource, productFolders, withoutPrivateMembers } from './compiled_files.js';
 
 const stampFile = 'dist/.product_stamp';
@@ -26,7 +27,7 @@ const stampOf = (sources) => `${sources} ${hashOf(compiledProductFiles().filter(
 
 function findCompiler() {
   try {
-    return createRequire(import.meta.url).resolve('typescript/bin/tsc');
+    return join(dirname(createRequire(import.meta.url).resolve('@typescript/native/package.json')), 'bin/tsc');
   } catch (error) {
     if (error.code !== 'MODULE_NOT_FOUND') throw error;
     console.error('skerry was not compiled because TypeScript is not installed; run: npm ci --include=dev');

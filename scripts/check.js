@@ -5,6 +5,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
+const tsc = ['npm', 'run', '--silent', 'tsc', '--'];
+
 let passed = 0;
 let failed = 0;
 
@@ -42,8 +44,8 @@ async function checkAllButLint() {
   await check('format', ['npx', 'prettier', '--check', '--log-level', 'warn', '.']);
   await check('protos', ['npx', 'buf', 'lint']);
   // The compiler reuses the results of the last build for the files that have not changed.
-  await check('types', ['npx', 'tsc', '-p', 'tsconfig.json', '--noEmit']);
-  await check('types of the dashboard', ['npx', 'tsc', '-p', 'src/dashboard/tsconfig.json', '--noEmit']);
+  await check('types', [...tsc, '-p', 'tsconfig.json', '--noEmit']);
+  await check('types of the dashboard', [...tsc, '-p', 'src/dashboard/tsconfig.json', '--noEmit']);
   await check('packages', ['npm', 'run', '--silent', 'pack']);
   for (const name of ['skerry', 'skerry-client']) {
     const directory = `.build/packages/${name}`;

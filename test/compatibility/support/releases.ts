@@ -56,7 +56,7 @@ export async function buildRelease(release: Release): Promise<string> {
     await run('tar', ['-xf', archive, '-C', staging]);
     rmSync(archive);
     writeFileSync(join(staging, 'tsconfig.release.json'), buildConfig);
-    const compiler = join(packageRoot, 'node_modules/typescript/bin/tsc');
+    const compiler = join(packageRoot, 'node_modules/@typescript/native/bin/tsc');
     await run(process.execPath, [compiler, '-p', join(staging, 'tsconfig.release.json')]);
     // Another test file may have finished the same build in the meantime.
     if (!existsSync(root)) renameSync(staging, root);
