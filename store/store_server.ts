@@ -23,8 +23,8 @@ import { kvGrpcService } from './kv/kv_grpc.js';
 import type { SocketServer } from '../src/transport/port/socket_server.js';
 import { startMetricsServer } from '../src/transport/port/metrics.js';
 import { storeMetrics } from './store_metrics.js';
-import { DenoKvServer } from '../src/deno_kv/index.js';
-import { RedisServer } from '../src/redis/index.js';
+import type { DenoKvServer } from '../src/deno_kv/index.js';
+import type { RedisServer } from '../src/redis/index.js';
 import { withMachineLabel } from './placement/machine_label.js';
 import { PlacementCalls, RpcPlacementConnector } from './placement/placement_calls.js';
 import { placementRecoveryService } from './placement/placement_recovery_service.js';
@@ -123,6 +123,8 @@ export class StoreServer {
 
   async #startAll(): Promise<void> {
     const { config, logger, fatal } = this.#options;
+    // Loading code blocks the event loop, so it must happen before any replica runs.
+    const frontends = await loadFrontends(config);
     const directory = (this.#directory = StoreDirectory.open(config.dataDir));
     // Before registering, so that a store whose engine cannot run never joins the cluster.
     const binding = await selectBinding(config.engine, {
@@ -193,7 +195,7 @@ export class StoreServer {
     this.#grpc = await startGrpcServer({ address: port, services, acceptFrames, runtime, logger });
     await store.start();
     this.#registration.reportAddress();
-    await this.#startFrontends(store);
+    await this.#startFrontends(store, frontends);
     // This port opens last, so readiness probes use it. The main port is already open during recovery.
     const registry = storeMetrics(store, this.#raftLog, transport);
     this.#metrics = await startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
@@ -201,7 +203,7 @@ export class StoreServer {
   }
 
   /** Starts the Redis and Deno KV listeners. They use a cluster client with this server's identity. */
-  async #startFrontends(store: Store): Promise<void> {
+  async #startFrontends(store: Store, { redis, denoKv }: Frontends): Promise<void> {
     const { config, logger } = this.#options;
     const { redisAddress, denoKvAddress } = config;
     const { cert, key, passphrase, ca } = config.tls;
@@ -212,8 +214,8 @@ export class StoreServer {
     const tls = this.#tls?.accepting ?? null;
     const admit = (caller: Credentials): AuthResult => store.access.admit(caller);
     const common = { tls, admit, runtime: store.clusterRuntime, logger };
-    if (redisAddress !== undefined) {
-      this.#redis = await RedisServer.start({
+    if (redis !== null && redisAddress !== undefined) {
+      this.#redis = await redis.start({
         ...common,
         address: redisAddress,
         cluster: { ...cluster, keyspace: config.redisKeyspace },
@@ -224,9 +226,9 @@ export class StoreServer {
         clockVerified: store.clock.firstVerified,
       });
     }
-    if (denoKvAddress !== undefined) {
+    if (denoKv !== null && denoKvAddress !== undefined) {
       const keyspace = config.denoKvKeyspace;
-      this.#denoKv = await DenoKvServer.start({ ...common, address: denoKvAddress, cluster: { ...cluster, keyspace } });
+      this.#denoKv = await denoKv.start({ ...common, address: denoKvAddress, cluster: { ...cluster, keyspace } });
     }
   }
 
@@ -256,6 +258,19 @@ export class StoreServer {
     this.#directory = null;
     this.#store = null;
   }
+}
+
+interface Frontends {
+  readonly redis: typeof RedisServer | null;
+  readonly denoKv: typeof DenoKvServer | null;
+}
+
+/** Loads only the configured frontends, so that a store without them starts sooner. */
+async function loadFrontends({ redisAddress, denoKvAddress }: StoreConfig): Promise<Frontends> {
+  return {
+    redis: redisAddress === undefined ? null : (await import('../src/redis/index.js')).RedisServer,
+    denoKv: denoKvAddress === undefined ? null : (await import('../src/deno_kv/index.js')).DenoKvServer,
+  };
 }
 
 function processUsage(): { cpuUs: number; residentBytes: number } {

@@ -44,11 +44,14 @@ export interface CertificateValidity {
 /** A certificate is overdue for renewal when less than this fraction of its validity period remains. */
 const overdueShare = 0.1;
 
+// Every process loads this module, and a comparison with localeCompare() would make it load the ICU data.
+const [opensslMajor = 0, opensslMinor = 0] = process.versions.openssl.split('.').map(Number);
+
 /**
  * From OpenSSL 3.5, Node.js prefers the post-quantum key exchange X25519MLKEM768, and a list of curves would
  * turn that off. With earlier versions the default can select P-384, which doubles the cost of a handshake.
  */
-const hasPostQuantumDefault = process.versions.openssl.localeCompare('3.5', 'en', { numeric: true }) >= 0;
+const hasPostQuantumDefault = opensslMajor > 3 || (opensslMajor === 3 && opensslMinor >= 5);
 const curves = hasPostQuantumDefault ? {} : { ecdhCurve: 'X25519:P-256:P-384' };
 
 /** AES-128 is preferred. It is 1.5 times as fast as the AES-256 default of Node.js, and both are secure. */

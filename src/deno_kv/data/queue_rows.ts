@@ -1,4 +1,5 @@
-import { type ClientMutation, codecs } from '../../client/index.js';
+import { codecs } from '../../client/kv/codecs.js';
+import type { ClientMutation } from '../../client/mutations.js';
 import type { MessageFormat } from '../../client/queue/queue_consumer.js';
 import { newMessageId, QueueLayout } from '../../client/queue/queue_layout.js';
 import { Enqueue } from '../../gen/skerry/deno/v1/kv_connect.js';
