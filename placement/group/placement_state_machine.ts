@@ -1,7 +1,8 @@
+import { keyAfter } from '../../src/base/encoded_key.js';
 import { assert, must } from '../../src/base/assert.js';
 import { supportedVersions, versionConflict } from '../../src/base/cluster_version.js';
 import type { Engine, EngineView } from '../../src/engine/engine.js';
-import { keyAfter, valueIn } from '../../src/engine/scan_options.js';
+import { valueIn } from '../../src/engine/scan_options.js';
 import type { ApplyContext, StagedSnapshot, StateMachine, StateSnapshot } from '../../src/multiraft/host.js';
 import type { Command } from '../../src/wire/entry_codec.js';
 import type { ConfChange } from '../../src/raft/confchange/conf_change.js';

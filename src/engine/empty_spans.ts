@@ -3,7 +3,7 @@ import { firstIndex } from '../base/first_index.js';
 import { Prng } from '../base/prng.js';
 import { emptySpansMax, scanCheckpointsMax, scanCheckpointStride, slowStepMs, slowStepsMax } from './limits.js';
 import { firstKey, afterAllKeys, type RowRange } from './keys.js';
-import { keyAfter } from './scan_options.js';
+import { keyAfter } from '../base/encoded_key.js';
 
 /** A range [start, end) that contains no live row. */
 interface EmptySpan extends RowRange {

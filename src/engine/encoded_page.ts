@@ -2,7 +2,7 @@ import { encodeRowsResult } from '../wire/read_codec.js';
 import { mayExpire } from '../wire/row_codec.js';
 import type { EncodedPage, EncodedScan, RangePage } from './engine.js';
 import { toEncodedKey } from './keys.js';
-import { keyAfter } from './scan_options.js';
+import { keyAfter } from '../base/encoded_key.js';
 
 const noKey = Buffer.alloc(0);
 

@@ -1,8 +1,7 @@
 import { assert, must } from '../base/assert.js';
-import { isBelow } from '../base/encoded_key.js';
+import { isBelow, keyAfter } from '../base/encoded_key.js';
 import { EngineError, type LoadTarget, type RangePage, type Row } from './engine.js';
 import { packedRowBytesMax } from './limits.js';
-import { keyAfter } from './scan_options.js';
 
 /**
  * The packed row format, version 1, for moving a range between engines. The stream consists of rows followed

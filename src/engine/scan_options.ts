@@ -1,3 +1,4 @@
+import { keyAfter } from '../base/encoded_key.js';
 import { assert } from '../base/assert.js';
 import { EngineError, type EngineView, type RangeScan, type Row } from './engine.js';
 import { cutPageBytesMax, engineKeyBytesMax } from './limits.js';
@@ -18,12 +19,6 @@ export function checkTotalSize(values: readonly (Buffer | null | undefined)[], b
   if (bytes > bytesMax) {
     throw new EngineError('tooLarge', `the values of ${values.length} keys exceed ${bytesMax} bytes`);
   }
-}
-
-const zero = Buffer.from([0]);
-
-export function keyAfter(key: Buffer): Buffer {
-  return Buffer.concat([key, zero]);
 }
 
 /** Returns the value of a key in a view, or null if it is absent. */

@@ -2,7 +2,7 @@ import { scanBytesMax } from '../base/limits.js';
 import { errorMessage } from '../base/thrown.js';
 import { type Engine, EngineError, type Row } from '../engine/engine.js';
 import type { RowRange } from '../engine/keys.js';
-import { keyAfter } from '../engine/scan_options.js';
+import { keyAfter } from '../base/encoded_key.js';
 import { salvagePageRows } from './limits.js';
 import type { ReplayedReplica } from './replay_shards.js';
 

@@ -1,6 +1,12 @@
-import { endOfPrefix, hasPrefix, type KeySpan, partitioningHash, tokenBytes } from '../../src/base/encoded_key.js';
+import {
+  endOfPrefix,
+  hasPrefix,
+  type KeySpan,
+  partitioningHash,
+  tokenBytes,
+  keyAfter,
+} from '../../src/base/encoded_key.js';
 import type { Engine, Row } from '../../src/engine/engine.js';
-import { keyAfter } from '../../src/engine/scan_options.js';
 import type { ChangeRecord, HistoryResult, LogStream } from '../../src/gen/skerry/v1/history.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { asBuffer } from '../../src/wire/generated_messages.js';

@@ -1,9 +1,8 @@
-import { hasPrefix, inRange, type KeySpan } from '../../src/base/encoded_key.js';
+import { hasPrefix, inRange, type KeySpan, keyAfter } from '../../src/base/encoded_key.js';
 import { firstIndex } from '../../src/base/first_index.js';
 import type { EngineView } from '../../src/engine/engine.js';
 import { toEncodedKey, type RowRange } from '../../src/engine/keys.js';
 import { nextStart } from '../../src/engine/packed_rows.js';
-import { keyAfter } from '../../src/engine/scan_options.js';
 import type { ReadSnapshotResult, SnapshotRow } from '../../src/gen/skerry/v1/history.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { isExpired, sliceRowHeader } from '../../src/wire/row_codec.js';

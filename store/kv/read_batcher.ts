@@ -3,7 +3,7 @@ import { must } from '../../src/base/assert.js';
 import { keyNotInShard, serverIsBusy, shardNotFound, type TypedError } from '../../src/base/wire_errors.js';
 import { EngineError, isCorruptionError } from '../../src/engine/engine.js';
 import { getManyKeysMax } from '../../src/engine/limits.js';
-import { keyAfter } from '../../src/engine/scan_options.js';
+import { keyAfter } from '../../src/base/encoded_key.js';
 import { Consistency, type EncodedRange } from '../../src/gen/skerry/v1/kv.js';
 import type { Group, ReadFailure } from '../../src/multiraft/host.js';
 import { OpKind } from '../../src/wire/kv_codec.js';

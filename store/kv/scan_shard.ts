@@ -1,6 +1,5 @@
-import { hasPrefix } from '../../src/base/encoded_key.js';
+import { hasPrefix, keyAfter } from '../../src/base/encoded_key.js';
 import type { Engine } from '../../src/engine/engine.js';
-import { keyAfter } from '../../src/engine/scan_options.js';
 import { toEncodedKey } from '../../src/engine/keys.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { KeyRow, RowsResult, ScanOp } from '../../src/wire/kv_codec.js';

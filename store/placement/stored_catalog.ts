@@ -1,7 +1,7 @@
-import { endOfPrefix } from '../../src/base/encoded_key.js';
+import { endOfPrefix, keyAfter } from '../../src/base/encoded_key.js';
 import type { Engine } from '../../src/engine/engine.js';
 import { storeKey } from '../../src/engine/keys.js';
-import { keyAfter, valueIn } from '../../src/engine/scan_options.js';
+import { valueIn } from '../../src/engine/scan_options.js';
 import { type CatalogRow, CatalogUpdate } from '../../src/gen/skerry/v1/placement.js';
 import { catalogPageBytesMax, catalogPageRowsMax } from '../limits.js';
 

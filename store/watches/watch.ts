@@ -1,5 +1,5 @@
 import type { Permissions } from '../../src/access/permissions.js';
-import { keyAfter } from '../../src/engine/scan_options.js';
+import { keyAfter } from '../../src/base/encoded_key.js';
 import { type ScanOp, encodeWatchResult } from '../../src/wire/kv_codec.js';
 import { encodeTombstone, isExpired, readRevision } from '../../src/wire/row_codec.js';
 import type { Caller } from '../kv/kv_call.js';

@@ -3,7 +3,7 @@ import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import type { RangeScan } from '../../src/engine/engine.js';
 import { EmptySpans } from '../../src/engine/empty_spans.js';
-import { keyAfter } from '../../src/engine/scan_options.js';
+import { keyAfter } from '../../src/base/encoded_key.js';
 import {
   emptySpansMax,
   scanCheckpointsMax,

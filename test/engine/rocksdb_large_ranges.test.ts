@@ -5,7 +5,7 @@ import t from 'tap';
 import { Prng } from '../../src/base/prng.js';
 import type { Engine, RangePage, RangeScan } from '../../src/engine/engine.js';
 import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
-import { keyAfter } from '../../src/engine/scan_options.js';
+import { keyAfter } from '../../src/base/encoded_key.js';
 import { testedBinding } from './tested_binding.js';
 
 const count = 12_000;

@@ -8,7 +8,7 @@ import { Prng } from '../../../src/base/prng.js';
 import type { Engine, RangePage } from '../../../src/engine/engine.js';
 import { bindingNames } from '../../../src/engine/rocksdb/load_binding.js';
 import { openRocksdbEngine } from '../../../src/engine/rocksdb/rocksdb_engine.js';
-import { keyAfter } from '../../../src/engine/scan_options.js';
+import { keyAfter } from '../../../src/base/encoded_key.js';
 import { repeat } from '../drive.js';
 import { ownCpuMs } from '../process_meters.js';
 

@@ -1,4 +1,4 @@
-import { decodeKey, encodeKey, partitioningHash, partitioningRange } from '../../base/encoded_key.js';
+import { decodeKey, encodeKey, partitioningHash, partitioningRange, keyAfter } from '../../base/encoded_key.js';
 import { asBuffer } from '../../wire/generated_messages.js';
 import { type DecodedRow, decodeRow, revisionText } from '../../wire/row_codec.js';
 import * as check from '../arguments.js';
@@ -63,7 +63,7 @@ export class Snapshot<V = unknown> implements AsyncDisposable {
   async get<T extends V = V>(key: Key, options: OperationOptions = check.noOptions): Promise<MaybeEntry<T>> {
     check.checkOptionNames(options, check.writeOptionNames);
     const startKey = encodeKey(this.#partitioning, check.validateKey(this.#scope.keys.encode(key)));
-    const scan = { startKey, endKey: Buffer.concat([startKey, Buffer.of(0)]), prefix: noKey };
+    const scan = { startKey, endKey: keyAfter(startKey), prefix: noKey };
     let found: DecodedRow | null = null;
     for await (const [entry] of this.#source.pages(
       { ...scan, limit: 1, pageSize: 1, keysOnly: false },

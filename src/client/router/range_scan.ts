@@ -1,5 +1,5 @@
 import { assert } from '../../base/assert.js';
-import { encodeKey, endOfPrefix, type KeySpan, partitioningHash } from '../../base/encoded_key.js';
+import { encodeKey, endOfPrefix, type KeySpan, partitioningHash, keyAfter } from '../../base/encoded_key.js';
 import type { KeyRow } from '../../wire/kv_codec.js';
 import { computeDeadlineMs, type KeyBounds, type TimeLimits } from '../arguments.js';
 import type { OperationSink } from '../client_core.js';
@@ -60,7 +60,7 @@ export function rangeAfterKey({ startKey, endKey }: KeySpan, last: Buffer, rever
     if (last.compare(startKey) <= 0) return null;
     return { startKey, endKey: endKey.length === 0 || last.compare(endKey) < 0 ? last : endKey };
   }
-  const next = Buffer.concat([last, Buffer.of(0)]);
+  const next = keyAfter(last);
   if (endKey.length > 0 && next.compare(endKey) >= 0) return null;
   return { startKey: next.compare(startKey) > 0 ? next : startKey, endKey };
 }

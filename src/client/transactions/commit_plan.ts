@@ -1,3 +1,4 @@
+import { keyAfter } from '../../base/encoded_key.js';
 import type { KeySpan } from '../../base/encoded_key.js';
 import {
   keyBytesMax,
@@ -113,7 +114,7 @@ export function planRangeLocks(routes: TransactionPort, spans: readonly Prefixed
 export function coveringSpan(keys: readonly Buffer[]): PrefixedSpan {
   const startKey = keys.reduce((least, key) => (key.compare(least) < 0 ? key : least));
   const lastKey = keys.reduce((most, key) => (key.compare(most) > 0 ? key : most));
-  return { startKey, endKey: Buffer.concat([lastKey, Buffer.of(0)]), prefix: Buffer.alloc(0) };
+  return { startKey, endKey: keyAfter(lastKey), prefix: Buffer.alloc(0) };
 }
 
 /** The size that counts toward the limit of one command. */

@@ -1,5 +1,5 @@
 import { createHash, type Hash } from 'node:crypto';
-import { encodeKey, type KeySpan, partitioningHash } from '../../base/encoded_key.js';
+import { encodeKey, type KeySpan, partitioningHash, keyAfter } from '../../base/encoded_key.js';
 import { scanRowsMax } from '../../base/limits.js';
 import { decodeRow } from '../../wire/row_codec.js';
 import type { KeyRow } from '../../wire/kv_codec.js';
@@ -76,7 +76,7 @@ export class ScannedRange implements RangeRead {
     if (this.isComplete) return this.requested;
     if (this.#lastKey === null) return null;
     const last = encodeKey(this.#partitioning, this.#lastKey);
-    const bound = this.#reverse ? { startKey: last } : { endKey: Buffer.concat([last, Buffer.of(0)]) };
+    const bound = this.#reverse ? { startKey: last } : { endKey: keyAfter(last) };
     return { ...this.requested, ...bound };
   }
 

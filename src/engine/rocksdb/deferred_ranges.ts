@@ -2,7 +2,7 @@ import { must } from '../../base/assert.js';
 import { firstIndex } from '../../base/first_index.js';
 import type { Row } from '../engine.js';
 import type { RowRange } from '../keys.js';
-import { keyAfter } from '../scan_options.js';
+import { keyAfter } from '../../base/encoded_key.js';
 
 /** A null value deletes the key. */
 export type RowWrite = readonly [key: Buffer, value: Buffer | null];

@@ -4,7 +4,7 @@ import { hasCode, errorMessage, toError } from '../../base/thrown.js';
 import type { Row } from '../engine.js';
 import { afterAllKeys, type RowRange } from '../keys.js';
 import { harperDeferredRangesMax, harperDeleteSliceKeys, harperGetSliceKeys, harperInfoLogBytes } from '../limits.js';
-import { keyAfter } from '../scan_options.js';
+import { keyAfter } from '../../base/encoded_key.js';
 import { DeferredRanges, type RowWrite, type StoredRows, visibleParts } from './deferred_ranges.js';
 import type {
   HarperCursor,

@@ -11,7 +11,7 @@ import {
 } from './rocksdb_binding.js';
 import { mergedBatchBytesMax } from '../limits.js';
 import { afterAllKeys, type RowRange } from '../keys.js';
-import { keyAfter } from '../scan_options.js';
+import { keyAfter } from '../../base/encoded_key.js';
 
 /**
  * Rebuilds a corrupt database. RocksDB cannot drop a corrupt table file. Other rows remain readable, but the

@@ -1,4 +1,4 @@
-import { isBelow } from '../../base/encoded_key.js';
+import { isBelow, keyAfter } from '../../base/encoded_key.js';
 import type { EmptySpans } from '../empty_spans.js';
 import type { RangePage, RangeScan, Row } from '../engine.js';
 import { rowBounds, type RowRange } from '../keys.js';
@@ -13,7 +13,7 @@ import {
   viewSliceBytes,
   viewSliceRows,
 } from '../limits.js';
-import { keyAfter, measure, PageRows } from '../scan_options.js';
+import { measure, PageRows } from '../scan_options.js';
 import type { CountedSlice } from '../size_map.js';
 import {
   allRows,
