@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { exitCodes } from '../../src/cli/command_errors.js';
 import { MockServers, failure } from '../client/support/mock_servers.js';
+import { runHosted } from './support/run_hosted.js';
 import { type Ended, noTerminal, onTerminal, runSkerry, skerryInShell } from './support/run_skerry.js';
 
 // Real processes can be slow on a busy machine.
@@ -12,11 +13,12 @@ t.setTimeout(590_000);
 t.test('skerry kv', async (t) => {
   const cluster = await MockServers.start();
   t.teardown(() => cluster.stop());
-  const kv = (args: string[], input?: string | Buffer): Promise<Ended> =>
-    runSkerry(['kv', ...args], {
-      env: { SKERRY_PLACEMENT: cluster.placement },
-      ...(input === undefined ? {} : { input }),
-    });
+  const env = { SKERRY_PLACEMENT: cluster.placement };
+  const kv = (args: string[], input: string | Buffer = ''): Promise<Ended> =>
+    runHosted(['kv', ...args], { env, input });
+  /** Runs the command in its own process, with real pipes and a real exit code. */
+  const kvProcess = (args: string[], input: string | Buffer = ''): Promise<Ended> =>
+    runSkerry(['kv', ...args], { env, input });
 
   await t.test('get prints exactly the bytes that set stored', async (t) => {
     const set = await kv(['set', 'greeting', 'hällo']);
@@ -25,15 +27,15 @@ t.test('skerry kv', async (t) => {
     const get = await kv(['get', 'greeting']);
     t.equal(get.stdout.toString(), 'hällo', 'and no newline that was not there');
     const bytes = Buffer.from([0, 1, 254, 255, 10]);
-    await kv(['set', 'binary'], bytes);
-    t.same((await kv(['get', 'binary'])).stdout, bytes, 'a value may come from standard input');
+    await kvProcess(['set', 'binary'], bytes);
+    t.same((await kvProcess(['get', 'binary'])).stdout, bytes, 'a value may come from standard input');
     t.equal((await kv(['get', 'binary', '--base64'])).stderr !== '', true, 'with --base64 the key is base64, too');
     const key = Buffer.from('binary').toString('base64');
     t.equal((await kv(['get', key, '--base64'])).stdout.toString(), `${bytes.toString('base64')}\n`);
   });
 
   await t.test('a missing key has its own exit code', async (t) => {
-    const get = await kv(['get', 'nothing']);
+    const get = await kvProcess(['get', 'nothing']);
     t.equal(get.code, exitCodes.notFound);
     t.match(get.stderr, /no value at key nothing/);
     t.equal(get.stdout.length, 0);
@@ -78,7 +80,7 @@ t.test('skerry kv', async (t) => {
     const out = (await readFile(join(directory, 'out'), 'utf8')).trimEnd().split('\n');
     const withoutRevision = (line: string): string => line.replace(/,"revision":"[0-9a-f]{20}"}$/, '}');
     t.same(new Set(out.map(withoutRevision)), new Set(lines));
-    const piped = await kv(['export', '--prefix', 'import/1', '--base64']);
+    const piped = await kvProcess(['export', '--prefix', 'import/1', '--base64']);
     const first = JSON.parse(piped.stdout.toString().split('\n')[0] ?? '') as { key: string };
     t.match(Buffer.from(first.key, 'base64').toString(), /^import\/1/);
   });
@@ -133,11 +135,10 @@ t.test('skerry kv', async (t) => {
     'on a terminal, a value ends with a newline and a missing value is prompted for',
     { skip: noTerminal },
     async (t) => {
-      const environment = { SKERRY_PLACEMENT: cluster.placement };
       await kv(['set', 'shown', 'hello']);
-      const shown = await onTerminal(`${skerryInShell()} kv get shown`, '', environment);
+      const shown = await onTerminal(`${skerryInShell()} kv get shown`, '', env);
       t.equal(shown, 'hello\r\n');
-      const typed = await onTerminal(`${skerryInShell()} kv set typed`, 'by hand\n\u0004', environment);
+      const typed = await onTerminal(`${skerryInShell()} kv set typed`, 'by hand\n\u0004', env);
       t.match(typed, /reading the value from standard input; press Ctrl-D/);
       t.equal((await kv(['get', 'typed'])).stdout.toString(), 'by hand\n');
     },

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { exitCodes } from '../../src/cli/command_errors.js';
+import { runHosted } from './support/run_hosted.js';
 import { runSkerry } from './support/run_skerry.js';
 
 // Real processes can be slow on a busy machine.
@@ -29,7 +30,7 @@ t.test('invalid arguments exit with the usage code, explain the problem, and pri
     [['playground', '--placements', '2'], /1, 3 or 5/],
     [['playground', '--stores', '1000'], /at most/],
   ];
-  const runs = cases.map(async ([args, words]) => ({ args, words, run: await runSkerry(args) }));
+  const runs = cases.map(async ([args, words]) => ({ args, words, run: await runHosted(args) }));
   for (const { args, words, run } of await Promise.all(runs)) {
     const name = args.join(' ');
     if (!name.includes('base64')) t.equal(run.code, exitCodes.usage, name);
@@ -46,7 +47,7 @@ t.test('with --output json, all errors are JSON, including usage errors', async 
     [['--output', 'json', 'shard', 'show', 'four'], 'USAGE'],
     [['kv', 'get', 'a', '--output', 'json', '--placement', here, '--timeout', '500'], 'PLACEMENT_UNAVAILABLE'],
   ];
-  const runs = cases.map(async ([args, code]) => ({ name: args.join(' '), code, run: await runSkerry(args) }));
+  const runs = cases.map(async ([args, code]) => ({ name: args.join(' '), code, run: await runHosted(args) }));
   for (const { name, code, run } of await Promise.all(runs)) {
     const { error } = JSON.parse(run.stderr) as { error: { code: string; message: string; exitCode: number } };
     t.match(error, { code, message: /^(?!error:)./, exitCode: run.code }, name);
