@@ -5,6 +5,7 @@ import t from 'tap';
 import { exitCodes } from '../../src/cli/command_errors.js';
 import { listFromPs, listProcesses } from '../../src/cli/process_table.js';
 import { clusterFor, eventually } from '../cluster/support.js';
+import { runHosted } from './support/run_hosted.js';
 import {
   ended,
   type Ended,
@@ -18,10 +19,11 @@ import {
 // Real processes can be slow on a busy machine.
 t.setTimeout(590_000);
 
-const cluster = await clusterFor(t, { stores: 3 });
+const cluster = await clusterFor(t, { stores: 1 });
 await cluster.createKeyspace('default');
 const env = { SKERRY_PLACEMENT: cluster.placement };
 const skerry = (...args: string[]): Promise<Ended> => runSkerry(args, { env });
+const kv = (...args: string[]): Promise<Ended> => runHosted(['kv', ...args], { env });
 const locked = (...args: string[]): ChildProcess => startSkerry(['lock', ...args], { env, keepInput: true });
 const run = skerryInShell();
 
@@ -139,25 +141,26 @@ t.test('writes by a holder that was paused past its lease are rejected', async (
   t.match(await answer, `exit code ${exitCodes.conflict}`);
   stopped.kill('SIGCONT');
   t.match(await end, { code: 128 + 15, stderr: /the lock single was lost/ });
-  t.equal((await skerry('kv', 'get', 'result')).stdout.toString(), 'new');
+  t.equal((await kv('get', 'result')).stdout.toString(), 'new');
 });
 
 t.test('kv commands support conditions, TTLs and counters', async (t) => {
-  t.equal((await skerry('kv', 'set', 'once', '1', '--if-revision', 'none')).code, 0);
-  const again = await skerry('kv', 'set', 'once', '2', '--if-revision', 'none');
+  t.equal((await kv('set', 'once', '1', '--if-revision', 'none')).code, 0);
+  const again = await kv('set', 'once', '2', '--if-revision', 'none');
   t.match(again, { code: exitCodes.conflict, stderr: /a different revision/ });
-  const { revision } = JSON.parse((await skerry('kv', 'get', 'once', '--output', 'json')).stdout.toString()) as Record<
+  const { revision } = JSON.parse((await kv('get', 'once', '--output', 'json')).stdout.toString()) as Record<
     string,
     string
   >;
-  t.equal((await skerry('kv', 'set', 'once', '3', '--if-revision', revision ?? '')).code, 0);
-  t.equal((await skerry('kv', 'delete', 'once', '--holding')).code, exitCodes.usage);
-  t.equal((await skerry('kv', 'increment', 'visits')).stdout.toString(), '1\n');
-  const exported = (await skerry('kv', 'export', '--prefix', 'visits')).stdout;
-  await skerry('kv', 'delete', 'visits');
+  t.equal((await kv('set', 'once', '3', '--if-revision', revision ?? '')).code, 0);
+  t.equal((await kv('delete', 'once', '--holding')).code, exitCodes.usage);
+  t.equal((await kv('increment', 'visits')).stdout.toString(), '1\n');
+  const exported = (await kv('export', '--prefix', 'visits')).stdout;
+  await kv('delete', 'visits');
   t.equal((await runSkerry(['kv', 'import'], { env, input: exported })).code, 0);
-  t.equal((await skerry('kv', 'get', 'visits')).stdout.toString(), '1', 'it is a counter again');
-  t.equal((await skerry('kv', 'increment', 'visits', '--ttl', '1', '--', '-3')).stdout.toString(), '-2\n');
+  t.equal((await kv('get', 'visits')).stdout.toString(), '1', 'it is a counter again');
+  t.equal((await kv('increment', 'visits', '--ttl', '1', '--', '-3')).stdout.toString(), '-2\n');
+  // Starting a process takes longer than the TTL.
   t.equal((await skerry('kv', 'touch', 'visits')).code, exitCodes.notFound, 'it has expired');
-  t.equal((await skerry('kv', 'increment', 'visits', '1.5')).code, exitCodes.usage);
+  t.equal((await kv('increment', 'visits', '1.5')).code, exitCodes.usage);
 });

@@ -51,10 +51,12 @@ t.test(
     const dataDir = await mkdtemp(join(tmpdir(), 'skerry-playground-test-'));
     t.teardown(() => rm(dataDir, { recursive: true }));
     const skerry = skerryInShell();
-    const playground = (command: string) =>
-      runSkerry(['playground', '--shards', '6', '--data-dir', dataDir, '--exec', command]);
+    const playground = (command: string) => ['playground', '--shards', '6', '--data-dir', dataDir, '--exec', command];
+    const untilOrphaned = 'while kill -0 $PPID; do sleep 0.2; done';
 
-    const first = await playground(`${skerry} kv set kept yes && ${skerry} shard list --output json; exit 7`);
+    const first = await runSkerry(
+      playground(`${skerry} kv set kept yes && ${skerry} shard list --output json; exit 7`),
+    );
     t.equal(first.code, 7, first.stderr);
     const shards = JSON.parse(first.stdout.toString()) as {
       leaderStoreId: number;
@@ -79,9 +81,15 @@ t.test(
     t.equal(pids.length, 4);
     t.same(pids.filter(runs), []);
 
-    const second = await playground(`${skerry} kv get kept`);
-    t.equal(second.code, 0, second.stderr);
-    t.equal(second.stdout.toString(), 'yes', 'a data directory that was named is kept');
+    const second = startSkerry(playground(`${skerry} kv get kept; echo "code $?, finished" >&2; ${untilOrphaned}`));
+    const run = ended(second);
+    const printed = await output(second, ', finished');
+    const restarted = pidsIn(printed);
+    t.match(printed, 'code 0, finished');
+    t.equal(restarted.filter(runs).length, 4);
+    second.kill('SIGKILL');
+    await t.resolves(gone(restarted), 'servers do not outlive a playground that was killed');
+    t.equal((await run).stdout.toString(), 'yes', 'a data directory that was named is kept');
   },
 );
 
@@ -92,7 +100,15 @@ t.test('where the default engine has no binary, a playground uses another one', 
   const dataDir = await mkdtemp(join(tmpdir(), 'skerry-playground-test-'));
   t.teardown(() => rm(dataDir, { recursive: true }));
   const skerry = skerryInShell();
-  const command = ['playground', '--data-dir', dataDir, '--exec', `${skerry} kv set a b && ${skerry} kv get a`];
+  const command = [
+    'playground',
+    '--stores',
+    '1',
+    '--data-dir',
+    dataDir,
+    '--exec',
+    `${skerry} kv set a b && ${skerry} kv get a`,
+  ];
   const preload = hidingPackages('@nxtedition/rocksdb', '@harperfast/rocksdb-js');
   const played = await runSkerry(command, { env: { NODE_OPTIONS: preload } });
   t.equal(played.code, 0, played.stderr);
@@ -102,50 +118,35 @@ t.test('where the default engine has no binary, a playground uses another one', 
   }
 });
 
-t.test('with --tls, all connections are encrypted and commands get the certificates', async (t) => {
-  const skerry = skerryInShell();
-  const plain = `SKERRY_TLS_CA= SKERRY_TLS_CERT= SKERRY_TLS_KEY= ${skerry} --timeout 5000 kv get a`;
-  const command = `${skerry} kv set a b && ${skerry} kv get a && ${plain}`;
-  const { code, stdout, stderr } = await runSkerry(['playground', '--tls', '--stores', '1', '--exec', command]);
-  t.equal(stdout.toString(), 'b');
-  t.equal(code, exitCodes.unavailable);
-  t.match(stderr, /this port requires TLS: connect with `tls`/);
-});
-
-t.test('on SIGTERM everything stops and the temporary data directory is removed', async (t) => {
+t.test('a playground with --tls', async (t) => {
   const temporary = await mkdtemp(join(tmpdir(), 'skerry-playground-test-'));
   t.teardown(() => rm(temporary, { recursive: true }));
-  const child = startSkerry(['playground', '--stores', '1', '--shards', '1', '--exec', 'echo ready >&2; sleep 60'], {
+  const skerry = skerryInShell();
+  const plain = `SKERRY_TLS_CA= SKERRY_TLS_CERT= SKERRY_TLS_KEY= ${skerry} --timeout 5000 kv get a`;
+  const command = `${skerry} kv set a b && ${skerry} kv get a && ${plain}; echo "code $?, finished" >&2; sleep 600`;
+  const child = startSkerry(['playground', '--tls', '--stores', '1', '--exec', command], {
     env: { TMPDIR: temporary },
   });
   const run = ended(child);
-  const pids = pidsIn(await output(child, 'ready'));
-  t.equal(pids.length, 2);
+  const pids = pidsIn(await output(child, ', finished'));
   child.kill('SIGTERM');
-  t.equal((await run).code, 143);
-  t.same(pids.filter(runs), []);
-  t.same(
-    (await readdir(temporary)).filter((name) => name.startsWith('skerry-')),
-    [],
-  );
-});
+  const { code, stdout, stderr } = await run;
 
-t.test('servers do not outlive a playground that was killed', async (t) => {
-  const child = startSkerry([
-    'playground',
-    '--stores',
-    '1',
-    '--shards',
-    '1',
-    '--exec',
-    'echo ready >&2; while kill -0 $PPID; do sleep 0.2; done',
-  ]);
-  const pids = pidsIn(await output(child, 'ready'));
-  t.equal(pids.length, 2);
-  t.ok(pids.every(runs));
-  child.kill('SIGKILL');
-  await gone(pids);
-  t.pass('they noticed');
+  await t.test('all connections are encrypted and commands get the certificates', async (t) => {
+    t.equal(stdout.toString(), 'b');
+    t.match(stderr, `code ${exitCodes.unavailable}, finished`);
+    t.match(stderr, /this port requires TLS: connect with `tls`/);
+  });
+
+  await t.test('on SIGTERM everything stops and the temporary data directory is removed', async (t) => {
+    t.equal(code, 143);
+    t.equal(pids.length, 2);
+    t.same(pids.filter(runs), []);
+    t.same(
+      (await readdir(temporary)).filter((name) => name.startsWith('skerry-')),
+      [],
+    );
+  });
 });
 
 t.test('a playground that cannot start says why', async (t) => {
@@ -172,7 +173,7 @@ t.test('a playground whose port is taken says which address to use instead', asy
   t.teardown(() => other.close());
   const { port } = other.address() as AddressInfo;
   const output: string[] = [];
-  const cluster = await startLocalCluster({ stores: 1, placementPort: port, onProgress: (text) => output.push(text) });
+  const cluster = await startLocalCluster({ stores: 0, placementPort: port, onProgress: (text) => output.push(text) });
   t.teardown(() => cluster.stop());
   t.match(output.join('\n'), `use ${cluster.placement} where the documentation says 127.0.0.1:${port}`);
 });

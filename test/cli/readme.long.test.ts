@@ -5,7 +5,7 @@ import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { placementPort } from '../../src/cli/playground/limits.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { blocks } from '../support/pages.js';
-import { type Ended, ended } from './support/run_skerry.js';
+import { type Ended, ended, skerryInShell } from './support/run_skerry.js';
 
 /** Runs the examples of the README and the user documentation verbatim, on a fresh cluster. */
 
@@ -53,7 +53,7 @@ t.test('the examples in the documentation', async (t) => {
     const flags = '--ignoreConfig --noEmit --strict --skipLibCheck --module nodenext --target es2022 --types node';
     const pages = Object.keys(files).filter((name) => name.endsWith('.mts'));
     const types = await run(process.execPath, [
-      'node_modules/typescript/bin/tsc',
+      'node_modules/@typescript/native/bin/tsc',
       ...flags.split(' '),
       ...pages.map((name) => join(directory, name)),
     ]);
@@ -66,7 +66,12 @@ t.test('the examples in the documentation', async (t) => {
     });
   }
 
-  for (const page of ['README.md', 'docs/command_line.md']) {
+  // Each `npm exec` costs several times as much as the command that it starts, so only the README uses it.
+  const launcher = 'npm exec -- skerry';
+  for (const [page, skerry] of [
+    ['README.md', launcher],
+    ['docs/command_line.md', skerryInShell()],
+  ] as const) {
     await t.test(
       `${page}: the shell examples run, except those that need a specific shard, file or administrator`,
       async (t) => {
@@ -74,7 +79,7 @@ t.test('the examples in the documentation', async (t) => {
         const lines = here(script).replace('--to backups', `--to ${t.testdir()}/backups`).split('\n');
         const runnable = lines.filter((line) => !/move-replica|why|policy|drain|access require/.test(line));
         t.ok(runnable.length > 4, 'most of it');
-        const { code, stdout, stderr } = await run('sh', ['-ec', runnable.join('\n')]);
+        const { code, stdout, stderr } = await run('sh', ['-ec', runnable.join('\n').replaceAll(launcher, skerry)]);
         t.equal(code, 0, stderr);
         t.match(stdout.toString(), /^hello/);
       },
