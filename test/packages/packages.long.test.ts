@@ -79,11 +79,12 @@ t.test('the packed packages install and run', { skip: await projects.skip() }, a
     const directory = await projects.createWith(t, 'pnpm', [pnpm, 'add', full]);
     t.notMatch(readFileSync(join(directory, 'pnpm-lock.yaml'), 'utf8'), 'skerry-client');
     await checkExamples(t, projects, directory, [pnpm, 'exec']);
-    await projects.succeeds(t, directory, pnpm, ['add', '--prefer-offline', client]);
+    await projects.install(t, directory, [pnpm, 'add', client]);
     cpSync(join(packageRoot, 'test/packages/runtime_program.js'), join(directory, 'program.mjs'));
     t.equal(await projects.succeeds(t, directory, process.execPath, ['program.mjs', '[]']), 'ok\n');
   });
 
+  const runtimes = await installRuntimes(t);
   const directory = await projects.createWith(t, 'all', ['npm', 'install', full]);
   const write = (name: string, text: string): void => writeFileSync(join(directory, name), text);
   const run = (t: Test, [program = '', ...args]: readonly string[]): Promise<string> =>
@@ -100,7 +101,7 @@ t.test('the packed packages install and run', { skip: await projects.skip() }, a
     t.equal(await node(t, 'try.mjs'), '1n\n');
   });
 
-  await run(t, ['npm', 'install', '--no-audit', '--prefer-offline', client, '@types/node@20', 'rolldown@1.5.1']);
+  await projects.install(t, directory, ['npm', 'install', client, '@types/node@20', 'rolldown@1.5.1']);
 
   await t.test('types check without skipLibCheck in every module resolution mode', async (t) => {
     write('connecting.mts', connectExample);
@@ -115,15 +116,16 @@ t.test('the packed packages install and run', { skip: await projects.skip() }, a
       export const clients: Kv[] = [await cluster.connect(), await connectFull(cluster.connection)];
       export const other: FullKv = await connect(cluster.connection);`,
     );
-    const tsc = join(packageRoot, 'node_modules/typescript/bin/tsc');
     const flags = ['--strict', '--skipLibCheck', 'false', '--types', 'node', '--target', 'es2022', '--noEmit'];
     const lib = ['--lib', 'es2023,esnext.disposable'];
     const files = ['connecting.mts', 'client.mts', 'testing.mts', 'mixed.mts'];
-    for (const [module, resolution] of [
-      ['nodenext', 'nodenext'],
-      ['node16', 'node16'],
-      ['esnext', 'bundler'],
+    // Users have either compiler, and the native one needs far less CPU time.
+    for (const [compiler, module, resolution] of [
+      ['typescript', 'nodenext', 'nodenext'],
+      ['@typescript/native', 'node16', 'node16'],
+      ['@typescript/native', 'esnext', 'bundler'],
     ] as const) {
+      const tsc = join(packageRoot, 'node_modules', compiler, 'bin/tsc');
       t.equal(await node(t, tsc, ...flags, ...lib, '--module', module, '--moduleResolution', resolution, ...files), '');
     }
   });
@@ -132,7 +134,7 @@ t.test('the packed packages install and run', { skip: await projects.skip() }, a
     write('client.mjs', readFileSync(join(directory, 'try.mjs'), 'utf8').replace("'skerry'", "'skerry-client'"));
     // Write the bundle outside the project, where no packages are installed.
     const output = ['--platform', 'node', '--format', 'esm', '--file', '../bundle.mjs'];
-    await run(t, ['npx', '--no-install', 'rolldown', 'client.mjs', ...output]);
+    await run(t, [process.execPath, 'node_modules/.bin/rolldown', 'client.mjs', ...output]);
     t.match(await node(t, '../bundle.mjs'), /^\d+n\n$/);
   });
 
@@ -140,11 +142,11 @@ t.test('the packed packages install and run', { skip: await projects.skip() }, a
   await secure.createKeyspace('default');
   const connections = JSON.stringify([{ placement }, secure.connection]);
   cpSync(join(packageRoot, 'test/packages/runtime_program.js'), join(directory, 'program.mjs'));
-  for (const [name, command] of await installRuntimes(t)) {
+  // One process runs all three programs, so that each runtime loads and compiles the packages once.
+  write('all.mjs', ['try', 'testing', 'program'].map((name) => `await import('./${name}.mjs');\n`).join(''));
+  for (const [name, command] of runtimes) {
     await t.test(`${name} runs the examples as printed, both packages together, and TLS`, async (t) => {
-      t.match(await run(t, [...command, 'try.mjs']), /^\d+n\n$/);
-      t.equal(await run(t, [...command, 'testing.mjs']), 'null\n');
-      t.equal(await run(t, [...command, 'program.mjs', connections]), 'ok\n');
+      t.match(await run(t, [...command, 'all.mjs', connections]), /^\d+n\nnull\nok\n$/);
     });
   }
 });

@@ -13,8 +13,8 @@ export class Projects {
 
   /** Returns the reason why packages cannot be installed, or false if they can. */
   async skip(): Promise<string | false> {
-    const probe = ['view', 'typescript', 'version', '--fetch-retries=0', '--fetch-timeout=20000'];
-    if ((await this.run('.', 'npm', probe)).code === 0) return false;
+    const probe = ['view', 'ms', 'version', '--fetch-retries=0', '--fetch-timeout=20000'];
+    if ((await this.run('.', 'npm', probe, registryEnv)).code === 0) return false;
     return 'no npm registry can be reached: NOTHING of the two packages is tested';
   }
 
@@ -37,18 +37,23 @@ export class Projects {
   }
 
   /** Creates an empty project, runs the install command in it, and returns its directory. */
-  async createWith(t: Test, name: string, [installer = '', ...args]: readonly string[]): Promise<string> {
+  async createWith(t: Test, name: string, command: readonly string[]): Promise<string> {
     const directory = join(this.root, name);
     mkdirSync(directory);
     writeFileSync(join(directory, 'package.json'), '{ "type": "module" }');
-    const settings = { npm_config_audit: 'false', npm_config_fund: 'false', npm_config_prefer_offline: 'true' };
-    await this.succeeds(t, directory, installer, args, settings);
+    await this.install(t, directory, command);
     return directory;
   }
 
-  run(cwd: string, command: string, args: readonly string[], env: Record<string, string> = {}): Promise<Ended> {
+  /** Runs a command that downloads packages, and asserts that it succeeds. */
+  async install(t: Test, directory: string, [installer = '', ...args]: readonly string[]): Promise<void> {
+    const settings = { npm_config_audit: 'false', npm_config_fund: 'false', npm_config_prefer_offline: 'true' };
+    await this.succeeds(t, directory, installer, args, { ...registryEnv, ...settings });
+  }
+
+  run(cwd: string, command: string, args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<Ended> {
     // Child processes must not inherit the settings of the test runner.
-    const clean = { ...registryEnv, NODE_OPTIONS: undefined, TAP: undefined, NODE_TEST_CONTEXT: undefined, ...env };
+    const clean = { ...process.env, ...env, NODE_OPTIONS: undefined, TAP: undefined, NODE_TEST_CONTEXT: undefined };
     return ended(spawn(command, args, { cwd, env: clean, stdio: ['ignore', 'pipe', 'pipe'] }));
   }
 

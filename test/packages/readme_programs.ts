@@ -26,7 +26,7 @@ export async function checkExamples(
 ): Promise<void> {
   writeExamples(directory);
   const [program = '', ...args] = launcher;
-  const playground = [...args, 'skerry', 'playground', '--exec', 'node try.mjs'];
+  const playground = [...args, 'skerry', 'playground', '--stores', '1', '--exec', 'node try.mjs'];
   const printed = await projects.succeeds(t, directory, program, playground, { NO_COLOR: '1' });
   t.match(printed, /^1n$/m);
   t.match(printed, /See it live in a browser/, 'the dashboard is part of the package');

@@ -1,6 +1,7 @@
-import { writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { packageRoot } from '../../src/base/package_root.js';
 import { blocks } from '../support/pages.js';
 import { Projects } from './projects.js';
 
@@ -26,20 +27,30 @@ test('fake timers', async () => {
 `;
 
 t.test('node:test, Vitest and Jest run a cluster', { skip: await projects.skip() }, async (t) => {
-  const tools = ['vitest@4.1.12', 'jest@30.5.2'];
-  const directory = await projects.create(t, 'tests', [...(await projects.pack(t)), ...tools]);
-  const [nodeTest = '', vitest = ''] = blocks('docs/testing-your-app.md', 'js');
-  writeFileSync(join(directory, 'node.test.js'), nodeTest);
-  writeFileSync(join(directory, 'vitest.spec.js'), vitest);
-  writeFileSync(join(directory, 'jest.spec.js'), vitest.replace(/^.*'vitest';\n/, ''));
-  t.match(await projects.succeeds(t, directory, process.execPath, ['--test', 'node.test.js']), /pass 2/);
-  const npx = ['--no-install'];
-  t.match(await projects.succeeds(t, directory, 'npx', [...npx, 'vitest', 'run', 'vitest.spec.js']), /1 passed/);
-  const esm = { NODE_OPTIONS: '--experimental-vm-modules' };
-  t.match(await projects.succeeds(t, directory, 'npx', [...npx, 'jest', 'jest.spec.js'], esm), /1 passed/);
+  const directory = await projects.create(t, 'tests', ['vitest@4.1.12', 'jest@30.5.2']);
+  // The other tests of this folder check the installs. This one copies the files of the package, and links only
+  // its dependencies, because test runners treat a linked package as source code.
+  const installed = join(directory, 'node_modules/skerry');
+  const { files } = JSON.parse(readFileSync(join(packageRoot, 'package.json'), 'utf8')) as { files: string[] };
+  for (const path of ['package.json', ...files]) {
+    cpSync(join(packageRoot, path), join(installed, path), { recursive: true });
+  }
+  symlinkSync(join(packageRoot, 'node_modules'), join(installed, 'node_modules'));
 
-  writeFileSync(join(directory, 'fake_v.spec.js'), underFakeTimers("import { expect, test, vi } from 'vitest';", 'vi'));
-  writeFileSync(join(directory, 'fake_j.spec.js'), underFakeTimers("import { jest } from '@jest/globals';", 'jest'));
-  t.match(await projects.succeeds(t, directory, 'npx', [...npx, 'vitest', 'run', 'fake_v.spec.js']), /1 passed/);
-  t.match(await projects.succeeds(t, directory, 'npx', [...npx, 'jest', 'fake_j.spec.js'], esm), /1 passed/);
+  const write = (name: string, text: string): void => writeFileSync(join(directory, name), text);
+  const node = (...args: string[]): Promise<string> =>
+    projects.succeeds(t, directory, process.execPath, args, { NO_COLOR: '1' });
+  const [nodeTest = '', vitest = ''] = blocks('docs/testing-your-app.md', 'js');
+  write('node.test.js', nodeTest);
+  t.match(await node('--test', 'node.test.js'), /pass 2/);
+
+  write('vitest.spec.js', vitest);
+  write('fake_v.spec.js', underFakeTimers("import { expect, test, vi } from 'vitest';", 'vi'));
+  const vitestRun = ['node_modules/.bin/vitest', 'run', '--no-file-parallelism'];
+  t.match(await node(...vitestRun, 'vitest.spec.js', 'fake_v.spec.js'), /Tests +2 passed/);
+
+  write('jest.spec.js', vitest.replace(/^.*'vitest';\n/, ''));
+  write('fake_j.spec.js', underFakeTimers("import { jest } from '@jest/globals';", 'jest'));
+  const jestRun = ['--experimental-vm-modules', 'node_modules/.bin/jest', '--runInBand'];
+  t.match(await node(...jestRun, 'jest.spec.js', 'fake_j.spec.js'), /Tests: +2 passed/);
 });
