@@ -3,6 +3,7 @@ import { must } from '../../src/base/assert.js';
 import { supportedVersions } from '../../src/base/cluster_version.js';
 import { connect } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
+import type { ServerProcess } from '../../src/local_cluster/server_process.js';
 import { buildRelease, importEntry, requiresRelease } from '../compatibility/support/releases.js';
 import { UpgradeSteps } from '../compatibility/support/upgrade.js';
 import { clusterFor, eventually } from './support.js';
@@ -25,8 +26,17 @@ t.test('a rolling upgrade from 4643a14e under load fails no operation', requires
   const load = new UpgradeLoad();
   for (const [name, kv] of Object.entries(clients)) load.addClient(name, kv);
 
+  const restartStore = async (store: ServerProcess): Promise<void> => {
+    await load.intensify(0, async () => {
+      await steps.drainLeaders(store);
+      await store.stop();
+    });
+    await store.start();
+    await load.intensify(5, () => steps.cancelDrain(store));
+  };
+
   await load.during(async () => {
-    await load.advance(5);
+    await load.intensify(5);
     root = packageRoot;
     for (const member of cluster.placements) await steps.restartMember(member);
     const [first, second, last] = cluster.stores;
@@ -37,16 +47,16 @@ t.test('a rolling upgrade from 4643a14e under load fails no operation', requires
       const shards = await steps.command.json<unknown[]>(`shard list --store ${added.ready.storeId ?? 0}`);
       return shards.length > 0 ? true : null;
     });
-    for (const store of [first, second]) {
-      await steps.restartStore(must(store, 'a store'));
-      await load.advance(5);
-    }
+    for (const store of [first, second]) await restartStore(must(store, 'a store'));
     await t.resolves(steps.command.verifyAllShards(), 'replicas on old and new stores are equal');
-    t.match(await steps.version(), { active: 1, required: 1, blockers: [/store 3 supports only cluster version 1/] });
+    t.match(await steps.versionWithBlockers(1), {
+      active: 1,
+      required: 1,
+      blockers: [/store 3 supports only cluster version 1/],
+    });
 
-    await steps.restartStore(must(last, 'a store'));
-    await steps.waitForVersion(supportedVersions.max);
-    await load.advance(20);
+    await restartStore(must(last, 'a store'));
+    await load.intensify(20, () => steps.waitForVersion(supportedVersions.max));
   });
   t.pass(`no operation failed in these rounds: ${JSON.stringify(Object.fromEntries(load.rounds))}`);
   t.match(await steps.command.json('cluster status'), { clusterVersion: { active: supportedVersions.max } });

@@ -3,8 +3,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Kv } from '../../src/client/index.js';
 
 const hourMs = 3_600_000;
-/** Keeps the load from starving the servers that are starting. */
-const pauseMs = 20;
+/** The pause after a round. The long one keeps the load from starving the servers that are starting. */
+const shortPauseMs = 20;
+const longPauseMs = 600;
 
 /**
  * The load of the rolling upgrade test. Each worker repeats a round of operations and checks every result.
@@ -15,6 +16,7 @@ export class UpgradeLoad {
   readonly rounds = new Map<string, number>();
   readonly #workers: Promise<void>[] = [];
   #stopped = false;
+  #pauseMs = longPauseMs;
   #lockHolders = 0;
   #lockedIncrements = 0n;
 
@@ -36,11 +38,20 @@ export class UpgradeLoad {
     await Promise.all(this.#workers);
   }
 
+  /** Runs `step` with short pauses, so that operations are in flight, and `rounds` further rounds after it. */
+  async intensify(rounds: number, step?: () => Promise<void>): Promise<void> {
+    this.#pauseMs = shortPauseMs;
+    await this.#advance(1);
+    await step?.();
+    await this.#advance(rounds);
+    this.#pauseMs = longPauseMs;
+  }
+
   /** Resolves when every worker has completed `count` further rounds. */
-  async advance(count: number): Promise<void> {
+  async #advance(count: number): Promise<void> {
     const before = new Map(this.rounds);
     const isBehind = ([worker, rounds]: [string, number]): boolean => rounds < (before.get(worker) ?? 0) + count;
-    while (!this.#stopped && [...this.rounds].some(isBehind)) await sleep(pauseMs);
+    while (!this.#stopped && [...this.rounds].some(isBehind)) await sleep(shortPauseMs);
   }
 
   #start(worker: string, runRound: (round: number) => Promise<void>): void {
@@ -48,7 +59,7 @@ export class UpgradeLoad {
       for (let round = 0; !this.#stopped; round++) {
         this.rounds.set(worker, round);
         await runRound(round);
-        await sleep(pauseMs);
+        await sleep(this.#pauseMs);
       }
     };
     this.#workers.push(run().catch((cause: unknown) => Promise.reject(new Error(`${worker} failed`, { cause }))));

@@ -82,7 +82,7 @@ t.test('a rollback to 4643a14e is possible until the version rises', requiresRel
   await writeAndVerify('2 upgraded');
   await steps.command.text('keyspace create made-while-held');
   await steps.command.text('kv set --keyspace made-while-held a b');
-  t.same(await steps.version(), { active: 1, required: 1, held: true, blockers: [] });
+  t.same(await steps.versionWithBlockers(0), { active: 1, required: 1, held: true, blockers: [] });
 
   await switchTo(released);
   await writeAndVerify('3 rolled back');

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { must } from '../../src/base/assert.js';
 import type { LocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { clusterFor, eventually } from '../cluster/support.js';
@@ -70,7 +71,7 @@ t.test('the data of 4643a14e stays readable', requiresRelease('4643a14e'), async
   const [backup, exportFile] = [join(files, 'backup'), join(files, 'main.jsonl')];
   let root = released;
   const options = { tls: true, placementFlags, storeFlags: tokenClients };
-  const cluster = await clusterFor(t, { ...options, placements: 3, redis: true, root: () => root });
+  const cluster = await clusterFor(t, { ...options, redis: true, root: () => root });
 
   const { command: setup } = await ClusterUser.open(cluster, released);
   await setup.text('user set root admin');
@@ -133,7 +134,7 @@ t.test('the data of 4643a14e stays readable', requiresRelease('4643a14e'), async
       await user.command.text('access require');
       // A store with a Redis port creates the keyspace `redis`, which the restore must not find.
       storeFlags.push('--redis-address', '127.0.0.1:0');
-      await restart(target, 'SIGTERM');
+      await must(target.stores[0], 'a store').restart();
       await verify(t, user, ({ notInBackup }) => notInBackup !== true);
       await t.resolves(user.command.text(['backup', 'create', '--to', backup, '--incremental']), 'backups continue');
       await user.command.text('keyspace create imported');

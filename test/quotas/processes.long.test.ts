@@ -27,6 +27,12 @@ async function isWritable(): Promise<boolean> {
 const untilWritable = (wanted: boolean): Promise<boolean> =>
   eventually(`writable: ${wanted}`, async () => ((await isWritable()) === wanted ? true : null));
 
+/** The storage use is an estimate, which settles only some time after a change. */
+const untilPrinted = (command: string, pattern: RegExp): Promise<boolean> =>
+  eventually(`${command} prints ${pattern.source}`, async () =>
+    pattern.test((await skerry.run(command)).stdout.toString()) ? true : null,
+  );
+
 t.test('with RocksDB, deleting a few large entries among many small ones frees the quota', async (t) => {
   // The quota is lowered after the writes, because it could otherwise reject the last of them.
   await skerry.text('keyspace limits set default --storage 1GiB');
@@ -35,14 +41,13 @@ t.test('with RocksDB, deleting a few large entries among many small ones frees t
   await Promise.all(writes);
   t.match(await skerry.json('keyspace limits set default --storage 8MiB'), { storageBytes: 8 * 2 ** 20 });
   await untilWritable(false);
-  const health = await skerry.run('cluster health');
-  t.match(health.stdout.toString(), /^sound\n.*warning: keyspace default uses 10\d% of its storage quota/s);
-  t.equal(health.code, 0);
+  await untilPrinted('cluster health', /^sound\n.*warning: keyspace default uses 10\d% of its storage quota/s);
+  t.equal((await skerry.run('cluster health')).code, 0);
   t.match(await skerry.run('kv set new value'), { code: 6, stderr: /\[QUOTA_EXCEEDED\]/ });
 
   for (const i of [500, 6_000]) await kv.delete(['key', i, 'large']);
   await untilWritable(true);
-  t.match(await skerry.text('keyspace limits show default'), /STORAGE USED +7\.\d MiB \(9\d%\)/);
+  await untilPrinted('keyspace limits show default', /STORAGE USED +7\.\d MiB \(9\d%\)/);
 });
 
 t.test('a client of 4643a14e learns that its write was not applied', requiresRelease('4643a14e'), async (t) => {

@@ -71,7 +71,12 @@ async function install(): Promise<string> {
 
 const installation = await install();
 const node = join(installation, nodePath);
-export const withBothBindings = { ...process.env, NODE_PATH: join(installation, 'dependencies/node_modules') };
+export const withBothBindings = {
+  ...process.env,
+  NODE_PATH: join(installation, 'dependencies/node_modules'),
+  // The tests start many processes, which would all compile the same modules.
+  NODE_COMPILE_CACHE: join(installation, 'compile-cache'),
+};
 // With these settings nothing falls back to the other binding.
 export const withHarper = {
   ...withBothBindings,

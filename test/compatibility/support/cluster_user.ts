@@ -56,7 +56,7 @@ export class ClusterUser {
   }
 
   async redis(storeIndex: number): Promise<RedisCall> {
-    const { hostname: host, port } = new URL(must(this.cluster.redisUrls[storeIndex], 'a Redis URL'));
+    const { hostname: host, port } = new URL(must(this.cluster.redisUrls.at(storeIndex), 'a Redis URL'));
     const tls = { ca: readFileSync(this.caFile) };
     const client = new Redis({ host, port: Number(port), tls, password: this.options.token, lazyConnect: true });
     this.#clients.push({ close: () => client.disconnect() });

@@ -1,6 +1,7 @@
 import assert, { deepStrictEqual as same } from 'node:assert/strict';
 import { must } from '../../../src/base/assert.js';
 import type { Codec, KeyPart, Kv } from '../../../src/client/index.js';
+import { eventually } from '../../cluster/support.js';
 import type { ClusterUser, Fixture } from './cluster_user.js';
 import { collect } from './command.js';
 
@@ -64,8 +65,27 @@ export async function listShards({ command }: ClusterUser, keyspace: string): Pr
     .sort((a, b) => (a.startKey < b.startKey ? -1 : 1));
 }
 
-async function shardIdAt(user: ClusterUser, keyspace: string, index: number): Promise<number> {
-  return must((await listShards(user, keyspace))[index], 'a shard').shardId;
+/** A split or a merge shows in the list only after the leaders have reported it. */
+function waitForShards(user: ClusterUser, keyspace: string, count: number): Promise<ShardBounds[]> {
+  return eventually(`${keyspace} has ${count} shards`, async () => {
+    const shards = await listShards(user, keyspace);
+    return shards.length === count ? shards : null;
+  });
+}
+
+/** A new shard may have no leader yet, or the balancer may be moving its leader. */
+async function changeShard({ command }: ClusterUser, line: string): Promise<void> {
+  const { code, stderr } = await eventually(line, async () => {
+    const run = await command.run(line);
+    return /no reachable store leads|is running on shard/.test(run.stderr) ? null : run;
+  });
+  same(code, 0, `${line}: ${stderr}`);
+}
+
+async function splitFirstShard(user: ClusterUser, keyspace: string, at: string): Promise<ShardBounds[]> {
+  const shards = await listShards(user, keyspace);
+  await changeShard(user, `shard split ${must(shards[0], 'a shard').shardId} ${at}`);
+  return waitForShards(user, keyspace, shards.length + 1);
 }
 
 /** Entries that the native client writes. They need the keyspace `main`. */
@@ -161,7 +181,7 @@ export const entryFixtures: readonly Fixture[] = [
     async create(user) {
       await user.command.text('keyspace create hashed --shards 4');
       await writeRows(await user.kv('hashed'));
-      await user.command.text(`shard split ${await shardIdAt(user, 'hashed', 0)} --at-hex 1000`);
+      await splitFirstShard(user, 'hashed', '--at-hex 1000');
       return async (user) => checkRows(await user.kv('hashed'), () => true);
     },
   },
@@ -171,14 +191,10 @@ export const entryFixtures: readonly Fixture[] = [
       await user.command.text('keyspace create ordered');
       const kv = await user.kv('ordered');
       await writeRows(kv);
-      for (const i of [600, 200]) {
-        const { length } = await listShards(user, 'ordered');
-        await user.command.text(`shard split ${await shardIdAt(user, 'ordered', 0)} --at ${rowKey(i)}`);
-        // The new shard is listed only after its leader has reported it.
-        for (let polls = 0; polls < 100; polls++) if ((await listShards(user, 'ordered')).length > length) break;
-      }
-      const [, middle, last] = (await listShards(user, 'ordered')).map(({ shardId }) => String(shardId));
-      await user.command.text(['shard', 'merge', must(last, 'a shard'), '--into', must(middle, 'a shard')]);
+      await splitFirstShard(user, 'ordered', `--at ${rowKey(600)}`);
+      const [, middle, last] = await splitFirstShard(user, 'ordered', `--at ${rowKey(200)}`);
+      await changeShard(user, `shard merge ${must(last, 'a shard').shardId} --into ${must(middle, 'a shard').shardId}`);
+      await waitForShards(user, 'ordered', 2);
       await kv.raw.deleteRange({ start: rowKey(180), end: rowKey(220) });
       await kv.raw.delete(rowKey(7));
       return async (user) => checkRows(await user.kv('ordered'), (i) => i !== 7 && (i < 180 || i >= 220));

@@ -2,6 +2,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { must } from '../../../src/base/assert.js';
 import { startLocalCluster } from '../../../src/local_cluster/local_cluster.js';
+import { eventually } from '../../cluster/support.js';
 import { runNode, SkerryCommand } from './command.js';
 import { readManifest } from './releases.js';
 
@@ -67,7 +68,7 @@ export async function listOutputs(
   try {
     const skerry = new SkerryCommand(root, { SKERRY_PLACEMENT: cluster.placement });
     const json = listFields(await skerry.json('keyspace create k --shards 2 --replicas 1'), 'keyspace create ');
-    const [shard] = await skerry.json<{ shardId: number }[]>('shard list --keyspace k');
+    const [shard] = await waitForShards(skerry, 2);
     for (const command of jsonCommands) {
       // An older release does not have every command.
       if (!commands.includes(`skerry ${command.split(' ', 2).join(' ')}`)) continue;
@@ -75,6 +76,7 @@ export async function listOutputs(
       // The exit code does not matter here: `cluster health` also prints its fields when it finds problems.
       const output = (await skerry.run(`${args} --output json`)).stdout.toString();
       if (/^[[{]/.test(output)) json.push(...listFields(JSON.parse(output), `${command} `));
+      if (command.startsWith('shard split')) await waitForShards(skerry, 3);
     }
     const metrics: string[] = [];
     for (const [kind, [server]] of Object.entries({ placement: cluster.placements, store: cluster.stores })) {
@@ -85,6 +87,21 @@ export async function listOutputs(
   } finally {
     await cluster.stop();
   }
+}
+
+interface ListedShard {
+  readonly shardId: number;
+  readonly leaderStoreId: number;
+  readonly operator: unknown;
+}
+
+/** Some fields depend on the state of the cluster, so every version is examined when it is healthy and idle. */
+function waitForShards(skerry: SkerryCommand, count: number): Promise<ListedShard[]> {
+  return eventually(`${count} idle shards in a healthy cluster`, async () => {
+    const shards = await skerry.json<ListedShard[]>('shard list --keyspace k');
+    const isIdle = shards.every(({ leaderStoreId, operator }) => leaderStoreId !== 0 && operator === null);
+    return shards.length >= count && isIdle && (await skerry.run('cluster health')).code === 0 ? shards : null;
+  });
 }
 
 function listFields(value: unknown, path: string): string[] {

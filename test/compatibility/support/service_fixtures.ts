@@ -92,7 +92,7 @@ export const serviceFixtures: readonly Fixture[] = [
       await call('FUNCTION', 'LOAD', luaLibrary);
       const sha = String(await call('SCRIPT', 'LOAD', luaScript));
       return async (user) => {
-        const call = await user.redis(1);
+        const call = await user.redis(-1);
         const keys = ['counter', 'expiring', 'hash', 'list', 'long', 'set', 'stream', 'string', 'zset'];
         same(((await call('KEYS', '*')) as string[]).sort(), keys);
         same([await call('GET', 'string'), await call('INCRBY', 'counter', 0)], ['grüße', 41]);

@@ -24,9 +24,11 @@ export class UpgradeSteps {
     await this.waitUntilHealthy();
   }
 
-  async restartStore(store: ServerProcess): Promise<void> {
+  async drainLeaders(store: ServerProcess): Promise<void> {
     await this.command.text(`store drain ${store.address} --leaders-only --wait`);
-    await store.restart();
+  }
+
+  async cancelDrain(store: ServerProcess): Promise<void> {
     await this.command.text(`store drain ${store.address} --cancel`);
     await this.waitUntilHealthy();
   }
@@ -39,6 +41,15 @@ export class UpgradeSteps {
 
   version(): Promise<ReportedVersion> {
     return this.command.json('cluster version');
+  }
+
+  /** The leader checks the servers periodically, so its list of blockers lags behind a restart. */
+  versionWithBlockers(count: number): Promise<ReportedVersion> {
+    return eventually(`${count} servers block the next version`, async () => {
+      const version = await this.version();
+      const areReachable = version.blockers.every((blocker) => !blocker.includes('is not reachable'));
+      return areReachable && version.blockers.length === count ? version : null;
+    });
   }
 
   async waitForVersion(version: number): Promise<void> {
