@@ -28,8 +28,8 @@ test('fake timers', async () => {
 
 t.test('node:test, Vitest and Jest run a cluster', { skip: await projects.skip() }, async (t) => {
   const directory = await projects.create(t, 'tests', ['vitest@4.1.12', 'jest@30.5.2']);
-  // The other tests of this folder check the installs. This one copies the files of the package, and links only
-  // its dependencies, because test runners treat a linked package as source code.
+  // The other tests of this folder check the installs. This one copies the files of the package, and links
+  // only its dependencies, because test runners treat a linked package as source code.
   const installed = join(directory, 'node_modules/skerry');
   const { files } = JSON.parse(readFileSync(join(packageRoot, 'package.json'), 'utf8')) as { files: string[] };
   for (const path of ['package.json', ...files]) {
