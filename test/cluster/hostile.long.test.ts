@@ -16,13 +16,14 @@ import { Mutator } from '../fuzz/mutator.js';
 import { clusterFor, eventually } from './support.js';
 
 /*
- * Sends invalid input to every port of a running cluster over thousands of connections, while a regular
+ * Sends invalid input to every port of a running cluster over more than a thousand connections, while a regular
  * client keeps working.
  */
 
 t.setTimeout(590_000);
 
-const cluster = await clusterFor(t, { tls: true });
+// All stores have the same ports. With only one, the regular client depends on the store that gets the input.
+const cluster = await clusterFor(t, { tls: true, stores: 1 });
 await cluster.createKeyspace('default');
 const { tls } = cluster.connection;
 if (typeof tls !== 'object') throw new Error('the cluster has certificates');

@@ -42,7 +42,9 @@ t.test('replicas are added, moved and removed under load, and a fourth store tak
         const to = all.find((id) => !storesOf(before).includes(id)) ?? 0;
         // Move the leader's replica, which is the hardest case.
         const from = before.route?.leaderStoreId ?? 0;
-        await admin.moveReplica({ shardId: shardId(before), fromStoreId: from, toStoreId: to, wait: true });
+        await load.during(
+          admin.moveReplica({ shardId: shardId(before), fromStoreId: from, toStoreId: to, wait: true }),
+        );
         return { before, from, to };
       });
       const after = await admin.getShard(shardId(before));
@@ -76,7 +78,7 @@ t.test('replicas are added, moved and removed under load, and a fourth store tak
         if (shard === undefined) return null;
         const id = shardId(shard);
         const to = storesOf(shard).find((store) => store !== shard.route?.leaderStoreId) ?? 0;
-        await admin.transferLeader({ shardId: id, storeId: to, wait: true });
+        await load.during(admin.transferLeader({ shardId: id, storeId: to, wait: true }));
         return { id, to };
       });
       t.equal((await admin.getShard(id)).route?.leaderStoreId, to);

@@ -32,7 +32,7 @@ t.test('shards split as rows are added and merge as they are deleted, without cl
   await cluster.createKeyspace(keyspace, { shards: 2 });
   const client = await SkerryClient.connect({ placement: cluster.placement });
   t.teardown(() => client.close());
-  const load = new RegisterLoad(client, 'small', 12, { pauseMs: 10 });
+  const load = new RegisterLoad(client, 'small', 12);
   load.allowsMerges = true;
   load.start();
   await load.ackedMore(50);

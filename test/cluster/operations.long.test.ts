@@ -11,15 +11,17 @@ import { clusterFor, eventually, shardId, shardsOf, storesOf } from './support.j
 /**
  * Runs routine operations on a cluster under load. One store joins, another is drained and a third crashes.
  * Shards are split and merged, the replication factor changes to five and back to three, and every placement
- * member is killed and restarted. CI uses few shards. For a long run:
+ * member is killed and restarted. CI uses few shards and one member, since placement_failover.long.test.ts
+ * covers the failover between members. For a long run:
  *
- *     SHARDS=1000 PAUSE_MS=100 node dist/test/cluster/operations.long.test.js
+ *     SHARDS=1000 MEMBERS=3 PAUSE_MS=100 node dist/test/cluster/operations.long.test.js
  *
- * PAUSE_MS is the pause between the calls of each of the 48 writers and readers. Without it they keep two
- * cores busy.
+ * PAUSE_MS is the pause between the calls of each of the 48 writers and readers while the cluster
+ * changes. With 0 they keep two cores busy.
  */
 const shardCount = Number(process.env['SHARDS'] ?? 16);
-const pauseMs = Number(process.env['PAUSE_MS'] ?? 0);
+const memberCount = Number(process.env['MEMBERS'] ?? 1);
+const pauseMs = Number(process.env['PAUSE_MS'] ?? 1_500);
 // The maximum timeout that a store allows. Only a stalled machine should reach it.
 const timeoutMs = opTimeoutMaxMs;
 const keyspace = 'default';
@@ -50,7 +52,7 @@ async function untilPlacementLeads(admin: AdminClient): Promise<void> {
 }
 
 t.test('changes to stores, shards and placement members under load cause no client errors', async (t) => {
-  const cluster = await clusterFor(t, { placements: 3 });
+  const cluster = await clusterFor(t, { placements: memberCount });
   await cluster.createKeyspace(keyspace, { shards: shardCount });
   const client = await SkerryClient.connect({ placement: cluster.placement });
   t.teardown(() => client.close());
@@ -129,7 +131,7 @@ async function killSecondStore({ cluster, load, phases }: Scenario): Promise<voi
 async function splitAndMerge({ admin, load, phases }: Scenario): Promise<void> {
   const before = await shardsOf(admin, keyspace);
   const split = before.slice(0, 4).map(shardId);
-  for (const id of split) await insist(`shard ${id} is split`, () => splitInTwo(admin, id));
+  for (const id of split) await insist(`shard ${id} is split`, () => load.during(splitInTwo(admin, id)));
   await untilCount(admin, before.length + split.length);
   await load.ackedMore(100);
   await phases.end('splits');
@@ -160,8 +162,10 @@ async function restartPlacement({ cluster, admin, load, phases, say }: Scenario)
   for (const member of cluster.placements) {
     const killedMs = performance.now();
     await member.kill('SIGKILL');
-    await untilPlacementLeads(admin);
-    say(`${member.name} was killed: placement answers ${Math.round(performance.now() - killedMs)} ms later`);
+    if (memberCount >= 3) {
+      await untilPlacementLeads(admin);
+      say(`${member.name} was killed: placement answers ${Math.round(performance.now() - killedMs)} ms later`);
+    }
     await load.ackedMore(100);
     await member.start();
     await untilPlacementLeads(admin);

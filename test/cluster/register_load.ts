@@ -1,5 +1,10 @@
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { SkerryClient } from '../../src/client/index.js';
 import { SkerryError } from '../../src/client/index.js';
+import { Pacer } from './pacer.js';
+
+/** Reads are faster than writes, and would otherwise take the CPU while the writers wait for an election. */
+const readIntervalMs = 50;
 
 interface Register {
   readonly key: string;
@@ -14,10 +19,7 @@ interface Register {
 export interface LoadOptions {
   /** The timeout of each call. Defaults to 20 s. */
   readonly timeoutMs?: number;
-  /**
-   * The pause between the calls of each writer and reader, which leaves CPU time for the cluster. Defaults to
-   * 0.
-   */
+  /** The pause of each writer and reader, except in ackedMore() and during(). Defaults to 1 s. */
   readonly pauseMs?: number;
 }
 
@@ -46,7 +48,7 @@ export class RegisterLoad {
   allowsMerges = false;
   readonly #client: SkerryClient;
   readonly #timeoutMs: number;
-  readonly #pauseMs: number;
+  readonly #pacer: Pacer;
   readonly #registers: Register[];
   readonly #failures = new Map<string, number>();
   readonly #violations: string[] = [];
@@ -62,7 +64,7 @@ export class RegisterLoad {
   constructor(client: SkerryClient, prefix: string, count: number, options: LoadOptions = {}) {
     this.#client = client;
     this.#timeoutMs = options.timeoutMs ?? 20_000;
-    this.#pauseMs = options.pauseMs ?? 0;
+    this.#pacer = new Pacer(options.pauseMs ?? 1_000);
     this.#registers = Array.from({ length: count }, (_, i) => ({
       key: `${prefix}/${i}`,
       invoked: 0,
@@ -76,15 +78,20 @@ export class RegisterLoad {
     for (const register of this.#registers) this.#loops.push(this.#writeLoop(register), this.#readLoop(register));
   }
 
-  /** Resolves once `more` further writes were acknowledged. */
+  /** Runs the load at full speed, and resolves once `more` further writes were acknowledged. */
   ackedMore(more: number): Promise<void> {
-    return new Promise((done) => this.#waiters.push({ target: this.#writes + more, done }));
+    return this.#pacer.burst(new Promise((done) => this.#waiters.push({ target: this.#writes + more, done })));
+  }
+
+  /** Runs the load at full speed during a short change, so that the change meets calls in flight. */
+  during<T>(change: Promise<T>): Promise<T> {
+    return this.#pacer.burst(change);
   }
 
   /** Stops the load and reads every register once more. */
   async stop(): Promise<LoadReport> {
     this.#stopping = true;
-    await Promise.all(this.#loops);
+    await this.#pacer.burst(Promise.all(this.#loops));
     await this.verify(this.#client);
     return this.report();
   }
@@ -118,7 +125,7 @@ export class RegisterLoad {
         await this.#client.set(register.key, String(value), { timeoutMs: this.#timeoutMs });
         register.acked = value;
         this.#noteAck();
-        await this.#rest();
+        await this.#pacer.pause();
       } catch (error) {
         this.#noteFailure(error);
         // The outcome is unknown and the write may still be applied after a later one, so this writer stops.
@@ -130,9 +137,9 @@ export class RegisterLoad {
   async #readLoop(register: Register): Promise<void> {
     while (!this.#stopping) {
       try {
-        await this.#readOnce(register, this.#client);
+        await Promise.all([this.#readOnce(register, this.#client), sleep(readIntervalMs)]);
         this.#reads++;
-        await this.#rest();
+        await this.#pacer.pause();
       } catch (error) {
         this.#noteFailure(error);
         // A closed client fails every call immediately, so there is nothing more to check.
@@ -149,10 +156,6 @@ export class RegisterLoad {
       this.#violations.push(`${register.key}: read ${value}, expected ${atLeast} to ${register.invoked}`);
     }
     register.seen = Math.max(register.seen, value);
-  }
-
-  async #rest(): Promise<void> {
-    if (this.#pauseMs > 0) await new Promise((resolve) => setTimeout(resolve, this.#pauseMs));
   }
 
   #noteAck(): void {
