@@ -4,6 +4,7 @@ import { must } from '../../src/base/assert.js';
 import { type KeyChange, SkerryClient } from '../../src/client/index.js';
 import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';
 import { ended, startSkerry } from '../cli/support/run_skerry.js';
+import { Pacer } from './pacer.js';
 import { clusterFor, eventually, retryUntilDone, shardId, shardsOf, storesOf, wholeOne } from './support.js';
 
 // The timeout only detects hangs. It is generous because the machine may be busy.
@@ -30,14 +31,16 @@ class Follower {
   }
 }
 
+const cluster = await clusterFor(t, { stores: 4 });
+await cluster.createKeyspace('default', { splitKeys: [must(keys[30], 'a key')] });
+
 t.test('watchers receive the latest values across kills, splits, moves and leader changes', async (t) => {
-  const cluster = await clusterFor(t, { stores: 4 });
-  await cluster.createKeyspace('default', { splitKeys: [must(keys[30], 'a key')] });
   const client = await SkerryClient.connect({ placement: cluster.placement });
   const writer = await SkerryClient.connect({ placement: cluster.placement });
   const all = new Follower();
   const some = new Follower();
   const done = Promise.allSettled([all.run(client.watch({ prefix: 'key-' })), some.run(client.watch(keys))]);
+  const pacer = new Pacer(250);
   let stopped = false;
   let written = 0;
   const writing = (async () => {
@@ -45,11 +48,13 @@ t.test('watchers receive the latest values across kills, splits, moves and leade
       const key = must(keys[written % keys.length], 'a key');
       await (written % 7 === 0 ? writer.delete(key) : writer.set(key, `${written}`));
       written++;
+      await pacer.pause();
     }
   })();
+  /** Waits until every key has been written again. */
   const more = (): Promise<true> => {
-    const goal = written + 200;
-    return eventually('writes continue', () => (written >= goal ? true : null));
+    const goal = written + keys.length;
+    return pacer.burst(eventually('writes continue', () => (written >= goal ? true : null)));
   };
 
   await more();
@@ -107,9 +112,7 @@ t.test('watchers receive the latest values across kills, splits, moves and leade
 });
 
 t.test('skerry kv watch prints a line for each change', async (t) => {
-  const cluster = await clusterFor(t);
-  await cluster.createKeyspace('default', { shards: 2 });
-  const client = await SkerryClient.connect({ placement: cluster.placement });
+  const client = await SkerryClient.connect({ placement: cluster.placement, timeoutMs: 60_000 });
   t.teardown(() => client.close());
   await client.set('greeting', 'hello');
   const watch = startSkerry(['kv', 'watch', 'greeting', '--limit', '3'], {
