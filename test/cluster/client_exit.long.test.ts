@@ -10,7 +10,7 @@ import { eventually, shardsOf, storesOf } from './support.js';
 /** It is far below the two minutes after which the kernel gives up a connect and thereby hides a leak. */
 const exitMsMax = 45_000;
 /** By then the clients have given up their connections, and their next attempts are pending. */
-const reconnectingMs = 2_500;
+const reconnectingMs = 3_000;
 const timeout = 10 * 60_000;
 t.setTimeout(2 * timeout);
 
@@ -56,7 +56,8 @@ for (const hasTls of [false, true]) {
     const network = new ProxyNetwork();
     const cluster = new FaultCluster(network, hasTls);
     t.teardown(() => cluster.close());
-    await cluster.start(1);
+    // Only the replacement of stores needs more than one.
+    await cluster.start(1, hasTls ? 1 : 3);
     const servers = (): FaultCluster['stores'] => [...cluster.members, ...cluster.stores];
 
     if (hasTls) {

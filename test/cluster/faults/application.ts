@@ -9,7 +9,7 @@ import { clientSettings, runWorkload } from './workload.js';
 
 /** An application of the client library. It catches only a SkerryError from a promise that it awaits. */
 
-const { name, seed, root, placement, storeProtocol, tls, movesReplicas = false } = clientSettings();
+const { name, seed, root, placement, storeProtocol, tls, replicas, movesReplicas = false } = clientSettings();
 const library = (await import(pathToFileURL(join(root, 'dist/src/client/index.js')).href)) as typeof Library;
 const random = new Prng(seed);
 const cluster = { placement, tls, timeoutMs: 5_000 };
@@ -36,7 +36,7 @@ async function ensureKeyspace(keyspace: string, shape: Library.CreateKeyspaceOpt
   if (!(await admin.listKeyspaces()).some((one) => one.name === keyspace)) await admin.createKeyspace(keyspace, shape);
 }
 
-await retry(() => ensureKeyspace(options.keyspace, { hash: true, shards: 4 }));
+await retry(() => ensureKeyspace(options.keyspace, { hash: true, shards: 4, replicas }));
 const kv = await retry(() => library.connect<number>(options));
 
 let counter = 0;
@@ -82,7 +82,6 @@ const activities = {
     await Promise.race([reads, sleep(pick(random, [0, 5, 500, 3_000]), undefined, { ref: false })]);
     await brief.close();
     for (const read of await reads) if (read.status === 'rejected' && !isExpected(read.reason)) throw read.reason;
-    await sleep(500);
   },
 };
 
@@ -97,9 +96,9 @@ async function moveReplica(): Promise<void> {
   for (;;) {
     await sleep(1_000);
     for await (const { route } of admin.listShards('moving')) {
-      const { shardId = 0, replicas = [] } = route?.shard ?? {};
-      fromStoreId ??= replicas[0]?.storeId ?? 0;
-      if (replicas.every(({ storeId }) => storeId !== fromStoreId)) return;
+      const { shardId = 0, replicas: current = [] } = route?.shard ?? {};
+      fromStoreId ??= current[0]?.storeId ?? 0;
+      if (current.every(({ storeId }) => storeId !== fromStoreId)) return;
       const toStoreId = pick(
         random,
         stores.filter(({ storeId }) => storeId !== fromStoreId),
@@ -115,7 +114,7 @@ async function moveReplica(): Promise<void> {
 
 runWorkload({
   activities: movesReplicas ? { ...activities, 'move a replica': moveReplica } : activities,
-  intervalMs: 300,
+  intervalMs: 800,
   isExpected,
   close: async () => {
     isClosed = true;

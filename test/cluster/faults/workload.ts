@@ -9,6 +9,8 @@ export interface ClientSettings {
   readonly root: string;
   readonly placement: readonly string[];
   readonly storeProtocol: 'tcp' | 'grpc';
+  /** The replication factor of the applications' keyspace. */
+  readonly replicas: number;
   /** Whether this application also moves replicas, which sends snapshots between the stores. */
   readonly movesReplicas?: boolean;
   /** The paths of PEM files. */
@@ -32,7 +34,8 @@ export interface Workload {
 /**
  * Runs the activities and obeys the commands on standard input:
  *
- * - `check` prints "available" once every activity has begun and succeeded after the command.
+ * - `check` prints "available" once every activity has begun and succeeded after the command. Until then,
+ *   those that have succeeded are not repeated, which leaves the CPU to the recovering cluster.
  * - `pause` prints "paused" once no activity runs.
  * - The end of the input closes the clients. The process must then exit by itself.
  */
@@ -52,7 +55,7 @@ export function runWorkload({ activities, intervalMs, isExpected, close }: Workl
   };
   const repeat = async (name: string, activity: () => Promise<unknown>): Promise<void> => {
     while (state !== 'closed') {
-      if (state === 'running') {
+      if (state === 'running' && (unconfirmed.size === 0 || unconfirmed.has(name))) {
         const one = attempt(name, activity);
         running.add(one);
         await one;
