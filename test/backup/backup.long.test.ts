@@ -5,8 +5,10 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { exitCodes } from '../../src/cli/command_errors.js';
 import { AdminClient, MetaClient, SkerryClient } from '../../src/client/index.js';
+import { Pacer } from '../cluster/pacer.js';
 import { clusterFor, eventually, retryUntilDone, shardId, shardsOf } from '../cluster/support.js';
-import { type Ended, runSkerry } from '../cli/support/run_skerry.js';
+import { runHosted } from '../cli/support/run_hosted.js';
+import type { Ended } from '../cli/support/run_skerry.js';
 
 // Real processes can be slow on a busy machine.
 t.setTimeout(590_000);
@@ -28,7 +30,7 @@ t.teardown(() => {
 });
 
 const env = { SKERRY_PLACEMENT: cluster.placement };
-const backup = (...args: string[]): Promise<Ended> => runSkerry(['--timeout', '60000', 'backup', ...args], { env });
+const backup = (...args: string[]): Promise<Ended> => runHosted(['--timeout', '60000', 'backup', ...args], { env });
 /** Keys with their values, over all shards. */
 const before = new Map(
   Array.from({ length: 4_000 }, (_, i): [string, string] => [`key-${i % 8}-${i}`, `${i}-`.repeat(60)]),
@@ -46,6 +48,7 @@ t.test('a backup of a busy cluster contains all previously acknowledged writes',
   await Promise.all([...before].map(([key, value]) => client.set(key, value)));
   await client.set('key-0-short', 'x', { expireInMs: 1_000 });
   await client.set('key-0-long', 'x', { expireInMs: 3_600_000 });
+  const pacer = new Pacer(1_000);
   let stopped = false;
   let written = 0;
   const writers = Array.from({ length: 16 }, async (_, lane) => {
@@ -53,6 +56,7 @@ t.test('a backup of a busy cluster contains all previously acknowledged writes',
       const at = written++;
       const mutations = [0, 4].map((n) => ({ type: 'set', key: `key-${n}-new-${lane}`, value: `${at}` }) as const);
       await client.batchWrite(mutations, { atomic: true, timeoutMs: 60_000 });
+      await pacer.pause();
     }
   });
   // The rate limit makes the backup slow enough for all these events to happen during it.
@@ -124,8 +128,8 @@ t.test('verify detects and names corrupt and missing chunks', async (t) => {
 });
 
 t.test('a failed backup is a health problem until the next one succeeds', async (t) => {
-  const health = async (): Promise<string> => (await runSkerry(['cluster', 'health'], { env })).stdout.toString();
-  const json = await runSkerry(['cluster', 'health', '--output', 'json'], { env });
+  const health = async (): Promise<string> => (await runHosted(['cluster', 'health'], { env })).stdout.toString();
+  const json = await runHosted(['cluster', 'health', '--output', 'json'], { env });
   const report = JSON.parse(json.stdout.toString()) as { health: string; healthy: boolean; sound: boolean };
   t.strictSame([report.healthy, report.sound], [report.health === 'sound', report.health === 'sound']);
   const file = join(place, 'file');

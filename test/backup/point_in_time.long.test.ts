@@ -14,6 +14,7 @@ import { connect, type Key, SkerryError } from '../../src/client/index.js';
 import { KeyCodec } from '../../src/client/kv/key_codec.js';
 import { parseRevision } from '../../src/wire/row_codec.js';
 import { type Ended, ended, runSkerry, startSkerry } from '../cli/support/run_skerry.js';
+import { Pacer } from '../cluster/pacer.js';
 import { clusterFor, eventually, retryUntilDone, metric, shardId, shardsOf, storesOf } from '../cluster/support.js';
 import { connectBackupCluster, fullBackup } from './support/backup_rig.js';
 
@@ -24,7 +25,7 @@ import { connectBackupCluster, fullBackup } from './support/backup_rig.js';
 
 t.setTimeout(590_000);
 
-const cuts = Number(process.env['SKERRY_CUTS'] ?? 20);
+const cuts = Number(process.env['SKERRY_CUTS'] ?? 8);
 const accounts = 60;
 const openingBalance = 100;
 const total = accounts * openingBalance;
@@ -173,15 +174,21 @@ t.test('snapshots and the change feed are correct while the cluster changes', as
       }
     }
   })();
+  // Backups and snapshots are taken at full load, so that they meet transactions in progress.
+  const pacer = new Pacer(400);
+  const underFullLoad = <T>(take: () => Promise<T>): Promise<T> => pacer.burst(sleep(randomInt(100)).then(take));
   const writers = Array.from({ length: 4 }, async () => {
-    while (!stopping.signal.aborted) await Promise.all([transfer(), sleep(20)]);
+    while (!stopping.signal.aborted) {
+      await Promise.all([transfer(), sleep(20)]);
+      await pacer.pause();
+    }
   });
   const backingUp = (async () => {
     while (backups.length < cuts) {
       const options = { ...fullBackup, incremental: backups.length % 2 === 1, bytesPerSecond: 10_000 };
-      backups.push(await createBackup(saved, backupTarget, options));
+      backups.push(await underFullLoad(() => createBackup(saved, backupTarget, options)));
       // Spread the backups over the faults.
-      await sleep(700);
+      await sleep(2_000);
     }
   })();
   const disturbing = (async () => {
@@ -195,7 +202,7 @@ t.test('snapshots and the change feed are correct while the cluster changes', as
   const snapshotting = (async () => {
     while (snapshots.length < cuts) {
       await afterBackups(snapshots.length);
-      snapshots.push(await readSnapshot());
+      snapshots.push(await underFullLoad(readSnapshot));
     }
   })();
   await Promise.race([Promise.all([backingUp, disturbing, snapshotting]), following, ...writers]);

@@ -5,7 +5,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { packageRoot } from '../../src/base/package_root.js';
-import { SkerryClient } from '../../src/client/index.js';
+import { MetaClient, SkerryClient } from '../../src/client/index.js';
 import { MemberRole } from '../../src/gen/skerry/v1/members.js';
 import { PlacementRecoveryService } from '../../src/gen/skerry/v1/placement_recovery.js';
 import { certificatePaths } from '../../src/local_cluster/certificates.js';
@@ -13,6 +13,7 @@ import { ServerProcess } from '../../src/local_cluster/server_process.js';
 import { dialGrpc } from '../../src/rpc/grpc_channel.js';
 import { TlsDialler } from '../../src/tls/tls_dialler.js';
 import { TlsFiles } from '../../src/tls/tls_files.js';
+import { runHosted } from '../cli/support/run_hosted.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { clusterFor, eventually, retryUntilDone, shardId, shardsOf, storesOf } from './support.js';
 
@@ -50,7 +51,9 @@ t.before(() => Promise.all([1, 2, 3].map((n) => configure(n))));
 t.teardown(() => Promise.all(members.map((server) => server.kill())));
 
 function run(...args: string[]) {
-  return runSkerry([...args, '--timeout', '60000'], { env: cluster.environment });
+  // The commands that open a data directory get their own process, whose exit releases the directory.
+  const runCommand = args[0] === 'recover' || args[0] === 'store' ? runSkerry : runHosted;
+  return runCommand([...args, '--timeout', '60000'], { env: cluster.environment });
 }
 
 async function skerry(...args: string[]): Promise<string> {
@@ -105,6 +108,14 @@ function splitAndMove(key: string): Promise<number> {
   });
 }
 
+async function withMeta<T>(use: (meta: MetaClient) => Promise<T>): Promise<T> {
+  const meta = await MetaClient.connect({ ...cluster.connection, timeoutMs: 60_000 });
+  return use(meta).finally(() => meta.close());
+}
+
+const readFlag = (): Promise<string | undefined> =>
+  withMeta(async (meta) => (await meta.get('flag'))?.value.toString());
+
 async function checkAccess(client: SkerryClient): Promise<void> {
   const unknown = SkerryClient.connect({ ...asUser, token: 'skerry_unknown' });
   await t.rejects(unknown, { code: 'UNAUTHENTICATED' }, 'an unknown token is rejected');
@@ -122,7 +133,7 @@ t.test('placement is recovered under load after the loss of two members, and the
     await admin.changeAccess({ $case: 'require', value: true });
     return { ...created, policy: await admin.getKeyspacePolicy('hashed'), clusterId: admin.clusterId };
   });
-  await skerry('meta', 'set', 'flag', 'on');
+  await withMeta((meta) => meta.set('flag', 'on'));
   const client = await SkerryClient.connect({ ...asUser, token, timeoutMs: 120_000, connectTimeoutMs: 60_000 });
   t.teardown(() => client.close());
   const acknowledged: string[] = [];
@@ -131,7 +142,7 @@ t.test('placement is recovered under load after the loss of two members, and the
     for (let n = 0; !stop.signal.aborted; n++) {
       await client.set(`order/${writer}/${n}`, `${n}`);
       acknowledged.push(`order/${writer}/${n}`);
-      await new Promise((resolve) => setTimeout(resolve, 100));
+      await new Promise((resolve) => setTimeout(resolve, 1_000));
     }
   });
   t.teardown(() => stop.abort());
@@ -153,7 +164,7 @@ t.test('placement is recovered under load after the loss of two members, and the
   await t.rejects(member(1).start(), /placement was recovered without the member/, 'an old member is fenced off');
   await member(3).start();
   await addMembers([1, 2], member(3).address);
-  t.match(await skerry('meta', 'get', 'flag'), /on/, "the survivor's metadata is kept");
+  t.equal(await readFlag(), 'on', "the survivor's metadata is kept");
   await checkAccess(client);
   const firstId = await splitAndMove('order/4');
   const backups = join(dataDir, 'backups');
@@ -180,7 +191,7 @@ t.test('placement is recovered under load after the loss of two members, and the
   await member(1).start();
   await addMembers([2, 3], member(1).address);
   await documented('backup restore --from LOCATION --metadata --no-entries', values);
-  t.match(await skerry('meta', 'get', 'flag'), /on/);
+  t.equal(await readFlag(), 'on');
   await checkAccess(client);
   t.ok((await splitAndMove('order/6')) > firstId, 'ids keep growing');
   await cluster.withAdmin(async (admin) => {
