@@ -16,8 +16,8 @@ import { Mutator } from '../fuzz/mutator.js';
 import { clusterFor, eventually } from './support.js';
 
 /*
- * Sends invalid input to every port of a running cluster over more than a thousand connections, while a regular
- * client keeps working.
+ * Sends invalid input to every port of a running cluster over more than a thousand connections, while a
+ * regular client keeps working.
  */
 
 t.setTimeout(590_000);
