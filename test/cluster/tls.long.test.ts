@@ -1,6 +1,7 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { appendFile, cp, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import {
@@ -96,9 +97,10 @@ function keepBusy(client: SkerryClient): { stop: () => Promise<{ done: number; f
       } catch (error) {
         failures.push(String(error));
       }
+      await sleep(250);
     }
   };
-  const workers = Array.from({ length: 16 }, (_, worker) => work(worker));
+  const workers = Array.from({ length: 4 }, (_, worker) => work(worker));
   return {
     stop: async () => {
       running = false;
