@@ -1,7 +1,8 @@
 import { once } from 'node:events';
 import { Readable, Writable } from 'node:stream';
+import { pathToFileURL } from 'node:url';
 import { must } from '../../../src/base/assert.js';
-import { main } from '../../../src/cli/main.js';
+import type * as Cli from '../../../src/cli/main.js';
 import type { Ended, RunOptions } from './run_skerry.js';
 
 /** The process behind runHosted(). It runs one command line at a time, each with new standard streams. */
@@ -11,6 +12,7 @@ export interface HostedCommand extends Pick<RunOptions, 'input' | 'env'> {
 }
 
 const channel = must(process.channel, 'a channel to the test');
+const root = must(process.argv[2], 'the root of a package');
 const inherited = { ...process.env };
 
 function replaceStream(name: 'stdin' | 'stdout' | 'stderr', value: Readable | Writable): void {
@@ -29,6 +31,7 @@ function capture(name: 'stdout' | 'stderr'): Buffer[] {
 }
 
 async function run({ args, input = '', env }: HostedCommand): Promise<Ended> {
+  const { main } = (await import(pathToFileURL(`${root}/dist/src/cli/main.js`).href)) as typeof Cli;
   process.env = { ...inherited, ...env };
   process.exitCode = 0;
   replaceStream('stdin', Readable.from([Buffer.from(input)], { objectMode: false }));

@@ -1,55 +1,18 @@
-import { type ChildProcess, fork, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { exitCodes } from '../../../src/base/exit_codes.js';
+import { runHosted } from '../../cli/support/run_hosted.js';
 import { type Ended, ended } from '../../cli/support/run_skerry.js';
 import { eventually } from '../../cluster/support.js';
-import type { CommandRequest } from './command_host.js';
 
 type Environment = Readonly<Record<string, string>>;
 /** A string is split at spaces. */
 type Arguments = string | readonly string[];
 
-/** Leaves out inherited Skerry settings, which could point at another cluster. */
-function buildEnvironment(environment: Environment): NodeJS.ProcessEnv {
-  const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('SKERRY_'));
-  return { ...Object.fromEntries(inherited), ...environment };
-}
-
+/** Runs Node.js without inherited Skerry settings, which could point at another cluster. */
 export function runNode(args: readonly string[], environment: Environment = {}, cwd?: string): Promise<Ended> {
-  const env = buildEnvironment(environment);
+  const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('SKERRY_'));
+  const env = { ...Object.fromEntries(inherited), ...environment };
   return ended(spawn(process.execPath, args, { env, cwd, stdio: ['ignore', 'pipe', 'pipe'] }));
-}
-
-/** The processes of command_host.ts that wait for a command, by package root. They exit with this process. */
-const idleHosts = new Map<string, ChildProcess[]>();
-
-function startHost(root: string): ChildProcess {
-  return fork(new URL('command_host.js', import.meta.url), [root], {
-    env: buildEnvironment({}),
-    execArgv: [],
-    serialization: 'advanced',
-    stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
-  });
-}
-
-async function runInHost(root: string, request: CommandRequest): Promise<Ended> {
-  const idle = idleHosts.get(root) ?? [];
-  idleHosts.set(root, idle);
-  const host = idle.pop() ?? startHost(root);
-  host.ref();
-  const result = await new Promise<Ended>((resolve, reject) => {
-    const onExit = (): void => reject(new Error(`skerry ${request.args.join(' ')} crashed`));
-    host.once('exit', onExit).once('message', (reply: Ended) => {
-      host.off('exit', onExit);
-      resolve(reply);
-    });
-    host.send(request, (error) => {
-      if (error !== null) reject(error);
-    });
-  });
-  host.unref();
-  host.channel?.unref();
-  idle.push(host);
-  return result;
 }
 
 /** The `skerry` command of the package at `root`, connected to one cluster. */
@@ -65,7 +28,7 @@ export class SkerryCommand {
   run(args: Arguments): Promise<Ended> {
     // The default timeout is too short for a loaded machine.
     const line = [...split(args), '--timeout', '60000'];
-    return runInHost(this.#root, { args: line, env: buildEnvironment(this.#environment) });
+    return runHosted(line, { env: this.#environment }, this.#root);
   }
 
   /** Returns the standard output. Throws unless the command succeeds. */
