@@ -38,7 +38,7 @@ export class UpgradeLoad {
     await Promise.all(this.#workers);
   }
 
-  /** Runs `step` with short pauses, so that operations are in flight, and `rounds` further rounds after it. */
+  /** Runs `step` and `rounds` further rounds with short pauses, so that operations are in flight. */
   async intensify(rounds: number, step?: () => Promise<void>): Promise<void> {
     this.#pauseMs = shortPauseMs;
     await this.#advance(1);

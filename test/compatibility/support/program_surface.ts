@@ -95,7 +95,7 @@ interface ListedShard {
   readonly operator: unknown;
 }
 
-/** Some fields depend on the state of the cluster, so every version is examined when it is healthy and idle. */
+/** Some fields depend on the cluster's state, so every version is examined when it is healthy and idle. */
 function waitForShards(skerry: SkerryCommand, count: number): Promise<ListedShard[]> {
   return eventually(`${count} idle shards in a healthy cluster`, async () => {
     const shards = await skerry.json<ListedShard[]>('shard list --keyspace k');
