@@ -20,8 +20,12 @@ import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 
 /** How much a shard's size must change to be reported again. */
 const sizeChangeRatio = 0.1;
-const sizeChangeBytes = 16 * 1024;
-const sizeChangeKeys = 10;
+/**
+ * A smaller change is reported only once the size is stable. A small shard that is written all the time thus
+ * causes few reports, and one that holds a few keys is not shown as empty.
+ */
+const sizeChangeMin: ShardSize = { bytes: 16 * 1024, keys: 10 };
+const stableSizeChangeMin: ShardSize = { bytes: 0, keys: 0 };
 
 type ShardSize = Pick<RangeSize, 'bytes' | 'keys'>;
 
@@ -162,18 +166,18 @@ export class ShardReports {
   }
 
   setSize(shardId: number, size: ShardSize): void {
+    const previous = this.#sizes.get(shardId)?.size;
+    const isStable = previous?.bytes === size.bytes && previous.keys === size.keys;
     this.#storeSize(shardId, size);
     const known = this.#reported.get(shardId)?.size;
     if (known === undefined || changedSignificantly(known, size)) this.#dirty.add(shardId);
+    else if (isStable && changedSignificantly(known, size, stableSizeChangeMin)) this.#forceSizeReport(shardId);
   }
 
   /** Like setSize(), for a shard whose size counts towards a quota. Any change is reported. */
   setQuotaSize(shardId: number, size: ShardSize): void {
     this.#storeSize(shardId, size);
-    const known = this.#reported.get(shardId);
-    if (known?.size?.bytes === size.bytes) return;
-    if (known !== undefined) this.#reported.set(shardId, { ...known, size: undefined });
-    this.#dirty.add(shardId);
+    if (this.#reported.get(shardId)?.size?.bytes !== size.bytes) this.#forceSizeReport(shardId);
   }
 
   /** Called for a new session, in which every shard that this store leads must be reported again. */
@@ -276,6 +280,12 @@ export class ShardReports {
     if (machine !== undefined) this.#sizes.set(shardId, { size, version: getEpoch(machine.shard).version });
   }
 
+  #forceSizeReport(shardId: number): void {
+    const known = this.#reported.get(shardId);
+    if (known !== undefined) this.#reported.set(shardId, { ...known, size: undefined });
+    this.#dirty.add(shardId);
+  }
+
   /** Ignores a size from before a split or merge, because placement would split the shard again. */
   #currentSize({ shardId, shard }: ShardStateMachine): ShardSize | undefined {
     const measured = this.#sizes.get(shardId);
@@ -337,8 +347,8 @@ function fingerprint(report: ShardReport): string {
   return `${shard?.epoch?.confVer ?? 0}.${shard?.epoch?.version ?? 0} ${term} ${health}`;
 }
 
-function changedSignificantly(known: ShardSize, now: ShardSize): boolean {
+function changedSignificantly(known: ShardSize, now: ShardSize, changeMin: ShardSize = sizeChangeMin): boolean {
   const moved = (a: number, b: number, least: number): boolean =>
     Math.abs(a - b) > Math.max(least, sizeChangeRatio * Math.max(a, b));
-  return moved(known.bytes, now.bytes, sizeChangeBytes) || moved(known.keys, now.keys, sizeChangeKeys);
+  return moved(known.bytes, now.bytes, changeMin.bytes) || moved(known.keys, now.keys, changeMin.keys);
 }

@@ -104,6 +104,32 @@ t.test('a small shard whose keys were deleted is reported, so that placement doe
   t.end();
 });
 
+t.test('a change of a few keys in a small shard is reported once the size is stable', (t) => {
+  const reports = new ShardReports(new LedShards(1).replicas(), runtime);
+  const reportedKeys = (keys: number): number[] => {
+    reports.setSize(1, { bytes: 20 * keys, keys });
+    return reports.take(10).shards.map((shard) => shard.approximateKeys);
+  };
+  t.same([0, 3, 5, 5, 5].map(reportedKeys), [[0], [], [], [5], []], 'keys that were added');
+  t.same([0, 0, 0].map(reportedKeys), [[], [0], []], 'keys that were deleted');
+  t.same([1_000, 1_005, 1_005].map(reportedKeys), [[1_000], [], []], 'a large shard still ignores a few keys');
+  t.end();
+});
+
+t.test('placement learns the size of a shard that received a single key', async (t) => {
+  const world = await StoreWorld.start(1);
+  t.teardown(() => world.close());
+  const { engine } = world.store(1).store.replicas;
+  let size = { bytes: 0, keys: 0, complete: true };
+  engine.approximateSize = () => Promise.resolve(size);
+  await world.create(world.shard(1, [1]));
+  await world.leaderOf(1);
+  await world.clock.advance(5_000);
+  size = { bytes: 20, keys: 1, complete: true };
+  await world.clock.advance(5_000);
+  t.match(world.placement.reports.get(1), { approximateBytes: 20, approximateKeys: 1 });
+});
+
 t.test(
   'a small size is reported only when the count is complete, so that the shard is not merged by mistake',
   async (t) => {
