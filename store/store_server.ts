@@ -17,7 +17,7 @@ import { dialGrpc } from '../src/rpc/grpc_channel.js';
 import { type GrpcServer, startGrpcServer } from '../src/transport/port/grpc_server.js';
 import { PortListener } from '../src/transport/port/port_listener.js';
 import { TcpTransport } from '../src/transport/frames/tcp_transport.js';
-import { ClientStreams } from './kv/batch_stream.js';
+import { ClientStreams } from './kv/client_streams.js';
 import { StoreDirectory, StoreDirectoryError } from './store_directory.js';
 import { kvGrpcService } from './kv/kv_grpc.js';
 import type { SocketServer } from '../src/transport/port/socket_server.js';

@@ -4,7 +4,7 @@ import { parseBearerToken, hashToken } from '../access/token.js';
 import type { Logger } from '../base/logger.js';
 import { type Runtime, within } from '../base/runtime.js';
 import { type KeyspaceOptions, KeyspaceOpener } from '../client/open_keyspace.js';
-import { type HttpExchange, startHttpExchanges } from '../transport/port/http_server.js';
+import { type HttpExchange, startHttpExchanges } from '../transport/port/http_exchanges.js';
 import type { SocketServer } from '../transport/port/socket_server.js';
 import { getSocketIdentity, checkPeerCertificate, type ServerTls } from '../transport/port/tls_acceptor.js';
 import type { Source } from './data/snapshot_read.js';

@@ -20,7 +20,8 @@ import { decodeGenerated, encodeGenerated, asBuffer } from '../../src/wire/gener
 import { authorizeRoutes, authorizeScan } from '../access/key_authorization.js';
 import type { StoreAccess } from '../access/store_access.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
-import { type DeadlineWheel, type KvCall, notInWheel } from '../kv/kv_call.js';
+import type { KvCall } from '../kv/kv_call.js';
+import { type DeadlineWheel, notInWheel } from '../kv/deadline_wheel.js';
 import { checkSpan } from '../kv/kv_checks.js';
 import type { ReadBatcher, ShardRead } from '../kv/read_batcher.js';
 import { droppedError, epochError, leaderError } from '../kv/wrong_replica.js';

@@ -10,7 +10,8 @@ import { encodeErrorResult, ResultKind, type WireOp } from '../../src/wire/kv_co
 import { generatedBytesMax } from '../../src/wire/limits.js';
 import { encodeGenerated, asBuffer } from '../../src/wire/generated_messages.js';
 import { authorizeScan } from '../access/key_authorization.js';
-import { type Caller, type DeadlineWheel, type DeadlineEntry, notInWheel } from '../kv/kv_call.js';
+import type { Caller } from '../kv/kv_call.js';
+import { type DeadlineWheel, type DeadlineEntry, notInWheel } from '../kv/deadline_wheel.js';
 import { checkSpan } from '../kv/kv_checks.js';
 import type { StoreAdmission } from '../kv/store_admission.js';
 import { busyRetryAfterMs } from '../limits.js';

@@ -2,7 +2,6 @@ import { inMicrotask } from '../../src/base/microtask.js';
 import { hashToken } from '../../src/access/token.js';
 import { must } from '../../src/base/assert.js';
 import type { Identity } from '../../src/base/identity.js';
-import type { TcpStream } from '../../src/transport/frames/tcp_stream.js';
 import type { WireOp, WireResult } from '../../src/wire/kv_codec.js';
 import {
   decodeBatchRequest,
@@ -18,11 +17,11 @@ import { negotiateWireVersion, resolveClusterId, valuesWireVersion } from '../..
 import { invalidArgument } from '../../src/base/wire_errors.js';
 import type { Requester } from '../access/store_access.js';
 import { Load } from './store_admission.js';
-import { type Caller, type DeadlineEntry, notInWheel, type OpenWatch } from './kv_call.js';
+import type { Caller, OpenWatch } from './kv_call.js';
+import { type DeadlineEntry, notInWheel } from './deadline_wheel.js';
 import type { KvService } from './kv_service.js';
 import { checkVersion1Op, toVersion1Result } from './version1_results.js';
 import {
-  clientStreamsMax,
   opTimeoutMaxMs,
   replyBytesMax,
   replyCopyBytesMax,
@@ -261,51 +260,6 @@ export class BatchStream implements Caller {
     }
     this.#resultBytes -= bytes;
     return this.#results.splice(0, count);
-  }
-}
-
-/** The clients that send the frames of Kv.Batch over TCP. Each connection is one batch stream. */
-export class ClientStreams {
-  readonly #service: BatchTarget;
-  readonly #max: number;
-  readonly #streams = new Set<BatchStream>();
-
-  constructor(service: BatchTarget, max = clientStreamsMax) {
-    this.#service = service;
-    this.#max = max;
-  }
-
-  accept(stream: TcpStream, identity: Identity): void {
-    if (this.#streams.size >= this.#max) {
-      stream.destroy(`this store has reached its limit of ${this.#max} client connections`);
-      return;
-    }
-    const batch: BatchStream = new BatchStream(this.#service, {
-      identity,
-      write: (frame, tail) => stream.write(frame, tail),
-      pause: () => stream.pause(),
-      resume: () => stream.resume(),
-      allowLargeFrames: () => stream.allowLargeFrames(),
-      end: (problem) => {
-        this.#streams.delete(batch);
-        if (problem === null) stream.end();
-        else stream.destroy(problem);
-      },
-    });
-    this.#streams.add(batch);
-    stream.listen({
-      frame: (bytes) => batch.frame(bytes),
-      drained: () => batch.drained(),
-      closed: () => {
-        this.#streams.delete(batch);
-        batch.close();
-      },
-    });
-  }
-
-  /** Closes each stream once its operations have completed, so that clients fail over immediately. */
-  close(): void {
-    for (const batch of [...this.#streams]) batch.clientEnded();
   }
 }
 

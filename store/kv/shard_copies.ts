@@ -16,7 +16,8 @@ import { resolvedRevision } from '../history/shard_history.js';
 import { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { RowTag } from '../snapshots/shard_snapshot.js';
-import { type DeadlineWheel, type DeadlineEntry, type KvCall, notInWheel } from './kv_call.js';
+import type { KvCall } from './kv_call.js';
+import { type DeadlineWheel, type DeadlineEntry, notInWheel } from './deadline_wheel.js';
 
 const pageLimits = {
   limit: pageRowsMax,

@@ -11,8 +11,9 @@ import type { AppliedChanges } from './applied_changes.js';
 import type { SessionTable } from './session_table.js';
 import type { ShardInstant } from './shard_clock.js';
 import type { ShardKeys } from './shard_keys.js';
-import type { RowWriter, ShardWrite } from './shard_write.js';
-import { applyToRow, checkConditions } from './shard_write.js';
+import type { ShardWrite } from './shard_write.js';
+import type { RowWriter } from './write_effects.js';
+import { applyToRow, checkConditions } from './write_effects.js';
 import type { WriteOutcome } from './write_outcome.js';
 
 const noKey: Buffer = Buffer.alloc(0);

@@ -1,5 +1,4 @@
 import { crc32 } from 'node:zlib';
-import { inRange } from '../../src/base/encoded_key.js';
 import { scrubBytesPerSecondMin } from '../../src/base/limits.js';
 import { type EngineView, isCorruptionError } from '../../src/engine/engine.js';
 import { keyedRanges, replicaKey, type RowRange, sessionRange } from '../../src/engine/keys.js';
@@ -10,11 +9,11 @@ import { ReplicaChecksum } from '../../src/gen/skerry/v1/placement.js';
 import { isExpired } from '../../src/wire/row_codec.js';
 import { checksumPageBytesMax, checksumPageRowsMax, checksumsInFlightMax } from '../limits.js';
 import type { StoreParts } from '../store_parts.js';
-import type { AppliedChange, ChangeListener } from './applied_changes.js';
 import { getEpoch } from './descriptor.js';
 import { decodeReplicaRecord } from './replica_records.js';
 import type { LogStream } from '../../src/gen/skerry/v1/history.js';
 import { affectsSpan, streamRange } from '../history/log_rows.js';
+import type { RowChanges } from './row_changes.js';
 
 /** A ChecksumCommand that a replica has applied. */
 export interface ChecksumRequest {
@@ -137,65 +136,6 @@ export class Checksums {
     const { shardId } = shard;
     this.#options.logger.warn({ shardId, replicaId, index, failure }, 'the checksum of a replica failed');
     this.#options.report({ ...ReplicaChecksum.create(), checkId, shardId, replicaId, index, failure });
-  }
-}
-
-/** One row that a batch writes; null deletes it. */
-interface RowChange {
-  readonly key: Buffer;
-  readonly value: Buffer | null;
-}
-
-/**
- * The changes that one engine batch has made to a shard's rows and sessions up to a given entry. A checksum
- * covers the state right after its entry, which no engine view shows. A view from before the batch lacks the
- * earlier entries, and one from after it includes the later ones. The checksum therefore overlays these
- * changes on the view from before the batch.
- */
-export class RowChanges implements ChangeListener {
-  /** The shard's applied index before the batch. */
-  readonly baseIndex: number;
-  readonly #byKey: Map<string, RowChange>;
-  /** Deleted ranges. The changes in byKey came later. */
-  readonly #cleared: RowRange[];
-
-  constructor(baseIndex: number, byKey = new Map<string, RowChange>(), cleared: RowRange[] = []) {
-    this.baseIndex = baseIndex;
-    this.#byKey = byKey;
-    this.#cleared = cleared;
-  }
-
-  changed(change: AppliedChange): void {
-    if (change.kind === 'deleteRange') this.noteRange(change.start, change.end);
-    else if (change.kind === 'delete' || change.kind === 'expire' || change.value === null) this.note(change.key, null);
-    else this.note(change.key, change.head === undefined ? change.value : Buffer.concat([change.head, change.value]));
-  }
-
-  note(key: Buffer, value: Buffer | null): void {
-    // latin1 maps distinct byte strings to distinct JavaScript strings.
-    this.#byKey.set(key.toString('latin1'), { key, value });
-  }
-
-  /** [start, end) was deleted. */
-  noteRange(start: Buffer, end: Buffer): void {
-    for (const [name, { key }] of this.#byKey) if (inRange(key, start, end)) this.#byKey.delete(name);
-    this.#cleared.push({ start, end });
-  }
-
-  /** True when the view's row with this key was deleted with a range. */
-  hides(key: Buffer): boolean {
-    return this.#cleared.some(({ start, end }) => inRange(key, start, end));
-  }
-
-  /** Returns a copy that later changes do not affect. */
-  copy(): RowChanges {
-    return new RowChanges(this.baseIndex, new Map(this.#byKey), [...this.#cleared]);
-  }
-
-  /** The changes in [start, end), in ascending order. */
-  within(start: Buffer, end: Buffer): RowChange[] {
-    const found = [...this.#byKey.values()].filter(({ key }) => inRange(key, start, end));
-    return found.sort((a, b) => Buffer.compare(a.key, b.key));
   }
 }
 

@@ -16,7 +16,7 @@ import { TcpStream } from '../../src/transport/frames/tcp_stream.js';
 import { httpSilentChecksBeforePing, httpSilentChecksMax } from '../../src/transport/limits.js';
 import { startGrpcServer } from '../../src/transport/port/grpc_server.js';
 import { dial } from '../../src/transport/port/host_port.js';
-import { startHttpExchanges, superviseSession } from '../../src/transport/port/http_server.js';
+import { startHttpExchanges, superviseSession } from '../../src/transport/port/http_exchanges.js';
 import { SocketServer } from '../../src/transport/port/socket_server.js';
 import { startSilentServer } from '../support/silent_server.js';
 import { eventually } from '../cluster/support.js';

@@ -10,7 +10,7 @@ import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { loadServerTls } from '../../src/config/tls_settings.js';
-import { type HttpExchange, startHttpExchanges } from '../../src/transport/port/http_server.js';
+import { type HttpExchange, startHttpExchanges } from '../../src/transport/port/http_exchanges.js';
 import { getSocketIdentity, checkPeerCertificate, type ServerTls } from '../../src/transport/port/tls_acceptor.js';
 
 async function serve(t: Test, tls: ServerTls | null): Promise<string> {

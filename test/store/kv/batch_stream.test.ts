@@ -13,7 +13,8 @@ import {
   ResultKind,
 } from '../../../src/wire/kv_codec.js';
 import { BatchStream, type BatchTarget } from '../../../store/kv/batch_stream.js';
-import { type Caller, DeadlineWheel } from '../../../store/kv/kv_call.js';
+import type { Caller } from '../../../store/kv/kv_call.js';
+import { DeadlineWheel } from '../../../store/kv/deadline_wheel.js';
 import {
   opTimeoutMaxMs,
   replyBytesMax,

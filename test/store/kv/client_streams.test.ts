@@ -16,8 +16,9 @@ import {
   OpKind,
   ResultKind,
 } from '../../../src/wire/kv_codec.js';
-import { type BatchTarget, ClientStreams } from '../../../store/kv/batch_stream.js';
-import { DeadlineWheel } from '../../../store/kv/kv_call.js';
+import type { BatchTarget } from '../../../store/kv/batch_stream.js';
+import { ClientStreams } from '../../../store/kv/client_streams.js';
+import { DeadlineWheel } from '../../../store/kv/deadline_wheel.js';
 import { streamReplyBytesMax } from '../../../store/limits.js';
 import { dialRaw, frame, RawStream } from '../../transport/support/raw.js';
 

@@ -1,7 +1,7 @@
 import t from 'tap';
 import type { TimerHandle } from '../../../src/base/runtime.js';
 import type { WheelEntry } from '../../../src/base/timing_wheel.js';
-import { DeadlineWheel, type DeadlineEntry } from '../../../store/kv/kv_call.js';
+import { DeadlineWheel, type DeadlineEntry } from '../../../store/kv/deadline_wheel.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 
 class Probe implements DeadlineEntry {

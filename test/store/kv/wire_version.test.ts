@@ -8,7 +8,7 @@ import * as wire from '../../../src/wire/kv_codec.js';
 import { encodeRowHeader } from '../../../src/wire/row_codec.js';
 import { currentWireVersion, version1Alias } from '../../../src/wire/wire_version.js';
 import { BatchStream } from '../../../store/kv/batch_stream.js';
-import { DeadlineWheel } from '../../../store/kv/kv_call.js';
+import { DeadlineWheel } from '../../../store/kv/deadline_wheel.js';
 
 const clusterId = 2 ** 52 - 1;
 const key = Buffer.from('key');

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { ShardLoads } from '../../../store/placement/shard_reports.js';
+import { ShardLoads } from '../../../store/placement/shard_loads.js';
 
 /** A shard with a steady rate of operations, sampled once a second. */
 function world(): {

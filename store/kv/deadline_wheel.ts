@@ -1,0 +1,50 @@
+import { assert } from '../../src/base/assert.js';
+import { wheelTickMs } from '../../src/base/limits.js';
+import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
+import { TimingWheel, type WheelEntry } from '../../src/base/timing_wheel.js';
+
+/** An entry of the deadline wheel. */
+export interface DeadlineEntry extends WheelEntry {
+  /** Called when the deadline has passed, after the entry has been removed from the wheel. */
+  expire(): void;
+}
+
+/** Turns a plain function into a DeadlineEntry: `{ ...notInWheel, expire }`. */
+export const notInWheel: WheelEntry = Object.freeze({ wheelNext: null, wheelPrevious: null, dueTick: -1 });
+
+/** Tracks the deadlines of many operations with one timer, which runs only while there are any. */
+export class DeadlineWheel {
+  readonly #runtime: Runtime;
+  readonly #wheel: TimingWheel<DeadlineEntry>;
+  #timer: TimerHandle | null = null;
+
+  constructor(runtime: Runtime) {
+    this.#runtime = runtime;
+    this.#wheel = new TimingWheel(runtime.nowMs());
+  }
+
+  /** Adds a deadline that fires shortly after `delayMs` from now, and never earlier. */
+  add(due: DeadlineEntry, delayMs: number): void {
+    assert(due.dueTick === -1, 'a deadline is in the wheel once');
+    this.#wheel.add(due, this.#runtime.nowMs() + delayMs);
+    this.#timer ??= this.#runtime.every(wheelTickMs, () => {
+      // After a stall, process the input that arrived meanwhile before expiring any deadline.
+      const nowMs = this.#runtime.nowMs();
+      this.#runtime.nextTurn(() => {
+        this.#wheel.advance(nowMs, (due) => due.expire());
+        if (this.#wheel.size === 0) this.stop();
+      });
+    });
+  }
+
+  /** Does nothing when it is not in the wheel. */
+  remove(due: DeadlineEntry): void {
+    this.#wheel.remove(due);
+    if (this.#wheel.size === 0) this.stop();
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#timer = null;
+  }
+}
