@@ -22,7 +22,7 @@ export function proposeWrite(group: Group, mutations: readonly Mutation[], done:
 /** @throws UnknownCommandError */
 export function decodeAdmin(bytes: Buffer): NonNullable<AdminCommand['command']> {
   const command = tryDecode(AdminCommand, bytes)?.command;
-  if (command === undefined) throw new UnknownCommandError('the administrative command is unknown');
+  if (command === undefined) throw new UnknownCommandError('an unknown administrative command');
   return command;
 }
 

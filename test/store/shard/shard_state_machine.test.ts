@@ -88,7 +88,13 @@ t.test('a replica stops at a command that it does not know, and writes nothing o
   ] as const;
   for (const command of unknown) {
     const driver = new MachineDriver(new MemoryEngine());
-    await t.rejects(driver.entry(write([set('a', '1')]), command), { name: 'UnknownCommandError' });
+    await t.rejects(driver.entry(write([set('a', '1')]), command), {
+      name: 'UnknownCommandError',
+      message:
+        command.kind === 'admin'
+          ? /the Raft log has an unknown administrative command: upgrade the store$/
+          : /the Raft log has a write that it cannot decode/,
+    });
     t.equal(await driver.get('a'), null);
   }
 });
