@@ -24,9 +24,12 @@
  * - history/: closed revisions, the change log and read snapshots (shard_history.ts)
  * - replicas/: the lifecycle of the store's replicas
  * - expiry/: the TTL index and the removal of expired entries
+ * - activity/: request counts, hot keys, slow requests and the audit of range deletes
+ * - quotas/: the storage quotas and rate limits of keyspaces
  * - clock/: the cluster time, and the repair of shards whose time is ahead of it
  * - snapshots/: creating and installing shard snapshots
  * - placement/: the session with the placement leader, its commands and the store's reports
+ * - supervisor/: running several stores on one machine
  *
  * ARCHITECTURE.md describes the write and read paths. The state machine checks the range and session of a
  * write again when it applies it, because a split or an earlier attempt may have been applied first. Every
@@ -41,5 +44,5 @@
  * store.ts connects these parts without depending on a process, so that the simulator can run them.
  * store_server.ts adds directories, sockets and RocksDB, and run_store.ts adds flags and signals.
  *
- * Missing: a bound on the staleness of stale reads; removing old tombstones.
+ * Limitations: the staleness of a stale read is not bounded, and replica tombstones are never removed.
  */

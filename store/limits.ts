@@ -16,6 +16,7 @@ import {
   engineValueBytesMax,
   writeBacklogBytesMax,
 } from '../src/engine/limits.js';
+import { tokenBytes } from '../src/base/encoded_key.js';
 
 /** Limits of the store server. The tests of each part show what happens when its limits are exceeded. */
 
@@ -60,6 +61,8 @@ export const revisionLeadUsMax: number = 50 * 366 * 24 * 60 * 60 * 1_000_000;
  * framing. A Raft entry too large for a frame between stores would block its shard permanently.
  */
 export const writeBytesMax: number = 2 * commandBytesMax + 1024 * 1024;
+/** The size of a bound of a range read or lock. A bound may lie just after a key of the maximum length. */
+export const boundBytesMax: number = keyBytesMax + tokenBytes + 1;
 /** Range deletes per write. Each is compared with all locks and watches of its shard. */
 export const deletedRangesMax = 8;
 /**

@@ -28,7 +28,7 @@ export function main(argv: readonly string[]): Promise<void> {
       create: async (own) => {
         const supervised = asSupervisedStore(own);
         if (supervised === null && needsSupervisor(own.config)) return new Supervisor(own, argv);
-        // A supervisor does not pay for the code of a store, in time or in memory.
+        // The server is imported here, so that a supervisor does not spend time and memory on loading it.
         const { StoreServer } = await import('./store_server.js');
         return new StoreServer(supervised ?? own);
       },

@@ -130,9 +130,9 @@ export class Store {
     this.#reports = new ShardReports(replicas, runtime);
     this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
     this.catalog = new StoredCatalog(parts.engine);
-    this.diskWatch = new DiskWatch(parts, (capacity) => {
-      this.kv.diskFull = capacity !== 'enough';
-      this.multi.setDiskSpaceLevel(capacity);
+    this.diskWatch = new DiskWatch(parts, (level) => {
+      this.kv.diskFull = level !== 'enough';
+      this.multi.setDiskSpaceLevel(level);
     });
     this.#staleReplicas = new StaleReplicas({ ...parts, replicas, fatal });
     this.#merges = new MergeDriver({ replicas, multi, runtime, logger });

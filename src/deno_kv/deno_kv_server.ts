@@ -80,7 +80,7 @@ export class DenoKvServer {
         const { status, message } = toHttpError(error);
         // Once a stream has started, it can only be aborted. The client then retries.
         if (exchange.hasResponded()) exchange.cut();
-        else exchange.onRequest(status, 'text/plain; charset=utf-8').end(`${message}\n`);
+        else exchange.respond(status, 'text/plain; charset=utf-8').end(`${message}\n`);
       })
       .then(() => exchange.closed);
     this.#running.add(handled);
@@ -104,7 +104,7 @@ export class DenoKvServer {
     const isEventual = endpoint === calls.eventualPath;
     if (!isEventual && endpoint !== calls.dataPath) {
       const metadata = calls.describe(database, token, body);
-      exchange.onRequest(200, 'application/json').end(metadata);
+      exchange.respond(200, 'application/json').end(metadata);
       return;
     }
     checkHeaders(exchange, this.#databaseIds);
@@ -169,7 +169,7 @@ export class DenoKvServer {
     });
     try {
       for await (const frame of frames(signal)) {
-        response ??= exchange.onRequest(200, 'application/octet-stream');
+        response ??= exchange.respond(200, 'application/octet-stream');
         // Backpressure: changes are coalesced in the store while the client does not read.
         if (!response.write(frame)) await waitForDrain(response);
       }
@@ -184,7 +184,7 @@ export class DenoKvServer {
 }
 
 function send(exchange: HttpExchange, message: Uint8Array): void {
-  exchange.onRequest(200, 'application/x-protobuf').end(message);
+  exchange.respond(200, 'application/x-protobuf').end(message);
 }
 
 function waitForDrain(response: Writable): Promise<void> {

@@ -46,7 +46,7 @@ export const viewSliceRows = 4_096;
 
 /** Keys that the harper binding deletes in one background step: a few milliseconds of the storage thread. */
 export const harperDeleteSliceKeys = 512;
-/** Ranges that it deletes in the background. Above this limit a write waits until one of them is finished. */
+/** Ranges that the harper binding deletes in the background. Above this, a write waits until one is done. */
 export const harperDeferredRangesMax = 4_096;
 /** Keys per multi-get of the harper binding, which has no bound on bytes: 256 MiB of the largest values. */
 export const harperGetSliceKeys = 32;

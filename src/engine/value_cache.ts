@@ -188,7 +188,7 @@ export class ValueCache {
     slab.bytes.set(key, at + headerBytes);
     if (value !== null) slab.bytes.set(value, at + headerBytes + key.length);
     this.#hashes[slot] = hash;
-    this.#offsets[slot] = this.#findSlot(this.#head, at);
+    this.#offsets[slot] = this.#encodePosition(this.#head, at);
   }
 
   #find(hash: number, key: Buffer): number {
@@ -235,7 +235,7 @@ export class ValueCache {
     return { slab: must(this.#slabs[index] ?? null, 'an entry is within a slab'), at: position % this.#slabBytes };
   }
 
-  #findSlot(slab: number, at: number): number {
+  #encodePosition(slab: number, at: number): number {
     return 1 + (slab * this.#slabBytes + at) / 8;
   }
 
@@ -259,11 +259,11 @@ export class ValueCache {
       const keyLength = words[word + 2] ?? 0;
       const valueLength = words[word + 3] ?? 0;
       const bytes = entrySize(keyLength & keyLengthMask, valueLength === absent ? 0 : valueLength);
-      const slot = this.#findSlotByOffset(words[word] ?? 0, this.#findSlot(this.#head, at));
+      const slot = this.#findSlotByOffset(words[word] ?? 0, this.#encodePosition(this.#head, at));
       if (slot >= 0 && (keyLength & referenceBit) !== 0 && kept + bytes <= this.#slabBytes / 2) {
         words[word + 2] = keyLength & keyLengthMask;
         content.copyWithin(kept, at, at + bytes);
-        this.#offsets[slot] = this.#findSlot(this.#head, kept);
+        this.#offsets[slot] = this.#encodePosition(this.#head, kept);
         kept += bytes;
       } else if (slot >= 0) {
         this.#remove(slot);

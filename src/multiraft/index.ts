@@ -41,8 +41,7 @@
  *   state that only a busy group needs is allocated on demand.
  * - liveness/ detects host failures (host_liveness.ts), hibernates idle groups (hibernation.ts), and moves
  *   leadership away from failed hosts and from stalled or full disks (early_campaigns.ts,
- *   disk_health_monitor.ts).
- *   Safety depends on none of this, except for the clock of read leases (lease_clock.ts).
+ *   disk_health_monitor.ts). Safety depends only on the clock of read leases (lease_clock.ts).
  * - snapshots/ sends, receives, stages and installs snapshots, compacts the log (compactor.ts), and retains
  *   the entries that snapshot receivers will need (snapshot_pins.ts). The contents of a snapshot are up to
  *   the state machine. Staged snapshots are the only files that the host itself writes, and only this

@@ -49,5 +49,5 @@
  *   method returns false.
  * - Undecodable bytes close only the stream on which they arrived.
  *
- * Missing: priorities. An urgent envelope cannot overtake a large one.
+ * Limitation: envelopes have no priorities, so an urgent one cannot overtake a large one.
  */

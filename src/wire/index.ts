@@ -28,8 +28,8 @@
  * - Numbers are exact. A number above 2^53 - 1 is rejected, never rounded.
  * - The code is pure, with no I/O, clock or randomness.
  *
- * Missing: groups (wire types 3 and 4, which proto3 does not have) are rejected even in unknown fields; a
- * singular message field that occurs twice is replaced instead of merged.
+ * Limitations: groups (wire types 3 and 4, which proto3 does not have) are rejected even in unknown fields,
+ * and a singular message field that occurs twice is replaced instead of merged.
  */
 export type * from './heartbeat_codec.js';
 export * from './entry_codec.js';

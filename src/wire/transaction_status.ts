@@ -9,7 +9,7 @@ import type { WriteResult } from './write_result_codec.js';
 export type TransactionStatus =
   /** The transaction has no commit record and may still commit. */
   | { readonly kind: 'pending' }
-  /** `keys` are the keys that it writes in other commands. It is empty if the record has a span instead. */
+  /** `keys` lists the keys that it writes in other commands, and is empty if the record has a span. */
   | { readonly kind: 'committed'; readonly revision: number; readonly keys: readonly Buffer[] }
   /** The transaction has no commit record, and its deadline has passed. Any remaining lock is rolled back. */
   | { readonly kind: 'expired' };

@@ -1,7 +1,7 @@
 import { decodeKey, endOfPrefix, type KeySpan, partitioningHash, tokenBytes } from '../../src/base/encoded_key.js';
 import type { KeyCoverage, Permissions } from '../../src/access/permissions.js';
 import { isSessionOwner, mayUseSession } from '../../src/access/session_owner.js';
-import { type TypedError, invalidArgument, permissionDenied } from '../../src/base/wire_errors.js';
+import { type TypedError, invalidArgument, permissionDenied, requirements } from '../../src/base/wire_errors.js';
 import type { EncodedRange, TransactionId } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Mutation, WireOp } from '../../src/wire/kv_codec.js';
@@ -57,7 +57,7 @@ export function authorizeOperation(
     case OpKind.readSnapshot:
     case OpKind.watchMore:
     case OpKind.unknown:
-      return deniedError(permissions, 'of a server', shard);
+      return deniedError(permissions, requirements.server, shard);
   }
 }
 
@@ -93,11 +93,7 @@ export function authorizeWrite(
   const keyspacePermissions = permissions.forKeyspace(shard.keyspaceId);
   const { mutations, step, command } = write;
   if (!mayUseSession(command.sessionId, permissions.userNumber)) {
-    return permissionDenied(
-      permissions.user,
-      "to write in another user's session (reconnect to start a new session)",
-      0,
-    );
+    return permissionDenied(permissions.user, requirements.ownSession, 0);
   }
   const { checks = [], report = false } = command;
   const mayWrite = (one: Mutation): boolean =>

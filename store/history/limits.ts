@@ -34,7 +34,7 @@ export const snapshotOverlayBytesMax = 128 * 1024 * 1024;
 export const overlayChangeBytes = 160;
 /** How long a store waits for its replicas to reach a snapshot's revision, in milliseconds. */
 export const snapshotCatchUpMs = 1_000;
-/** How often it checks them meanwhile, in milliseconds. */
+/** How often the store checks its replicas during that wait, in milliseconds. */
 export const snapshotCatchUpPollMs = 5;
 /** Bytes per page of a read snapshot. The last entry may exceed it. */
 export const snapshotReadBytesMax = 1024 * 1024;

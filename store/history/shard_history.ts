@@ -124,14 +124,14 @@ interface MergedShard extends Omit<ShardProgress, 'locks'> {
 
 /** Returns the history of a merged shard. Its log is complete only as far back as both logs are. */
 export function mergeHistories(target: MergedShard, source: MergedShard & ShardProgress): ShardHistory | null {
-  const [ours, otherSessions] = [target.sessions.history, source.sessions.history];
-  if (ours === null || otherSessions === null) {
-    const only = ours ?? otherSessions;
+  const [ours, theirs] = [target.sessions.history, source.sessions.history];
+  if (ours === null || theirs === null) {
+    const only = ours ?? theirs;
     const revision = Math.max(target.revision, source.revision);
     return only === null ? null : dropChanges({ ...only, ownAfter: revision }, revision);
   }
   const streams = new Map<number, LogStream>();
-  for (const stream of [...ours.inherited, ...listStreams(otherSessions, source)]) {
+  for (const stream of [...ours.inherited, ...listStreams(theirs, source)]) {
     const { after, upTo } = streams.get(stream.shardId) ?? stream;
     streams.set(stream.shardId, { ...stream, after: Math.min(after, stream.after), upTo: Math.max(upTo, stream.upTo) });
   }
@@ -139,21 +139,21 @@ export function mergeHistories(target: MergedShard, source: MergedShard & ShardP
   const ownAfter = Math.min(ours.ownAfter, streams.get(target.shardId)?.after ?? Infinity, resolvedRevision(source));
   streams.delete(target.shardId);
   const holds = new Map<string, HistoryHold>();
-  for (const hold of [...ours.holds, ...otherSessions.holds]) {
+  for (const hold of [...ours.holds, ...theirs.holds]) {
     const other = holds.get(hold.id) ?? hold;
     const expiresAtMs = Math.max(other.expiresAtMs, hold.expiresAtMs);
     holds.set(hold.id, { id: hold.id, keepAfter: Math.min(other.keepAfter, hold.keepAfter), expiresAtMs });
   }
   const merged: ShardHistory = {
-    retainMs: Math.max(ours.retainMs, otherSessions.retainMs),
+    retainMs: Math.max(ours.retainMs, theirs.retainMs),
     logFrom: ours.logFrom,
     holds: [...holds.values()],
-    marks: thinMarks([...ours.marks, ...otherSessions.marks].sort((a, b) => a.timeMs - b.timeMs)),
-    agedUpTo: Math.max(ours.agedUpTo, otherSessions.agedUpTo),
+    marks: thinMarks([...ours.marks, ...theirs.marks].sort((a, b) => a.timeMs - b.timeMs)),
+    agedUpTo: Math.max(ours.agedUpTo, theirs.agedUpTo),
     ownAfter,
     inherited: [...streams.values()],
   };
-  return dropChanges(merged, otherSessions.logFrom);
+  return dropChanges(merged, theirs.logFrom);
 }
 
 function thinMarks(marks: ShardHistory['marks']): ShardHistory['marks'] {

@@ -27,7 +27,7 @@ import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { needsInteractiveVersion } from '../transactions/keyed_step.js';
 import { carriesWrite, checkStep } from '../transactions/step_checks.js';
-import { busyRetryAfterMs, deletedRangesMax, sessionSequencesMax, writeBytesMax } from '../limits.js';
+import { boundBytesMax, busyRetryAfterMs, deletedRangesMax, sessionSequencesMax, writeBytesMax } from '../limits.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
 
 /** Validates the key range, then the sizes. A rejected write can never succeed in this shard. */
@@ -182,17 +182,16 @@ export function checkKeys(shard: Shard, keys: ShardKeys, userKeys: readonly Buff
   return engineKeys;
 }
 
-/** Validates the bounds of a range read. A page may start just after a key of the maximum length. */
+/** Validates the bounds of a range read. */
 export function checkSpan({ startKey, endKey, prefix }: KeySpan & { readonly prefix?: Buffer }): TypedError | null {
-  const boundBytesMax = keyBytesMax + tokenBytes + 1;
   if (Math.max(startKey.length, endKey.length, prefix?.length ?? 0) <= boundBytesMax) return null;
   return invalidArgument('range', 'KEY_TOO_LARGE', `a bound or prefix can have at most ${boundBytesMax} bytes`);
 }
 
 function checkRange(start: Buffer, end: Buffer): TypedError | null {
-  const boundBytesMax = keyBytesMax + tokenBytes;
-  if (start.length > boundBytesMax || end.length > boundBytesMax)
-    return invalidArgument('delete_range', 'KEY_TOO_LARGE', `a bound can have at most ${boundBytesMax} bytes`);
+  const encodedKeyBytesMax = keyBytesMax + tokenBytes;
+  if (start.length > encodedKeyBytesMax || end.length > encodedKeyBytesMax)
+    return invalidArgument('delete_range', 'KEY_TOO_LARGE', `a bound can have at most ${encodedKeyBytesMax} bytes`);
   if (end.length > 0 && Buffer.compare(start, end) >= 0)
     return invalidArgument('delete_range', 'RANGE_EMPTY', 'the end of a range must be greater than its start');
   return null;

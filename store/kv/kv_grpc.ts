@@ -25,6 +25,7 @@ import { decodeRow } from '../../src/wire/row_codec.js';
 import type { Requester } from '../access/store_access.js';
 import { BatchStream } from './batch_stream.js';
 import type { KvService } from './kv_service.js';
+import { errorMessage } from '../../src/base/thrown.js';
 
 /** The gRPC side of the Kv service (kv_service.ts). Frames of the batch stream pass as raw bytes. */
 export function kvGrpcService(service: KvService): GrpcService {
@@ -117,8 +118,7 @@ function unary<Request extends { readonly header: RequestHeader | undefined }, R
   return (call, callback) => {
     handle(new UnaryCall(service, identifyRequester(call), call.request.header), call.request).then(
       (response) => callback(null, response),
-      (error: unknown) =>
-        callback({ code: status.INTERNAL, details: error instanceof Error ? error.message : String(error) }),
+      (error: unknown) => callback({ code: status.INTERNAL, details: errorMessage(error) }),
     );
   };
 }

@@ -23,7 +23,7 @@ import type { WriteOutcome } from '../shard/write_outcome.js';
 import type { Reservations } from '../transactions/reservations.js';
 import type { KvCall, KvCallContext } from './kv_call.js';
 import type { ReadBatcher } from './read_batcher.js';
-import { assignRevisions, type FinalOutcome, finalOutcomes, isPlainRun } from './write_run.js';
+import { leadingRevisions, type FinalOutcome, finalOutcomes, isPlainRun } from './write_run.js';
 import { droppedError, epochError } from './wrong_replica.js';
 
 /** The default fields of a WriteResult. */
@@ -147,7 +147,7 @@ export class KvWrites {
       ...emptyWriteResult,
       applied: true,
       revision: first.revision,
-      followingRevisions: assignRevisions(rest),
+      followingRevisions: leadingRevisions(rest),
     };
     call.complete(ResultKind.write, encodeWriteResult(result));
   }

@@ -91,11 +91,11 @@ export class FetchQueue {
       const next = this.#parts.shift() ?? this.#takeWaiting();
       if (next.length === 0) return;
       const readable: ShardRead[] = [];
-      const unsupported: ShardRead[] = [];
+      const parked: ShardRead[] = [];
       for (const read of next) {
-        if (!read.call.isDone) (read.call.hasCapacity ? readable : unsupported).push(read);
+        if (!read.call.isDone) (read.call.hasCapacity ? readable : parked).push(read);
       }
-      if (unsupported.length > 0) this.#parked.push(unsupported);
+      if (parked.length > 0) this.#parked.push(parked);
       if (readable.length === 0) continue;
       this.#inFlight++;
       void this.#options.begin(readable).then(() => {

@@ -78,7 +78,7 @@ export function finalOutcomes(outcomes: readonly WriteOutcome[]): FinalOutcome[]
 }
 
 /** Returns the revisions of the leading writes of a run that were applied. */
-export function assignRevisions(outcomes: readonly WriteOutcome[]): number[] {
+export function leadingRevisions(outcomes: readonly WriteOutcome[]): number[] {
   const revisions: number[] = [];
   for (const outcome of outcomes) {
     if (outcome.kind !== 'written') break;

@@ -116,10 +116,10 @@ export class ShardReports {
       const group = this.#replicas.group(shardId);
       if (group?.isLeader() !== true) continue;
       this.#loads.sample(next.value);
-      const hasPendingUpdates =
+      const needsReport =
         this.#loads.hasChanged(shardId) ||
         this.#reported.get(shardId)?.print !== fingerprint(this.#report(next.value, group));
-      if (hasPendingUpdates) this.#dirty.add(shardId);
+      if (needsReport) this.#dirty.add(shardId);
     }
   }
 

@@ -73,7 +73,7 @@ export class KeyspaceLimiter {
     return null;
   }
 
-  /** Admits a write that was batched behind an admitted one. On false, the client resends it separately. */
+  /** Admits a write that was batched behind an admitted one. If it is rejected, the client resends it. */
   admitFollowing(write: ShardWrite): boolean {
     if ((this.isQuotaReached && mayGrow(write)) || !this.hasCapacity) return false;
     this.charge(write.mutations.length);

@@ -173,7 +173,7 @@ export class ReplicaRecovery {
     const { replicas, multi, logger } = this.#options;
     const { shardId, replicaId } = machine;
     const soleVoter = { replicaId, storeId: replicas.storeId, role: ReplicaRole.VOTER };
-    // The list of merged shards is kept. blocker() and applyAll() have checked that no merge is in progress.
+    // The list of merged shards is kept. The earlier steps have checked that no merge is in progress.
     const shard: Shard = { ...machine.shard, epoch, replicas: [soleVoter] };
     const from = { shardId, replicaId, index, term, epoch };
     logger.warn(from, 'recovering a shard that lost its quorum from this replica alone');

@@ -12,8 +12,7 @@ import type { SessionTable } from './session_table.js';
 import type { ShardInstant } from './shard_clock.js';
 import type { ShardKeys } from './shard_keys.js';
 import type { ShardWrite } from './shard_write.js';
-import type { RowWriter } from './write_effects.js';
-import { applyToRow, checkConditions } from './write_effects.js';
+import { applyToRow, checkConditions, type RowWriter } from './write_effects.js';
 import type { WriteOutcome } from './write_outcome.js';
 
 const noKey: Buffer = Buffer.alloc(0);

@@ -14,6 +14,7 @@ import { decodeReplicaRecord } from './replica_records.js';
 import type { LogStream } from '../../src/gen/skerry/v1/history.js';
 import { affectsSpan, streamRange } from '../history/log_rows.js';
 import type { RowChanges } from './row_changes.js';
+import { errorMessage } from '../../src/base/thrown.js';
 
 /** A ChecksumCommand that a replica has applied. */
 export interface ChecksumRequest {
@@ -60,11 +61,7 @@ export class Checksums {
   }
 
   get stats(): { running: number; finished: number; failed: number; bytesRead: number } {
-    const running = this.#running;
-    const finished = this.#finished;
-    const failed = this.#failed;
-    const bytesRead = this.#bytesRead;
-    return { running: running.size, finished, failed, bytesRead };
+    return { running: this.#running.size, finished: this.#finished, failed: this.#failed, bytesRead: this.#bytesRead };
   }
 
   /** Called while the command's batch is being built: the view opened here shows the state before it. */
@@ -107,7 +104,7 @@ export class Checksums {
       }
     } catch (error) {
       // A failure of the whole engine reaches the store through the engine's own failure callback.
-      if (!this.#stopped) this.#fail(request, error instanceof Error ? error.message : String(error));
+      if (!this.#stopped) this.#fail(request, errorMessage(error));
       if (isCorruptionError(error)) this.#options.onCorruption(shardId, replicaId);
     }
   }

@@ -146,7 +146,7 @@ export function hasMerged(shard: Shard, sourceId: number): boolean {
   return mergedShards(shard).some(({ shardId }) => shardId === sourceId);
 }
 
-/** A new epoch: versions only grow (INV-42). */
+/** Returns the descriptor with the next version. Versions never decrease (INV-42). */
 function nextVersion(shard: Shard): Shard {
   const { confVer, version } = getEpoch(shard);
   return { ...shard, epoch: { confVer, version: version + 1 } };

@@ -38,7 +38,7 @@ export class RowChanges implements ChangeListener {
     this.#byKey.set(key.toString('latin1'), { key, value });
   }
 
-  /** [start, end) was deleted. */
+  /** Records that [start, end) was deleted. */
   noteRange(start: Buffer, end: Buffer): void {
     for (const [name, { key }] of this.#byKey) if (inRange(key, start, end)) this.#byKey.delete(name);
     this.#cleared.push({ start, end });

@@ -19,15 +19,15 @@ type Rows = Iterable<readonly [sessionId: number, record: SessionRecord]>;
  */
 export function mergeSessions(target: Rows, source: Rows, index: number): Map<number, SessionRecord> {
   const ours = new Map(target);
-  const otherSessions = new Map(source);
-  const [own, theirOwn] = [takeTableRecord(ours), takeTableRecord(otherSessions)];
+  const theirs = new Map(source);
+  const [own, theirOwn] = [takeTableRecord(ours), takeTableRecord(theirs)];
   const [dropped, theirDropped] = [new SessionOwners(own.droppedUpTo), new SessionOwners(theirOwn.droppedUpTo)];
   const [expired, theirExpired] = [new SessionOwners(own.expiredUpTo), new SessionOwners(theirOwn.expiredUpTo)];
   const merged = new Map<number, SessionRecord>();
   const lost = [...own.droppedUpTo, ...theirOwn.droppedUpTo];
-  for (const sessionId of new Set([...ours.keys(), ...otherSessions.keys()])) {
+  for (const sessionId of new Set([...ours.keys(), ...theirs.keys()])) {
     const existing = ours.get(sessionId);
-    const other = otherSessions.get(sessionId);
+    const other = theirs.get(sessionId);
     const isLost =
       (existing === undefined && dropped.mayHaveDropped(sessionId)) ||
       (other === undefined && theirDropped.mayHaveDropped(sessionId));

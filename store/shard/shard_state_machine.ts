@@ -104,7 +104,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
   constructor(host: ShardHost<ShardStateMachine>, state: ShardState) {
     this.#host = host;
     this.replicaId = state.replicaId;
-    // A copy, because a list made by the decoder has spare capacity.
+    // The list is copied, because the decoder leaves spare capacity in it.
     this.#current = { ...state.shard, replicas: state.shard.replicas.slice() };
     this.#currentPhase = state.phase;
     this.#isMember = hasReplica(state.shard, state.replicaId);

@@ -19,7 +19,7 @@ export function splitShard(shard: Shard, command: SplitCommand): Extract<WriteOu
   if (!sameEpoch(shard.epoch, command.epoch)) return { kind: 'refused', reason: 'epoch' };
   if (isJointShard(shard)) return { kind: 'refused', reason: 'joint' };
   if (shard.merge?.into !== undefined) return { kind: 'refused', reason: 'merging' };
-  // A copy: the command is a view into its log entry and would keep that in memory.
+  // Copy the key, because it is a view that would keep the whole log entry in memory.
   const splitKey = Buffer.from(command.splitKey);
   if (!isInside(shard, splitKey)) return { kind: 'refused', reason: 'splitKey' };
   const named = command.newShard;

@@ -93,7 +93,7 @@ export class Supervisor {
     logger.info({ stores: this.#ready.length, planned: this.#plans.length }, 'the stores are serving');
   }
 
-  /** Stops all stores concurrently. They hold no two replicas of a shard. May be called again. */
+  /** Stops all stores concurrently, which is safe because they share no shard. It is idempotent. */
   close(): Promise<void> {
     return (this.#closing ??= this.#closeAll());
   }

@@ -26,8 +26,8 @@ import type { KeyedStep } from './keyed_step.js';
 import { transactionLifetimeMs, type LockTable, prepareTimeUs } from './lock_table.js';
 
 /**
- * Applies the steps of two-phase commit to a shard. Like all
- * of the state machine, it depends only on the replicated state.
+ * Applies the steps of two-phase commit to a shard. Like the rest of the state machine, this code depends
+ * only on the replicated state.
  */
 
 /** Receives the changes of a step. */
@@ -89,7 +89,7 @@ export function prepare(
       put: (_key, value, head) => {
         const entry = decodeRow(head);
         prepared = {
-          // A copy: the mutation is a view into its log entry and would keep that in memory.
+          // Copy the value, because it is a view that would keep the whole log entry in memory.
           value: Buffer.from(value),
           tag: entry.tag,
           revision: entry.revision === revision ? 0 : entry.revision,

@@ -26,8 +26,7 @@ import type { StoreParts } from '../store_parts.js';
 import { transactionLifetimeMs, type LockConflict } from './lock_table.js';
 import { toEncodedKey } from '../../src/engine/keys.js';
 import { statusFromResult } from '../../src/wire/transaction_status.js';
-
-type Step = NonNullable<TransactionStep['step']>;
+import type { StepContent } from './keyed_step.js';
 
 interface LockResolverOptions extends Pick<
   StoreParts,
@@ -77,7 +76,7 @@ export class LockResolver {
   ): Promise<void> {
     const { shard } = machine;
     try {
-      await this.#end(shard, locks, (key, step) => this.#take(shard, key, step, unavailable));
+      await this.#resolveTransaction(shard, locks, (key, step) => this.#executeStep(shard, key, step, unavailable));
     } catch (error) {
       this.#options.logger.debug({ shardId: shard.shardId, err: error }, 'cannot resolve an orphaned lock yet');
     }
@@ -99,11 +98,11 @@ export class LockResolver {
     return false;
   }
 
-  /** Resolves locks of one transaction. `take` executes a step in the shard of an encoded key. */
-  async #end(
+  /** Resolves locks of one transaction. `execute` runs a step in the shard of an encoded key. */
+  async #resolveTransaction(
     { partitioning }: Shard,
     held: readonly LockConflict[],
-    take: (key: Buffer, step: Step) => Promise<WriteResult>,
+    execute: (key: Buffer, step: StepContent) => Promise<WriteResult>,
   ): Promise<void> {
     const userKey = ({ key }: LockConflict): Buffer => decodeKey(partitioning, toEncodedKey(key));
     const record = held.find(isRecord);
@@ -118,7 +117,7 @@ export class LockResolver {
     const isOverdue = lifetimeMs === undefined || this.#isOlderThan(transactionName(id), revision, lifetimeMs);
     const statusQuery = { id, primaryKey, revision, lifetimeMs, clock: isOverdue ? deadline : 0 };
     const status = statusFromResult(
-      await take(encodeKey(partitioning, primaryKey), { $case: 'ask', value: statusQuery }),
+      await execute(encodeKey(partitioning, primaryKey), { $case: 'ask', value: statusQuery }),
     );
     if (status.kind === 'pending') return;
     const commitRevision = status.kind === 'committed' ? status.revision : 0;
@@ -128,12 +127,12 @@ export class LockResolver {
     const clock = status.kind === 'committed' ? status.revision : deadline;
     const resolve = async (settlements: Settlement[]): Promise<void> => {
       const key = encodeKey(partitioning, Buffer.from(must(settlements[0], 'a settlement').key));
-      await take(key, { $case: 'settle', value: { settlements } });
+      await execute(key, { $case: 'settle', value: { settlements } });
     };
     const release = async (from: Buffer, range: EncodedRange): Promise<void> => {
       for (let startKey: Buffer | undefined = from; startKey !== undefined;) {
         const value: ReleaseStep = { id, range: { ...range, startKey }, revision: commitRevision, clock };
-        startKey = (await take(startKey, { $case: 'release', value })).resumeKey;
+        startKey = (await execute(startKey, { $case: 'release', value })).resumeKey;
       }
     };
 
@@ -157,7 +156,7 @@ export class LockResolver {
   }
 
   /** Executes a step in the shard of the keyspace that holds the encoded key. */
-  async #take(shard: Shard, key: Buffer, step: Step, unavailable: Set<number>): Promise<WriteResult> {
+  async #executeStep(shard: Shard, key: Buffer, step: StepContent, unavailable: Set<number>): Promise<WriteResult> {
     const { shardId, leaderStoreId } = await this.#findLeader(shard.keyspaceId, key);
     if (unavailable.has(shardId)) throw new Error(`shard ${shardId} is unavailable`);
     try {
@@ -168,7 +167,7 @@ export class LockResolver {
     }
   }
 
-  async #send(shardId: number, leaderStoreId: number, step: Step): Promise<WriteResult> {
+  async #send(shardId: number, leaderStoreId: number, step: StepContent): Promise<WriteResult> {
     const { storeId, execute, forward } = this.#options;
     const transaction = Buffer.from(TransactionStep.encode({ step }).finish());
     const head = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations: [] };

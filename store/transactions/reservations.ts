@@ -13,6 +13,8 @@ import { leaderError } from '../kv/wrong_replica.js';
 import { busyRetryAfterMs, opOverheadBytes, reservationHoldMsMax, reservedBytesMax } from '../limits.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { takesLocks } from './keyed_step.js';
+import { toMapKey } from '../../src/base/encoded_key.js';
+import { asBuffer } from '../../src/wire/generated_messages.js';
 
 /** The claim of one transaction in one shard. */
 interface Reservation extends DeadlineEntry {
@@ -133,8 +135,8 @@ export class Reservations {
       return;
     }
     const footprint = {
-      reads: new Set(reads.map(toMapKey)),
-      writes: new Set(writes.map(toMapKey)),
+      reads: new Set(reads.map(bytesToMapKey)),
+      writes: new Set(writes.map(bytesToMapKey)),
       ranges: ranges.map(footprintRange),
     };
     const claim = new Claim(footprint, () => inMicrotask(() => this.#grant(reservation)));
@@ -222,9 +224,9 @@ function toMapKeys(engineKeys: readonly Buffer[]): Set<string> {
 }
 
 function footprintRange({ startKey, endKey, prefix }: EncodedRange): FootprintRange {
-  return { start: toMapKey(startKey), end: toMapKey(endKey), prefix: toMapKey(prefix) };
+  return { start: bytesToMapKey(startKey), end: bytesToMapKey(endKey), prefix: bytesToMapKey(prefix) };
 }
 
-function toMapKey(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
+function bytesToMapKey(bytes: Uint8Array): string {
+  return toMapKey(asBuffer(bytes));
 }

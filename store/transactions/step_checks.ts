@@ -1,4 +1,3 @@
-import { tokenBytes } from '../../src/base/encoded_key.js';
 import {
   commandOpsMax,
   keyBytesMax,
@@ -10,13 +9,10 @@ import { invalidArgument, keyNotInShard, type TypedError } from '../../src/base/
 import type { EncodedRange } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
-import { clockAheadMsMax } from '../limits.js';
+import { boundBytesMax, clockAheadMsMax } from '../limits.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { highestStepRevision, type KeyedStep, type StepContent } from './keyed_step.js';
-
-/** A bound may lie just after a key of the maximum length. */
-const boundBytesMax = keyBytesMax + tokenBytes + 1;
 
 /** Validates a transaction step before it is proposed. */
 export function checkStep(

@@ -43,7 +43,7 @@ async function serveGrpc(test: Test, tls: boolean): Promise<number> {
 
 async function serveHttp(test: Test, tls: boolean): Promise<number> {
   const options = { address: '127.0.0.1:0', tls: tls ? serverTls : null, logger: silentLogger };
-  const server = await startHttpExchanges(options, (exchange) => exchange.onRequest(200, 'text/plain').end('ok'));
+  const server = await startHttpExchanges(options, (exchange) => exchange.respond(200, 'text/plain').end('ok'));
   test.teardown(() => server.close());
   return server.port;
 }

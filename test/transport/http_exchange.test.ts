@@ -18,7 +18,7 @@ async function serve(t: Test, tls: ServerTls | null): Promise<string> {
     const { method, url, headers, socket, body } = exchange;
     const caller = { identity: getSocketIdentity(socket), rejection: checkPeerCertificate(socket, tls) };
     const output = { method, url, name: headers['x-name'], body: await text(body), ...caller };
-    exchange.onRequest(201, 'application/json').end(JSON.stringify(output));
+    exchange.respond(201, 'application/json').end(JSON.stringify(output));
   };
   const options = { address: '127.0.0.1:0', tls, logger: silentLogger };
   const server = await startHttpExchanges(options, (exchange) => void answer(exchange));

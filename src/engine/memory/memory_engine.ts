@@ -115,7 +115,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   getMany(keys: readonly Buffer[], bytesMax = getManyBytesMax): Promise<(Buffer | null)[]> {
     assert(keys.length <= getManyKeysMax, 'a getMany has at most getManyKeysMax keys');
     return this.read(() => {
-      this.#checkCorruption((corruptKeys) => keys.some((key) => key.equals(corruptKeys)));
+      this.#checkCorruption((corruptKey) => keys.some((key) => key.equals(corruptKey)));
       const values = keys.map((key) => this.contents.get(key));
       checkTotalSize(values, bytesMax);
       return values;

@@ -26,7 +26,8 @@ export interface HttpExchange {
   readonly hasResponded: () => boolean;
   /** Resolves when the response has been sent or the client has disconnected. */
   readonly closed: Promise<void>;
-  onRequest(status: number, type: string): Writable;
+  /** Sends the status and the content type, and returns the stream for the body. */
+  respond(status: number, type: string): Writable;
   /** Aborts the response in a way that the client can detect. */
   readonly cut: () => void;
 }
@@ -45,7 +46,7 @@ export function startHttpExchanges(
     handle({
       ...{ method, url, headers, socket, body: request, closed: waitForClose(response) },
       hasResponded: () => response.headersSent,
-      onRequest: (status, type) => response.writeHead(status, { 'content-type': type }),
+      respond: (status, type) => response.writeHead(status, { 'content-type': type }),
       cut: () => void response.destroy(),
     });
   });
@@ -64,7 +65,7 @@ export function startHttpExchanges(
     handle({
       ...{ method, url, headers, socket: session.socket, body: stream, closed: waitForClose(stream) },
       hasResponded: () => stream.headersSent,
-      onRequest: (status, type) => {
+      respond: (status, type) => {
         if (!stream.closed) stream.respond({ ':status': status, 'content-type': type });
         return stream;
       },

@@ -30,14 +30,14 @@ export function startHttpServer(options: HttpServerOptions): Promise<SocketServe
 }
 
 /** Creates an HTTP/1.1 server for sockets that are accepted elsewhere. Emit 'connection' for each socket. */
-export function httpOverSockets(response: RequestListener): Server {
+export function httpOverSockets(onRequest: RequestListener): Server {
   const server = createServer(
     {
       headersTimeout: httpRequestMsMax,
       requestTimeout: httpRequestMsMax,
       connectionsCheckingInterval: httpRequestMsMax / 5,
     },
-    response,
+    onRequest,
   );
   // Node.js enforces the request timeouts only after this event, and this server never calls listen().
   server.emit('listening');
