@@ -120,9 +120,7 @@ function buildStoreRow({ view, activity }: PageContext['work'], store: StoreReco
     lagP99Ms: summary?.lagMs ?? null,
     cpuCores: summary?.cpuCores ?? null,
     remarks: [
-      ...(isConnected || !view.isWarmedUp()
-        ? []
-        : [`no heartbeat for ${Math.round(view.heartbeatAgeMs(storeId) / 1_000)} s`]),
+      ...(isConnected || !view.isWarmedUp() ? [] : [describeSilence(view.heartbeatAgeMs(storeId))]),
       ...(report?.diskFull === true ? ['its disk is full'] : []),
       ...(view.isStalled(storeId) ? ['its disk does not sync'] : []),
       ...(view.isSlow(storeId) || (summary?.syncMs ?? 0) >= slowDiskSyncMs ? ['its disk is slow'] : []),
@@ -131,6 +129,12 @@ function buildStoreRow({ view, activity }: PageContext['work'], store: StoreReco
       ...((report?.quarantinedCount ?? 0) > 0 ? ['it has replicas that lost data'] : []),
     ],
   };
+}
+
+/** The age is negative if the store has never reported to this placement leader. */
+function describeSilence(heartbeatAgeMs: number): string {
+  if (heartbeatAgeMs < 0) return 'no heartbeat since this placement leader started';
+  return `no heartbeat for ${Math.round(heartbeatAgeMs / 1_000)} s`;
 }
 
 function buildStoreDetail({ member, work }: PageContext, query: PageQuery): StoreDetail {

@@ -41,6 +41,16 @@ t.test('a long store list shows stores with problems first, and counts the omitt
   t.equal(storesUp, rowsShownMax - 7);
 });
 
+t.test('a store that was down before the placement leader started shows no heartbeat age', async (t) => {
+  const cluster = await ScriptedCluster.start(1, {}, 3);
+  must(cluster.stores[0], 'a store').disconnect();
+  cluster.group.leader.powerCut();
+  await cluster.group.untilLed();
+  await cluster.until('placement misses it', async () => (await look(cluster, 'overview')).health === 'unsound');
+  const { stores } = await look(cluster, 'stores');
+  t.same(stores[0]?.remarks, ['no heartbeat since this placement leader started']);
+});
+
 t.test('a follower forwards dashboard requests to the leader', async (t) => {
   const cluster = await ScriptedCluster.start(3, {}, 3);
   await cluster.createKeyspace('orders');
