@@ -57,7 +57,7 @@ function buildOverview(context: PageContext, query: PageQuery): Overview {
   const { member, work } = context;
   const { view, history, planner } = work;
   const { issues } = examineCluster(member, work);
-  const stores = presentStores(member.state.stores.all());
+  const stores = member.state.stores.withoutTombstones();
   const reports = stores.map(({ storeId }) => view.report(storeId));
   return {
     clusterId: member.state.clusterId,
@@ -85,12 +85,8 @@ function buildOverview(context: PageContext, query: PageQuery): Overview {
 const problemsShownMax = 10;
 const drainsShownMax = 10;
 
-function presentStores(stores: Iterable<StoreRecord>): StoreRecord[] {
-  return [...stores].filter(({ state }) => state !== 'tombstone');
-}
-
 function buildStoreList({ member, work }: PageContext, { find = '' }: PageQuery): StoreList {
-  const rows = presentStores(member.state.stores.all()).map((store) => buildStoreRow(work, store));
+  const rows = member.state.stores.withoutTombstones().map((store) => buildStoreRow(work, store));
   const matches = ({ storeId, address, labels, state }: StoreRow): boolean =>
     [`store ${storeId}`, address, labels, state].some((text) => text.includes(find));
   const matching = rows.filter(matches);
@@ -226,7 +222,7 @@ function buildOperatorRow(operator: Operator, nowMs: number): OperatorRow {
 }
 
 function listDrains({ member, work: { drains } }: PageContext): Drain[] {
-  return presentStores(member.state.stores.all()).flatMap((store): Drain[] => {
+  return member.state.stores.withoutTombstones().flatMap((store): Drain[] => {
     const progress = drains.progress(store.storeId);
     if (progress === null) return [];
     return [{ storeId: store.storeId, state: store.state, ...progress.left, remainingMs: progress.remainingMs }];

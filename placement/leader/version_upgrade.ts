@@ -104,8 +104,7 @@ export class VersionUpgrade {
   }
 
   #storeIds(): number[] {
-    const stores = [...this.#options.view.state.stores.all()];
-    return stores.filter(({ state }) => state !== 'tombstone').map(({ storeId }) => storeId);
+    return this.#options.view.state.stores.withoutTombstones().map(({ storeId }) => storeId);
   }
 
   /** Returns null if the store is not connected. */

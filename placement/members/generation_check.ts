@@ -13,10 +13,10 @@ import { callOnce } from './member_connections.js';
 export async function storesReportNewerGeneration(dial: Dial, state: ClusterState): Promise<boolean> {
   if (state.clusterVersion.required < placementRecoveryVersion) return false;
   const replies = await Promise.all(
-    [...state.stores.all()]
-      .filter((store) => store.state !== 'tombstone' && store.address !== '')
+    state.stores
+      .addresses()
       .slice(-generationCheckStoresMax)
-      .map(({ address }) =>
+      .map((address) =>
         callOnce(dial(address), PlacementRecoveryService.describeStore, { withCatalog: false }, generationCheckMs),
       ),
   );

@@ -140,8 +140,8 @@ function checkPlan({ planId }: PlacementRecoveryPlan, expectedId: string): void 
 
 function describePlan({ survivor, survey, member }: RebuildInput, rebuilt: RebuiltState): PlacementRecoveryPlan {
   const { state, absentStoreIds, isSurvivorBehind } = rebuilt;
-  const stores = [...state.stores.all()]
-    .filter((store) => store.state !== 'tombstone')
+  const stores = state.stores
+    .withoutTombstones()
     .map(({ storeId, address }) => ({
       storeId,
       address,

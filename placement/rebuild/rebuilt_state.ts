@@ -53,9 +53,10 @@ export function rebuildState(input: RebuildInput): RebuiltState {
   const stores = survey.stores.filter(({ storeId }) => !source.wasRemoved(storeId));
   copyStores(state, source, stores);
   const isAbsent = (storeId: number): boolean => !stores.some((store) => store.storeId === storeId);
-  const absentStoreIds = [...state.stores.all()]
-    .filter((s) => s.state !== 'tombstone' && isAbsent(s.storeId))
-    .map((s) => s.storeId);
+  const absentStoreIds = state.stores
+    .withoutTombstones()
+    .map(({ storeId }) => storeId)
+    .filter(isAbsent);
 
   const surviving = stores.flatMap(({ storeId, replicas }) =>
     replicas.map((shard): ShardEvidence => ({ storeId, shard: must(toShardRecord(shard), 'the epoch of a replica') })),
@@ -237,14 +238,12 @@ function skippedKeyspaceIds(source: ClusterState, state: ClusterState, nextKeysp
  * have responded, because an absent one might hold such a range.
  */
 function planMissingShards(state: ClusterState): void {
-  const upStoreIds = [...state.stores.all()]
-    .filter((store) => store.state !== 'tombstone')
-    .map(({ storeId }) => storeId);
+  const storeIds = state.stores.withoutTombstones().map(({ storeId }) => storeId);
   for (const { keyspaceId, partitioning, phase, replicaCount } of state.keyspaces.all()) {
     if (phase !== 'creating') continue;
     const plan = (range: ShardRange): ShardRecord => {
       const shardId = state.metaRecord.nextId;
-      const replicas = upStoreIds
+      const replicas = storeIds
         .slice(0, replicaCount)
         .map((storeId, at) => ({ replicaId: shardId + 1 + at, storeId, role: ReplicaRole.VOTER }));
       state.restoreMeta({ ...state.metaRecord, nextId: shardId + 1 + replicas.length });

@@ -52,7 +52,7 @@ export async function surveyStores(
   const queried = new Set<string>();
   let clusterId = survivor?.clusterId ?? 0;
   let catalog: Catalog | null = null;
-  for (let addresses = [...new Set([...seeds, ...storeAddresses(survivor)])]; addresses.length > 0;) {
+  for (let addresses = [...new Set([...seeds, ...(survivor?.stores.addresses() ?? [])])]; addresses.length > 0;) {
     for (const address of addresses) queried.add(address);
     const replies = await Promise.all(
       addresses.map(async (address) => [address, await limit(queryStore, dial, address)] as const),
@@ -74,7 +74,7 @@ export async function surveyStores(
       if (update !== undefined && (catalog === null || comparePositions(update, catalog) > 0))
         catalog = loadCatalog(update);
     }
-    addresses = storeAddresses(catalog?.state ?? null).filter((address) => !queried.has(address));
+    addresses = (catalog?.state.stores.addresses() ?? []).filter((address) => !queried.has(address));
   }
   if (stores.size === 0) {
     const tried = [...failures].map(([address, problem]) => `${address} (${problem})`).join(', ');
@@ -104,9 +104,8 @@ export async function fenceStores(
   };
   const problems = (await Promise.all(stores.map((store) => limit(fence, store)))).flat();
   if (problems.length === 0) return;
-  const message =
-    'the recovery is incomplete, ' + `because it could not be recorded on ${problems.join(', ')}: run it again`;
-  throw new PlacementRecoveryError('STORE_UNAVAILABLE', message);
+  const problem = `the recovery is incomplete, because it could not be recorded on ${problems.join(', ')}`;
+  throw new PlacementRecoveryError('STORE_UNAVAILABLE', `${problem}: run it again`);
 }
 
 /** Orders positions in the placement log across generations. Positive if `a` is later. */
@@ -120,11 +119,6 @@ function seedMismatch(address: string, problem: string, hasSurvivor: boolean): P
     'CLUSTER_MISMATCH',
     `cannot use the store at ${address}, because ${problem}: ${remedy}`,
   );
-}
-
-function storeAddresses(state: ClusterState | null): string[] {
-  const stores = [...(state?.stores.all() ?? [])];
-  return stores.filter((store) => store.state !== 'tombstone' && store.address !== '').map(({ address }) => address);
 }
 
 function loadCatalog({ generation, term, index, rows }: CatalogUpdate): Catalog {

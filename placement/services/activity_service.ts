@@ -39,9 +39,9 @@ const rankingByOrder: Partial<Record<ActivityOrder, Ranking>> = {
 export function getActivity(context: ActivityContext, request: GetActivityRequest): Omit<GetActivityResponse, 'error'> {
   const { work } = context;
   const ranking = rankingByOrder[request.order] ?? rejectArgument('order', 'UNKNOWN', 'the order is unknown');
-  const stores = [...work.view.state.stores.all()].filter(
-    ({ storeId, state }) => state !== 'tombstone' && (request.storeId === 0 || storeId === request.storeId),
-  );
+  const stores = work.view.state.stores
+    .withoutTombstones()
+    .filter(({ storeId }) => request.storeId === 0 || storeId === request.storeId);
   return {
     stores: stores.map((store) => describeStore(work, store)),
     ...listHottest(context, request, ranking),

@@ -140,11 +140,14 @@ function findHealthIssues(
   }));
   found.push(...differences.slice(0, listedIssuesMax));
   if (differences.length > listedIssuesMax) {
-    add(`${differences.length - listedIssuesMax} more shards have replicas that differ`, 'skerry shard verify --all');
+    const more = plural(differences.length - listedIssuesMax, 'more shard has', 'more shards have');
+    add(`${more} replicas that differ`, 'skerry shard verify --all');
   }
   found.push(...blocked.slice(0, listedIssuesMax));
-  if (blocked.length > listedIssuesMax)
-    add(`${blocked.length - listedIssuesMax} more shards are waiting for repair`, 'skerry operator list');
+  if (blocked.length > listedIssuesMax) {
+    const more = plural(blocked.length - listedIssuesMax, 'more shard is', 'more shards are');
+    add(`${more} waiting for repair`, 'skerry operator list');
+  }
   return found;
 }
 

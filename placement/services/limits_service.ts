@@ -3,8 +3,8 @@ import { keyspaceLimitsVersion } from '../../src/base/cluster_version.js';
 import type { HealthWarning, KeyspaceLimitsStatus, SetKeyspaceLimitsRequest } from '../../src/gen/skerry/v1/admin.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { quotaWarningShare } from '../limits.js';
-import { rejectPrecondition } from '../typed_failure.js';
 import type { LeaderContext } from './unary.js';
+import { requireClusterVersion } from './version_check.js';
 
 export async function setLimits(
   ctx: LeaderContext,
@@ -12,12 +12,7 @@ export async function setLimits(
 ): Promise<{ status: KeyspaceLimitsStatus }> {
   const { state, proposer } = ctx.member;
   const { keyspaceId } = state.keyspaces.findNamed(name);
-  const { active } = state.clusterVersion;
-  if (active < keyspaceLimitsVersion) {
-    const requirement = `keyspace limits need cluster version ${keyspaceLimitsVersion}`;
-    const problem = `${requirement}, but the cluster has version ${active}`;
-    rejectPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);
-  }
+  requireClusterVersion(state, keyspaceLimitsVersion, 'setting keyspace limits');
   await proposer.propose({ kind: 'setKeyspaceLimits', keyspaceId, storageBytes, requestsPerSecond });
   return getLimits(ctx, name);
 }

@@ -26,7 +26,8 @@ export function findMachineWarnings(state: ClusterState): HealthWarning[] {
     return [{ problem: `${risk}: add stores on other machines`, command: 'skerry store list' }];
   });
   if (warnings.length <= listedMachinesMax) return warnings;
-  const problem = `${plural(warnings.length - listedMachinesMax, 'more machine')} hold the quorum of a shard`;
+  const more = plural(warnings.length - listedMachinesMax, 'more machine holds', 'more machines hold');
+  const problem = `${more} the quorum of a shard`;
   return [...warnings.slice(0, listedMachinesMax), { problem, command: 'skerry store list' }];
 }
 

@@ -2,20 +2,16 @@ import { shardTimeVersion } from '../../src/base/cluster_version.js';
 import type { RepairTimeResponse } from '../../src/gen/skerry/v1/admin.js';
 import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
 import { timeRepairWaitMs } from '../limits.js';
-import { rejectPrecondition } from '../typed_failure.js';
 import type { LeaderContext } from './unary.js';
+import { requireClusterVersion } from './version_check.js';
 
 /** Tells every connected store to repair the time of the shards that it leads, and waits for the reports. */
 export async function repairTime(ctx: LeaderContext, acceptClock: boolean): Promise<Omit<RepairTimeResponse, 'error'>> {
   const { member, work } = ctx;
-  const { active } = member.state.clusterVersion;
-  if (active < shardTimeVersion) {
-    const problem = `a time repair needs cluster version ${shardTimeVersion}, but the cluster has version ${active}`;
-    rejectPrecondition('VERSION_TOO_LOW', `${problem}: see \`skerry cluster version\``);
-  }
+  requireClusterVersion(member.state, shardTimeVersion, 'a time repair');
   await ctx.until(() => work.view.isWarmedUp());
   const repairId = 1 + Math.floor(member.options.runtime.random() * 2 ** 51);
-  const storeIds = [...member.state.stores.all()].filter((s) => s.state !== 'tombstone').map((s) => s.storeId);
+  const storeIds = member.state.stores.withoutTombstones().map(({ storeId }) => storeId);
   const connected = storeIds.filter((storeId) => work.sessions.has(storeId));
   const command = { $case: 'repairTime', value: { repairId, acceptClock } } as const;
   for (const storeId of connected) work.sessions.send(storeId, { commandId: repairId, command });

@@ -16,6 +16,16 @@ export class StoreTable extends RecordTable<StoreRecord> {
     return store;
   }
 
+  /** Returns the stores that have not been removed, whether or not they are running. */
+  withoutTombstones(): StoreRecord[] {
+    return [...this.all()].filter(({ state }) => state !== 'tombstone');
+  }
+
+  /** Returns the known addresses of the stores that have not been removed. */
+  addresses(): string[] {
+    return this.withoutTombstones().flatMap(({ address }) => (address === '' ? [] : [address]));
+  }
+
   atAddress(address: string): StoreRecord | undefined {
     return this.byId.get(this.#idByAddress.get(address) ?? 0);
   }
