@@ -132,7 +132,7 @@ interface Request {
 }
 
 /** @returns the certificate as PEM */
-async function issueCertificate({ name, days, extensions, key, ca: authority }: Request): Promise<string> {
+async function issueCertificate({ name, days, extensions, key, ca }: Request): Promise<string> {
   // Imported lazily, because loading it takes as long as a typical command.
   const { default: forge } = await import('node-forge');
   const { asn1, pki, util } = forge;
@@ -147,7 +147,7 @@ async function issueCertificate({ name, days, extensions, key, ca: authority }: 
   // The default string type, PrintableString, has neither _ nor @.
   const subject = [{ name: 'commonName', value: name.slice(0, commonNameLengthMax), valueTagClass: asn1.Type.UTF8 }];
   certificate.setSubject(subject);
-  const issuer = authority === null ? certificate : pki.certificateFromPem(authority.cert);
+  const issuer = ca === null ? certificate : pki.certificateFromPem(ca.cert);
   // The parser returns the bytes of a UTF8String, which the encoder would encode a second time.
   certificate.setIssuer(
     issuer.subject.attributes.map((one) =>
@@ -162,6 +162,6 @@ async function issueCertificate({ name, days, extensions, key, ca: authority }: 
     { name: 'subjectKeyIdentifier' },
     { name: 'authorityKeyIdentifier', keyIdentifier },
   ]);
-  certificate.sign(pki.privateKeyFromPem(authority?.key ?? key), forge.md.sha256.create());
+  certificate.sign(pki.privateKeyFromPem(ca?.key ?? key), forge.md.sha256.create());
   return pki.certificateToPem(certificate).replaceAll('\r', '');
 }

@@ -194,8 +194,8 @@ export class Connection extends RedisSession {
       this.finish();
     }
     // While a command is blocked, keep reading up to a limit, because that is the only way to notice a
-    // disconnect. Otherwise pause at once, so that the end of the input cannot overtake held requests and
-    // lose them.
+    // disconnect. Otherwise pause immediately, so that the end of the input cannot overtake held requests
+    // and lose them.
     const isFull = this.#cancelWait === null ? this.#held.length > 0 : sumRequestBytes(this.#held) > heldBytesMax;
     if (isFull === this.#isPaused) return;
     this.#isPaused = isFull;

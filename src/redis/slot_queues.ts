@@ -4,14 +4,10 @@ import { must } from '../base/assert.js';
 import { keyspaceRateLimit } from '../base/wire_errors.js';
 import { type SkerryClient, SkerryError, type SkerryErrorCode } from '../client/index.js';
 import type { RedisCommand } from './commands/command.js';
-import {
-  type BatchedCommand,
-  checkWritable,
-  RowTransaction,
-  type RowTransactionOptions,
-} from './data/row_transaction.js';
+import { type BatchedCommand, RowTransaction, type RowTransactionOptions } from './data/row_transaction.js';
 import { Keys } from './data/keys.js';
 import { keyRow, keyRowIn, type RedisRow } from './data/rows.js';
+import { checkWritable } from './data/version_checks.js';
 import { commandMsMax, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
 import { ok, RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';

@@ -38,7 +38,7 @@ class GrpcChannel implements RpcChannel {
   }
 
   connected(timeoutMs: number): Promise<string | null> {
-    const connection = this.#present();
+    const connection = this.#currentConnection();
     return new Promise((resolve) => {
       const timer = this.#runtime.after(timeoutMs, () => {
         resolve(`no connection to ${this.#address} within ${Math.round(timeoutMs)} ms`);
@@ -56,7 +56,7 @@ class GrpcChannel implements RpcChannel {
       // Serialization can throw, so it happens before there is a stream to clean up.
       const bytes = method.requestSerialize(request);
       let reply: Reply | null = null;
-      const call = this.#present().call(method, options.headers, {
+      const call = this.#currentConnection().call(method, options.headers, {
         message: (message) => (reply = message),
         onStatus: ({ code, message }) => {
           timer.cancel();
@@ -80,13 +80,13 @@ class GrpcChannel implements RpcChannel {
     headers?: Headers,
   ): RpcStream<never> {
     const bytes = method.requestSerialize(request);
-    const call = this.#follow(method, handlers, headers);
+    const call = this.#openStream(method, handlers, headers);
     call.end(bytes);
     return { write: () => true, cancel: () => call.cancel() };
   }
 
   duplex<Request, Reply>(method: RpcMethod<Request, Reply>, handlers: StreamHandlers<Reply>): RpcStream<Request> {
-    const call = this.#follow(method, handlers, undefined);
+    const call = this.#openStream(method, handlers, undefined);
     return { write: (request) => call.write(method.requestSerialize(request)), cancel: () => call.cancel() };
   }
 
@@ -95,8 +95,12 @@ class GrpcChannel implements RpcChannel {
     this.#connection?.close();
   }
 
-  #follow<Reply>(method: RpcMethod<never, Reply>, handlers: StreamHandlers<Reply>, headers: Headers | undefined): Call {
-    return this.#present().call(method, headers, {
+  #openStream<Reply>(
+    method: RpcMethod<never, Reply>,
+    handlers: StreamHandlers<Reply>,
+    headers: Headers | undefined,
+  ): Call {
+    return this.#currentConnection().call(method, headers, {
       message: (reply) => handlers.frame(reply),
       drained: () => handlers.drained?.(),
       onStatus: ({ code, message }) => handlers.closed(code === 0 ? 'the other side ended the stream' : message),
@@ -104,7 +108,7 @@ class GrpcChannel implements RpcChannel {
   }
 
   /** Returns the current connection, replacing it first if it no longer accepts calls. */
-  #present(): Connection {
+  #currentConnection(): Connection {
     if (this.#connection !== null && (this.#closed || !this.#connection.isExhausted)) return this.#connection;
     this.#connection?.close();
     this.#connection = new Connection(this.#address, this.#runtime, this.#tls);
@@ -221,11 +225,11 @@ class Connection {
     const deliver = (reply: Reply): void => {
       if (!isFinished) handlers.message(reply);
     };
-    const learn = (received: IncomingHttpHeaders): void => void (status ??= parseStatus(received));
+    const recordStatus = (received: IncomingHttpHeaders): void => void (status ??= parseStatus(received));
     this.#calls.add(end);
     if (this.#state === 'open' && this.#isIdle) this.#schedulePing();
-    stream.on('response', learn);
-    stream.on('trailers', learn);
+    stream.on('response', recordStatus);
+    stream.on('trailers', recordStatus);
     stream.on('error', (error: Error) => {
       status ??= { code: unavailable, message: this.#reason ?? describeError(error) };
     });

@@ -1,5 +1,6 @@
 import { redisLayoutVersion } from '../../base/cluster_version.js';
 import { databases } from '../data/rows.js';
+import { versionTooLowError } from '../data/version_checks.js';
 import type { Frontend, RedisSession, SessionCommand, SessionCommands } from '../frontend.js';
 import { Pattern } from '../glob.js';
 import { isNotified } from '../notifications/event_flags.js';
@@ -55,12 +56,7 @@ async function setSettings(session: RedisSession, [, ...args]: Request): Promise
   session.requireAdmin('config|set');
   const values = parseChanges(args);
   const version = session.frontend.clusterVersion();
-  if (version < redisLayoutVersion) {
-    throw new RedisError(
-      `ERR CONFIG SET needs cluster version ${redisLayoutVersion}, but the cluster has version ${version}: ` +
-        'upgrade all servers (docs/upgrading.md)',
-    );
-  }
+  if (version < redisLayoutVersion) throw versionTooLowError('CONFIG SET', version);
   await changeSettings(session.frontend, values);
   return ok;
 }

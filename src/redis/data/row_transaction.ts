@@ -17,6 +17,7 @@ import { ElementCache } from './element_cache.js';
 import { EmptyRanges, type NamedRange } from './empty_ranges.js';
 import { MemoryBudget } from './memory_budget.js';
 import { databaseOfRow, isElementRow, type KeyedRow, type RedisRow } from './rows.js';
+import { checkWritable } from './version_checks.js';
 import { WriteAhead } from './write_ahead.js';
 
 /**
@@ -415,19 +416,6 @@ export class RowTransaction {
   afterCommit(effect: () => void): void {
     this.#effects.push(effect);
   }
-}
-
-/**
- * Stores of earlier releases neither flush nor garbage-collect the rows of databases 1 to 15. SELECT itself
- * succeeds, because some clients ignore its error and would continue in database 0.
- * @throws RedisError if the cluster version does not allow writes to the database
- */
-export function checkWritable(database: number, clusterVersion: number): void {
-  if (database === 0 || clusterVersion >= redisLayoutVersion) return;
-  throw new RedisError(
-    `ERR database ${database} needs cluster version ${redisLayoutVersion}, but the cluster has version ` +
-      `${clusterVersion}: use database 0, or upgrade all servers (docs/upgrading.md)`,
-  );
 }
 
 /** Returns an equivalent bound that the client accepts. No row is longer than keyBytesMax. */

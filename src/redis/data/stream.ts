@@ -1,7 +1,6 @@
 import { redisLayoutVersion } from '../../base/cluster_version.js';
 import { keyAfter } from '../../base/encoded_key.js';
 import { scannedRowsMax } from '../limits.js';
-import { RedisError } from '../protocol/reply.js';
 import type { Head } from './head.js';
 import { Collection, type Keys } from './keys.js';
 import { countUpTo } from './row_transaction.js';
@@ -16,6 +15,7 @@ import {
   streamIdMin,
 } from './stream_id.js';
 import { decodeStreamState, encodeStreamState, type StreamState } from './stream_state.js';
+import { versionTooLowError } from './version_checks.js';
 
 export interface StreamEntry {
   readonly id: StreamId;
@@ -65,11 +65,7 @@ export class Stream extends Collection {
 
   /** @throws RedisError if the cluster version does not allow the state to be stored */
   requireStoredState(feature: string): void {
-    if (this.#storesState) return;
-    throw new RedisError(
-      `ERR ${feature} needs cluster version ${redisLayoutVersion}, but the cluster has version ` +
-        `${this.keys.tx.clusterVersion}: upgrade all servers (docs/upgrading.md)`,
-    );
+    if (!this.#storesState) throw versionTooLowError(feature, this.keys.tx.clusterVersion);
   }
 
   override save(): void {

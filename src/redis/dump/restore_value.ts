@@ -152,7 +152,7 @@ function readTextScore(body: RdbReader): number {
   return length === 254 ? Infinity : length === 255 ? -Infinity : parseScore(body.readBytes(length));
 }
 
-/** Writes the elements without reading any, so that they can be written ahead of a large commit. */
+/** Writes the elements of a new collection. It needs no reads, because it rejects duplicate names itself. */
 async function build(keys: Keys, key: Buffer, decoded: Decoded): Promise<Collection> {
   const head = keys.newCollection(key, decoded.type);
   const names = new Set<string>();

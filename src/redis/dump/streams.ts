@@ -132,7 +132,6 @@ export async function restoreStream(body: RdbReader, keys: Keys, key: Buffer, ty
     state.firstId = entry.id;
     break;
   }
-  // The groups come first because they read rows, and entries that precede a read are not written ahead.
   const names = new Set<string>();
   for (const name of body.readEach(() => body.readString())) {
     if (names.size === names.add(toMapKey(name)).size) throw badFormat();

@@ -5,7 +5,7 @@ export interface CommandStatistics {
   calls: number;
   /** The time from the start of each call to its reply, without the time for which it was blocked. */
   totalMs: number;
-  /** The calls that were refused before they ran. They are not included in `calls`. */
+  /** The calls that were rejected before they ran. They are not included in `calls`. */
   rejected: number;
   failed: number;
 }

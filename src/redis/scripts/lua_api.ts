@@ -9,7 +9,6 @@ export interface Lua51 {
   _free(at: number): void;
   _realloc(at: number, bytes: number): number;
   _lua_newstate(allocate: number, userData: number): LuaState;
-  _lua_close(L: LuaState): void;
   _luaL_openlibs(L: LuaState): void;
   _luaL_loadbuffer(L: LuaState, source: number, bytes: number, name: number): number;
   _luaL_where(L: LuaState, level: number): void;

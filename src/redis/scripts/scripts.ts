@@ -42,7 +42,7 @@ export const plainCommands = {
 
 /**
  * Runs the Lua scripts of a store's clients. A script is a command like any other: it runs on the slots of
- * its keys, sees the effects of earlier commands, and commits all its changes at once. If another store
+ * its keys, sees the effects of earlier commands, and commits all its changes atomically. If another store
  * changes a key that it has read, it runs again. A script that fails changes nothing.
  *
  * A store caches the scripts that it has run. SCRIPT LOAD also stores a script in the keyspace, for all
