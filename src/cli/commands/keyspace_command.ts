@@ -87,7 +87,8 @@ export function keyspaceCommand(): Command {
       return withAdmin(command, async (admin) => {
         const keyspace = await admin.dropKeyspace(name);
         message(`keyspace ${name} was dropped; the stores are now deleting its keys`);
-        await printRows([keyspaceView(keyspace)], columns);
+        // The reply describes the keyspace as it was before the drop.
+        await printRows([{ ...keyspaceView(keyspace), state: 'dropped' }], columns);
       });
     });
   const verbs = [create, drop, list, policyCommand(), historyCommand(), limitsCommand()];
