@@ -5,6 +5,7 @@ import { ActivityOrder, RequestRates } from '../../gen/skerry/v1/activity.js';
 import { adminCommand, wholeNumber } from '../command_context.js';
 import { describeError } from '../command_errors.js';
 import { formatSize, type Column, formatRate, print, table, wantsJson, write } from '../output.js';
+import { unlessAborted } from '../unless_aborted.js';
 import { addFilterOptions, type FilterFlags, formatMs, keyCell, keyView, toFilter } from './activity_text.js';
 
 const orders = {
@@ -130,7 +131,6 @@ async function showLive(admin: AdminClient, flags: TopFlags): Promise<void> {
   const onKey = (typed: Buffer): void => {
     if (typed.includes('q') || typed.includes('\u0003')) stop();
   };
-  const stopped = new Promise<null>((resolve) => quit.signal.addEventListener('abort', () => resolve(null)));
   process.on('SIGINT', stop).on('SIGTERM', stop);
   if (stdin.isTTY) stdin.setRawMode(true).on('data', onKey);
   await write(terminal.open);
@@ -147,7 +147,7 @@ async function showLive(admin: AdminClient, flags: TopFlags): Promise<void> {
         `${terminal.home}${lines.map((line) => terminal.clearLine + line).join('\r\n')}${terminal.clearBelow}`,
       );
       try {
-        const view = await Promise.race([refreshLater(admin, flags, quit.signal), stopped]);
+        const view = await unlessAborted(refreshLater(admin, flags, quit.signal), quit.signal);
         if (view !== null) sections = formatSections(view);
         status = `${clockTime()}, sorted by ${flags.sort}`;
       } catch (error) {
