@@ -38,7 +38,7 @@ interface Range {
  * Differences from an embedded database:
  * - Other clients can write concurrently, and there are no snapshots. An iterator reads pages, and only each
  *   page is consistent.
- * - A batch has at most 4,096 operations.
+ * - A batch is one atomic write, and has its size limits (docs/limits.md).
  * - `clear()` without a limit deletes shard by shard, not atomically.
  * - Expiry and `getSync()` are not supported.
  *

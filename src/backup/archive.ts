@@ -22,7 +22,7 @@ import {
  *     archive/CLUSTER-KEYSPACE/chunks/REVISION.SHA256
  *
  * A chunk belongs to one segment, so pruning never removes a file that a newer segment is about to use.
- * Segments may overlap, for example if two archivers ran at once.
+ * Segments may overlap, for example if two archivers ran concurrently.
  */
 const archiveFolder = 'archive';
 

@@ -41,8 +41,9 @@ export class Archiver {
   readonly #cluster: BackupCluster;
   readonly #target: BackupTarget;
   readonly #options: ArchiverOptions;
-  /** Indexed by keyspace id, like the cuts of the newest backup. */
+  /** The archived keyspaces, by keyspace id. */
   readonly #keyspaces = new Map<number, ArchivedKeyspace>();
+  /** The cuts of the newest backup, by keyspace id. */
   readonly #cuts = new Map<number, Cut>();
   readonly #loops: Promise<void>[] = [];
   readonly #stopping = new AbortController();

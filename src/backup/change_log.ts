@@ -7,7 +7,7 @@ import type { ArchivedRangeDeletion, SavedChange } from './change_set.js';
 import { holdRenewalMs, holdTtlMs, requestTimeoutMs, revisionAheadMsMax } from './limits.js';
 import type { Cut } from './manifest.js';
 
-/** The use of a keyspace's change log by backups and by the archiver. */
+/** Backups and the archiver use these helpers to hold and read the change log of a keyspace. */
 
 const timeout = { timeoutMs: requestTimeoutMs };
 

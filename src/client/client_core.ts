@@ -2,7 +2,7 @@ import { encodeKey, inRange, type KeySpan } from '../base/encoded_key.js';
 import { type Runtime, type TimerHandle, within } from '../base/runtime.js';
 import { errorMessage } from '../base/thrown.js';
 import type { Keyspace } from '../gen/skerry/v1/meta.js';
-import { SkerryError } from './errors.js';
+import { abortedError, SkerryError } from './errors.js';
 import { readyWaitMs, timeoutMsDefault } from './limits.js';
 import { wheelTickMs, placementCallTimeoutMs } from '../base/limits.js';
 import type { Operation, WriteOperation } from './router/operation.js';
@@ -236,7 +236,7 @@ export class ClientCore implements RouterPort, TransactionPort {
   followSignal(operation: Operation, signal: AbortSignal): void {
     if (signal.aborted) {
       operation.state = 'done';
-      operation.reject(new SkerryError('ABORTED', 'aborted by the caller', { cause: signal.reason }));
+      operation.reject(abortedError(signal.reason));
       return;
     }
     this.#signals.register(operation, signal);

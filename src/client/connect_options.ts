@@ -31,8 +31,8 @@ export interface ConnectOptions extends ClusterOptions {
    */
   readonly waitingOps?: number | undefined;
   /**
-   * By default, an operation fails at once with CLIENT_OVERLOADED if calls have been arriving faster than the
-   * stores serve them for a fifth of its timeout, and those queued before it are expected to use up that
+   * By default, an operation fails immediately with CLIENT_OVERLOADED if calls have been arriving faster than
+   * the stores serve them for a fifth of its timeout, and those queued before it are expected to use up that
    * timeout. If this is false, operations always wait until their deadline.
    */
   readonly shedLoad?: boolean | undefined;

@@ -80,6 +80,15 @@ export function invalidArgument(field: string, reason: string, message: string):
   return new SkerryError('INVALID_ARGUMENT', message, { details: { field, reason } });
 }
 
+/** Creates the error for a call whose signal was aborted. `cause` is the reason of the signal. */
+export function abortedError(cause: unknown): SkerryError {
+  return new SkerryError('ABORTED', 'aborted by the caller', { cause });
+}
+
+export function closedError(): SkerryError {
+  return new SkerryError('CLIENT_CLOSED', 'the client was closed');
+}
+
 /** Flattens the detail of an error reply into a record for SkerryError.details. */
 export function flattenDetails(reply: ErrorReply): Record<string, unknown> {
   return reply.detail === undefined ? {} : { kind: reply.detail.$case, ...reply.detail.value };

@@ -20,7 +20,10 @@ import { type TracedOperation, tracingChannelName } from './tracing.js';
 export interface SkerryInstrumentationConfig {
   /** If false, the instrumentation does nothing until enable() is called. Default: true. */
   readonly enabled?: boolean;
-  /** If true, only operations within another span get a span, unlike lease renewals. Default: false. */
+  /**
+   * If true, only operations within another span get a span. This omits background work such as lease
+   * renewals. Default: false.
+   */
   readonly requireParentSpan?: boolean;
   /** If true, `db.query.text` has the keys of each operation. Values are never recorded. Default: false. */
   readonly recordKeys?: boolean;

@@ -6,7 +6,7 @@ import { timeRepairAttemptsMax, timeRepairPauseMs } from '../limits.js';
 import { message, print } from '../output.js';
 import { plural } from '../../base/plural.js';
 
-/** `skerry cluster repair-time`. */
+/** `skerry cluster repair-time` repeats the repair until no shard is ahead or its attempts are used up. */
 export function repairTimeCommand(): Command {
   return adminCommand('repair-time')
     .description('set back the shards whose time is ahead of the cluster time; expired entries stay expired')

@@ -61,7 +61,7 @@ async function printReport(view: SalvageView): Promise<void> {
   if (undetermined > 0) {
     message(
       `warning: ${plural(undetermined, 'transaction was', 'transactions were')} ` +
-        'rolled back because their primary shard is incomplete',
+        'rolled back because the primary shard is incomplete',
     );
   }
   const count = (status: string): number => view.ranges.filter((range) => range.status === status).length;

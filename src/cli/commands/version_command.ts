@@ -36,7 +36,7 @@ function printVersion(view: VersionView): Promise<void> {
   return print(view, [`cluster version ${title}`, ...view.blockers.map((line) => `  ${line}`), ''].join('\n'));
 }
 
-/** `skerry cluster version`, with `hold` and `release`. */
+/** `skerry cluster version` shows the cluster version, and its subcommands hold and release it. */
 export function versionCommand(): Command {
   const hold = adminCommand('hold')
     .description('keep the current cluster version, so that upgraded servers can be rolled back')

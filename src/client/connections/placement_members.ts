@@ -7,7 +7,7 @@ import type { Dial, Headers, RpcChannel, RpcMethod, RpcStream, StreamHandlers } 
 import { RpcError } from '../../rpc/channel.js';
 import { backoffMs } from '../../base/backoff.js';
 import { MemberRotation } from '../../rpc/member_rotation.js';
-import { SkerryError, withKeyspaceName } from '../errors.js';
+import { closedError, SkerryError, withKeyspaceName } from '../errors.js';
 import { memberConnectMs, retryDelays } from '../limits.js';
 import { placementCallTimeoutMs } from '../../base/limits.js';
 import { classifyFailure, retryTable, toSkerryError } from '../router/retry_table.js';
@@ -110,7 +110,7 @@ export class PlacementMembers {
       [mismatch, hasOwnResponse] = [null, false];
       await sleep(this.#runtime, backoffMs(failures, retryDelays, this.#runtime.random()));
     }
-    if (this.#closed) throw new SkerryError('CLIENT_CLOSED', 'the client was closed');
+    if (this.#closed) throw closedError();
     throw unavailable(this.addresses, reasons);
   }
 

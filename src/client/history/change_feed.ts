@@ -56,7 +56,7 @@ export class ChangeFeed {
   /** Null until a feed that starts now has chosen its revision. */
   #position: FeedPosition | null;
 
-  /** @throws SkerryError INVALID_ARGUMENT if the cursor is not one of this feed */
+  /** @throws SkerryError INVALID_ARGUMENT if the cursor does not belong to this feed */
   constructor(core: ClientCore, request: FeedRequest, snapshots: Set<ReadSnapshot>) {
     const { selection, after, withSnapshot, timeoutMs, signal } = request;
     this.#core = core;

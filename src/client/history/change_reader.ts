@@ -3,7 +3,7 @@ import { sleep } from '../../base/runtime.js';
 import type { ChangeRecord, HistoryResult } from '../../gen/skerry/v1/history.js';
 import { asBuffer } from '../../wire/generated_messages.js';
 import type { ClientCore } from '../client_core.js';
-import { SkerryError } from '../errors.js';
+import { abortedError } from '../errors.js';
 import { callShard, divideByShards, isTransient, noKey, spanFrom } from './history_calls.js';
 import * as limits from './limits.js';
 
@@ -22,7 +22,7 @@ export interface LogBatch {
   readonly resolved: number;
 }
 
-/** A key span, and the revision up to which their changes have been delivered. */
+/** A key span, and the revision up to which its changes have been delivered. */
 export interface SpanPosition extends KeySpan {
   readonly after: number;
 }
@@ -108,8 +108,7 @@ export class ChangeReader {
   /** Yields a batch whenever there are changes or the resolved revision has advanced. */
   async *batches(): AsyncGenerator<LogBatch, void, undefined> {
     const { signal, upTo } = this.#options;
-    const abort = (): void =>
-      this.#fail(new SkerryError('ABORTED', 'aborted by the caller', { cause: signal?.reason }));
+    const abort = (): void => this.#fail(abortedError(signal?.reason));
     if (signal?.aborted === true) abort();
     signal?.addEventListener('abort', abort);
     try {

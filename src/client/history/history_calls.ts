@@ -46,7 +46,7 @@ export async function callShard(
   }).catch(explainOldStore);
 }
 
-/** Sends a request to one store. It fails at once if the store is unreachable. */
+/** Sends a request to one store. It fails immediately if the store is unreachable. */
 export async function callStore(
   core: ClientCore,
   storeId: number,

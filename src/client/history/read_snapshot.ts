@@ -15,8 +15,9 @@ import {
   highest,
   isTransient,
   noKey,
+  type Selection,
+  spanFrom,
 } from './history_calls.js';
-import { type Selection, spanFrom } from './history_calls.js';
 import { snapshotRetryDelays, snapshotStoreTimeoutMs, snapshotUnusedMsMax, slowStoreWaitMs } from './limits.js';
 
 export interface SnapshotScan extends Selection {
@@ -201,7 +202,7 @@ export class ReadSnapshot {
   }
 
   /** Releases the snapshot. A store that cannot be reached releases its part after an idle timeout. */
-  async close(reason = closedError()): Promise<void> {
+  async close(reason = snapshotClosedError()): Promise<void> {
     if (this.#closeReason !== null) return;
     this.#closeReason = reason;
     this.#renewal?.cancel();
@@ -276,6 +277,6 @@ function snapshotLostError(reason: string): SkerryError {
   return new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'SNAPSHOT_LOST' } });
 }
 
-function closedError(): SkerryError {
+function snapshotClosedError(): SkerryError {
   return new SkerryError('FAILED_PRECONDITION', 'the snapshot was closed', { details: { reason: 'SNAPSHOT_CLOSED' } });
 }

@@ -1,7 +1,7 @@
 import { toMapKey } from '../../base/encoded_key.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import { validateWholeNumber } from '../arguments.js';
-import { invalidArgument, SkerryError } from '../errors.js';
+import { closedError, invalidArgument, SkerryError } from '../errors.js';
 import {
   leaseEarlyRenewalEntriesMin,
   leaseEntriesMax,
@@ -13,7 +13,6 @@ import {
 } from '../limits.js';
 import type { SkerryClient } from '../skerry_client.js';
 import type { ClientMutation } from '../mutations.js';
-import { closedError } from '../router/operation_errors.js';
 
 /** A reading of both clocks. The monotonic clock stops during a suspend, and the wall clock can be set. */
 interface ClockReading {

@@ -3,7 +3,7 @@ import { backoffMs } from '../../base/backoff.js';
 import { randomInt, sleep } from '../../base/runtime.js';
 import { Signals } from '../abort_signals.js';
 import { checkOptionNames, noOptions, validateTimeoutMs, type OperationOptions } from '../arguments.js';
-import { SkerryError } from '../errors.js';
+import { abortedError, SkerryError } from '../errors.js';
 import { Atomic, type Held } from '../kv/atomic.js';
 import { codecs } from '../kv/codecs.js';
 import { noEntry, type Revision, type Scope } from '../kv/entry.js';
@@ -78,7 +78,7 @@ export interface Term extends Held {
 
 export const lockRecords: ValueCodec = new ValueCodec(codecs.json, null);
 const wholeLocks = KeyCodec.whole.locks;
-const signals = new Signals<Candidate>((candidate, reason) => candidate.stop(abortedBy(reason)));
+const signals = new Signals<Candidate>((candidate, reason) => candidate.stop(abortedError(reason)));
 
 /**
  * Acquires a lock. Resolves with null if the lock is unavailable and the caller does not wait.
@@ -101,7 +101,7 @@ export async function takeLock(scope: Scope, name: Key, options: LockOptions = n
     waitTimeoutMs === undefined
       ? null
       : scope.runtime.after(validateTimeoutMs(waitTimeoutMs), () => candidate.stop(lockTimeoutError(name)));
-  if (signal?.aborted === true) candidate.stop(abortedBy(signal.reason));
+  if (signal?.aborted === true) candidate.stop(abortedError(signal.reason));
   else if (signal !== undefined) signals.register(candidate, signal);
   const run = async (): Promise<Lock | null> => {
     try {
@@ -139,10 +139,6 @@ export async function* terms(
       await lock.release();
     }
   }
-}
-
-function abortedBy(reason: unknown): SkerryError {
-  return new SkerryError('ABORTED', 'aborted by the caller', { cause: reason });
 }
 
 function lockTimeoutError(name: Key): SkerryError {

@@ -9,7 +9,7 @@ import {
   validateWholeNumber,
   writeOptionNames,
 } from '../arguments.js';
-import { invalidArgument, SkerryError } from '../errors.js';
+import { closedError, invalidArgument } from '../errors.js';
 import type { Scope } from '../kv/entry.js';
 import { type Key, type KeyPart, toParts } from '../kv/key_codec.js';
 import * as limits from './limits.js';
@@ -142,7 +142,7 @@ export class Queue<T = unknown> {
       },
       warn: notify,
     });
-    if (this.#scope.leases.isClosed) throw new SkerryError('CLIENT_CLOSED', 'the client was closed');
+    if (this.#scope.leases.isClosed) throw closedError();
     consumers.add(consumer);
     const done = consumer.run().finally(() => consumers.delete(consumer));
     const stop = (): Promise<void> => {

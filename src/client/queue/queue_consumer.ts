@@ -1,7 +1,7 @@
 import { backoffMs } from '../../base/backoff.js';
 import { type Runtime, sleep } from '../../base/runtime.js';
 import type { DecodedRow } from '../../wire/row_codec.js';
-import { SkerryError, type SkerryErrorCode } from '../errors.js';
+import { closedError, SkerryError, type SkerryErrorCode } from '../errors.js';
 import type { ClientMutation } from '../mutations.js';
 import type { SkerryClient } from '../skerry_client.js';
 import { ClaimSpread } from './claim_spread.js';
@@ -114,7 +114,7 @@ export class QueueConsumer<M> {
   abort(): void {
     this.#isAborted = true;
     this.stop();
-    for (const lease of this.#deliveries) lease.abort(new SkerryError('CLIENT_CLOSED', 'the client was closed'));
+    for (const lease of this.#deliveries) lease.abort(closedError());
   }
 
   /** Stops claiming messages, and makes run() reject. The running handlers continue. */

@@ -146,10 +146,6 @@ export function busyError(operation: Operation, { limit, retryAfterMs }: Overloa
   return withoutStack(() => new SkerryError('SERVER_BUSY', message, { retryable: true, details }));
 }
 
-export function closedError(): SkerryError {
-  return new SkerryError('CLIENT_CLOSED', 'the client was closed');
-}
-
 /** The error for a write that is not sent, because too many abandoned writes to its shard may still apply. */
 export function blockedError(): SkerryError {
   const message =

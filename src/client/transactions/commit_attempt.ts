@@ -31,7 +31,7 @@ import {
 } from './steps.js';
 
 export type AttemptOutcome =
-  | { readonly kind: 'answered'; readonly result: WriteResult }
+  | { readonly kind: 'completed'; readonly result: WriteResult }
   | { readonly kind: 'failed'; readonly error: SkerryError }
   /** The attempt had no effect. If the primary rejected the commit as late, `clock` is its revision. */
   | { readonly kind: 'retry'; readonly clock: number };
@@ -141,7 +141,10 @@ export class CommitAttempt {
     return rejected;
   }
 
-  /** Runs all steps at once, or a few at a time for a large write. Throws the first error after all end. */
+  /**
+   * Runs all steps concurrently, or a few at a time for a large write. It throws the first error after the
+   * started steps have finished.
+   */
   async #forEach<T>(items: readonly T[], send: (item: T) => Promise<void>): Promise<void> {
     if (this.#content.isLarge === true) return forEachBounded(items, largePreparesMax, send);
     const failed = (await Promise.allSettled(items.map(send))).find((one) => one.status === 'rejected');
@@ -291,7 +294,7 @@ export class CommitAttempt {
 }
 
 function applied(revision: number, findings: readonly MutationResult[]): AttemptOutcome {
-  return { kind: 'answered', result: { applied: true, current: null, revision, failedChecks: [], findings } };
+  return { kind: 'completed', result: { applied: true, current: null, revision, failedChecks: [], findings } };
 }
 
 /** Builds the outcome for failed checks, a failed compare-and-swap or a changed range. */
@@ -300,7 +303,7 @@ function conflict(rejected: readonly PartResult[]): AttemptOutcome {
     .flatMap(({ part, result }) => result.failedChecks.flatMap((at) => part.checkIndexes[at] ?? []))
     .sort((a, b) => a - b);
   const current = rejected.find(({ result }) => result.current !== null)?.result.current ?? null;
-  return { kind: 'answered', result: { applied: false, current, revision: 0, failedChecks, findings: [] } };
+  return { kind: 'completed', result: { applied: false, current, revision: 0, failedChecks, findings: [] } };
 }
 
 /** Decides whether to retry after an error that left nothing applied. */

@@ -1,5 +1,5 @@
-import { keyAfter } from '../../base/encoded_key.js';
-import type { KeySpan } from '../../base/encoded_key.js';
+import { keyAfter, type KeySpan } from '../../base/encoded_key.js';
+import type { FootprintRange } from '../../base/footprint.js';
 import {
   keyBytesMax,
   lockedRangesMax,
@@ -15,6 +15,10 @@ import type { TransactionPort } from './steps.js';
 /** A span of encoded keys. In a hash keyspace, it contains only the user keys with `prefix`. */
 export interface PrefixedSpan extends KeySpan {
   readonly prefix: Buffer;
+}
+
+export function toFootprintRange({ startKey, endKey, prefix }: PrefixedSpan): FootprintRange {
+  return { start: startKey.toString('latin1'), end: endKey.toString('latin1'), prefix: prefix.toString('latin1') };
 }
 
 /** The ranges that a transaction has read. They are locked and validated before anything is prepared. */

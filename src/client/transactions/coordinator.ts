@@ -5,7 +5,7 @@ import { SkerryError } from '../errors.js';
 import { conflictsBeforeReserving, lockDelays } from '../limits.js';
 import type { WriteOperation } from '../router/operation.js';
 import { type AttemptOutcome, CommitAttempt } from './commit_attempt.js';
-import { planCommit, type WriteContent } from './commit_plan.js';
+import { planCommit, toFootprintRange, type WriteContent } from './commit_plan.js';
 import type { LockReleaser } from './lock_releaser.js';
 import { Reservation } from './reservation.js';
 import type { TransactionPort } from './steps.js';
@@ -56,7 +56,7 @@ export class Coordinator {
       return;
     }
     this.#releaseReservation();
-    if (outcome.kind === 'answered' && !write.done) write.resolve(outcome.result);
+    if (outcome.kind === 'completed' && !write.done) write.resolve(outcome.result);
     this.#port.finishWrite(write, outcome.kind === 'failed' ? outcome.error : undefined);
   }
 
@@ -93,11 +93,7 @@ export class Coordinator {
     const { mutations, checks, rangeLocks } = this.#content;
     const toMapKey = ({ key }: { readonly key: Buffer }): string => this.#port.encodedKey(key).toString('latin1');
     const writes = new Set(mutations.map(toMapKey));
-    const ranges = rangeLocks?.spans.map(({ startKey, endKey, prefix }) => ({
-      start: startKey.toString('latin1'),
-      end: endKey.toString('latin1'),
-      prefix: prefix.toString('latin1'),
-    }));
+    const ranges = rangeLocks?.spans.map(toFootprintRange);
     return { reads: new Set([...writes, ...checks.map(toMapKey)]), ranges: ranges ?? [], writes };
   }
 }

@@ -2,7 +2,7 @@ import type { Footprint } from '../../base/footprint.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import { Claim, WaitQueue } from '../../base/wait_queue.js';
 import { Signals } from '../abort_signals.js';
-import { SkerryError } from '../errors.js';
+import { abortedError, closedError, SkerryError } from '../errors.js';
 import { localQueueCheckMs, localHoldMsMax, waitingTransactionsMax } from '../limits.js';
 import type { BatchContext } from '../router/batch.js';
 
@@ -82,7 +82,7 @@ export class LocalQueue {
   }
 
   close(): void {
-    const error = new SkerryError('CLIENT_CLOSED', 'the client was closed');
+    const error = closedError();
     for (const waiter of [...this.#waiters].reverse()) this.#fail(waiter, error);
   }
 
@@ -109,8 +109,4 @@ export class LocalQueue {
 export function contentionError(): SkerryError {
   const message = 'the transaction timed out because other writes kept changing its keys: raise timeoutMs';
   return new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true });
-}
-
-function abortedError(cause: unknown): SkerryError {
-  return new SkerryError('ABORTED', 'aborted by the caller', { cause });
 }

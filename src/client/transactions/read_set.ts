@@ -6,7 +6,7 @@ import { invalidArgument, type SkerryError } from '../errors.js';
 import { transactionKeysMax, transactionRangesMax, transactionReadBytesMax } from '../limits.js';
 import { type BatchContext, batchGet, toBatchItem } from '../router/batch.js';
 import { getOperation } from '../router/repeatable_operations.js';
-import type { PrefixedSpan } from './commit_plan.js';
+import { type PrefixedSpan, toFootprintRange } from './commit_plan.js';
 import { CountedRange, type RangeRead } from './range_reads.js';
 import type { CachedShard } from '../router/shard_cache.js';
 
@@ -100,7 +100,7 @@ export class ReadSet {
 
   /** With `whole`, the result includes the parts of ranges that a scan has not reached. */
   footprintRanges(whole: boolean): FootprintRange[] {
-    return this.ranges.flatMap(({ requested, covered }) => footprintRange(whole ? requested : covered) ?? []);
+    return this.ranges.flatMap(({ requested, covered }) => (whole ? requested : covered) ?? []).map(toFootprintRange);
   }
 
   /**
@@ -156,12 +156,6 @@ async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promis
     found.set(key.toString('latin1'), decodeRow(Buffer.from(row)));
   }
   return keys.map((key) => found.get(key.toString('latin1')) ?? null);
-}
-
-function footprintRange(span: PrefixedSpan | null): FootprintRange | null {
-  if (span === null) return null;
-  const { startKey, endKey, prefix } = span;
-  return { start: startKey.toString('latin1'), end: endKey.toString('latin1'), prefix: prefix.toString('latin1') };
 }
 
 function tooManyReads(limit: string): SkerryError {

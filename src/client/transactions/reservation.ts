@@ -36,7 +36,7 @@ interface ShardFootprint {
 export class Reservation {
   readonly #port: TransactionPort;
   readonly #id: TransactionId;
-  /** The routing keys of the shards that were asked. */
+  /** The routing keys of the shards to which a request was sent. */
   readonly #contactedKeys: Buffer[] = [];
   /** True if the footprint is a single key. */
   readonly isForOneKey: boolean;
@@ -51,7 +51,7 @@ export class Reservation {
   }
 
   /**
-   * Waits until all shards have granted the footprint. Returns null if the stores do not offer that.
+   * Waits until all shards have granted the footprint. Returns null if reservations are unavailable.
    * @throws SkerryError
    */
   static async acquire(

@@ -3,7 +3,7 @@ import { keyAfter, type KeySpan, toMapKey } from '../../base/encoded_key.js';
 import { parseBounds, checkRange, type KeyLike, validateKey, type UserKeyRange } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import type { Signals } from '../abort_signals.js';
-import { invalidArgument, SkerryError } from '../errors.js';
+import { abortedError, invalidArgument, SkerryError } from '../errors.js';
 import { watchKeysMax, watchReadsMax } from '../limits.js';
 import { encodedRange } from '../router/range_scan.js';
 import type { WatchFeed } from './watch_feed.js';
@@ -84,7 +84,7 @@ export class Watch implements AsyncIterableIterator<readonly KeyChange[], undefi
   }
 
   abort(reason: unknown): void {
-    this.fail(new SkerryError('ABORTED', 'aborted by the caller', { cause: reason }));
+    this.fail(abortedError(reason));
   }
 
   next(): Promise<Next> {

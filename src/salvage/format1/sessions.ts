@@ -64,19 +64,16 @@ export class Format1Sessions {
         droppedUpTo = Math.max(droppedUpTo, sessionId);
         continue;
       }
-      const [ours, otherSessions] = [
-        withoutPart(this.#sessions.get(sessionId)),
-        withoutPart(source.#sessions.get(sessionId)),
-      ];
-      const higher = Math.max(ours.ackedBelow, otherSessions.ackedBelow);
-      const fromBoundary = (otherSessions.ackedBelow === higher) === isSourceAbove;
+      const [ours, theirs] = [withoutPart(this.#sessions.get(sessionId)), withoutPart(source.#sessions.get(sessionId))];
+      const higher = Math.max(ours.ackedBelow, theirs.ackedBelow);
+      const fromBoundary = (theirs.ackedBelow === higher) === isSourceAbove;
       rows.set(sessionId, {
-        ackedBelow: Math.min(ours.ackedBelow, otherSessions.ackedBelow),
-        applied: union(ours.applied, otherSessions.applied),
-        refused: union(ours.refused, otherSessions.refused),
+        ackedBelow: Math.min(ours.ackedBelow, theirs.ackedBelow),
+        applied: union(ours.applied, theirs.applied),
+        refused: union(ours.refused, theirs.refused),
         lastIndex: source.#sessions.has(sessionId) ? index : ours.lastIndex,
         part: { boundary, fromBoundary, ackedBelow: higher, mergedAt: index },
-        droppedBefore: ours.droppedBefore || otherSessions.droppedBefore,
+        droppedBefore: ours.droppedBefore || theirs.droppedBefore,
       });
     }
     return new Format1Sessions(rows, droppedUpTo);

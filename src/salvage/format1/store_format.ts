@@ -26,7 +26,7 @@ const firstRevision = 1;
  * are handled here.
  */
 export class Format1Store implements StoreFormat {
-  /** By shard id. */
+  /** The session tables, by shard id. */
   readonly #sessions = new Map<number, Format1Sessions>();
 
   async loadSessions(engine: Engine, shardId: number): Promise<SessionTable> {
