@@ -1,4 +1,3 @@
-import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { Registry } from 'prom-client';
 import type { BucketCounts } from '../src/base/bucket_counts.js';
 import type { CacheStats } from '../src/engine/engine.js';
@@ -11,6 +10,7 @@ import {
   createMeter,
 } from '../src/transport/port/metrics.js';
 import type { StreamTransport } from '../src/transport/stream_transport.js';
+import { EventLoopLag } from './event_loop_lag.js';
 import type { Store } from './store.js';
 
 /**
@@ -231,11 +231,10 @@ function requestMetrics({ counter, histogram }: Meter, { kv: { meter }, activity
 }
 
 function eventLoopLag({ gauge }: Meter): void {
-  const delays = monitorEventLoopDelay({ resolution: 10 });
-  delays.enable();
+  const lag = new EventLoopLag();
   const read = (): LabelledValues => {
-    const found = [50, 99, 100].map((of) => [{ quantile: `${of / 100}` }, delays.percentile(of) / 1e9] as const);
-    delays.reset();
+    const found = [50, 99, 100].map((of) => [{ quantile: `${of / 100}` }, lag.percentileUs(of) / 1e6] as const);
+    lag.reset();
     return found;
   };
   gauge('event_loop_lag_seconds', 'Event loop delay since the last scrape.', read, ['quantile']);

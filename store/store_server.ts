@@ -1,5 +1,4 @@
 import { uptime } from 'node:os';
-import { monitorEventLoopDelay } from 'node:perf_hooks';
 import type { AuthResult, Credentials } from '../src/access/authenticator.js';
 import { initialClusterVersion } from '../src/base/cluster_version.js';
 import { ConfigError } from '../src/base/config_schema.js';
@@ -17,6 +16,7 @@ import { dialGrpc } from '../src/rpc/grpc_channel.js';
 import { type GrpcServer, startGrpcServer } from '../src/transport/port/grpc_server.js';
 import { PortListener } from '../src/transport/port/port_listener.js';
 import { TcpTransport } from '../src/transport/frames/tcp_transport.js';
+import { EventLoopLag } from './event_loop_lag.js';
 import { ClientStreams } from './kv/client_streams.js';
 import { StoreDirectory, StoreDirectoryError } from './store_directory.js';
 import { kvGrpcService } from './kv/kv_grpc.js';
@@ -278,15 +278,12 @@ function processUsage(): { cpuUs: number; residentBytes: number } {
   return { cpuUs: user + system, residentBytes: process.memoryUsage.rss() };
 }
 
-/** Node.js measures the time between two timers, so an idle event loop reports this value as its delay. */
-const lagResolutionMs = 20;
-
+/** Returns a function that reads the 99th percentile of the event loop lag since its last call. */
 function eventLoopLag(): () => number {
-  const delays = monitorEventLoopDelay({ resolution: lagResolutionMs });
-  delays.enable();
+  const lag = new EventLoopLag();
   return () => {
-    const lagUs = delays.percentile(99) / 1e3 - lagResolutionMs * 1e3;
-    delays.reset();
-    return Math.max(0, Math.round(lagUs));
+    const lagUs = lag.percentileUs(99);
+    lag.reset();
+    return lagUs;
   };
 }

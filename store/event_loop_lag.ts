@@ -1,0 +1,25 @@
+import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
+
+/** Node.js records the time between two timers, so an idle event loop shows this interval as its delay. */
+const sampleIntervalMs = 20;
+
+type Delays = Pick<IntervalHistogram, 'enable' | 'percentile' | 'reset'>;
+
+/** Measures how late the timers of this thread run. */
+export class EventLoopLag {
+  readonly #delays: Delays;
+
+  constructor(monitor: (options: { resolution: number }) => Delays = monitorEventLoopDelay) {
+    this.#delays = monitor({ resolution: sampleIntervalMs });
+    this.#delays.enable();
+  }
+
+  /** Returns a percentile of the lag since the last reset(), in microseconds. */
+  percentileUs(percentile: number): number {
+    return Math.max(0, Math.round(this.#delays.percentile(percentile) / 1e3 - sampleIntervalMs * 1e3));
+  }
+
+  reset(): void {
+    this.#delays.reset();
+  }
+}
