@@ -74,7 +74,7 @@ export class TlsFiles {
   readonly #unusable: (problem: string) => void;
   #material: TlsMaterial;
   #checkedAtMs: number;
-  #problem = '';
+  #problems: readonly string[] = [];
 
   /** `unusable` is called once for each problem that prevents a reload. @throws TlsFilesError */
   constructor(
@@ -96,17 +96,10 @@ export class TlsFiles {
     const nowMs = this.#runtime.nowMs();
     if (nowMs - this.#checkedAtMs < reloadIntervalMs) return this.#material;
     this.#checkedAtMs = nowMs;
-    try {
-      const options = read(this.#sources);
-      const { ca, cert, key } = this.#material.options;
-      if (options.ca !== ca || options.cert !== cert || options.key !== key) this.#material = loadMaterial(options);
-      this.#readRevoked();
-      this.#problem = '';
-    } catch (error) {
-      if (!(error instanceof TlsFilesError)) throw error;
-      if (error.message !== this.#problem) this.#unusable(error.message);
-      this.#problem = error.message;
-    }
+    // A revocation is urgent, so it does not wait until the other files can be loaded.
+    const problems = [...tryLoad(() => this.#reloadMaterial()), ...tryLoad(() => this.#readRevoked())];
+    for (const problem of problems) if (!this.#problems.includes(problem)) this.#unusable(problem);
+    this.#problems = problems;
     return this.#material;
   }
 
@@ -122,6 +115,12 @@ export class TlsFiles {
     return validity.untilMs - this.#runtime.wallMs() < (validity.untilMs - validity.fromMs) * overdueShare;
   }
 
+  #reloadMaterial(): void {
+    const options = read(this.#sources);
+    const { ca, cert, key } = this.#material.options;
+    if (options.ca !== ca || options.cert !== cert || options.key !== key) this.#material = loadMaterial(options);
+  }
+
   #readRevoked(): void {
     const text = readPem('revoked', this.#sources.revoked) ?? '';
     if (text === this.#revokedText) return;
@@ -131,6 +130,17 @@ export class TlsFiles {
       throw new TlsFilesError(`cannot read a revoked certificate: ${errorMessage(error)}`);
     }
     this.#revokedText = text;
+  }
+}
+
+/** Returns the problem that prevented `load` from using the files, or an empty list. */
+function tryLoad(load: () => void): string[] {
+  try {
+    load();
+    return [];
+  } catch (error) {
+    if (!(error instanceof TlsFilesError)) throw error;
+    return [error.message];
   }
 }
 

@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { cp, readFile, rename, writeFile } from 'node:fs/promises';
 import type { AddressInfo } from 'node:net';
@@ -48,6 +49,36 @@ t.test('changed files are loaded once the certificate and the key match', async 
   t.not(after, before);
   world.nowMs += 1_000;
   t.equal(world.files.current(), after, 'nothing has changed since');
+});
+
+t.test('a revocation takes effect while the own certificate cannot be loaded', async (t) => {
+  const at = join(directory, 'revoked');
+  await cp(first, at, { recursive: true });
+  const sources = { ...certificatePaths(at, 'store'), revoked: join(at, 'list.pem') };
+  await writeFile(sources.revoked, '');
+  let nowMs = 0;
+  const problems: string[] = [];
+  const files = new TlsFiles(sources, { ...runtime, nowMs: () => nowMs }, (problem) => problems.push(problem));
+  const reload = (): void => {
+    nowMs += 1_000;
+    files.current();
+  };
+
+  const leaked = await readFile(certificatePaths(at, 'placement').cert);
+  await cp(certificatePaths(second, 'store').key, sources.key);
+  await writeFile(sources.revoked, leaked);
+  reload();
+  t.ok(files.revoked.has(new X509Certificate(leaked)));
+
+  await writeFile(sources.revoked, '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n');
+  reload();
+  reload();
+  t.match(
+    problems,
+    { length: 2, 0: /cannot load the certificate/, 1: /cannot read a revoked/ },
+    'each is reported once',
+  );
+  t.ok(files.revoked.has(new X509Certificate(leaked)), 'the last valid list stays in use');
 });
 
 t.test('a certificate that is about to expire is reported until it is renewed', async (t) => {
