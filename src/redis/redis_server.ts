@@ -187,7 +187,7 @@ export class RedisServer {
       ...publishingWithin(channels, peers),
       ...keyspaceCommandsWithin(() => frontend),
     };
-    this.#waiters = new BlockedClients(client, queues, runtime);
+    this.#waiters = new BlockedClients(client, queues, runtime, logger);
     const scripts = new Scripts(client, this.#threads, runtime, logger, known);
     const frontend: Frontend = {
       runtime,

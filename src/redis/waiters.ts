@@ -1,4 +1,5 @@
 import { toMapKey } from '../base/encoded_key.js';
+import type { Logger } from '../base/logger.js';
 import type { Runtime, TimerHandle } from '../base/runtime.js';
 import type { SkerryClient } from '../client/index.js';
 import type { Waiting } from './commands/command.js';
@@ -54,16 +55,18 @@ export class BlockedClients {
   readonly #client: SkerryClient;
   readonly #queues: SlotQueues;
   readonly #runtime: Runtime;
+  readonly #logger: Logger;
   /** Keyed by the row key in latin1. */
   readonly #awaitedKeys = new Map<string, AwaitedKey>();
   /** The number of blocked clients. */
   count = 0;
   #isClosed = false;
 
-  constructor(client: SkerryClient, queues: SlotQueues, runtime: Runtime) {
+  constructor(client: SkerryClient, queues: SlotQueues, runtime: Runtime, logger: Logger) {
     this.#client = client;
     this.#queues = queues;
     this.#runtime = runtime;
+    this.#logger = logger;
   }
 
   /**
@@ -165,7 +168,12 @@ export class BlockedClients {
       await giveBack(keys, reply, args);
       return null;
     };
-    this.#queues.submit({ keys: [], slots, database, run, settle: () => undefined });
+    const settle = (outcome: Reply): void => {
+      if (!(outcome instanceof RedisError)) return;
+      const message = 'failed to put back an element that was popped for a disconnected client; it may be lost';
+      this.#logger.error({ err: outcome, database }, message);
+    };
+    this.#queues.submit({ keys: [], slots, database, run, settle });
   }
 
   async #take(keys: Keys, waiter: Waiter, isFirst: boolean): Promise<Reply> {

@@ -47,6 +47,7 @@ export function serveRedis(
 export async function queuesFor(
   t: Test,
   seen = (client: SkerryClient): SkerryClient => client,
+  logger = silentLogger,
 ): Promise<{ readonly queues: SlotQueues; readonly waiters: BlockedClients; readonly client: SkerryClient }> {
   const cluster = await startCluster();
   const runtime = nodeRuntime();
@@ -56,7 +57,7 @@ export async function queuesFor(
     await cluster.stop();
   });
   const queues = new SlotQueues({ client: seen(client), runtime, clusterVersion, discard: () => undefined });
-  return { client, queues, waiters: new BlockedClients(client, queues, runtime) };
+  return { client, queues, waiters: new BlockedClients(client, queues, runtime, logger) };
 }
 
 /** Starts an in-process cluster whose first stores serve Redis, and waits until they discover each other. */

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict';
 import type { Redis } from 'ioredis';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import type { SkerryClient } from '../../src/client/index.js';
+import { silentLogger } from '../../src/base/logger.js';
+import { type SkerryClient, SkerryError } from '../../src/client/index.js';
 import { commands } from '../../src/redis/commands/index.js';
 import { type RedisCommand, extractKeys } from '../../src/redis/commands/command.js';
 import type { Keys } from '../../src/redis/data/keys.js';
@@ -18,6 +19,15 @@ import { WireClient } from './wire_client.js';
 function commandOf(line: string): { readonly command: RedisCommand; readonly args: Request } {
   const [name = '', ...words] = line.split(' ');
   return { command: must(commands[name], name), args: words.map((word) => Buffer.from(word)) };
+}
+
+function withTransaction(client: SkerryClient, transaction: SkerryClient['transaction']): SkerryClient {
+  return new Proxy(client, {
+    get: (target, name) => {
+      const found: unknown = name === 'transaction' ? transaction : Reflect.get(target, name, target);
+      return typeof found === 'function' ? (found.bind(target) as unknown) : found;
+    },
+  });
 }
 
 /** Resolves once the store has `count` blocked clients. */
@@ -103,12 +113,7 @@ t.test('puts an element back if its client disconnects while it is being taken',
         leave();
         return result;
       }, options);
-    return new Proxy(client, {
-      get: (target, name) => {
-        const found: unknown = name === 'transaction' ? transaction : Reflect.get(target, name, target);
-        return typeof found === 'function' ? (found.bind(target) as unknown) : found;
-      },
-    });
+    return withTransaction(client, transaction);
   });
   const run = (line: string): Promise<Reply> => {
     const { command, args } = commandOf(line);
@@ -131,6 +136,34 @@ t.test('puts an element back if its client disconnects while it is being taken',
     t.notSame(await run(look), before, `${pop} has taken something`);
     t.same(await run(look), before);
   }
+});
+
+t.test('logs an error if an element cannot be put back', async (t) => {
+  let leave = (): void => undefined;
+  let hasLeft = false;
+  const errors: string[] = [];
+  const failAfterLeaving = (client: SkerryClient): SkerryClient =>
+    withTransaction(client, (body, options) => {
+      if (hasLeft) return Promise.reject(new SkerryError('STORE_UNAVAILABLE', 'no store responds'));
+      return client.transaction(async (attempt) => {
+        const result = await body(attempt);
+        leave();
+        return result;
+      }, options);
+    });
+  const logger = { ...silentLogger, error: (_: object, message: string) => void errors.push(message) };
+  const { queues, waiters } = await queuesFor(t, failAfterLeaving, logger);
+  const fill = commandOf('RPUSH jobs one');
+  const run = (keys: Keys): Reply | Promise<Reply> => fill.command.run(keys, fill.args, { authorize: () => undefined });
+  await new Promise((settle) => queues.submit({ keys: [], slots: distinctSlots([Buffer.from('jobs')]), run, settle }));
+  const { command, args } = commandOf('BLPOP jobs 0');
+  const cancel = waiters.wait(must(command.waiting, 'it waits'), args, extractKeys(command, args), () => undefined);
+  leave = (): void => {
+    hasLeft = true;
+    cancel();
+  };
+  await until('the error is logged', () => errors.length > 0);
+  t.match(errors, { length: 1, 0: /failed to put back an element/ });
 });
 
 t.test('on shutdown, an attempt in progress gets its element and all other clients must reconnect', async (t) => {
