@@ -94,13 +94,13 @@ function findRejection(
   neighbour: ShardRecord,
 ): NeighbourRejectionKind | null {
   const { view, sizes, operators } = context;
-  const [ours, otherSessions] = [view.status(shard.shardId), view.status(neighbour.shardId)];
-  if (ours === undefined || otherSessions?.sizeKnown !== true || !isStable(view, neighbour)) return 'unsound';
+  const [ours, theirs] = [view.status(shard.shardId), view.status(neighbour.shardId)];
+  if (ours === undefined || theirs?.sizeKnown !== true || !isStable(view, neighbour)) return 'unsound';
   const blocker = operators.reshapeBlocker(neighbour.shardId, view.nowMs);
   if (blocker !== null) return blocker.kind === 'resting' ? 'resting' : 'busy';
   const staysWhole =
-    isWithinMergeLimit(ours.approximateBytes + otherSessions.approximateBytes, sizes.splitBytes) &&
-    isWithinMergeLimit(ours.approximateKeys + otherSessions.approximateKeys, sizes.splitKeys) &&
+    isWithinMergeLimit(ours.approximateBytes + theirs.approximateBytes, sizes.splitBytes) &&
+    isWithinMergeLimit(ours.approximateKeys + theirs.approximateKeys, sizes.splitKeys) &&
     isWithinMergeLimit(
       view.shardOpsPerSecond(shard.shardId) + view.shardOpsPerSecond(neighbour.shardId),
       sizes.splitWork,
