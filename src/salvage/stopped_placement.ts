@@ -95,16 +95,24 @@ async function replayMembers(all: readonly StoppedMember[], warn: (text: string)
   );
   const decode = source.isFormat1 ? decodeFormat1PlacementEntry : decodePlacementEntry;
   let lastIndex = point.indexIn(log);
-  for await (const { index, type, data } of log.entries(applied.index + 1, log.last.index)) {
-    if (index > lastIndex) break;
-    // Entries after a membership change had a different quorum, so any of them may be committed.
-    if (type !== EntryType.EntryNormal) lastIndex = log.last.index;
-    else for (const command of decode(data)) state.apply(command);
+  let appliedIndex = applied.index;
+  try {
+    for await (const { index, type, data } of log.entries(applied.index + 1, log.last.index)) {
+      if (index > lastIndex) break;
+      // Entries after a membership change had a different quorum, so any of them may be committed.
+      if (type !== EntryType.EntryNormal) lastIndex = log.last.index;
+      else for (const command of decode(data)) state.apply(command);
+      appliedIndex = index;
+    }
+  } catch (error) {
+    // The data of the stores can be salvaged with an older placement state, or with none.
+    const problem = `its Raft log cannot be applied after entry ${appliedIndex}, so its state may be behind`;
+    warn(`${source.path}: ${problem}: ${errorMessage(error)}`);
   }
   if (point.mayBeBehind) {
     warn('a majority of the placement members was not read, so their state may be behind');
   }
-  return { state, index: lastIndex };
+  return { state, index: appliedIndex };
 }
 
 export function getGeneration(state: ClusterState): number {

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import type { SalvageView } from '../../src/cli/commands/store_salvage.js';
+import { StoppedLog } from '../../src/salvage/stopped_log.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { describeFiles, type Entries, readBackup, salvageAndRead } from './support/backups.js';
 import { CrashableCluster, withEngine } from './support/crashed_cluster.js';
@@ -126,6 +127,34 @@ t.test('a store without its engine is skipped, and one without its log is still 
   t.match(warnings, [/is skipped: the file engine\/CURRENT is missing/, /the Raft log cannot be read/]);
   t.match(ranges[0], { status: 'behind', storeId: 2 });
   t.equal(entries['orders']?.['order-007'], orders['order-007']);
+});
+
+t.test('a corrupt entry in the log of a placement member does not prevent the salvage', async (t) => {
+  const damaged = copyOf(placement);
+  const segments = readdirSync(join(damaged, 'raft')).map((name) => join(damaged, 'raft', name));
+  const segment = segments.find((path) => readFileSync(path).includes('service')) ?? '';
+  const bytes = readFileSync(segment);
+  const at = bytes.indexOf('service');
+  writeFileSync(segment, bytes.fill(0xa5, at, at + 4));
+  const { warnings, entries } = await salvageAndRead([...stores, damaged], parent);
+  t.same(entries['orders'], orders);
+  t.match(warnings.join('\n'), /their state may be behind/);
+});
+
+t.test('a read error in the log of a placement member does not prevent the salvage', async (t) => {
+  const open = StoppedLog.open.bind(StoppedLog);
+  t.capture(StoppedLog, 'open', async (directory: string) => {
+    const log = await open(directory);
+    const replicaLog = log.replicaLog.bind(log);
+    const entries = (): never => {
+      throw new Error('EIO: i/o error, read');
+    };
+    if (directory.startsWith(placement)) log.replicaLog = (...args) => ({ ...replicaLog(...args), entries });
+    return log;
+  });
+  const { warnings, entries } = await salvageAndRead(all, parent);
+  t.same(entries['orders'], orders);
+  t.match(warnings, [/its Raft log cannot be applied after entry \d+, so its state may be behind: EIO/]);
 });
 
 t.test('wrong arguments are rejected before anything is written', async (t) => {
