@@ -1,5 +1,5 @@
 import { backoffMs } from '../../base/backoff.js';
-import { type Runtime, sleep } from '../../base/runtime.js';
+import { type Runtime, sleep, type TimerHandle } from '../../base/runtime.js';
 import type { DecodedRow } from '../../wire/row_codec.js';
 import { closedError, SkerryError, type SkerryErrorCode } from '../errors.js';
 import type { ClientMutation } from '../mutations.js';
@@ -71,6 +71,7 @@ export class QueueConsumer<M> {
   #isWoken = false;
   /** True if the last poll tried to claim every due message. */
   #isDrained = false;
+  #watchRetry: TimerHandle | null = null;
   #interruptWait: () => void = () => undefined;
   #resumeNotifications: () => void = () => undefined;
 
@@ -106,6 +107,7 @@ export class QueueConsumer<M> {
   /** Stops claiming messages. run() resolves when the running handlers have finished. */
   stop(): void {
     this.#stopped.abort();
+    this.#watchRetry?.cancel();
     this.#resumeNotifications();
     this.#wake();
   }
@@ -154,18 +156,23 @@ export class QueueConsumer<M> {
    * Watches the notification keys. A consumer with a backlog does not read the watch, so the store coalesces
    * the notifications instead of sending one for every message.
    */
-  async #followNotifications(): Promise<void> {
-    const { client, layout } = this.#options;
+  async #followNotifications(failures = 0): Promise<void> {
+    const { client, layout, runtime } = this.#options;
     const { signal } = this.#stopped;
+    const isStopped = (): boolean => signal.aborted;
     try {
       const notifications = client.watch({ prefix: layout.notificationPrefix }, { signal });
-      while ((await notifications.next()).done !== true && !signal.aborted) {
+      while ((await notifications.next()).done !== true && !isStopped()) {
+        failures = 0;
         this.#wake();
         await new Promise<void>((resolve) => (this.#resumeNotifications = resolve));
       }
     } catch (error) {
-      // If the consumer continues without the watch, it finds messages by polling.
-      if (!signal.aborted) this.#report(error);
+      if (!isStopped()) this.#report(error);
+      if (isStopped()) return;
+      // The consumer finds messages by polling until it watches again.
+      const delayMs = backoffMs(failures, pollRetryDelays, runtime.random());
+      this.#watchRetry = runtime.after(delayMs, () => void this.#followNotifications(failures + 1));
     }
   }
 

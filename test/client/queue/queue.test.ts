@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { codecs, connect, type Delivery, type Kv, type Queue } from '../../../src/client/index.js';
+import { codecs, connect, type Delivery, type Kv, type Queue, SkerryError } from '../../../src/client/index.js';
 import { errorOf } from '../support/set_up.js';
 import { SimWorld } from '../support/sim_world.js';
 
@@ -49,6 +49,25 @@ for (const [name, where] of Object.entries({ ordered: world, hashed })) {
     t.equal(seen.at(-1), 99);
   });
 }
+
+await world.test(t, 'a consumer whose watch fails opens another one', async (t, kv) => {
+  const watch = kv.raw.watch.bind(kv.raw);
+  let watches = 0;
+  kv.raw.watch = (what, options) => {
+    if (++watches <= 2) throw new SkerryError('INTERNAL', 'the watch failed');
+    return watch(what, options);
+  };
+  const queue = kv.queue<number>('rewatched');
+  const seen: number[] = [];
+  const errors: unknown[] = [];
+  queue.consume(({ value }) => seen.push(value), { onError: (error) => void errors.push(error) });
+  await world.pass(1_000);
+  await queue.enqueue(1);
+  await world.pass(300);
+  t.same(seen, [1], 'it is notified before its next poll');
+  t.match(errors[0], { code: 'INTERNAL' });
+  t.equal(watches, 3);
+});
 
 await world.test(t, 'an atomic write enqueues only if it commits', async (t, kv) => {
   const mail = kv.queue<{ to: number }>('mail');
