@@ -19,8 +19,7 @@ import { describeStep } from '../operators/step.js';
 import { type Decision, explainShard, explainStore } from '../planning/explain.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { findSlowCauses } from '../services/activity_findings.js';
-import { examineCluster } from '../services/cluster_status.js';
-import { findLimitWarnings } from '../services/limits_service.js';
+import { examineCluster, findWarnings } from '../services/cluster_status.js';
 import type { StoreRecord } from '../state/state_records.js';
 import { rejectArgument } from '../typed_failure.js';
 import { buildHotKeys, buildSlowList } from './activity_pages.js';
@@ -64,7 +63,7 @@ function buildOverview(context: PageContext, query: PageQuery): Overview {
     health: !view.isWarmedUp() ? 'not known yet' : issues.length === 0 ? 'sound' : 'unsound',
     problems: issues.slice(0, problemsShownMax).map(({ text, command }) => ({ text, cure: command })),
     problemsLeftOut: Math.max(0, issues.length - problemsShownMax),
-    warnings: findLimitWarnings(work)
+    warnings: findWarnings(member, work)
       .slice(0, problemsShownMax)
       .map(({ problem, command }) => ({ text: problem, cure: command })),
     findings: findSlowCauses(context).slice(0, problemsShownMax),

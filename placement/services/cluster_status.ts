@@ -1,6 +1,6 @@
 import { plural } from '../../src/base/plural.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
-import type { GetClusterStatusResponse } from '../../src/gen/skerry/v1/admin.js';
+import type { GetClusterStatusResponse, HealthWarning } from '../../src/gen/skerry/v1/admin.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
@@ -52,8 +52,13 @@ export function clusterStatus(
     clusterVersion: state.clusterVersion,
     versionHeld: state.isVersionHeld,
     versionBlockers: [...member.versionBlockers],
-    warnings: [...findMachineWarnings(state), ...(work === null ? [] : findLimitWarnings(work))],
+    warnings: findWarnings(member, work),
   };
+}
+
+/** Finds the risks that do not make the cluster unhealthy. */
+export function findWarnings({ state }: PlacementMember, work: LeaderWork | null): HealthWarning[] {
+  return [...findMachineWarnings(state), ...(work === null ? [] : findLimitWarnings(work))];
 }
 
 /** Checks every shard and every store for health issues. */
@@ -93,7 +98,7 @@ function hasLiveLeader(work: LeaderWork, shard: ShardRecord): boolean {
 function isUnderReplicated(work: LeaderWork, shard: ShardRecord): boolean {
   const { view } = work;
   const voters = shard.replicas.filter((r) => r.role === ReplicaRole.VOTER || r.role === ReplicaRole.INCOMING_VOTER);
-  const required = view.state.keyspaces.get(shard.keyspaceId)?.replicaCount ?? 0;
+  const required = view.state.targetVoters(shard);
   if (voters.length < required) return true;
   const unhealthy = voters.filter(
     (r) =>

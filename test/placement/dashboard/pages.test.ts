@@ -1,5 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { machineLabelKey } from '../../../src/base/store_labels.js';
 import type { PageResponses, Page } from '../../../src/dashboard/responses.js';
 import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
 import { DashboardService } from '../../../src/gen/skerry/v1/dashboard.js';
@@ -49,6 +50,14 @@ t.test('a store that was down before the placement leader started shows no heart
   await cluster.until('placement misses it', async () => (await look(cluster, 'overview')).health === 'unsound');
   const { stores } = await look(cluster, 'stores');
   t.same(stores[0]?.remarks, ['no heartbeat since this placement leader started']);
+});
+
+t.test('the overview shows the warnings of the cluster status', async (t) => {
+  const cluster = await ScriptedCluster.start(0);
+  for (const name of ['a', 'b', 'c']) await cluster.addStore(name, [{ key: machineLabelKey, value: 'one' }]);
+  await cluster.createKeyspace('orders');
+  const { warnings } = await look(cluster, 'overview');
+  t.match(warnings, [{ text: /^stores 1, 2, 3 run on one machine/, cure: 'skerry store list' }]);
 });
 
 t.test('a follower forwards dashboard requests to the leader', async (t) => {

@@ -132,6 +132,25 @@ t.test('a silent store becomes disconnected and then down, and the status report
   );
 });
 
+t.test('a shard is under-replicated if it has fewer healthy voters than its own target', async (t) => {
+  const cluster = await ScriptedCluster.start(4);
+  await cluster.createKeyspace('resized');
+  const [smaller, larger] = (await cluster.shards('resized')).flatMap(({ route }) => route?.shard ?? []);
+  const countUnderReplicated = async () =>
+    (await cluster.call(AdminService.getClusterStatus, {})).shardsUnderReplicated;
+  const removed = { shardId: must(smaller, 'a shard').shardId, storeId: smaller?.replicas.at(-1)?.storeId ?? 0 };
+  t.equal((await cluster.call(AdminService.removeReplica, { ...removed, wait: true })).error, undefined);
+  t.equal(await countUnderReplicated(), 0, 'an administrator wanted two voters');
+
+  const { shardId, replicas } = must(larger, 'another shard');
+  const storeId = [1, 2, 3, 4].find((id) => replicas.every((replica) => replica.storeId !== id)) ?? 0;
+  t.equal((await cluster.call(AdminService.addReplica, { shardId, storeId, wait: true })).error, undefined);
+  cluster.store(storeId).disconnect();
+  await cluster.until('it is missed', async () => (await countUnderReplicated()) > 0);
+  const { stores } = await cluster.call(AdminService.listStores, {});
+  t.equal(await countUnderReplicated(), stores[storeId - 1]?.replicaCount, 'the shard with four voters counts too');
+});
+
 t.test('a store that was drained and stopped becomes a tombstone, and its directory is rejected', async (t) => {
   const cluster = await ScriptedCluster.start(4);
   await cluster.createKeyspace('left');
