@@ -1,7 +1,7 @@
 import { setFlagsFromString } from 'node:v8';
 import { exitCodes } from '../src/base/exit_codes.js';
 import { runServer } from '../src/config/run_server.js';
-import { StoreDirectoryError, StoreDirectoryInUseError } from './store_directory.js';
+import { StoreDirectoryError, StoreDirectoryInUseError } from './directory_errors.js';
 import { PlacementRejection } from './placement/registration.js';
 import { storeConfigSchema } from './store_config.js';
 import { needsSupervisor } from './supervisor/process_plan.js';

@@ -2,7 +2,7 @@ import { existsSync, readdirSync, readFileSync, readlinkSync, realpathSync, stat
 import { basename, dirname, join, resolve, sep } from 'node:path';
 import { z } from 'zod';
 import { storagePaths } from '../../placement/group/member_directory.js';
-import { findDirectoryHolder } from '../../store/store_directory.js';
+import { findDirectoryHolder } from '../../store/directory_lock.js';
 import { supportedVersions } from '../base/cluster_version.js';
 import { hasCode } from '../base/thrown.js';
 import { type BindingName, bindingNames } from '../engine/rocksdb/load_binding.js';

@@ -13,7 +13,8 @@ import { keyedRanges, replicaRange, type RowRange, sessionRange, readShardId } f
 import { type ReplicaRecord, ReplicaState } from '../gen/skerry/v1/kv.js';
 import type { Shard } from '../gen/skerry/v1/meta.js';
 import { hostLimits } from '../multiraft/limits.js';
-import { ApplyPass, overlayKey, readHeads, readKeys } from '../multiraft/turn/apply_pass.js';
+import { ApplyPass, overlayKey } from '../multiraft/turn/apply_pass.js';
+import { readHeads, readKeys } from '../multiraft/turn/prefetch.js';
 import { confStateAfter } from '../raft/confchange/apply_conf_change.js';
 import { decodeConfChange } from '../raft/confchange/conf_change.js';
 import { type LogEntry, EntryType } from '../raft/message.js';

@@ -12,7 +12,8 @@ import {
 import { nextStart } from '../../src/engine/packed_rows.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Group } from '../../src/multiraft/host.js';
-import { overlayKey, readHeads } from '../../src/multiraft/turn/apply_pass.js';
+import { overlayKey } from '../../src/multiraft/turn/apply_pass.js';
+import { readHeads } from '../../src/multiraft/turn/prefetch.js';
 import { readExpiresAtMs, isExpired } from '../../src/wire/row_codec.js';
 import { expiryCheckMs, expiryPageRowsMax, expiryPauseMs, fetchBytesMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';

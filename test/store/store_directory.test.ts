@@ -1,7 +1,8 @@
 import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { StoreDirectory, StoreDirectoryError } from '../../store/store_directory.js';
+import { StoreDirectoryError } from '../../store/directory_errors.js';
+import { StoreDirectory } from '../../store/store_directory.js';
 
 t.test('a new directory gets a persistent identity and counts its starts', async (t) => {
   const path = join(t.testdir(), 'data');

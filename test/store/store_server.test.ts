@@ -21,7 +21,7 @@ import {
 import { type GrpcServer, startGrpcServer } from '../../src/transport/port/grpc_server.js';
 import { AddressInUseError } from '../../src/transport/port/host_port.js';
 import { encodeBatchRequest, decodeBatchResponse, OpKind, ResultKind } from '../../src/wire/kv_codec.js';
-import { StoreDirectoryError } from '../../store/store_directory.js';
+import { StoreDirectoryError } from '../../store/directory_errors.js';
 import { PlacementRejection } from '../../store/placement/registration.js';
 import { type StoreConfig, storeConfigProblems, storeConfigSchema } from '../../store/store_config.js';
 import { StoreServer } from '../../store/store_server.js';

@@ -10,7 +10,8 @@ import {
   type Command,
 } from '../../wire/entry_codec.js';
 import { ApplyBatches } from './apply_batches.js';
-import { ApplyPass, overlayKey, type Overlay, readHeads, readKeys } from './apply_pass.js';
+import { ApplyPass, overlayKey, type Overlay } from './apply_pass.js';
+import { readHeads, readKeys } from './prefetch.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import type { Readiness } from '../host.js';
 import type { Replica } from '../replica/replica.js';
