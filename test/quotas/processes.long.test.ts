@@ -1,9 +1,12 @@
+import { Client, credentials } from '@grpc/grpc-js';
 import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import { connect, SkerryError } from '../../src/client/index.js';
+import { KvService, SetRequest } from '../../src/gen/skerry/v1/kv.js';
 import { clusterFor, eventually } from '../cluster/support.js';
 import { SkerryCommand } from '../compatibility/support/command.js';
 import { buildRelease, importEntry, requiresRelease } from '../compatibility/support/releases.js';
+import { call } from '../placement/support/running_members.js';
 
 t.setTimeout(300_000);
 
@@ -48,6 +51,19 @@ t.test('with RocksDB, deleting a few large entries among many small ones frees t
   for (const i of [500, 6_000]) await kv.delete(['key', i, 'large']);
   await untilWritable(true);
   await untilPrinted('keyspace limits show default', /STORAGE USED +7\.\d MiB \(9\d%\)/);
+});
+
+t.test('a unary gRPC call at the quota gets a typed error', async (t) => {
+  const client = new Client(cluster.stores[0]?.ready.address ?? '', credentials.createInsecure());
+  t.teardown(() => client.close());
+  await skerry.text('keyspace limits set default --storage 1MB');
+  await untilWritable(false);
+  const header = { clusterId: kv.raw.clusterId, keyspaceId: kv.raw.keyspaceId };
+  const request = SetRequest.create({ header, key: Buffer.from('unary'), value: Buffer.from('1') });
+  t.match(await call(client, KvService.set, request), {
+    error: { detail: { $case: 'failedPrecondition', value: { reason: 'QUOTA_EXCEEDED' } } },
+  });
+  t.equal(await kv.raw.get('unary'), null, 'the write was not applied');
 });
 
 t.test('a client of 4643a14e learns that its write was not applied', requiresRelease('4643a14e'), async (t) => {
