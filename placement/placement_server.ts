@@ -177,7 +177,7 @@ export class PlacementServer {
       await directories.markSuperseded();
       throw supersededError(config.dataDir);
     }
-    const handlers = dashboardService(member, this.#dial);
+    const handlers = dashboardService(member, member.options.dialStore);
     this.#grpc = await startGrpcServer({
       address: listenAddress(config),
       tls: this.#tls?.accepting,

@@ -178,7 +178,7 @@ function listPendingChanges({ view }: PageContext['work'], decisions: readonly D
 }
 
 function buildShardDetail({ member, work }: PageContext, query: PageQuery): ShardDetail {
-  const shard = member.state.shards.find(Number(query['shard']));
+  const shard = member.state.shards.find(parseIdParameter(query, 'shard'));
   const { shardId } = shard;
   const { view, planner } = work;
   const leader = view.findLeader(shardId);

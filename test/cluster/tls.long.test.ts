@@ -10,7 +10,10 @@ import {
   revokedPath,
   writeCertificates,
 } from '../../src/local_cluster/certificates.js';
-import { type ClientTls, SkerryClient, SkerryError } from '../../src/client/index.js';
+import { AdminClient, type ClientTls, SkerryClient, SkerryError } from '../../src/client/index.js';
+import type { Data } from '../../src/dashboard/responses.js';
+import { Grant, Permission } from '../../src/gen/skerry/v1/access.js';
+import { DashboardService } from '../../src/gen/skerry/v1/dashboard.js';
 import { MembersService } from '../../src/gen/skerry/v1/members.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { dialGrpc } from '../../src/rpc/grpc_channel.js';
@@ -143,6 +146,38 @@ t.test('revoking a key rejects that user and closes its open connections, withou
   });
   t.match(await rejectionOf(ada), /the key of this certificate was revoked/);
   t.equal((await other?.get('key/leaked'))?.toString(), 'x');
+});
+
+t.test('the data page of the dashboard shows the entries that a certificate may read', async (t) => {
+  const client = await SkerryClient.connect({ ...cluster.connection, timeoutMs: 60_000 });
+  t.teardown(() => client.close());
+  for (const key of ['page/open', 'page/secret']) await client.set(key, 'x');
+  const look = async (user: string, prefix: string) => {
+    const files = new TlsFiles({ ca, ...certificatePaths(certificates, `user-${user}`) }, runtime, () => undefined);
+    const channel = dialGrpc(runtime, new TlsDialler(files, 'any'))(cluster.placementAddresses[0] ?? '');
+    const about = { keyspace: 'default', prefix: Buffer.from(prefix).toString('hex') };
+    const request = { clusterId: client.clusterId, page: 'data', about };
+    const { error, json } = await channel
+      .unary(DashboardService.look, request, { timeoutMs: 60_000 })
+      .finally(() => channel.close());
+    return error === undefined ? (JSON.parse(json) as Data).entries.length : error.detail?.$case;
+  };
+  t.equal(await look('admin', 'page/'), 2);
+
+  await writeCertificates({ directory: certificates, hosts: [], users: ['bob'], days: 1 });
+  const access = await AdminClient.connect(cluster.connection);
+  t.teardown(() => access.close());
+  const grants = [
+    Grant.create({ permission: Permission.CLUSTER_READ }),
+    Grant.create({ permission: Permission.READ, prefix: Buffer.from('page/open') }),
+  ];
+  await access.changeAccess({ $case: 'putRole', value: { name: 'viewer', grants } });
+  await access.setUser('bob', ['viewer']);
+  await access.setUser('admin', ['admin']);
+  await access.changeAccess({ $case: 'require', value: true });
+  t.equal(await look('bob', 'page/open'), 1);
+  t.equal(await look('bob', 'page/'), 'permissionDenied');
+  await access.changeAccess({ $case: 'require', value: false });
 });
 
 t.test('the CA and all certificates are rotated under load, and no operation fails', async (t) => {

@@ -60,6 +60,12 @@ t.test('the overview shows the warnings of the cluster status', async (t) => {
   t.match(warnings, [{ text: /^stores 1, 2, 3 run on one machine/, cure: 'skerry store list' }]);
 });
 
+t.test('the shard page rejects an id that is not a number', async (t) => {
+  const cluster = await ScriptedCluster.start(1);
+  const { error } = await cluster.call(DashboardService.look, { page: 'shard', about: { shard: 'abc' } });
+  t.match(error, { message: /shard is not an id/, detail: { $case: 'invalidArgument' } });
+});
+
 t.test('a follower forwards dashboard requests to the leader', async (t) => {
   const cluster = await ScriptedCluster.start(3, {}, 3);
   await cluster.createKeyspace('orders');
