@@ -1,4 +1,5 @@
 import { type Runtime, sleep } from '../base/runtime.js';
+import { errorMessage } from '../base/thrown.js';
 import { SkerryError, type AdminClient } from '../client/index.js';
 import { PlacementPolicy } from '../gen/skerry/v1/admin.js';
 import { Partitioning, type Keyspace } from '../gen/skerry/v1/meta.js';
@@ -100,7 +101,7 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
     await removeManifest(target, name, true);
     throw backupInProgress(other);
   }
-  const checkpoint = new CheckpointWriter(runtime, writeCheckpoint);
+  const checkpoint = new CheckpointWriter(runtime, writeCheckpoint, options.warn);
   // The uncompressed size of the chunks that were written.
   let writtenBytes = 0;
   const limiter = new RateLimiter(runtime, options.bytesPerSecond);
@@ -271,11 +272,12 @@ class CheckpointWriter {
   readonly #timer: { cancel(): void };
   #writing = Promise.resolve();
 
-  constructor(runtime: Runtime, write: () => Promise<void>) {
+  constructor(runtime: Runtime, write: () => Promise<void>, warn: CreateOptions['warn']) {
     this.#timer = runtime.every(checkpointIntervalMs, () => {
-      this.#writing = this.#writing.then(write);
-      // Avoid an unhandled rejection. stop() reports the failure.
-      this.#writing.catch(() => undefined);
+      // The next interval repeats a failed write. A backup is complete without its checkpoints.
+      this.#writing = this.#writing
+        .then(write)
+        .catch((error: unknown) => warn(`could not save the backup's checkpoint: ${errorMessage(error)}`));
     });
   }
 

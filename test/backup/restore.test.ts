@@ -127,6 +127,27 @@ t.test('a new backup sorts last, even if earlier ones had a wrong clock', async 
   t.same([await backupNames(target), await backupNames(target, true)], [[next.name], []]);
 });
 
+t.test('a failed checkpoint is reported and repeated, and does not fail the backup', async (t) => {
+  const { cluster, saved } = await clusterFor(t);
+  await (await cluster.connect()).set('a', 1);
+  const target = memoryTarget();
+  let checkpoints = 0;
+  const put: BackupTarget['put'] = async (file, content) => {
+    if (file.endsWith('.part.json') && ++checkpoints === 2) throw new Error('the disk is busy');
+    if (file.startsWith(chunkFolder) && checkpoints === 1) await cluster.advance(25_000);
+    await target.put(file, content);
+  };
+  const warnings: string[] = [];
+  const { name } = await createBackup(
+    saved,
+    { ...target, put },
+    { ...fullBackup, warn: (text) => warnings.push(text) },
+  );
+  t.same([await backupNames(target), await backupNames(target, true)], [[name], []]);
+  t.match(warnings, [/checkpoint.*the disk is busy/]);
+  t.ok(checkpoints >= 3, 'the next checkpoint was written');
+});
+
 t.test('a backup prunes nothing if another one started while it was paused', async (t) => {
   const { saved } = await clusterFor(t);
   const target = memoryTarget();
