@@ -1,5 +1,6 @@
 import type { Redis } from 'ioredis';
 import t from 'tap';
+import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { databaseOfRow, databases, keyRow, slotOf, slotOfRow } from '../../src/redis/data/rows.js';
 import { scannedRowsMax } from '../../src/redis/limits.js';
 import { until } from '../placement/support/running_members.js';
@@ -122,4 +123,23 @@ t.test('databases 1 to 15 reject writes until cluster version 3 is active', asyn
   t.equal(await redis.dbsize(), 0);
   version = 3;
   t.equal(await redis.set('string', 'value'), 'OK');
+});
+
+t.test('COMMAND INFO reports no key positions for commands on a whole database', async (t) => {
+  const described = (await redis.call('COMMAND', 'INFO', 'dbsize', 'scan', 'get')) as unknown[][];
+  t.same(
+    described.map((one) => one.slice(3, 6).join(' ')),
+    ['0 0 0', '0 0 0', '1 1 1'],
+  );
+});
+
+t.test('a script in a transaction has the same time as the other commands', async (t) => {
+  const runtime = nodeRuntime();
+  const wallMs = runtime.wallMs.bind(runtime);
+  let reads = 0;
+  // Every reading of this clock is at least one millisecond later than the previous one.
+  runtime.wallMs = () => wallMs() + reads++;
+  const client = (await redisFor(t, { runtime })).connect();
+  const replies = await client.multi().eval("redis.call('SET', KEYS[1], 'v', 'PX', 10000)", 1, 'k').pttl('k').exec();
+  t.same(replies?.[1], [null, 10_000]);
 });

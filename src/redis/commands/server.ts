@@ -1,14 +1,15 @@
 import { ok, Pairs, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import type { RedisSession, SessionCommand, SessionCommands } from '../frontend.js';
-import { type RedisCommand, extractKeys, toKeyword } from './command.js';
+import { type RedisCommand, extractKeys, noKeys, toKeyword } from './command.js';
 import { integerWithin } from './numbers.js';
 import { findSubcommand, subcommandSyntaxError, type Subcommands } from './subcommands.js';
 
 /** Describes a command in the format of COMMAND: name, arity, flags, first key, last key and step. */
 function describe(name: string, { arity, access, keys }: RedisCommand): Reply {
   const flags = [access === 'read' ? 'readonly' : 'write', ...(typeof keys === 'function' ? ['movablekeys'] : [])];
-  const { first, last, step } = typeof keys === 'function' ? { first: -1, last: -1, step: 0 } : keys;
+  const hasPositions = typeof keys !== 'function' && keys !== noKeys;
+  const { first, last, step } = hasPositions ? keys : { first: -1, last: -1, step: 0 };
   return [name.toLowerCase(), arity, flags, first + 1, last < 0 && step > 0 ? last : last + 1, step, [], [], [], []];
 }
 

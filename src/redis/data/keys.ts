@@ -27,16 +27,16 @@ export class Keys {
   database: number;
   readonly #runtime: Runtime;
 
-  constructor(tx: RowTransaction, runtime: Runtime, database = 0) {
+  constructor(tx: RowTransaction, runtime: Runtime, database = 0, nowMs = runtime.wallMs()) {
     this.database = database;
     this.tx = tx;
     this.#runtime = runtime;
-    this.nowMs = runtime.wallMs();
+    this.nowMs = nowMs;
   }
 
   /** Returns the keys of another database, in the same transaction. */
   inDatabase(database: number): Keys {
-    return new Keys(this.tx, this.#runtime, database);
+    return new Keys(this.tx, this.#runtime, database, this.nowMs);
   }
 
   /** Returns a random number in [0, 1). */
