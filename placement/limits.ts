@@ -154,7 +154,10 @@ export const hotShardShare = 0.05;
 export const hotStoreOpsMin = 2_000;
 /** The loads of two stores are balanced if they differ by at most this fraction of the mean. */
 export const hotTolerance = 0.2;
-/** The delay before a failed split or merge is retried, in milliseconds. */
+/**
+ * The delay before a failed merge or split for load is retried, in milliseconds. Other splits are retried
+ * after growingCooldownMs.
+ */
 export const splitMergeRetryMs = 5 * 60_000;
 /**
  * A keyspace is evenly spread if its stores' replica counts differ by at most this fraction of the fair

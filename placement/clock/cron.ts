@@ -57,8 +57,8 @@ const daysAheadMax = 4 * 366;
 /**
  * Returns the start of the first matching minute after `afterWallMs`, in wall-clock milliseconds, or null if
  * there is none within four years. The expression must have passed cronProblem(). This function searches for
- * the day first and then for the minute, because node-cron's own search takes half a minute for "0 2 * jan
- * *".
+ * the day first and then for the minute, because node-cron's own search takes half a minute for
+ * "0 2 * jan *".
  */
 export function nextRunWallMs(expression: string, afterWallMs: number): number | null {
   const [, , dayOfMonth, month, dayOfWeek] = expression.trim().split(/\s+/);

@@ -28,7 +28,7 @@ interface WatcherState {
   readonly mirror: boolean;
   readonly sink: WatchSink;
   /** The remainder of the initial listing, or null once it is complete. */
-  buildListingFrame: IterableIterator<number> | null;
+  listing: IterableIterator<number> | null;
   readonly dirtyShards: Set<number>;
   readonly dirtyStores: Set<number>;
   /** True until the watcher has been sent the current list of placement members. */
@@ -71,7 +71,7 @@ export class RouteFeed {
       keyspaceId,
       mirror,
       sink,
-      buildListingFrame: ids.values(),
+      listing: ids.values(),
       dirtyShards: new Set(),
       dirtyStores: new Set([...state.stores.all()].map((s) => s.storeId)),
       membersDue: true,
@@ -141,9 +141,7 @@ export class RouteFeed {
     }
     while (!watcher.closed && !watcher.blocked) {
       const frame =
-        watcher.buildListingFrame === null
-          ? this.#changes(watcher)
-          : this.#buildListingFrame(watcher, watcher.buildListingFrame);
+        watcher.listing === null ? this.#changes(watcher) : this.#buildListingFrame(watcher, watcher.listing);
       if (frame === null) return;
       watcher.blocked = !watcher.sink.write(frame);
     }
@@ -156,7 +154,7 @@ export class RouteFeed {
       const next = rest.next();
       if (next.done === true) {
         initialDone = true;
-        watcher.buildListingFrame = null;
+        watcher.listing = null;
         break;
       }
       // The listing contains the shard's current route, so an earlier change need not be sent.

@@ -179,7 +179,7 @@ function candidates(view: ClusterView, shard: ShardRecord, fromStoreId: number, 
 }
 
 /** The candidates for leadership whose stores have the policy's leader labels. */
-export function rankSuccessors(
+export function eligibleSuccessors(
   { view, loads }: { readonly view: ClusterView; readonly loads: StoreLoads },
   shard: ShardRecord,
   fromStoreId: number,
@@ -195,7 +195,7 @@ export function chooseSuccessor(
   fromStoreId: number,
   loads: StoreLoads,
 ): StoreRecord | null {
-  const fitting = rankSuccessors({ view, loads }, shard, fromStoreId);
+  const fitting = eligibleSuccessors({ view, loads }, shard, fromStoreId);
   const successors = fitting.length > 0 ? fitting : candidates(view, shard, fromStoreId, loads);
   return findLowestScore(successors, leaderScore)?.store ?? null;
 }

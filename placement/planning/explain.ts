@@ -7,7 +7,7 @@ import {
   findLowestScore,
   findRejection,
   replicaScore,
-  rankSuccessors,
+  eligibleSuccessors,
   storeUsage,
 } from './choose_target.js';
 import type { BlockingReason, Rejection } from './blocking_reason.js';
@@ -105,7 +105,7 @@ function explainLeader({ planning, balance }: ExplainContext, shard: ShardRecord
   const { view, loads } = planning;
   const source = loads.get(view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
   if (source === undefined) return { by, wants: '', blocker: { kind: 'noLeader' } };
-  const successor = findLowestScore(rankSuccessors(planning, shard, source.store.storeId), leaderScore);
+  const successor = findLowestScore(eligibleSuccessors(planning, shard, source.store.storeId), leaderScore);
   if (successor === null) return { by, wants: '', blocker: { kind: 'noSuccessor' } };
   const stores = [...loads.values()].filter((load) => load.acceptsLeaders);
   const blocker = successorBlocker(planning, shard, source, successor, fairShare(stores, leaderCount));

@@ -210,8 +210,8 @@ function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): H
     if (phase === 'tombstone') continue;
     const add = (text: string, command: string): void => void found.push({ text: `store ${storeId} ${text}`, command });
     // A disconnected store is not an issue if it holds no replicas and is being drained or is down.
-    const isRemoved = state.shards.idsOn(storeId).size === 0 && (phase === 'draining' || view.isDown(storeId));
-    if (!isRemoved && view.isWarmedUp() && !view.isConnected(storeId)) {
+    const isEmptyAndLeaving = state.shards.idsOn(storeId).size === 0 && (phase === 'draining' || view.isDown(storeId));
+    if (!isEmptyAndLeaving && view.isWarmedUp() && !view.isConnected(storeId)) {
       const age = view.heartbeatAgeMs(storeId);
       const since = age < 0 ? 'not reported yet' : `not reported for ${Math.round(age / 1_000)} s`;
       const down = view.isDown(storeId) ? ', and is being replaced' : '';
@@ -221,8 +221,8 @@ function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): H
     if (report === undefined) continue;
     // A store in maintenance is normally stopped before its drain rate is known. Report one that keeps
     // running.
-    const isDraining = phase === 'maintenance' && (work.drains.progress(storeId)?.perSecond ?? null) !== null;
-    if (isDraining && view.isConnected(storeId)) {
+    const staysInMaintenance = phase === 'maintenance' && (work.drains.progress(storeId)?.perSecond ?? null) !== null;
+    if (staysInMaintenance && view.isConnected(storeId)) {
       add('is in maintenance, so it gets no leaders or replicas', `skerry store drain ${storeId} --cancel`);
     }
     if (report.diskFull) add('has a full disk: delete data, or add a store', 'skerry kv delete --prefix PREFIX');
@@ -245,7 +245,7 @@ function findClockIssues(storeId: number, { jumpMs, unverified, shardsAhead, lea
   const seconds = (ms: number): number => Math.round(Math.abs(ms) / 1_000);
   if (jumpMs !== 0) {
     const jump = `the wall clock of store ${storeId} jumped ${seconds(jumpMs)} s ${jumpMs > 0 ? 'forward' : 'back'}`;
-    const text = `${jump} and is not trusted: correct it, or accept it if it is right now`;
+    const text = `${jump} and is not trusted: correct it, or accept it if the new time is correct`;
     found.push({ text, command: 'skerry cluster repair-time --accept-clocks' });
   }
   if (unverified) {

@@ -121,8 +121,8 @@ async function applyPlan(
   // Tombstone the stores first, so that a lost majority cannot return alongside the recovered shard.
   await member.proposer.propose({ kind: 'buryStores', storeIds: [...new Set(deadStoreIds)] });
   const records = plan.recoveries.map((r) => r.record);
-  for (let logPosition = 0; logPosition < records.length; logPosition += recoveriesPerCommandMax) {
-    const shards = records.slice(logPosition, logPosition + recoveriesPerCommandMax);
+  for (let at = 0; at < records.length; at += recoveriesPerCommandMax) {
+    const shards = records.slice(at, at + recoveriesPerCommandMax);
     await member.proposer.propose({ kind: 'recoverShards', shards });
   }
 }

@@ -43,11 +43,11 @@ export function formatGrant({ permission, keyspaceId, prefix }: Grant, keyspaces
   const found = keyspaces.find((one) => one.keyspaceId === keyspaceId);
   const scope = `${name}:${keyspaceId === 0 ? everyKeyspace : (found?.name ?? `(${keyspaceId})`)}`;
   if (prefix.length === 0) return scope;
-  const key = parseGrantKey(Buffer.from(prefix));
+  const key = formatGrantPrefix(Buffer.from(prefix));
   return key === null ? null : `${scope}:${key}`;
 }
 
-function parseGrantKey(prefix: Buffer): string | null {
+function formatGrantPrefix(prefix: Buffer): string | null {
   let key;
   try {
     key = KeyCodec.decodeGrantPrefix(prefix);

@@ -88,16 +88,16 @@ function labelRules(provided: z.output<typeof labels>): LabelRule[] {
 
 /** Converts a policy to the format that parsePolicy() reads, omitting empty settings. */
 export function policyView(policy: PlacementPolicy): Record<string, unknown> {
-  const parseLabels = (name: string, rules: readonly LabelRule[]): Record<string, unknown> =>
+  const formatLabels = (name: string, rules: readonly LabelRule[]): Record<string, unknown> =>
     rules.length === 0
       ? {}
       : { [name]: Object.fromEntries(rules.map(({ key, values }) => [key, values.length === 1 ? values[0] : values])) };
-  const learners = policy.learners.map(({ count, on }) => ({ count, ...parseLabels('on', on) }));
+  const learners = policy.learners.map(({ count, on }) => ({ count, ...formatLabels('on', on) }));
   return {
     voters: policy.voters,
-    ...parseLabels('on', policy.votersOn),
+    ...formatLabels('on', policy.votersOn),
     spread: { over: policy.spread, ...(policy.spreadOver === 0 ? {} : { at_least: policy.spreadOver }) },
-    ...parseLabels('leader', policy.leaderOn),
+    ...formatLabels('leader', policy.leaderOn),
     ...(learners.length === 0 ? {} : { learners }),
   };
 }

@@ -27,7 +27,8 @@
  * - waiters.ts: clients that are blocked until a collection has elements.
  *
  * Guarantees:
- * - A command is applied atomically and at most once, even across slots.
+ * - A command is applied atomically and at most once, even across slots. FLUSHDB and FLUSHALL are atomic only
+ *   within each shard.
  * - A reply is sent only after a majority has synced the data that it reflects.
  * - The replies of a connection are in request order. Commands for the same slot also run in that order.
  *   Pipelined commands for different slots may run concurrently.

@@ -15,8 +15,8 @@ import { sharedClass } from '../base/shared_class.js';
  * Nothing is sent until `connected` has resolved to null. A connection attempt times out after 2 s, which
  * fails all calls that are waiting for it.
  *
- * Clients and stores choose a placement member with member_rotation.ts. Raft traffic does not use this
- * module, but src/transport.
+ * Clients and stores choose a placement member with member_rotation.ts. Raft traffic uses src/transport
+ * instead of this module.
  */
 
 /** Creates a channel to an address. It is injected so that the simulator can substitute its own network. */

@@ -44,7 +44,7 @@ export interface CertificateValidity {
 /** A certificate is overdue for renewal when less than this fraction of its validity period remains. */
 const overdueShare = 0.1;
 
-// Every process loads this module, and a comparison with localeCompare() would make it load the ICU data.
+// The version is compared as numbers, because localeCompare() would load the ICU data in every process.
 const [opensslMajor = 0, opensslMinor = 0] = process.versions.openssl.split('.').map(Number);
 
 /**

@@ -1,5 +1,5 @@
 import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
-import { findTarget, leaderScore, findLowestScore, rankSuccessors, voterHolders } from '../choose_target.js';
+import { findTarget, leaderScore, findLowestScore, eligibleSuccessors, voterHolders } from '../choose_target.js';
 import type { Rejection } from '../blocking_reason.js';
 import { minMachinePairs } from '../isolation.js';
 import { moveSteps } from '../../operators/plans.js';
@@ -98,7 +98,7 @@ export function checkLeaderLocation(context: PlanningContext, shard: ShardRecord
   const leaderKind = 'place-leader';
   const leaderStore = view.state.stores.get(view.findLeader(shard.shardId)?.leaderStoreId ?? 0);
   if (leaderStore === undefined || hasLabels(leaderStore, leaderOn)) return healthy;
-  const successor = findLowestScore(rankSuccessors(context, shard, leaderStore.storeId), leaderScore);
+  const successor = findLowestScore(eligibleSuccessors(context, shard, leaderStore.storeId), leaderScore);
   const reason = `the leader should be on a store with ${labelsText(leaderOn)}`;
   if (successor === null) return blocked(leaderKind, reason, { kind: 'noSuccessor' });
   return repair(shard, leaderKind, reason, [{ kind: 'transferLeader', storeId: successor.store.storeId }]);

@@ -1,3 +1,4 @@
+import { isJointShard } from '../../../src/base/shard_rules.js';
 import { type Replica, ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
 import { findTarget, holders } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
@@ -61,7 +62,7 @@ export function checkLearnerRules({ view, loads }: PlanningContext, shard: Shard
   const missing = classifyLearners(view, shard).missing[0];
   if (missing === undefined) return healthy;
   const reason = `a learner is missing${missing.on.length === 0 ? '' : ` on a store with ${labelsText(missing.on)}`}`;
-  if (shard.replicas.some((r) => r.role !== ReplicaRole.VOTER && r.role !== ReplicaRole.LEARNER)) return healthy;
+  if (isJointShard(shard)) return healthy;
   const { store, rejected } = findTarget(view, shard, 0, loads, { for: 'learner', on: missing.on });
   if (store === null) return blocked(kind, reason, { kind: 'noCandidate', rejected });
   return repair(shard, kind, reason, [{ kind: 'addLearner', storeId: store.storeId, replicaId: 0 }]);

@@ -1,6 +1,6 @@
 import { isJointShard } from '../../../src/base/shard_rules.js';
 import { leadersComparedMax } from '../../limits.js';
-import { leaderScore, leaderCount, findLowestScore, rankSuccessors } from '../choose_target.js';
+import { leaderScore, leaderCount, findLowestScore, eligibleSuccessors } from '../choose_target.js';
 import type { BlockingReason } from '../blocking_reason.js';
 import { clusterTransfersReached, limitBlocker } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
@@ -69,7 +69,7 @@ function findTransfer(
     if (plannedShardIds.has(shardId)) continue;
     const shard = view.state.shards.get(shardId);
     if (shard === undefined || transferBlocker(context, shard) !== null) continue;
-    const eligible = rankSuccessors(context, shard, from).filter(
+    const eligible = eligibleSuccessors(context, shard, from).filter(
       (load) => successorBlocker(context, shard, source, load, targetScore) === null,
     );
     const successor = findLowestScore(eligible, leaderScore);

@@ -3,7 +3,7 @@ import { hotStoreOpsMin, hotTolerance } from '../../limits.js';
 import { limitReached } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';
 import type { StoreLoad } from '../../view/store_loads.js';
-import { rankSuccessors } from '../choose_target.js';
+import { eligibleSuccessors } from '../choose_target.js';
 import type { PlanningContext } from '../planning_context.js';
 import { planRound } from './scheduler.js';
 
@@ -43,7 +43,7 @@ function hottestTransfer(
     if (operators.transferBlocker(shardId, view.nowMs) !== null) continue;
     const shard = view.state.shards.get(shardId);
     if (shard === undefined || isJointShard(shard)) continue;
-    for (const successor of rankSuccessors(context, shard, source.store.storeId)) {
+    for (const successor of eligibleSuccessors(context, shard, source.store.storeId)) {
       // The source must have clearly more load before the transfer, and at least as much after it, so that
       // the transfer is never reversed.
       if (source.work - successor.work <= tolerance || source.work - work < successor.work + work) continue;

@@ -51,8 +51,7 @@ async function readSamples(client: SkerryClient): Promise<void> {
   await say(`  get ${key}\n    ${value?.toString('utf8') ?? 'no value'}`);
   let count = 0;
   let largest = { name: '', population: 0 };
-  // fullScan is needed if --shards has created a hash keyspace.
-  for await (const { value: row } of client.scan({ prefix: 'city/IS/', fullScan: true })) {
+  for await (const { value: row } of client.scan({ prefix: 'city/IS/' })) {
     count++;
     const city = JSON.parse(row.toString('utf8')) as { name: string; population: number };
     if (city.population > largest.population) largest = city;
@@ -74,14 +73,8 @@ async function moveOneReplica(cluster: LocalCluster, admin: AdminClient, client:
     `  shard ${before.shardId} before: ` +
       `${listLocations(before)}\n  shard ${before.shardId} after:  ${listLocations(after)}`,
   );
-  const rows = await countRows(client.scan({ keysOnly: true, pageSize: 10_000 }));
+  const rows = await client.count({});
   await say(`  all shards together still have ${rows.toLocaleString('en')} keys`);
-}
-
-async function countRows(rows: AsyncIterator<unknown>): Promise<number> {
-  let count = 0;
-  while ((await rows.next()).done !== true) count++;
-  return count;
 }
 
 function listLocations(shard: ShardView): string {

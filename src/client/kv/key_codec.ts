@@ -140,10 +140,10 @@ export class KeyCodec {
   }
 
   /** Decodes a result of grantPrefixes() to its tuple or string. Returns null for a lock or queue prefix. */
-  static decodeGrantPrefix(prefixes: Buffer): Key | null {
-    const tag = prefixes[0] ?? 0;
+  static decodeGrantPrefix(prefix: Buffer): Key | null {
+    const tag = prefix[0] ?? 0;
     if (tag >= lockTag) return null;
-    return KeyCodec.whole.decode(tag === tupleTag ? prefixes.subarray(0, -1) : prefixes);
+    return KeyCodec.whole.decode(tag === tupleTag ? prefix.subarray(0, -1) : prefix);
   }
 
   /**

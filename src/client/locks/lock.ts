@@ -197,9 +197,9 @@ class Candidate {
       try {
         // Without the undo, this call would wait for its own lock to expire.
         if (this.#isUndetermined) await this.#undo({ signal: this.#abortController.signal });
-        const findPredecessor = await this.#findPredecessor();
-        if (this.#position !== null) await this.#wait(findPredecessor);
-        const lock = findPredecessor === null ? await this.#create() : null;
+        const predecessor = await this.#findPredecessor();
+        if (this.#position !== null) await this.#wait(predecessor);
+        const lock = predecessor === null ? await this.#create() : null;
         if (lock !== null || !wait) return lock;
         if (this.#position === null) await this.#join();
         failures = 0;
@@ -263,14 +263,13 @@ class Candidate {
    * Resolves when the predecessor has left, when the lock is free, or when this call's queue entry is lost.
    * In the last case, the call rejoins at the end of the queue.
    */
-  async #wait(findPredecessor: QueuePosition | null): Promise<void> {
+  async #wait(predecessor: QueuePosition | null): Promise<void> {
     const { raw, keys } = this.#locks;
     const [key, sinceRevision] =
-      findPredecessor === null ? [keys.encode(this.#name)] : [findPredecessor.key, findPredecessor.revision];
+      predecessor === null ? [keys.encode(this.#name)] : [predecessor.key, predecessor.revision];
     const watch = raw.watch(key, { signal: this.#abortController.signal, sinceRevision });
     this.#watch = watch;
-    for await (const changes of watch)
-      if (findPredecessor !== null || changes.some(({ type }) => type !== 'set')) return;
+    for await (const changes of watch) if (predecessor !== null || changes.some(({ type }) => type !== 'set')) return;
   }
 
   async #create(): Promise<Lock | null> {

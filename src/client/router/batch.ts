@@ -77,9 +77,9 @@ function groupIntoParts<T, R>(
   context: BatchContext,
   items: readonly BatchItem<T>[],
 ): (original: Operation, groups: readonly (readonly number[])[]) => BatchPart<R>[] {
-  const itemsByPart = (group: readonly number[]): BatchItem<T>[] =>
+  const selectItems = (group: readonly number[]): BatchItem<T>[] =>
     group.map((at) => must(items[at], 'an item for each key'));
-  return (_whole, groups) => groups.map((group) => start(context, itemsByPart(group)));
+  return (_whole, groups) => groups.map((group) => start(context, selectItems(group)));
 }
 
 function startRead(context: BatchContext, items: readonly BatchItem<Buffer>[]): BatchPart<readonly KeyRow[]> {

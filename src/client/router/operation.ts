@@ -277,11 +277,11 @@ export class DeleteRangeOperation extends WriteOperation {
   #rangeEnd: Buffer | null = null;
 
   /**
-   * An empty `end` means the end of the keyspace. With `original`, the range is not clamped. `resolve`
+   * An empty `end` means the end of the keyspace. With `whole`, the range is not clamped. `resolve`
    * receives the end of the range that was deleted.
    */
-  constructor(init: OperationInit, end: Buffer, original: boolean, resolve: (end: Buffer) => void) {
-    super(init, original ? [lastKeyBelow(end)] : noKeys, [], () => resolve(this.#end));
+  constructor(init: OperationInit, end: Buffer, whole: boolean, resolve: (end: Buffer) => void) {
+    super(init, whole ? [lastKeyBelow(end)] : noKeys, [], () => resolve(this.#end));
     this.#end = end;
   }
 

@@ -34,7 +34,7 @@ function toFailureCause(failure: LastFailure | null): SkerryError | undefined {
   });
 }
 
-const describeWait: Readonly<Record<Operation['state'], string>> = {
+const waitDescriptions: Readonly<Record<Operation['state'], string>> = {
   waiting: 'it was still waiting for an in-flight slot or for an earlier write to its key',
   routing: 'it was still waiting for its route; are the placement members reachable?',
   backoff: 'no store could serve it; run skerry cluster health for details',
@@ -73,7 +73,7 @@ export function deadlineError(operation: Operation): SkerryError {
   const last = describeLastFailure(operation);
   return timeoutError(
     operation,
-    `timed out after ${plural(operation.attempts, 'attempt')}: ${describeWait[operation.state]}${last}`,
+    `timed out after ${plural(operation.attempts, 'attempt')}: ${waitDescriptions[operation.state]}${last}`,
   );
 }
 

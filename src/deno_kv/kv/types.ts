@@ -35,7 +35,7 @@ export interface KvListOptions extends KvReadOptions {
   /** The cursor of an earlier list to continue from. An empty string starts at the beginning. */
   readonly cursor?: string | undefined;
   readonly reverse?: boolean | undefined;
-  /** The number of entries that are read at a time, as one snapshot. The maximum is 500. */
+  /** The number of entries that are read at a time, as one snapshot. The maximum is 1,000. */
   readonly batchSize?: number | undefined;
 }
 

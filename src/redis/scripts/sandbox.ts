@@ -42,9 +42,10 @@ setmetatable(_G, {
 
 /**
  * Further restrictions for a script on the main thread (inline_scripts.ts). They precede the sandbox.
- * The time limit is checked only
- * between instructions, so no built-in function may run for long. A call that might moves the script to a
- * thread, and so does a caught error, whose text or cause may differ here.
+ *
+ * The time limit is checked only between instructions, so no built-in function may run for long. A call that
+ * might run for long moves the script to a worker thread. So does a caught error, because its text or cause
+ * may differ on the main thread.
  */
 export const inlineSandbox = `
 local to_thread = inline.to_thread
