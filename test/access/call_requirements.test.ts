@@ -15,5 +15,5 @@ t.test('the authorization table lists exactly the methods of all services', asyn
     }
   }
   t.ok(paths.length > 50, 'the services are found');
-  t.same([...callRequirements.keys()].sort(), paths.sort());
+  t.strictSame([...callRequirements.keys()].sort(), paths.sort());
 });

@@ -213,7 +213,7 @@ t.test('every call is served only to authorized callers', async (t) => {
       found.set(name, letters);
     }
   }
-  t.same(Object.fromEntries(found), calls);
+  t.strictSame(Object.fromEntries(found), calls);
 
   /** Reads the same key over the frame protocol, which carries the token in the frame. */
   async function askInFrames(token: string | undefined, certificate: string | undefined): Promise<string> {

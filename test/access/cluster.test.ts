@@ -9,6 +9,7 @@ import { TransactionStep } from '../../src/gen/skerry/v1/kv.js';
 import { decodeErrorResult, encodeWriteCommand, OpKind, ResultKind } from '../../src/wire/kv_codec.js';
 import { nonAdminRevisionLeadMsMax } from '../../store/limits.js';
 import { keyspaceName } from '../sim/workload.js';
+import { assertRejects } from '../support/assertions.js';
 import { type GrantSpec, GuardedWorld } from './support/guarded_world.js';
 
 /* Users, roles and tokens in a whole cluster: real clients, stores and a placement member on virtual time. */
@@ -40,7 +41,7 @@ t.test('a user does what its roles grant, and a request that is only partly allo
     'PERMISSION_DENIED',
   );
   t.equal(await guarded.outcome(() => client.write({ mutations: [set('a3'), set('b3')] })), 'PERMISSION_DENIED');
-  t.same(await world.resolve(client.batchGet(['a3', 'b3', 'h3', 'z3'])), [null, null, null, null]);
+  t.strictSame(await world.resolve(client.batchGet(['a3', 'b3', 'h3', 'z3'])), [null, null, null, null]);
   t.equal(await guarded.outcome(() => client.deleteRange({ start: 'a1', end: 'n' })), 'PERMISSION_DENIED');
   t.equal((await world.resolve(client.get('a1')))?.toString(), 'x', 'no key of the range was deleted');
   t.equal(await guarded.outcome(() => client.deleteRange({ prefix: 'a' })), 'ok');
@@ -60,10 +61,10 @@ t.test('a permission error names the keyspace, whichever server returns it', asy
     code: 'PERMISSION_DENIED',
     message: new RegExp(`lacks the grant ${grant} for the requested keys in keyspace ${keyspaceName};`),
   });
-  await t.rejects(world.resolve(client.set('a', 'x')), lacks('write'), 'a store');
-  await t.rejects(world.connect({ token: bob.token }), lacks('read'), 'placement');
-  await t.rejects(world.resolve(adminAsAda.dropKeyspace(keyspaceName)), lacks('admin'));
-  await t.rejects(world.resolve(adminAsAda.getKeyspacePolicy('none')), { message: /lacks the grant read;/ });
+  await assertRejects(t, world.resolve(client.set('a', 'x')), lacks('write'), 'a store');
+  await assertRejects(t, world.connect({ token: bob.token }), lacks('read'), 'placement');
+  await assertRejects(t, world.resolve(adminAsAda.dropKeyspace(keyspaceName)), lacks('admin'));
+  await assertRejects(t, world.resolve(adminAsAda.getKeyspacePolicy('none')), { message: /lacks the grant read;/ });
   for (const one of [client, adminAsAda, admin]) one.close();
 });
 
@@ -169,7 +170,7 @@ t.test('a read-only user is not blocked by a writer that crashed during a transa
     t.equal(new Set(found.map((one) => one?.toString())).size, 1, `after ${round} ms`);
     seen.add(found[0]?.toString() === value ? 'written' : 'not written');
   }
-  t.same(seen, new Set(['written', 'not written']));
+  t.strictSame(seen, new Set(['written', 'not written']));
   reader.close();
   admin.close();
 });

@@ -53,23 +53,23 @@ t.test('a keyspace grant applies only to that keyspace, and a global grant appli
   ]);
   const a = Buffer.from('a');
   const b = Buffer.from('b');
-  t.same(
+  t.strictSame(
     [1, 2, 3, 4].map((id) => permissions.forKeyspace(id).read.has(b)),
     [true, true, true, true],
   );
-  t.same(
+  t.strictSame(
     [1, 2, 3, 4].map((id) => permissions.forKeyspace(id).write.has(a)),
     [false, true, true, true],
   );
-  t.same(
+  t.strictSame(
     [1, 2, 3, 4].map((id) => permissions.forKeyspace(id).write.has(b)),
     [false, false, true, false],
   );
-  t.same(
+  t.strictSame(
     [1, 2, 3, 4].map((id) => permissions.forKeyspace(id).admin),
     [false, false, true, false],
   );
-  t.same(
+  t.strictSame(
     [CLUSTER, CLUSTER_READ, METADATA_READ].map((one) => permissions.has(one)),
     [true, true, false],
   );

@@ -62,7 +62,7 @@ t.test('a stale route does not reveal shard boundaries to a user without a grant
     respond: (_op, _kind, body) => void answers.push(decodeErrorResult(body).detail?.$case),
   };
   store.kv.execute({ ...head, confVer: 9, version: 9, kind: OpKind.get, body: Buffer.from('x') }, ada);
-  t.same(answers, ['permissionDenied']);
+  t.strictSame(answers, ['permissionDenied']);
 });
 
 t.test('an expired token is rejected, including for callers that have already authenticated', async (t) => {

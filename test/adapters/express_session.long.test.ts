@@ -5,6 +5,7 @@ import { inspect } from 'node:util';
 import t, { type Test } from 'tap';
 import { SkerryStore } from '../../src/adapters/express_session.js';
 import type { Kv } from '../../src/client/index.js';
+import { assertMatch } from '../support/assertions.js';
 import { kvFor } from './support.js';
 
 /** Runs the real express-session in HTTP servers, against a real cluster. */
@@ -49,7 +50,7 @@ t.test('a session persists across requests until it is destroyed', async (t) => 
     if (url === '/out') return new Promise((resolve) => session.destroy(() => resolve('bye')));
     return (session.visits = (session.visits ?? 0) + 1);
   });
-  t.same([await get('/'), await get('/'), await get('/')], [1, 2, 3]);
+  t.strictSame([await get('/'), await get('/'), await get('/')], [1, 2, 3]);
   for await (const { expiresAt } of entries.list({})) {
     const leftMs = (expiresAt ?? 0) - Date.now();
     t.ok(leftMs > 0 && leftMs < 61_000, 'it expires with its cookie');
@@ -64,7 +65,7 @@ t.test('a session with a browser-session cookie uses the TTL of the store', asyn
     Object.assign(session.cookie, { expires: false });
     return (session.visits = (session.visits ?? 0) + 1);
   });
-  t.same([await get('/'), await get('/')], [1, 2]);
+  t.strictSame([await get('/'), await get('/')], [1, 2]);
   for await (const { expiresAt } of entries.list({})) t.ok((expiresAt ?? 0) > Date.now() + 3_600_000);
 });
 
@@ -75,10 +76,10 @@ t.test('a request that changes only the cookie lifetime persists the change', as
     if (url === '/remember') session.cookie.maxAge = 3_600_000;
     return session.visits;
   });
-  t.same([await get('/in'), await get('/remember'), await get('/')], [1, 1, 1]);
+  t.strictSame([await get('/in'), await get('/remember'), await get('/')], [1, 1, 1]);
   for await (const { value, expiresAt } of entries.list({})) {
     t.ok((expiresAt ?? 0) > Date.now() + 3_000_000);
-    t.match(value, { visits: 1 });
+    assertMatch(t, value, { visits: 1 });
   }
 });
 
@@ -103,7 +104,7 @@ t.test('a request that began before a lifetime change does not revert it', async
   await hasBegun;
   await get('/remember');
   release();
-  t.same([await slow, await get('/')], [1, 1]);
+  t.strictSame([await slow, await get('/')], [1, 1]);
   for await (const { expiresAt } of entries.list({})) t.ok((expiresAt ?? 0) > Date.now() + 3_000_000);
 });
 

@@ -4,6 +4,7 @@ import t from 'tap';
 import { SkerryStore } from '../../src/adapters/express_session.js';
 import { codecs, type Kv } from '../../src/client/index.js';
 import { startCluster } from '../../src/testing/index.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 
 const cluster = await startCluster();
 t.teardown(() => cluster.stop());
@@ -20,11 +21,11 @@ t.test('a session with values that JSON changes is saved as other stores save it
     t.strictSame(await saved(sessions, { user: 7, extra }), JSON.parse(JSON.stringify({ user: 7, extra })));
   }
   t.strictSame(await saved(sessions.typed(codecs.v8), { extra: NaN }), { extra: NaN }, 'another codec keeps it');
-  await t.rejects(saved(sessions, { extra: 1n }), { message: /BigInt/ }, 'what JSON rejects is reported');
+  await assertRejects(t, saved(sessions, { extra: 1n }), { message: /BigInt/ }, 'what JSON rejects is reported');
 });
 
 t.test('a cookie with an invalid or very long lifetime does not lose the session', async (t) => {
   for (const maxAge of [NaN, Infinity, 1e15]) {
-    t.match(await saved(sessions, { user: 7, cookie: { maxAge, originalMaxAge: maxAge } }), { user: 7 });
+    assertMatch(t, await saved(sessions, { user: 7, cookie: { maxAge, originalMaxAge: maxAge } }), { user: 7 });
   }
 });

@@ -3,6 +3,7 @@ import { createCache } from 'cache-manager';
 import { Keyv } from 'keyv';
 import t, { type Test } from 'tap';
 import { KeyvSkerry } from '../../src/adapters/keyv.js';
+import { assertRejects } from '../support/assertions.js';
 import { kvFor } from './support.js';
 
 /** Runs the conformance suite of Keyv against real servers. */
@@ -58,20 +59,20 @@ t.test('cache-manager stores entries with their TTL', async (t) => {
   const cache = createCache({ stores: [new Keyv({ store: new KeyvSkerry(entries), throwOnErrors: true })] });
   let calls = 0;
   const load = (): Promise<{ n: number }> => cache.wrap('a', async () => ({ n: ++calls }), 60_000);
-  t.same([await load(), await load()], [{ n: 1 }, { n: 1 }], 'the second time from the cache');
+  t.strictSame([await load(), await load()], [{ n: 1 }, { n: 1 }], 'the second time from the cache');
   const { expiresAt } = await entries.get('keyv:a');
   t.ok((expiresAt ?? 0) > Date.now());
   await cache.mset([
     { key: 'b', value: 1 },
     { key: 'c', value: 2 },
   ]);
-  t.same(await cache.mget(['b', 'c', 'd']), [1, 2, undefined]);
+  t.strictSame(await cache.mget(['b', 'c', 'd']), [1, 2, undefined]);
   await cache.clear();
   t.equal(await cache.get('b'), undefined);
 });
 
 t.test('with throwOnErrors, an error is not reported as a miss', async (t) => {
   const cache = new Keyv({ store: store(), throwOnErrors: true });
-  await t.rejects(cache.set('x'.repeat(5_000), 1), { code: 'INVALID_ARGUMENT' });
-  await t.rejects(cache.get('x'.repeat(5_000)), { code: 'INVALID_ARGUMENT' });
+  await assertRejects(t, cache.set('x'.repeat(5_000), 1), { code: 'INVALID_ARGUMENT' });
+  await assertRejects(t, cache.get('x'.repeat(5_000)), { code: 'INVALID_ARGUMENT' });
 });

@@ -28,5 +28,5 @@ t.test('each run of a job happens in one of three replicas', async (t) => {
     }
   });
   t.equal(new Set(runs).size, runs.length, 'no run twice');
-  t.same(new Set(skipped), new Set(['not-elected']));
+  t.strictSame(new Set(skipped), new Set(['not-elected']));
 });

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import t from 'tap';
 import { createStorage, type Storage } from 'unstorage';
 import { skerryDriver } from '../../src/adapters/unstorage.js';
+import { assertMatch } from '../support/assertions.js';
 import { kvFor } from './support.js';
 
 /** Runs the real unstorage with the Skerry driver, against real servers. */
@@ -16,13 +17,13 @@ t.test('items keep their types', async (t) => {
   t.equal(await storage.getItem('a:b'), null);
   for (const value of ['text', 0, false, { a: [1] }]) {
     await storage.setItem('a:b', value);
-    t.same(await storage.getItem('a:b'), value);
+    t.strictSame(await storage.getItem('a:b'), value);
   }
   const bytes = Buffer.from([0, 1, 255]);
   await storage.setItemRaw('raw', bytes);
-  t.same(await storage.getItemRaw('raw'), bytes);
+  t.strictSame(await storage.getItemRaw('raw'), bytes);
   await storage.setItemRaw('raw', await new Response('a file').arrayBuffer());
-  t.same(await storage.getItemRaw('raw'), Buffer.from('a file'));
+  t.strictSame(await storage.getItemRaw('raw'), Buffer.from('a file'));
   await storage.removeItem('a:b');
   t.equal(await storage.hasItem('a:b'), false);
 });
@@ -33,7 +34,7 @@ t.test('batch calls return items in the requested order', async (t) => {
     { key: 'n:1', value: 'one' },
     { key: 'n:2', value: 'two' },
   ]);
-  t.same(await storage.getItems(['n:2', 'n:3', 'n:1']), [
+  t.strictSame(await storage.getItems(['n:2', 'n:3', 'n:1']), [
     { key: 'n:2', value: 'two' },
     { key: 'n:3', value: null },
     { key: 'n:1', value: 'one' },
@@ -45,14 +46,14 @@ t.test('lists keys by base and depth, only within the mount', async (t) => {
   const other = skerryDriver(kv.at('storage', 'other'));
   storage.mount('other', other);
   for (const key of ['top', 'a:1', 'a:b:2', 'ab:3', 'other:4']) await storage.setItem(key, 'x');
-  t.same(await storage.getKeys('a'), ['a:1', 'a:b:2']);
-  t.same(await storage.getKeys('a', { maxDepth: 1 }), ['a:1']);
-  t.same((await storage.getKeys()).sort(), ['a:1', 'a:b:2', 'ab:3', 'other:4', 'top']);
-  t.same(await other.getKeys('', {}), ['4']);
+  t.strictSame(await storage.getKeys('a'), ['a:1', 'a:b:2']);
+  t.strictSame(await storage.getKeys('a', { maxDepth: 1 }), ['a:1']);
+  t.strictSame((await storage.getKeys()).sort(), ['a:1', 'a:b:2', 'ab:3', 'other:4', 'top']);
+  t.strictSame(await other.getKeys('', {}), ['4']);
   await storage.clear('other');
-  t.same((await storage.getKeys()).sort(), ['a:1', 'a:b:2', 'ab:3', 'top']);
+  t.strictSame((await storage.getKeys()).sort(), ['a:1', 'a:b:2', 'ab:3', 'top']);
   await storage.clear();
-  t.same(await storage.getKeys(), []);
+  t.strictSame(await storage.getKeys(), []);
 });
 
 t.test('an item expires after its own ttl, or that of the driver', async (t) => {
@@ -62,7 +63,7 @@ t.test('an item expires after its own ttl, or that of the driver', async (t) => 
     Math.ceil((((await entries.get(key)).expiresAt ?? 0) - Date.now()) / 60_000) * 60;
   await storage.setItem('a', 'x');
   await storage.setItem('b', 'x', { ttl: 60 });
-  t.same([await secondsLeft('a'), await secondsLeft('b')], [3_600, 60]);
+  t.strictSame([await secondsLeft('a'), await secondsLeft('b')], [3_600, 60]);
 });
 
 t.test('watch() reports writes by other clients, and nothing after unwatch()', async (t) => {
@@ -81,7 +82,7 @@ t.test('watch() reports writes by other clients, and nothing after unwatch()', a
     await write();
     await received;
   }
-  t.same(events, ['update a', 'remove a']);
+  t.strictSame(events, ['update a', 'remove a']);
   await unwatch();
   await entries.set('a', 'y');
   t.equal(events.length, 2);
@@ -93,7 +94,7 @@ t.test('a failed watch ends with a warning, and the application continues', asyn
   await storage.watch(() => undefined);
   const warned = once(process, 'warning');
   await entries.typed({ tag: 99, encode: () => Buffer.alloc(0), decode: () => 'x' }).set('a', 'x');
-  t.match(await warned, [
+  assertMatch(t, await warned, [
     { code: 'UNREADABLE', message: /will report no more changes: the value has the unknown codec tag 99/ },
   ]);
 });

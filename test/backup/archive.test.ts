@@ -9,6 +9,7 @@ import { SegmentWriter } from '../../src/backup/segment_writer.js';
 import { verifyArchive } from '../../src/backup/verify_backup.js';
 import { must } from '../../src/base/assert.js';
 import { eventually } from '../cluster/support.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { clusterFor, fullBackup, listEntries, memoryTarget, restoreAndList } from './support/backup_rig.js';
 
 const hourMs = 3_600_000;
@@ -81,15 +82,18 @@ t.test('every archived point in time can be restored, by time or revision and fo
     await cluster.advance(100);
     if (at % 3 === 2) await writer.catchUp(raw.history);
   }
-  for (const { timeMs, entries } of states) t.same(await restore({ timeMs }), entries);
+  for (const { timeMs, entries } of states) t.strictSame(await restore({ timeMs }), entries);
   const { revision, entries } = must(states[1], 'a state');
-  t.same(await restore({ revision }), entries);
-  t.same(await restore({ revision }, Buffer.from('order/')), entries.slice(1));
-  t.same(await restore('latest'), []);
+  t.strictSame(await restore({ revision }), entries);
+  t.strictSame(await restore({ revision }, Buffer.from('order/')), entries.slice(1));
+  t.strictSame(await restore('latest'), []);
   const window = `outside the archive .* available from \\S+ to ${iso(writer.position.timeMs)}`;
-  await t.rejects(restore({ timeMs: cluster.now() - hourMs }), { code: 'NOT_FOUND', message: RegExp(`${window}$`) });
+  await assertRejects(t, restore({ timeMs: cluster.now() - hourMs }), {
+    code: 'NOT_FOUND',
+    message: RegExp(`${window}$`),
+  });
   for (const point of [{ timeMs: cluster.now() + 1 }, { revision: writer.position.revision + 1 }]) {
-    await t.rejects(restore(point), { code: 'NOT_FOUND', message: RegExp(`${window}; wait .* --at latest$`) });
+    await assertRejects(t, restore(point), { code: 'NOT_FOUND', message: RegExp(`${window}; wait .* --at latest$`) });
   }
 });
 
@@ -104,7 +108,7 @@ t.test('a time selects the last earlier cut if revisions have run ahead of the t
   await cluster.advance(100);
   await raw.set('a', '2');
   await writer.catchUp(raw.history);
-  t.same([await restore({ timeMs }), await restore('latest')], [['a=1 0 0'], ['a=2 0 0']]);
+  t.strictSame([await restore({ timeMs }), await restore('latest')], [['a=1 0 0'], ['a=2 0 0']]);
 });
 
 t.test('an idle keyspace adds no files, verify finds corruption, and pruning follows the backups', async (t) => {
@@ -118,18 +122,18 @@ t.test('an idle keyspace adds no files, verify finds corruption, and pruning fol
   const segments = await listSegments(target, id);
   t.equal(segments.length, 4);
   const backup = must((await readManifests(target))[0], 'a backup');
-  t.same(await verifyArchive(target, backup), { segments: 4, problems: [] });
+  t.strictSame(await verifyArchive(target, backup), { segments: 4, problems: [] });
   await target.put(must((await target.list('archive'))[0], 'a chunk'), Buffer.from('damaged'));
-  await t.rejects(restore('latest'), { code: 'DAMAGED' });
+  await assertRejects(t, restore('latest'), { code: 'DAMAGED' });
   await target.remove(segmentName(id, must(segments[1], 'a segment')));
-  t.match((await verifyArchive(target, backup)).problems, [/is corrupt/, /is missing the segment before/]);
+  assertMatch(t, (await verifyArchive(target, backup)).problems, [/is corrupt/, /is missing the segment before/]);
 
   await raw.set('b', 'before the backup');
   await createBackup(saved, target, { ...fullBackup, keep: 1 });
-  t.same(await target.list('archive'), []);
+  t.strictSame(await target.list('archive'), []);
   await raw.set('b', 'after the backup');
   await writer.catchUp(raw.history);
-  t.same(await restore('latest'), await listEntries(raw));
+  t.strictSame(await restore('latest'), await listEntries(raw));
 });
 
 t.test('pruning keeps the last backup of an archived keyspace until the keyspace is dropped', async (t) => {
@@ -141,12 +145,12 @@ t.test('pruning keeps the last backup of an archived keyspace until the keyspace
   await saved.admin.createKeyspace('other', { replicas: 1, wait: true });
   const backUpOther = async (): Promise<number> =>
     (await createBackup(saved, target, { ...fullBackup, keyspaces: ['other'], keep: 1 })).removed.length;
-  t.same([await backUpOther(), await backUpOther()], [0, 1]);
-  t.same(await restore('latest'), await listEntries(raw));
+  t.strictSame([await backUpOther(), await backUpOther()], [0, 1]);
+  t.strictSame(await restore('latest'), await listEntries(raw));
   await saved.admin.dropKeyspace('default');
   await backUpOther();
   t.equal((await readManifests(target)).length, 1);
-  t.same(await target.list('archive'), []);
+  t.strictSame(await target.list('archive'), []);
 });
 
 t.test('the archiver survives failures and restarts without a gap, and archives last writes', async (t) => {
@@ -159,10 +163,10 @@ t.test('the archiver survives failures and restarts without a gap, and archives 
   failures = 2;
   await raw.set('a', '1');
   await first.caughtUp();
-  t.match(first.messages.slice(1), [/will be retried: the disk is full/, /the disk is full/, /has resumed/]);
+  assertMatch(t, first.messages.slice(1), [/will be retried: the disk is full/, /the disk is full/, /has resumed/]);
   await raw.set('a', '2');
   await first.stop();
-  t.same(await restore('latest'), ['a=2 0 0']);
+  t.strictSame(await restore('latest'), ['a=2 0 0']);
 
   await raw.set('a', 'while no archiver ran');
   await cluster.advance(100);
@@ -172,7 +176,7 @@ t.test('the archiver survives failures and restarts without a gap, and archives 
   const second = startArchiver();
   await second.caughtUp();
   await second.stop();
-  t.same(await restore({ timeMs }), ['a=while no archiver ran 0 0']);
+  t.strictSame(await restore({ timeMs }), ['a=while no archiver ran 0 0']);
   t.equal(await countPeriods(), 1);
 });
 
@@ -188,16 +192,18 @@ t.test('after a gap in the change log the archiver starts from a new backup', as
   await archiver.caughtUp();
   await raw.set('b', 'logged');
   await archiver.stop();
-  t.same(await restore('latest'), await listEntries(raw));
-  await t.rejects(restore({ timeMs }), { code: 'NOT_FOUND', message: /available .*, and from/ });
+  t.strictSame(await restore('latest'), await listEntries(raw));
+  await assertRejects(t, restore({ timeMs }), { code: 'NOT_FOUND', message: /available .*, and from/ });
   t.equal(await countPeriods(), 2);
-  t.same((await verifyArchive(target, must((await readManifests(target))[0], 'a backup'))).problems, []);
+  t.strictSame((await verifyArchive(target, must((await readManifests(target))[0], 'a backup'))).problems, []);
 });
 
 t.test('the archiver waits for an interrupted backup to expire', async (t) => {
   const { cluster, saved, raw, target, startArchiver } = await setUp(t);
   await raw.set('a', '1');
-  await t.rejects(createBackup(saved, target, { ...fullBackup, signal: AbortSignal.abort() }), { name: 'AbortError' });
+  await assertRejects(t, createBackup(saved, target, { ...fullBackup, signal: AbortSignal.abort() }), {
+    name: 'AbortError',
+  });
   const archiver = startArchiver({ intervalMs: 30_000 });
   await eventually('it waits', () => archiver.messages.some((text) => text.includes('in progress')) || null);
   await cluster.advance(62_000);
@@ -209,7 +215,10 @@ t.test('the archiver waits for an interrupted backup to expire', async (t) => {
 t.test('a continuous backup needs a keyspace with history', async (t) => {
   const { startArchiver } = await setUp(t, 0);
   for (const keyspaces of [[], ['default']]) {
-    await t.rejects(startArchiver({ keyspaces }).running, { code: 'NO_HISTORY', message: /keyspace history set/ });
+    await assertRejects(t, startArchiver({ keyspaces }).running, {
+      code: 'NO_HISTORY',
+      message: /keyspace history set/,
+    });
   }
-  await t.rejects(startArchiver({ keyspaces: ['typo'] }).running, { code: 'NOT_FOUND' });
+  await assertRejects(t, startArchiver({ keyspaces: ['typo'] }).running, { code: 'NOT_FOUND' });
 });

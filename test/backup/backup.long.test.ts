@@ -9,6 +9,7 @@ import { Pacer } from '../cluster/pacer.js';
 import { clusterFor, eventually, retryUntilDone, shardId, shardsOf } from '../cluster/support.js';
 import { runHosted } from '../cli/support/run_hosted.js';
 import type { Ended } from '../cli/support/run_skerry.js';
+import { assertMatch } from '../support/assertions.js';
 
 // Real processes can be slow on a busy machine.
 t.setTimeout(590_000);
@@ -75,14 +76,14 @@ t.test('a backup of a busy cluster contains all previously acknowledged writes',
 
   const restored = await backup('restore', '--from', place, '--keyspace', 'default', '--as', 'copy', '--policies');
   t.equal(restored.code, 0, restored.stderr);
-  t.same(await admin.getKeyspacePolicy('copy'), await admin.getKeyspacePolicy('default'));
+  t.strictSame(await admin.getKeyspacePolicy('copy'), await admin.getKeyspacePolicy('default'));
   const copy = await entriesOf('copy');
   for (const [key, value] of before) if (copy.get(key) !== value) t.fail(`${key} is ${copy.get(key) ?? 'missing'}`);
   t.match(restored.stderr, `restored ${copy.size} entries to copy`);
   t.notOk(copy.has('key-0-short'), 'expired entries are not restored');
   t.ok(copy.has('key-0-long'));
   const again = await backup('restore', '--from', place, '--keyspace', 'default', '--as', 'copy');
-  t.match(again, { code: exitCodes.conflict, stderr: /ALREADY_EXISTS/ });
+  assertMatch(t, again, { code: exitCodes.conflict, stderr: /ALREADY_EXISTS/ });
 });
 
 t.test('users and metadata are restored on request', async (t) => {
@@ -94,7 +95,7 @@ t.test('users and metadata are restored on request', async (t) => {
   await meta.delete('flag');
   await admin.changeAccess({ $case: 'deleteUser', value: 'web' });
   const back = await backup('restore', '--from', place, '--no-entries', '--access', '--metadata');
-  t.match(back, { code: 0, stderr: /restored 1 user and 1 token/ });
+  assertMatch(t, back, { code: 0, stderr: /restored 1 user and 1 token/ });
   t.equal((await meta.get('flag'))?.value.toString(), 'on');
   meta.close();
 });

@@ -14,6 +14,7 @@ import { verifyBackup } from '../../src/backup/verify_backup.js';
 import { inRange } from '../../src/base/encoded_key.js';
 import { type SkerryClient, SkerryError } from '../../src/client/index.js';
 import { serveRedis } from '../redis/support.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { clusterFor, fullBackup, listEntries, memoryTarget, restoreAndList } from './support/backup_rig.js';
 
 /**
@@ -64,17 +65,17 @@ for (const [kind, keyspace] of [
     const target = memoryTarget();
     const check = async (what: string, options: Partial<typeof fullBackup>): Promise<void> => {
       const backup = await createBackup(busy, target, { ...fullBackup, ...options });
-      t.same(await restoreAndList(saved, target, planBackup(backup, 'default')), await listEntries(raw), what);
-      t.same((await verifyBackup(target, backup.manifest, () => undefined)).problems, []);
+      t.strictSame(await restoreAndList(saved, target, planBackup(backup, 'default')), await listEntries(raw), what);
+      t.strictSame((await verifyBackup(target, backup.manifest, () => undefined)).problems, []);
       t.equal(await readFormat(target, backup.name), 4);
     };
     await check('full', {});
     const signal = AbortSignal.abort(new Error('interrupted'));
-    await t.rejects(createBackup(busy, target, { ...fullBackup, signal }), { message: 'interrupted' });
+    await assertRejects(t, createBackup(busy, target, { ...fullBackup, signal }), { message: 'interrupted' });
     t.equal((await backupNames(target, true)).length, 1);
     await cluster.advance(61_000);
     await check('resumed, incremental and throttled', { incremental: true, bytesPerSecond: 10_000, keep: 1 });
-    t.match(await raw.history.status(), { holds: 0, loggingShards: 0 }, 'the change log is off again');
+    assertMatch(t, await raw.history.status(), { holds: 0, loggingShards: 0 }, 'the change log is off again');
   });
 }
 
@@ -152,7 +153,7 @@ t.test('a cluster without a change log is backed up in format 3, without a cut',
   const backup = await createBackup({ ...saved, connect }, target, fullBackup);
   t.equal(backup.manifest.keyspaces[0]?.consistent, undefined);
   t.equal(await readFormat(target, backup.name), 3);
-  t.same(await restoreAndList(saved, target, planBackup(backup, 'default')), ['a=1 0 0']);
+  t.strictSame(await restoreAndList(saved, target, planBackup(backup, 'default')), ['a=1 0 0']);
 });
 
 t.test('a key counts as deleted if any later range deletion covers it', async () => {
@@ -175,7 +176,7 @@ t.test('a range deletion removes only the earlier mutations of its own write', a
     { type: 'deleteRange', revision: 1, key: a, endKey: c },
     { type: 'set', revision: 1, key: b, row },
   ]);
-  t.match(records, [
+  assertMatch(t, records, [
     { key: a, row: null },
     { key: c, row },
     { startKey: a, endKey: c },

@@ -5,6 +5,7 @@ import t from 'tap';
 import { readKeyFile } from '../../src/backup/encrypted_target.js';
 import { chunkName } from '../../src/backup/manifest.js';
 import { openLocation, openTarget } from '../../src/backup/open_target.js';
+import { assertRejects } from '../support/assertions.js';
 
 const key = randomBytes(32);
 const keys = t.testdir({
@@ -19,11 +20,11 @@ const withKey = (name: string): { encryptionKeyFile: string } => ({ encryptionKe
 const secret = Buffer.from('{"card":"4111 1111 1111 1111"}');
 
 t.test('a key file holds 256 bits as hex, base64 or bytes', async (t) => {
-  for (const name of ['hex', 'base64', 'raw']) t.same(await readKeyFile(join(keys, name)), key, name);
+  for (const name of ['hex', 'base64', 'raw']) t.strictSame(await readKeyFile(join(keys, name)), key, name);
   for (const name of ['short', 'empty']) {
-    await t.rejects(readKeyFile(join(keys, name)), { code: 'KEY', message: /openssl rand -hex 32/ });
+    await assertRejects(t, readKeyFile(join(keys, name)), { code: 'KEY', message: /openssl rand -hex 32/ });
   }
-  await t.rejects(readKeyFile(join(keys, 'none')), { code: 'KEY', message: /cannot be read/ });
+  await assertRejects(t, readKeyFile(join(keys, 'none')), { code: 'KEY', message: /cannot be read/ });
 });
 
 t.test('files reveal neither their content nor its hash, and any modification is detected', async (t) => {
@@ -31,8 +32,8 @@ t.test('files reveal neither their content nor its hash, and any modification is
   const target = await openLocation(location, {}, withKey('hex'));
   const [first, second] = [chunkName('a'.repeat(64)), chunkName('b'.repeat(64))];
   for (const name of [first, second]) await target.put(name, secret);
-  t.same(await target.list('chunks'), [first, second]);
-  t.same(await target.get(first), secret);
+  t.strictSame(await target.list('chunks'), [first, second]);
+  t.strictSame(await target.get(first), secret);
   await target.remove(second);
   const [stored = ''] = await openTarget(location, {}).list('chunks');
   t.notMatch(stored, /aaaaaaaa/);
@@ -42,11 +43,11 @@ t.test('files reveal neither their content nor its hash, and any modification is
   const flipped = [...file.keys()].map((at) => file.map((byte, i) => (i === at ? byte ^ 1 : byte)));
   for (const damaged of [...flipped, file.subarray(0, -1), file.subarray(0, 20), secret]) {
     writeFileSync(path, damaged);
-    await t.rejects(target.get(first), { code: 'DAMAGED' });
+    await assertRejects(t, target.get(first), { code: 'DAMAGED' });
   }
   await target.put('backups/1.json', secret);
   copyFileSync(join(location, 'backups/1.json'), join(location, 'backups/2.json'));
-  await t.rejects(target.get('backups/2.json'), { code: 'DAMAGED' }, 'a file cannot replace another');
+  await assertRejects(t, target.get('backups/2.json'), { code: 'DAMAGED' }, 'a file cannot replace another');
 });
 
 t.test('a missing, wrong or unnecessary key is reported as such', async (t) => {
@@ -54,8 +55,11 @@ t.test('a missing, wrong or unnecessary key is reported as such', async (t) => {
   const [encrypted, plain] = [join(root, 'encrypted'), join(root, 'plain')];
   await (await openLocation(encrypted, {}, withKey('hex'))).put('backups/1.json', secret);
   await (await openLocation(plain, {})).put('backups/1.json', secret);
-  t.same(await (await openLocation(encrypted, {}, withKey('base64'))).get('backups/1.json'), secret);
-  await t.rejects(openLocation(encrypted, {}), { code: 'KEY', message: /are encrypted: .*--encryption-key-file/ });
-  await t.rejects(openLocation(encrypted, {}, withKey('other')), { code: 'KEY', message: /a different key/ });
-  await t.rejects(openLocation(plain, {}, withKey('hex')), { code: 'KEY', message: /are not encrypted/ });
+  t.strictSame(await (await openLocation(encrypted, {}, withKey('base64'))).get('backups/1.json'), secret);
+  await assertRejects(t, openLocation(encrypted, {}), {
+    code: 'KEY',
+    message: /are encrypted: .*--encryption-key-file/,
+  });
+  await assertRejects(t, openLocation(encrypted, {}, withKey('other')), { code: 'KEY', message: /a different key/ });
+  await assertRejects(t, openLocation(plain, {}, withKey('hex')), { code: 'KEY', message: /are not encrypted/ });
 });

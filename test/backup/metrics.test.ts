@@ -20,7 +20,7 @@ t.test('metrics show the age of the last successful backup and the lag of the ar
   await group.clock.advance(100_000);
   const page = await placementRegistry(member).metrics();
   const samples = [...page.matchAll(/^skerry_placement_(\w+)\{destination="(.*)"\} (.*)$/gm)];
-  t.same(
+  t.strictSame(
     samples.map(([, name, destination, seconds]) => [name, destination, Math.round(Number(seconds) / 100) * 100]),
     [
       ['backup_age_seconds', '/failing', 600],

@@ -16,6 +16,7 @@ import { parseRevision } from '../../src/wire/row_codec.js';
 import { type Ended, ended, runSkerry, startSkerry } from '../cli/support/run_skerry.js';
 import { Pacer } from '../cluster/pacer.js';
 import { clusterFor, eventually, retryUntilDone, metric, shardId, shardsOf, storesOf } from '../cluster/support.js';
+import { assertMatch } from '../support/assertions.js';
 import { connectBackupCluster, fullBackup } from './support/backup_rig.js';
 
 /*
@@ -142,12 +143,12 @@ async function checkRestore(t: Test, target: BackupTarget, plan: RestorePlan, wh
   await restoreKeyspace(saved, target, plan, { name, policies: false, progress: () => undefined });
   const balances = await readBalances(name);
   t.equal(sum(balances), total, what);
-  t.same(balances, balancesAt(plan.revision), 'every balance is that of the revision');
+  t.strictSame(balances, balancesAt(plan.revision), 'every balance is that of the revision');
   await admin.dropKeyspace(name);
 }
 
 t.test('snapshots and the change feed are correct while the cluster changes', async (t) => {
-  t.match(await skerry('keyspace', 'history', 'set', 'bank', '--retain', '1h'), { code: 0 });
+  assertMatch(t, await skerry('keyspace', 'history', 'set', 'bank', '--retain', '1h'), { code: 0 });
   const archiver = startSkerry(['backup', 'create', '--to', archive, '--continuous', '--archive-interval', '1000'], {
     env,
   });
@@ -211,20 +212,20 @@ t.test('snapshots and the change feed are correct while the cluster changes', as
   t.ok(transfers.length > cuts, `${transfers.length} transfers`);
   for (const { revision, balances } of snapshots) {
     t.equal(sum(balances), total, `the snapshot at ${revision}`);
-    t.same(balances, balancesAt(must(parseRevision(revision), 'a revision')));
+    t.strictSame(balances, balancesAt(must(parseRevision(revision), 'a revision')));
   }
   archiver.kill('SIGTERM');
-  t.match(await archiverEnded, { code: 0, stderr: /archiving the changes of bank/ });
+  assertMatch(t, await archiverEnded, { code: 0, stderr: /archiving the changes of bank/ });
   const final = await readBalances('bank');
   // This key tells the feed's consumer that it has seen all transfers.
   await kv.set(accountKey(accounts), 0);
   await following;
-  t.same(
+  t.strictSame(
     final.map((_, account) => copy.get(account)),
     final,
     'the copy from the feed equals the keyspace',
   );
-  t.same(final, balancesAt(Infinity));
+  t.strictSame(final, balancesAt(Infinity));
 });
 
 t.test('every backup restores to one revision', async (t) => {
@@ -250,14 +251,14 @@ t.test('the command restores a local time for a prefix, and explains other times
   const tokyoTime = new Date(timeMs + 9 * 3_600_000).toISOString().slice(0, -1).replace('T', ' ');
   const restore = (...args: string[]): Promise<Ended> => skerry('backup', 'restore', '--from', archive, ...args);
   const restored = await restore('--at', tokyoTime, '--as', 'before', '--prefix', '["account"]');
-  t.match(restored, { code: 0, stderr: `understood --at as ${tokyoTime} +09:00 (Asia/Tokyo)` });
+  assertMatch(t, restored, { code: 0, stderr: `understood --at as ${tokyoTime} +09:00 (Asia/Tokyo)` });
   t.match(restored.stderr, `restored ${accounts} entries to before`);
-  t.same(await readBalances('before'), balancesAt(timeMs * 1000));
-  t.match(await restore('--at', 'latest', '--as', 'latest'), { code: 0 });
-  t.same(await readBalances('latest'), balancesAt(Infinity));
-  t.match(await restore('--at', '2 days ago', '--as', 'x'), { code: 3, stderr: /available from .*\+09:00 to / });
+  t.strictSame(await readBalances('before'), balancesAt(timeMs * 1000));
+  assertMatch(t, await restore('--at', 'latest', '--as', 'latest'), { code: 0 });
+  t.strictSame(await readBalances('latest'), balancesAt(Infinity));
+  assertMatch(t, await restore('--at', '2 days ago', '--as', 'x'), { code: 3, stderr: /available from .*\+09:00 to / });
   const listed = await skerry('backup', 'list', '--from', archive);
   t.match(listed.stdout.toString(), /TIME +REVISION.*\n.* \+09:00 +[0-9a-f]{20} +yes/);
   t.match(listed.stderr, /bank can be restored to any time from/);
-  t.match(await skerry('backup', 'verify', '--from', archive), { code: 0, stderr: /archive segments/ });
+  assertMatch(t, await skerry('backup', 'verify', '--from', archive), { code: 0, stderr: /archive segments/ });
 });

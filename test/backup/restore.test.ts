@@ -6,6 +6,7 @@ import { restoreKeyspace } from '../../src/backup/restore_backup.js';
 import { planBackup } from '../../src/backup/restore_plan.js';
 import { readLines } from '../../src/cli/commands/kv_export.js';
 import type { KeyEntry, SkerryClient } from '../../src/client/index.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { clusterFor, fullBackup, memoryTarget } from './support/backup_rig.js';
 
 async function entriesOf(client: SkerryClient): Promise<KeyEntry[]> {
@@ -28,19 +29,19 @@ t.test('all keys are restored except locks and their wait queues', async (t) => 
 
   await kv.lock('job', { ttl: 600_000 });
   await kv.at('part').lock('job', { ttl: 600_000 });
-  const waiting = t.rejects(kv.lock('job', { ttl: 600_000 }), { code: 'CLIENT_CLOSED' });
+  const waiting = assertRejects(t, kv.lock('job', { ttl: 600_000 }), { code: 'CLIENT_CLOSED' });
   while ((await entriesOf(kv.raw)).length < before.length + 3);
   const target = memoryTarget();
   const plan = planBackup(await createBackup(saved, target, fullBackup), 'default');
   t.equal(await restoreKeyspace(saved, target, plan, { name: 'copy', policies: false, progress: () => undefined }), 9);
   const copy = await saved.connect('copy');
   const plain = ({ key, value, tag, expiresAtMs }: KeyEntry): object => ({ key, value, tag, expiresAtMs });
-  t.same((await entriesOf(copy)).map(plain), before.map(plain));
+  t.strictSame((await entriesOf(copy)).map(plain), before.map(plain));
   copy.close();
 
   const exported: string[] = [];
   for await (const line of readLines(kv.raw.scan())) exported.push(line);
-  t.same(
+  t.strictSame(
     exported.map((line) => {
       const { key, encoding } = JSON.parse(line) as { key: string; encoding?: 'base64' };
       return Buffer.from(key, encoding ?? 'utf8');
@@ -58,7 +59,8 @@ t.test('a restore into an existing keyspace changes nothing and names the remedy
   const target = memoryTarget();
   const plan = planBackup(await createBackup(saved, target, fullBackup), 'default');
   await kv.set('a', 'current');
-  await t.rejects(
+  await assertRejects(
+    t,
     restoreKeyspace(saved, target, plan, { name: 'default', policies: false, progress: () => undefined }),
     {
       code: 'ALREADY_EXISTS',
@@ -79,11 +81,12 @@ t.test('only one of two simultaneous backups runs', async (t) => {
   ]);
   const made = both.flatMap((one) => (one.status === 'fulfilled' ? [one.value.name] : []));
   t.equal(made.length, 1);
-  t.match(
+  assertMatch(
+    t,
     both,
     both[0].status === 'fulfilled' ? [{}, { reason: { code: 'RUNNING' } }] : [{ reason: { code: 'RUNNING' } }, {}],
   );
-  t.same([await backupNames(target), await backupNames(target, true)], [made, []]);
+  t.strictSame([await backupNames(target), await backupNames(target, true)], [made, []]);
 });
 
 t.test('no backup begins while another one removes chunks', async (t) => {
@@ -99,14 +102,14 @@ t.test('no backup begins while another one removes chunks', async (t) => {
       chunks++;
       // Wait for longer than the timeout after which a backup counts as interrupted.
       await cluster.advance(120_000);
-      await t.rejects(createBackup(saved, target, { ...fullBackup, incremental: true }), { code: 'RUNNING' });
+      await assertRejects(t, createBackup(saved, target, { ...fullBackup, incremental: true }), { code: 'RUNNING' });
     }
     await target.remove(name);
   };
   const { removed } = await createBackup(saved, { ...target, remove }, { ...fullBackup, keep: 1 });
-  t.same(removed, [first.name]);
+  t.strictSame(removed, [first.name]);
   t.equal(chunks, 1);
-  t.same(await backupNames(target, true), []);
+  t.strictSame(await backupNames(target, true), []);
 });
 
 t.test('a new backup sorts last, even if earlier ones had a wrong clock', async (t) => {
@@ -123,8 +126,8 @@ t.test('a new backup sorts last, even if earlier ones had a wrong clock', async 
     return target.get(file);
   };
   const next = await createBackup(saved, { ...target, get }, { ...fullBackup, keep: 1 });
-  t.same(next.removed, [name, future]);
-  t.same([await backupNames(target), await backupNames(target, true)], [[next.name], []]);
+  t.strictSame(next.removed, [name, future]);
+  t.strictSame([await backupNames(target), await backupNames(target, true)], [[next.name], []]);
 });
 
 t.test('a failed checkpoint is reported and repeated, and does not fail the backup', async (t) => {
@@ -143,8 +146,8 @@ t.test('a failed checkpoint is reported and repeated, and does not fail the back
     { ...target, put },
     { ...fullBackup, warn: (text) => warnings.push(text) },
   );
-  t.same([await backupNames(target), await backupNames(target, true)], [[name], []]);
-  t.match(warnings, [/checkpoint.*the disk is busy/]);
+  t.strictSame([await backupNames(target), await backupNames(target, true)], [[name], []]);
+  assertMatch(t, warnings, [/checkpoint.*the disk is busy/]);
   t.ok(checkpoints >= 3, 'the next checkpoint was written');
 });
 
@@ -157,8 +160,8 @@ t.test('a backup prunes nothing if another one started while it was paused', asy
     return saved.connect(keyspace);
   };
   const second = await createBackup({ ...saved, connect }, target, { ...fullBackup, keep: 1 });
-  t.same(second.removed, []);
-  t.same(await backupNames(target), [first.name, second.name]);
+  t.strictSame(second.removed, []);
+  t.strictSame(await backupNames(target), [first.name, second.name]);
 });
 
 t.test('a keyspace that is dropped during a backup is skipped, even if it is recreated', async (t) => {
@@ -172,10 +175,10 @@ t.test('a keyspace that is dropped during a backup is skipped, even if it is rec
     return saved.connect(keyspace);
   };
   const { manifest } = await createBackup({ ...saved, connect }, memoryTarget(), fullBackup);
-  t.same(
+  t.strictSame(
     manifest.keyspaces.map(({ name }) => name),
     ['default'],
   );
   const wanted = { ...fullBackup, keyspaces: ['other'] };
-  await t.rejects(createBackup({ ...saved, connect }, memoryTarget(), wanted), { code: 'NOT_FOUND' });
+  await assertRejects(t, createBackup({ ...saved, connect }, memoryTarget(), wanted), { code: 'NOT_FOUND' });
 });

@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { inspect } from 'node:util';
 import t from 'tap';
 import { openTarget } from '../../src/backup/open_target.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { isolateAws } from './support/aws_environment.js';
 
 /* Tests failures and request headers against a scripted server. s3.long.test.ts uses a real S3 server. */
@@ -63,10 +64,10 @@ t.test('transient failures are retried', async (t) => {
   script.push(({ socket }, response) =>
     response.writeHead(200, { 'content-length': 7 }).write('con', () => socket.end()),
   );
-  t.same(await target.get('a'), Buffer.from('content'), 'a truncated download');
+  t.strictSame(await target.get('a'), Buffer.from('content'), 'a truncated download');
   script.push(failWith(500, 'InternalError'), failWith(500, 'InternalError'));
   const fewAttempts = openTarget('s3://bucket', { ...environment, AWS_MAX_ATTEMPTS: '2' });
-  await t.rejects(fewAttempts.put('a', content), { code: 'PLACE', message: /refused with 500: InternalError/ });
+  await assertRejects(t, fewAttempts.put('a', content), { code: 'PLACE', message: /refused with 500: InternalError/ });
 });
 
 t.test('a missing object is distinguished from a missing bucket', async (t) => {
@@ -74,7 +75,7 @@ t.test('a missing object is distinguished from a missing bucket', async (t) => {
   t.equal(await target.get('a'), null);
   for (const call of [() => target.get('a'), () => target.put('a', content), () => target.remove('a')]) {
     script.push(failWith(404, 'NoSuchBucket'));
-    await t.rejects<unknown>(call(), { code: 'PLACE', message: /there is no bucket/ });
+    await assertRejects(t, call(), { code: 'PLACE', message: /there is no bucket/ });
   }
 });
 
@@ -82,16 +83,16 @@ t.test('uploads carry a checksum, and downloads are verified', async (t) => {
   await target.put('a', content);
   t.equal(lastHeaders()['x-amz-checksum-crc32'], 'jNwWgw==');
   script.push((_, response) => response.writeHead(200, { 'x-amz-checksum-crc32': 'jNwWgw==' }).end('x'));
-  t.same(await target.get('a'), content);
+  t.strictSame(await target.get('a'), content);
   script.push((_, response) => response.writeHead(200, { 'x-amz-checksum-crc32': 'jNwWgw==' }).end('y'));
-  await t.rejects(target.get('a'), { code: 'PLACE', message: /checksum mismatch/i });
+  await assertRejects(t, target.get('a'), { code: 'PLACE', message: /checksum mismatch/i });
 });
 
 t.test('server-side encryption is requested for each upload', async (t) => {
   await openTarget('s3://bucket', environment, { sse: 'AES256' }).put('a', content);
   t.equal(lastHeaders()['x-amz-server-side-encryption'], 'AES256');
   await openTarget('s3://bucket', environment, { sseKmsKeyId: 'alias/backups' }).put('a', content);
-  t.match(lastHeaders(), {
+  assertMatch(t, lastHeaders(), {
     'x-amz-server-side-encryption': 'aws:kms',
     'x-amz-server-side-encryption-aws-kms-key-id': 'alias/backups',
   });
@@ -109,7 +110,7 @@ t.test('credentials and the region come from variables, a profile or a role', as
   const result = `<AssumeRoleResult><Credentials>${role}</Credentials></AssumeRoleResult>`;
   script.push((_, response) => response.end(`<AssumeRoleResponse>${result}</AssumeRoleResponse>`));
   await openTarget('s3://bucket', { ...endpoint, AWS_PROFILE: 'role' }).put('a', content);
-  t.match(lastHeaders(), { authorization: /Credential=role-id\//, 'x-amz-security-token': 'role-token' });
+  assertMatch(t, lastHeaders(), { authorization: /Credential=role-id\//, 'x-amz-security-token': 'role-token' });
 });
 
 t.test('errors name the cause and contain no credentials', async (t) => {
@@ -124,7 +125,7 @@ t.test('errors name the cause and contain no credentials', async (t) => {
   ] as const) {
     const read = async (): Promise<unknown> => openTarget('s3://bucket', { ...environment, ...variables }).get('name');
     const shown = inspect(await read().catch((error: unknown) => error));
-    t.match(shown, cause);
+    assertMatch(t, shown, cause);
     t.notMatch(shown, /hidden-/);
   }
 });

@@ -5,6 +5,7 @@ import { hashToken } from '../../src/access/token.js';
 import { backupReportPrefix } from '../../src/base/backup_report.js';
 import { Permission } from '../../src/gen/skerry/v1/access.js';
 import { ScriptedCluster } from '../placement/support/scripted_cluster.js';
+import { assertMatch } from '../support/assertions.js';
 
 const none = Buffer.alloc(0);
 const grant = (keyspaceId: number) => ({ permission: Permission.READ, keyspaceId, prefix: none });
@@ -31,7 +32,7 @@ t.test('users are restored with their roles and tokens, and existing users are u
   const other = await there.group.admin();
   await clock.resolve(other.setUser('root', ['admin']));
   await clock.resolve(other.changeAccess({ $case: 'putRole', value: { name: 'other', grants: [] } }));
-  t.same(await clock.resolve(restoreAccess(other, saved)), {
+  t.strictSame(await clock.resolve(restoreAccess(other, saved)), {
     users: 1,
     tokens: 1,
     kept: ['role other', 'user root'],
@@ -39,17 +40,17 @@ t.test('users are restored with their roles and tokens, and existing users are u
     isOpen: false,
   });
   const rules = await clock.resolve(other.accessRules({ tokenHashes: true }));
-  t.match(rules.roles, [
+  assertMatch(t, rules.roles, [
     { name: 'other', grants: [] },
     { name: 'shop', grants: [{ keyspaceId: there.ids[1] }, { keyspaceId: 0 }] },
   ]);
-  t.same(
+  t.strictSame(
     rules.tokens.map(({ user, hash }) => [user, Buffer.from(hash)]),
     [['web', hashToken(token)]],
     'a token of the original cluster is valid in the restored one',
   );
-  t.match(await clock.resolve(restoreAccess(other, saved)), { users: 0, tokens: 0 }, 'it can be repeated');
-  t.same((await clock.resolve(other.accessRules())).tokens[0]?.hash, none, 'only a backup asks for hashes');
+  assertMatch(t, await clock.resolve(restoreAccess(other, saved)), { users: 0, tokens: 0 }, 'it can be repeated');
+  t.strictSame((await clock.resolve(other.accessRules())).tokens[0]?.hash, none, 'only a backup asks for hashes');
 });
 
 t.test('only missing entries of the metadata table are restored', async (t) => {
@@ -67,13 +68,13 @@ t.test('only missing entries of the metadata table are restored', async (t) => {
     { key: Buffer.from('a'), row: Buffer.from('1') },
     { key: Buffer.from('b'), row: Buffer.from('2') },
   ];
-  t.match(chunk, { entries: 2, bytes: content.length });
-  t.same(content, packEntries(entries));
+  assertMatch(t, chunk, { entries: 2, bytes: content.length });
+  t.strictSame(content, packEntries(entries));
 
   const there = (await ScriptedCluster.start(0)).group;
   const other = await there.meta();
   await there.clock.resolve(other.set('b', 'mine'));
-  t.same(await there.clock.resolve(restoreMetadata(other, entries)), { entries: 1, kept: ['b'] });
+  t.strictSame(await there.clock.resolve(restoreMetadata(other, entries)), { entries: 1, kept: ['b'] });
   t.equal((await there.clock.resolve(other.get('a')))?.value.toString(), '1');
   t.equal((await there.clock.resolve(other.get('b')))?.value.toString(), 'mine');
 });

@@ -13,6 +13,7 @@ import {
   writeManifest,
 } from '../../src/backup/manifest.js';
 import { openTarget } from '../../src/backup/open_target.js';
+import { assertMatch, assertRejects, assertThrows } from '../support/assertions.js';
 
 const hash = (letter: string): string => letter.repeat(64);
 
@@ -38,22 +39,22 @@ function placeFor(t: { teardown(fn: () => void): unknown }): string {
 t.test('a directory target stores whole files by name', async (t) => {
   const place = placeFor(t);
   const target = openTarget(place, {});
-  t.same(await target.list('chunks'), []);
+  t.strictSame(await target.list('chunks'), []);
   t.equal(await target.get('chunks/ab/one'), null);
   await target.put('chunks/ab/one', Buffer.from('1'));
   await target.put('chunks/aa/two', Buffer.from('2'));
   writeFileSync(join(place, 'chunks/ab/three.9-1.tmp'), 'a crash left it');
-  t.same(await target.list('chunks'), ['chunks/aa/two', 'chunks/ab/one']);
+  t.strictSame(await target.list('chunks'), ['chunks/aa/two', 'chunks/ab/one']);
   await target.remove('chunks/ab/one');
   await target.remove('chunks/ab/one');
-  t.same(await target.list('chunks'), ['chunks/aa/two']);
-  await t.rejects(openTarget(join(place, 'chunks/aa/two'), {}).put('x', Buffer.alloc(0)), { code: 'PLACE' });
+  t.strictSame(await target.list('chunks'), ['chunks/aa/two']);
+  await assertRejects(t, openTarget(join(place, 'chunks/aa/two'), {}).put('x', Buffer.alloc(0)), { code: 'PLACE' });
 });
 
 t.test('invalid locations are rejected with a hint', async (t) => {
-  t.throws(() => openTarget('ftp://host/x', {}), { code: 'PLACE', message: /a directory or an s3/ });
-  t.throws(() => openTarget('s3://', {}), { code: 'PLACE', message: /specify a bucket/ });
-  t.throws(() => openTarget('backups', {}, { sse: 'AES256' }), { code: 'PLACE', message: /needs an s3/ });
+  assertThrows(t, () => openTarget('ftp://host/x', {}), { code: 'PLACE', message: /a directory or an s3/ });
+  assertThrows(t, () => openTarget('s3://', {}), { code: 'PLACE', message: /specify a bucket/ });
+  assertThrows(t, () => openTarget('backups', {}, { sse: 'AES256' }), { code: 'PLACE', message: /needs an s3/ });
 });
 
 t.test('pruning removes old backups and the chunks that only they use', async (t) => {
@@ -63,29 +64,29 @@ t.test('pruning removes old backups and the chunks that only they use', async (t
   await writeManifest(target, '1', manifestWith(hash('a'), hash('b')));
   await writeManifest(target, '2', manifestWith(hash('b'), hash('c')));
   await writeManifest(target, '3', manifestWith(hash('c')), true);
-  t.same(await backupNames(target), ['1', '2']);
-  t.same(await backupNames(target, true), ['3']);
-  t.same(await keepNewest(target, 2), []);
-  t.same(await keepNewest(target, 1), ['1']);
-  t.same(await target.list('chunks'), [chunkName(hash('b')), chunkName(hash('c'))]);
-  await t.rejects(readManifest(target, '1'), { code: 'NOT_FOUND' });
+  t.strictSame(await backupNames(target), ['1', '2']);
+  t.strictSame(await backupNames(target, true), ['3']);
+  t.strictSame(await keepNewest(target, 2), []);
+  t.strictSame(await keepNewest(target, 1), ['1']);
+  t.strictSame(await target.list('chunks'), [chunkName(hash('b')), chunkName(hash('c'))]);
+  await assertRejects(t, readManifest(target, '1'), { code: 'NOT_FOUND' });
   const file = join(place, 'backups/2.json');
   writeFileSync(file, readFileSync(file, 'utf8').replace('"replicas":3', '"replicas":2'));
-  await t.rejects(readManifest(target, '2'), { code: 'DAMAGED', cause: { message: /checksum/ } });
+  await assertRejects(t, readManifest(target, '2'), { code: 'DAMAGED', cause: { message: /checksum/ } });
   t.ok(new BackupError('CLOCK', 'x') instanceof Error);
 });
 
 t.test('a backup reuses the chunk boundaries of the previous one', async (t) => {
   const known = new KnownChunks(manifestWith(hash('a'), hash('b')).keyspaces);
-  t.match(known.at(Buffer.from([0])), { chunk: { sha256: hash('a') }, next: Buffer.from([1]) });
-  t.match(known.at(Buffer.from([1])), { chunk: { sha256: hash('b') }, next: Buffer.alloc(0) });
-  t.match(known.at(Buffer.from([0, 7])), { chunk: null, next: Buffer.from([1]) });
-  t.match(known.at(Buffer.from([9])), { chunk: null, next: Buffer.alloc(0) });
+  assertMatch(t, known.at(Buffer.from([0])), { chunk: { sha256: hash('a') }, next: Buffer.from([1]) });
+  assertMatch(t, known.at(Buffer.from([1])), { chunk: { sha256: hash('b') }, next: Buffer.alloc(0) });
+  assertMatch(t, known.at(Buffer.from([0, 7])), { chunk: null, next: Buffer.from([1]) });
+  assertMatch(t, known.at(Buffer.from([9])), { chunk: null, next: Buffer.alloc(0) });
 });
 
 t.test('only the owner can read the files and directories of a backup', async (t) => {
   const root = join(placeFor(t), 'new');
   await openTarget(root, {}).put('chunks/ab/one', Buffer.from('1'));
   const modes = ['', 'chunks', 'chunks/ab', 'chunks/ab/one'].map((name) => statSync(join(root, name)).mode & 0o777);
-  t.same(modes, [0o700, 0o700, 0o700, 0o600]);
+  t.strictSame(modes, [0o700, 0o700, 0o700, 0o600]);
 });

@@ -9,7 +9,7 @@ t.test('reads an identity from the alternative names of a certificate', async (t
   ];
   for (const identity of named) {
     const names = `DNS:a.example, URI:${identityUri(identity)}, IP Address:127.0.0.1`;
-    t.same(parseIdentity(names), identity, names);
+    t.strictSame(parseIdentity(names), identity, names);
   }
 });
 

@@ -26,7 +26,7 @@ for (const kind of ['after', 'every'] as const) {
     peer.write('an answer');
     spinMs(runtime, 20);
     await Promise.all([read, fired]);
-    t.same(events, ['read', 'timer']);
+    t.strictSame(events, ['read', 'timer']);
     socket.destroy();
     server.close();
   });

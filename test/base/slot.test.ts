@@ -34,12 +34,12 @@ t.test('the token is the slot followed by the two remaining bits of the CRC', as
   const wrong = keys.filter(
     (key) => slotOf(key) !== (crc16(key) & 0x3fff) || (computeHashToken(key) & 3) !== crc16(key) >> 14,
   );
-  t.same(wrong.map(String), []);
+  t.strictSame(wrong.map(String), []);
 });
 
 t.test('encoded keys decode to the user key in both partitionings', async (t) => {
   const key = Buffer.from([0, 255, 7]);
-  t.same(decodeKey(partitioningHash, encodeKey(partitioningHash, key)), key);
+  t.strictSame(decodeKey(partitioningHash, encodeKey(partitioningHash, key)), key);
   t.equal(encodeKey(partitioningRange, key), key, 'a range key is not copied');
 });
 
@@ -49,8 +49,8 @@ t.test('the split keys of a hash keyspace cover every token once and fall on who
     t.equal(starts.length, shards);
     const later = starts.slice(1);
     const unordered = later.filter((start, i) => Buffer.compare(starts[i] ?? start, start) >= 0);
-    t.same(unordered, [], `${shards} shards: each start is above the one before`);
-    t.same(
+    t.strictSame(unordered, [], `${shards} shards: each start is above the one before`);
+    t.strictSame(
       later.filter((start) => start.readUInt16BE(0) % 4 !== 0),
       [],
     );

@@ -32,7 +32,7 @@ t.test('formats each kind of key', async (t) => {
   for (const [key, expected] of cases) t.equal(formatKey(encode(key)), expected);
   t.equal(formatKey(Buffer.of(0xff, 0)), 'raw(0xff00)');
   const cut = (length: number): string => formatKey(encode(['user', 7]).subarray(0, length));
-  t.same([1, 4, 8, 10].map(cut), ['[...]', '["us"...]', '["user", ...]', '["user", ...0x03c0]']);
+  t.strictSame([1, 4, 8, 10].map(cut), ['[...]', '["us"...]', '["user", ...]', '["user", ...0x03c0]']);
 });
 
 t.test('every key is one printable line that parses to the same bytes', async () => {
@@ -50,9 +50,9 @@ t.test('every key is one printable line that parses to the same bytes', async ()
 
 t.test('accepts tuples as JSON and JavaScript write them, and treats other text as a string', async (t) => {
   for (const typed of ['["user",7]', "[ 'user', 7.0 ]", 'tuple("user", 7)']) {
-    t.same(Buffer.from(parseKey(typed)), encode(['user', 7]), typed);
+    t.strictSame(Buffer.from(parseKey(typed)), encode(['user', 7]), typed);
   }
-  t.same(Buffer.from(parseKey(`['it\\'s "x"']`)), encode([`it's "x"`]));
+  t.strictSame(Buffer.from(parseKey(`['it\\'s "x"']`)), encode([`it's "x"`]));
   const strings = [
     '[',
     '[]',
@@ -67,17 +67,17 @@ t.test('accepts tuples as JSON and JavaScript write them, and treats other text 
     'text(a)',
     'raw(0x0)',
   ];
-  for (const typed of strings) t.same(Buffer.from(parseKey(typed)), encode(typed), typed);
+  for (const typed of strings) t.strictSame(Buffer.from(parseKey(typed)), encode(typed), typed);
 });
 
 t.test('a prefix selects what it selects in the client', async (t) => {
   for (const prefix of ['user/', ['user'], ['user', 7], Buffer.of(1)]) {
-    t.same(Buffer.from(parseKeyPrefix(formatKey(encode(prefix)))), KeyCodec.whole.encodeRange({ prefix }).prefix);
+    t.strictSame(Buffer.from(parseKeyPrefix(formatKey(encode(prefix)))), KeyCodec.whole.encodeRange({ prefix }).prefix);
   }
 });
 
 t.test('formats the values of each codec', async (t) => {
-  t.same(codecTags, Object.fromEntries(Object.entries(codecs).map(([name, { tag }]) => [name, tag])));
+  t.strictSame(codecTags, Object.fromEntries(Object.entries(codecs).map(([name, { tag }]) => [name, tag])));
   const cases: [Uint8Array, number, string][] = [
     [Buffer.from('grüße 👩‍🚀'), codecTags.bytes, 'grüße 👩‍🚀'],
     [Buffer.of(0, 255), codecTags.bytes, 'bytes(0x00ff)'],

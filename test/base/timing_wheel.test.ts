@@ -61,5 +61,5 @@ t.test('an entry that fires may be added again, and may remove others that are d
   t.equal(fired.length, 1);
   wheel.advance(210, (one) => fired.push(one));
   t.equal(fired.length, 2);
-  t.same(wheel.clear(), []);
+  t.strictSame(wheel.clear(), []);
 });

@@ -8,6 +8,7 @@ import { keyValueOptions, type Target, type WatchedTarget } from '../../bench/su
 import { etcdOnPath, startEtcdTarget } from '../../bench/support/peers/etcd_target.js';
 import { readOptions, UsageError, workload } from '../../bench/support/workload.js';
 import { packageRoot } from '../../src/base/package_root.js';
+import { assertRejects, assertThrows } from '../support/assertions.js';
 
 // This timeout only guards against hangs. Processes start slowly on a busy machine.
 t.setTimeout(280_000);
@@ -54,14 +55,14 @@ t.test('starts three members from the PATH, sends all puts and gets to the leade
   t.equal(target.name, 'etcd 0.0.0-fake');
   const value = Buffer.from([0, 1, 255, 7]);
   for (let i = 0; i < 10; i++) await target.put(`key-${i}`, value);
-  t.same(await target.get('key-3'), value, 'bytes round-trip unchanged');
+  t.strictSame(await target.get('key-3'), value, 'bytes round-trip unchanged');
   t.equal(await target.get('no such key'), null);
   const counters = await target.counters();
   for (const name of ['CPU client', 'CPU etcd 1', 'CPU etcd 2', 'CPU etcd 3']) {
     t.ok((counters.get(name) ?? NaN) > 0, `${name} is measured`);
   }
   await target.stop();
-  t.same(logged(directory), [
+  t.strictSame(logged(directory), [
     { name: 'm1', puts: 0, ranges: 0, keys: 0 },
     { name: 'm2', puts: 10, ranges: 2, keys: 10 },
     { name: 'm3', puts: 0, ranges: 0, keys: 0 },
@@ -75,7 +76,7 @@ async function checkTransactionAndLease(t: Test, target: Target): Promise<void> 
   await target.putWithTtl('lock', value);
   t.equal(await target.putUnless('lock', ['a', 'c'], value), false);
   const found = await Promise.all(['a', 'b', 'c', 'lock'].map((key) => target.get(key)));
-  t.same(found, [value, value, null, value]);
+  t.strictSame(found, [value, value, null, value]);
 }
 
 t.test('supports conditional transactions and puts with a lease', async (t) => {
@@ -97,7 +98,7 @@ t.test('watches a key and a prefix', async (t) => {
   for (const key of ['a/1', 'a/2', 'b']) await target.put(key, Buffer.from(key));
   await target.put('a/1', Buffer.from('last'));
   await Promise.all([keyEvents.done, prefixEvents.done]);
-  t.same(received, { key: ['a/1', 'last'], prefix: ['a/1', 'a/2', 'last'] });
+  t.strictSame(received, { key: ['a/1', 'last'], prefix: ['a/1', 'a/2', 'last'] });
   await target.stop();
 });
 
@@ -146,12 +147,12 @@ t.test('alternates the same load between two targets, and reports both and their
   );
   await compare(args);
   await etcd.stop();
-  t.same(names, ['other', etcd.name, 'other'], 'the targets alternate, in both orders');
+  t.strictSame(names, ['other', etcd.name, 'other'], 'the targets alternate, in both orders');
   const report = JSON.parse(readFileSync(file, 'utf8')) as {
     groups: Record<string, Record<string, number>[]>;
     notes: string[];
   };
-  t.same(Object.keys(report.groups), ['other, 4 outstanding', `${etcd.name}, 4 outstanding`]);
+  t.strictSame(Object.keys(report.groups), ['other, 4 outstanding', `${etcd.name}, 4 outstanding`]);
   for (const runs of Object.values(report.groups)) {
     t.equal(runs.length, 2);
     for (const run of runs) t.ok((run['puts/s'] ?? 0) > 0 && run['failed operations'] === 0, 'every put succeeded');
@@ -165,7 +166,7 @@ t.test('runs the benchmark operations against a real etcd on the PATH', { skip: 
   t.match(target.name, /^etcd \d+\.\d+/);
   const value = Buffer.from([0, 1, 255, 7]);
   for (let i = 0; i < 10; i++) await target.put(`key-${i}`, value);
-  t.same(await target.get('key-3'), value);
+  t.strictSame(await target.get('key-3'), value);
   t.equal(await target.get('no such key'), null);
   await checkTransactionAndLease(t, target);
 });
@@ -174,7 +175,10 @@ t.test('explains how to install etcd if it is missing', async (t) => {
   const { PATH: path } = process.env;
   process.env['PATH'] = join(tmpdir(), 'no such directory');
   t.teardown(() => (process.env['PATH'] = path));
-  await t.rejects(startEtcdTarget(), { name: 'UsageError', message: /not on the PATH.*apt-get install etcd-server/ });
+  await assertRejects(t, startEtcdTarget(), {
+    name: 'UsageError',
+    message: /not on the PATH.*apt-get install etcd-server/,
+  });
 });
 
 t.test('rejects invalid options by name and exits with code 2', async (t) => {
@@ -187,9 +191,9 @@ t.test('rejects invalid options by name and exits with code 2', async (t) => {
     [['--outstanding', '5'], /--outstanding[^]*options:[^]*--clients/],
     [['positional'], /positional/],
   ] as const) {
-    t.throws(() => readOptions(args, keyValueOptions), { name: 'UsageError', message }, args.join(' '));
+    assertThrows(t, () => readOptions(args, keyValueOptions), { name: 'UsageError', message }, args.join(' '));
   }
-  t.throws(() => readOptions(['--clients', '0'], keyValueOptions), UsageError);
+  assertThrows(t, () => readOptions(['--clients', '0'], keyValueOptions), UsageError);
   const main = join(packageRoot, 'dist/bench/main.js');
   const code = await new Promise((resolve) =>
     execFile(process.execPath, [main, 'put', '--bogus', '1'], { cwd: packageRoot }, (error) => resolve(error?.code)),

@@ -3,6 +3,7 @@ import { formatGoals } from '../../bench/support/load/goals.js';
 import { createRecord } from '../../bench/support/load/operations.js';
 import { Report } from '../../bench/support/report.js';
 import { parseSelection } from '../../bench/support/workload.js';
+import { assertThrows } from '../support/assertions.js';
 
 t.test('a goal is met if the median of the per-round ratios reaches it and no call failed', async (t) => {
   const report = new Report('goals', {});
@@ -16,7 +17,7 @@ t.test('a goal is met if the median of the per-round ratios reaches it and no ca
     { of: 'failing', to: 'base', atLeast: 1 },
     { of: 'fast', to: { needs: '--against' }, atLeast: 1 },
   ]);
-  t.same(
+  t.strictSame(
     table
       .split('\n')
       .slice(1)
@@ -35,6 +36,6 @@ t.test('a JSON value has as many bytes as the values of the other clients', asyn
 });
 
 t.test('a selection keeps the order of the known names and rejects others', async (t) => {
-  t.same(parseSelection('only', 'c,a', ['a', 'b', 'c']), ['a', 'c']);
-  t.throws(() => parseSelection('only', 'a,x', ['a', 'b']), { message: '--only takes a list of a, b, not "x"' });
+  t.strictSame(parseSelection('only', 'c,a', ['a', 'b', 'c']), ['a', 'c']);
+  assertThrows(t, () => parseSelection('only', 'a,x', ['a', 'b']), { message: '--only takes a list of a, b, not "x"' });
 });

@@ -63,7 +63,7 @@ t.test('each section has its own conditions, and keeps its published text if it 
     ['get', { ...put, commit: 'def' }],
   ]);
   const published = 'old introduction\n## put\nold puts\n## watch\nold watches\n## get\nold gets\n';
-  t.same(
+  t.strictSame(
     fillPage(
       `introduction\n${section('put')}${section('watch')}${section('get')}${section('new')}`,
       results,

@@ -5,6 +5,7 @@ import { createInterface } from 'node:readline';
 import t from 'tap';
 import { startRevisionTarget } from '../../bench/support/peers/revision_target.js';
 import { packageRoot } from '../../src/base/package_root.js';
+import { assertRejects } from '../support/assertions.js';
 
 // This timeout only guards against hangs. Processes start slowly on a busy machine.
 t.setTimeout(280_000);
@@ -47,13 +48,13 @@ t.test('builds a revision separately, runs it with its own client, and cleans up
   });
   const target = await startRevisionTarget('first', options, directory);
   t.equal(target.name, 'first');
-  t.same(JSON.parse(String(await target.get('key'))), options);
+  t.strictSame(JSON.parse(String(await target.get('key'))), options);
   await target.stop();
   const refused = (revision: string, message: RegExp): Promise<unknown> =>
-    t.rejects(startRevisionTarget(revision, options, directory), { name: 'UsageError', message });
+    assertRejects(t, startRevisionTarget(revision, options, directory), { name: 'UsageError', message });
   await refused('second', /--against second: it has no benchmark of a cluster/);
   await refused('third', /git archive.* failed: [^]*third/);
-  t.same(readdirSync(join(directory, 'tmp')), []);
+  t.strictSame(readdirSync(join(directory, 'tmp')), []);
 });
 
 t.test('an interrupted benchmark leaves no files', async (t) => {
@@ -66,5 +67,5 @@ t.test('an interrupted benchmark leaves no files', async (t) => {
   t.not(readdirSync(directory).length, 0, 'there is something to remove');
   bench.kill('SIGINT');
   t.equal(await ended, 130);
-  t.same(readdirSync(directory), []);
+  t.strictSame(readdirSync(directory), []);
 });

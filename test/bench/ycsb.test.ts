@@ -13,7 +13,7 @@ t.test('each mix has the published proportions of operations', (t) => {
     E: { scan: 95, insert: 5 },
     F: { read: 50, readModifyWrite: 50 },
   };
-  t.same(Object.keys(mixes), Object.keys(published));
+  t.strictSame(Object.keys(mixes), Object.keys(published));
   for (const [name, mix] of Object.entries(mixes)) {
     const chooser = new Chooser(mix, 1_000, 1);
     const counts = new Map<string, number>(kinds.map((kind) => [kind, 0]));
@@ -87,7 +87,7 @@ t.test('picks only existing records as more are inserted, and favours the latest
 
 t.test('split keys divide the record keys into equal shards', (t) => {
   const splits = recordSplitKeys(16);
-  t.same([...splits].sort(), splits, 'in order');
+  t.strictSame([...splits].sort(), splits, 'in order');
   const counts = new Array<number>(16).fill(0);
   for (let i = 0; i < 16_000; i++) {
     const key = recordKey(i);

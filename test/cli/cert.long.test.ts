@@ -2,6 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { exitCodes } from '../../src/base/exit_codes.js';
+import { assertMatch } from '../support/assertions.js';
 import { runSkerry } from './support/run_skerry.js';
 
 t.test('skerry cert creates missing certificates, and renews only the named ones', async (t) => {
@@ -12,14 +13,17 @@ t.test('skerry cert creates missing certificates, and renews only the named ones
   };
   const files = (...names: string[]): string => names.map((name) => `${join(dir, name)}.pem\n`).join('');
   const read = (name: string): Promise<string> => readFile(join(dir, name), 'utf8');
-  t.same(await cert(), { code: 0, output: files('ca', 'store', 'placement', 'user-admin') });
+  t.strictSame(await cert(), { code: 0, output: files('ca', 'store', 'placement', 'user-admin') });
   const before = await Promise.all(['ca.pem', 'store.pem', 'user-admin.pem', 'user-admin-key.pem'].map(read));
-  t.match(await cert(), { code: exitCodes.usage, output: /already contains certificates: pass --hosts or --users/ });
-  t.same(await cert('--users', 'ada,admin'), { code: 0, output: files('ca', 'user-ada', 'user-admin') });
+  assertMatch(t, await cert(), {
+    code: exitCodes.usage,
+    output: /already contains certificates: pass --hosts or --users/,
+  });
+  t.strictSame(await cert('--users', 'ada,admin'), { code: 0, output: files('ca', 'user-ada', 'user-admin') });
   const after = await Promise.all(['ca.pem', 'store.pem', 'user-admin.pem', 'user-admin-key.pem'].map(read));
-  t.same(
+  t.strictSame(
     after.map((text, i) => text === before[i]),
     [true, true, false, true],
   );
-  t.match(await cert('--users', 'a/b'), { code: exitCodes.usage, output: /"a\/b" is not a valid user name/ });
+  assertMatch(t, await cert('--users', 'a/b'), { code: exitCodes.usage, output: /"a\/b" is not a valid user name/ });
 });

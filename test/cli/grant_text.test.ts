@@ -1,6 +1,7 @@
 import t from 'tap';
 import { grantsOf, formatGrant } from '../../src/cli/grant_text.js';
 import { Keyspace } from '../../src/gen/skerry/v1/meta.js';
+import { assertThrows } from '../support/assertions.js';
 
 const keyspaces = [{ ...Keyspace.create(), keyspaceId: 4, name: 'orders' }];
 
@@ -8,7 +9,7 @@ t.test('a grant round-trips through text, and covers the locks of its prefix', a
   const texts = ['cluster', 'metadata-read', 'read:*', 'write:orders', 'admin:orders:web/', 'read:orders:["web",7]'];
   for (const text of [...texts, 'read:orders:["web", 7n, 0x01]', 'read:orders:text("[a")']) {
     const grants = grantsOf(text, keyspaces);
-    t.same(
+    t.strictSame(
       grants.flatMap((grant) => formatGrant(grant, keyspaces) ?? []),
       [text],
     );
@@ -25,5 +26,6 @@ t.test('an invalid grant is rejected with a hint', async (t) => {
     'read:shop': /there is no such keyspace; create it with skerry keyspace create shop$/,
     'read:orders:[1': /a tuple prefix must be a JSON array$/,
   };
-  for (const [text, message] of Object.entries(rejections)) t.throws(() => grantsOf(text, keyspaces), { message });
+  for (const [text, message] of Object.entries(rejections))
+    assertThrows(t, () => grantsOf(text, keyspaces), { message });
 });

@@ -10,6 +10,7 @@ import { ImportReport } from '../../src/cli/import/import_report.js';
 import { type ImportFlags, readEntries } from '../../src/cli/import/read_entries.js';
 import type { ImportedEntry } from '../../src/cli/import/record_mapping.js';
 import { codecName, formatStoredValue } from '../../src/cli/value_codecs.js';
+import { assertRejects } from '../support/assertions.js';
 
 t.setTimeout(280_000);
 
@@ -62,9 +63,9 @@ t.test('JSON Lines can have objects, tuples, extra fields and any way to write t
     'text("[1]") | bytes | text("a\\u2028b\\\\") | 4102444800000',
   ];
   const report = ['values: 2 with the codec json, 1 with the codec bytes', 'ignored fields: "note", "tag"'];
-  for (const [name, save] of Object.entries(resaved)) t.same(await read(save(text)), { entries, report }, name);
+  for (const [name, save] of Object.entries(resaved)) t.strictSame(await read(save(text)), { entries, report }, name);
   const array = `[\n${text.trimEnd().replaceAll('\n', ',\n').replaceAll(', "', ',\n  "')}\n]\n`;
-  t.same((await read(array)).entries, entries, 'an indented array');
+  t.strictSame((await read(array)).entries, entries, 'an indented array');
 });
 
 t.test('a CSV row becomes an object under the chosen key', async (t) => {
@@ -85,7 +86,7 @@ t.test('a CSV row becomes an object under the chosen key', async (t) => {
     'header in capitals': text.replace('id', ' ID '),
     'repeated header': `${text}id,name,age\n`,
   };
-  for (const [name, input] of Object.entries(variants)) t.same((await read(input, flags)).entries, entries, name);
+  for (const [name, input] of Object.entries(variants)) t.strictSame((await read(input, flags)).entries, entries, name);
 });
 
 t.test('flags select the key, the value, the codec, the encoding and the unit', async (t) => {
@@ -107,22 +108,22 @@ t.test('flags select the key, the value, the codec, the encoding and the unit', 
       'a | bytes | Müller € | never',
     ],
   ];
-  for (const [input, flags, entry] of cases) t.same((await read(input, flags)).entries, [entry]);
+  for (const [input, flags, entry] of cases) t.strictSame((await read(input, flags)).entries, [entry]);
 });
 
 t.test('the report has everything that did not become an entry', async (t) => {
   const rows = ['Sessions', 'key;value;expiresAt;owner', 'a;"two\r\nlines";;x', 'b;1;1000000000000;x', 'a;2;;x'];
-  t.same((await read(rows.join('\r\n'))).report, [
+  t.strictSame((await read(rows.join('\r\n'))).report, [
     'values: 2 with the codec bytes',
     'skipped 1 line above the header (line 1)',
     'skipped 1 expired record (line 5)',
     '1 record replaced an earlier record with the same key (line 6)',
     'ignored fields: "owner"',
   ]);
-  t.same((await read('{"key": "a", "value": null}\n'.repeat(12))).report, [
+  t.strictSame((await read('{"key": "a", "value": null}\n'.repeat(12))).report, [
     'skipped 12 records whose value is null (lines 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, ...)',
   ]);
-  t.same(await read(' \n', { numbers: ['a'] }), { entries: [], report: [] });
+  t.strictSame(await read(' \n', { numbers: ['a'] }), { entries: [], report: [] });
 });
 
 t.test('ambiguous input is rejected with its line and the cause', async (t) => {
@@ -161,7 +162,7 @@ t.test('ambiguous input is rejected with its line and the cause', async (t) => {
     [gzipSync(csv('a,1')), /gunzip/],
   ];
   for (const [input, message, flags] of cases)
-    await t.rejects(read(input, flags), { exitCode: exitCodes.usage, message }, message.source);
+    await assertRejects(t, read(input, flags), { exitCode: exitCodes.usage, message }, message.source);
 });
 
 t.test('import restores every entry of an export', async (t) => {
@@ -179,7 +180,7 @@ t.test('import restores every entry of an export', async (t) => {
     const entry = entries[at] ?? plain;
     return key.equals(entry.key) && value.equals(entry.value) && tag === entry.tag && expiresAt === entry.expiresAtMs;
   });
-  t.same(isRestored, [true, true, true, true]);
+  t.strictSame(isRestored, [true, true, true, true]);
 });
 
 t.test('reading stops within a record that is too long', async (t) => {
@@ -189,7 +190,7 @@ t.test('reading stops within a record that is too long', async (t) => {
       yield Buffer.from(start);
       for (; chunksRead < 100; chunksRead++) yield Buffer.alloc(2 ** 20, 'x');
     };
-    await t.rejects(collect(endless()), { message: /^line \d.* 12582912 bytes/ });
+    await assertRejects(t, collect(endless()), { message: /^line \d.* 12582912 bytes/ });
     t.ok(chunksRead < 50);
   }
 });

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { exitCodes } from '../../src/cli/command_errors.js';
 import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
+import { assertMatch } from '../support/assertions.js';
 import { runSkerry } from './support/run_skerry.js';
 
 // Real processes can be slow on a busy machine.
@@ -13,5 +14,5 @@ t.test('keyspace drop prints the keyspace as dropped', async (t) => {
   const args = ['--timeout', '60000', '--output', 'json', 'keyspace', 'drop', 'orders', '--confirm', 'orders'];
   const { code, stdout, stderr } = await runSkerry(args, { env: cluster.environment });
   t.equal(code, exitCodes.ok, stderr);
-  t.has(JSON.parse(stdout.toString()), [{ name: 'orders', replicas: 1, state: 'dropped' }]);
+  assertMatch(t, JSON.parse(stdout.toString()), [{ name: 'orders', replicas: 1, state: 'dropped' }]);
 });

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { exitCodes } from '../../src/cli/command_errors.js';
 import { MockServers, failure } from '../client/support/mock_servers.js';
+import { assertMatch } from '../support/assertions.js';
 import { runHosted } from './support/run_hosted.js';
 import { type Ended, noTerminal, onTerminal, runSkerry, skerryInShell } from './support/run_skerry.js';
 
@@ -28,7 +29,7 @@ t.test('skerry kv', async (t) => {
     t.equal(get.stdout.toString(), 'hällo', 'and no newline that was not there');
     const bytes = Buffer.from([0, 1, 254, 255, 10]);
     await kvProcess(['set', 'binary'], bytes);
-    t.same((await kvProcess(['get', 'binary'])).stdout, bytes, 'a value may come from standard input');
+    t.strictSame((await kvProcess(['get', 'binary'])).stdout, bytes, 'a value may come from standard input');
     t.equal((await kv(['get', 'binary', '--base64'])).stderr !== '', true, 'with --base64 the key is base64, too');
     const key = Buffer.from('binary').toString('base64');
     t.equal((await kv(['get', key, '--base64'])).stdout.toString(), `${bytes.toString('base64')}\n`);
@@ -79,7 +80,7 @@ t.test('skerry kv', async (t) => {
     t.equal(exported.code, exitCodes.ok, exported.stderr);
     const out = (await readFile(join(directory, 'out'), 'utf8')).trimEnd().split('\n');
     const withoutRevision = (line: string): string => line.replace(/,"revision":"[0-9a-f]{20}"}$/, '}');
-    t.same(new Set(out.map(withoutRevision)), new Set(lines));
+    t.strictSame(new Set(out.map(withoutRevision)), new Set(lines));
     const piped = await kvProcess(['export', '--prefix', 'import/1', '--base64']);
     const first = JSON.parse(piped.stdout.toString().split('\n')[0] ?? '') as { key: string };
     t.match(Buffer.from(first.key, 'base64').toString(), /^import\/1/);
@@ -93,7 +94,7 @@ t.test('skerry kv', async (t) => {
     ] as const) {
       const run = await kv(['import'], `{"key": "k", "value": "v"}\n${line}\n`);
       t.equal(run.code, exitCodes.usage, line);
-      t.match(run.stderr, words);
+      assertMatch(t, run.stderr, words);
     }
   });
 
@@ -123,11 +124,11 @@ t.test('skerry kv', async (t) => {
     const lines = async (args: string[]): Promise<Set<string>> =>
       new Set((await kv(args)).stdout.toString().trimEnd().split('\n'));
     const scanned = await lines(['scan', '--prefix', 'json/', '--full-scan', '--output', 'json']);
-    t.same(scanned, await lines(['export', '--prefix', 'json/']));
+    t.strictSame(scanned, await lines(['export', '--prefix', 'json/']));
     for (const [key, value] of values) {
       const got = JSON.parse((await kv(['get', key, '--output', 'json'])).stdout.toString()) as Record<string, string>;
       t.ok(scanned.has(JSON.stringify(got)), key);
-      t.same(Buffer.from(got['value'] ?? '', got['encoding'] === 'base64' ? 'base64' : 'utf8'), value, key);
+      t.strictSame(Buffer.from(got['value'] ?? '', got['encoding'] === 'base64' ? 'base64' : 'utf8'), value, key);
     }
   });
 
@@ -152,11 +153,11 @@ t.test('skerry kv', async (t) => {
       .trimEnd()
       .split('\n')
       .sort();
-    t.same(table, ['scan/a\tone', 'scan/b\ttext("tab\\there")']);
+    t.strictSame(table, ['scan/a\tone', 'scan/b\ttext("tab\\there")']);
     const json = (
       await kv(['scan', '--prefix', 'scan/', '--full-scan', '--output', 'json', '--limit', '1'])
     ).stdout.toString();
-    t.match(JSON.parse(json), { key: /^scan/ });
+    assertMatch(t, JSON.parse(json), { key: /^scan/ });
     t.equal((await kv(['scan', '--start', 'a'])).code, exitCodes.usage, 'a hash keyspace has no order to start in');
   });
 

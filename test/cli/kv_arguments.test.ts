@@ -76,11 +76,11 @@ t.test('a new entry has bytes, and what kv get printed is never parsed as a text
 t.test('an existing string key that looks like a tuple keeps its meaning', async (t) => {
   const text = '["user",7]';
   const [string, tuple] = [Buffer.from(text), KeyCodec.whole.encode(['user', 7])];
-  t.same(await resolveKey(raw, text, {}), tuple);
-  t.same(await resolveKey(raw, text, { literal: true }), string);
+  t.strictSame(await resolveKey(raw, text, {}), tuple);
+  t.strictSame(await resolveKey(raw, text, { literal: true }), string);
   await kv.set(text, 1);
-  t.same(await resolveKey(raw, text, {}), string);
+  t.strictSame(await resolveKey(raw, text, {}), string);
   await kv.set(['user', 7], 1);
   await t.rejects(resolveKey(raw, text, {}), /write text\(".+"\) or tuple\("user",7\)/);
-  t.same(await resolveKey(raw, 'tuple("user",7)', {}), tuple);
+  t.strictSame(await resolveKey(raw, 'tuple("user",7)', {}), tuple);
 });

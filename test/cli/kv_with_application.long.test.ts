@@ -28,7 +28,7 @@ t.test('the command line and an application see the same data', async (t) => {
   t.strictSame((await app.get(['user'])).value, false);
 
   const scanned = await kv(['scan', '--prefix', '["user"]']);
-  t.same(scanned.trimEnd().split('\n').sort(), [
+  t.strictSame(scanned.trimEnd().split('\n').sort(), [
     '["user", 7, "logins"]\t1',
     '["user", 7]\t{"id":7,"name":"Ada"}',
     '["user", 8]\t{"id":8,"name":"Bo"}',

@@ -5,6 +5,7 @@ import t from 'tap';
 import { exitCodes } from '../../src/cli/command_errors.js';
 import { listFromPs, listProcesses } from '../../src/cli/process_table.js';
 import { clusterFor, eventually } from '../cluster/support.js';
+import { assertMatch } from '../support/assertions.js';
 import { runHosted } from './support/run_hosted.js';
 import {
   ended,
@@ -49,7 +50,7 @@ t.test('a command runs with a lock, and its exit code is the result', async (t) 
   const end = ended(first);
   first.stdin?.end('go\n');
   t.equal((await end).code, 7);
-  t.match(await next, { code: 0, stdout: Buffer.from('next\n') });
+  assertMatch(t, await next, { code: 0, stdout: Buffer.from('next\n') });
   t.equal((await skerry('lock', 'job', '--', 'no-such-command')).code, exitCodes.failure);
 });
 
@@ -121,7 +122,7 @@ t.test('the job is killed if skerry is, even if it ignores SIGTERM', async (t) =
   const pid = Number(/pid (\d+)/.exec(await started)?.[1]);
   const isListed = (): boolean[] =>
     [listProcesses(), listFromPs()].map((all) => all?.some((one) => one.pid === pid) ?? false);
-  t.same(isListed(), [true, listFromPs() !== null]);
+  t.strictSame(isListed(), [true, listFromPs() !== null]);
   const end = ended(holder);
   holder.kill('SIGKILL');
   t.notMatch((await end).stdout.toString(), /survived/);
@@ -140,14 +141,14 @@ t.test('writes by a holder that was paused past its lease are rejected', async (
   stopped.stdin?.write('go\n');
   t.match(await answer, `exit code ${exitCodes.conflict}`);
   stopped.kill('SIGCONT');
-  t.match(await end, { code: 128 + 15, stderr: /the lock single was lost/ });
+  assertMatch(t, await end, { code: 128 + 15, stderr: /the lock single was lost/ });
   t.equal((await kv('get', 'result')).stdout.toString(), 'new');
 });
 
 t.test('kv commands support conditions, TTLs and counters', async (t) => {
   t.equal((await kv('set', 'once', '1', '--if-revision', 'none')).code, 0);
   const again = await kv('set', 'once', '2', '--if-revision', 'none');
-  t.match(again, { code: exitCodes.conflict, stderr: /a different revision/ });
+  assertMatch(t, again, { code: exitCodes.conflict, stderr: /a different revision/ });
   const { revision } = JSON.parse((await kv('get', 'once', '--output', 'json')).stdout.toString()) as Record<
     string,
     string

@@ -18,7 +18,7 @@ t.test('skerry meta reads and writes the table of a running placement member', a
   const json = (run: Ended): unknown => JSON.parse(run.stdout.toString());
 
   const set = await meta(['set', 'service/a', 'host:1', '--output', 'json']);
-  t.same(json(set), { key: 'service/a', version: 1 }, set.stderr);
+  t.strictSame(json(set), { key: 'service/a', version: 1 }, set.stderr);
   t.equal((await meta(['set', 'service/b'], 'from input')).code, exitCodes.ok);
   t.equal((await meta(['get', 'service/b'])).stdout.toString(), 'from input');
   t.equal((await meta(['get', 'service/b', '--stale'])).stdout.toString(), 'from input');
@@ -28,7 +28,7 @@ t.test('skerry meta reads and writes the table of a running placement member', a
   const list = await meta(['list', 'service/']);
   t.match(list.stdout.toString(), /KEY +VERSION +VALUE\nservice\/a +1 +host:1\nservice\/b +2 +from input\n/);
   t.equal((await meta(['exists', 'service/a'])).stdout.toString(), 'true\n');
-  t.same(json(await meta(['delete', 'service/a', '--output', 'json'])), { key: 'service/a', existed: true });
+  t.strictSame(json(await meta(['delete', 'service/a', '--output', 'json'])), { key: 'service/a', existed: true });
   t.equal((await meta(['exists', 'service/a'])).code, exitCodes.notFound);
   const gone = await meta(['get', 'service/a']);
   t.equal(gone.code, exitCodes.notFound);

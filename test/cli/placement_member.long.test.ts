@@ -8,6 +8,7 @@ import { PlacementService, RegisterStoreRequest } from '../../src/gen/skerry/v1/
 import { dialGrpc } from '../../src/rpc/grpc_channel.js';
 import { startMembers, until } from '../placement/support/running_members.js';
 import { ScriptedStore } from '../placement/support/scripted_stores.js';
+import { assertMatch } from '../support/assertions.js';
 import { type Ended, runSkerry } from './support/run_skerry.js';
 import { supportedVersions } from '../../src/base/cluster_version.js';
 
@@ -53,7 +54,10 @@ t.test('skerry placement member remove names the stores that would be cut off, a
   t.match(refused.stderr, new RegExp(`placement member ${one} cannot be removed until .*: ${store.storeId} `));
   const error: unknown = await admin.removeMember(one).catch((e: unknown) => e);
   t.ok(error instanceof SkerryError);
-  t.match(error, { code: 'FAILED_PRECONDITION', details: { reason: 'STORES_NOT_TOLD', storeIds: [store.storeId] } });
+  assertMatch(t, error, {
+    code: 'FAILED_PRECONDITION',
+    details: { reason: 'STORES_NOT_TOLD', storeIds: [store.storeId] },
+  });
   t.notOk(
     (await admin.listMembers()).some((m) => m.leaving),
     'nothing has changed',
@@ -61,7 +65,7 @@ t.test('skerry placement member remove names the stores that would be cut off, a
 
   const forced = await remove(one, '--force', '--wait');
   t.equal(forced.code, exitCodes.ok, forced.stderr);
-  t.same((await admin.listMembers()).map((m) => m.memberId).includes(one), false);
+  t.strictSame((await admin.listMembers()).map((m) => m.memberId).includes(one), false);
   t.not((await remove(two)).code, exitCodes.ok, 'force was for that one');
   await until('the store is sent the list without it', () => store.listSent >= 5);
   store.membersVersion = store.listSent;

@@ -9,6 +9,7 @@ import { exitCodes } from '../../src/base/exit_codes.js';
 import { freePorts } from '../../src/local_cluster/free_ports.js';
 import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { hidingPackages } from '../engine/hiding_packages.js';
+import { assertMatch } from '../support/assertions.js';
 import { ended, runSkerry, skerryInShell, startSkerry } from './support/run_skerry.js';
 
 // Real processes can be slow on a busy machine.
@@ -64,7 +65,7 @@ t.test(
     }[];
     t.equal(shards.length, 6);
     for (const { replicas } of shards) {
-      t.same(new Set(replicas.map((r) => r.storeId)), new Set([1, 2, 3]));
+      t.strictSame(new Set(replicas.map((r) => r.storeId)), new Set([1, 2, 3]));
       t.ok(replicas.every((r) => r.role === 'voter'));
     }
     const countLeaders = (listed: typeof shards): number[] =>
@@ -79,7 +80,7 @@ t.test(
     t.ok(isSpread(led), `leaders are spread: ${led.join(', ')}`);
     const pids = pidsIn(first.stderr);
     t.equal(pids.length, 4);
-    t.same(pids.filter(runs), []);
+    t.strictSame(pids.filter(runs), []);
 
     const second = startSkerry(playground(`${skerry} kv get kept; echo "code $?, finished" >&2; ${untilOrphaned}`));
     const run = ended(second);
@@ -141,8 +142,8 @@ t.test('a playground with --tls', async (t) => {
   await t.test('on SIGTERM everything stops and the temporary data directory is removed', async (t) => {
     t.equal(code, 143);
     t.equal(pids.length, 2);
-    t.same(pids.filter(runs), []);
-    t.same(
+    t.strictSame(pids.filter(runs), []);
+    t.strictSame(
       (await readdir(temporary)).filter((name) => name.startsWith('skerry-')),
       [],
     );
@@ -153,7 +154,7 @@ t.test('a playground that cannot start says why', async (t) => {
   const file = fileURLToPath(import.meta.url);
   const run = await runSkerry(['playground', '--data-dir', file, '--exec', 'true']);
   t.equal(run.code, 1);
-  t.match(run.stderr, file);
+  assertMatch(t, run.stderr, file);
 });
 
 t.test('free ports are available and distinct', async (t) => {

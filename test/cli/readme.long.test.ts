@@ -4,6 +4,7 @@ import t from 'tap';
 import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { placementPort } from '../../src/cli/playground/limits.js';
 import { packageRoot } from '../../src/base/package_root.js';
+import { assertMatch } from '../support/assertions.js';
 import { blocks } from '../support/pages.js';
 import { type Ended, ended, skerryInShell } from './support/run_skerry.js';
 
@@ -62,7 +63,7 @@ t.test('the examples in the documentation', async (t) => {
 
   for (const [page, [, program]] of programs) {
     await t.test(`${page}: the TypeScript examples run unchanged`, async (t) => {
-      t.match(await run(process.execPath, [join(directory, program)]), { code: 0, stderr: '' });
+      assertMatch(t, await run(process.execPath, [join(directory, program)]), { code: 0, stderr: '' });
     });
   }
 

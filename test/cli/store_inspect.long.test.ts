@@ -11,6 +11,7 @@ import { openRaftLog } from '../../src/raftlog/raft_log.js';
 import { encodeEntryPayload, plainStamp } from '../../src/wire/entry_codec.js';
 import { encodeWriteCommand } from '../../src/wire/write_codec.js';
 import { StoreDirectory } from '../../store/store_directory.js';
+import { assertMatch } from '../support/assertions.js';
 import { runSkerry } from './support/run_skerry.js';
 
 // Real processes can be slow on a busy machine.
@@ -105,7 +106,7 @@ t.test('a stopped store is shown as a table and as JSON, without being modified'
   t.match(shown, /engine: 1 file, 4 B; its rows are not read/);
   const json = await runSkerry(['store', 'inspect', path, '--shard', '2', '--output', 'json']);
   t.equal(json.code, exitCodes.ok, json.stderr);
-  t.match(JSON.parse(json.stdout.toString()), {
+  assertMatch(t, JSON.parse(json.stdout.toString()), {
     identity: { clusterId: 77, storeId: 3 },
     raftLog: { tail: { state: 'closed' }, groups: [{ groupId: 2, hardState: { term: 9, vote: 22, commit: 5 } }] },
     engine: { files: 1, rowsRead: false },
@@ -129,7 +130,7 @@ t.test('the entries of a shard are decoded', async (t) => {
   const entries = JSON.parse(json.stdout.toString()) as unknown[];
   t.equal(entries.length, 3);
   const swapped = { kind: 'swap', key: 'AP8=', encoding: 'base64', valueBytes: 3 };
-  t.match(entries[0], {
+  assertMatch(t, entries[0], {
     index: 6,
     content: {
       stampMs: 1,
@@ -160,7 +161,7 @@ t.test('a running store, a missing directory and a foreign directory each fail w
   const refused = async (args: string[], code: number, pattern: RegExp): Promise<void> => {
     const ended = await runSkerry(['store', 'inspect', ...args]);
     t.equal(ended.code, code, args.join(' '));
-    t.match(ended.stderr, pattern);
+    assertMatch(t, ended.stderr, pattern);
     t.equal(ended.stdout.length, 0);
   };
   const running = StoreDirectory.open(path);

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { describeTime, formatTime, parseTime } from '../../src/cli/time_text.js';
+import { assertRejects } from '../support/assertions.js';
 
 const nowMs = Date.parse('2027-01-06T12:00:00.250Z');
 const parse = (text: string): ReturnType<typeof parseTime> => parseTime(text, nowMs, 'Europe/Berlin');
@@ -42,7 +43,7 @@ t.test('the usual spellings of a time are understood', async (t) => {
 t.test('invalid and ambiguous times are rejected with examples', async (t) => {
   const texts = ['', 'soon', '2027-02-30 10:41', '2027-01-05 25:41', '2027-01-05 10:41 XYZ', '10:00 to 11:00'];
   for (const text of [...texts, '01/05/2027 10:41', '5.1.2027', '2027-01-05 10:41 Mars/Olympus']) {
-    await t.rejects(parse(text), { exitCode: 2, message: /write a time such as/ }, text);
+    await assertRejects(t, parse(text), { exitCode: 2, message: /write a time such as/ }, text);
   }
 });
 

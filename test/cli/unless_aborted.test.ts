@@ -2,12 +2,13 @@ import { getEventListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { unlessAborted } from '../../src/cli/unless_aborted.js';
+import { assertRejects } from '../support/assertions.js';
 
 t.test('passes on the outcome of the work, and leaves nothing attached to the signal', async (t) => {
   const { signal } = new AbortController();
   t.equal(await unlessAborted(Promise.resolve(7), signal), 7);
-  await t.rejects(unlessAborted(Promise.reject(new Error('failed')), signal), { message: 'failed' });
-  t.same(getEventListeners(signal, 'abort'), []);
+  await assertRejects(t, unlessAborted(Promise.reject(new Error('failed')), signal), { message: 'failed' });
+  t.strictSame(getEventListeners(signal, 'abort'), []);
 });
 
 t.test('resolves with null on an abort, even if the abort also makes the work fail', async (t) => {

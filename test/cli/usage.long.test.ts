@@ -1,5 +1,6 @@
 import t from 'tap';
 import { exitCodes } from '../../src/cli/command_errors.js';
+import { assertMatch } from '../support/assertions.js';
 import { runHosted } from './support/run_hosted.js';
 import { runSkerry } from './support/run_skerry.js';
 
@@ -34,7 +35,7 @@ t.test('invalid arguments exit with the usage code, explain the problem, and pri
   for (const { args, words, run } of await Promise.all(runs)) {
     const name = args.join(' ');
     if (!name.includes('base64')) t.equal(run.code, exitCodes.usage, name);
-    t.match(run.stderr, words, name);
+    assertMatch(t, run.stderr, words, name);
     t.equal(run.stdout.length, 0, name);
   }
 });
@@ -50,7 +51,7 @@ t.test('with --output json, all errors are JSON, including usage errors', async 
   const runs = cases.map(async ([args, code]) => ({ name: args.join(' '), code, run: await runHosted(args) }));
   for (const { name, code, run } of await Promise.all(runs)) {
     const { error } = JSON.parse(run.stderr) as { error: { code: string; message: string; exitCode: number } };
-    t.match(error, { code, message: /^(?!error:)./, exitCode: run.code }, name);
+    assertMatch(t, error, { code, message: /^(?!error:)./, exitCode: run.code }, name);
     t.equal(run.stdout.length, 0, name);
   }
 });

@@ -16,6 +16,7 @@ import {
   VerifyOutcome,
 } from '../../src/gen/skerry/v1/admin.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import { assertMatch, assertThrows } from '../support/assertions.js';
 
 t.test('a range is shown as slots, keys or bytes, as appropriate', async (t) => {
   const text = (partitioning: string, start: Buffer, end: Buffer): string =>
@@ -34,14 +35,14 @@ t.test('cluster health is healthy ("sound"), unhealthy ("unsound") or not known 
     clusterView({ ...GetClusterStatusResponse.create(), ...status }).health;
   t.equal(healthOf({}), 'sound');
   t.equal(healthOf({ findings: ['store 1 has a full disk'] }), 'unsound');
-  t.same([describeHealth('sound', true), describeHealth('sound', false)], ['healthy', 'sound']);
+  t.strictSame([describeHealth('sound', true), describeHealth('sound', false)], ['healthy', 'sound']);
   t.equal(healthOf({ storesUnheard: true }), 'not known yet');
   t.equal(healthOf({ storesUnheard: true, findings: ['4 shards have no leader'] }), 'not known yet');
 });
 
 t.test('each problem of a cluster comes with a command, unless the server is too old to name one', async (t) => {
   const status = { ...GetClusterStatusResponse.create(), findings: ['store 1 has a full disk', 'another'] };
-  t.same(clusterView({ ...status, cures: ['skerry store list'] }).findings, [
+  t.strictSame(clusterView({ ...status, cures: ['skerry store list'] }).findings, [
     { problem: 'store 1 has a full disk', command: 'skerry store list' },
     { problem: 'another', command: '' },
   ]);
@@ -65,7 +66,7 @@ t.test('a shard is shown with what is known of each replica', async (t) => {
       progress: [{ replicaId: 72, pending: true }],
     }),
   );
-  t.match(view, {
+  assertMatch(t, view, {
     shardId: 7,
     leaderStoreId: 1,
     epoch: { confVer: 3, version: 2 },
@@ -75,7 +76,7 @@ t.test('a shard is shown with what is known of each replica', async (t) => {
     ],
     operator: null,
   });
-  t.match(shardView(ShardStatus.fromPartial({})), { shardId: 0, replicas: [] });
+  assertMatch(t, shardView(ShardStatus.fromPartial({})), { shardId: 0, replicas: [] });
 });
 
 t.test('a consistency check lists every replica that does not agree', async (t) => {
@@ -91,8 +92,11 @@ t.test('a consistency check lists every replica that does not agree', async (t) 
       { replicaId: 43, storeId: 3, state: UNCHECKED, reason: 'its store is away', checksum: 0, rows: 0, bytes: 0 },
     ],
   });
-  t.match(view, { outcome: 'inconsistent', replicas: [{ checksum: '00000abc' }, { state: 'odd' }, { checksum: '' }] });
-  t.same(
+  assertMatch(t, view, {
+    outcome: 'inconsistent',
+    replicas: [{ checksum: '00000abc' }, { state: 'odd' }, { checksum: '' }],
+  });
+  t.strictSame(
     verifyColumns.map((column) => column.value(view)),
     [4, 'INCONSISTENT', 99, '2/3', 5, '42 on store 2: odd; 43 on store 3: unchecked, its store is away'],
   );
@@ -120,7 +124,11 @@ t.test('columns line up', async (t) => {
 t.test('an exported record is text if both key and value are, and base64 otherwise', async (t) => {
   const plain = { key: Buffer.from('k'), value: Buffer.from('v'), tag: 0, expiresAtMs: 0, revision: 255 };
   t.strictSame(entryToJson(plain), { key: 'k', value: 'v', revision: '000000000000000000ff' });
-  t.has(entryToJson({ ...plain, key: Buffer.from([255]) }), { key: '/w==', value: 'dg==', encoding: 'base64' });
+  assertMatch(t, entryToJson({ ...plain, key: Buffer.from([255]) }), {
+    key: '/w==',
+    value: 'dg==',
+    encoding: 'base64',
+  });
 });
 
 t.test('every kind of failure has its exit code', async (t) => {
@@ -132,9 +140,9 @@ t.test('every kind of failure has its exit code', async (t) => {
 });
 
 t.test('text that is invalid in its encoding is rejected, not partly decoded', async (t) => {
-  t.same(textToBytes('YWI=', 'base64'), Buffer.from('ab'));
-  t.same(textToBytes('YWI', 'base64'), Buffer.from('ab'), 'padding may be left out');
-  t.same(textToBytes('00fF', 'hex'), Buffer.from([0, 255]));
+  t.strictSame(textToBytes('YWI=', 'base64'), Buffer.from('ab'));
+  t.strictSame(textToBytes('YWI', 'base64'), Buffer.from('ab'), 'padding may be left out');
+  t.strictSame(textToBytes('00fF', 'hex'), Buffer.from([0, 255]));
   for (const [text, encoding] of [
     ['not base64 !!', 'base64'],
     ['YWI=YWI=', 'base64'],
@@ -142,30 +150,30 @@ t.test('text that is invalid in its encoding is rejected, not partly decoded', a
     ['abc', 'hex'],
     ['\ud800', 'utf8'],
   ] as const) {
-    t.throws(() => textToBytes(text, encoding), { name: 'CommandError', exitCode: exitCodes.usage }, text);
+    assertThrows(t, () => textToBytes(text, encoding), { name: 'CommandError', exitCode: exitCodes.usage }, text);
   }
 });
 
 t.test('keys and values in JSON are text or marked as base64, and are unambiguous', async (t) => {
-  t.same(bytesToJson({ key: Buffer.from('k'), value: Buffer.from([0]) }), { key: 'k', value: '\u0000' });
-  t.same(bytesToJson({ key: Buffer.from('k'), value: Buffer.from('\\x00') }), { key: 'k', value: '\\x00' });
+  t.strictSame(bytesToJson({ key: Buffer.from('k'), value: Buffer.from([0]) }), { key: 'k', value: '\u0000' });
+  t.strictSame(bytesToJson({ key: Buffer.from('k'), value: Buffer.from('\\x00') }), { key: 'k', value: '\\x00' });
   const bytes = bytesToJson({ key: Buffer.from('k'), value: Buffer.from([255]) });
-  t.same(bytes, { key: 'aw==', value: '/w==', encoding: 'base64' });
-  t.same(bytesToJson({ value: Buffer.from('v') }, true), { value: 'dg==', encoding: 'base64' });
+  t.strictSame(bytes, { key: 'aw==', value: '/w==', encoding: 'base64' });
+  t.strictSame(bytesToJson({ value: Buffer.from('v') }, true), { value: 'dg==', encoding: 'base64' });
 });
 
 t.test('every JSON error has a code, whether or not it is a SkerryError', async (t) => {
   const busy = new SkerryError('SERVER_BUSY', 'later');
-  t.same(errorJson(busy), { error: { code: 'SERVER_BUSY', message: 'later', exitCode: exitCodes.unavailable } });
+  t.strictSame(errorJson(busy), { error: { code: 'SERVER_BUSY', message: 'later', exitCode: exitCodes.unavailable } });
   const missing = new CommandError(exitCodes.notFound, 'no value');
-  t.same(errorJson(missing), { error: { code: 'NOT_FOUND', message: 'no value', exitCode: exitCodes.notFound } });
+  t.strictSame(errorJson(missing), { error: { code: 'NOT_FOUND', message: 'no value', exitCode: exitCodes.notFound } });
 });
 
 t.test('the documented exit codes match the code', async (t) => {
   const page = readFileSync(`${packageRoot}/docs/command_line.md`, 'utf8');
   const documented = [...page.matchAll(/^\| (\d+) +\| ([a-z ]+?) +\|/gm)].map(([, code, name]) => [name, Number(code)]);
   const words = (name: string): string => name.replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
-  t.same(
+  t.strictSame(
     documented,
     Object.entries(exitCodes).map(([name, code]) => [words(name), code]),
   );
@@ -173,6 +181,6 @@ t.test('the documented exit codes match the code', async (t) => {
 
 t.test('a quota is a size with an optional unit, or none', async (t) => {
   const sizes = ['4096', '10GB', '10G', '1.5 KiB', '2gi', 'none'];
-  t.same(sizes.map(parseQuota), [4_096, 1e10, 1e10, 1_536, 2 ** 31, 0]);
+  t.strictSame(sizes.map(parseQuota), [4_096, 1e10, 1e10, 1_536, 2 ** 31, 0]);
   for (const text of ['0', '-1', '', 'GB', '10 apples', '1,5GB', '9999PB']) t.throws(() => parseQuota(text), /such as/);
 });

@@ -20,7 +20,7 @@ const capacityFor = (items: number): number => items * (waitingOpBytes + 1);
 t.test('when the window is full, operations queue in order, and are rejected above the queue limit', async (t) => {
   const admission = new ClientAdmission<Item>(windowOf(2), 1_000, capacityFor(2));
   const items = [item(1), item(1), item(1), item(1), item(1)];
-  t.same(
+  t.strictSame(
     items.map((i) => admission.enter(i)),
     ['admitted', 'admitted', 'waiting', 'waiting', 'refused'],
   );

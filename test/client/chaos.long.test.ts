@@ -60,7 +60,7 @@ for (const seed of [1, 2, 3]) {
       if (prng.chance(0.5)) cluster.publish();
       await Promise.all(work);
     }
-    for (let i = 0; i < 60; i++) t.same(cluster.values.get(`k${i % 10}/${i}`), Buffer.from(`${rounds - 1}`));
+    for (let i = 0; i < 60; i++) t.strictSame(cluster.values.get(`k${i % 10}/${i}`), Buffer.from(`${rounds - 1}`));
     // Count the applied sequence numbers over all shards. A split copies the session table, so each must
     // appear once.
     const effects = cluster.writes.filter((w) => w.tookEffect).map((w) => w.command.sequence);

@@ -14,11 +14,11 @@ for (const storeProtocol of ['tcp', 'grpc'] as const) {
     const value = Buffer.from([0, 0, 255, 254]);
     await client.set(key, value);
     t.equal(client.clusterId, clusterId);
-    t.same(await client.get(key), value);
-    t.same(await client.get(new Uint8Array(key)), value);
+    t.strictSame(await client.get(key), value);
+    t.strictSame(await client.get(new Uint8Array(key)), value);
     t.equal(await client.exists(key), true);
     await client.set('text', '');
-    t.same(await client.get('text'), Buffer.alloc(0), 'an empty value is a value');
+    t.strictSame(await client.get('text'), Buffer.alloc(0), 'an empty value is a value');
     await client.delete(key);
     t.equal(await client.get(key), null);
     t.equal(await client.exists(key), false);
@@ -30,18 +30,18 @@ for (const storeProtocol of ['tcp', 'grpc'] as const) {
     cluster.fault = (op, storeId) => faults.pop()?.(op, storeId) ?? null;
     await client.set('k', 'v');
     t.equal(faults.length, 0);
-    t.same(await client.get('k'), Buffer.from('v'));
-    t.same([...cluster.applied.values()], [1], 'it was applied once');
+    t.strictSame(await client.get('k'), Buffer.from('v'));
+    t.strictSame([...cluster.applied.values()], [1], 'it was applied once');
   });
 }
 
 t.test('compareAndSwap replaces an expected value, and otherwise returns the current one', async (t) => {
   const { client } = await setUp(t);
-  t.same(await client.compareAndSwap('k', null, 'one'), { swapped: true, current: null });
-  t.same(await client.compareAndSwap('k', null, 'two'), { swapped: false, current: Buffer.from('one') });
-  t.same(await client.compareAndSwap('k', 'one', 'two'), { swapped: true, current: null });
-  t.same(await client.compareAndSwap('k', 'two', null), { swapped: true, current: null });
-  t.same(await client.compareAndSwap('k', 'two', 'three'), { swapped: false, current: null });
+  t.strictSame(await client.compareAndSwap('k', null, 'one'), { swapped: true, current: null });
+  t.strictSame(await client.compareAndSwap('k', null, 'two'), { swapped: false, current: Buffer.from('one') });
+  t.strictSame(await client.compareAndSwap('k', 'one', 'two'), { swapped: true, current: null });
+  t.strictSame(await client.compareAndSwap('k', 'two', null), { swapped: true, current: null });
+  t.strictSame(await client.compareAndSwap('k', 'two', 'three'), { swapped: false, current: null });
   t.equal(await client.get('k'), null);
 });
 
@@ -63,11 +63,11 @@ t.test('batchGet returns values in the requested order across shards, with null 
   const keys = Array.from({ length: 50 }, (_, i) => `k${i}`);
   await Promise.all(keys.map((key, i) => (i % 3 === 0 ? Promise.resolve() : client.set(key, `v${i}`))));
   const values = await client.batchGet([...keys, 'k1', 'k0']);
-  t.same(
+  t.strictSame(
     values.map((v) => v?.toString() ?? null),
     [...keys.map((_, i) => (i % 3 === 0 ? null : `v${i}`)), 'v1', null],
   );
-  t.same(await client.batchGet([]), []);
+  t.strictSame(await client.batchGet([]), []);
 });
 
 t.test('batchGet continues after a response that hit the size limit', async (t) => {
@@ -76,7 +76,7 @@ t.test('batchGet continues after a response that hit the size limit', async (t) 
   await Promise.all(keys.map((key, i) => (i % 4 === 0 ? Promise.resolve() : client.set(key, key))));
   cluster.operations.length = 0;
   const values = await client.batchGet(keys);
-  t.same(
+  t.strictSame(
     values.map((v) => v?.toString() ?? null),
     keys.map((key, i) => (i % 4 === 0 ? null : key)),
   );
@@ -87,14 +87,14 @@ t.test('batchWrite writes across shards, and the last write to a key wins', asyn
   const { client } = await setUp(t);
   await client.set('gone', 'x');
   const sets = Array.from({ length: 50 }, (_, i) => ({ type: 'set', key: `k${i}`, value: `v${i}` }) as const);
-  t.same(
+  t.strictSame(
     await client.batchWrite([...sets, { type: 'delete', key: 'gone' }, { type: 'set', key: 'k7', value: 'again' }]),
     { applied: true },
   );
   t.equal((await client.get('k7'))?.toString(), 'again');
   t.equal((await client.get('k49'))?.toString(), 'v49');
   t.equal(await client.exists('gone'), false);
-  t.same(await client.batchWrite([]), { applied: true });
+  t.strictSame(await client.batchWrite([]), { applied: true });
 });
 
 t.test('an atomic batch is applied entirely or not at all', async (t) => {
@@ -107,9 +107,9 @@ t.test('an atomic batch is applied entirely or not at all', async (t) => {
       ],
       { atomic: true },
     );
-  t.same(await batch('wrong'), { applied: false });
+  t.strictSame(await batch('wrong'), { applied: false });
   t.equal(await client.get('{tag}b'), null);
-  t.same(await batch(null), { applied: true });
+  t.strictSame(await batch(null), { applied: true });
   t.equal((await client.get('{tag}b'))?.toString(), 'two');
 });
 
@@ -119,20 +119,20 @@ t.test('scan walks the shards of a hash keyspace in slot order, page by page', a
   await Promise.all(keys.map((key) => client.set(key, `value of ${key}`)));
   const rows = [];
   for await (const row of client.scan()) rows.push(row);
-  t.same(new Set(rows.map((r) => r.key.toString())), new Set(keys));
+  t.strictSame(new Set(rows.map((r) => r.key.toString())), new Set(keys));
   t.equal(rows.length, keys.length);
   const slots = rows.map((r) => computeHashToken(r.key) >> 2);
-  t.same(
+  t.strictSame(
     slots,
     [...slots].sort((a, b) => a - b),
   );
   t.ok(rows.every((r) => r.value.toString() === `value of ${r.key.toString()}`));
   const backwards = [];
   for await (const row of client.scan({ reverse: true })) backwards.push(row);
-  t.same(backwards, [...rows].reverse());
+  t.strictSame(backwards, [...rows].reverse());
   const limited = [];
   for await (const row of client.scan({ limit: 7 })) limited.push(row);
-  t.same(limited, rows.slice(0, 7));
+  t.strictSame(limited, rows.slice(0, 7));
 });
 
 t.test('a prefix scan reads every shard, or only one if the prefix has a hash tag', async (t) => {
@@ -143,9 +143,9 @@ t.test('a prefix scan reads every shard, or only one if the prefix has a hash ta
     for await (const { key } of client.scan({ prefix })) keys.push(key.toString());
     return keys.sort();
   };
-  t.same(await found('a/'), ['a/1', 'a/2']);
+  t.strictSame(await found('a/'), ['a/1', 'a/2']);
   cluster.operations.length = 0;
-  t.same(await found('{a}'), ['{a}1', '{a}2']);
+  t.strictSame(await found('{a}'), ['{a}1', '{a}2']);
   t.equal(cluster.operations.length, 1, 'one shard was asked');
   const refused = await errorOf(client.scan({ prefix: 'a/', fullScan: false }).next());
   t.equal(refused.details['reason'], 'NEEDS_FULL_SCAN');
@@ -239,7 +239,7 @@ t.test('invalid arguments are rejected before anything is sent', async (t) => {
     t.equal(error.code, 'INVALID_ARGUMENT', reason);
     t.equal(error.details['reason'], reason, error.message);
   }
-  t.same(cluster.operations, []);
+  t.strictSame(cluster.operations, []);
 });
 
 t.test('connect says what is wrong with the given addresses', async (t) => {

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
+import { assertMatch } from '../support/assertions.js';
 import { errorOf, setUp } from './support/set_up.js';
 
 const range = { partitioning: Partitioning.RANGE } as const;
@@ -9,10 +10,10 @@ t.test('a prefix is deleted with one command per shard', async (t) => {
   for (const key of ['a/1', 'a/4', 'a/5', 'a/7', 'a0', 'a', 'y']) await client.set(key, '1');
   cluster.writes.length = 0;
   await client.deleteRange({ prefix: 'a/' });
-  t.same([...cluster.values.keys()].sort(), ['a', 'a0', 'y']);
+  t.strictSame([...cluster.values.keys()].sort(), ['a', 'a0', 'y']);
   t.equal(cluster.writes.length, 3);
   await client.deleteRange({ start: 'a0' });
-  t.same([...cluster.values.keys()], ['a']);
+  t.strictSame([...cluster.values.keys()], ['a']);
 });
 
 t.test('a deletion whose response was lost is applied once, even after a split', async (t) => {
@@ -31,7 +32,7 @@ t.test('a deletion whose response was lost is applied once, even after a split',
   cluster.split(200, Buffer.from('m'), 300);
   cluster.values.set('k', Buffer.from('written later'));
   await deleted;
-  t.same([...cluster.values.keys()].sort(), ['k', 'z']);
+  t.strictSame([...cluster.values.keys()].sort(), ['k', 'z']);
   t.equal(cluster.writes.filter((write) => write.tookEffect).length, 1);
 });
 
@@ -41,14 +42,14 @@ t.test('in a hash keyspace, a prefix with a hash tag is a range, and any other p
   cluster.writes.length = 0;
   await client.deleteRange({ prefix: '{u1}' });
   t.equal(cluster.writes.length, 1);
-  t.match(await errorOf(client.deleteRange({ prefix: 'p/' })), { details: { reason: 'NEEDS_FULL_SCAN' } });
+  assertMatch(t, await errorOf(client.deleteRange({ prefix: 'p/' })), { details: { reason: 'NEEDS_FULL_SCAN' } });
   await client.deleteRange({ prefix: 'p/', fullScan: true });
   t.equal(cluster.values.size, 2);
   t.equal(await client.exists('{u2}a'), true);
-  t.match(await errorOf(client.deleteRange({ start: 'a' })), { details: { reason: 'NEEDS_RANGE_KEYSPACE' } });
+  assertMatch(t, await errorOf(client.deleteRange({ start: 'a' })), { details: { reason: 'NEEDS_RANGE_KEYSPACE' } });
 });
 
 t.test('an unbounded range is rejected, so that a forgotten bound cannot delete everything', async (t) => {
   const { client } = await setUp(t, range);
-  t.match(await errorOf(client.deleteRange({ prefix: undefined })), { details: { reason: 'RANGE_UNBOUNDED' } });
+  assertMatch(t, await errorOf(client.deleteRange({ prefix: undefined })), { details: { reason: 'RANGE_UNBOUNDED' } });
 });

@@ -7,6 +7,7 @@ import type { Runtime } from '../../src/base/runtime.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import type { Keyspace } from '../../src/gen/skerry/v1/meta.js';
 import { KeyspaceState, Partitioning } from '../../src/gen/skerry/v1/meta.js';
+import { assertRejects } from '../support/assertions.js';
 
 const shape: KeyspaceShape = { name: 'k', partitioning: Partitioning.HASH, replicaCount: 3, shards: 4, wait: true };
 const deadlineMs = 20 * keyspaceCheckMs;
@@ -59,42 +60,42 @@ const ready = keyspace(KeyspaceState.READY);
 t.test('a keyspace is created with one request if it gets a response', async (t) => {
   const { asked, run } = scripted([ready], [[]]);
   t.equal(await run(), ready);
-  t.same(asked, { create: 1, list: 0 });
+  t.strictSame(asked, { create: 1, list: 0 });
 });
 
 t.test('a rejection of the first attempt is returned', async (t) => {
   const { asked, run } = scripted([failure('ALREADY_EXISTS')], [[ready]]);
-  await t.rejects(run(), { code: 'ALREADY_EXISTS' });
+  await assertRejects(t, run(), { code: 'ALREADY_EXISTS' });
   t.equal(asked.list, 0);
 });
 
 t.test('after an interrupted request the client waits until every shard has a leader', async (t) => {
   const { asked, run } = scripted([failure('UNDETERMINED')], [[creating], failure('PLACEMENT_UNAVAILABLE'), [ready]]);
   t.equal(await run(), ready);
-  t.same(asked, { create: 1, list: 3 });
+  t.strictSame(asked, { create: 1, list: 3 });
 });
 
 t.test('an interrupted request without effect is repeated', async (t) => {
   const { asked, run } = scripted([failure('UNDETERMINED'), ready], [[]]);
   t.equal(await run(), ready);
-  t.same(asked, { create: 2, list: 1 });
+  t.strictSame(asked, { create: 2, list: 1 });
 });
 
 t.test('the client waits for a keyspace that is still being planned and is not listed', async (t) => {
   const { asked, run } = scripted([failure('UNDETERMINED'), failure('ALREADY_EXISTS')], [[], [], [creating], [ready]]);
   t.equal(await run(), ready);
-  t.same(asked, { create: 3, list: 4 });
+  t.strictSame(asked, { create: 3, list: 4 });
 });
 
 t.test('a keyspace with different settings is not mistaken for the requested one', async (t) => {
   const { run } = scripted([failure('UNDETERMINED')], [[keyspace(KeyspaceState.READY, 16)]]);
-  await t.rejects(run(), { code: 'ALREADY_EXISTS' });
+  await assertRejects(t, run(), { code: 'ALREADY_EXISTS' });
 });
 
 t.test('a keyspace that already existed is never mistaken for the requested one', async (t) => {
   const { asked, run } = scripted([failure('UNDETERMINED')], [[ready]], null);
-  await t.rejects(run(), { code: 'UNDETERMINED' });
-  t.same(asked, { create: 1, list: 0 });
+  await assertRejects(t, run(), { code: 'UNDETERMINED' });
+  t.strictSame(asked, { create: 1, list: 0 });
 });
 
 t.test('a user without permission gets the permission error of the create call', async (t) => {
@@ -105,6 +106,6 @@ t.test('a user without permission gets the permission error of the create call',
 
 t.test('at the deadline the outcome is undetermined', async (t) => {
   const { asked, run } = scripted([failure('UNDETERMINED')], [[creating]]);
-  await t.rejects(run(), { code: 'UNDETERMINED' });
+  await assertRejects(t, run(), { code: 'UNDETERMINED' });
   t.equal(asked.list, 20);
 });

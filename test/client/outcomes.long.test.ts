@@ -4,6 +4,7 @@ import t from 'tap';
 import { SkerryClient } from '../../src/client/index.js';
 import { waitingOpBytes } from '../../src/client/limits.js';
 import { WriteOperation } from '../../src/client/router/operation.js';
+import { assertMatch } from '../support/assertions.js';
 import { MockServers, failure } from './support/mock_servers.js';
 import { errorOf, keyIn, setUp } from './support/set_up.js';
 
@@ -31,7 +32,7 @@ t.test('a write that certainly had no effect fails with DEADLINE_EXCEEDED and na
   t.equal(error.code, 'DEADLINE_EXCEEDED');
   t.equal(error.retryable, true);
   t.match(error.message, /notLeader/);
-  t.match(error.cause, { name: 'SkerryError', code: 'NOT_LEADER' });
+  assertMatch(t, error.cause, { name: 'SkerryError', code: 'NOT_LEADER' });
   t.equal(cluster.applied.size, 0);
 });
 
@@ -79,7 +80,7 @@ t.test('a write gets a new sequence number if its old one expired before any att
   cluster.fault = () => (++asked === 1 ? expired : null);
   await client.set('k', 'x');
   const sequences = cluster.operations.map(({ op }) => (op.op?.$case === 'write' ? op.op.value.sequence : 0));
-  t.same(sequences, [1, 2]);
+  t.strictSame(sequences, [1, 2]);
   t.equal((await client.get('k'))?.toString(), 'x');
 });
 
@@ -149,7 +150,7 @@ t.test('an abort rejects immediately and reports whether a write may have been a
   const error = await errorOf(client.set('k', 'y', { signal: controller.signal }));
   t.equal(error.code, 'ABORTED');
   t.equal(error.details['maybeApplied'], true);
-  t.match(error.cause, { message: 'enough' });
+  assertMatch(t, error.cause, { message: 'enough' });
   const already = await errorOf(client.get('k', { signal: controller.signal }));
   t.equal(already.code, 'ABORTED');
   t.equal(client.stats().inFlight, 0);
@@ -263,6 +264,6 @@ t.test('a partly applied batch is never reported as having no effect', async (t)
     ),
   );
   t.equal(error.code, 'UNDETERMINED');
-  t.match(error.details, { partsApplied: 1, parts: 2 });
-  t.match(error.cause, { code: 'DEADLINE_EXCEEDED' });
+  assertMatch(t, error.details, { partsApplied: 1, parts: 2 });
+  assertMatch(t, error.cause, { code: 'DEADLINE_EXCEEDED' });
 });

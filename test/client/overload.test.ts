@@ -16,6 +16,7 @@ import { must } from '../../src/base/assert.js';
 import { serverIsBusy } from '../../src/base/wire_errors.js';
 import { Keyspace, Partitioning, ReplicaRole, ShardRoute } from '../../src/gen/skerry/v1/meta.js';
 import { encodeErrorResult, encodeWriteResult, ResultKind } from '../../src/wire/kv_codec.js';
+import { assertMatch } from '../support/assertions.js';
 
 interface Sent {
   readonly router: Router;
@@ -221,7 +222,7 @@ t.test('without overload nothing is rejected, even in a long burst', async (t) =
   const world = new World();
   for (let i = 0; i < 8_000; i++) world.write(10_000);
   for (let ms = 0; ms < 4_010; ms++) world.serve(2);
-  t.same([...world.outcomes], [['done', 8_000]]);
+  t.strictSame([...world.outcomes], [['done', 8_000]]);
   t.ok(world.slowestMs > serviceTargetMs);
 });
 
@@ -235,7 +236,7 @@ t.test('consecutive bursts are queued and served within their timeouts, even onc
     }
     while (world.tookMs.length < round * burst && world.outcomes.size <= 1) world.serve(2);
   }
-  t.same([...world.outcomes], [['done', rounds * burst]]);
+  t.strictSame([...world.outcomes], [['done', rounds * burst]]);
 });
 
 /** Each phase is a duration and the operations that the store serves per millisecond. */
@@ -260,7 +261,7 @@ for (const [name, phases] of Object.entries(slowdowns)) {
       loop.addCallers(4_000 / batchSize);
       for (const [durationMs, servedPerMs] of phases) loop.run(durationMs, servedPerMs);
       loop.run(5_000, 1);
-      t.same([...world.outcomes.keys()], ['done']);
+      t.strictSame([...world.outcomes.keys()], ['done']);
     });
   }
 }
@@ -273,7 +274,7 @@ t.test('callers that start one after another during a slow start are not rejecte
     loop.run(10, 0.2);
   }
   loop.run(5_000, 1);
-  t.same([...world.outcomes.keys()], ['done']);
+  t.strictSame([...world.outcomes.keys()], ['done']);
 });
 
 t.test('callers are not rejected while their queue takes almost the whole timeout', async (t) => {
@@ -281,7 +282,7 @@ t.test('callers are not rejected while their queue takes almost the whole timeou
   const loop = new ClosedLoop(world, 20);
   loop.addCallers(230);
   loop.run(15_000, 0.5);
-  t.same([...world.outcomes.keys()], ['done']);
+  t.strictSame([...world.outcomes.keys()], ['done']);
   t.ok(world.slowestMs > 9_000);
 });
 
@@ -306,7 +307,7 @@ t.test('a steady rate of calls below the capacity is not rejected because of a s
     if (ms === 0) for (let i = 0; i < 2_000; i++) world.write(10_000);
     world.serve(ms >= 500 && ms < 4_500 ? 0 : 3);
   }
-  t.same([...world.outcomes.keys()], ['done']);
+  t.strictSame([...world.outcomes.keys()], ['done']);
 });
 
 t.test('callers that keep more calls pending than their timeout allows are shed once calls time out', async (t) => {
@@ -319,7 +320,7 @@ t.test('callers that keep more calls pending than their timeout allows are shed 
     loop.run(1, 1, 2_000);
     for (let ms = 1; ms < 100; ms++) world.serve(1);
   }
-  t.same([...world.outcomes.keys()].sort(), ['CLIENT_OVERLOADED', 'done']);
+  t.strictSame([...world.outcomes.keys()].sort(), ['CLIENT_OVERLOADED', 'done']);
   t.ok(world.count('done') >= 0.9 * 3_000, `${world.count('done')} of 3000 possible`);
 });
 
@@ -336,10 +337,10 @@ t.test('load is shed again after a stall, and no longer once the overload has en
   run(2_000, 3, 1);
   run(1_500, 3, 0);
   run(2_500, 3, 1);
-  t.same(run(1_000, 3, 1), ['CLIENT_OVERLOADED', 'done']);
+  t.strictSame(run(1_000, 3, 1), ['CLIENT_OVERLOADED', 'done']);
   run(2_000, 1, 2);
   for (let i = 0; i < 1_000; i++) world.write(2_000);
-  t.same(run(2_000, 1, 2), ['done']);
+  t.strictSame(run(2_000, 1, 2), ['done']);
 });
 
 t.test('overload that begins during a long stall is shed afterwards', async (t) => {
@@ -349,7 +350,7 @@ t.test('overload that begins during a long stall is shed afterwards', async (t) 
     for (let i = 0; i < 2; i++) world.write(2_000);
     world.serve(ms < 3_000 ? 0 : 1);
   }
-  t.same([...world.outcomes.keys()].sort(), ['CLIENT_OVERLOADED', 'done']);
+  t.strictSame([...world.outcomes.keys()].sort(), ['CLIENT_OVERLOADED', 'done']);
   t.ok(world.count('done') >= 900, `${world.count('done')} of 1000 possible`);
 });
 
@@ -362,7 +363,7 @@ t.test('overload is shed even if its queue stays shorter than that of an earlier
     for (let i = 0; i < 2; i++) world.write(2_000);
     world.serve(1);
   }
-  t.same([...world.outcomes.keys()].sort(), ['CLIENT_OVERLOADED', 'done']);
+  t.strictSame([...world.outcomes.keys()].sort(), ['CLIENT_OVERLOADED', 'done']);
 });
 
 t.test('without load shedding, sustained overload rejects nothing early', async (t) => {
@@ -378,7 +379,7 @@ t.test('concurrent writes to one key do not each need a round trip', async (t) =
   const world = new World();
   for (let i = 0; i < 20_000; i++) world.write(1_000, 'one');
   for (let ms = 0; ms < 200; ms++) world.serve(1);
-  t.same([...world.outcomes], [['done', 20_000]]);
+  t.strictSame([...world.outcomes], [['done', 20_000]]);
 });
 
 t.test('above the queue byte limit, a client rejects operations and names the limit', async (t) => {
@@ -386,7 +387,7 @@ t.test('above the queue byte limit, a client rejects operations and names the li
   const places = Math.floor(waitingBytesMax / (waitingOpBytes + 10));
   for (let i = 0; i < places + 10_000; i++) world.write(10_000);
   t.equal(world.count('CLIENT_OVERLOADED'), 10_000 - inFlightOpsInitial);
-  t.match(world.lastError?.details, { limit: 'waitingBytesMax' });
+  assertMatch(t, world.lastError?.details, { limit: 'waitingBytesMax' });
 });
 
 t.test(
@@ -407,8 +408,8 @@ t.test('a rejection whose retry delay exceeds the timeout is returned immediatel
   const world = new World();
   world.write(400);
   world.refuse('write_delay', 500);
-  t.same([...world.outcomes], [['SERVER_BUSY', 1]]);
-  t.match(world.lastError, { retryable: true, details: { limit: 'write_delay', retryAfterMs: 500 } });
+  t.strictSame([...world.outcomes], [['SERVER_BUSY', 1]]);
+  assertMatch(t, world.lastError, { retryable: true, details: { limit: 'write_delay', retryAfterMs: 500 } });
 });
 
 t.test('temporarily rejected operations succeed once the store recovers', async (t) => {
@@ -416,7 +417,7 @@ t.test('temporarily rejected operations succeed once the store recovers', async 
   for (let i = 0; i < 4_000; i++) world.write(10_000);
   for (let ms = 0; ms < 3_000; ms++) world.refuse('write_delay', 500);
   for (let ms = 0; ms < 6_000; ms++) world.serve(4);
-  t.same([...world.outcomes], [['done', 4_000]]);
+  t.strictSame([...world.outcomes], [['done', 4_000]]);
 });
 
 t.test('a possibly applied write is sent even without retry budget, to learn its outcome', async (t) => {
@@ -432,7 +433,7 @@ t.test('a possibly applied write is sent even without retry budget, to learn its
   const [fresh, part] = [write(), write()];
   // This simulates a part of a split batch whose first attempt got no response.
   part.maybeApplied = true;
-  t.match(load.checkOverload(1, fresh, 0), { limit: 'write_delay' });
+  assertMatch(t, load.checkOverload(1, fresh, 0), { limit: 'write_delay' });
   t.equal(load.checkOverload(1, part, 0), null);
 });
 
@@ -442,7 +443,7 @@ t.test('the client waits out a transient state of a store', async (t) => {
   for (let ms = 0; ms < 3_000; ms++) world.refuse('shard_merging', 50);
   t.equal(world.outcomes.size, 0);
   for (let ms = 0; ms < 1_000; ms++) world.serve(100);
-  t.same([...world.outcomes], [['done', 2_000]]);
+  t.strictSame([...world.outcomes], [['done', 2_000]]);
 });
 
 t.test('abandoned writes do not block other shards, however long an older write is retried', async (t) => {
@@ -455,7 +456,7 @@ t.test('abandoned writes do not block other shards, however long an older write 
     world.flush();
     world.pass();
   }
-  t.match(world.lastError, { code: 'CLIENT_OVERLOADED', details: { limit: 'unsettledWrites' } });
+  assertMatch(t, world.lastError, { code: 'CLIENT_OVERLOADED', details: { limit: 'unsettledWrites' } });
   world.write(100, 'z');
   world.serve(1);
   t.equal(world.count('done'), 1, 'the other shard takes writes');
@@ -499,5 +500,5 @@ t.test('a retry that is not sent for lack of time names the last failure', async
   while (world.nowMs < 999) world.pass();
   world.nowMs += 0.5;
   world.flush();
-  t.match(world.lastError, { code: 'DEADLINE_EXCEEDED', message: /^not sent: .*serverIsBusy/ });
+  assertMatch(t, world.lastError, { code: 'DEADLINE_EXCEEDED', message: /^not sent: .*serverIsBusy/ });
 });

@@ -58,7 +58,7 @@ t.test('each overloaded store has separate budgets for reads and writes', async 
   budgets.recordRejection(1, true, rejection, 0);
   for (let i = 0; i < overloadTriesMax; i++) budgets.find(1, true, 0)?.recordAttempt();
   t.equal(budgets.find(1, true, 0)?.mayTry(0), false);
-  t.same(budgets.find(1, true, 0)?.last, rejection);
+  t.strictSame(budgets.find(1, true, 0)?.last, rejection);
   t.equal(budgets.find(1, false, 0), undefined);
   t.equal(budgets.find(2, true, 0), undefined);
   budgets.recordRejection(1, true, rejection, 1_000);

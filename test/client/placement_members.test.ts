@@ -74,7 +74,7 @@ t.test('a member that is down or knows no leader is skipped, and the one that re
   for (let i = 0; i < 3; i++) {
     t.equal((await members.call(method, request, { deadlineMs: within(30_000), repeatable: true })).firstId, 7);
   }
-  t.same([leaderless.calls(), good.calls()], [1, 3]);
+  t.strictSame([leaderless.calls(), good.calls()], [1, 3]);
 });
 
 t.test('calls that fail together at one member all move to the next member', async (t) => {
@@ -83,7 +83,7 @@ t.test('calls that fail together at one member all move to the next member', asy
   const members = membersOf(t, [leaderless.address, good.address]);
   const call = (): Promise<unknown> => members.call(method, request, { deadlineMs: within(30_000), repeatable: true });
   await Promise.all([call(), call()]);
-  t.same([leaderless.calls(), good.calls()], [2, 2]);
+  t.strictSame([leaderless.calls(), good.calls()], [2, 2]);
 });
 
 t.test('a member that drops packets delays a call by less than a second', async (t) => {
@@ -162,7 +162,7 @@ t.test('an error that any member would return is final', async (t) => {
   const members = membersOf(t, [rejecting.address, good.address]);
   const call = members.call(method, request, { deadlineMs: within(30_000), repeatable: true });
   t.equal((await errorOf(call)).code, 'INVALID_ARGUMENT');
-  t.same([rejecting.calls(), good.calls()], [1, 0]);
+  t.strictSame([rejecting.calls(), good.calls()], [1, 0]);
 });
 
 t.test('an address that another cluster has taken over is skipped', async (t) => {
@@ -193,21 +193,21 @@ t.test('a call that a member does not know asks for an upgrade', async (t) => {
 
 t.test('discovered members are limited in number and deduplicated', async (t) => {
   const members = membersOf(t, ['a:1', 'a:1', 'b:1']);
-  t.same(members.addresses, ['a:1', 'b:1']);
+  t.strictSame(members.addresses, ['a:1', 'b:1']);
   members.learn(listOf(1, ['b:1', '', 'c:1', ...Array.from({ length: 100 }, (_, i) => `d:${i + 1}`)]));
   t.equal(members.addresses.length, 32);
-  t.same(members.addresses.slice(0, 3), ['b:1', 'c:1', 'd:1']);
+  t.strictSame(members.addresses.slice(0, 3), ['b:1', 'c:1', 'd:1']);
 });
 
 t.test('removed members are forgotten, seed addresses come last, and a stale list is ignored', async (t) => {
   const members = membersOf(t, ['a:1', 'b:1']);
   members.learn(listOf(3, ['c:1', 'b:1']));
-  t.same(members.addresses, ['c:1', 'b:1', 'a:1']);
+  t.strictSame(members.addresses, ['c:1', 'b:1', 'a:1']);
   members.learn(listOf(2, ['z:1']));
   members.learn(undefined);
-  t.same(members.addresses, ['c:1', 'b:1', 'a:1']);
+  t.strictSame(members.addresses, ['c:1', 'b:1', 'a:1']);
   members.learn(listOf(4, ['d:1']));
-  t.same(members.addresses, ['d:1', 'a:1', 'b:1']);
+  t.strictSame(members.addresses, ['d:1', 'a:1', 'b:1']);
 });
 
 t.test('a client stays with the responding member when it discovers others', async (t) => {
@@ -216,11 +216,11 @@ t.test('a client stays with the responding member when it discovers others', asy
   await members.call(method, request, { deadlineMs: within(30_000), repeatable: true });
   members.learn(listOf(1, [two.address, one.address]));
   await members.call(method, request, { deadlineMs: within(30_000), repeatable: true });
-  t.same([one.calls(), two.calls()], [2, 0]);
+  t.strictSame([one.calls(), two.calls()], [2, 0]);
   members.learn(listOf(2, [two.address]));
   members.rotate(one.address);
   await members.call(method, request, { deadlineMs: within(30_000), repeatable: true });
-  t.same([one.calls(), two.calls()], [2, 1], 'and with the others when it leaves');
+  t.strictSame([one.calls(), two.calls()], [2, 1], 'and with the others when it leaves');
 });
 
 function listOf(version: number, addresses: readonly string[]): MemberList {
@@ -243,7 +243,7 @@ t.test('the client waits for bootstrap, and reports it if that times out', async
 });
 
 t.test('the consistency constants match the protocol', async (t) => {
-  t.same(
+  t.strictSame(
     [consistencyLinearizable, consistencyFollower, consistencyStale],
     [Consistency.LINEARIZABLE, Consistency.FOLLOWER, Consistency.STALE],
   );

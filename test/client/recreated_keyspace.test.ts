@@ -2,6 +2,7 @@ import t from 'tap';
 import { AdminClient, connect, type CreateKeyspaceOptions, SkerryClient } from '../../src/client/index.js';
 import { startCluster } from '../../src/testing/index.js';
 import { collect } from '../compatibility/support/command.js';
+import { assertRejects } from '../support/assertions.js';
 
 t.setTimeout(120_000);
 
@@ -29,7 +30,7 @@ t.test('the first calls after a keyspace is created again use the new one, in or
   await kv.set('old', 1);
   await recreate('default', { shards: 2 });
   await Promise.all(Array.from({ length: 200 }, (_, i) => kv.set('key', i)));
-  t.same([(await kv.get('old')).value, (await kv.get('key')).value], [null, 199]);
+  t.strictSame([(await kv.get('old')).value, (await kv.get('key')).value], [null, 199]);
   await kv.close();
 });
 
@@ -58,10 +59,10 @@ t.test('calls fail while there is no keyspace, and a scan does not continue in t
   await scan.next();
   await admin.dropKeyspace('gap');
   await cluster.advance(5_000);
-  await t.rejects(client.set('a', 'none'), { code: 'KEYSPACE_NOT_FOUND' });
+  await assertRejects(t, client.set('a', 'none'), { code: 'KEYSPACE_NOT_FOUND' });
   await admin.createKeyspace('gap', { wait: true });
   await client.set('z', 'new');
-  await t.rejects(collect(scan), { code: 'KEYSPACE_NOT_FOUND' });
+  await assertRejects(t, collect(scan), { code: 'KEYSPACE_NOT_FOUND' });
 });
 
 t.test('an idle client switches to the new keyspace automatically, and a pinned one never does', async (t) => {
@@ -71,5 +72,5 @@ t.test('an idle client switches to the new keyspace automatically, and a pinned 
   await recreate('pinned');
   await cluster.advance(10_000);
   t.not(idle.keyspaceId, before);
-  await t.rejects(pinned.get('a'), { code: 'KEYSPACE_NOT_FOUND' });
+  await assertRejects(t, pinned.get('a'), { code: 'KEYSPACE_NOT_FOUND' });
 });

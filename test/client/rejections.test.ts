@@ -47,12 +47,12 @@ t.test('no method that returns a promise throws, whatever its arguments are', as
   for (const object of objects) {
     const { checked, throwing } = await methodsThatThrow(object, Object.getPrototypeOf(object) as object);
     t.ok(checked > 0, `${object.constructor.name} has methods that return promises`);
-    t.same(throwing, [], object.constructor.name);
+    t.strictSame(throwing, [], object.constructor.name);
   }
 });
 
 t.test('connecting with invalid options rejects', async (t) => {
   for (const holder of [{ connect }, SkerryClient, AdminClient, MetaClient]) {
-    t.same(await methodsThatThrow(holder, holder), { checked: 1, throwing: [] });
+    t.strictSame(await methodsThatThrow(holder, holder), { checked: 1, throwing: [] });
   }
 });

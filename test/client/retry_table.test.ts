@@ -1,6 +1,7 @@
 import t from 'tap';
 import { classifyFailure, retryTable, toSkerryError } from '../../src/client/router/retry_table.js';
 import { Error as ErrorReply } from '../../src/gen/skerry/v1/error.js';
+import { assertMatch } from '../support/assertions.js';
 
 t.test('every typed error of the protocol has a row in the retry table', async (t) => {
   // Field numbers of the oneof; an unknown one leaves the detail empty.
@@ -24,12 +25,12 @@ t.test('every typed error of the protocol has a row in the retry table', async (
 t.test('an error from a newer server is unknown, uncertain and final', async (t) => {
   const reply: ErrorReply = { message: 'news', detail: undefined };
   t.equal(classifyFailure(reply), 'unknown');
-  t.same(retryTable.unknown, { action: 'fail', certain: false, code: 'INTERNAL' });
+  t.strictSame(retryTable.unknown, { action: 'fail', certain: false, code: 'INTERNAL' });
 });
 
 t.test('only failures that may hide an applied write are uncertain', async (t) => {
   const uncertain = Object.entries(retryTable).flatMap(([kind, rule]) => (rule.certain ? [] : [kind]));
-  t.same(uncertain.sort(), ['connectionLost', 'sessionExpired', 'undetermined', 'unknown']);
+  t.strictSame(uncertain.sort(), ['connectionLost', 'sessionExpired', 'undetermined', 'unknown']);
 });
 
 t.test('an uncertain failure never ends in a code that claims there was no effect', async (t) => {
@@ -45,5 +46,5 @@ t.test('an error reply keeps its machine-readable details', async (t) => {
   });
   t.equal(error.code, 'INVALID_ARGUMENT');
   t.equal(error.retryable, false);
-  t.match(error.details, { kind: 'invalidArgument', reason: 'KEY_TOO_LARGE' });
+  assertMatch(t, error.details, { kind: 'invalidArgument', reason: 'KEY_TOO_LARGE' });
 });

@@ -25,7 +25,7 @@ t.test('a moved leader is found by the redirect, and remembered', async (t) => {
   cluster.operations.length = 0;
   await client.set(key, 'b');
   await client.set(key, 'c');
-  t.same(
+  t.strictSame(
     cluster.operations.map((o) => o.storeId),
     [1, 3, 3],
   );
@@ -84,7 +84,7 @@ t.test('a pushed route is used without a failed attempt', async (t) => {
   for (let i = 0; i < 50 && cluster.operations.at(-1)?.storeId !== 2; i++) await client.get(key);
   cluster.operations.length = 0;
   await client.get(key);
-  t.same(
+  t.strictSame(
     cluster.operations.map((o) => o.storeId),
     [2],
   );
@@ -173,7 +173,7 @@ t.test('a write is not applied twice if the stream breaks after it was applied',
   t.equal(attempts.length, 2);
   t.equal(attempts[0]?.sequence, attempts[1]?.sequence);
   t.equal(attempts[0]?.sessionId, attempts[1]?.sessionId);
-  t.same(
+  t.strictSame(
     attempts.map((a) => a.retry),
     [false, true],
   );
@@ -188,7 +188,7 @@ t.test('an undetermined write is retried with the same session and sequence numb
   cluster.fault = () =>
     ++asked === 1 ? failure('lost it', { $case: 'undetermined', value: { shardId: 100, leaderStoreId: 0 } }) : null;
   await client.set(key, 'b');
-  t.same([...(sequencesOf(cluster).get(key) ?? [])], [1, 2]);
+  t.strictSame([...(sequencesOf(cluster).get(key) ?? [])], [1, 2]);
   t.equal(cluster.writes.at(-1)?.command.retry, true);
 });
 
@@ -208,7 +208,7 @@ t.test('a write keeps its sequence number across every kind of failure', async (
   cluster.fault = () => failures.shift() ?? null;
   await client.set(key, 'x');
   t.equal(failures.length, 0);
-  t.same([...(sequencesOf(cluster).get(key) ?? [])], [1]);
+  t.strictSame([...(sequencesOf(cluster).get(key) ?? [])], [1]);
 });
 
 t.test('a killed store costs one round of errors, and the others take over', async (t) => {
@@ -269,7 +269,7 @@ t.test('a batch whose outcome is not known survives a split between its keys', a
   t.equal((await client.get('a'))?.toString(), '1');
   t.equal((await client.get('z'))?.toString(), '1');
   const retried = cluster.writes.filter((w) => w.command.retry);
-  t.same(new Set(retried.map((w) => w.shardId)), new Set([100, 200]), 'each shard received its part');
+  t.strictSame(new Set(retried.map((w) => w.shardId)), new Set([100, 200]), 'each shard received its part');
 });
 
 t.test('follower reads are spread over voters, and stale reads over all replicas', async (t) => {
@@ -279,7 +279,7 @@ t.test('follower reads are spread over voters, and stale reads over all replicas
   for (const consistency of ['follower', 'stale'] as const) {
     cluster.operations.length = 0;
     for (let i = 0; i < 6; i++) await client.get(key, { consistency });
-    t.same(new Set(cluster.operations.map((o) => o.storeId)), new Set([1, 2, 3]), consistency);
+    t.strictSame(new Set(cluster.operations.map((o) => o.storeId)), new Set([1, 2, 3]), consistency);
   }
 });
 

@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import t from 'tap';
 import { Session } from '../../src/client/router/session.js';
 import type { SequencedWrite } from '../../src/client/router/session.js';
+import { assertThrows } from '../support/assertions.js';
 
 const noneGivenUp = (): void => {
   throw new Error('no write was given up');
@@ -18,7 +19,7 @@ t.test('sequence numbers are consecutive and unique', async (t) => {
   const first = write(session);
   t.equal(first.sequence, 1);
   t.equal(write(session).sequence, 2);
-  t.throws(() => session.number(first), { name: 'AssertionError' });
+  assertThrows(t, () => session.number(first), { name: 'AssertionError' });
 });
 
 t.test('the low watermark of a shard is its smallest outstanding sequence number, or else the next one', async (t) => {
@@ -53,7 +54,7 @@ t.test('after a split the watermarks follow the keys', async (t) => {
   session.assignToShard(left, 10);
   session.assignToShard(right, 10);
   const displaced = session.unassign([10]);
-  t.same(
+  t.strictSame(
     displaced.map((w) => w.sequence),
     [1, 2],
   );
@@ -68,9 +69,9 @@ t.test('a write with an unknown shard is reassigned on every range change', asyn
   const unrouted = write(session);
   session.assignToShards(unrouted, [null]);
   t.equal(session.ackedBelow(10), 2, 'it holds no known shard back');
-  t.same(session.unassign([]), [unrouted]);
+  t.strictSame(session.unassign([]), [unrouted]);
   session.assignToShard(unrouted, 10);
-  t.same(session.unassign([]), []);
+  t.strictSame(session.unassign([]), []);
   t.equal(session.ackedBelow(10), 1);
 });
 
@@ -79,10 +80,10 @@ t.test('a write with keys in several shards holds each of them back', async (t) 
   const wide = write(session);
   session.assignToShards(wide, [10, 20, 10, null]);
   write(session);
-  t.same([session.ackedBelow(10), session.ackedBelow(20), session.ackedBelow(30)], [1, 1, 3]);
+  t.strictSame([session.ackedBelow(10), session.ackedBelow(20), session.ackedBelow(30)], [1, 1, 3]);
   session.remove(wide);
-  t.same([session.ackedBelow(10), session.ackedBelow(20)], [3, 3]);
-  t.same(session.unassign([]), []);
+  t.strictSame([session.ackedBelow(10), session.ackedBelow(20)], [3, 3]);
+  t.strictSame(session.unassign([]), []);
 });
 
 t.test('an abandoned write finishes once the watermark of its current shard has passed it', async (t) => {
@@ -92,16 +93,16 @@ t.test('an abandoned write finishes once the watermark of its current shard has 
   for (const one of [first, second, third]) session.assignToShard(one, 10);
   session.assignToShard(other, 20);
   session.abandon(other);
-  t.same(over, [4], 'nothing older holds its shard back');
+  t.strictSame(over, [4], 'nothing older holds its shard back');
   session.abandon(second);
   session.abandon(third);
-  t.same([over, session.ackedBelow(10)], [[4], 1]);
+  t.strictSame([over, session.ackedBelow(10)], [[4], 1]);
   // The shard splits. The first two writes are on the left, and the third is on the right, where nothing
   // blocks it.
   for (const one of session.unassign([10])) session.assignToShards(one, [one === third ? 11 : 10]);
-  t.same(over, [4, 3]);
+  t.strictSame(over, [4, 3]);
   session.remove(first);
-  t.same([over, session.ackedBelow(10)], [[4, 3, 2], 5]);
+  t.strictSame([over, session.ackedBelow(10)], [[4, 3, 2], 5]);
 });
 
 t.test('a part holds the watermark at the sequence number of its original, until it is abandoned', async (t) => {
@@ -113,11 +114,11 @@ t.test('a part holds the watermark at the sequence number of its original, until
   session.assignToShard(part, 10);
   session.assignToShard(between, 10);
   session.remove(whole);
-  t.same([session.ackedBelow(10), session.ackedBelow(20)], [1, 4]);
+  t.strictSame([session.ackedBelow(10), session.ackedBelow(20)], [1, 4]);
   session.abandon(part);
-  t.same([over, session.ackedBelow(10)], [[], 2], 'it can still take effect');
+  t.strictSame([over, session.ackedBelow(10)], [[], 2], 'it can still take effect');
   session.remove(between);
-  t.same([over, session.ackedBelow(10)], [[3], 4]);
+  t.strictSame([over, session.ackedBelow(10)], [[3], 4]);
 });
 
 t.test('a write holds back the watermark throughout its reassignment', async (t) => {
@@ -128,9 +129,9 @@ t.test('a write holds back the watermark throughout its reassignment', async (t)
   session.abandon(second);
   session.assignToShard(first, 10);
   session.assignToShards(first, [10]);
-  t.same(over, []);
+  t.strictSame(over, []);
   session.remove(first);
-  t.same(over, [2]);
+  t.strictSame(over, [2]);
 });
 
 type Step = { kind: 'begin' | 'move' | 'end'; pick: number; shard: number };

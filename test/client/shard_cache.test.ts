@@ -64,7 +64,7 @@ t.test('a shard with an older epoch never replaces a newer one', async (t) => {
   t.equal(cache.applyShard(shard(1, '', '', 3, 9)), null, 'older version');
   t.equal(cache.applyShard(shard(1, '', 'm', 4, 7)), null, 'same epoch');
   t.equal(cache.applyShard(shard(2, 'c', 'f', 3)), null, 'another shard over the same range at an older version');
-  t.same(idsOf(cache.applyShard(shard(1, '', 'm', 4, 8))), [], 'a newer membership displaces nothing');
+  t.strictSame(idsOf(cache.applyShard(shard(1, '', 'm', 4, 8))), [], 'a newer membership displaces nothing');
   t.equal(cache.byId(1)?.confVer, 8);
   t.equal(cache.applyShard({ ...shard(9, 'x', '', 9), keyspaceId: keyspaceId + 1 }), null, 'another keyspace');
 });
@@ -120,7 +120,7 @@ t.test('an evicted shard leaves a gap', async (t) => {
   t.equal(cache.forget(2), null);
   cache.checkInvariants();
   t.equal(cache.find(Buffer.from('e')), null);
-  t.same(idsOf(cache.applyShard(shard(2, 'd', '', 1))), [], 'it can be cached again at the same epoch');
+  t.strictSame(idsOf(cache.applyShard(shard(2, 'd', '', 1))), [], 'it can be cached again at the same epoch');
 });
 
 /** Returns every shard descriptor that exists at some point during a series of splits. */

@@ -36,7 +36,7 @@ t.test('an unreachable store gets no reads until it has reconnected', (t) => {
   }
   t.ok(dialled.length > 10 && dialled.every((storeId) => storeId === 2), 'it is dialled instead');
   stores.markConnected(2);
-  t.same(new Set(Array.from({ length: 6 }, () => ask(consistencyFollower, longMs))), new Set([1, 2, 3]));
+  t.strictSame(new Set(Array.from({ length: 6 }, () => ask(consistencyFollower, longMs))), new Set([1, 2, 3]));
   t.end();
 });
 
@@ -44,7 +44,7 @@ t.test('an unreachable leader gets no writes until it has reconnected, and other
   const { stores, dialled, ask } = choice();
   stores.markUnreachable(1, 0);
   t.not(ask(consistencyLinearizable, longMs), 1);
-  t.same(dialled, [1]);
+  t.strictSame(dialled, [1]);
   stores.markConnected(1);
   t.equal(ask(consistencyLinearizable, longMs), 1);
   t.end();
@@ -53,12 +53,12 @@ t.test('an unreachable leader gets no writes until it has reconnected, and other
 t.test('follower and stale reads go to connected stores, while the others are dialed', (t) => {
   const { stores, dialled, ask } = choice();
   t.not(ask(consistencyFollower, 0), 0, 'the first has no choice');
-  t.same(dialled.sort(), [1, 2, 3]);
+  t.strictSame(dialled.sort(), [1, 2, 3]);
   stores.markConnected(3);
   for (let i = 0; i < 6; i++) t.equal(ask(consistencyFollower, 0), 3);
-  t.same(dialled, [1, 2, 3], 'once each');
+  t.strictSame(dialled, [1, 2, 3], 'once each');
   stores.markConnected(4);
-  t.same(new Set(Array.from({ length: 8 }, () => ask(consistencyStale, 0))), new Set([3, 4]));
+  t.strictSame(new Set(Array.from({ length: 8 }, () => ask(consistencyStale, 0))), new Set([3, 4]));
   t.end();
 });
 

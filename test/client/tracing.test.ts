@@ -12,6 +12,7 @@ import t, { type Test } from 'tap';
 import { SkerryInstrumentation, type SkerryInstrumentationConfig } from '../../src/client/opentelemetry.js';
 import { type TracedOperation, tracingChannelName } from '../../src/client/index.js';
 import { startCluster } from '../../src/testing/index.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 
 const cluster = await startCluster();
 t.teardown(() => cluster.stop());
@@ -48,7 +49,11 @@ t.test('each call publishes exactly one operation', async (t) => {
   const names =
     'set get getMany sum touch atomic transaction scan delete count deleteRange exists compareAndSwap batchWrite';
   t.equal(ended.map(({ operation }) => operation).join(' '), names);
-  t.has(ended[2], { keyspace: 'default', address: 'placement-1:1', keys: [Buffer.from('a'), Buffer.from('b')] });
+  assertMatch(t, ended[2], {
+    keyspace: 'default',
+    address: 'placement-1:1',
+    keys: [Buffer.from('a'), Buffer.from('b')],
+  });
 });
 
 t.test('tracing keeps the order of writes and the context of each caller', async (t) => {
@@ -57,14 +62,14 @@ t.test('tracing keeps the order of writes and the context of each caller', async
   listen(t, 'start', () => void seen.push(callers.getStore()));
   const numbers = Array.from({ length: 200 }, (_, i) => i);
   await Promise.all(numbers.map((i) => callers.run(i, () => (i % 2 === 0 ? kv.delete('hot') : kv.set('hot', i)))));
-  t.same(seen, numbers);
+  t.strictSame(seen, numbers);
   t.equal((await kv.get('hot')).value, 199);
 });
 
 t.test('a subscriber of errors alone gets them, and the caller gets the same error', async (t) => {
   const failed = listen(t, 'error');
-  await t.rejects(kv.raw.get(''), { code: 'INVALID_ARGUMENT' });
-  t.match(failed, [{ operation: 'get', error: { code: 'INVALID_ARGUMENT' } }]);
+  await assertRejects(t, kv.raw.get(''), { code: 'INVALID_ARGUMENT' });
+  assertMatch(t, failed, [{ operation: 'get', error: { code: 'INVALID_ARGUMENT' } }]);
 });
 
 interface RecordedSpan {
@@ -116,12 +121,12 @@ t.test('spans and durations follow the database conventions, without keys or val
   const failure = { 'error.type': 'FAILED_PRECONDITION', 'db.response.status_code': 'FAILED_PRECONDITION' };
   t.equal(spans.length, 4);
   t.strictSame(spans[0], { name: 'set default', kind: SpanKind.CLIENT, attributes });
-  t.has(spans.slice(1), [
+  assertMatch(t, spans.slice(1), [
     { attributes: { 'db.operation.batch.size': 2 } },
     { name: 'sum default', status, attributes: failure },
     { name: 'transaction default', status, attributes: { 'error.type': 'RangeError' } },
   ]);
-  t.has(durations, [{ name: 'db.client.operation.duration', attributes }, {}, { attributes: failure }, {}]);
+  assertMatch(t, durations, [{ name: 'db.client.operation.duration', attributes }, {}, { attributes: failure }, {}]);
   t.ok(durations.every(({ seconds }) => seconds > 0));
   t.notMatch(JSON.stringify([spans, durations]), 'secret');
   instrumentation.disable();
@@ -132,8 +137,9 @@ t.test('keys are recorded on request, in their text form', async (t) => {
   const { spans } = instrument(t, { recordKeys: true });
   await kv.set(['user', 7], 'value');
   await kv.getMany(Array.from({ length: 11 }, (_, i) => String(i)));
-  await t.rejects(kv.raw.get(7 as never), { code: 'INVALID_ARGUMENT' });
-  t.match(
+  await assertRejects(t, kv.raw.get(7 as never), { code: 'INVALID_ARGUMENT' });
+  assertMatch(
+    t,
     spans.map(({ attributes }) => attributes['db.query.text']),
     [/^set \["user", ?7\]$/, /^getMany 0 1 2 3 4 5 6 7 8 9 \.\.\.$/, /^get \?$/],
   );
@@ -142,5 +148,5 @@ t.test('keys are recorded on request, in their text form', async (t) => {
 t.test('with requireParentSpan, an operation outside a span is only measured', async (t) => {
   const { spans, durations } = instrument(t, { requireParentSpan: true });
   await kv.get('a');
-  t.same([spans.length, durations.length], [0, 1]);
+  t.strictSame([spans.length, durations.length], [0, 1]);
 });

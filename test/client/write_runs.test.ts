@@ -1,6 +1,7 @@
 import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import type { SkerryClient } from '../../src/client/index.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { SimWorld } from './support/sim_world.js';
 
 /* Concurrent writes of one client to one key, with real stores on virtual time. */
@@ -29,7 +30,10 @@ await t.test('10,000 concurrent sets are all applied, in order, in few Raft entr
   t.ok(isAscending(revisions));
   t.equal(machine.writeCount - before.writes, 10_000);
   t.ok(machine.applied.index - before.index <= 20, `${machine.applied.index - before.index} entries`);
-  t.match(await world.resolve(client.getEntry('key')), { value: Buffer.from('9999'), revision: revisions.at(-1) });
+  assertMatch(t, await world.resolve(client.getEntry('key')), {
+    value: Buffer.from('9999'),
+    revision: revisions.at(-1),
+  });
 });
 
 await t.test('two clients never get the same revision', async (t) => {
@@ -94,7 +98,7 @@ await t.test('a write that is aborted before it is sent is left out of the run',
   const kept = sets(client, 3);
   const aborted = client.set('key', 'aborted', { signal: abort.signal });
   abort.abort();
-  await t.rejects(world.resolve(aborted), { code: 'ABORTED' });
+  await assertRejects(t, world.resolve(aborted), { code: 'ABORTED' });
   t.ok(isAscending(await world.resolve(kept)));
   t.equal(String(await world.resolve(client.get('key'))), '2');
 });

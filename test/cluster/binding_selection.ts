@@ -11,6 +11,7 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { buildRelease, requiresRelease } from '../compatibility/support/releases.js';
 import { hidingPackages } from '../engine/hiding_packages.js';
+import { assertRejects } from '../support/assertions.js';
 import { clusterFor } from './support.js';
 
 /* How servers select their binding. Both must be installed, so harper_binding.long.test.ts runs this file. */
@@ -70,12 +71,12 @@ function recordedBindings({ dataDir }: LocalCluster): (string | undefined)[] {
 
 async function assertRefused(t: Test, servers: readonly ServerProcess[], from: string, message: RegExp): Promise<void> {
   root = from;
-  for (const server of servers) await t.rejects(server.start(), message);
+  for (const server of servers) await assertRejects(t, server.start(), message);
 }
 
 void t.test('without nxtedition, servers select harper and keep it', async (t) => {
   const cluster = await without('@nxtedition/rocksdb', () => stoppedCluster(t, packageRoot, packageRoot));
-  t.same(recordedBindings(cluster), ['harper', 'harper']);
+  t.strictSame(recordedBindings(cluster), ['harper', 'harper']);
   await without('@harperfast/rocksdb-js', () =>
     assertRefused(t, serversOf(cluster), packageRoot, /belongs to the RocksDB binding "harper".*is not installed/),
   );
@@ -84,7 +85,7 @@ void t.test('without nxtedition, servers select harper and keep it', async (t) =
     await assertRefused(t, cluster.placements, await buildRelease(release), message);
   });
   t.equal(await valueAfterRestart(cluster, packageRoot), 'kept');
-  t.same(recordedBindings(cluster), ['harper', 'harper']);
+  t.strictSame(recordedBindings(cluster), ['harper', 'harper']);
 });
 
 void t.test(`directories of ${release} keep nxtedition, and can be rolled back`, needsBoth, async (t) => {
@@ -100,7 +101,7 @@ void t.test(`directories of ${release} keep nxtedition, and can be rolled back`,
 void t.test(`a new store prefers nxtedition, and can be rolled back to ${release}`, needsBoth, async (t) => {
   const old = await buildRelease(release);
   const cluster = await stoppedCluster(t, old, packageRoot);
-  t.same(recordedBindings(cluster), [undefined, 'nxtedition']);
+  t.strictSame(recordedBindings(cluster), [undefined, 'nxtedition']);
   t.equal(await valueAfterRestart(cluster, old), 'kept');
 });
 

@@ -164,6 +164,6 @@ for (const [probe, command] of programs) {
   const skip = spawnSync(probe, { shell: true }).status === 0 ? false : `NOT TESTED: "${probe}" does not work here`;
   t.test(`"${command}" reports no problems`, { skip }, async (t) => {
     const { status, stderr } = spawnSync(command, { cwd: packageRoot, encoding: 'utf8', shell: true });
-    t.same({ status, stderr }, { status: 0, stderr: '' });
+    t.strictSame({ status, stderr }, { status: 0, stderr: '' });
   });
 }

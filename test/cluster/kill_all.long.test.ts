@@ -53,7 +53,7 @@ t.test('repeated kill -9 of all stores under load loses no acknowledged write', 
           const { identity, raftLog } = inspected.parse(JSON.parse(run.stdout.toString()));
           t.equal(identity.storeId, store.ready.storeId);
           t.ok(raftLog.groups.length >= shards, `${raftLog.groups.length} shards`);
-          t.same(raftLog.losses, []);
+          t.strictSame(raftLog.losses, []);
           t.notOk(raftLog.groups.some((group) => group.damaged));
         }
       });
@@ -66,7 +66,7 @@ t.test('repeated kill -9 of all stores under load loses no acknowledged write', 
     }
     const lost = await load.violations();
     violations += lost.length;
-    t.same(
+    t.strictSame(
       lost.slice(0, 10),
       [],
       `kill ${kill}: all ${writers * registersPerWriter} registers hold what was acknowledged`,
@@ -83,7 +83,7 @@ t.test('repeated kill -9 of all stores under load loses no acknowledged write', 
       if (run.stdout.length === 0 && run.code === exitCodes.unavailable) return null;
       const views = verified.parse(JSON.parse(run.stdout.toString()));
       const different = views.filter((view) => view.outcome === 'inconsistent');
-      t.same(different, [], 'no replica differs');
+      t.strictSame(different, [], 'no replica differs');
       return run.code === 0 ? views : null;
     });
     t.equal(consistent.length, shards);

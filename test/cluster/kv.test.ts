@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
 import { SkerryClient, SkerryError } from '../../src/client/index.js';
+import { assertMatch } from '../support/assertions.js';
 import { ReflectionClient } from './reflection_client.js';
 import { clusterFor, connectionsBetween, eventually, shardId, shardsOf } from './support.js';
 
@@ -28,10 +29,10 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
     const value = randomBytes(100_000);
     t.equal(await client.get(key), null);
     await client.set(key, value);
-    t.same(await client.get(key), value);
+    t.strictSame(await client.get(key), value);
     t.equal(await client.exists(key), true);
     await client.set(key, '');
-    t.same(await client.get(key), Buffer.alloc(0), 'an empty value is a value');
+    t.strictSame(await client.get(key), Buffer.alloc(0), 'an empty value is a value');
     await client.delete(key);
     t.equal(await client.get(key), null);
     t.equal(await client.exists(key), false);
@@ -51,7 +52,7 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
     const keys = Array.from({ length: 1000 }, (_, i) => `scan/${String(i).padStart(4, '0')}`);
     await client.batchWrite(keys.map((key) => ({ type: 'set', key, value: `v-${key}` })));
     const values = await client.batchGet([...keys, 'scan/none']);
-    t.same(
+    t.strictSame(
       values.slice(0, -1).map(String),
       keys.map((key) => `v-${key}`),
     );
@@ -62,7 +63,7 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
       if (String(row.value) !== `v-${String(row.key)}`) t.fail(`wrong value at ${String(row.key)}`);
     }
     t.equal(seen.length, keys.length, 'each key once');
-    t.same([...seen].sort(), keys);
+    t.strictSame([...seen].sort(), keys);
     let limited = 0;
     for await (const row of client.scan({ prefix: 'scan/', fullScan: true, limit: 10, keysOnly: true })) {
       limited++;
@@ -72,7 +73,7 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
   });
 
   await t.test('compare-and-swap lets one of many contenders win', async (t) => {
-    t.same(await client.compareAndSwap('lock', null, 'free'), { swapped: true, current: null });
+    t.strictSame(await client.compareAndSwap('lock', null, 'free'), { swapped: true, current: null });
     const outcomes = await Promise.all(
       Array.from({ length: 20 }, (_, i) => client.compareAndSwap('lock', 'free', `owner-${i}`)),
     );
@@ -98,7 +99,7 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
       { atomic: true },
     );
     t.equal(refused.applied, false);
-    t.same((await client.batchGet(['{acct}a', '{acct}b'])).map(String), ['1', '2']);
+    t.strictSame((await client.batchGet(['{acct}a', '{acct}b'])).map(String), ['1', '2']);
   });
 
   await t.test('a gRPC client that knows only reflection can set, get, scan and delete', async (t) => {
@@ -114,7 +115,7 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
     for (let i = 0; i < 8; i++) {
       const key = Buffer.from(`stranger-${i}`);
       t.equal((await callLeader(store, 'Set', { header, key, value: Buffer.from('hello') }))['error'], null);
-      t.same((await callLeader(store, 'Get', { header, key }))['value'], Buffer.from('hello'));
+      t.strictSame((await callLeader(store, 'Get', { header, key }))['value'], Buffer.from('hello'));
       t.equal((await callLeader(store, 'Delete', { header, key }))['error'], null);
       t.equal((await callLeader(store, 'Exists', { header, key }))['exists'], false);
     }
@@ -157,10 +158,10 @@ t.test('a cluster of real processes serves keys and values', async (t) => {
     const [shard] = await cluster.withAdmin((admin) => shardsOf(admin, 'default'));
     const stale = { ...header, shardId: shard ? shardId(shard) : 0, epoch: { confVer: 999, version: 999 } };
     t.equal(await detailOf({ ...kv, header: stale }), 'epochNotMatch');
-    t.match(await placement.call('GetKeyspace', { clusterId, name: 'none' }), {
+    assertMatch(t, await placement.call('GetKeyspace', { clusterId, name: 'none' }), {
       error: { detail: 'keyspaceNotFound' },
     });
-    t.match(await placement.call('GetKeyspace', { clusterId: clusterId + 1, name: 'default' }), {
+    assertMatch(t, await placement.call('GetKeyspace', { clusterId: clusterId + 1, name: 'default' }), {
       error: { detail: 'clusterMismatch' },
     });
   });

@@ -62,11 +62,11 @@ t.test('replicas are added, moved and removed under load, and a fourth store tak
         await admin.addReplica({ shardId: shardId(shard), storeId: extra, learner: false, wait: true });
         return { shard, extra };
       });
-      t.same(storesOf(await admin.getShard(shardId(shard))), all);
+      t.strictSame(storesOf(await admin.getShard(shardId(shard))), all);
       await retryUntilDone('it is removed', () =>
         admin.removeReplica({ shardId: shardId(shard), storeId: extra, wait: true }),
       );
-      t.same(
+      t.strictSame(
         storesOf(await admin.getShard(shardId(shard))),
         all.filter((id) => id !== extra),
       );
@@ -96,7 +96,7 @@ t.test('replicas are added, moved and removed under load, and a fourth store tak
         const shards = await shardsOf(admin, 'default');
         return shards.length === 17 && shards.every((s) => s.route?.leaderStoreId !== 0) ? true : null;
       });
-      t.same((await client.batchGet(keys)).map(String), keys, 'no key was lost or misplaced');
+      t.strictSame((await client.batchGet(keys)).map(String), keys, 'no key was lost or misplaced');
       let rows = 0;
       for await (const row of client.scan({ prefix: 'split/', fullScan: true })) rows += row.value.length > 0 ? 1 : 0;
       t.equal(rows, keys.length, 'a scan sees each key once');
@@ -121,8 +121,8 @@ t.test('replicas are added, moved and removed under load, and a fourth store tak
 
   await load.ackedMore(200);
   const report = await load.stop();
-  t.same(report.violations, [], 'no read was stale and no acknowledged write is missing');
-  t.same([...report.failures], [], 'no operation failed');
+  t.strictSame(report.violations, [], 'no read was stale and no acknowledged write is missing');
+  t.strictSame([...report.failures], [], 'no operation failed');
   t.comment(`${report.writes} writes, ${report.reads} reads, longest gap ${Math.round(report.longestGapMs)} ms`);
 });
 
@@ -151,6 +151,6 @@ t.test('the replicas of a store that stays down are rebuilt elsewhere', async (t
     ),
   );
   const report = await load.stop();
-  t.same(report.violations, []);
-  t.same([...report.failures], []);
+  t.strictSame(report.violations, []);
+  t.strictSame([...report.failures], []);
 });

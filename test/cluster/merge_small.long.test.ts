@@ -62,7 +62,7 @@ t.test('shards split as rows are added and merge as they are deleted, without cl
     t.equal((await shardsOf(admin, keyspace)).length, 2, 'and stays there');
   });
   const report = await load.stop();
-  t.same(report.violations, [], 'no read was stale and no acknowledged write is missing');
-  t.same([...report.failures], [], 'no operation failed');
+  t.strictSame(report.violations, [], 'no read was stale and no acknowledged write is missing');
+  t.strictSame([...report.failures], [], 'no operation failed');
   t.comment(`${report.writes} writes, ${report.reads} reads, longest gap ${Math.round(report.longestGapMs)} ms`);
 });

@@ -80,8 +80,8 @@ t.test('changes to stores, shards and placement members under load cause no clie
 
   await load.ackedMore(100);
   const report = await load.stop();
-  t.same(report.violations, [], 'no read was stale and no acknowledged write is missing');
-  t.same([...report.failures], [], 'no operation failed');
+  t.strictSame(report.violations, [], 'no read was stale and no acknowledged write is missing');
+  t.strictSame([...report.failures], [], 'no operation failed');
   t.comment(`${report.writes} writes, ${report.reads} reads, longest gap ${Math.round(report.longestGapMs)} ms`);
 });
 

@@ -5,6 +5,7 @@ import { connect, type Kv, SkerryError, type Snapshot } from '../../src/client/i
 import { KeyCodec } from '../../src/client/kv/key_codec.js';
 import type { ServerProcess } from '../../src/local_cluster/server_process.js';
 import { ended, runSkerry, startSkerry } from '../cli/support/run_skerry.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { clusterFor, eventually } from './support.js';
 
 /*
@@ -100,7 +101,7 @@ t.test('orders on one item are serializable and complete while a store is killed
       if (!batch.initial) copyTotals.add([...copy.values()].reduce((sum, value) => sum + value, 0));
     }
   })();
-  const feedEnded = t.rejects(feed, { code: 'ABORTED' });
+  const feedEnded = assertRejects(t, feed, { code: 'ABORTED' });
 
   const report = async (): Promise<void> => {
     await using snapshot = await kv.snapshot();
@@ -124,7 +125,7 @@ t.test('orders on one item are serializable and complete while a store is killed
   t.equal((await kv.get(['stock', 'popular'])).value, initialStock - 2 * buyers);
   const numbers: unknown[] = [];
   for await (const key of kv.list({ prefix: ['order'] }).keys()) numbers.push(key[2]);
-  t.same(
+  t.strictSame(
     numbers,
     Array.from({ length: 2 * buyers }, (_, i) => i % 2),
     'each count saw the earlier order',
@@ -135,7 +136,7 @@ t.test('orders on one item are serializable and complete while a store is killed
   await eventually('the copy has all orders', () => copy.size === orders + 1 || null);
   stopFeed.abort();
   await feedEnded;
-  t.same([...copyTotals], [initialStock], 'the copy never had a part of a transaction');
+  t.strictSame([...copyTotals], [initialStock], 'the copy never had a part of a transaction');
 });
 
 t.test('at the quota, orders are rejected whole, and the queue and the archive continue', async (t) => {
@@ -148,7 +149,7 @@ t.test('at the quota, orders are rejected whole, and the queue and the archive c
     ),
   );
   t.type(rejection, SkerryError);
-  t.match(rejection, { code: 'QUOTA_EXCEEDED' });
+  assertMatch(t, rejection, { code: 'QUOTA_EXCEEDED' });
   await using snapshot = await kv.snapshot();
   t.equal(await countItems(snapshot), initialStock);
   const consumer = startConsumer(() => Promise.resolve());
@@ -162,7 +163,7 @@ t.test('a prefix that was deleted by mistake is restored as it was just before',
   await kv.deleteRange({ prefix: ['order'] });
   t.equal(await kv.count({ prefix: ['order'] }), 0);
   archiver.kill('SIGTERM');
-  t.match(await archiverEnded, { code: 0 });
+  assertMatch(t, await archiverEnded, { code: 0 });
   await skerry('backup', 'restore', '--from', archive, '--at', before.revision, '--as', 'before');
   const restored = await open('before');
   t.equal(await restored.count({ prefix: ['order'] }), orders);

@@ -43,8 +43,8 @@ t.test('clients keep working while the placement leader is stopped and another m
   await leader.start();
   await load.ackedMore(200);
   const report = await load.stop();
-  t.same(report.violations, []);
-  t.same([...report.failures], []);
+  t.strictSame(report.violations, []);
+  t.strictSame([...report.failures], []);
 });
 
 t.test('cached routes keep working while all placement members are down', async (t) => {
@@ -60,6 +60,6 @@ t.test('cached routes keep working while all placement members are down', async 
   await cluster.placements[0]?.start();
   await load.ackedMore(100);
   const report = await load.stop();
-  t.same(report.violations, []);
-  t.same([...report.failures], []);
+  t.strictSame(report.violations, []);
+  t.strictSame([...report.failures], []);
 });

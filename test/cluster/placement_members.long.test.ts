@@ -52,7 +52,7 @@ t.test('the only placement member is replaced by another under load, and stores 
   const admin = await AdminClient.connect({ placement: address });
   t.teardown(() => admin.close());
   const members = await admin.listMembers();
-  t.same(
+  t.strictSame(
     members.map((m) => [m.memberId, m.leader]),
     [[memberId, true]],
   );
@@ -66,6 +66,6 @@ t.test('the only placement member is replaced by another under load, and stores 
   await joining.restart();
   await load.ackedMore(100);
   const report = await load.stop();
-  t.same(report.violations, []);
-  t.same([...report.failures], []);
+  t.strictSame(report.violations, []);
+  t.strictSame([...report.failures], []);
 });

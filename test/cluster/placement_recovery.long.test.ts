@@ -15,6 +15,7 @@ import { TlsDialler } from '../../src/tls/tls_dialler.js';
 import { TlsFiles } from '../../src/tls/tls_files.js';
 import { runHosted } from '../cli/support/run_hosted.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
+import { assertRejects } from '../support/assertions.js';
 import { clusterFor, eventually, retryUntilDone, shardId, shardsOf, storesOf } from './support.js';
 
 // The timeout only detects hangs. It is generous because the machine may be busy.
@@ -118,8 +119,8 @@ const readFlag = (): Promise<string | undefined> =>
 
 async function checkAccess(client: SkerryClient): Promise<void> {
   const unknown = SkerryClient.connect({ ...asUser, token: 'skerry_unknown' });
-  await t.rejects(unknown, { code: 'UNAUTHENTICATED' }, 'an unknown token is rejected');
-  await t.rejects(client.set('private', 'x'), { code: 'PERMISSION_DENIED' }, 'a grant keeps its prefix');
+  await assertRejects(t, unknown, { code: 'UNAUTHENTICATED' }, 'an unknown token is rejected');
+  await assertRejects(t, client.set('private', 'x'), { code: 'PERMISSION_DENIED' }, 'a grant keeps its prefix');
 }
 
 t.test('placement is recovered under load after the loss of two members, and then of all three', async (t) => {
@@ -181,7 +182,12 @@ t.test('placement is recovered under load after the loss of two members, and the
     return (code === 1 && stdout.includes(`stores of cluster ${clusterId}`)) || null;
   });
   await writesContinue();
-  await t.rejects(client.set('private', 'x'), { code: 'PERMISSION_DENIED' }, 'the stores still enforce the rules');
+  await assertRejects(
+    t,
+    client.set('private', 'x'),
+    { code: 'PERMISSION_DENIED' },
+    'the stores still enforce the rules',
+  );
   await member(1).stop();
   const values = { 'placement.yaml': configFile(1), 'HOST:PORT': seed, LOCATION: backups };
   const second = await documented('recover placement plan --config placement.yaml --stores HOST:PORT', values);
@@ -196,7 +202,7 @@ t.test('placement is recovered under load after the loss of two members, and the
   t.ok((await splitAndMove('order/6')) > firstId, 'ids keep growing');
   await cluster.withAdmin(async (admin) => {
     t.equal(admin.clusterId, clusterId);
-    t.same(await admin.getKeyspacePolicy('hashed'), policy);
+    t.strictSame(await admin.getKeyspacePolicy('hashed'), policy);
   });
 
   await writesContinue();
@@ -206,7 +212,7 @@ t.test('placement is recovered under load after the loss of two members, and the
   t.teardown(() => reader.close());
   const found = await Promise.all(acknowledged.map(async (key) => (await reader.get(key))?.toString()));
   const lost = acknowledged.filter((key, at) => found[at] !== key.split('/')[2]);
-  t.same(lost, [], `none of ${acknowledged.length} acknowledged writes is lost`);
+  t.strictSame(lost, [], `none of ${acknowledged.length} acknowledged writes is lost`);
   t.ok(
     cluster.stores.every((store) => store.running),
     'no store has exited',

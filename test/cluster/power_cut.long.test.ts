@@ -69,7 +69,7 @@ async function powerCuts(t: Test, disk: LoopDisk): Promise<void> {
       t.equal(run.code, 0, `cut ${cut}: ${name} is whole, as store inspect sees it ${run.stderr}`);
     }
     await Promise.all(cluster.stores.map((store) => store.start()));
-    t.same((await load.violations()).slice(0, 10), [], `cut ${cut}: every acknowledged write is there`);
+    t.strictSame((await load.violations()).slice(0, 10), [], `cut ${cut}: every acknowledged write is there`);
   }
   t.comment(`${cuts} power cuts, ${load.acked} acknowledged writes`);
 }

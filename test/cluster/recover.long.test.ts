@@ -1,6 +1,7 @@
 import t from 'tap';
 import { SkerryClient, SkerryError } from '../../src/client/index.js';
 import { VerifyOutcome } from '../../src/gen/skerry/v1/admin.js';
+import { assertMatch } from '../support/assertions.js';
 import { clusterFor, eventually, shardId, shardsOf, storesOf } from './support.js';
 
 // The timeout only detects hangs. It is generous because the machine may be busy.
@@ -32,7 +33,7 @@ t.test(
       const [one, two] = cluster.stores;
       const dead = [one?.ready.storeId ?? 0, two?.ready.storeId ?? 0];
       const rejection = await admin.planRecovery(dead).catch((error: unknown) => error);
-      t.match(rejection, { details: { reason: 'STORE_ALIVE' } }, 'running stores cannot be declared dead');
+      assertMatch(t, rejection, { details: { reason: 'STORE_ALIVE' } }, 'running stores cannot be declared dead');
       const before = await shardsOf(admin, keyspace);
       const lost = before.filter((s) => storesOf(s).filter((id) => dead.includes(id)).length === 2).map(shardId);
       t.ok(lost.length > 0, `${lost.length} of ${shards} shards have two of three voters there`);
@@ -49,20 +50,20 @@ t.test(
           throw error;
         }
       });
-      t.same(
+      t.strictSame(
         plan.shards.map((s) => s.shardId),
         lost.sort((a, b) => a - b),
       );
-      t.same(plan.unrecoverable, []);
+      t.strictSame(plan.unrecoverable, []);
       const unconfirmed = await admin.applyRecovery(dead, plan.planId, 'yes').catch((error: unknown) => error);
-      t.match(unconfirmed, { code: 'INVALID_ARGUMENT' }, 'the sentence must be typed');
+      assertMatch(t, unconfirmed, { code: 'INVALID_ARGUMENT' }, 'the sentence must be typed');
       const other = await admin.applyRecovery(dead, 'another', plan.confirmation).catch((error: unknown) => error);
-      t.match(other, { details: { reason: 'PLAN_CHANGED' } }, 'and the plan be the one that was read');
-      t.same(await admin.applyRecovery(dead, plan.planId, plan.confirmation, true), {
+      assertMatch(t, other, { details: { reason: 'PLAN_CHANGED' } }, 'and the plan be the one that was read');
+      t.strictSame(await admin.applyRecovery(dead, plan.planId, plan.confirmation, true), {
         shards: lost.length,
         underWay: 0,
       });
-      t.same(await admin.recoveryStatus(), []);
+      t.strictSame(await admin.recoveryStatus(), []);
 
       for (const key of keys) t.equal((await client.get(key))?.toString(), `${key} before`, key);
       await Promise.all(keys.map((key) => client.set(key, `${key} after`)));

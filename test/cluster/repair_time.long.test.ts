@@ -6,6 +6,7 @@ import { setTimeout } from 'node:timers/promises';
 import t from 'tap';
 import { connect } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
+import { assertMatch } from '../support/assertions.js';
 
 const yearMs = 365 * 24 * 3_600_000;
 
@@ -64,7 +65,7 @@ await t.test('the command line reports and repairs shards that were written with
     /ahead of the cluster time +skerry cluster repair-time/.test((await skerry('cluster', 'health')).output),
   );
   await until(async () => /, 0 without a leader/.test((await skerry('cluster', 'status')).output));
-  t.match(await skerry('cluster', 'repair-time'), { failed: false, output: /no shard is ahead/ });
+  assertMatch(t, await skerry('cluster', 'repair-time'), { failed: false, output: /no shard is ahead/ });
   await until(async () => !(await skerry('cluster', 'health')).failed);
 
   await using kv = await connect({ placement: [placement], timeoutMs: 60_000 });
@@ -72,5 +73,5 @@ await t.test('the command line reports and repairs shards that were written with
   t.ok(lifetimeMs > 3_000_000 && lifetimeMs <= 3_601_000, `the entry has ${lifetimeMs} ms left`);
   t.ok((await kv.set('brief', 1, { expireIn: 200 })) > revision);
   await until(async () => (await kv.get('brief')).value === null);
-  t.match(await skerry('cluster', 'version'), { failed: false, output: /cluster version [2-9]/ });
+  assertMatch(t, await skerry('cluster', 'version'), { failed: false, output: /cluster version [2-9]/ });
 });

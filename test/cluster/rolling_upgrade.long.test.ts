@@ -6,6 +6,7 @@ import { packageRoot } from '../../src/base/package_root.js';
 import type { ServerProcess } from '../../src/local_cluster/server_process.js';
 import { buildRelease, importEntry, requiresRelease } from '../compatibility/support/releases.js';
 import { UpgradeSteps } from '../compatibility/support/upgrade.js';
+import { assertMatch } from '../support/assertions.js';
 import { clusterFor, eventually } from './support.js';
 import { UpgradeLoad } from './upgrade_load.js';
 
@@ -49,7 +50,7 @@ t.test('a rolling upgrade from 4643a14e under load fails no operation', requires
     });
     for (const store of [first, second]) await restartStore(must(store, 'a store'));
     await t.resolves(steps.command.verifyAllShards(), 'replicas on old and new stores are equal');
-    t.match(await steps.versionWithBlockers(1), {
+    assertMatch(t, await steps.versionWithBlockers(1), {
       active: 1,
       required: 1,
       blockers: [/store 3 supports only cluster version 1/],
@@ -59,7 +60,7 @@ t.test('a rolling upgrade from 4643a14e under load fails no operation', requires
     await load.intensify(20, () => steps.waitForVersion(supportedVersions.max));
   });
   t.pass(`no operation failed in these rounds: ${JSON.stringify(Object.fromEntries(load.rounds))}`);
-  t.match(await steps.command.json('cluster status'), { clusterVersion: { active: supportedVersions.max } });
+  assertMatch(t, await steps.command.json('cluster status'), { clusterVersion: { active: supportedVersions.max } });
   t.notOk(heldLock.signal.aborted, 'a lock that was acquired before the upgrade is still held');
   t.equal(await clients.current.lock('held throughout', { wait: false }), null);
   await t.resolves(steps.command.verifyAllShards(), 'all replicas are equal');

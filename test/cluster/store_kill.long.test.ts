@@ -37,13 +37,13 @@ t.test('kill -9 of a store under load loses nothing, and the store comes back an
   }
 
   const report = await load.stop();
-  t.same(report.violations, [], 'no read was stale and no acknowledged write is missing');
-  t.same([...report.failures], [], 'no operation failed');
+  t.strictSame(report.violations, [], 'no read was stale and no acknowledged write is missing');
+  t.strictSame([...report.failures], [], 'no operation failed');
   t.comment(`${report.writes} writes, ${report.reads} reads, longest gap ${Math.round(report.longestGapMs)} ms`);
 
   // Check the content of every replica with follower reads at each store.
   const fresh = await SkerryClient.connect({ placement: cluster.placement });
   t.teardown(() => fresh.close());
   await load.verify(fresh);
-  t.same(load.report().violations, []);
+  t.strictSame(load.report().violations, []);
 });

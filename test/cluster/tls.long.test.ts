@@ -20,6 +20,7 @@ import { dialGrpc } from '../../src/rpc/grpc_channel.js';
 import { TlsDialler } from '../../src/tls/tls_dialler.js';
 import { TlsFiles, type TlsSources } from '../../src/tls/tls_files.js';
 import { encodePreamble } from '../../src/transport/frames/frame_format.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { clusterFor, eventually } from './support.js';
 
 // The timeout only detects hangs. It is generous because the machine may be busy.
@@ -63,7 +64,12 @@ t.test('every port sends openssl s_client a rejection and nothing else', { skip:
   for (const address of ports) {
     for (const kind of ['client', 'exchange', 'snapshot'] as const) {
       for (const [name, options, answer] of refused) {
-        t.match(await opensslOutput(address, encodePreamble(kind), options), answer, `${address}, ${kind}, ${name}`);
+        assertMatch(
+          t,
+          await opensslOutput(address, encodePreamble(kind), options),
+          answer,
+          `${address}, ${kind}, ${name}`,
+        );
       }
     }
   }
@@ -77,13 +83,17 @@ t.test('a user certificate cannot be used for server-only calls', async (t) => {
   const rejection = { message: /PERMISSION_DENIED: only servers may do this/ };
   const limits = { timeoutMs: 10_000 };
   const { registerStore } = PlacementService;
-  await t.rejects(channel.unary(registerStore, registerStore.requestDeserialize(Buffer.alloc(0)), limits), rejection);
+  await assertRejects(
+    t,
+    channel.unary(registerStore, registerStore.requestDeserialize(Buffer.alloc(0)), limits),
+    rejection,
+  );
   const { meet } = MembersService;
-  await t.rejects(channel.unary(meet, meet.requestDeserialize(Buffer.alloc(0)), limits), rejection);
+  await assertRejects(t, channel.unary(meet, meet.requestDeserialize(Buffer.alloc(0)), limits), rejection);
   const reason = await new Promise<string>((closed) => {
     channel.duplex(PlacementService.storeSession, { frame: () => t.fail('a store session was opened'), closed });
   });
-  t.match(reason, rejection.message);
+  assertMatch(t, reason, rejection.message);
 });
 
 /** Reads and writes until stop() is called, which resolves with the failures. */
@@ -207,6 +217,6 @@ t.test('the CA and all certificates are rotated under load, and no operation fai
   // After a restart, all of a store's connections are new, while the other servers keep running.
   for (const store of cluster.stores) await store.restart();
   const { done, failures } = await load.stop();
-  t.same(failures, []);
+  t.strictSame(failures, []);
   t.ok(done > 0);
 });

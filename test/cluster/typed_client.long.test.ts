@@ -1,5 +1,6 @@
 import t from 'tap';
 import { connect, type Kv } from '../../src/client/index.js';
+import { assertMatch } from '../support/assertions.js';
 import { clusterFor } from './support.js';
 
 /** Runs typical application patterns with the typed client against real processes. */
@@ -18,15 +19,15 @@ t.test(
     await using kv: Kv = await connect({ placement: cluster.placement });
 
     const key = ['user', 7];
-    t.match(await kv.get<User>(key), { value: null, revision: null });
+    assertMatch(t, await kv.get<User>(key), { value: null, revision: null });
     await kv.set(key, { name: 'Ada' });
     const { value, revision } = await kv.get<User>(key);
-    t.same(value, { name: 'Ada' });
+    t.strictSame(value, { name: 'Ada' });
     const next = { name: 'Grace' };
-    t.match(await kv.atomic().check({ key, revision }).set(key, next).commit(), { ok: true });
+    assertMatch(t, await kv.atomic().check({ key, revision }).set(key, next).commit(), { ok: true });
     const late = await kv.atomic().check({ key, revision }).set(key, { name: 'Eve' }).commit();
-    t.match(late, { ok: false, conflicts: [key] }, 'a conflict is a result, not an exception');
-    t.same((await kv.get(key)).value, next);
+    assertMatch(t, late, { ok: false, conflicts: [key] }, 'a conflict is a result, not an exception');
+    t.strictSame((await kv.get(key)).value, next);
 
     await kv.set(['session', 'a'], { user: 7 }, { expireIn: 30 * 60_000 });
     const { expiresAt } = await kv.get(['session', 'a']);
@@ -34,11 +35,11 @@ t.test(
 
     const schema = async (): Promise<unknown> => (await kv.get('schema')).value;
     const lock = await kv.lock('migrate');
-    t.match(await kv.atomic().holding(lock).set('schema', 7).commit(), { ok: true });
+    assertMatch(t, await kv.atomic().holding(lock).set('schema', 7).commit(), { ok: true });
     t.equal(await schema(), 7);
     // The lock is deleted before its holder has noticed.
     await kv.locks.delete('migrate');
-    t.match(await kv.atomic().holding(lock).set('schema', 8).commit(), { ok: false });
+    assertMatch(t, await kv.atomic().holding(lock).set('schema', 8).commit(), { ok: false });
     t.equal(await schema(), 7, 'the write of a lock that was lost has no effect');
 
     const flags = new Map<string, unknown>();
@@ -48,7 +49,7 @@ t.test(
       if (changes.length === 0) await kv.set(['flags', 'beta'], true);
       if (flags.size > 0) break;
     }
-    t.same([...flags], [['flags,beta', true]]);
+    t.strictSame([...flags], [['flags,beta', true]]);
 
     const terms: string[] = [];
     for await (const term of kv.lead('scheduler')) {

@@ -104,7 +104,7 @@ t.test('watchers receive the latest values across kills, splits, moves and leade
     await eventually('it knows the last states', () =>
       JSON.stringify([...follower.state].sort()) === JSON.stringify(expected) ? true : null,
     );
-    t.same(follower.problems, []);
+    t.strictSame(follower.problems, []);
   }
   client.close();
   writer.close();

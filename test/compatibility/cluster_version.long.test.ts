@@ -8,6 +8,7 @@ import { ServerProcess } from '../../src/local_cluster/server_process.js';
 import { connect } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { clusterFor } from '../cluster/support.js';
+import { assertRejects } from '../support/assertions.js';
 import { collect } from './support/command.js';
 import { buildRelease, requiresRelease } from './support/releases.js';
 import { UpgradeSteps } from './support/upgrade.js';
@@ -61,7 +62,7 @@ t.test('a rollback to 4643a14e is possible until the version rises', requiresRel
     written.push(stage);
     await steps.command.verifyAllShards();
     for (const prefix of ['a/', 'z/']) {
-      t.same(
+      t.strictSame(
         (await collect(kv.list({ prefix }))).map(({ value }) => value),
         written,
         `${stage}: ${prefix}`,
@@ -82,7 +83,7 @@ t.test('a rollback to 4643a14e is possible until the version rises', requiresRel
   await writeAndVerify('2 upgraded');
   await steps.command.text('keyspace create made-while-held');
   await steps.command.text('kv set --keyspace made-while-held a b');
-  t.same(await steps.versionWithBlockers(0), { active: 1, required: 1, held: true, blockers: [] });
+  t.strictSame(await steps.versionWithBlockers(0), { active: 1, required: 1, held: true, blockers: [] });
 
   await switchTo(released);
   await writeAndVerify('3 rolled back');
@@ -100,8 +101,8 @@ t.test('a rollback to 4643a14e is possible until the version rises', requiresRel
     'an old store does not restart',
   );
   const bothVersions = /ended with code [^]*supports cluster version 1, but the cluster has version \d/;
-  await t.rejects(cluster.addStore(), bothVersions, 'an old store does not join');
-  await t.rejects(joinMember(t, cluster, released), bothVersions, 'an old member does not join');
+  await assertRejects(t, cluster.addStore(), bothVersions, 'an old store does not join');
+  await assertRejects(t, joinMember(t, cluster, released), bothVersions, 'an old member does not join');
   await t.rejects(member.restart(), /is this member too old/, 'an old member does not restart');
 
   root = packageRoot;
@@ -118,5 +119,8 @@ t.test('a current store and a current client reject a cluster of 45cd09f', requi
   root = packageRoot;
   await t.rejects(cluster.addStore(), /ended with code [^]*supports cluster versions 1 to \d[^]*has version 0/);
   t.equal((await steps.command.json<unknown[]>('store list')).length, 1, 'it was not registered');
-  await t.rejects(connect(cluster.connection), { code: 'FAILED_PRECONDITION', message: /wire version 1.*version 2/ });
+  await assertRejects(t, connect(cluster.connection), {
+    code: 'FAILED_PRECONDITION',
+    message: /wire version 1.*version 2/,
+  });
 });

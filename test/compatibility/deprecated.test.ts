@@ -3,6 +3,7 @@ import t from 'tap';
 import { AdminClient, type BatchMutation, type KeyValue, SkerryClient } from '../../src/client/index.js';
 import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
 import { startCluster } from '../../src/testing/index.js';
+import { assertRejects } from '../support/assertions.js';
 
 const cluster = await startCluster({ keyspace: { shards: 4 } });
 t.teardown(() => cluster.stop());
@@ -20,16 +21,16 @@ t.test('the option range selects the partitioning', async (t) => {
   for (const [index, [options, partitioning]] of cases.entries()) {
     t.equal((await admin.createKeyspace(`k${index}`, options)).partitioning, partitioning, JSON.stringify(options));
   }
-  await t.rejects(admin.createKeyspace('both', { range: true, shards: 2 }), { code: 'INVALID_ARGUMENT' });
+  await assertRejects(t, admin.createKeyspace('both', { range: true, shards: 2 }), { code: 'INVALID_ARGUMENT' });
 });
 
 t.test('the option waitingOps limits the number of waiting operations', async (t) => {
   const client = await SkerryClient.connect({ ...cluster.connection, inFlightOps: 1, waitingOps: 2 });
   t.teardown(() => client.close());
   const accepted = ['a', 'b', 'c'].map((key) => client.get(key));
-  await t.rejects(client.get('d'), { code: 'CLIENT_OVERLOADED', details: { limit: 'waitingOpsMax' } });
-  t.same(await Promise.all(accepted), [null, null, null]);
-  await t.rejects(SkerryClient.connect({ ...cluster.connection, waitingOps: 0 }), { code: 'INVALID_ARGUMENT' });
+  await assertRejects(t, client.get('d'), { code: 'CLIENT_OVERLOADED', details: { limit: 'waitingOpsMax' } });
+  t.strictSame(await Promise.all(accepted), [null, null, null]);
+  await assertRejects(t, SkerryClient.connect({ ...cluster.connection, waitingOps: 0 }), { code: 'INVALID_ARGUMENT' });
 });
 
 t.test('scan() finds a prefix in a hash keyspace without fullScan, and list() still requires it', async (t) => {
@@ -38,8 +39,8 @@ t.test('scan() finds a prefix in a hash keyspace without fullScan, and list() st
   await kv.raw.batchWrite(mutations);
   const rows: KeyValue[] = [];
   for await (const row of kv.raw.scan({ prefix: 'p/' })) rows.push(row);
-  t.same(rows.map(({ value }) => value.toString()).sort(), ['p/1', 'p/2']);
-  await t.rejects(kv.list({ prefix: 'p/' }).keys().next(), {
+  t.strictSame(rows.map(({ value }) => value.toString()).sort(), ['p/1', 'p/2']);
+  await assertRejects(t, kv.list({ prefix: 'p/' }).keys().next(), {
     code: 'INVALID_ARGUMENT',
     details: { reason: 'NEEDS_FULL_SCAN' },
   });

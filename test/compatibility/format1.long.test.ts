@@ -79,7 +79,7 @@ t.test('the same retries are skipped, across splits and merges', requiresRelease
     shard.old.record(sessionId, sequence, write.ackedBelow, index, outcome, [dataKey(1, key)]);
     shard.reader.record(write, index, outcome, [key]);
   }
-  t.same(differences, []);
+  t.strictSame(differences, []);
   t.equal(seen.size, 4, 'every verdict occurred');
   t.ok(
     [...(shards[0]?.old.rows() ?? [])].some(([id]) => id === 0),
@@ -106,7 +106,7 @@ t.test('a staged snapshot is read', requiresRelease('45cd09f'), async (t) => {
   const writer = await old.StagedFileWriter.create(new NodeDisk(), t.testdir(), 'staged', header);
   const chunks = [Buffer.from('first'), Buffer.alloc(100_000, 7)];
   for (const chunk of chunks) await writer.write(chunk);
-  t.same(await collect(format1StagedSnapshot((await writer.finish()).path).read()), chunks);
+  t.strictSame(await collect(format1StagedSnapshot((await writer.finish()).path).read()), chunks);
 });
 
 t.test('a range delete that a crash interrupted is completed', async (t) => {
@@ -133,7 +133,7 @@ t.test('a range delete that a crash interrupted is completed', async (t) => {
   } as const;
   const { engine } = await openEngineCopy({ ...source, isFormat1: true }, path);
   const values = await engine.getMany(['a', 'b', 'c', 'd'].map((key) => Buffer.from(key)));
-  t.same(
+  t.strictSame(
     values.map((value) => value?.toString() ?? null),
     [null, null, '1', '2'],
   );

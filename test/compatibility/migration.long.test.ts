@@ -7,6 +7,7 @@ import * as current from '../../src/client/index.js';
 import type { LocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { clusterFor, retryUntilDone, shardId, shardsOf } from '../cluster/support.js';
 import { describeFiles, type Entries, salvageAndRead } from '../salvage/support/backups.js';
+import { assertMatch } from '../support/assertions.js';
 import { collect, SkerryCommand } from './support/command.js';
 import { buildRelease, importEntry, requiresRelease } from './support/releases.js';
 
@@ -84,7 +85,7 @@ t.test('a cluster of 45cd09f is migrated', requiresRelease('45cd09f'), async (t)
 
   await Promise.all(servers.map((server) => server.kill('SIGTERM')));
   const { entries, metadata, statuses } = await salvageAndRead(directories, files);
-  t.same(
+  t.strictSame(
     { entries, metadata, statuses },
     { entries: atCleanStop.entries, metadata: atCleanStop.metadata, statuses: ['complete'] },
     'after a clean stop',
@@ -111,7 +112,7 @@ t.test('a cluster of 45cd09f is migrated', requiresRelease('45cd09f'), async (t)
   await meta.delete('deleted');
   for (const client of clients) await fill(client, 3);
   const expected = await readCluster(old, cluster);
-  t.match(expected.definitions.at(-1), { name: 'ordered', shards: ['', 'h', 'q'] });
+  assertMatch(t, expected.definitions.at(-1), { name: 'ordered', shards: ['', 'h', 'q'] });
   await Promise.all(clients.map((client) => client.set('last', 'acknowledged')));
   await Promise.all(servers.map((server) => server.kill('SIGKILL')));
   for (const name of keyspaces) Object.assign(expected.entries[name] ?? {}, { last: 'acknowledged' });
@@ -134,12 +135,12 @@ t.test('a cluster of 45cd09f is migrated', requiresRelease('45cd09f'), async (t)
       '--to',
       backup,
     ]);
-    t.same([report.complete, report.warnings], [true, []]);
-    t.same(describeFiles(directories), before, 'the directories are unchanged');
+    t.strictSame([report.complete, report.warnings], [true, []]);
+    t.strictSame(describeFiles(directories), before, 'the directories are unchanged');
     const target = await clusterFor(t, { placementFlags: [...placementFlags, '--shards-per-store', '0'] });
     const command = new SkerryCommand(packageRoot, target.environment);
     await command.text(['backup', 'restore', '--from', backup, '--policies', '--metadata']);
-    t.same(await readCluster(current, target), expected);
+    t.strictSame(await readCluster(current, target), expected);
   });
 
   await t.test('after a power failure, the Raft logs supply what the engines lost', async (t) => {
@@ -150,13 +151,13 @@ t.test('a cluster of 45cd09f is migrated', requiresRelease('45cd09f'), async (t)
       cpSync(join(files, name), engine, { recursive: true });
     }
     const { entries, metadata, ranges, manifest } = await salvageAndRead(directories, files);
-    t.same({ entries, metadata }, { entries: expected.entries, metadata: expected.metadata });
+    t.strictSame({ entries, metadata }, { entries: expected.entries, metadata: expected.metadata });
     // A real power failure cannot undo the creation of a replica, which is synced.
-    t.same(
+    t.strictSame(
       ranges.filter(({ status }) => status !== 'complete').map(({ keyspace }) => keyspace),
       ['late'],
     );
     const starts = manifest.keyspaces.find(({ name }) => name === 'ordered')?.shards.map(({ start }) => atob(start));
-    t.same(starts, ['', 'h', 'q']);
+    t.strictSame(starts, ['', 'h', 'q']);
   });
 });

@@ -5,6 +5,7 @@ import { must } from '../../src/base/assert.js';
 import type { LocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { clusterFor, eventually } from '../cluster/support.js';
+import { assertMatch } from '../support/assertions.js';
 import { type Check, ClusterUser, type Fixture } from './support/cluster_user.js';
 import { crashFixtures } from './support/crash_fixtures.js';
 import { entryFixtures } from './support/entry_fixtures.js';
@@ -106,8 +107,8 @@ t.test('the data of 4643a14e stays readable', requiresRelease('4643a14e'), async
     const watch = kv.watch('a/watched');
     await watch.next();
     const lock = await kv.lock('new');
-    t.match(await kv.atomic().holding(lock).set('a/watched', 1).set('z/watched', 2).commit(), { ok: true });
-    t.match((await watch.next()).value, [{ entry: { value: 1 } }]);
+    assertMatch(t, await kv.atomic().holding(lock).set('a/watched', 1).set('z/watched', 2).commit(), { ok: true });
+    assertMatch(t, (await watch.next()).value, [{ entry: { value: 1 } }]);
     const overGrpc = await user.library.SkerryClient.connect({
       ...user.options,
       keyspace: 'main',
@@ -141,7 +142,7 @@ t.test('the data of 4643a14e stays readable', requiresRelease('4643a14e'), async
       await user.command.text(['kv', 'import', '--keyspace', 'imported', exportFile]);
       const exported = parseExport(readFileSync(exportFile, 'utf8'));
       t.ok(exported.length > 20);
-      t.same(parseExport(await user.command.text('kv export --keyspace imported')), exported);
+      t.strictSame(parseExport(await user.command.text('kv export --keyspace imported')), exported);
     } finally {
       await user.close();
     }

@@ -65,11 +65,11 @@ for (const release of Object.keys(releases) as Release[]) {
     const now = await (current ??= listSurface(packageRoot));
     for (const [part, before] of Object.entries(await listSurface(root))) {
       t.ok(before.length > 0, `${release} has ${before.length} ${part}`);
-      t.same(findRemoved(before, now[part] ?? []), [], `no ${part} were removed`);
+      t.strictSame(findRemoved(before, now[part] ?? []), [], `no ${part} were removed`);
     }
     const isAllowed = (line: string): boolean =>
       changedMessages[release].some((name) => line.includes(`message "${name}"`));
-    t.same(
+    t.strictSame(
       findBreakingProtoChanges(root).filter((line) => !isAllowed(line)),
       [],
       'buf finds no breaking change',

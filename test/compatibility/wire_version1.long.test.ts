@@ -7,6 +7,7 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import type { RpcMethod } from '../../src/rpc/channel.js';
 import { clusterFor } from '../cluster/support.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { collect, SkerryCommand } from './support/command.js';
 import { buildRelease, importEntry, requiresRelease } from './support/releases.js';
 
@@ -39,18 +40,28 @@ t.test('programs of 45cd09f work with the current servers', requiresRelease('45c
         const keys = ['k/1', 'k/2', 'k/3', 'k/7', 'k/8'];
         const values = ['expiring', '', 'three', '\x01seven', null];
         for (const consistency of ['linearizable', 'follower'] as const) {
-          t.same(texts(await Promise.all(keys.map((key) => client.get(key, { consistency })))), values, consistency);
-          t.same(texts(await client.batchGet(keys, { consistency })), values);
+          t.strictSame(
+            texts(await Promise.all(keys.map((key) => client.get(key, { consistency })))),
+            values,
+            consistency,
+          );
+          t.strictSame(texts(await client.batchGet(keys, { consistency })), values);
         }
-        t.same(texts(await current.batchGet(keys)), values);
-        t.same([await client.exists('k/2'), await client.exists('k/8')], [true, false]);
+        t.strictSame(texts(await current.batchGet(keys)), values);
+        t.strictSame([await client.exists('k/2'), await client.exists('k/8')], [true, false]);
         for (const options of [{}, { reverse: true }, { keysOnly: true }]) {
           const rows = await collect(client.scan({ prefix: 'k/', pageSize: 1, ...options }));
           const expected = keys.slice(0, 4).map((key, i) => `${key}=${'keysOnly' in options ? '' : (values[i] ?? '')}`);
-          t.same(rows.map(({ key, value }) => `${String(key)}=${String(value)}`).sort(), expected);
+          t.strictSame(rows.map(({ key, value }) => `${String(key)}=${String(value)}`).sort(), expected);
         }
-        t.same(await client.compareAndSwap('k/3', 'other', 'x'), { swapped: false, current: Buffer.from('three') });
-        t.same(await client.compareAndSwap('k/3', await client.get('k/3'), 'x'), { swapped: true, current: null });
+        t.strictSame(await client.compareAndSwap('k/3', 'other', 'x'), {
+          swapped: false,
+          current: Buffer.from('three'),
+        });
+        t.strictSame(await client.compareAndSwap('k/3', await client.get('k/3'), 'x'), {
+          swapped: true,
+          current: null,
+        });
         await client.delete('k/3');
         t.equal(await current.get('k/3'), null);
       });
@@ -63,7 +74,7 @@ t.test('programs of 45cd09f work with the current servers', requiresRelease('45c
     const value = Buffer.alloc(1024 * 1024, 7);
     const keys = Array.from({ length: 17 }, (_, i) => `{large}${i}`);
     for (const key of keys) await client.set(key, value);
-    await t.rejects(client.batchGet(keys), { code: 'INVALID_ARGUMENT', message: /upgrade the client/ });
+    await assertRejects(t, client.batchGet(keys), { code: 'INVALID_ARGUMENT', message: /upgrade the client/ });
     const rows = await collect(client.scan({ prefix: '{large}' }));
     t.equal(rows.filter((row) => row.value.equals(value)).length, keys.length);
   });
@@ -79,7 +90,7 @@ t.test('programs of 45cd09f work with the current servers', requiresRelease('45c
         pair.map((key) => ({ type: 'set', key, value })),
         { atomic: true },
       );
-      t.same(texts(await client.batchGet(pair)), [value, value]);
+      t.strictSame(texts(await client.batchGet(pair)), [value, value]);
     }
   });
 
@@ -104,7 +115,7 @@ t.test('programs of 45cd09f work with the current servers', requiresRelease('45c
     }
     // eslint-disable-next-line @typescript-eslint/no-deprecated -- this tests the deprecated call
     const { stores } = await call(PlacementService.listStoreAddresses, { clusterId });
-    t.same(
+    t.strictSame(
       stores.map(({ address }) => address),
       cluster.stores.map(({ address }) => address),
     );
@@ -119,19 +130,21 @@ t.test('programs of 45cd09f work with the current servers', requiresRelease('45c
     await new SkerryCommand(root, environment).text(['kv', 'export', '--keyspace', 'ordered', file]);
     await client.delete('binary');
     await new SkerryCommand(packageRoot, environment).text(['kv', 'import', '--keyspace', 'ordered', file]);
-    t.same(await client.get('binary'), value);
+    t.strictSame(await client.get('binary'), value);
   });
 
   for (const [name, commandRoot] of Object.entries({ old: root, current: packageRoot })) {
     await t.test(`a script for 45cd09f runs with the ${name} command`, async (t) => {
       const skerry = new SkerryCommand(commandRoot, environment);
-      t.match(await skerry.json(`keyspace create ${name} --range`), [{ name, partitioning: 'range' }]);
+      assertMatch(t, await skerry.json(`keyspace create ${name} --range`), [{ name, partitioning: 'range' }]);
       await skerry.text(`kv set --keyspace hashed ${name}/1 one`);
       t.equal(await skerry.text(`kv get --keyspace hashed ${name}/1`), 'one');
       t.equal(await skerry.text(`kv scan --keyspace hashed --prefix ${name}/`), `${name}/1\tone\n`);
       await skerry.text('meta set key value');
-      t.same(await skerry.json('meta del key'), { key: 'key', existed: true });
-      t.match(await skerry.json('cluster status'), { clusterId: await cluster.withAdmin(async (a) => a.clusterId) });
+      t.strictSame(await skerry.json('meta del key'), { key: 'key', existed: true });
+      assertMatch(t, await skerry.json('cluster status'), {
+        clusterId: await cluster.withAdmin(async (a) => a.clusterId),
+      });
     });
   }
 });

@@ -7,6 +7,7 @@ import { placementConfigSchema } from '../../placement/placement_config.js';
 import { ConfigError, configKeys, isServiceLink } from '../../src/base/config_schema.js';
 import { addConfigFlags, loadConfig } from '../../src/config/load_config.js';
 import { storeConfigSchema } from '../../store/store_config.js';
+import { assertMatch, assertThrows } from '../support/assertions.js';
 
 const schema = z.object({
   dataDir: z.string().min(1).describe('Where the data lives'),
@@ -37,7 +38,7 @@ function problemsOf(fn: () => unknown): readonly string[] {
 
 t.test('a key has one spelling each for file, environment and flag', async (t) => {
   const key = configKeys(schema).find((k) => k.path.join() === 'raft,tickMs');
-  t.match(key, { name: 'raft.tick_ms', environment: 'RAFT_TICK_MS', flag: 'raft-tick-ms', kind: 'number' });
+  assertMatch(t, key, { name: 'raft.tick_ms', environment: 'RAFT_TICK_MS', flag: 'raft-tick-ms', kind: 'number' });
 });
 
 t.test('the order of precedence is flag, environment, file, default', async (t) => {
@@ -50,7 +51,7 @@ t.test('the order of precedence is flag, environment, file, default', async (t) 
     SKERRY_STORE_RAFT_TICK_MS: '50',
     UNRELATED: 'x',
   });
-  t.same(config, {
+  t.strictSame(config, {
     dataDir: '/flag',
     placement: ['p1', 'p2'],
     labels: {},
@@ -66,8 +67,8 @@ t.test('the environment may name the file', async (t) => {
 
 t.test('lists, maps and booleans can be written as flags', async (t) => {
   const config = load(['--data-dir', 'd', '--placement', 'a:1, b:2', '--labels', 'host=h1,zone=z', '--verbose']);
-  t.same(config.placement, ['a:1', 'b:2']);
-  t.same(config.labels, { host: 'h1', zone: 'z' });
+  t.strictSame(config.placement, ['a:1', 'b:2']);
+  t.strictSame(config.labels, { host: 'h1', zone: 'z' });
   t.equal(config.verbose, true);
 });
 
@@ -76,7 +77,7 @@ t.test('an unknown key in the file is rejected with a suggestion', async (t) => 
     t.testdir({ 'a.yaml': 'data_dirr: x\nVERBOSE: true\nraft: { tick_m: 1 }\nnonsense_altogether: 1\n' }),
     'a.yaml',
   );
-  t.same(
+  t.strictSame(
     problemsOf(() => load(['--config', file])),
     [
       `${file}: unknown key data_dirr; did you mean data_dir?`,
@@ -88,7 +89,7 @@ t.test('an unknown key in the file is rejected with a suggestion', async (t) => 
 });
 
 t.test('an unknown variable with the prefix is rejected with a suggestion', async (t) => {
-  t.same(
+  t.strictSame(
     problemsOf(() => load([], { SKERRY_STORE_DATADIR: 'x' })),
     ['environment: unknown key SKERRY_STORE_DATADIR; did you mean SKERRY_STORE_DATA_DIR?'],
   );
@@ -111,12 +112,12 @@ t.test('the variables that Kubernetes sets for Skerry Services are ignored', asy
   t.match(given[0], /^environment: unknown key SKERRY_STORE_PORT/, 'a port that a user sets is an error');
   for (const schema of [storeConfigSchema, placementConfigSchema]) {
     const taken = configKeys(schema).filter((key) => isServiceLink(`X_${key.environment}`, 'tcp://10.0.0.1:1'));
-    t.same(taken, [], 'no key is spelled as such a variable');
+    t.strictSame(taken, [], 'no key is spelled as such a variable');
   }
 });
 
 t.test('an unknown flag is refused', async (t) => {
-  t.throws(() => load(['--data-dirr', 'x']), { code: 'commander.unknownOption' });
+  assertThrows(t, () => load(['--data-dirr', 'x']), { code: 'commander.unknownOption' });
 });
 
 t.test('a bad value is rejected with its key and its source', async (t) => {
@@ -138,7 +139,7 @@ t.test('a store needs more than two heartbeats in an election timeout', async (t
 });
 
 t.test('the error for a missing key lists the ways to set it', async (t) => {
-  t.same(
+  t.strictSame(
     problemsOf(() => load(['--placement', 'p'])),
     ['data_dir: is required; pass --data-dir or set it in the file'],
   );
@@ -172,7 +173,7 @@ t.test('a file means the same in every encoding and with any line ends', async (
   const lineEnds = ['\r', '\r\n'].map((end) => text.replaceAll('\n', end));
   for (const content of [...lineEnds, `\ufeff${text}`, utf16(), utf16().swap16(), latin1Comment]) {
     writeFileSync(file, content);
-    t.has(load(['--config', file]), { dataDir: '/Müller', placement: ['p'] });
+    assertMatch(t, load(['--config', file]), { dataDir: '/Müller', placement: ['p'] });
   }
 });
 
@@ -193,7 +194,8 @@ t.test('the error for a mistake in a file names its cause', async (t) => {
   ];
   for (const [content, expected] of cases) {
     writeFileSync(file, content);
-    t.match(
+    assertMatch(
+      t,
       problemsOf(() => load(['--config', file, '--data-dir', 'd', '--placement', 'p'])),
       [expected],
     );

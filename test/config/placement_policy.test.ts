@@ -12,7 +12,7 @@ learners:
     on: { zone: c }
 `;
   const policy = parsePolicy(text);
-  t.same(policy, {
+  t.strictSame(policy, {
     voters: 3,
     votersOn: [{ key: 'disk', values: ['ssd', 'nvme'] }],
     spread: 'zone',
@@ -20,7 +20,7 @@ learners:
     leaderOn: [{ key: 'zone', values: ['a'] }],
     learners: [{ count: 1, on: [{ key: 'zone', values: ['c'] }] }],
   });
-  t.same(policyView(policy), {
+  t.strictSame(policyView(policy), {
     voters: 3,
     on: { disk: ['ssd', 'nvme'] },
     spread: { over: 'zone', at_least: 3 },

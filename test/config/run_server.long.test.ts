@@ -7,6 +7,7 @@ import { freePorts } from '../../src/local_cluster/free_ports.js';
 import { AdminClient } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { ended } from '../cli/support/run_skerry.js';
+import { assertMatch } from '../support/assertions.js';
 
 // The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(280_000);
@@ -41,7 +42,7 @@ t.test('a server shuts down gracefully on request, and its log is readable by pe
     const { code, stderr } = await ended(server);
     t.equal(code, exitCodes.ok, `${signal}: ${stderr}`);
     for (const line of stderr.trimEnd().split('\n')) {
-      t.match(JSON.parse(line), { level: /^[a-z]+$/, time: /^\d{4}-\d\d-\d\dT.*Z$/, msg: String }, line);
+      assertMatch(t, JSON.parse(line), { level: /^[a-z]+$/, time: /^\d{4}-\d\d-\d\dT.*Z$/, msg: String }, line);
     }
   }
 });
@@ -61,7 +62,7 @@ t.test('a server keeps running when its standard output is closed', async (t) =>
   // The cluster is bootstrapped after the member has printed its ready line.
   (await AdminClient.connect({ placement: `127.0.0.1:${port}`, timeoutMs: 120_000 })).close();
   server.kill('SIGTERM');
-  t.same(await exited, [exitCodes.ok, null]);
+  t.strictSame(await exited, [exitCodes.ok, null]);
 });
 
 t.test('a failing server exits even if its log has no reader', async (t) => {
@@ -72,5 +73,5 @@ t.test('a failing server exits even if its log has no reader', async (t) => {
   const unread = start();
   t.teardown(() => unread.kill('SIGKILL'));
   unread.stderr?.destroy();
-  t.same(await once(unread, 'exit'), [exitCodes.failure, null]);
+  t.strictSame(await once(unread, 'exit'), [exitCodes.failure, null]);
 });

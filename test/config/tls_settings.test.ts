@@ -5,6 +5,7 @@ import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { isLoopback, requireName, securityProblems, loadServerTls } from '../../src/config/tls_settings.js';
+import { assertMatch, assertThrows } from '../support/assertions.js';
 
 const without = { requireCertificate: true, minVersion: '1.3' as const };
 const files = { cert: 'c', key: 'k', ca: 'a' };
@@ -13,15 +14,15 @@ t.test('a non-loopback address requires TLS or the insecure setting', async (t) 
   const addresses = { address: '0.0.0.0:4100', metrics_address: '127.0.0.1:9100' };
   const [problem, ...others] = securityProblems({ tls: without, insecure: false }, addresses);
   t.match(problem, /^address: 0.0.0.0:4100 can be reached.*tls.cert, tls.key and tls.ca.*or insecure: true$/);
-  t.same(others, []);
-  t.same(securityProblems({ tls: without, insecure: true }, addresses), []);
-  t.same(securityProblems({ tls: { ...without, ...files }, insecure: false }, addresses), []);
+  t.strictSame(others, []);
+  t.strictSame(securityProblems({ tls: without, insecure: true }, addresses), []);
+  t.strictSame(securityProblems({ tls: { ...without, ...files }, insecure: false }, addresses), []);
 });
 
 t.test('incomplete TLS settings are rejected for any address', async (t) => {
   for (const name of ['cert', 'key', 'ca'] as const) {
     const tls = { ...without, ...files, [name]: undefined };
-    t.match(securityProblems({ tls, insecure: true }, {}), [new RegExp(`^tls.${name}: is required`)]);
+    assertMatch(t, securityProblems({ tls, insecure: true }, {}), [new RegExp(`^tls.${name}: is required`)]);
   }
   t.equal(securityProblems({ tls: { ...without, clientCa: 'a' }, insecure: true }, {}).length, 3);
 });
@@ -33,7 +34,7 @@ t.test('a server does not start with a certificate that its peers would reject',
   const ours = loadServerTls({ tls, insecure: false }, 'store', nodeRuntime(), silentLogger);
   for (const address of ['127.0.0.1:4100', 'a.stores.example.net:4100']) requireName(ours, address);
   for (const address of ['127.0.0.2:4100', 'stores.example.net:4100']) {
-    t.throws(() => requireName(ours, address), ConfigError, address);
+    assertThrows(t, () => requireName(ours, address), ConfigError, address);
   }
   requireName(null, '127.0.0.2:4100');
 });

@@ -8,6 +8,7 @@ import { AdminClient, SkerryClient } from '../../src/client/index.js';
 import { parseKey } from '../../src/base/text_form/keys.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { clusterFor } from '../cluster/support.js';
+import { assertMatch } from '../support/assertions.js';
 import { findBrowser, startBrowser } from './support/browser.js';
 
 // The timeout only guards against hangs. It is generous because the machine may be busy.
@@ -59,7 +60,7 @@ t.test('the dashboard shows the state of a cluster in a browser', { skip }, asyn
       .getByRole('row')
       .nth(1)
       .allInnerTexts();
-    t.match(hottest, markup, 'a key of a user is text');
+    assertMatch(t, hottest, markup, 'a key of a user is text');
     await page.getByRole('application').press('ArrowDown');
     await page.getByRole('application').press('ArrowDown');
     t.match(await page.locator('output').innerText(), /in shard \d+ from/);
@@ -92,7 +93,7 @@ t.test('the dashboard shows the state of a cluster in a browser', { skip }, asyn
     const tree = page.getByRole('region', { name: 'Tuple keys' });
     for (const name of ['"user"', '8']) await tree.getByRole('link', { name, exact: true }).click();
     await tree.getByRole('link', { name: '"name"' }).waitFor();
-    t.same(await page.getByRole('rowheader').allInnerTexts(), ['["user", 8, "name"]']);
+    t.strictSame(await page.getByRole('rowheader').allInnerTexts(), ['["user", 8, "name"]']);
     t.equal(await page.getByLabel('Key or prefix').inputValue(), '["user", 8]');
   });
 
@@ -177,7 +178,7 @@ t.test('the dashboard shows the state of a cluster in a browser', { skip }, asyn
     await page.getByLabel('Token').waitFor();
     t.equal(await page.evaluate('sessionStorage.length'), 0, 'nothing of it is left');
   });
-  t.same(wrong, []);
+  t.strictSame(wrong, []);
 });
 
 function figure(page: Page, name: string): Locator {

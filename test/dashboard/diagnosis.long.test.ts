@@ -7,6 +7,7 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { type AdminClient, connect } from '../../src/client/index.js';
 import { ended, runSkerry } from '../cli/support/run_skerry.js';
 import { clusterFor, eventually, retryUntilDone, shardId, shardsOf } from '../cluster/support.js';
+import { assertMatch } from '../support/assertions.js';
 import { findBrowser, startBrowser } from './support/browser.js';
 import { slowDiskEnvironment, toggleSlowDisk } from './support/slow_disk.js';
 
@@ -68,8 +69,8 @@ t.test('a hot key and a slow disk are found on real processes', async (t) => {
 
   await t.test('skerry top names both, and skerry kv accepts the key', async (t) => {
     const report = await skerry('top');
-    t.match(report, slowDisk);
-    t.match(report, isHot);
+    assertMatch(t, report, slowDisk);
+    assertMatch(t, report, isHot);
     const { keys, stores } = JSON.parse(await skerry('top', '--output', 'json', '--sort', 'reads')) as {
       keys: { key: string }[];
       stores: { storeId: number; syncMs: number; residentBytes: number }[];
@@ -104,11 +105,11 @@ t.test('a hot key and a slow disk are found on real processes', async (t) => {
       'a write that waited for the disk',
     );
     t.ok(request.commitMs >= 390 && request.syncMs >= 390);
-    t.match(await skerry('slow'), cause);
+    assertMatch(t, await skerry('slow'), cause);
     const line = await eventually('a log line', () =>
       /.*"slow request".*/.exec(readFileSync(slowStore.logFile, 'utf8')),
     );
-    t.match(JSON.parse(line[0]), { totalMs: Number, commitMs: Number, key: undefined });
+    assertMatch(t, JSON.parse(line[0]), { totalMs: Number, commitMs: Number, key: undefined });
   });
 
   await t.test('the dashboard leads from the overview to both', { skip: skipBrowser }, async (t) => {

@@ -5,6 +5,7 @@ import { unauthenticated } from '../../src/base/wire_errors.js';
 import { encodeKey } from '../../src/deno_kv/kv/key_codec.js';
 import { Permission } from '../../src/gen/skerry/v1/access.js';
 import { Watch } from '../../src/gen/skerry/deno/v1/kv_connect.js';
+import { assertRejects } from '../support/assertions.js';
 import { denoKvFor } from './support.js';
 
 /** An access token identifies a user, whose grants are checked for each key. */
@@ -58,6 +59,6 @@ t.test('rejects an unknown token, and ends the watch of a revoked one', async (t
   t.equal((await reader?.read())?.done, false);
   users.delete('reader');
   await own.set(['own', 'watched'], 1);
-  await t.rejects(async () => reader?.read(), { name: 'TypeError' });
+  await assertRejects(t, async () => reader?.read(), { name: 'TypeError' });
   t.equal((await post('/', '{"supportedVersions":[3]}')).status, 401);
 });

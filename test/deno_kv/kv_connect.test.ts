@@ -6,13 +6,13 @@ import { denoKvFor } from './support.js';
 const kv = await (await denoKvFor(t)).connect();
 
 t.test('an entry has a versionstamp, which grows with each write', async (t) => {
-  t.same(await kv.get(['a']), { key: ['a'], value: null, versionstamp: null });
+  t.strictSame(await kv.get(['a']), { key: ['a'], value: null, versionstamp: null });
   const { versionstamp } = await kv.set(['a'], { n: 1, at: new Date(0) });
-  t.same(await kv.get(['a']), { key: ['a'], value: { n: 1, at: new Date(0) }, versionstamp });
+  t.strictSame(await kv.get(['a']), { key: ['a'], value: { n: 1, at: new Date(0) }, versionstamp });
   const later = await kv.set(['a'], 'x');
   t.ok(later.versionstamp > versionstamp);
   await kv.delete(['a']);
-  t.same(await kv.get(['a'], { consistency: 'eventual' }), { key: ['a'], value: null, versionstamp: null });
+  t.strictSame(await kv.get(['a'], { consistency: 'eventual' }), { key: ['a'], value: null, versionstamp: null });
 });
 
 t.test('getMany() returns entries in the order of the requested keys', async (t) => {
@@ -23,7 +23,7 @@ t.test('getMany() returns entries in the order of the requested keys', async (t)
     ['many', 3],
     ['many', 1],
   ]);
-  t.same(
+  t.strictSame(
     found.map(({ value }) => value),
     [new Uint8Array([1, 2]), null, 'one'],
   );
@@ -33,16 +33,16 @@ t.test('list() supports a prefix or bounds, both directions, a limit and a curso
   for (const n of [1, 2, 3, 4, 5]) await kv.set(['list', n], n);
   await kv.set(['lisu'], 'after');
   const all = { prefix: ['list'] };
-  t.same(await valuesOf(kv, all), [1, 2, 3, 4, 5]);
-  t.same(await valuesOf(kv, all, { reverse: true, limit: 2 }), [5, 4]);
-  t.same(await valuesOf(kv, all, { batchSize: 2 }), [1, 2, 3, 4, 5]);
-  t.same(await valuesOf(kv, all, { batchSize: 2, reverse: true }), [5, 4, 3, 2, 1]);
-  t.same(await valuesOf(kv, { prefix: ['list'], start: ['list', 4] }), [4, 5]);
-  t.same(await valuesOf(kv, { start: ['list', 2], end: ['list', 4] }), [2, 3]);
+  t.strictSame(await valuesOf(kv, all), [1, 2, 3, 4, 5]);
+  t.strictSame(await valuesOf(kv, all, { reverse: true, limit: 2 }), [5, 4]);
+  t.strictSame(await valuesOf(kv, all, { batchSize: 2 }), [1, 2, 3, 4, 5]);
+  t.strictSame(await valuesOf(kv, all, { batchSize: 2, reverse: true }), [5, 4, 3, 2, 1]);
+  t.strictSame(await valuesOf(kv, { prefix: ['list'], start: ['list', 4] }), [4, 5]);
+  t.strictSame(await valuesOf(kv, { start: ['list', 2], end: ['list', 4] }), [2, 3]);
   for (const reverse of [false, true]) {
     const list = kv.list(all, { limit: 2, reverse });
     while ((await list.next()).done !== true);
-    t.same(await valuesOf(kv, all, { cursor: list.cursor, reverse }), reverse ? [3, 2, 1] : [3, 4, 5]);
+    t.strictSame(await valuesOf(kv, all, { cursor: list.cursor, reverse }), reverse ? [3, 2, 1] : [3, 4, 5]);
   }
 });
 
@@ -56,19 +56,19 @@ t.test('an atomic write is applied only if all its checks pass', async (t) => {
   const absent = { key: ['atomic', 1], versionstamp: null };
   const first = await kv.atomic().check(absent).set(['atomic', 1], 'a').set(['atomic', 2], 'b').commit();
   t.ok(first.ok);
-  t.same(await kv.atomic().check(absent).set(['atomic', 2], 'c').commit(), { ok: false });
+  t.strictSame(await kv.atomic().check(absent).set(['atomic', 2], 'c').commit(), { ok: false });
   const entries = await kv.getMany([
     ['atomic', 1],
     ['atomic', 2],
   ]);
-  t.same(
+  t.strictSame(
     entries.map(({ value }) => value),
     ['a', 'b'],
   );
   t.equal(entries[0].versionstamp, entries[1].versionstamp, 'all of a write has one versionstamp');
   const [one, two] = entries;
   t.ok((await kv.atomic().check(one, two).delete(['atomic', 1]).set(['atomic', 2], 'd').commit()).ok);
-  t.same(await valuesOf(kv, { prefix: ['atomic'] }), ['d']);
+  t.strictSame(await valuesOf(kv, { prefix: ['atomic'] }), ['d']);
 });
 
 t.test('sum, min and max work on unsigned integers', async (t) => {
@@ -107,10 +107,10 @@ t.test('a watch reports the current state and then the changes', async (t) => {
     const { value } = (await reader.read()) as { value: KvEntryMaybe<unknown>[] };
     return value.map((entry) => entry.value);
   };
-  t.same(await next(), ['a', null]);
+  t.strictSame(await next(), ['a', null]);
   await kv.atomic().set(['watch', 1], 'b').set(['watch', 2], 'c').commit();
-  t.same(await next(), ['b', 'c']);
+  t.strictSame(await next(), ['b', 'c']);
   await kv.delete(['watch', 1]);
-  t.same(await next(), [null, 'c']);
+  t.strictSame(await next(), [null, 'c']);
   await reader.cancel();
 });

@@ -2,6 +2,7 @@ import t from 'tap';
 import { codecs } from '../../src/client/index.js';
 import { applyMutation, type DenoRow, type SumBounds } from '../../src/deno_kv/data/mutations.js';
 import { decodeU64, encodeU64, type StoredValue } from '../../src/deno_kv/data/values.js';
+import { assertThrows } from '../support/assertions.js';
 
 /** Newer versions of Deno also sum numbers and bigints, with optional bounds. */
 const v8 = (value: unknown): StoredValue => ({ tag: codecs.v8.tag, value: Buffer.from(codecs.v8.encode(value)) });
@@ -27,5 +28,5 @@ t.test('a sum outside its bounds is rejected or clamped', async (t) => {
   t.throws(() => sum(v8(4), 7, bounds), /exceed its range limit/);
   t.equal(sum(v8(4), 7, { ...bounds, clamp: true }), 10);
   t.equal(sum(v8(4), -5, { ...bounds, clamp: true }), 0);
-  t.throws(() => sum(v8(4), 1, { ...bounds, max: v8(10n) }), { name: 'TypeError' });
+  assertThrows(t, () => sum(v8(4), 1, { ...bounds, max: v8(10n) }), { name: 'TypeError' });
 });

@@ -4,6 +4,7 @@ import t from 'tap';
 import { type Kv, KvU64, openKv } from '../../src/adapters/deno_kv.js';
 import { SkerryClient } from '../../src/client/index.js';
 import { messageLeaseMs } from '../../src/deno_kv/limits.js';
+import { assertMatch, assertRejects, assertThrows } from '../support/assertions.js';
 import { denoKvFor } from './support.js';
 
 /** Tests openKv(), the Deno KV API without HTTP, alongside clients that use KV Connect. */
@@ -16,7 +17,7 @@ t.test('opens the database that stores serve to Deno, with the same API', async 
   const remote = await connect();
   const same: Pick<KvOfDeno, 'set' | 'delete' | 'enqueue' | 'listenQueue' | 'close'> = kv;
   const entry: KvEntryMaybe<string> = await kv.get<string>(['same']);
-  t.match([same, entry], [{}, { versionstamp: null }]);
+  assertMatch(t, [same, entry], [{}, { versionstamp: null }]);
   const value = {
     text: 'é☃',
     n: 1.5,
@@ -41,13 +42,13 @@ t.test('opens the database that stores serve to Deno, with the same API', async 
   const found = [];
   for await (const { key, value: theirs } of remote.list({ prefix: ['same'] })) {
     found.push(key.slice(1));
-    t.same(theirs, value);
+    t.strictSame(theirs, value);
   }
-  t.same(found, keys, 'keys are the same, and sort as those of Deno');
+  t.strictSame(found, keys, 'keys are the same, and sort as those of Deno');
   const { versionstamp } = await remote.set(['same', 'n'], 1n);
-  t.same(await kv.get(['same', 'n']), { key: ['same', 'n'], value: 1n, versionstamp });
+  t.strictSame(await kv.get(['same', 'n']), { key: ['same', 'n'], value: 1n, versionstamp });
   await kv.atomic().sum(['same', 'u'], 5n).commit();
-  t.same((await kv.get(['same', 'u'])).value, new KvU64(5n));
+  t.strictSame((await kv.get(['same', 'u'])).value, new KvU64(5n));
 });
 
 async function valuesOf(list: AsyncIterable<{ readonly value: unknown }>): Promise<unknown[]> {
@@ -61,15 +62,15 @@ t.test('a list continues from its cursor, in batches', async (t) => {
   const list = kv.list<number>({ prefix: ['list'] }, { batchSize: 2, limit: 3 });
   const first = await valuesOf(list);
   const rest = kv.list<number>({ prefix: ['list'], start: ['list', 1] }, { cursor: list.cursor, reverse: false });
-  t.same(
+  t.strictSame(
     [first, await valuesOf(rest)],
     [
       [0, 1, 2],
       [3, 4],
     ],
   );
-  t.throws(() => kv.list({ prefix: ['list'], start: ['other'] }), { name: 'TypeError' });
-  t.throws(() => kv.list({ prefix: ['list'] }, { batchSize: 1_001 }), { name: 'TypeError' });
+  assertThrows(t, () => kv.list({ prefix: ['list'], start: ['other'] }), { name: 'TypeError' });
+  assertThrows(t, () => kv.list({ prefix: ['list'] }, { batchSize: 1_001 }), { name: 'TypeError' });
   const resumed = kv.list<number>({ prefix: ['list'] }, { batchSize: 1_000, limit: 3 });
   const seen: number[] = [];
   for await (const { value } of resumed) if (seen.push(value) === 1) break;
@@ -85,10 +86,10 @@ t.test('an exhausted list has an empty cursor, and an empty cursor starts at the
     pages.push(await valuesOf(list));
     cursor = list.cursor;
   }
-  t.same(pages, [[0, 1], [2]]);
+  t.strictSame(pages, [[0, 1], [2]]);
   const empty = kv.list({ prefix: ['no pages'] });
   t.throws(() => empty.cursor, 'it is nowhere yet');
-  t.same([await valuesOf(empty), empty.cursor], [[], '']);
+  t.strictSame([await valuesOf(empty), empty.cursor], [[], '']);
 });
 
 t.test('a message is delivered to one listener, and again until it is handled', async (t) => {
@@ -110,8 +111,8 @@ t.test('a message is delivered to one listener, and again until it is handled', 
     .enqueue('twice', { backoffSchedule: [10] })
     .commit();
   await all;
-  t.same(received.map(String).sort(), [...Array(10).keys()].map(String).concat('twice', 'twice'));
-  t.match(await warned, [{ message: 'a listener could not handle a message: not yet' }]);
+  t.strictSame(received.map(String).sort(), [...Array(10).keys()].map(String).concat('twice', 'twice'));
+  assertMatch(t, await warned, [{ message: 'a listener could not handle a message: not yet' }]);
   for (const listener of listeners) listener.close();
 });
 
@@ -121,9 +122,9 @@ t.test('an undeliverable message is written to keysIfUndelivered', async (t) => 
     throw new Error('never');
   });
   const entries = kv.watch<[string]>([['undelivered']]).getReader();
-  t.match(await entries.read(), { value: [{ value: null }] });
+  assertMatch(t, await entries.read(), { value: [{ value: null }] });
   await kv.enqueue('lost', { keysIfUndelivered: [['undelivered']], backoffSchedule: [1, 1] });
-  t.match(await entries.read(), { value: [{ value: 'lost' }] });
+  assertMatch(t, await entries.read(), { value: [{ value: 'lost' }] });
   await entries.cancel();
   listener.close();
   await over;
@@ -154,14 +155,14 @@ t.test('messages in the format of release 4643a14e are delivered', async (t) => 
   await new Promise<void>(
     (resolve) => void listener.listenQueue((value) => (received.push(value) === 2 ? resolve() : undefined)),
   );
-  t.same(received.sort(), [1, 2]);
+  t.strictSame(received.sort(), [1, 2]);
   listener.close();
 });
 
 t.test('operations fail after close()', async (t) => {
   const closed = await open();
   closed.close();
-  await t.rejects(closed.get(['a']), { name: 'TypeError', message: /closed/ });
-  await t.rejects(closed.set(['a'], 1), { name: 'TypeError', message: /closed/ });
+  await assertRejects(t, closed.get(['a']), { name: 'TypeError', message: /closed/ });
+  await assertRejects(t, closed.set(['a'], 1), { name: 'TypeError', message: /closed/ });
   t.throws(() => closed.close(), /closed/);
 });

@@ -2,6 +2,7 @@ import t from 'tap';
 import * as wire from '../../src/gen/skerry/deno/v1/kv_connect.js';
 import { codecs } from '../../src/client/index.js';
 import { requestBytesMax } from '../../src/deno_kv/limits.js';
+import { assertMatch } from '../support/assertions.js';
 import { denoKvFor } from './support.js';
 
 /** Tests the wire protocol, including requests that no Deno client sends. Each must get a response. */
@@ -38,7 +39,7 @@ t.test('rejects invalid KV Connect requests with a 4xx', async (t) => {
 
 t.test('an impossible versionstamp fails its check', async (t) => {
   const checks = [Buffer.alloc(10, 0xff), Buffer.alloc(3)].map((versionstamp) => ({ key, versionstamp }));
-  t.match(await write({ checks }), { status: wire.WriteStatus.CHECK_FAILURE, failedChecks: [0, 1] });
+  assertMatch(t, await write({ checks }), { status: wire.WriteStatus.CHECK_FAILURE, failedChecks: [0, 1] });
 });
 
 t.test('rejects invalid operands of a sum', async (t) => {
@@ -79,7 +80,8 @@ t.test('a watch sends all entries each time, including unchanged ones', async (t
     if (messages.length === 2) break;
   }
   for (const message of messages)
-    t.match(
+    assertMatch(
+      t,
       message.keys,
       keys.map((key) => ({ changed: true, entryIfChanged: { key } })),
     );

@@ -5,6 +5,7 @@ import { grantsOf } from '../../src/cli/grant_text.js';
 import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { AdminClient } from '../../src/client/index.js';
 import { startCluster } from '../../src/testing/index.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 
 t.setTimeout(120_000);
 
@@ -26,7 +27,8 @@ await t.test('listenQueue() rejects when its user lacks a grant or its token is 
 
   const revocable = await admin.createToken('root');
   using revoked = await openKv({ placement, token: revocable.token });
-  const ended = t.rejects(
+  const ended = assertRejects(
+    t,
     revoked.listenQueue(() => undefined),
     { code: 'UNAUTHENTICATED' },
   );
@@ -37,7 +39,8 @@ await t.test('listenQueue() rejects when its user lacks a grant or its token is 
   await sender.enqueue('mail');
   using reader = await openKv({ placement, token: (await admin.createToken('reader')).token });
   for (const attempt of ['the first call', 'the next call']) {
-    await t.rejects(
+    await assertRejects(
+      t,
       reader.listenQueue(() => undefined),
       { code: 'PERMISSION_DENIED' },
       attempt,
@@ -56,7 +59,7 @@ await t.test('a listener warns once during an outage and continues after it', as
   cluster.partition(['clients'], [1, 2, 3]);
   await cluster.advance(45_000);
   await warned;
-  t.match(warnings, [{ code: 'DEADLINE_EXCEEDED', message: /queue listener has failed and will retry/ }]);
+  assertMatch(t, warnings, [{ code: 'DEADLINE_EXCEEDED', message: /queue listener has failed and will retry/ }]);
   t.equal(warnings.length, 1);
   cluster.heal();
   await kv.enqueue('mail');

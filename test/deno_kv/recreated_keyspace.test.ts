@@ -13,6 +13,6 @@ t.test('a connected client continues in a keyspace that was dropped and created 
   await admin.dropKeyspace('deno');
   await admin.createKeyspace('deno', { wait: true });
   await kv.set(['new'], 2);
-  t.same([(await kv.get(['old'])).value, (await kv.get(['new'])).value], [null, 2]);
+  t.strictSame([(await kv.get(['old'])).value, (await kv.get(['new'])).value], [null, 2]);
   t.equal((await (await connect()).get(['new'])).value, 2);
 });

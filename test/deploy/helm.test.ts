@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { parseAllDocuments } from 'yaml';
 import { packageRoot } from '../../src/base/package_root.js';
+import { assertMatch } from '../support/assertions.js';
 
 t.setTimeout(180_000);
 
@@ -113,7 +114,7 @@ t.test("the stores' certificate names the Redis and Deno KV services", { skip },
       t.ok(certificates.get('db-store')?.dnsNames?.includes(name), name);
     }
   }
-  t.same(certificates.get('db-placement')?.dnsNames, ['*.db-placement.shop.svc', 'db-placement.shop.svc']);
+  t.strictSame(certificates.get('db-placement')?.dnsNames, ['*.db-placement.shop.svc', 'db-placement.shop.svc']);
 });
 
 t.test('Prometheus has its own key and verifies the servers', { skip }, async (t) => {
@@ -134,14 +135,15 @@ t.test('Prometheus has its own key and verifies the servers', { skip }, async (t
         serverName,
       })),
     );
-    t.match(
+    assertMatch(
+      t,
       endpoints,
       ['placement', 'store'].map((regex) => ({ relabelings: [{ regex, action: 'keep' }] })),
     );
   }
   const issued = specsOf<CertificateSpec>('Certificate', 'tls.issuer.name=ca,serviceMonitor.enabled=true');
-  t.has(issued.get('db-metrics'), { secretName: 'db-metrics-tls', uris: ['skerry://user/prometheus'] });
-  t.same(issued.get('db-metrics')?.usages, ['client auth']);
+  assertMatch(t, issued.get('db-metrics'), { secretName: 'db-metrics-tls', uris: ['skerry://user/prometheus'] });
+  t.strictSame(issued.get('db-metrics')?.usages, ['client auth']);
 });
 
 /** Starts a server as the first container of its pod number `index` would, with /config in `folder`. */
@@ -173,8 +175,11 @@ t.test('a member that lost its volume joins the other members, which start as be
   const folder = t.testdir();
   writeFileSync(join(folder, 'node'), `#!/bin/sh\nenv; exec ${process.execPath} "$@" --check`, { mode: 0o755 });
   const [first, second] = [1, 2].map((index) => startPod('placement', index, folder, 'placement.joined={2}'));
-  t.match(first, { status: 0, stdout: /^SKERRY_PLACEMENT_MEMBER_ID=1$/m });
-  t.match(second, { status: 0, stdout: /^SKERRY_PLACEMENT_JOIN=db-placement-1\.db-placement\.default\.svc:4000,/m });
+  assertMatch(t, first, { status: 0, stdout: /^SKERRY_PLACEMENT_MEMBER_ID=1$/m });
+  assertMatch(t, second, {
+    status: 0,
+    stdout: /^SKERRY_PLACEMENT_JOIN=db-placement-1\.db-placement\.default\.svc:4000,/m,
+  });
   t.match(second?.stdout, /^SKERRY_PLACEMENT_ADDRESS=db-placement-2\.db-placement\.default\.svc:4000$/m);
 });
 
@@ -188,7 +193,7 @@ t.test('a store ends its maintenance as soon as placement responds', { skip }, a
   writeFileSync(join(folder, 'sleep'), '#!/bin/sh', { mode: 0o755 });
   const lines = startPod('store', 0, folder, 'zones=false').stdout.trim().split('\n');
   const cancel = 'bin/skerry.js store drain db-store-0.db-store.default.svc:4100 --cancel --leaders-only';
-  t.same(lines.sort(), ['bin/skerry-store.js', cancel, cancel, cancel]);
+  t.strictSame(lines.sort(), ['bin/skerry-store.js', cancel, cancel, cancel]);
 });
 
 interface PodSpec {
@@ -210,14 +215,14 @@ function renderPod(component: string, settings: string): PodSpec | undefined {
 t.test('every pod is restricted, and has its own scheduling settings', { skip }, async (t) => {
   for (const name of components) {
     const pod = renderPod(name, everyPodSetting);
-    t.has(pod, {
+    assertMatch(t, pod, {
       securityContext: { runAsNonRoot: true, seccompProfile: { type: 'RuntimeDefault' } },
       imagePullSecrets: [{ name: 'registry' }],
       nodeSelector: { pool: name },
       tolerations: [{ key: name }],
     });
     for (const { securityContext } of [...(pod?.containers ?? []), ...(pod?.initContainers ?? [])]) {
-      t.same(securityContext, { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } }, name);
+      t.strictSame(securityContext, { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } }, name);
     }
   }
 });
@@ -227,10 +232,12 @@ t.test('the backup job writes to a persistent destination as its own user', { sk
   const pod = renderPod('backup', `${enabled},backup.existingClaim=nfs,backup.extraArgs={--parallel,1}`);
   const command = 'node bin/skerry.js backup create --to /backups --incremental --keep 14 --parallel 1';
   t.strictSame(pod?.containers[0]?.command, command.split(' '));
-  t.has(pod, {
+  assertMatch(t, pod, {
     volumes: [{ secret: { secretName: 'db-backup-tls' } }, { persistentVolumeClaim: { claimName: 'nfs' } }],
   });
-  t.same(specsOf<CertificateSpec>('Certificate', everyPodSetting).get('db-backup')?.uris, ['skerry://user/backup']);
+  t.strictSame(specsOf<CertificateSpec>('Certificate', everyPodSetting).get('db-backup')?.uris, [
+    'skerry://user/backup',
+  ]);
   t.throws(() => renderPod('backup', `${enabled},backup.to=/tmp`), /set backup.to to s3/);
   t.throws(() => renderPod('backup', `${enabled},backup.to=/tmp,backup.existingClaim=nfs`), /mounted at \/backups/);
   const ownSecrets = 'tls.secrets.placement=a,tls.secrets.store=b,backup.enabled=true,backup.existingClaim=nfs';
@@ -260,14 +267,14 @@ t.test(
       };
       return spawnSync(program, args, { env }).status === 0;
     };
-    t.same(
+    t.strictSame(
       [isReady('a', false), isReady('a', true), isReady('a', false), isReady('b', false)],
       [false, true, true, false],
     );
     await once(server.close(), 'close');
     t.notOk(isReady('a', true), 'the server must be listening');
     const unchecked = specsOf('StatefulSet', 'tls.insecure=true,waitForHealth=false').get('db-store');
-    t.has(unchecked, {
+    assertMatch(t, unchecked, {
       minReadySeconds: 30,
       template: { spec: { containers: [{ readinessProbe: { tcpSocket: { port: 9100 } } }] } },
     });
@@ -282,11 +289,15 @@ t.test('a pod with several stores drains, probes and monitors each of them', { s
   const { status, stdout } = startPod('store', 0, folder, 'store.processes=3,zones=false,store.redis=true');
   t.equal(status, 0);
   t.match(stdout, /^SKERRY_STORE_PROCESSES=3$/m);
-  t.same(stdout.match(/(?<=drain db-store-0\.db-store\.default\.svc:)\d+(?= --cancel)/g), ['4100', '4101', '4102']);
+  t.strictSame(stdout.match(/(?<=drain db-store-0\.db-store\.default\.svc:)\d+(?= --cancel)/g), [
+    '4100',
+    '4101',
+    '4102',
+  ]);
   const probe = renderPod('store', settings)?.containers[0]?.readinessProbe?.exec?.command;
-  t.same(probe?.slice(-3), ['9100', '9101', '9102']);
+  t.strictSame(probe?.slice(-3), ['9100', '9101', '9102']);
   const ports = ['metrics', 'metrics', 'metrics-1', 'metrics-2'].map((port) => ({ port }));
-  t.match(specsOf<MonitorSpec>('ServiceMonitor', settings).get('db')?.endpoints, ports);
+  assertMatch(t, specsOf<MonitorSpec>('ServiceMonitor', settings).get('db')?.endpoints, ports);
   t.match(JSON.stringify(specsOf('Service', settings).get('db-store')), '{"name":"metrics-2","port":9102}');
   t.throws(() => renderPod('store', 'tls.insecure=true,store.processes=auto'), /set store.processes to a whole/);
 });

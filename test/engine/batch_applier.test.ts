@@ -188,7 +188,7 @@ void t.test('deleting an already deleted range does not scan its tombstones', as
       return batch;
     };
     applier.writeWithRanges(deleted().packed);
-    t.same(rowsOf(db), []);
+    t.strictSame(rowsOf(db), []);
     const before = iterators;
     applier.writeWithRanges(deleted().packed);
     t.equal(iterators, before);

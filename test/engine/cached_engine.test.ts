@@ -5,6 +5,7 @@ import { CachedEngine } from '../../src/engine/cached_engine.js';
 import { type Engine, type EngineBatch, EngineError } from '../../src/engine/engine.js';
 import { cacheBytesMin, heldBytesMax, heldOperationsMax, heldOperationsMin } from '../../src/engine/limits.js';
 import { MemoryEngine } from '../../src/engine/memory/memory_engine.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import type { Fixture } from './contract_support.js';
 import { testEngineContract } from './engine_contract.js';
 
@@ -69,7 +70,7 @@ void t.test('a read that started before a write does not cache the stale value',
   batch.put(bytes('a'), Buffer.alloc(64 * 1024, 1));
   void engine.write(batch);
   await answer(100);
-  t.same(await read, [null]);
+  t.strictSame(await read, [null]);
   t.equal(now(engine, 'a'), undefined);
 });
 
@@ -94,24 +95,24 @@ void t.test('the cache serves nothing after the engine fails or is closed', asyn
   const engine = cached(inner);
   put(engine, 'a', '1');
   inner.failWrites();
-  await t.rejects(engine.sync(), EngineError);
+  await assertRejects(t, engine.sync(), EngineError);
   t.equal(now(engine, 'a'), undefined);
-  await t.rejects(engine.getMany([bytes('a')]), EngineError);
+  await assertRejects(t, engine.getMany([bytes('a')]), EngineError);
 
   const other = cached(new MemoryEngine());
   put(other, 'a', '1');
   await other.close();
   t.equal(now(other, 'a'), undefined);
-  await t.rejects(other.getMany([bytes('a')]), EngineError);
+  await assertRejects(t, other.getMany([bytes('a')]), EngineError);
 });
 
 void t.test('hits and misses are counted by value', async (t) => {
   const engine = cached(new MemoryEngine());
   put(engine, 'a', '1');
   await engine.getMany([bytes('a'), bytes('b')]);
-  t.match(engine.cacheStats, { hits: 1, misses: 1, entries: 2 });
+  assertMatch(t, engine.cacheStats, { hits: 1, misses: 1, entries: 2 });
   t.equal(now(engine, 'b'), null, 'that there is none is kept, too');
-  t.match(engine.cacheStats, { hits: 2, misses: 1 });
+  assertMatch(t, engine.cacheStats, { hits: 2, misses: 1 });
 });
 
 void t.test('an uncached write evicts the cached value of its key', async (t) => {
@@ -123,8 +124,8 @@ void t.test('an uncached write evicts the cached value of its key', async (t) =>
   batch.put(bytes('a'), bytes('2'));
   batch.put(bytes('c'), bytes('2'));
   void engine.write(batch);
-  t.same([now(engine, 'a'), now(engine, 'b'), now(engine, 'c')], [undefined, '1', undefined]);
-  t.same(await engine.getMany([bytes('a')]), [bytes('2')]);
+  t.strictSame([now(engine, 'a'), now(engine, 'b'), now(engine, 'c')], [undefined, '1', undefined]);
+  t.strictSame(await engine.getMany([bytes('a')]), [bytes('2')]);
   t.equal(now(engine, 'a'), '2', 'a read value is kept');
 });
 
@@ -284,7 +285,7 @@ void t.test('a read of other keys does not flush a held batch unless it has a ra
   const inner = new MemoryEngine();
   const engine = cached(inner);
   const { batch, asked } = holding(engine, 'a');
-  t.same(await engine.getMany([bytes('elsewhere'), bytes('a')]), [null, bytes('held')]);
+  t.strictSame(await engine.getMany([bytes('elsewhere'), bytes('a')]), [null, bytes('held')]);
   t.equal(asked(), 0);
   batch.deleteRange(bytes('x'), bytes('y'));
   engine.hold(batch, () => void engine.write(batch));
@@ -309,10 +310,10 @@ void t.test('a held batch is written at a size limit that grows while there are 
   const engine = cached(new MemoryEngine());
   const [min, max] = [heldOperationsMin, heldOperationsMax];
   const growing = Array.from({ length: 8 }, (_, i) => Math.min(2 ** i * min, max));
-  t.same(heldSizes(engine, 8, bytes('v')), growing);
-  t.same(heldSizes(engine, 1, Buffer.alloc(heldBytesMax / 8)), [8]);
+  t.strictSame(heldSizes(engine, 8, bytes('v')), growing);
+  t.strictSame(heldSizes(engine, 1, Buffer.alloc(heldBytesMax / 8)), [8]);
   await engine.getMany([bytes('elsewhere')]);
-  t.same(heldSizes(engine, 1, bytes('v')), [min]);
+  t.strictSame(heldSizes(engine, 1, bytes('v')), [min]);
 });
 
 void t.test('only one batch can be held at a time', (t) => {

@@ -72,7 +72,7 @@ for (const seed of [1, 2, 3]) {
       if (isLive !== model.map.has(text(range.start))) mismatches.push(`a get of ${text(range.start)}`);
       mostRanges = Math.max(mostRanges, deferred.current.length);
     }
-    t.same(mismatches.slice(0, 3), []);
+    t.strictSame(mismatches.slice(0, 3), []);
     t.equal(mostRanges, limits.rangesMax);
     while (deferred.current.length > 0) deferred.step();
     t.equal(stored.show([everything]), model.show([everything]), 'no deleted row and no marker is left');

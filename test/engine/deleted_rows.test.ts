@@ -116,18 +116,18 @@ for (const reverse of [false, true]) {
     const last = reverse ? 0 : count - 1;
     for (let i = 0; i < count; i++) if (i !== last) rows.delete(i);
     const [keys, most] = page(rows, reader, 1, reverse);
-    t.same(keys, [keyOf(last).toString()]);
+    t.strictSame(keys, [keyOf(last).toString()]);
     t.ok(most <= atOnceMax, `${most} at once`);
     const before = rows.passed;
-    t.same(page(rows, reader, 1, reverse)[0], keys);
+    t.strictSame(page(rows, reader, 1, reverse)[0], keys);
     t.equal(rows.passed, before, 'the second time none are passed');
 
     const middle = count / 2;
     rows.put(middle);
-    t.same(page(rows, reader, 1, reverse)[0], [keyOf(middle).toString()], 'a row that is written there is seen');
+    t.strictSame(page(rows, reader, 1, reverse)[0], [keyOf(middle).toString()], 'a row that is written there is seen');
     t.ok(rows.passed - before <= atOnceMax);
     rows.delete(middle);
-    t.same(page(rows, reader, 1, reverse)[0], keys);
+    t.strictSame(page(rows, reader, 1, reverse)[0], keys);
     t.ok(rows.passed - before <= 2 * atOnceMax, 'the surrounding spans are still known');
     t.end();
   });
@@ -158,7 +158,7 @@ t.test('a size count ignores deleted rows', (t) => {
   const rows = new TombstoneBinding(40_100);
   for (let i = 10; i < 40_010; i++) rows.delete(i);
   const { keys, next } = countSlice(readerOf(rows), everything.start, everything.end, 1);
-  t.same([keys, next], [100, null]);
+  t.strictSame([keys, next], [100, null]);
   t.end();
 });
 
@@ -181,7 +181,7 @@ t.test('a few repeatedly deleted rows leave no scan checkpoints or empty spans a
   t.ok(rows.stretches.checkpointCount > 10);
   const slice = reader.read({ ...everything, limit: 1_000, reverse: false });
   t.equal(slice.rows.length, 50);
-  t.same([slice.next, rows.stretches.count, rows.stretches.checkpointCount], [null, 0, 0]);
+  t.strictSame([slice.next, rows.stretches.count, rows.stretches.checkpointCount], [null, 0, 0]);
   t.end();
 });
 
@@ -224,7 +224,7 @@ t.test('scans miss no row under random writes and deletes, and the span count is
     const wanted: string[] = [];
     for (let i = start ?? 0; i < (end ?? 0); i++) if (rows.isAlive(i)) wanted.push(keyOf(i).toString());
     if (reverse) wanted.reverse();
-    if (found.join() !== wanted.join()) t.same(found, wanted, `step ${step}`);
+    if (found.join() !== wanted.join()) t.strictSame(found, wanted, `step ${step}`);
   }
   t.ok(rows.stretches.count > 0 && rows.stretches.count <= emptySpansMax);
   t.end();
@@ -260,7 +260,7 @@ t.test('a scan reads in batches again after a pause has made one batch slow', (t
   };
   const reader = new RangeReader(binding, {} as Database, rows.stretches, () => (counts.length < 3 ? 0 : 10));
   const { rows: found } = reader.read({ ...everything, limit: 1_000, reverse: false });
-  t.same(
+  t.strictSame(
     found.map(({ key }) => key),
     Array.from({ length: 1_000 }, (_, i) => keyOf(i)),
   );

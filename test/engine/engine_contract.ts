@@ -72,7 +72,7 @@ function testOrder(test: Define): void {
     const seen = (await Promise.all(answers)).map(([value]) => Number(value));
     const expected: number[] = [];
     for (let i = 0; i < 300; i++) expected.push(...(i % 7 === 0 ? [i, i] : [i]));
-    t.same(seen, expected);
+    t.strictSame(seen, expected);
   });
 
   test('operations of one batch take effect in their order', async (t, { engine }) => {
@@ -86,7 +86,7 @@ function testOrder(test: Define): void {
     t.equal(batch.count, 6);
     t.equal(batch.bytes, 9);
     await engine.write(batch);
-    t.same(await get(engine, 'a', 'b', 'c'), [null, '2', '']);
+    t.strictSame(await get(engine, 'a', 'b', 'c'), [null, '2', '']);
   });
 
   test('buffers may be changed once write() has returned', async (t, { engine }) => {
@@ -106,9 +106,9 @@ function testOrder(test: Define): void {
 
   test('an empty batch, an empty getMany and a repeated key are accepted', async (t, { engine }) => {
     await engine.write(engine.newBatch());
-    t.same(await engine.getMany([]), []);
+    t.strictSame(await engine.getMany([]), []);
     await put(engine, { a: '1' });
-    t.same(await get(engine, 'a', 'x', 'a'), ['1', null, '1']);
+    t.strictSame(await get(engine, 'a', 'x', 'a'), ['1', null, '1']);
   });
 
   test('a batch cannot be modified or written again after write()', async (t, { engine }) => {
@@ -143,8 +143,8 @@ function testOrder(test: Define): void {
     const refused = rejectsWith(t, engine.getMany(keys), 'tooLarge');
     const after = get(engine, 'small', 'none');
     await refused;
-    t.same(await before, ['1']);
-    t.same(await after, ['1', null]);
+    t.strictSame(await before, ['1']);
+    t.strictSame(await after, ['1', null]);
   });
 
   test('writes that have not settled count as backlog', async (t, { engine }) => {
@@ -194,9 +194,9 @@ function testScans(test: Define): void {
         mayExpire,
       ];
     };
-    t.same(await page(1, false), ['a:15', true, 'a\0', false]);
-    t.same(await page(2, true), ['c:18,b:20010', true, 'b', true]);
-    t.same(await page(3, false), ['a:15,b:20010,c:18', false, '', true]);
+    t.strictSame(await page(1, false), ['a:15', true, 'a\0', false]);
+    t.strictSame(await page(2, true), ['c:18,b:20010', true, 'b', true]);
+    t.strictSame(await page(3, false), ['a:15,b:20010,c:18', false, '', true]);
   });
 
   test('a page ends at its limit or once it holds maxBytes, and says whether more follows', async (t, { engine }) => {
@@ -212,20 +212,20 @@ function testScans(test: Define): void {
         const { rows, more } = await scan(source, options);
         return [keysOf({ rows, more }).join(''), more];
       };
-      t.same(await ask({ limit: 3 }), ['abc', true]);
-      t.same(await ask({ limit: 10 }), ['abcdefghij', false]);
-      t.same(await ask({ limit: 9 }), ['abcdefghi', true]);
-      if (!view) t.same(await ask({ limit: 2, reverse: true }), ['ji', true]);
-      t.same(await ask({ limit: 2, start: bytes('i') }), ['ij', false]);
-      t.same(await ask({ maxBytes: 1 }), ['a', true], 'at least one row');
-      t.same(await ask({ maxBytes: 6 }), ['ab', true]);
-      t.same(await ask({ maxBytes: 7 }), ['abc', true]);
-      t.same(await ask({ maxBytes: 6, end: bytes('c') }), ['ab', false]);
-      t.same(await ask({ maxBytes: 3, valueBytesMax: 0 }), ['abc', true]);
-      t.same(await ask({ maxBytes: 30 }), ['abcdefghij', false]);
+      t.strictSame(await ask({ limit: 3 }), ['abc', true]);
+      t.strictSame(await ask({ limit: 10 }), ['abcdefghij', false]);
+      t.strictSame(await ask({ limit: 9 }), ['abcdefghi', true]);
+      if (!view) t.strictSame(await ask({ limit: 2, reverse: true }), ['ji', true]);
+      t.strictSame(await ask({ limit: 2, start: bytes('i') }), ['ij', false]);
+      t.strictSame(await ask({ maxBytes: 1 }), ['a', true], 'at least one row');
+      t.strictSame(await ask({ maxBytes: 6 }), ['ab', true]);
+      t.strictSame(await ask({ maxBytes: 7 }), ['abc', true]);
+      t.strictSame(await ask({ maxBytes: 6, end: bytes('c') }), ['ab', false]);
+      t.strictSame(await ask({ maxBytes: 3, valueBytesMax: 0 }), ['abc', true]);
+      t.strictSame(await ask({ maxBytes: 30 }), ['abcdefghij', false]);
       await open?.close();
     }
-    t.same(await page({ limit: 1, start: bytes('z') }), ['', false]);
+    t.strictSame(await page({ limit: 1, start: bytes('z') }), ['', false]);
   });
 
   test('a scan can return only keys or truncated values', async (t, { engine }) => {
@@ -234,9 +234,9 @@ function testScans(test: Define): void {
     for (const source of [engine, view]) {
       const values = async (valueBytesMax: number): Promise<string[]> =>
         (await scan(source, { valueBytesMax })).rows.map(({ value }) => value.toString());
-      t.same(await values(0), ['', '']);
-      t.same(await values(2), ['1', '12']);
-      t.same(await values(3), ['1', '123']);
+      t.strictSame(await values(0), ['', '']);
+      t.strictSame(await values(2), ['1', '12']);
+      t.strictSame(await values(3), ['1', '123']);
     }
     await view.close();
   });
@@ -247,7 +247,7 @@ function testScans(test: Define): void {
     for (const key of ['a', 'b', 'c']) batch.put(bytes(key), value);
     await engine.write(batch);
     const page = await engine.scan(all({ valueBytesMax: 1 }));
-    t.same([keysOf(page).join(''), page.more], ['ab', true]);
+    t.strictSame([keysOf(page).join(''), page.more], ['ab', true]);
   });
 
   test('a scan rejects invalid options', (t, { engine }) => {
@@ -263,12 +263,12 @@ function testScans(test: Define): void {
     for (let i = 0; i < count; i++) batch.put(bytes(`k${String(i).padStart(9, '0')}`), Buffer.alloc(90));
     await engine.write(batch);
     const [low, high] = [bytes('k000000100'), bytes('k000000200')];
-    t.same(await engine.approximateSize(low, high), { bytes: 10_000, keys: 100, complete: true });
-    t.same(await engine.approximateSize(bytes('z'), none), { bytes: 0, keys: 0, complete: true });
-    t.same(await engine.approximateSize(high, low), { bytes: 0, keys: 0, complete: true });
+    t.strictSame(await engine.approximateSize(low, high), { bytes: 10_000, keys: 100, complete: true });
+    t.strictSame(await engine.approximateSize(bytes('z'), none), { bytes: 0, keys: 0, complete: true });
+    t.strictSame(await engine.approximateSize(high, low), { bytes: 0, keys: 0, complete: true });
     let size = await engine.approximateSize(none, none);
     for (let i = 0; i < 8; i++) size = await engine.approximateSize(none, none);
-    t.same(size, { bytes: count * 100, keys: count, complete: true });
+    t.strictSame(size, { bytes: count * 100, keys: count, complete: true });
     t.ok((await engine.diskBytes()) > 0);
   });
 }
@@ -295,8 +295,8 @@ function testRanges(test: Define): void {
       const written = engine.write(batch);
       const page = scan(engine);
       await written;
-      t.same(keysOf(await page), ['key000001b', numbered(count + 1), 'kez']);
-      t.same(await get(engine, numbered(1), numbered(count)), [null, null]);
+      t.strictSame(keysOf(await page), ['key000001b', numbered(count + 1), 'kez']);
+      t.strictSame(await get(engine, numbered(1), numbered(count)), [null, null]);
     });
   }
 
@@ -322,7 +322,7 @@ function testRanges(test: Define): void {
       batch.put(Buffer.alloc(8192, 0xff), none);
       batch.deleteRange(none, none);
       await engine.write(batch);
-      t.same(await scan(engine), { rows: [], more: false });
+      t.strictSame(await scan(engine), { rows: [], more: false });
     }
   });
 }
@@ -354,7 +354,7 @@ function testViews(test: Define): void {
     const view = await engine.openView();
     const bounds = [0, 1, 999, 2_500, 5_000, 6_000].map((i) => bytes(numbered(i)));
     const pages = await Promise.all(bounds.slice(1).map((end, i) => view.scan(all({ start: bounds[i] ?? none, end }))));
-    t.same(
+    t.strictSame(
       pages.flatMap(keysOf),
       Array.from({ length: 6_000 }, (_, i) => numbered(i)),
     );
@@ -368,7 +368,7 @@ function testViews(test: Define): void {
     let start: Buffer = none;
     for (let first = 0; first < 90; first += 10) {
       const page = await view.scan(all({ start, limit: 10 }));
-      t.same(
+      t.strictSame(
         keysOf(page),
         Array.from({ length: 10 }, (_, i) => numbered(first + i)),
       );
@@ -383,7 +383,7 @@ function testViews(test: Define): void {
     await rejectsWith(t, engine.openView(), 'tooManyViews');
     await views[0]?.close();
     const again = await engine.openView();
-    t.same(await again.scan(all()), { rows: [], more: false });
+    t.strictSame(await again.scan(all()), { rows: [], more: false });
     await Promise.all([again, ...views].map((view) => view.close()));
   });
 }
@@ -398,7 +398,7 @@ function testLifetime(test: Define): void {
     t.equal((await again.scan(all())).rows.length, 20);
     await put(again, { later: '1' });
     await again.sync();
-    t.same(await get(again, 'later'), ['1']);
+    t.strictSame(await get(again, 'later'), ['1']);
   });
 
   test(closingTest, async (t, f) => {
@@ -413,7 +413,7 @@ function testLifetime(test: Define): void {
     await view.close();
     await closing;
     await engine.close();
-    t.same((await Promise.all(answers))[2], ['1']);
+    t.strictSame((await Promise.all(answers))[2], ['1']);
   });
 }
 
@@ -437,7 +437,7 @@ function testModel(test: Define): void {
       page.rows.map((row) => [row.key.toString('latin1'), row.value.toString('latin1')]);
     const checks: Promise<void>[] = [];
     const expect = async (page: Promise<RangePage>, rows: [string, string][], what: string): Promise<void> => {
-      if (JSON.stringify(flat(await page)) !== JSON.stringify(rows)) t.same(flat(await page), rows, what);
+      if (JSON.stringify(flat(await page)) !== JSON.stringify(rows)) t.strictSame(flat(await page), rows, what);
     };
     let view = { rows: new Map<string, string>(), source: await engine.openView() };
     for (let step = 0; step < 3_000; step++) {
@@ -458,7 +458,7 @@ function testModel(test: Define): void {
         const values = keys.map((k) => model.get(k) ?? null);
         checks.push(
           get(engine, ...keys).then((found) => {
-            if (found.join() !== values.join()) t.same(found, values, `getMany at step ${step}`);
+            if (found.join() !== values.join()) t.strictSame(found, values, `getMany at step ${step}`);
           }),
         );
       } else if (kind < 0.97) {
@@ -484,7 +484,7 @@ function testModel(test: Define): void {
       more = page.more;
       start = bytes(`${rows.at(-1)?.[0] ?? ''}\0`);
     }
-    t.same(rows, [...model].sort(), 'the end state');
+    t.strictSame(rows, [...model].sort(), 'the end state');
     await view.source.close();
   });
 }

@@ -29,7 +29,7 @@ void t.test('a crash keeps the synced batches and a random prefix of the rest', 
     for (let n = 5; n < 10; n++) await put(engine, n);
     kept.add(await read(engine.crash(() => i / 40)));
   }
-  t.same([...kept], [4, 5, 6, 7, 8, 9]);
+  t.strictSame([...kept], [4, 5, 6, 7, 8, 9]);
 });
 
 void t.test('a crashed engine settles no promises and does not affect its successor', async (t) => {
@@ -61,7 +61,7 @@ void t.test('a sync that has not settled when the power fails may be lost', asyn
     reverse: false,
   });
   for (const run of waiting) run();
-  t.same((await page).rows, []);
+  t.strictSame((await page).rows, []);
 });
 
 void t.test('a sync covers the writes before it and not those after it', async (t) => {

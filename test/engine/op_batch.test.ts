@@ -38,8 +38,8 @@ void t.test('visiting a batch in key order gives the same rows, even when slabs 
         const { batch, model } = must(open[at], 'a batch');
         const all = left((each) => visitAll(batch.packed, each));
         const newest = left((each) => visitNewest(batch.packed, each));
-        t.same([...all.rows].sort(), [...model].sort());
-        t.same([...newest.rows].sort(), [...model].sort());
+        t.strictSame([...all.rows].sort(), [...model].sort());
+        t.strictSame([...newest.rows].sort(), [...model].sort());
         t.ok(newest.count <= all.count);
         batch.release();
         open[at] = { batch: new OpBatch(slabs), model: new Map() };
@@ -65,7 +65,7 @@ void t.test('visiting a batch in key order gives the same rows, even when slabs 
 void t.test('visitNewest() skips the overwritten puts of a key', (t) => {
   const batch = new OpBatch(new RowSlabs(1024, false));
   for (let i = 0; i < 100; i++) batch.put(Buffer.from('shard-one-key'), Buffer.from(String(i)));
-  t.same(
+  t.strictSame(
     left((each) => visitNewest(batch.packed, each)),
     { rows: new Map([['shard-one-key', '99']]), count: 1 },
   );

@@ -105,8 +105,8 @@ void t.test('a loader adds its prefix to each key and validates the key’s rang
     return found;
   };
   const row = (key: string): Row => ({ key: Buffer.from(key), value: Buffer.from('value') });
-  t.same(load(row('b')), [['p/b', 'value']]);
-  t.same(load(row('cc')), [['p/cc', 'value']]);
+  t.strictSame(load(row('b')), [['p/b', 'value']]);
+  t.strictSame(load(row('cc')), [['p/cc', 'value']]);
   for (const key of ['a', 'd']) t.throws(() => load(row(key)), /outside of its range/);
   t.throws(() => load(row('cc'), 1), /outside of its range/);
   t.end();

@@ -52,7 +52,7 @@ export function testPacking(test: Define): void {
 
   test('a read issued after a chunk sees its rows, and an earlier read does not', async (t, f) => {
     await put(f.engine, { 'a/k': 'new', 'b/k': 'old' });
-    t.same(await get(f.engine, 'b/k', 'b/none'), ['old', null]);
+    t.strictSame(await get(f.engine, 'b/k', 'b/none'), ['old', null]);
     const view = await f.engine.openView();
     const [chunk, end] = await packedAll(view, { limit: 10, maxBytes: 1 << 20, chunkBytes: 1 << 20 });
     await view.close();
@@ -60,11 +60,11 @@ export function testPacking(test: Define): void {
     const before = get(f.engine, 'b/k');
     void loader.write(must(chunk, 'a chunk'));
     const after = get(f.engine, 'b/k');
-    t.same(await before, ['old']);
-    t.same(await after, ['new']);
+    t.strictSame(await before, ['old']);
+    t.strictSame(await after, ['new']);
     await loader.write(must(end, 'the end'));
     t.equal(await loader.finish(), 1);
-    t.same(await get(f.engine, 'b/k'), ['new']);
+    t.strictSame(await get(f.engine, 'b/k'), ['new']);
   });
 
   test('malformed bytes close their loader with a non-fatal corruption error', async (t, f) => {
@@ -74,7 +74,7 @@ export function testPacking(test: Define): void {
     const early = await f.engine.openLoader([target]);
     await rejectsWith(t, early.finish(), 'corruption');
     await put(f.engine, { a: '1' });
-    t.same(await get(f.engine, 'a'), ['1']);
+    t.strictSame(await get(f.engine, 'a'), ['1']);
   });
 
   test('a range can be deleted after loading a chunk that is malformed after its first row', async (t, f) => {
@@ -88,7 +88,7 @@ export function testPacking(test: Define): void {
     const batch = f.engine.newBatch();
     batch.deleteRange(target.start, target.end);
     await f.engine.write(batch);
-    t.same(await get(f.engine, 'a/k', 'b/k'), ['v', null]);
+    t.strictSame(await get(f.engine, 'a/k', 'b/k'), ['v', null]);
   });
 
   test('above openLoadersMax, a loader is rejected until another is finished or closed', async (t, f) => {

@@ -32,5 +32,5 @@ t.test('the record of lost rows, and its name, are synced before the new databas
     syncBuiltinESMExports();
   });
   await rebuildIfCorrupt(binding, path, (at) => openDatabase(binding, { path: at }));
-  t.same(events.slice(0, 3), ['sync LOST', 'sync engine.new', 'rename engine']);
+  t.strictSame(events.slice(0, 3), ['sync LOST', 'sync engine.new', 'rename engine']);
 });

@@ -5,6 +5,7 @@ import t from 'tap';
 import type { Engine, EngineView } from '../../src/engine/engine.js';
 import { loadDevBinding, openRocksdbDevEngine } from '../../src/engine/dev/rocksdb_dev_engine.js';
 import { openViewsMax } from '../../src/engine/limits.js';
+import { assertRejects } from '../support/assertions.js';
 import { rejectsWith } from './contract_support.js';
 import { testEngineContract } from './engine_contract.js';
 
@@ -22,7 +23,7 @@ function open(limits: { readBacklogMax?: number } = {}): Promise<Engine> {
 }
 
 t.test('the development engine reports what to do if its package cannot be loaded', async (t) => {
-  await t.rejects(loadDevBinding('rocksdb-that-is-not-there'), {
+  await assertRejects(t, loadDevBinding('rocksdb-that-is-not-there'), {
     name: 'EngineError',
     code: 'unsupported',
     message:
@@ -64,7 +65,7 @@ if (missing !== null) {
   });
   t.test('a second engine in the same directory is rejected', async (t) => {
     engine ??= await open();
-    await t.rejects(open(), { name: 'EngineError', code: 'locked' });
+    await assertRejects(t, open(), { name: 'EngineError', code: 'locked' });
   });
   t.test('a view can be closed while the read backlog is full', async (t) => {
     await engine?.close();

@@ -48,7 +48,7 @@ testOnDisk('after a full disk the engine stays failed although space is freed', 
   await exited(child);
   t.equal(child.exitCode, 0);
   const { acknowledged, ...rest } = reports[0] as { acknowledged: number };
-  t.same(rest, { failure: 'io, read behind it: io', later: ['io', 'io', 'io', 'io'], fatals: 1 });
+  t.strictSame(rest, { failure: 'io, read behind it: io', later: ['io', 'io', 'io', 'io'], fatals: 1 });
   t.ok(acknowledged > 10, `${acknowledged} batches were acknowledged`);
   const engine = await open(path);
   const keys = Array.from({ length: acknowledged }, (_, n) => Buffer.from(`n${String(n).padStart(6, '0')}`));
@@ -72,7 +72,7 @@ testOnDisk('a power cut keeps every synced batch, and batches with ranges whole'
     const engine = await open(path);
     const [first = 0, last, ...rows] = await numbersAt(engine, 'first', 'last', 'row0', 'row999');
     t.ok(first >= synced, `batch ${first} is there, ${synced} was synced`);
-    t.same([last, ...rows], [first, first - (first % 5), first - (first % 5)]);
+    t.strictSame([last, ...rows], [first, first - (first % 5), first - (first % 5)]);
     await engine.close();
   }
 });

@@ -63,7 +63,7 @@ void t.test('gets, scans, views and restarts see large ranges deleted, and later
       written,
     ]);
     const after = shown();
-    t.same(
+    t.strictSame(
       values.map((value) => value?.toString() ?? null),
       sample.map((i) => model[i]),
     );

@@ -42,7 +42,7 @@ void t.test('above the write backlog limit, the engine fails permanently', async
     const error: unknown = await put(engine, 'c', 4_000).catch((reason: unknown) => reason);
     t.equal(codeOf(error), 'stalled');
     await Promise.all(fits);
-    t.same(fatals.map(codeOf), ['stalled']);
+    t.strictSame(fatals.map(codeOf), ['stalled']);
     t.equal(await put(engine, 'd', 1).catch(codeOf), 'stalled');
     t.equal(await engine.getMany([]).catch(codeOf), 'stalled');
     t.equal(fatals.length, 1);
@@ -57,8 +57,8 @@ void t.test('pending calls are rejected if the storage thread dies after the eng
     const worker = posted()[0]?.receiver as Worker;
     const asked = [put(engine, 'b', 4_000), put(engine, 'c', 8_000)].map((write) => write.catch(codeOf));
     await worker.terminate();
-    t.same(await Promise.all(asked), ['died', 'stalled']);
-    t.same(fatals.map(codeOf), ['stalled']);
+    t.strictSame(await Promise.all(asked), ['died', 'stalled']);
+    t.strictSame(fatals.map(codeOf), ['stalled']);
   });
 });
 
@@ -70,7 +70,7 @@ void t.test('above the read backlog limit, a read fails as busy and later reads 
     t.equal(await engine.getMany(key).catch(codeOf), 'busy');
     t.equal((await Promise.all(served)).length, 3);
     t.equal((await engine.getMany(key))[0]?.length, 1);
-    t.same(fatals, []);
+    t.strictSame(fatals, []);
   });
 });
 
@@ -85,7 +85,7 @@ void t.test('requests that exceed one message are sent in order in later message
     }
     await Promise.all(writes);
     const lengths = (await Promise.all(reads)).map((values) => values.map((value) => value?.length ?? null));
-    t.same(
+    t.strictSame(
       lengths,
       Array.from({ length: parts }, (_, i) => [Math.floor(messageBytesMax / 3 + i), null]),
     );
@@ -111,7 +111,7 @@ void t.test('a scan over many tombstones yields to other requests and finds the 
     const scans = [scan(false), scan(false)];
     await engine.getMany([Buffer.from('jobs')]).then(() => settled.push('read'));
     await Promise.all(scans);
-    t.same(settled, ['read', 'jobs', 'jobs']);
+    t.strictSame(settled, ['read', 'jobs', 'jobs']);
     await scan(true);
     t.equal(settled.at(-1), 'jobs');
   });

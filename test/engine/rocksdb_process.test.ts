@@ -10,6 +10,7 @@ import { type Engine, EngineError, isCorruptionError, type RangePage } from '../
 import { engineKeyBytesMax } from '../../src/engine/limits.js';
 import { forgetLostRows, readLostRows, markCorrupt, rebuildIfCorrupt } from '../../src/engine/rocksdb/rebuild.js';
 import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
+import { assertMatch } from '../support/assertions.js';
 import { exited, linesOf, start } from './child_support.js';
 import { loadTestedBinding, testedBinding } from './tested_binding.js';
 
@@ -64,7 +65,11 @@ void t.test('after kill -9, the engine opens with all synced batches and no part
       const values = new Set(rows.rows.map((row) => row.value.toString()));
       const written = last - (last % 5);
       t.equal(rows.rows.length, written === 0 ? 0 : 1_500);
-      t.same([...values], written === 0 ? [] : [String(written)], 'the rows are those of the last batch with ranges');
+      t.strictSame(
+        [...values],
+        written === 0 ? [] : [String(written)],
+        'the rows are those of the last batch with ranges',
+      );
       await engine.close();
     }
   });
@@ -79,7 +84,7 @@ void t.test('a failed disk write is latched, and nothing is acknowledged after i
     await exited(child);
     t.equal(child.exitCode, 0);
     const { acknowledged, ...rest } = reports[0] as { acknowledged: number };
-    t.same(rest, { failure: 'io, read behind it: io', later: ['io', 'io', 'io', 'io'], fatals: 1 });
+    t.strictSame(rest, { failure: 'io, read behind it: io', later: ['io', 'io', 'io', 'io'], fatals: 1 });
     const engine = await open(path);
     const [value] = await engine.getMany([Buffer.from('count')]);
     t.ok(acknowledged > 10 && Number(value?.toString()) >= acknowledged, 'acknowledged batches are there');
@@ -94,7 +99,7 @@ void t.test('opening an open directory fails as locked, in the same process and 
     const child = start('open', path);
     const lines: unknown[] = [];
     for await (const line of linesOf(child)) lines.push(line);
-    t.same(lines, ['locked']);
+    t.strictSame(lines, ['locked']);
     await engine.close();
     await (await open(path)).close();
   });
@@ -145,7 +150,7 @@ void t.test('a corrupt table file fails the affected reads, and a restart salvag
     forgetLostRows(path);
     await (await open(path)).close();
     t.equal(readLostRows(path), null);
-    t.same(readdirSync(join(path, '..')), [basename(path)], 'nothing is left beside it');
+    t.strictSame(readdirSync(join(path, '..')), [basename(path)], 'nothing is left beside it');
   });
 });
 
@@ -189,11 +194,11 @@ for (const valueBytes of [1_000, 5_000]) {
             () => null,
             (reason: unknown) => reason,
           );
-        t.match(failure, { code: 'corruption', fatal: true });
+        assertMatch(t, failure, { code: 'corruption', fatal: true });
       }
       await engine.close();
       engine = await open(path);
-      t.same(
+      t.strictSame(
         (await engine.scan(everything)).rows.map((row) => row.key.toString()),
         ['other'],
       );
@@ -212,23 +217,23 @@ void t.test('the longest keys work in gets, as both bounds of a range, and in vi
     for (const key of keys) batch.put(key, Buffer.from(String(key.length)));
     await engine.write(batch);
     const read = async (wanted: Buffer[]): Promise<number[]> => (await engine.getMany(wanted)).map(Number);
-    t.same(await read(keys), lengths);
-    t.same(await read([end]), [end.length]);
-    t.same(await read(Array<Buffer>(100).fill(must(keys[1], 'a key'))), Array<number>(100).fill(4_096));
+    t.strictSame(await read(keys), lengths);
+    t.strictSame(await read([end]), [end.length]);
+    t.strictSame(await read(Array<Buffer>(100).fill(must(keys[1], 'a key'))), Array<number>(100).fill(4_096));
     const lengthsOf = ({ rows }: RangePage): number[] => rows.map(({ key }) => key.length);
     for (const reverse of [false, true]) {
-      t.same(lengthsOf(await engine.scan({ ...everything, start, end, reverse })), [start.length]);
-      t.same(lengthsOf(await engine.scan({ ...everything, start: end, reverse })), [end.length]);
+      t.strictSame(lengthsOf(await engine.scan({ ...everything, start, end, reverse })), [start.length]);
+      t.strictSame(lengthsOf(await engine.scan({ ...everything, start: end, reverse })), [end.length]);
     }
     const view = await engine.openView();
     const deletion = engine.newBatch();
     deletion.deleteRange(start, end);
     await engine.write(deletion);
-    t.same(
+    t.strictSame(
       lengthsOf(await engine.scan(everything)),
       lengths.filter((n) => n !== start.length),
     );
-    t.same(lengthsOf(await view.scan({ ...everything, start })), [start.length, end.length]);
+    t.strictSame(lengthsOf(await view.scan({ ...everything, start })), [start.length, end.length]);
     await view.close();
     await engine.close();
   });
@@ -301,7 +306,7 @@ void t.test('opening a database with a corrupt file fails with a corruption erro
     writeFileSync(join(path, table), content);
     const error = await openError(path);
     t.equal(error.code, 'corruption');
-    t.match(error.message, path);
+    assertMatch(t, error.message, path);
   });
 });
 

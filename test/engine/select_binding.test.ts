@@ -31,11 +31,11 @@ async function select(settings: object, recorded?: BindingName, database?: strin
 
 void t.test('a new directory records the first binding that loads, once', async (t) => {
   const { name } = await loadBinding();
-  t.same(await select({}), { selected: name, records: [name] });
-  t.same(await select({ kind: 'any' }), { selected: name, records: [name] });
-  t.same(await select({ binding: name }), { selected: name, records: [name] });
-  t.same(await select({}, name, 'engine'), { selected: name, records: [] });
-  t.same(await select({ kind: 'rocksdb-dev' }), { selected: null, records: [] });
+  t.strictSame(await select({}), { selected: name, records: [name] });
+  t.strictSame(await select({ kind: 'any' }), { selected: name, records: [name] });
+  t.strictSame(await select({ binding: name }), { selected: name, records: [name] });
+  t.strictSame(await select({}, name, 'engine'), { selected: name, records: [] });
+  t.strictSame(await select({ kind: 'rocksdb-dev' }), { selected: null, records: [] });
 });
 
 void t.test('no setting changes the binding of a directory', async (t) => {

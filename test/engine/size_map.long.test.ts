@@ -90,13 +90,13 @@ void t.test('each estimate counts one slice, and a counted range without writes 
     t.ok(rows.counted - before <= sliceRows + 1);
     t.equal(complete, i === 9);
   }
-  t.same(
+  t.strictSame(
     answers,
     Array.from({ length: 10 }, (_, i) => (i + 1) * 400),
     'a lower bound until all is seen',
   );
   const { counted } = rows;
-  t.same(rows.ask(), { keys: 4_000, bytes: 400_000, complete: true });
+  t.strictSame(rows.ask(), { keys: 4_000, bytes: 400_000, complete: true });
   t.equal(rows.counted, counted);
   t.end();
 });
@@ -108,7 +108,7 @@ void t.test('overlapping ranges share their counts', (t) => {
   near(t, rows.ask(key(1_000), key(3_000)).keys, 2_000);
   t.ok(rows.counted - counted <= 2 * sliceRows + 2, 'only the cut buckets are counted again');
   rows.settle(key(1_000), key(3_000));
-  t.same(rows.ask(key(1_000), key(3_000)), { keys: 2_000, bytes: 200_000, complete: true });
+  t.strictSame(rows.ask(key(1_000), key(3_000)), { keys: 2_000, bytes: 200_000, complete: true });
   t.end();
 });
 
@@ -177,10 +177,10 @@ void t.test('estimates reflect point deletes and range deletes', (t) => {
   rows.deleteRange(key(8_000), key(16_000));
   near(t, rows.ask().keys, 4_000);
   const { counted } = rows;
-  t.same(rows.ask(key(8_000), key(16_000)), { keys: 0, bytes: 0, complete: true });
+  t.strictSame(rows.ask(key(8_000), key(16_000)), { keys: 0, bytes: 0, complete: true });
   t.equal(rows.counted, counted, 'a deleted range is known to be empty');
   rows.deleteRange('', '');
-  t.same(rows.ask(), { keys: 0, bytes: 0, complete: true });
+  t.strictSame(rows.ask(), { keys: 0, bytes: 0, complete: true });
   t.equal(rows.sizes.bucketCount, 1);
   t.end();
 });
@@ -207,7 +207,7 @@ void t.test('an emptied small range is estimated as empty, whichever writes were
     if (ask() !== 0) wrong.push(`seed ${seed}: ${ask()} keys`);
     t.equal(rows.counted, counted, 'it is not counted any more');
   }
-  t.same(wrong, []);
+  t.strictSame(wrong, []);
   t.end();
 });
 

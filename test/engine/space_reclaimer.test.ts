@@ -116,7 +116,7 @@ t.test('when space is scarce, a delete forces flushes until level 0 is compacted
   t.equal(db.reclaim(true), 0, 'nothing was deleted');
   db.deletes = 1;
   t.equal(db.reclaim(false), 0, 'it is not scarce');
-  t.same([db.reclaim(true), db.reclaim(true), db.reclaim(true)], [1, 1, 0]);
+  t.strictSame([db.reclaim(true), db.reclaim(true), db.reclaim(true)], [1, 1, 0]);
   t.end();
 });
 
@@ -124,7 +124,7 @@ t.test('large range deletes force a flush at a limited rate even if space is not
   const db = new CountingDatabase();
   t.equal(db.reclaim(false), 0);
   db.applier.largeRanges = 1;
-  t.same([db.reclaim(false), db.reclaim(false)], [1, 0]);
+  t.strictSame([db.reclaim(false), db.reclaim(false)], [1, 0]);
   db.applier.largeRanges = 5;
   const pushes = Array.from({ length: 2 * reclaimCooldownCalls }, () => db.reclaim(false));
   t.equal(

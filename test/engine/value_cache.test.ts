@@ -12,7 +12,7 @@ void t.test('a full cache evicts its oldest unread entries', (t) => {
   t.ok(cache.size > 50, 'and full');
   t.ok(cache.size < 300);
   t.equal(cache.get(bytes('key-0')), undefined);
-  t.same(cache.get(bytes('key-9999')), value);
+  t.strictSame(cache.get(bytes('key-9999')), value);
   t.end();
 });
 
@@ -26,8 +26,8 @@ void t.test('entries that are read survive while others are evicted', (t) => {
     if (i % 20 === 0) cache.get(bytes('hot'));
     if (i % 20 === 0) cache.get(bytes('warm'));
   }
-  t.same(cache.get(bytes('hot')), value);
-  t.same(cache.get(bytes('warm')), Buffer.from('warm'));
+  t.strictSame(cache.get(bytes('hot')), value);
+  t.strictSame(cache.get(bytes('warm')), Buffer.from('warm'));
   t.end();
 });
 
@@ -35,7 +35,7 @@ void t.test('a retained view is overwritten when its memory is reused', (t) => {
   const cache = new ValueCache(cacheBytesMin);
   cache.put(bytes('a'), value);
   const view = cache.get(bytes('a'));
-  t.same(view, value);
+  t.strictSame(view, value);
   for (let i = 0; i < 10_000; i++) cache.put(bytes(`key-${String(i)}`), Buffer.alloc(100, 9));
   t.not(view?.equals(value), true);
   t.end();
@@ -56,7 +56,7 @@ void t.test('above cachedRangesMax range deletes, only entries older than the ol
   t.equal(cache.get(bytes('before')), undefined, 'the entry is dropped although no tracked range contains it');
   cache.put(bytes('after'), value);
   for (let i = 0; i < cachedRangesMax; i++) cache.dropRange(bytes('x'), bytes('y'));
-  t.same(cache.get(bytes('after')), value);
+  t.strictSame(cache.get(bytes('after')), value);
   t.end();
 });
 
@@ -64,12 +64,12 @@ void t.test('a range delete invalidates only its own keys, and later writes are 
   const cache = new ValueCache(cacheBytesMin);
   for (const name of ['a', 'b', 'c', 'd']) cache.put(bytes(name), value);
   cache.dropRange(bytes('b'), bytes('d'));
-  t.same(cache.get(bytes('a')), value);
+  t.strictSame(cache.get(bytes('a')), value);
   t.equal(cache.get(bytes('b')), undefined);
   t.equal(cache.get(bytes('c')), undefined);
-  t.same(cache.get(bytes('d')), value);
+  t.strictSame(cache.get(bytes('d')), value);
   cache.put(bytes('b'), Buffer.from('new'));
-  t.same(cache.get(bytes('b')), Buffer.from('new'));
+  t.strictSame(cache.get(bytes('b')), Buffer.from('new'));
   cache.dropRange(bytes('c'), Buffer.alloc(0));
   t.equal(cache.get(bytes('d')), undefined, 'an empty end is the end of the data');
   t.end();

@@ -58,7 +58,7 @@ t.test('sessions: a session survives a server crash, and concurrent changes are 
     (await fetch(url, { headers: { cookie: own } })).text();
   servers[0]?.process.kill('SIGKILL');
   await Promise.all(['pear', 'plum', 'fig'].map((fruit) => get(`${two}/add/${fruit}`)));
-  t.same((await get(two)).trim().split(', ').sort(), ['apple', 'fig', 'pear', 'plum']);
+  t.strictSame((await get(two)).trim().split(', ').sort(), ['apple', 'fig', 'pear', 'plum']);
   t.equal(await get(`${two}/logout`), 'bye\n');
   t.equal(await get(two), '\n');
   t.equal(await get(two, `session=${'x'.repeat(43)}`), '\n');
@@ -80,7 +80,7 @@ t.test('one_job: another process takes over when the leader dies, and nothing is
   t.match(await next.line(/the total is/), /the total is 42$/);
   for (const other of others) {
     other.process.kill('SIGTERM');
-    t.same(await once(other.process, 'exit'), [0, null]);
+    t.strictSame(await once(other.process, 'exit'), [0, null]);
   }
 });
 
@@ -117,8 +117,8 @@ t.test('ordered_list: pages from the newest note to the oldest', async (t) => {
     found.push(...[...page.matchAll(/Z {2}(.*)$/gm)].map(([, title = '']) => title));
     path = /^older: (.*)$/m.exec(page)?.[1];
   }
-  t.same(found.length, 25);
-  t.same([...found].sort(), [...titles].sort());
+  t.strictSame(found.length, 25);
+  t.strictSame([...found].sort(), [...titles].sort());
 });
 
 /** Starts a load balancer that forwards each connection to the first reachable store. Returns its URL. */
@@ -159,7 +159,7 @@ t.test('redis_app: a Redis application keeps its sessions when its store is kill
       if (response.status === 200) return response.text();
     }
   });
-  t.same(await Promise.all(carts), ['apple\n', 'pear\n', 'plum\n']);
+  t.strictSame(await Promise.all(carts), ['apple\n', 'pear\n', 'plum\n']);
   t.equal(await (await get('/time')).text(), time, 'the cache, too');
   const statuses = await Promise.all(Array.from({ length: 201 }, async () => (await get('/time')).status));
   t.ok(statuses.includes(429), 'the limit includes the earlier requests');

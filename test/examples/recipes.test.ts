@@ -3,6 +3,7 @@ import { compileFunction } from 'node:vm';
 import t from 'tap';
 import { codecs, type Consumer, type Kv } from '../../src/client/index.js';
 import { SimWorld } from '../client/support/sim_world.js';
+import { assertMatch } from '../support/assertions.js';
 
 /** Runs the examples of docs/recipes.md, exactly as they are printed there. */
 
@@ -56,7 +57,7 @@ await world.test(t, 'a unique index has one owner per address, and frees the old
   const [id = -1] = owners;
   t.equal(owners.length, 1);
   await recipes.saveUser(kv, { id, email: 'a@example.com' });
-  t.match(await recipes.findUserByEmail(kv, 'a@example.com'), { id });
+  assertMatch(t, await recipes.findUserByEmail(kv, 'a@example.com'), { id });
   await recipes.saveUser(kv, { id, email: 'b@example.com' });
   t.equal(await recipes.findUserByEmail(kv, 'a@example.com'), null);
 });
@@ -66,21 +67,21 @@ await world.test(t, 'a secondary index follows its attribute, and can be read in
   await Promise.all([1, 2, 3, 4, 5].map((id) => save(id, 'open')));
   await Promise.all([save(2, 'paid'), save(2, 'sent')]);
   t.equal(await kv.count({ prefix: ['orderByStatus'] }), 5);
-  t.same(
+  t.strictSame(
     (await recipes.oldestOrders(kv, 'open', 2)).map(({ id }) => id),
     [1, 3],
   );
-  t.same(await recipes.oldestOrders(kv, 'lost', 2), []);
+  t.strictSame(await recipes.oldestOrders(kv, 'lost', 2), []);
   const { ids, cursor } = await recipes.newestOrderIds(kv, 'open', { limit: 2, cursor: null });
-  t.same(ids, [5, 4]);
+  t.strictSame(ids, [5, 4]);
   await save(6, 'open');
-  t.same(await recipes.newestOrderIds(kv, 'open', { limit: 2, cursor }), { ids: [3, 1], cursor: null });
+  t.strictSame(await recipes.newestOrderIds(kv, 'open', { limit: 2, cursor }), { ids: [3, 1], cursor: null });
 });
 
 await world.test(t, 'a repeated request is applied once, and gets the same response', async (t, kv) => {
   const responses = await Promise.all([1, 2, 3].map(() => recipes.deposit(kv, 'first', 'ada', 10)));
-  t.same(responses, Array(3).fill({ balance: 10 }));
-  t.same(await recipes.deposit(kv, 'second', 'ada', 5), { balance: 15 });
+  t.strictSame(responses, Array(3).fill({ balance: 10 }));
+  t.strictSame(await recipes.deposit(kv, 'second', 'ada', 5), { balance: 15 });
 });
 
 await world.test(t, 'the outbox sends a receipt for exactly the orders that have committed', async (t, kv) => {
@@ -90,7 +91,7 @@ await world.test(t, 'the outbox sends a receipt for exactly the orders that have
   const sent: number[] = [];
   recipes.sendReceipts(kv, { send: (order) => void sent.push(order - 100) });
   while ((await kv.queue('receipts').count()) > 0) await world.pass(100);
-  t.same(sent.sort(), placed);
+  t.strictSame(sent.sort(), placed);
 });
 
 await world.test(t, 'the rate limit starts again ten seconds after the first request', async (t, kv) => {
@@ -99,5 +100,5 @@ await world.test(t, 'the rate limit starts again ten seconds after the first req
     await world.pass(ms);
     allowed.push(await recipes.isAllowed(kv, 'ada', 1));
   }
-  t.same(allowed, [true, false, true]);
+  t.strictSame(allowed, [true, false, true]);
 });

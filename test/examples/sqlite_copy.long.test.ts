@@ -8,6 +8,7 @@ import { exitCodes } from '../../src/cli/command_errors.js';
 import { connect } from '../../src/client/index.js';
 import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { type Ended, runSkerry } from '../cli/support/run_skerry.js';
+import { assertMatch } from '../support/assertions.js';
 
 /** The history commands and examples/sqlite_copy.js, against real processes. */
 
@@ -33,12 +34,13 @@ await t.test('history is turned on from the command line, and kv changes prints 
   const set = await skerry('keyspace', 'history', 'set', 'default', '--retain', '1h30m');
   t.match(set.stdout.toString(), /HISTORY +on\nRETENTION +90m\n/);
   const initial = records(await skerry('kv', 'changes', '--prefix', 'note/', '--snapshot', '--limit', '1'));
-  t.match(initial, [{ type: 'set', key: 'note/old', value: '1', initial: true }, { type: 'cursor' }]);
+  assertMatch(t, initial, [{ type: 'set', key: 'note/old', value: '1', initial: true }, { type: 'cursor' }]);
   await kv.delete('note/old');
   await kv.deleteRange({ prefix: 'note/a' });
   const after = initial[1]?.['cursor'] ?? '';
   const later = records(await skerry('kv', 'changes', '--prefix', 'note/', '--after', after, '--limit', '2'));
-  t.match(
+  assertMatch(
+    t,
     later.filter(({ type }) => type !== 'cursor'),
     [
       { type: 'delete', key: 'note/old' },
@@ -59,7 +61,7 @@ await t.test('sqlite_copy applies each change exactly once, although it and a st
     const exited = once(child, 'exit');
     for await (const line of createInterface({ input: child.stdout })) if (Number.parseInt(line) >= changes()) break;
     child.kill('SIGKILL');
-    t.same(await exited, [null, 'SIGKILL']);
+    t.strictSame(await exited, [null, 'SIGKILL']);
   };
   let written = 50;
   await Promise.all(Array.from({ length: written }, (_, i) => kv.set(`order/${i}`, { amount: i })));
@@ -91,13 +93,18 @@ await t.test('sqlite_copy applies each change exactly once, although it and a st
   db.exec('PRAGMA locking_mode = EXCLUSIVE');
   const stored = [];
   for await (const { key, value } of kv.list({ prefix: 'order/' })) stored.push({ key, value: JSON.stringify(value) });
-  t.same(db.all('SELECT key, value FROM orders ORDER BY sort_key'), stored);
-  t.same(db.get('SELECT changes FROM progress'), { changes: written + 1 });
+  t.strictSame(db.all('SELECT key, value FROM orders ORDER BY sort_key'), stored);
+  t.strictSame(db.get('SELECT changes FROM progress'), { changes: written + 1 });
   db.close();
 });
 
 await t.test('history is turned off from the command line', async (t) => {
   await skerry('keyspace', 'history', 'off', 'default');
   const shown = await skerry('keyspace', 'history', 'show', 'default', '--output', 'json');
-  t.match(JSON.parse(shown.stdout.toString()), { state: 'off', retainMs: 0, availableSince: null, loggingShards: 0 });
+  assertMatch(t, JSON.parse(shown.stdout.toString()), {
+    state: 'off',
+    retainMs: 0,
+    availableSince: null,
+    loggingShards: 0,
+  });
 });

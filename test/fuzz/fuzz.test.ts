@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import type { SimMutant } from '../sim/mutants/mutants.js';
+import { assertMatch } from '../support/assertions.js';
 import { allDecoders } from './decoders.js';
 import { isRead } from './fuzzer.js';
 import { fuzzAll } from './rounds.js';
@@ -32,7 +33,7 @@ function fuzzWith(
 
 t.test('finds an injected bug that throws an unexpected error', async (t) => {
   const fault = { file: 'src/raft/confchange/conf_change.js', find: 'data.length < contextAt', replace: 'false' };
-  t.match(fuzzWith(fault, 'configuration change'), {
+  assertMatch(t, fuzzWith(fault, 'configuration change'), {
     status: 1,
     output: /FOUND.*RangeError.*\n[^]*input \(hex\): [0-9a-f]+/,
   });
@@ -41,12 +42,15 @@ t.test('finds an injected bug that throws an unexpected error', async (t) => {
 t.test('finds an injected bug that allocates memory from an unchecked length', async (t) => {
   const find = 'this.#neededBytes = neededBytes;';
   const fault = { file: 'src/transport/frames/frame_format.js', find, replace: `${find} Buffer.alloc(neededBytes);` };
-  t.match(fuzzWith(fault, 'frames'), { status: 1, output: /FOUND frames: TooLarge: allocates \d+ bytes/ });
+  assertMatch(t, fuzzWith(fault, 'frames'), { status: 1, output: /FOUND frames: TooLarge: allocates \d+ bytes/ });
 });
 
 t.test('finds an injected infinite loop', async (t) => {
   const find = 'at = bytes.indexOf(frameMagicBytes, at + 1);';
   const replace = 'at = bytes.indexOf(frameMagicBytes, at);';
   const fault = { file: 'src/raftlog/opening/log_scan.js', find, replace };
-  t.match(fuzzWith(fault, 'log segment'), { status: 1, output: /FOUND a decoder hangs\ninput \(hex\): [0-9a-f]+/ });
+  assertMatch(t, fuzzWith(fault, 'log segment'), {
+    status: 1,
+    output: /FOUND a decoder hangs\ninput \(hex\): [0-9a-f]+/,
+  });
 });

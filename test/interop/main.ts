@@ -8,6 +8,7 @@ import { connect } from '../../src/client/index.js';
 import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
+import { assertMatch } from '../support/assertions.js';
 import { hosts, users } from '../tls/support/unusual_names.js';
 
 /* `npm run interop` checks Skerry with Python and Go. It downloads and compiles their gRPC libraries. */
@@ -50,14 +51,14 @@ for (const language of ['Python', 'Go']) {
     t.teardown(() => cluster.stop());
     await cluster.createKeyspace('default');
     const create = ['keyspace', 'create', 'hashed', '--shards', '6', '--replicas', '1', '--timeout', '60000'];
-    t.has(await runSkerry(create, { env: cluster.environment }), { code: 0 });
+    assertMatch(t, await runSkerry(create, { env: cluster.environment }), { code: 0 });
     const keys = ['a', 'b', 'c', 'grüße', 'x{tag}y', 'x{}{y}', 'user/7'];
     for (const keyspace of ['default', 'hashed']) {
       const env = { ...process.env, ...cluster.environment, SKERRY_KEYSPACE: keyspace };
       const { stdout } = await run('sh', ['-ec', `${commands.at(-1) ?? ''} "$@"`, 'sh', ...keys], { cwd, env });
       const kv = await connect({ ...cluster.connection, keyspace, timeoutMs: 60_000 });
       const entries = await Promise.all(['greeting', ...keys].map((key) => kv.get(key))).finally(() => kv.close());
-      t.same(
+      t.strictSame(
         entries.map(({ value }) => value),
         entries.map(() => ({ from: language })),
         keyspace,

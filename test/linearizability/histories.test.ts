@@ -1,4 +1,5 @@
 import t from 'tap';
+import { assertMatch } from '../support/assertions.js';
 import { checkHistory } from './check_history.js';
 import type { Answer, Call, Operation } from './history.js';
 import { HistoryRecorder, operationsByKey } from './history.js';
@@ -93,7 +94,7 @@ void t.test('fixed non-linearizable histories are violations', async (t) => {
     const history = historyOf(lines);
     t.notOk(isLinearizable(history), `${name}: by definition`);
     const { verdict } = checkHistory(history);
-    t.match(verdict, { kind: 'violation', key: 'k', detail: /#\d+ client/ }, name);
+    assertMatch(t, verdict, { kind: 'violation', key: 'k', detail: /#\d+ client/ }, name);
   }
 });
 
@@ -121,18 +122,19 @@ void t.test('keys are checked independently, and the worst result is the verdict
   const one = historyOf([set('a', 0, 1), get('a', 2, 3)]);
   const other = historyOf([set('a', 0, 1), get('b', 2, 3)]).map((o) => ({ ...o, id: o.id + 10, key: 'other' }));
   const { verdict, keys, operations, keysByZones } = checkHistory([...one, ...other]);
-  t.match(verdict, { kind: 'violation', key: 'other' });
+  assertMatch(t, verdict, { kind: 'violation', key: 'other' });
   t.strictSame({ keys, operations, keysByZones }, { keys: 2, operations: 4, keysByZones: 2 });
 });
 
 void t.test('a search that exceeds its limit reports unknown unless the zone check decides', async (t) => {
   const overlapping = Array.from({ length: 8 }, (_, i) => set(`v${i}`, 0, 9));
   const hidden = historyOf([...overlapping, get('v3', 10, 11), del(12, 13)]);
-  t.match(checkHistory(hidden, 3).verdict, { kind: 'unknown', key: 'k', reason: /4 states/ });
-  t.match(checkHistory(hidden).verdict, { kind: 'ok' });
+  assertMatch(t, checkHistory(hidden, 3).verdict, { kind: 'unknown', key: 'k', reason: /4 states/ });
+  assertMatch(t, checkHistory(hidden).verdict, { kind: 'ok' });
   const plain = historyOf([...overlapping, get('v3', 10, 11)]);
-  t.match(checkHistory(plain, 3).verdict, { kind: 'ok' });
-  t.match(
+  assertMatch(t, checkHistory(plain, 3).verdict, { kind: 'ok' });
+  assertMatch(
+    t,
     checkHistory([...hidden, ...historyOf(bad['lost write'] ?? []).map((o) => ({ ...o, id: o.id + 99, key: 'z' }))], 3)
       .verdict,
     {

@@ -1,6 +1,7 @@
 import t from 'tap';
 import type { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
 import { transfersPerTickMax } from '../../src/multiraft/limits.js';
+import { assertMatch } from '../support/assertions.js';
 import { Cluster } from './cluster.js';
 
 const groups = [1, 2, 3, 4, 5, 6];
@@ -22,7 +23,7 @@ async function ledByFirst(options: Parameters<typeof Cluster.start>[0] = {}): Pr
   for (const groupId of groups) await cluster.addGroup(groupId, [1, 2, 3], 1);
   for (const groupId of groups) await cluster.waitForLeader(groupId);
   await cluster.clock.advance(1_000);
-  t.same(leaders(cluster), [1, 1, 1, 1, 1, 1]);
+  t.strictSame(leaders(cluster), [1, 1, 1, 1, 1, 1]);
   return cluster;
 }
 
@@ -39,11 +40,12 @@ t.test('a host with a stalled disk transfers its leaderships and does not campai
   t.equal(multiRaft.stats().diskStalled, false);
   t.equal(cluster.leaderHost(1), 1, 'not before the threshold');
   await cluster.clock.until(() => !leaders(cluster).includes(1), 'all leaderships are elsewhere', 1_500);
-  t.match(multiRaft.stats(), { diskStalled: true, diskStalls: 1, handovers: 6 });
+  assertMatch(t, multiRaft.stats(), { diskStalled: true, diskStalls: 1, handovers: 6 });
   t.equal(multiRaft.leaderCount, 0);
   t.ok(multiRaft.stats().syncAgeMs >= 2_000);
   const handedOverMs = cluster.clock.nowMs;
-  t.match(
+  assertMatch(
+    t,
     await cluster.clock.resolve(outcome),
     { status: 'undetermined' },
     'it cannot apply entries that are not on its disk',
@@ -84,8 +86,8 @@ t.test('a host that recovered from a stall campaigns again when there is no lead
 t.test('an idle disk does not count as stalled, however old its last sync is', async (t) => {
   const cluster = await ledByFirst();
   await cluster.clock.advance(600_000);
-  t.match(cluster.host(1).multiRaft.stats(), { diskStalls: 0, syncAgeMs: 0 });
-  t.same(leaders(cluster), [1, 1, 1, 1, 1, 1]);
+  assertMatch(t, cluster.host(1).multiRaft.stats(), { diskStalls: 0, syncAgeMs: 0 });
+  t.strictSame(leaders(cluster), [1, 1, 1, 1, 1, 1]);
   await cluster.close();
 });
 
@@ -99,11 +101,11 @@ t.test('a pause of the whole host does not count as a disk stall', async (t) => 
   const nowMs = runtime.nowMs.bind(runtime);
   runtime.nowMs = () => nowMs() + 60_000;
   await cluster.clock.advance(300);
-  t.match(multiRaft.stats(), { diskStalled: false });
+  assertMatch(t, multiRaft.stats(), { diskStalled: false });
   t.ok(multiRaft.stats().syncAgeMs <= 700);
   release();
   await cluster.clock.advance(300);
-  t.match(multiRaft.stats(), { diskStalls: 0, syncAgeMs: 0 });
+  assertMatch(t, multiRaft.stats(), { diskStalls: 0, syncAgeMs: 0 });
   await cluster.close();
 });
 
@@ -123,7 +125,7 @@ t.test('if transfers fail, followers ignore the stalled host and elect new leade
   void cluster.set(cluster.group(1, 1), 'a', '1');
   await cluster.clock.until(() => leaders(cluster).every((id) => id > 1), 'others lead', 8_000);
   t.ok(offers >= groups.length, 'it was tried');
-  t.same(await cluster.clock.resolve(cluster.read(cluster.leaderHost(1), 1, 'a')), '1');
+  t.strictSame(await cluster.clock.resolve(cluster.read(cluster.leaderHost(1), 1, 'a')), '1');
   release();
   await cluster.close();
 });
@@ -134,13 +136,13 @@ t.test('if all disks stall, leaders stay in place and resume when the disks reco
   const outcome = cluster.set(cluster.group(1, 1), 'a', '1');
   await cluster.clock.advance(5_000);
   for (const hostId of [1, 2, 3]) t.equal(cluster.host(hostId).multiRaft.stats().diskStalled, true);
-  t.same(leaders(cluster), [1, 1, 1, 1, 1, 1], 'there is no better leader');
+  t.strictSame(leaders(cluster), [1, 1, 1, 1, 1, 1], 'there is no better leader');
   for (const release of releases) release();
-  t.match(await cluster.clock.resolve(outcome), { status: 'applied' });
+  assertMatch(t, await cluster.clock.resolve(outcome), { status: 'applied' });
   await cluster.clock.advance(5_000);
   for (const groupId of groups) await cluster.waitForLeader(groupId);
   const next = await cluster.clock.resolve(cluster.set(cluster.leaderGroup(1), 'b', '2'));
-  t.match(next, { status: 'applied' });
+  assertMatch(t, next, { status: 'applied' });
   await cluster.close();
 });
 
@@ -149,7 +151,7 @@ t.test('the stall threshold is configurable', async (t) => {
   const release = holdSyncs(cluster.host(1).disk);
   void cluster.set(cluster.group(1, 1), 'a', '1');
   await cluster.clock.until(() => cluster.host(1).multiRaft.stats().diskStalled, 'it is stalled', 700);
-  t.match(cluster.host(1).multiRaft.stats(), { diskStalls: 1 });
+  assertMatch(t, cluster.host(1).multiRaft.stats(), { diskStalls: 1 });
   release();
   await cluster.close();
 });
@@ -166,8 +168,8 @@ t.test('a host with a full disk transfers its leaderships to hosts with space', 
     1_500,
   );
   const { handovers, diskStalls } = cluster.host(1).multiRaft.stats();
-  t.same({ handovers, diskStalls }, { handovers: groups.length, diskStalls: 0 });
-  t.match(await cluster.clock.resolve(cluster.set(cluster.group(3, 1), 'a', '1')), { status: 'applied' });
+  t.strictSame({ handovers, diskStalls }, { handovers: groups.length, diskStalls: 0 });
+  assertMatch(t, await cluster.clock.resolve(cluster.set(cluster.group(3, 1), 'a', '1')), { status: 'applied' });
   await cluster.close();
 });
 
@@ -178,7 +180,7 @@ t.test('if all disks are full, leaders stay in place and failover still works', 
     await cluster.clock.advance(500);
   }
   await cluster.clock.advance(10_000);
-  t.same(leaders(cluster), [1, 1, 1, 1, 1, 1]);
+  t.strictSame(leaders(cluster), [1, 1, 1, 1, 1, 1]);
   t.equal(cluster.host(1).multiRaft.stats().handovers, 0);
   await cluster.crashHost(1);
   for (const groupId of groups) t.ok((await cluster.waitForLeader(groupId)) > 1);

@@ -1,4 +1,5 @@
 import t from 'tap';
+import { assertMatch } from '../support/assertions.js';
 import { Cluster } from './cluster.js';
 
 /** Less than an election timeout, which is how long a failed transfer would block writes. */
@@ -24,7 +25,8 @@ t.test('leadership is not transferred to a failed host, and writes continue', as
   );
   await cluster.clock.until(() => status !== '', 'the write is decided', soonMs);
   t.equal(status, 'applied');
-  t.match(
+  assertMatch(
+    t,
     leader.status().progress.find((p) => p.replicaId === 13),
     { recentActive: false },
   );
@@ -40,7 +42,10 @@ t.test('a transfer is aborted when the target’s host fails, and writes resume'
   cluster.host(1).transport.sendMessage = () => true;
   t.equal(leader.transferLeader(13), true);
   await cluster.clock.advance(100);
-  t.match(await cluster.clock.resolve(cluster.set(leader, 'a', '1')), { status: 'dropped', reason: 'transferring' });
+  assertMatch(t, await cluster.clock.resolve(cluster.set(leader, 'a', '1')), {
+    status: 'dropped',
+    reason: 'transferring',
+  });
   Reflect.deleteProperty(cluster.host(1).transport, 'sendMessage');
   await cluster.crashHost(3);
   let status = '';

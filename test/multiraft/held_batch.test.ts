@@ -39,10 +39,10 @@ t.test('apply passes share a held batch that a tick writes, with one applied ind
   const [before = 0] = await positions(cluster);
   const batchesBefore = machine?.batches ?? 0;
   for (const key of ['a', 'b', 'c']) await setOne(cluster, 1, key);
-  t.same(await positions(cluster), [before, before], 'applied, and not in the engine');
+  t.strictSame(await positions(cluster), [before, before], 'applied, and not in the engine');
   t.equal(machine?.record.index, before + 3);
   await nextTick(cluster);
-  t.same(await positions(cluster), [before + 3, before]);
+  t.strictSame(await positions(cluster), [before + 3, before]);
   t.equal((machine?.batches ?? 0) - batchesBefore, 1);
   await cluster.close();
 });
@@ -55,7 +55,7 @@ t.test('a held batch that is lost in a power failure is applied again from the l
   await cluster.waitForLeader(1);
   await setOne(cluster, 1, 'd');
   const values = await Promise.all(['a', 'b', 'c', 'd'].map((key) => cluster.clock.resolve(cluster.read(1, 1, key))));
-  t.same(values, ['v', 'v', 'v', 'v']);
+  t.strictSame(values, ['v', 'v', 'v', 'v']);
   await cluster.close();
 });
 
@@ -70,6 +70,6 @@ t.test('a held batch that a destroyed group left empty is still written when the
   await setOne(cluster, 2, 'a');
   await cluster.clock.resolve(store.sync());
   t.equal(await cluster.clock.resolve(cluster.read(1, 2, 'a')), 'v');
-  t.same(fatals, []);
+  t.strictSame(fatals, []);
   await cluster.close();
 });

@@ -74,7 +74,7 @@ t.test('an idle group hibernates on every replica, keeps its leader, and sends n
 t.test('hibernateAfterTicks of 0 disables hibernation', async (t) => {
   const cluster = await grown(1, { options: { hibernateAfterTicks: 0 } });
   await cluster.clock.advance(10_000);
-  t.same(hibernatingHosts(cluster, 1), []);
+  t.strictSame(hibernatingHosts(cluster, 1), []);
   await cluster.close();
 });
 
@@ -83,10 +83,10 @@ t.test('a group does not hibernate while a follower is behind, and does once it 
   cluster.host(3).multiRaft.setDiskSpaceLevel('critical');
   await write(cluster, 1, '1');
   await cluster.clock.advance(10_000);
-  t.same(hibernatingHosts(cluster, 1), []);
+  t.strictSame(hibernatingHosts(cluster, 1), []);
   cluster.host(3).multiRaft.setDiskSpaceLevel('enough');
   await cluster.clock.advance(1_000 + untilHibernatingMs);
-  t.same(hibernatingHosts(cluster, 1), [1, 2, 3]);
+  t.strictSame(hibernatingHosts(cluster, 1), [1, 2, 3]);
   t.equal(await cluster.clock.resolve(cluster.read(3, 1, 'a')), '1');
   await cluster.close();
 });
@@ -97,7 +97,7 @@ t.test('a group hibernates while a member’s host is down, and catches it up wh
   await cluster.clock.advance(1_000);
   await write(cluster, 1, 'missed');
   await cluster.clock.advance(untilHibernatingMs);
-  t.same(hibernatingHosts(cluster, 1), [1, 2]);
+  t.strictSame(hibernatingHosts(cluster, 1), [1, 2]);
   await cluster.startHost(3);
   await cluster.clock.until(() => cluster.group(3, 1).leaderId() === 11, 'it receives heartbeats from its leader');
   await cluster.clock.until(
@@ -119,10 +119,10 @@ t.test('a hibernating leader catches up a follower after a partition heals', asy
     cluster.network.cut(3, other);
   }
   await cluster.clock.advance(electionTicks * tickMs * 3);
-  t.same(hibernatingHosts(cluster, 1), [1, 2], 'the partitioned member campaigns');
+  t.strictSame(hibernatingHosts(cluster, 1), [1, 2], 'the partitioned member campaigns');
   await write(cluster, 1, 'missed');
   await cluster.clock.advance(untilHibernatingMs);
-  t.same(hibernatingHosts(cluster, 1), [1, 2]);
+  t.strictSame(hibernatingHosts(cluster, 1), [1, 2]);
   cluster.network.healAll();
   await cluster.clock.until(
     () => hibernatingHosts(cluster, 1).length === 3,
@@ -138,10 +138,10 @@ t.test('a leader does not hibernate without a quorum of live hosts', async (t) =
   const cluster = await hibernatingCluster();
   await cluster.crashHost(3);
   await cluster.clock.advance(2_000);
-  t.same(hibernatingHosts(cluster, 1), [1, 2]);
+  t.strictSame(hibernatingHosts(cluster, 1), [1, 2]);
   await cluster.crashHost(2);
   await cluster.clock.advance(5_000);
-  t.same(hibernatingHosts(cluster, 1), []);
+  t.strictSame(hibernatingHosts(cluster, 1), []);
   t.notOk(cluster.group(1, 1).isLeader(), 'it woke and stepped down');
   await cluster.close();
 });
@@ -180,7 +180,7 @@ t.test('a group in use does not hibernate', async (t) => {
   for (let i = 0; i < 20; i++) {
     await cluster.clock.resolve(cluster.read(1, 1, 'a'));
     await cluster.clock.advance((quietTicks - 1) * tickMs);
-    t.same(hibernatingHosts(cluster, 1), []);
+    t.strictSame(hibernatingHosts(cluster, 1), []);
   }
   await cluster.close();
 });
@@ -204,9 +204,9 @@ t.test('proposals, reads, transfers and membership changes wake a group temporar
   ];
   for (const use of uses) {
     await cluster.clock.resolve(use());
-    t.same(hibernatingHosts(cluster, 1), []);
+    t.strictSame(hibernatingHosts(cluster, 1), []);
     await cluster.clock.advance(untilHibernatingMs + tickMs);
-    t.same(hibernatingHosts(cluster, 1), [1, 2, 3]);
+    t.strictSame(hibernatingHosts(cluster, 1), [1, 2, 3]);
   }
   await cluster.close();
 });
@@ -244,7 +244,7 @@ t.test('groups led by a failed host wake gradually, most recently used first, an
     woken.push(...now);
     return woken.length === 8;
   }, 'all wake');
-  t.same(woken.slice(0, 2).sort(), [3, 8]);
+  t.strictSame(woken.slice(0, 2).sort(), [3, 8]);
   t.ok(woken.slice(2, 4).includes(5), `woken in the order ${woken.join(', ')}`);
   t.ok(most <= wakesPerTick, `at most ${String(most)} at a time`);
   const leads = (groupId: number): boolean => [2, 3].includes(cluster.leaderHost(groupId));
@@ -301,7 +301,7 @@ t.test('a hibernating group recovers without data loss when its leader’s host 
   await cluster.startHost(1);
   await cluster.clock.until(() => cluster.leaderHost(1) !== 0, 'a leader');
   await cluster.clock.advance(2_000 + untilHibernatingMs);
-  t.same(hibernatingHosts(cluster, 1), [1, 2, 3]);
+  t.strictSame(hibernatingHosts(cluster, 1), [1, 2, 3]);
   for (const host of [1, 2, 3]) t.equal(await cluster.clock.resolve(cluster.read(host, 1, 'a')), 'kept');
   await cluster.close();
 });
@@ -338,7 +338,7 @@ t.test('a follower cut off from a hibernating leader wakes it but does not depos
   await cluster.clock.advance(2_000 + untilHibernatingMs);
   t.equal(cluster.leaderHost(1), 1);
   t.equal(cluster.leaderGroup(1).term(), term);
-  t.same(hibernatingHosts(cluster, 1), [1, 2, 3]);
+  t.strictSame(hibernatingHosts(cluster, 1), [1, 2, 3]);
   await cluster.close();
 });
 
@@ -389,7 +389,7 @@ t.test('hibernating groups move their leadership away from a stalled disk', asyn
   disk.intercept = null;
   release();
   await cluster.clock.advance(untilHibernatingMs + 3_000);
-  for (const groupId of [1, 2]) t.same(hibernatingHosts(cluster, groupId), [1, 2, 3]);
+  for (const groupId of [1, 2]) t.strictSame(hibernatingHosts(cluster, groupId), [1, 2, 3]);
   await cluster.close();
 });
 

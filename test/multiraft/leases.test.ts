@@ -5,6 +5,7 @@ import { defaultOptions } from '../../src/multiraft/options.js';
 import { Peer } from '../../src/multiraft/replica/peer.js';
 import { healthyLink } from '../../src/testing/simulated/memory_network/memory_network.js';
 import { VirtualClock, VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
+import { assertMatch } from '../support/assertions.js';
 import { Cluster, type ClusterOptions } from './cluster.js';
 
 const { tickMs, electionTicks, heartbeatTicks } = defaultOptions;
@@ -40,7 +41,7 @@ t.test('a leader with a lease serves reads without a message', async (t) => {
   const frames = (): number => transport.stats().reduce((sum, peer) => sum + peer.framesSent, 0);
   const before = { reads: reads(cluster), frames: frames() };
   for (let i = 0; i < 100; i++) t.equal(await cluster.clock.resolve(cluster.read(1, 1, 'a')), 'old');
-  t.same(reads(cluster), { ...before.reads, byLease: before.reads.byLease + 100 });
+  t.strictSame(reads(cluster), { ...before.reads, byLease: before.reads.byLease + 100 });
   t.equal(frames(), before.frames, 'no time passed, so there was no heartbeat either');
   await cluster.close();
 });
@@ -52,7 +53,7 @@ t.test('the regular coalesced heartbeats keep renewing the lease', async (t) => 
     await cluster.clock.advance(10);
     await cluster.clock.resolve(cluster.read(1, 1, 'a'));
   }
-  t.same(reads(cluster), { ...before.reads, byLease: before.reads.byLease + 300 });
+  t.strictSame(reads(cluster), { ...before.reads, byLease: before.reads.byLease + 300 });
   const beats = cluster.host(1).multiRaft.stats().beatsSent - before.beats;
   t.equal(beats, (2 * 3_000) / (heartbeatTicks * tickMs), 'one host heartbeat per interval and host');
   await cluster.close();
@@ -70,7 +71,7 @@ t.test('reads of followers are served by the lease of their leader', async (t) =
 t.test('with leases off every read takes a round', async (t) => {
   const cluster = await leased({ options: { leases: false } });
   t.equal(await cluster.clock.resolve(cluster.read(1, 1, 'a')), 'old');
-  t.same(reads(cluster), { byLease: 0, byRound: 1, rounds: 1 });
+  t.strictSame(reads(cluster), { byLease: 0, byRound: 1, rounds: 1 });
   await cluster.close();
 });
 
@@ -119,7 +120,7 @@ t.test('a leader serves no stale read after an event loop stall longer than its 
   for (const other of [2, 3]) cluster.network.partition(1, other);
   const answer = cluster.read(1, 1, 'a');
   old.runtime.resume();
-  t.match(await cluster.clock.resolve(answer), { reason: 'notLeader' });
+  assertMatch(t, await cluster.clock.resolve(answer), { reason: 'notLeader' });
   t.equal(reads(cluster).byLease, 0);
   await cluster.close();
 });
@@ -143,8 +144,9 @@ async function readAfterSleep(hidden: (runtime: VirtualRuntime) => void): Promis
 }
 
 t.test('a leader serves no stale read after its machine was suspended', async (t) => {
-  t.match(await readAfterSleep(() => undefined), { reason: 'notLeader' });
-  t.match(
+  assertMatch(t, await readAfterSleep(() => undefined), { reason: 'notLeader' });
+  assertMatch(
+    t,
     await readAfterSleep((runtime) => runtime.stepWall(-60_000)),
     { reason: 'notLeader' },
     'its wall clock was set back, too',
@@ -163,13 +165,13 @@ t.test('only a stall longer than the margin invalidates existing leases', async 
   await pause(marginMs);
   const kept = reads(cluster);
   t.equal(await cluster.clock.resolve(cluster.read(1, 1, 'a')), 'old');
-  t.same(reads(cluster), { ...kept, byLease: kept.byLease + 1 });
+  t.strictSame(reads(cluster), { ...kept, byLease: kept.byLease + 1 });
   t.equal(old.multiRaft.stats().leaseStalls, 0);
   await cluster.clock.advance(1_000);
   await pause(marginMs + 2 * tickMs);
   const voided = reads(cluster);
   t.equal(await cluster.clock.resolve(cluster.read(1, 1, 'a')), 'old');
-  t.same(reads(cluster), { ...voided, byRound: voided.byRound + 1, rounds: voided.rounds + 1 });
+  t.strictSame(reads(cluster), { ...voided, byRound: voided.byRound + 1, rounds: voided.rounds + 1 });
   t.equal(old.multiRaft.stats().leaseStalls, 1);
   await cluster.clock.advance(1_000);
   await cluster.clock.resolve(cluster.read(1, 1, 'a'));
@@ -211,8 +213,8 @@ async function readsAfterChange(seed: number, clockRates: Readonly<Record<number
 
 t.test('clock drift of 2 percent causes no stale read', async (t) => {
   for (let seed = 1; seed <= 8; seed++) {
-    t.same(await readsAfterChange(seed, { 1: 0.98, 2: 1.02, 3: 1.02 }), [], `seed ${String(seed)}, slow leader`);
-    t.same(await readsAfterChange(seed, { 1: 1.02, 2: 0.98, 3: 0.98 }), [], `seed ${String(seed)}, fast leader`);
+    t.strictSame(await readsAfterChange(seed, { 1: 0.98, 2: 1.02, 3: 1.02 }), [], `seed ${String(seed)}, slow leader`);
+    t.strictSame(await readsAfterChange(seed, { 1: 1.02, 2: 0.98, 3: 0.98 }), [], `seed ${String(seed)}, fast leader`);
   }
 });
 
@@ -245,7 +247,7 @@ t.test('a transfer voids the lease', async (t) => {
   await cluster.clock.settle();
   const before = reads(cluster);
   t.equal(await cluster.clock.resolve(cluster.read(1, 1, 'a')), 'old');
-  t.same(reads(cluster), { ...before, byRound: before.byRound + 1, rounds: before.rounds + 1 });
+  t.strictSame(reads(cluster), { ...before, byRound: before.byRound + 1, rounds: before.rounds + 1 });
   await cluster.close();
 });
 
@@ -254,7 +256,7 @@ t.test('after invalidateLease(), the next read needs a round of heartbeats', asy
   cluster.group(1, 1).invalidateLease();
   const before = reads(cluster);
   await cluster.clock.resolve(cluster.read(1, 1, 'a'));
-  t.same(reads(cluster), { ...before, byRound: before.byRound + 1, rounds: before.rounds + 1 });
+  t.strictSame(reads(cluster), { ...before, byRound: before.byRound + 1, rounds: before.rounds + 1 });
   await cluster.close();
 });
 

@@ -2,6 +2,7 @@ import t from 'tap';
 import type { ProposalOutcome, ReadFailure } from '../../src/multiraft/host.js';
 import type { HostLimits } from '../../src/multiraft/limits.js';
 import { completeOptions } from '../../src/multiraft/options.js';
+import { assertMatch } from '../support/assertions.js';
 import { Cluster } from './cluster.js';
 import { toyCommand } from './toy_state_machine.js';
 
@@ -86,7 +87,7 @@ t.test('reads above the group’s limit fail as busy', async (t) => {
   const results = await cluster.clock.resolve(Promise.all(reads));
   t.equal(results.filter((result) => result === null).length, 5);
   const busy = results.filter((result): result is ReadFailure => typeof result === 'object' && result !== null);
-  t.same(
+  t.strictSame(
     busy.map((failure) => failure.reason),
     ['busy', 'busy', 'busy'],
   );
@@ -126,7 +127,7 @@ t.test('an apply pass that would read too many bytes is split, down to a single 
     const outcomes = await cluster.clock.resolve(Promise.all(swaps));
     return outcomes.map((outcome) => JSON.stringify('result' in outcome ? outcome.result : outcome.status));
   };
-  t.same(
+  t.strictSame(
     new Set(
       await swapAll(
         () => `${value}!`,
@@ -135,7 +136,7 @@ t.test('an apply pass that would read too many bytes is split, down to a single 
     ),
     new Set(['true']),
   );
-  t.same(
+  t.strictSame(
     new Set(
       await swapAll(
         (key) => key,
@@ -145,7 +146,7 @@ t.test('an apply pass that would read too many bytes is split, down to a single 
     new Set(['false']),
     'it has been changed',
   );
-  t.same(
+  t.strictSame(
     new Set(
       await swapAll(
         (key) => key,
@@ -155,7 +156,7 @@ t.test('an apply pass that would read too many bytes is split, down to a single 
     new Set(['true']),
   );
   t.ok(most > 0 && most <= 1_000, `${most} bytes were read at once`);
-  t.same(cluster.host(1).fatals, []);
+  t.strictSame(cluster.host(1).fatals, []);
   await cluster.close();
 });
 
@@ -221,11 +222,11 @@ t.test('forwarded requests above the limits are rejected or dropped', async (t) 
     );
   }
   await cluster.clock.advance(100);
-  t.same(results, ['4 busy', '5 busy']);
+  t.strictSame(results, ['4 busy', '5 busy']);
   t.equal(served, 2);
   for (const answer of answers) answer();
   await cluster.clock.advance(1_500);
-  t.same(results.slice(2), ['answer 0', 'answer 1', '2 timeout', '3 timeout']);
+  t.strictSame(results.slice(2), ['answer 0', 'answer 1', '2 timeout', '3 timeout']);
   await cluster.close();
 });
 
@@ -251,8 +252,8 @@ t.test('commands that are proposed together share one entry, or are all dropped'
   const outcomes = Promise.all([cluster.set(group, 'a', 'v'), together(6), together(4), cluster.set(group, 'b', 'v')]);
   const [before, accepted, dropped, after] = await cluster.clock.resolve(outcomes);
   const index = before.status === 'applied' ? before.index : 0;
-  t.match(accepted, { status: 'applied', result: { length: 6 } });
-  t.match(dropped, { status: 'dropped', reason: 'busy' });
+  assertMatch(t, accepted, { status: 'applied', result: { length: 6 } });
+  assertMatch(t, dropped, { status: 'dropped', reason: 'busy' });
   t.ok(accepted.status === 'applied' && after.status === 'applied' && after.index === accepted.index + 1);
   t.ok(accepted.status === 'applied' && accepted.index <= index + 1);
   await cluster.close();

@@ -1,6 +1,7 @@
 import t from 'tap';
 import type { ProposalOutcome } from '../../src/multiraft/host.js';
 import { reserveSegments } from '../../src/raftlog/limits.js';
+import { assertMatch } from '../support/assertions.js';
 import { Cluster } from './cluster.js';
 
 // Thousands of turns on three hosts are slow on a busy machine.
@@ -48,13 +49,13 @@ function lastIndex(cluster: Cluster, hostId: number): number {
 
 t.test('a leader with a nearly full log rejects proposals but serves reads until it is compacted', async (t) => {
   const { cluster, release } = await withSmallLog(1, 1);
-  t.match(await writeUntilRefused(cluster, 1, 2_000), { status: 'dropped', reason: 'busy' });
+  assertMatch(t, await writeUntilRefused(cluster, 1, 2_000), { status: 'dropped', reason: 'busy' });
   const { log, fatals } = cluster.host(1);
   t.ok(log.stats().underPressure);
   t.ok(log.stats().diskBytes < hardMax * 0.95, 'well before the bound');
   await cluster.clock.advance(5_000);
   t.equal(await cluster.clock.resolve(cluster.read(1, 1, 'k7')), value);
-  t.same(fatals, []);
+  t.strictSame(fatals, []);
   release();
   await cluster.clock.until(() => !log.stats().underPressure, 'the log has space again');
   t.equal(await writeUntilRefused(cluster, 1, 100), null);
@@ -71,7 +72,7 @@ t.test('a follower with a nearly full log drops appends and catches up later', a
   t.ok(multiRaft.stats().messagesDropped > 0);
   t.ok(log.stats().diskBytes < hardMax * 0.95, 'well before the bound');
   t.equal(cluster.leaderHost(1), 1, 'and does not disturb');
-  t.same(fatals, []);
+  t.strictSame(fatals, []);
   release();
   await cluster.waitForCaughtUp(1);
   t.equal(await cluster.machine(3, 1).get('k449'), value);
@@ -104,7 +105,7 @@ t.test('a burst that overflows the log is held, leadership moves, and requests c
   t.equal(await cluster.clock.resolve(cluster.read(cluster.leaderHost(1), 1, 'burst199')), value);
   t.equal(await writeUntilRefused(cluster, cluster.leaderHost(1), 20), null);
   await cluster.clock.advance(10_000);
-  t.same(fatals, []);
+  t.strictSame(fatals, []);
   release();
   for (const { status } of await cluster.clock.resolve(outcomes)) {
     if (status !== 'applied' && status !== 'undetermined') t.fail(`${status}, although it was applied`);
@@ -112,7 +113,7 @@ t.test('a burst that overflows the log is held, leadership moves, and requests c
   await cluster.waitForCaughtUp(1);
   t.equal(await cluster.machine(1, 1).get('burst199'), value);
   t.equal(await writeUntilRefused(cluster, cluster.leaderHost(1), 20), null);
-  t.same(fatals, []);
+  t.strictSame(fatals, []);
   await cluster.close();
 });
 
@@ -122,14 +123,14 @@ t.test('a single voter serves reads while a burst waits for log space', async (t
   await fillAlmost(cluster, 1, 1);
   const fates = burst(cluster, 1);
   await cluster.clock.advance(10_000);
-  t.same(fatals, []);
+  t.strictSame(fatals, []);
   t.ok(log.stats().diskBytes <= hardMax);
   t.equal(await cluster.clock.resolve(cluster.read(1, 1, 'k0')), value);
   release();
   const outcomes = await cluster.clock.resolve(fates);
-  t.same([...new Set(outcomes.map(({ status }) => status))], ['applied'], 'in the end all of it is applied');
+  t.strictSame([...new Set(outcomes.map(({ status }) => status))], ['applied'], 'in the end all of it is applied');
   t.equal(await writeUntilRefused(cluster, 1, 20), null);
-  t.same(fatals, []);
+  t.strictSame(fatals, []);
   await cluster.close();
 });
 
@@ -138,13 +139,13 @@ t.test('a follower whose log overflows accepts the burst once there is space', a
   const { fatals } = cluster.host(3);
   await fillAlmost(cluster, 3, 1);
   const outcomes = await cluster.clock.resolve(burst(cluster, 1));
-  t.same([...new Set(outcomes.map(({ status }) => status))], ['applied'], 'the others are a majority');
+  t.strictSame([...new Set(outcomes.map(({ status }) => status))], ['applied'], 'the others are a majority');
   await cluster.clock.advance(5_000);
-  t.same(fatals, []);
+  t.strictSame(fatals, []);
   t.ok(lastIndex(cluster, 3) < lastIndex(cluster, 1));
   release();
   await cluster.waitForCaughtUp(1);
-  t.same(fatals, []);
+  t.strictSame(fatals, []);
   await cluster.close();
 });
 
@@ -159,13 +160,13 @@ t.test('removing a group discards its records that are waiting for log space', a
   await cluster.clock.resolve(outcomes);
   await cluster.clock.until(() => !log.stats().underPressure, 'dropping its entries frees space');
   await cluster.clock.advance(5_000);
-  t.same(fatals, []);
+  t.strictSame(fatals, []);
   release();
   await cluster.addGroup(2, [1, 2, 3], 1);
   await cluster.clock.until(() => cluster.leaderHost(2) === 1, 'another group runs');
   const outcome = await cluster.clock.resolve(cluster.set(cluster.group(1, 2), 'a', value));
-  t.match(outcome, { status: 'applied' });
-  t.same(fatals, []);
+  assertMatch(t, outcome, { status: 'applied' });
+  t.strictSame(fatals, []);
   await cluster.close();
 });
 

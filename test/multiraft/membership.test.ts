@@ -2,6 +2,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import type { ProposalOutcome } from '../../src/multiraft/host.js';
 import { ConfChangeTransition, ConfChangeType, type ConfChange } from '../../src/raft/confchange/conf_change.js';
+import { assertMatch } from '../support/assertions.js';
 import { Cluster } from './cluster.js';
 import { toyContext } from './toy_state_machine.js';
 
@@ -35,7 +36,7 @@ t.test('a replica moves from one host to another under writes', async (t) => {
         outcomes.push(o),
       );
   write(0);
-  t.match(await cluster.clock.resolve(proposeChange(cluster, 1, change([[AddLearnerNode, 14]], { 14: 4 }))), {
+  assertMatch(t, await cluster.clock.resolve(proposeChange(cluster, 1, change([[AddLearnerNode, 14]], { 14: 4 }))), {
     status: 'applied',
     result: 'changed',
   });
@@ -49,17 +50,17 @@ t.test('a replica moves from one host to another under writes', async (t) => {
     { 14: 4 },
   );
   write(2);
-  t.match(await cluster.clock.resolve(proposeChange(cluster, 1, swap)), { status: 'applied' });
+  assertMatch(t, await cluster.clock.resolve(proposeChange(cluster, 1, swap)), { status: 'applied' });
   write(3);
   await cluster.clock.until(() => cluster.host(3).multiRaft.group(1) === undefined, 'the old replica is removed');
   t.equal(cluster.host(3).log.group(1), undefined, 'its log, too');
   const { confState } = cluster.leaderGroup(1).status();
-  t.same(confState.voters, [11, 12, 14]);
-  t.same(confState.votersOutgoing, [], 'the joint configuration was left');
+  t.strictSame(confState.voters, [11, 12, 14]);
+  t.strictSame(confState.votersOutgoing, [], 'the joint configuration was left');
   await cluster.waitForCaughtUp(1);
   t.ok(outcomes.length === 4 && outcomes.every(({ status }) => status === 'applied'));
   for (const hostId of [1, 2, 4]) t.equal(await cluster.machine(hostId, 1).get('k3'), '3');
-  for (const host of cluster.hosts.values()) t.same(host.fatals, []);
+  for (const host of cluster.hosts.values()) t.strictSame(host.fatals, []);
   await cluster.close();
 });
 
@@ -69,7 +70,7 @@ t.test('a removed leader steps down and its replica is deleted', async (t) => {
   await cluster.waitForLeader(1);
   await cluster.waitForCaughtUp(1);
   const outcome = await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 11]], {})));
-  t.match(outcome, { status: 'applied' });
+  assertMatch(t, outcome, { status: 'applied' });
   await cluster.clock.until(() => cluster.leaderHost(1) > 1, 'another leader');
   t.equal(cluster.host(1).multiRaft.group(1), undefined);
   t.equal((await cluster.clock.resolve(cluster.set(cluster.leaderGroup(1), 'a', '1'))).status, 'applied');
@@ -81,10 +82,13 @@ t.test('a change that the state machine rejects has no effect on any replica', a
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
   const refused = change([[RemoveNode, 13]], {}, false);
-  t.match(await cluster.clock.resolve(proposeChange(cluster, 1, refused)), { status: 'dropped', reason: 'rejected' });
+  assertMatch(t, await cluster.clock.resolve(proposeChange(cluster, 1, refused)), {
+    status: 'dropped',
+    reason: 'rejected',
+  });
   await cluster.waitForCaughtUp(1);
-  for (const hostId of [1, 2, 3]) t.same(cluster.group(hostId, 1).status().confState.voters, [11, 12, 13]);
-  t.match(await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 13]], {}))), {
+  for (const hostId of [1, 2, 3]) t.strictSame(cluster.group(hostId, 1).status().confState.voters, [11, 12, 13]);
+  assertMatch(t, await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 13]], {}))), {
     status: 'applied',
   });
   await cluster.close();
@@ -97,12 +101,12 @@ t.test('a membership change is dropped while another is pending, and accepted af
   await cluster.waitForCaughtUp(1);
   const first = proposeChange(cluster, 1, change([[RemoveNode, 13]], {}));
   const second = proposeChange(cluster, 1, change([[RemoveNode, 12]], {}));
-  t.match(await cluster.clock.resolve(second), { status: 'dropped', reason: 'confChangePending' });
-  t.match(await cluster.clock.resolve(first), { status: 'applied' });
-  t.match(await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 12]], {}))), {
+  assertMatch(t, await cluster.clock.resolve(second), { status: 'dropped', reason: 'confChangePending' });
+  assertMatch(t, await cluster.clock.resolve(first), { status: 'applied' });
+  assertMatch(t, await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 12]], {}))), {
     status: 'applied',
   });
-  t.same(cluster.group(1, 1).status().confState.voters, [11]);
+  t.strictSame(cluster.group(1, 1).status().confState.voters, [11]);
   await cluster.close();
 });
 
@@ -115,11 +119,11 @@ t.test('leadership is transferred on request, and proposals are dropped during t
   const before = group.status().lastIndex;
   const set = cluster.set(group, 'a', '1');
   group.transferLeader(13);
-  t.match(await cluster.clock.resolve(set), { status: 'dropped', reason: 'transferring' });
+  assertMatch(t, await cluster.clock.resolve(set), { status: 'dropped', reason: 'transferring' });
   await cluster.clock.until(() => cluster.group(3, 1).isLeader(), 'the target leads', 1_000);
   t.ok(cluster.group(3, 1).status().lastIndex > before);
   const changes = cluster.machine(3, 1).leaderChanges.at(-1);
-  t.match(changes, { leaderId: 13, isLeader: true });
+  assertMatch(t, changes, { leaderId: 13, isLeader: true });
   t.equal(cluster.machine(1, 1).leaderChanges.filter((c) => c.isLeader).length, 1);
   await cluster.close();
 });
@@ -129,11 +133,11 @@ t.test('a removed replica can be re-created with a new replica id', async (t) =>
   await cluster.addGroup(1, [1, 2, 3], 1);
   await cluster.waitForLeader(1);
   await cluster.waitForCaughtUp(1);
-  t.match(await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 13]], {}))), {
+  assertMatch(t, await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 13]], {}))), {
     status: 'applied',
   });
   await cluster.clock.until(() => cluster.host(3).multiRaft.group(1) === undefined, 'removed');
-  t.match(await cluster.clock.resolve(proposeChange(cluster, 1, change([[AddNode, 103]], { 103: 3 }))), {
+  assertMatch(t, await cluster.clock.resolve(proposeChange(cluster, 1, change([[AddNode, 103]], { 103: 3 }))), {
     status: 'applied',
   });
   await cluster.waitForCaughtUp(1);
@@ -150,20 +154,20 @@ t.test('a replica removed while it was down learns of that when it requests vote
   await cluster.waitForLeader(1);
   await cluster.waitForCaughtUp(1);
   await cluster.crashHost(3);
-  t.match(await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 13]], {}))), {
+  assertMatch(t, await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 13]], {}))), {
     status: 'applied',
   });
   for (const hostId of [1, 2]) {
     cluster.host(hostId).callbacks = {
       onUnknownSender: (groupId, message) => {
-        t.same([groupId, message.from], [1, 13]);
+        t.strictSame([groupId, message.from], [1, 13]);
         return { confVer: 2, version: 1 };
       },
     };
   }
   await cluster.startHost(3);
   await cluster.clock.until(() => cluster.host(3).gone.length > 0, 'the notice arrives');
-  t.same(cluster.host(3).gone[0], { groupId: 1, replicaId: 13 });
+  t.strictSame(cluster.host(3).gone[0], { groupId: 1, replicaId: 13 });
   t.ok(cluster.leaderHost(1) !== 3 && cluster.leaderHost(1) !== 0);
   await cluster.close();
 });
@@ -208,8 +212,8 @@ t.test('a change counts as durably committed only through an entry appended afte
   t.equal(group.status().commit, commit, 'and not committed');
   // This entry is sent before the change commits, so it does not tell followers about that commit.
   const behind = cluster.set(group, 'a', '1');
-  t.match(await cluster.clock.resolve(removed), { status: 'applied' });
-  t.match(await cluster.clock.resolve(behind), { status: 'applied' });
+  assertMatch(t, await cluster.clock.resolve(removed), { status: 'applied' });
+  assertMatch(t, await cluster.clock.resolve(behind), { status: 'applied' });
   t.notOk(group.isMembershipCommitted(), 'not by the entry that was on its way already');
   await cluster.clock.until(() => group.isMembershipCommitted(), 'settled');
   await cluster.close();
@@ -221,14 +225,14 @@ t.test('isMembershipCommitted() wakes a hibernating leader and has no effect on 
   await cluster.waitForLeader(1);
   await cluster.waitForCaughtUp(1);
   const group = cluster.leaderGroup(1);
-  t.match(await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 13]], {}))), {
+  assertMatch(t, await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 13]], {}))), {
     status: 'applied',
   });
   await cluster.clock.until(() => group.status().hibernates, 'it sleeps');
   t.notOk(group.isMembershipCommitted());
   t.notOk(group.status().hibernates, 'the entry that it proposes needs ticks');
   await cluster.clock.until(() => group.isMembershipCommitted(), 'settled');
-  t.match(await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 12]], {}))), {
+  assertMatch(t, await cluster.clock.resolve(proposeChange(cluster, 1, change([[RemoveNode, 12]], {}))), {
     status: 'applied',
   });
   const before = group.status().lastIndex;

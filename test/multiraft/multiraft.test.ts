@@ -1,9 +1,10 @@
 import t, { type Test } from 'tap';
 import type { ProposalOutcome } from '../../src/multiraft/host.js';
+import { assertMatch } from '../support/assertions.js';
 import { Cluster } from './cluster.js';
 
 function healthy(t: Test, cluster: Cluster): void {
-  for (const host of cluster.hosts.values()) t.same(host.fatals, [], `host ${host.hostId} is well`);
+  for (const host of cluster.hosts.values()) t.strictSame(host.fatals, [], `host ${host.hostId} is well`);
 }
 
 t.test('a proposal is applied on every replica and returns its result', async (t) => {
@@ -11,7 +12,7 @@ t.test('a proposal is applied on every replica and returns its result', async (t
   await cluster.addGroup(1, [1, 2, 3], 2);
   t.equal(await cluster.waitForLeader(1), 2, 'the replica that was told to campaign leads');
   const outcome = await cluster.clock.resolve(cluster.set(cluster.leaderGroup(1), 'a', '1'));
-  t.match(outcome, { status: 'applied', result: 'set a' });
+  assertMatch(t, outcome, { status: 'applied', result: 'set a' });
   await cluster.waitForCaughtUp(1);
   for (const hostId of [1, 2, 3]) t.equal(await cluster.machine(hostId, 1).get('a'), '1');
   healthy(t, cluster);
@@ -32,7 +33,7 @@ t.test('commands of one turn share one entry, and their results come in order', 
   await cluster.clock.resolve(Promise.all(sets));
   t.equal(group.status().lastIndex, before + 1, 'one entry for a hundred commands');
   const index = before + 1;
-  t.same(
+  t.strictSame(
     settled,
     Array.from({ length: 100 }, (_, i) => JSON.stringify({ status: 'applied', index, result: `set k${i}` })),
   );
@@ -93,7 +94,7 @@ t.test('a compare-and-swap sees the entries and commands before it in the same b
       cluster.cas(group, 'b', 'x', 'y'),
     ]),
   );
-  t.same(
+  t.strictSame(
     outcomes.map((outcome) => outcome.status === 'applied' && outcome.result),
     [true, 'set b', false, true, true],
   );
@@ -111,7 +112,7 @@ t.test('a proposal to a follower is dropped and names the leader', async (t) => 
   await cluster.waitForLeader(1);
   await cluster.waitForCaughtUp(1);
   const outcome = await cluster.clock.resolve(cluster.set(cluster.group(2, 1), 'a', '1'));
-  t.same(outcome, { status: 'dropped', reason: 'notLeader', leaderId: 11 });
+  t.strictSame(outcome, { status: 'dropped', reason: 'notLeader', leaderId: 11 });
   await cluster.close();
 });
 
@@ -157,12 +158,12 @@ t.test('closing settles every waiting proposal and read exactly once', async (t)
   t.equal(outcomes.length, 0, 'no majority');
   propose();
   await cluster.clock.resolve(cluster.host(1).multiRaft.close());
-  t.same(
+  t.strictSame(
     outcomes.map(({ status }) => status).sort(),
     ['dropped', 'undetermined'],
     'a proposed command may still commit, and a queued one cannot',
   );
-  t.match(failures, [{ reason: 'stopped' }]);
+  assertMatch(t, failures, [{ reason: 'stopped' }]);
   cluster.network.healAll();
   await cluster.clock.advance(5_000);
   t.equal(outcomes.length, 2);
@@ -182,7 +183,7 @@ t.test('after leadership is lost, a proposal is dropped if overwritten and other
   const next = await cluster.clock.resolve(cluster.set(cluster.leaderGroup(1), 'a', 'kept'));
   t.equal(next.status, 'applied');
   cluster.network.healAll();
-  t.match(await cluster.clock.resolve(lost), { status: 'dropped', reason: 'rejected' });
+  assertMatch(t, await cluster.clock.resolve(lost), { status: 'dropped', reason: 'rejected' });
 
   await cluster.waitForCaughtUp(1);
   const leader = cluster.leaderHost(1);
@@ -208,7 +209,7 @@ t.test('a failed disk is reported once and nothing is acknowledged after it', as
   t.equal(outcome, null);
   t.equal(host.fatals.length, 2, 'the log and the host each report it once');
   await cluster.clock.resolve(host.multiRaft.close());
-  t.match(outcome, { status: 'undetermined' });
+  assertMatch(t, outcome, { status: 'undetermined' });
 });
 
 t.test('a failed engine is reported once and nothing is acknowledged after it', async (t) => {
@@ -230,7 +231,7 @@ t.test('a failed engine is reported once and nothing is acknowledged after it', 
   const before = outcomes.length;
   propose();
   await cluster.clock.advance(1_000);
-  t.same(
+  t.strictSame(
     outcomes.slice(before).map((o) => o.status),
     ['dropped'],
   );

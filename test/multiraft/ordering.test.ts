@@ -4,6 +4,7 @@ import { assert } from '../../src/base/assert.js';
 import type { ProposalOutcome } from '../../src/multiraft/host.js';
 import { Peer } from '../../src/multiraft/replica/peer.js';
 import { MsgType, newMessage } from '../../src/raft/message.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { Cluster } from './cluster.js';
 
 /** Blocks all syncs of a host's disk until the returned function is called. */
@@ -48,7 +49,7 @@ t.test('an entry commits when a majority has synced it, without waiting for a sl
     }
     for (const release of releases) release();
     await cluster.clock.until(() => outcomes.length > 0, 'it is applied');
-    t.match(outcomes, [{ status: 'applied' }]);
+    assertMatch(t, outcomes, [{ status: 'applied' }]);
     await cluster.close();
   }
 });
@@ -66,7 +67,7 @@ t.test('the log write starts before the turn’s frames are sent', async (t) => 
     flush();
   };
   await cluster.clock.resolve(cluster.set(cluster.group(1, 1), 'a', '1'));
-  t.same(events.slice(0, 2), ['write', 'frames']);
+  t.strictSame(events.slice(0, 2), ['write', 'frames']);
   t.equal(events.filter((event) => event === 'write').length, 1, 'one write for all of it');
   await cluster.close();
 });
@@ -115,12 +116,12 @@ t.test('log corruption stops only the affected group', async (t) => {
   );
   file[file.indexOf('needle')] = 0;
   // Read the entry from disk, as garbage collection would.
-  await cluster.clock.resolve(t.rejects(log.load(at, at + 1, 1_000), { code: 'entryDamaged' }));
-  t.same(lost, [1]);
+  await cluster.clock.resolve(assertRejects(t, log.load(at, at + 1, 1_000), { code: 'entryDamaged' }));
+  t.strictSame(lost, [1]);
   t.notOk(host.multiRaft.group(1));
-  t.same(host.fatals, []);
-  t.match(await cluster.clock.resolve(cluster.set(cluster.group(1, 2), 'a', '1')), { status: 'applied' });
-  t.same(host.fatals, []);
+  t.strictSame(host.fatals, []);
+  assertMatch(t, await cluster.clock.resolve(cluster.set(cluster.group(1, 2), 'a', '1')), { status: 'applied' });
+  t.strictSame(host.fatals, []);
   await cluster.close();
 });
 
@@ -136,7 +137,7 @@ t.test('entries evicted from memory are read from disk for a follower that was d
   t.equal(cluster.machine(3, 1).installs, 0);
   t.equal(await cluster.machine(3, 1).get('k0'), value);
   t.equal(await cluster.machine(3, 1).get('k99'), value);
-  for (const host of cluster.hosts.values()) t.same(host.fatals, []);
+  for (const host of cluster.hosts.values()) t.strictSame(host.fatals, []);
   await cluster.close();
 });
 
@@ -151,9 +152,9 @@ t.test('a vote is persisted even if its term is already on disk', async (t) => {
   const stored = () => cluster.host(2).log.group(1)?.hardState;
   voter.deliver(3, ask);
   await cluster.clock.advance(50);
-  t.match(stored(), { term, vote: 0 }, 'the log of the candidate is too short');
+  assertMatch(t, stored(), { term, vote: 0 }, 'the log of the candidate is too short');
   voter.deliver(3, { ...ask, index: 1_000, logTerm: term });
   await cluster.clock.advance(50);
-  t.match(stored(), { term, vote: 13 });
+  assertMatch(t, stored(), { term, vote: 13 });
   await cluster.close();
 });

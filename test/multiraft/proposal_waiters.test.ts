@@ -31,9 +31,9 @@ t.test('an index can hold entries of several terms, and take() returns all of th
   waiters.add(entry(10, 5));
   t.equal(waiters.find(10, 5)?.term, 5);
   t.equal(waiters.find(10, 4), null);
-  t.same(takeTerms(waiters, 10), [3, 5]);
+  t.strictSame(takeTerms(waiters, 10), [3, 5]);
   t.equal(waiters.take(10), null);
-  t.same(takeTerms(waiters, 11), [3]);
+  t.strictSame(takeTerms(waiters, 11), [3]);
   t.equal(waiters.size, 0);
 });
 
@@ -43,8 +43,8 @@ t.test('a deadline applies only to entries proposed before leadership was lost',
   waiters.leadershipLost(100);
   waiters.add(entry(10, 5));
   waiters.add(entry(11, 5));
-  t.same(waiters.takeExpired(99), []);
-  t.same(
+  t.strictSame(waiters.takeExpired(99), []);
+  t.strictSame(
     waiters.takeExpired(100).map((e) => [e.index, e.term]),
     [[10, 3]],
   );
@@ -77,7 +77,7 @@ t.test('takeThrough() removes all entries up to a snapshot’s index', async (t)
   ] as const) {
     waiters.add(entry(index, term));
   }
-  t.same(
+  t.strictSame(
     waiters.takeThrough(11).map((e) => [e.index, e.term]),
     [
       [10, 3],
@@ -85,7 +85,7 @@ t.test('takeThrough() removes all entries up to a snapshot’s index', async (t)
       [11, 4],
     ],
   );
-  t.same(
+  t.strictSame(
     waiters.takeAll().map((e) => e.index),
     [12],
   );

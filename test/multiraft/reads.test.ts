@@ -3,6 +3,7 @@ import { noCounts, type ReadFailure } from '../../src/multiraft/host.js';
 import { completeOptions } from '../../src/multiraft/options.js';
 import { Reads } from '../../src/multiraft/replica/reads.js';
 import { readFailedIndex } from '../../src/raft/ready.js';
+import { assertMatch } from '../support/assertions.js';
 import { Cluster } from './cluster.js';
 
 t.test('a read sees every write acknowledged before it, on the leader and on followers', async (t) => {
@@ -12,7 +13,7 @@ t.test('a read sees every write acknowledged before it, on the leader and on fol
   for (let i = 0; i < 5; i++) {
     await cluster.clock.resolve(cluster.set(cluster.leaderGroup(1), 'a', `${i}`));
     const values = await cluster.clock.resolve(Promise.all([1, 2, 3].map((host) => cluster.read(host, 1, 'a'))));
-    t.same(values, [`${i}`, `${i}`, `${i}`]);
+    t.strictSame(values, [`${i}`, `${i}`, `${i}`]);
   }
   await cluster.close();
 });
@@ -43,7 +44,7 @@ t.test('a partitioned leader serves no read, and reads after healing see the new
   await cluster.clock.until(() => [2, 3].includes(cluster.leaderHost(1)), 'another leader');
   await cluster.clock.resolve(cluster.set(cluster.leaderGroup(1), 'a', 'new'));
   const late = cluster.read(1, 1, 'a');
-  for (const read of [stale, late]) t.match(await cluster.clock.resolve(read), { reason: 'notLeader' });
+  for (const read of [stale, late]) assertMatch(t, await cluster.clock.resolve(read), { reason: 'notLeader' });
   cluster.network.healAll();
   await cluster.clock.advance(3_000);
   for (const host of [1, 2, 3]) t.equal(await cluster.clock.resolve(cluster.read(host, 1, 'a')), 'new');
@@ -75,7 +76,7 @@ t.test('a read that cannot be confirmed times out', async (t) => {
   await cluster.waitForCaughtUp(1);
   cluster.network.partition(1, 2);
   cluster.network.partition(1, 3);
-  t.match(await cluster.clock.resolve(cluster.read(1, 1, 'a'), 1_000), { reason: 'timeout' });
+  assertMatch(t, await cluster.clock.resolve(cluster.read(1, 1, 'a'), 1_000), { reason: 'timeout' });
   await cluster.close();
 });
 
@@ -91,7 +92,7 @@ t.test('read rounds in flight are limited, and waiting reads share the next roun
     await cluster.clock.settle();
   }
   t.equal(cluster.host(1).multiRaft.stats().readRounds - before, 1);
-  t.same(
+  t.strictSame(
     await cluster.clock.resolve(Promise.all(reads)),
     Array.from({ length: 10 }, () => null),
   );
@@ -118,14 +119,14 @@ t.test('the Reads queue', async (t) => {
     reads.add(wait('b'));
     peer.appliedIndex = 19;
     reads.onReadState({ context: 1, index: 20 });
-    t.same(take(), []);
+    t.strictSame(take(), []);
     reads.appliedTo(19);
-    t.same(take(), []);
+    t.strictSame(take(), []);
     reads.appliedTo(20);
-    t.same(take(), ['a ok']);
+    t.strictSame(take(), ['a ok']);
     t.notOk(reads.isEmpty, 'b came after the round started');
     reads.onReadState({ context: 1, index: 20 });
-    t.same(take(), [], 'a round completes once');
+    t.strictSame(take(), [], 'a round completes once');
   });
 
   t.test('a leader change fails the rounds in flight and keeps the other reads', async (t) => {
@@ -137,11 +138,11 @@ t.test('the Reads queue', async (t) => {
     reads.startRound();
     reads.add(wait('gathering'));
     reads.leadershipLost();
-    t.same(take(), ['asked notLeader']);
+    t.strictSame(take(), ['asked notLeader']);
     reads.appliedTo(5);
-    t.same(take(), ['indexed ok']);
+    t.strictSame(take(), ['indexed ok']);
     reads.stop();
-    t.same(take(), ['gathering stopped']);
+    t.strictSame(take(), ['gathering stopped']);
     t.ok(reads.isEmpty);
   });
 
@@ -150,7 +151,7 @@ t.test('the Reads queue', async (t) => {
     reads.add(wait('a'));
     reads.startRound();
     reads.onReadState({ context: 1, index: readFailedIndex });
-    t.same(take(), ['a notLeader']);
+    t.strictSame(take(), ['a notLeader']);
     t.ok(reads.isEmpty);
   });
 
@@ -160,13 +161,13 @@ t.test('the Reads queue', async (t) => {
     reads.startRound();
     host.tick = 10;
     reads.tick();
-    t.same(take(), ['early timeout']);
+    t.strictSame(take(), ['early timeout']);
     reads.add(wait('late'));
     reads.startRound();
     reads.onReadState({ context: 1, index: 0 });
-    t.same(take(), [], 'its read point may be older than the read');
+    t.strictSame(take(), [], 'its read point may be older than the read');
     reads.onReadState({ context: 2, index: 0 });
-    t.same(take(), ['late ok']);
+    t.strictSame(take(), ['late ok']);
   });
 
   t.test('both unconfirmed reads and reads waiting for their index time out', async (t) => {
@@ -182,9 +183,9 @@ t.test('the Reads queue', async (t) => {
       reads.tick();
       return take();
     };
-    t.same(at(9), []);
-    t.same(at(10), ['indexed timeout']);
-    t.same(at(12), ['asked timeout']);
+    t.strictSame(at(9), []);
+    t.strictSame(at(10), ['indexed timeout']);
+    t.strictSame(at(12), ['asked timeout']);
     t.ok(reads.isEmpty);
   });
 });

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { defaultOptions } from '../../src/multiraft/options.js';
+import { assertMatch } from '../support/assertions.js';
 import { Cluster, type ClusterOptions } from './cluster.js';
 
 /* Tests Group.readsNow(), the fast path for lease reads. Each test removes one of its preconditions. */
@@ -23,7 +24,7 @@ t.test('a leader with a lease serves reads immediately, without a turn or a mess
   const { turns, reads, readsByLease } = multiRaft.stats();
   for (let i = 0; i < 10; i++) t.ok(cluster.group(1, 1).readsNow());
   await cluster.clock.settle();
-  t.match(multiRaft.stats(), { turns, reads: reads + 10, readsByLease: readsByLease + 10 });
+  assertMatch(t, multiRaft.stats(), { turns, reads: reads + 10, readsByLease: readsByLease + 10 });
   await cluster.close();
 });
 
@@ -85,8 +86,8 @@ t.test('readsNow() is false while a committed entry is not yet applied', async (
     return getMany(keys, bytesMax);
   };
   const swapped = cluster.cas(cluster.group(1, 1), 'a', 'old', 'new');
-  t.match(await cluster.clock.resolve(swapped), { status: 'applied', result: true });
-  t.same(answers, [false], 'it was called while the swap read its key');
+  assertMatch(t, await cluster.clock.resolve(swapped), { status: 'applied', result: true });
+  t.strictSame(answers, [false], 'it was called while the swap read its key');
   t.ok(cluster.group(1, 1).readsNow());
   await cluster.close();
 });

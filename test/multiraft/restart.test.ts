@@ -1,5 +1,6 @@
 import t from 'tap';
 import { ReplicaDataLostError } from '../../src/multiraft/replica/prepare_log.js';
+import { assertRejects } from '../support/assertions.js';
 import { Cluster, origin } from './cluster.js';
 import { emptyConfState, recordKey, type ToyRecord } from './toy_state_machine.js';
 
@@ -37,7 +38,7 @@ t.test('power cuts lose nothing that was acknowledged', async (t) => {
       const value = await cluster.clock.resolve(readUntilServed(cluster, leader));
       t.equal(value, `${round}`, `seed ${seed}, round ${round}`);
       await cluster.waitForCaughtUp(1);
-      for (const host of cluster.hosts.values()) t.same(host.fatals, []);
+      for (const host of cluster.hosts.values()) t.strictSame(host.fatals, []);
     }
     await cluster.close();
   }
@@ -120,7 +121,7 @@ t.test('a replica whose applied index precedes its log fails with ReplicaDataLos
     host.log.write([{ kind: 'reset', groupId: 1, index: 50, term: 5, hardState: { term: 5, vote: 0, commit: 50 } }]),
   );
   const record: ToyRecord = { groupId: 1, replicaId: 11, index: 20, term: 5, confState, hosts: { 11: 1 } };
-  await t.rejects(cluster.addReplica(host, record), ReplicaDataLostError);
+  await assertRejects(t, cluster.addReplica(host, record), ReplicaDataLostError);
   await t.rejects(cluster.addReplica(host, record), /shard 1 lost data .* 21 to 50/);
   await t.rejects(cluster.addReplica(host, { ...record, groupId: 2 }), /has no record of it/);
   t.equal(host.multiRaft.groupCount, 0);
@@ -158,7 +159,7 @@ t.test('a crash after a snapshot installation resets the log at startup and keep
     t.equal(log?.firstIndex(), 21, 'shorter than the state, or of another history');
     t.equal(log?.lastIndex(), 20);
     t.equal(log?.term(20), 8);
-    t.same(log?.hardState, { term: 9, vote: 12, commit: 20 });
+    t.strictSame(log?.hardState, { term: 9, vote: 12, commit: 20 });
   }
   t.equal(host.log.group(3)?.firstIndex(), 6, 'one that agrees is kept');
   t.equal(cluster.group(1, 3).status().commit, 20, 'what is applied was committed');

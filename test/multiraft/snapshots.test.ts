@@ -48,7 +48,7 @@ t.test('a new replica is created by its first message and initialized from a sna
   t.equal(cluster.host(1).multiRaft.stats().snapshotsSent, 1);
   t.equal(cluster.host(4).multiRaft.stats().snapshotsReceived, 1);
   await cluster.clock.advance(100);
-  t.same(
+  t.strictSame(
     cluster
       .host(4)
       .disk.paths()
@@ -93,7 +93,7 @@ t.test('a follower that was down too long needs only one snapshot while writes c
   await setMany(cluster, 1, written, 30);
   await cluster.clock.advance(10_000);
   t.ok(cluster.leaderGroup(1).status().firstIndex > 120, 'and is compacted again afterwards');
-  for (const host of cluster.hosts.values()) t.same(host.fatals, []);
+  for (const host of cluster.hosts.values()) t.strictSame(host.fatals, []);
   await cluster.close();
 });
 
@@ -194,7 +194,7 @@ t.test('a crash at any point of a snapshot installation loses no data', async (t
     const again = await cluster.startHost(3);
     await cluster.waitForCaughtUp(1);
     t.equal(await cluster.machine(3, 1).get('k42'), '42', `power cut after ${changes} changes`);
-    t.same(again.fatals, []);
+    t.strictSame(again.fatals, []);
     if (!crashed) installed++;
     await cluster.close();
     if (installed === 2) break;
@@ -233,7 +233,7 @@ t.test('a snapshot that the store rejects is not staged and is retried later', a
   await addLearner(cluster, 1, 4);
   await cluster.clock.advance(3_000);
   t.ok(asked > 0);
-  t.same(
+  t.strictSame(
     cluster
       .host(4)
       .disk.paths()
@@ -256,7 +256,7 @@ t.test('a snapshot in an unsupported format is rejected before it is staged', as
   await addLearner(cluster, 1, 4);
   await cluster.clock.advance(3_000);
   t.equal(cluster.machine(4, 1).installs, 0);
-  t.same(
+  t.strictSame(
     cluster
       .host(4)
       .disk.paths()
@@ -290,6 +290,6 @@ t.test('when space is short, the older of two incoming snapshots has priority', 
   for (const groupId of groups) await cluster.waitForCaughtUp(groupId);
   t.equal(refused, 1, 'only one was aborted, and it was sent again');
   for (const groupId of groups) t.equal(cluster.machine(4, groupId).installs, 1);
-  t.same(cluster.host(4).fatals, []);
+  t.strictSame(cluster.host(4).fatals, []);
   await cluster.close();
 });

@@ -3,6 +3,7 @@ import { Prng } from '../../src/base/prng.js';
 import { stagedSyncBytes, stagedUnwrittenBytesMax } from '../../src/multiraft/limits.js';
 import { openStagedSnapshot, StagedFileError, StagedFileWriter } from '../../src/multiraft/snapshots/staging.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
+import { assertRejects } from '../support/assertions.js';
 
 async function stage(disk: MemoryDisk, chunks: readonly Buffer[]): Promise<string> {
   const writer = await StagedFileWriter.create(disk, '/staging', 'a.staged');
@@ -21,7 +22,7 @@ t.test('a finished staged file survives a power cut', async (t) => {
   const disk = new MemoryDisk();
   const path = await stage(disk, [Buffer.from('one'), Buffer.alloc(0), Buffer.from('three')]);
   disk.powerCut();
-  t.same(await chunksOf(disk, path), ['one', '', 'three']);
+  t.strictSame(await chunksOf(disk, path), ['one', '', 'three']);
 });
 
 t.test('a file that was not finished is not a snapshot, wherever the power was cut', async (t) => {
@@ -34,13 +35,13 @@ t.test('a file that was not finished is not a snapshot, wherever the power was c
     );
     disk.powerCut();
     if (done) {
-      t.same(await chunksOf(disk, '/staging/a.staged'), ['one', 'two']);
+      t.strictSame(await chunksOf(disk, '/staging/a.staged'), ['one', 'two']);
       continue;
     }
     const opened = await openStagedSnapshot(disk, '/staging/a.staged').catch((error: unknown) => error);
     // The file may be complete on disk even though finish() did not resolve.
     if (opened instanceof Error) t.ok(opened instanceof StagedFileError || /ENOENT/.test(opened.message));
-    else t.same(await chunksOf(disk, '/staging/a.staged'), ['one', 'two']);
+    else t.strictSame(await chunksOf(disk, '/staging/a.staged'), ['one', 'two']);
   }
 });
 
@@ -51,10 +52,10 @@ t.test('no flipped byte goes unnoticed', async (t) => {
   for (let at = 0; at < size; at++) {
     const bytes = disk.contents(path);
     bytes[at] = (bytes[at] ?? 0) ^ 0x10;
-    await t.rejects(chunksOf(disk, path), StagedFileError, `byte ${at}`);
+    await assertRejects(t, chunksOf(disk, path), StagedFileError, `byte ${at}`);
     bytes[at] = (bytes[at] ?? 0) ^ 0x10;
   }
-  t.same(await chunksOf(disk, path), ['one', 'two']);
+  t.strictSame(await chunksOf(disk, path), ['one', 'two']);
 });
 
 t.test('a chunk above the size limit is rejected', async (t) => {
@@ -94,7 +95,7 @@ t.test('a staged file applies backpressure when too many bytes are waiting to be
   resume();
   await past;
   const { path } = await writer.finish();
-  t.same(
+  t.strictSame(
     (await chunksOf(disk, path)).map(({ length }) => length),
     Array.from({ length: 8 }, () => chunk.length),
     'nothing was lost by waiting',
@@ -111,7 +112,7 @@ t.test('a disk error is reported to a sender that is waiting', async (t) => {
   await t.rejects(writer.finish(), /EIO/);
   disk.intercept = null;
   await writer.abort();
-  t.same(disk.paths(), []);
+  t.strictSame(disk.paths(), []);
 });
 
 t.test('aborting a finished file does not close it a second time', async (t) => {
@@ -125,7 +126,7 @@ t.test('aborting a finished file does not close it a second time', async (t) => 
   // The receiver may reject a snapshot this late, when the descriptor may already be reused.
   await writer.abort();
   t.equal(closes, 1);
-  t.same(disk.paths(), []);
+  t.strictSame(disk.paths(), []);
 });
 
 t.test('a staged file whose last sync failed is closed once, and removed', async (t) => {
@@ -142,7 +143,7 @@ t.test('a staged file whose last sync failed is closed once, and removed', async
   };
   await writer.abort();
   t.equal(closes, 1);
-  t.same(disk.paths(), []);
+  t.strictSame(disk.paths(), []);
 });
 
 /** A disk on which the first sync of a file fails some time after it began, and later syncs succeed. */

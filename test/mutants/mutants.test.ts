@@ -1,5 +1,6 @@
 import { existsSync, readFileSync } from 'node:fs';
 import t from 'tap';
+import { assertMatch } from '../support/assertions.js';
 import { applyEdit } from './mutant.js';
 import { simMutants } from '../sim/mutants/mutants.js';
 import { mutants } from './table.js';
@@ -39,7 +40,7 @@ void t.test('every mutant has a unique name and refers to existing tests', (t) =
 void t.test('a missing or ambiguous search text is reported', (t) => {
   const edit = { file: 'x.ts', find: 'a b', replace: 'c' };
   t.strictSame(applyEdit('1 a b 2', edit), { text: '1 c 2' });
-  t.match(applyEdit('nothing', edit), { problem: /0 times in x\.ts, not once/ });
-  t.match(applyEdit('a b a b', edit), { problem: /2 times in x\.ts, not once/ });
+  assertMatch(t, applyEdit('nothing', edit), { problem: /0 times in x\.ts, not once/ });
+  assertMatch(t, applyEdit('a b a b', edit), { problem: /2 times in x\.ts, not once/ });
   t.end();
 });

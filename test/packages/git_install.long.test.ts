@@ -29,7 +29,7 @@ t.test('an install from a git URL runs the playground and the examples of the RE
   }
 
   const directory = await projects.createWith(t, 'app', ['npm', 'install', `git+${pathToFileURL(repository).href}`]);
-  t.same(readdirSync(join(directory, 'node_modules/skerry/dist')).sort(), ['placement', 'src', 'store']);
+  t.strictSame(readdirSync(join(directory, 'node_modules/skerry/dist')).sort(), ['placement', 'src', 'store']);
   t.notOk(existsSync(join(directory, 'node_modules/skerry-client')));
   await checkExamples(t, projects, directory, ['npx', '--no-install']);
 });

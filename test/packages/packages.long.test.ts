@@ -70,7 +70,7 @@ t.test('the packed packages install and run', { skip: await projects.skip() }, a
   await t.test('the client has no dependencies and is small', async (t) => {
     const modules = join(await projects.create(t, 'client', [client]), 'node_modules');
     const installed = readdirSync(modules).filter((name) => !name.startsWith('.'));
-    t.same(installed, ['skerry-client']);
+    t.strictSame(installed, ['skerry-client']);
     t.ok(bytesIn(modules) < 3_000_000);
   });
 

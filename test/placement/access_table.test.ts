@@ -50,7 +50,7 @@ t.test(
     t.equal(change(state, { $case: 'deleteToken', value: 1 }, byToken('ada', 2)), 0);
     t.equal(change(state, user('bob', 'admin'), byToken('ada', 2)), 0);
     t.equal(change(state, { $case: 'deleteUser', value: 'ada' }, byToken('bob', 0)), 0, 'another administrator may');
-    t.same(state.access.rules.tokens, [], 'the tokens of a deleted user are revoked');
+    t.strictSame(state.access.rules.tokens, [], 'the tokens of a deleted user are revoked');
   },
 );
 
@@ -78,7 +78,7 @@ t.test('restores the rules from their row, and adding a token is idempotent', as
   const restored = new ClusterState();
   for (const { key, value } of changedRows(state, state.takeChanges()))
     if (value !== null) restoreRow(restored, key, value);
-  t.same(restored.access.rules, state.access.rules);
+  t.strictSame(restored.access.rules, state.access.rules);
   const authenticator = new Authenticator();
   authenticator.setRules({ ...restored.access.rules, required: true });
   const admission = authenticator.authenticate({ identity: anonymous, tokenHash: hashToken('one') }, 0);

@@ -8,6 +8,7 @@ import { ActivityOrder, type SlowRequest } from '../../src/gen/skerry/v1/activit
 import { GuardedWorld } from '../access/support/guarded_world.js';
 import { SimWorld } from '../client/support/sim_world.js';
 import { keyspaceName } from '../sim/workload.js';
+import { assertMatch } from '../support/assertions.js';
 import { startWholeCluster } from './support/whole_cluster.js';
 
 /** Repeats `step` with a pause, for a span of virtual time. */
@@ -38,31 +39,34 @@ t.test('ranks shards and keys, and shows a key only to a user who may read it', 
   const { stores, shards, keys, findings } = await world.resolve(admin.getActivity());
   const hot = must(keys[0], 'a key');
   t.equal(formatKey(hot.key), '["user", 7]');
-  t.match(hot, { keyspace: keyspaceName, shardId: world.shardIds().at(-1), keyHidden: false });
+  assertMatch(t, hot, { keyspace: keyspaceName, shardId: world.shardIds().at(-1), keyHidden: false });
   t.ok(Math.abs((hot.rates?.readsPerS ?? 0) - 200) < 20, `${hot.rates?.readsPerS} reads/s`);
-  t.match(shards[0], { shardId: hot.shardId, leaderStoreId: world.leaderOf(hot.shardId).storeId });
+  assertMatch(t, shards[0], { shardId: hot.shardId, leaderStoreId: world.leaderOf(hot.shardId).storeId });
   const writesPerS = stores.reduce((sum, { rates }) => sum + (rates?.writesPerS ?? 0), 0);
   t.ok(Math.abs(writesPerS - 55) < 6, `${writesPerS} writes/s`);
-  t.match(findings, [/^the key \["user", 7\] in keyspace \S+ is hot: it gets \d\d% of all requests/]);
+  assertMatch(t, findings, [/^the key \["user", 7\] in keyspace \S+ is hot: it gets \d\d% of all requests/]);
   const byBytes = await world.resolve(admin.getActivity({ order: ActivityOrder.BYTES, limit: 1 }));
-  t.same(
+  t.strictSame(
     byBytes.keys.map(({ key }) => formatKey(key)),
     ['big'],
   );
   const inFirst = await world.resolve(admin.getActivity({ shardId: must(world.shardIds()[0], 'a shard') }));
-  t.same([inFirst.shards.length, formatKey(must(inFirst.keys[0], 'a key').key)], [1, 'big']);
+  t.strictSame([inFirst.shards.length, formatKey(must(inFirst.keys[0], 'a key').key)], [1, 'big']);
   t.equal(await guarded.outcome(() => admin.getActivity({ keyspace: 'none' })), 'KEYSPACE_NOT_FOUND');
 
   const seen = await world.resolve(asOps.getActivity());
-  t.match(seen.keys.slice(0, 2), [
+  assertMatch(t, seen.keys.slice(0, 2), [
     { key: { length: 0 }, keyHidden: true, shardId: hot.shardId },
     { key: Buffer.from('big'), keyHidden: false },
   ]);
-  t.match(seen.findings, [/^a key in keyspace/]);
+  assertMatch(t, seen.findings, [/^a key in keyspace/]);
   for (const machine of world.cluster.stores) machine.slowSyncMs = 150;
   await world.resolve(kv.set('secret', 1));
-  t.match(await world.resolve(newestSlowRequest(world, asOps)), { key: { length: 0 }, keyHidden: true });
-  t.match(await world.resolve(newestSlowRequest(world, admin)), { key: Buffer.from('secret'), keyHidden: false });
+  assertMatch(t, await world.resolve(newestSlowRequest(world, asOps)), { key: { length: 0 }, keyHidden: true });
+  assertMatch(t, await world.resolve(newestSlowRequest(world, admin)), {
+    key: Buffer.from('secret'),
+    keyHidden: false,
+  });
   const reader = await world.resolve(world.cluster.admin((await guarded.user('reader', [Permission.READ])).token));
   t.equal(await guarded.outcome(() => reader.getActivity()), 'PERMISSION_DENIED');
   t.equal(await guarded.outcome(() => reader.listSlowRequests()), 'PERMISSION_DENIED');
@@ -77,17 +81,17 @@ t.test('a slow request names its phase and its cause', async (t) => {
 
   await world.test(t, 'none in a healthy cluster', async (t, kv) => {
     await repeat(world, 3_000, 50, (n) => kv.set('key', n));
-    t.match(await admin.listSlowRequests(), { requests: { length: 0 }, thresholdMs: 100 });
+    assertMatch(t, await admin.listSlowRequests(), { requests: { length: 0 }, thresholdMs: 100 });
   });
 
   await world.test(t, 'the disk of the leader, within seconds', async (t, kv) => {
     leader.slowSyncMs = 300;
     await repeat(world, 5_000, 700, (n) => kv.set('key', n));
     const request = await newestSlowRequest(world, admin);
-    t.match(request, { operation: 'write', shardId, storeId: leader.storeId, outcome: 'ok' });
+    assertMatch(t, request, { operation: 'write', shardId, storeId: leader.storeId, outcome: 'ok' });
     t.equal(request.cause, `slow disk on store ${leader.storeId}`);
     t.ok((request.phases?.syncUs ?? 0) >= 300_000);
-    t.match((await admin.getActivity()).findings, [/has a slow disk: a sync takes 30\d ms/]);
+    assertMatch(t, (await admin.getActivity()).findings, [/has a slow disk: a sync takes 30\d ms/]);
     leader.slowSyncMs = 0;
   });
 
@@ -95,7 +99,7 @@ t.test('a slow request names its phase and its cause', async (t) => {
     for (const machine of followers) machine.slowSyncMs = 300;
     await repeat(world, 7_000, 400, (n) => kv.set('key', n));
     const { cause } = await newestSlowRequest(world, admin);
-    t.same(cause.split(', ').sort(), followers.map(({ storeId }) => `slow disk on store ${storeId}`).sort());
+    t.strictSame(cause.split(', ').sort(), followers.map(({ storeId }) => `slow disk on store ${storeId}`).sort());
     for (const machine of followers) machine.slowSyncMs = 0;
   });
 
@@ -109,7 +113,7 @@ t.test('a slow request names its phase and its cause', async (t) => {
     ] as const) {
       await request();
       const slow = await newestSlowRequest(world, admin);
-      t.match(slow, { operation, cause: `storage engine on store ${leader.storeId}` });
+      assertMatch(t, slow, { operation, cause: `storage engine on store ${leader.storeId}` });
       t.equal(Math.round((slow.phases?.engineUs ?? 0) / 1_000), 200);
     }
     engine.getMany = getMany;
@@ -133,7 +137,7 @@ t.test('a slow request names its phase and its cause', async (t) => {
     t.ok((rates?.lockWaitsPerS ?? 0) > 0 && (rates?.conflictsPerS ?? 0) > 0);
     t.match(findings.join('\n'), /the key balance in keyspace \S+ is contended/);
     const request = await newestSlowRequest(world, admin);
-    t.match(request, { key: Buffer.from('balance'), cause: 'another transaction held the key' });
+    assertMatch(t, request, { key: Buffer.from('balance'), cause: 'another transaction held the key' });
     t.equal(findLongestPhase(request.phases ?? noPhases), 'lockWait');
     other.close();
   });
@@ -148,7 +152,7 @@ t.test('the last load of a killed store is not added to that of its successors',
     leader.kill();
     await world.pass(300);
     const { stores } = await admin.getActivity({ storeId: leader.storeId });
-    t.match(stores, [{ connected: false, rates: { writesPerS: 0 } }]);
+    assertMatch(t, stores, [{ connected: false, rates: { writesPerS: 0 } }]);
   });
 });
 
@@ -160,11 +164,11 @@ t.test('a new placement leader gets the slow requests again, each once', async (
   await clock.advance(2_000);
   const list = async (): Promise<string[]> =>
     (await admin((one) => one.listSlowRequests())).requests.map(({ key }) => formatKey(key));
-  t.same(await list(), ['z', 'a']);
+  t.strictSame(await list(), ['z', 'a']);
   const leader = cluster.placements.find(({ member }) => (member?.leading ?? null) !== null);
   must(leader, 'the placement leader').kill();
   await clock.advance(15_000);
-  t.same(await list(), ['z', 'a']);
+  t.strictSame(await list(), ['z', 'a']);
 });
 
 t.test('shards report a light load, and no load once it has stopped', async (t) => {

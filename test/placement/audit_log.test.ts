@@ -9,6 +9,7 @@ import { Permission } from '../../src/gen/skerry/v1/access.js';
 import { BatchWriteRequest, KvService } from '../../src/gen/skerry/v1/kv.js';
 import { GuardedWorld } from '../access/support/guarded_world.js';
 import { keyspaceName } from '../sim/workload.js';
+import { assertMatch } from '../support/assertions.js';
 
 t.test('logs administrative calls with their user, including rejected ones, without keys or hashes', async (t) => {
   const guarded = await GuardedWorld.start();
@@ -25,12 +26,12 @@ t.test('logs administrative calls with their user, including rejected ones, with
   t.equal(await guarded.outcome(() => admin.dropKeyspace('nothing')), 'KEYSPACE_NOT_FOUND');
   t.equal(await guarded.outcome(() => admin.createToken('ada')), 'ok');
   const short = audited.map(({ user, token, call, outcome }) => [user, token, call, outcome]);
-  t.same(short, [
+  t.strictSame(short, [
     ['ada', ada.tokenId, 'Admin.SplitShard', 'permissionDenied'],
     ['root', 1, 'Admin.DropKeyspace', 'keyspaceNotFound'],
     ['root', 1, 'Access.Change', 'ok'],
   ]);
-  t.same(audited[0]?.request, { shardId, splitKey: '6 bytes', wait: false });
+  t.strictSame(audited[0]?.request, { shardId, splitKey: '6 bytes', wait: false });
   const text = JSON.stringify(audited);
   t.notOk(text.includes('secret') || text.includes(token));
   asAda.close();
@@ -56,12 +57,12 @@ t.test('logs range deletes and keyspace drops with their user, without keys', as
   await world.resolve(asAda.deleteRange({ prefix: 'secret/' }));
   const request = { keyspace: keyspaceName, shardId: secondShardId, startKey: '7 bytes', endKey: '7 bytes' };
   const entries = await takeEntries();
-  t.match(entries, [{ user: 'ada', token: ada.tokenId, call: 'Kv.DeleteRange', request, outcome: 'ok' }]);
+  assertMatch(t, entries, [{ user: 'ada', token: ada.tokenId, call: 'Kv.DeleteRange', request, outcome: 'ok' }]);
   t.equal(entries.length, 1, 'other writes are not logged');
   t.notMatch(JSON.stringify(entries), 'secret');
 
   t.equal(await guarded.outcome(() => asAda.deleteRange({ prefix: 'other/' })), 'PERMISSION_DENIED');
-  t.match(await takeEntries(), [{ user: 'ada', outcome: 'permissionDenied' }]);
+  assertMatch(t, await takeEntries(), [{ user: 'ada', outcome: 'permissionDenied' }]);
 
   const follower = must(
     world.cluster.stores.find((machine) => machine !== world.leaderOf(firstShardId ?? 0)),
@@ -74,19 +75,23 @@ t.test('logs range deletes and keyspace drops with their user, without keys', as
   const batch = BatchWriteRequest.create({ header, mutations });
   await world.resolve(channel.unary(KvService.batchWrite, batch, { timeoutMs: 5_000, headers }));
   const forwarded = await takeEntries();
-  t.match(forwarded, [{ user: 'root', request: { storeId: follower.storeId }, outcome: 'ok' }]);
+  assertMatch(t, forwarded, [{ user: 'root', request: { storeId: follower.storeId }, outcome: 'ok' }]);
   t.equal(forwarded.length, 1, 'a forwarded range delete is logged once');
 
   await world.resolve(asRoot.getMany(['a', 'z']));
   for (const store of world.cluster.stores) world.cluster.net.cut(store.name, placement.name);
   await world.resolve(asRoot.deleteRange({ start: 'a', end: 'z' }));
-  t.same(await takeEntries(), []);
+  t.strictSame(await takeEntries(), []);
   world.cluster.net.healAll();
   const delayed = (await takeEntries()).map(({ request }) => request['shardId']);
-  t.same(delayed.sort(), [firstShardId, secondShardId], 'the stores keep their records while placement is unreachable');
+  t.strictSame(
+    delayed.sort(),
+    [firstShardId, secondShardId],
+    'the stores keep their records while placement is unreachable',
+  );
 
   await world.resolve(admin.dropKeyspace(keyspaceName));
-  t.match(await takeEntries(), [
+  assertMatch(t, await takeEntries(), [
     { user: 'root', call: 'Admin.DropKeyspace', request: { name: keyspaceName }, outcome: 'ok' },
   ]);
 });
@@ -104,8 +109,8 @@ t.test('a log file may be renamed at any time', async (t) => {
       .trimEnd()
       .split('\n')
       .map((line) => JSON.parse(line) as AuditEntry);
-  t.same(read(`${path}.1`), [entry, entry]);
-  t.same(
+  t.strictSame(read(`${path}.1`), [entry, entry]);
+  t.strictSame(
     read(path).map(({ user }) => user),
     ['bob'],
   );

@@ -132,7 +132,7 @@ t.test('a keyspace is planned in chunks, created, and ready', async (t) => {
   ok(state.apply({ kind: 'markKeyspaceReady', keyspaceId: 1 }));
   t.equal(state.keyspaces.get(1)?.phase, 'ready');
   const ids = [...state.shards.all()].flatMap((s) => [s.shardId, ...s.replicas.map((r) => r.replicaId)]);
-  t.same(ids, [1, 2, 3, 4, 5, 6, 7, 8, 9], 'ids are allocated in the command, in order');
+  t.strictSame(ids, [1, 2, 3, 4, 5, 6, 7, 8, 9], 'ids are allocated in the command, in order');
 });
 
 t.test('dropping a keyspace removes its shards, and a new keyspace of the same name gets a new id', async (t) => {
@@ -142,7 +142,7 @@ t.test('dropping a keyspace removes its shards, and a new keyspace of the same n
   ok(state.apply(targeted(shard?.shardId ?? 0, 2, [])));
   t.notOk(state.wasDropped(keyspaceId));
   ok(state.apply({ kind: 'dropKeyspace', keyspaceId }));
-  t.same([state.shards.size, [...state.targets.all()].length, state.shards.idsOn(1).size], [0, 0, 0]);
+  t.strictSame([state.shards.size, [...state.targets.all()].length, state.shards.idsOn(1).size], [0, 0, 0]);
   t.ok(state.wasDropped(keyspaceId));
   t.notOk(state.wasDropped(keyspaceId + 1), 'an id that was never given');
   t.equal(rejection(state.apply({ kind: 'dropKeyspace', keyspaceId })), 'keyspaceNotFound');
@@ -188,7 +188,7 @@ t.test('ignores a report with implausibly high ids, which would exhaust the id s
     ...shard.replicas,
     { replicaId: Number.MAX_SAFE_INTEGER - 1, storeId: 1, role: ReplicaRole.LEARNER },
   ];
-  t.same(state.apply({ kind: 'updateShards', shards: [{ ...shard, replicas }] }), { ok: true, value: 0 });
+  t.strictSame(state.apply({ kind: 'updateShards', shards: [{ ...shard, replicas }] }), { ok: true, value: 0 });
   t.ok(ok(state.apply({ kind: 'allocateIds', count: 1 })) < 100);
 });
 
@@ -219,21 +219,21 @@ t.test('the halves of a split may be reported in either order', async (t) => {
     t.equal(state.shards.at(1, Buffer.from('h'))?.shardId, 20);
     t.equal(state.shards.at(1, Buffer.from('m'))?.shardId, 7);
     const order = [...state.shards.in(1, Buffer.alloc(0), Buffer.alloc(0))].map((s) => s.shardId);
-    t.same(order, [1, 4, 20, 7]);
+    t.strictSame(order, [1, 4, 20, 7]);
   }
 });
 
 t.test('lookups by key and by range find exactly the matching shards', async (t) => {
   const state = populated();
   const at = (key: string): number | undefined => state.shards.at(1, Buffer.from(key))?.shardId;
-  t.same(['', 'a', 'ezz', 'f', 'lzz', 'm', 'zzz'].map(at), [1, 1, 1, 4, 4, 7, 7]);
+  t.strictSame(['', 'a', 'ezz', 'f', 'lzz', 'm', 'zzz'].map(at), [1, 1, 1, 4, 4, 7, 7]);
   const range = (from: string, to: string): number[] =>
     [...state.shards.in(1, Buffer.from(from), Buffer.from(to))].map((s) => s.shardId);
-  t.same(range('', ''), [1, 4, 7]);
-  t.same(range('f', 'm'), [4]);
-  t.same(range('e', 'f'), [1]);
-  t.same(range('e', 'g'), [1, 4]);
-  t.same(range('x', ''), [7]);
+  t.strictSame(range('', ''), [1, 4, 7]);
+  t.strictSame(range('f', 'm'), [4]);
+  t.strictSame(range('e', 'f'), [1]);
+  t.strictSame(range('e', 'g'), [1, 4]);
+  t.strictSame(range('x', ''), [7]);
   t.equal(state.shards.at(9, Buffer.from('a')), undefined);
 });
 
@@ -263,7 +263,7 @@ t.test('every command survives an encoding round trip', async (t) => {
     { kind: 'allocateIds', count: 7 },
     targeted(1, 2, [4]),
   ];
-  for (const command of commands) t.same(decodeCommand(encodeCommand(command)), command, command.kind);
+  for (const command of commands) t.strictSame(decodeCommand(encodeCommand(command)), command, command.kind);
   t.throws(() => decodeCommand(Buffer.from([9, 0, 0, 0, 0])), /version 9/);
 });
 
@@ -296,13 +296,13 @@ t.test('loading the changed rows restores the same state', async (t) => {
   const everything = { start: Buffer.from('p'), end: Buffer.from('q') };
   const page = await engine.scan({ ...everything, limit: 100, maxBytes: 1e6, reverse: false });
   for (const { key, value } of page.rows) restoreRow(loaded, key, value);
-  t.same(loaded.metaRecord, state.metaRecord);
-  t.same([...loaded.stores.all()], [...state.stores.all()]);
-  t.same([...loaded.keyspaces.all()], [...state.keyspaces.all()]);
-  t.same([...loaded.targets.all()], [...state.targets.all()]);
+  t.strictSame(loaded.metaRecord, state.metaRecord);
+  t.strictSame([...loaded.stores.all()], [...state.stores.all()]);
+  t.strictSame([...loaded.keyspaces.all()], [...state.keyspaces.all()]);
+  t.strictSame([...loaded.targets.all()], [...state.targets.all()]);
   const sorted = (s: ClusterState): Shard[] => [...s.shards.all()].sort((a, b) => a.shardId - b.shardId);
-  t.same(sorted(loaded), sorted(state));
-  t.same(loaded.shards.idsOn(1), state.shards.idsOn(1));
+  t.strictSame(sorted(loaded), sorted(state));
+  t.strictSame(loaded.shards.idsOn(1), state.shards.idsOn(1));
   t.equal(ok(loaded.apply(registration('d1'))), 1, 'directories are known');
   t.equal(reference.shards.size, loaded.shards.size);
 });
@@ -331,7 +331,7 @@ t.test('the range index keeps one shard per start key', async (t) => {
   t.throws(() => index.insert(Buffer.from('a'), 3), /one shard per start key/);
   t.equal(index.floor(Buffer.from('0')), undefined);
   t.equal(index.floor(Buffer.from('az')), 1);
-  t.same([...index.from(Buffer.from('b'))], [2]);
+  t.strictSame([...index.from(Buffer.from('b'))], [2]);
   index.remove(Buffer.from('a'), 1);
   t.equal(index.floor(Buffer.from('az')), undefined);
   t.equal(index.size, 1);

@@ -6,6 +6,7 @@ import { MembersService } from '../../src/gen/skerry/v1/members.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { appliedKey } from '../../placement/state/rows.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
+import { assertMatch } from '../support/assertions.js';
 import { PlacementGroup } from './support/placement_group.js';
 import { reasonOf, ScriptedCluster } from './support/scripted_cluster.js';
 import { ScriptedStore } from './support/scripted_stores.js';
@@ -49,20 +50,20 @@ t.test('a new cluster reaches the latest version and keeps it across restarts', 
   const cluster = await ScriptedCluster.start(2, {}, 3);
   const { group } = cluster;
   await group.clock.advance(3_000);
-  t.same(cluster.store(1).clusterVersion, latest);
+  t.strictSame(cluster.store(1).clusterVersion, latest);
   for (const machine of group.machines) machine.kill();
   for (const machine of group.machines) machine.boot();
   await group.untilLed();
-  t.same((await status(cluster)).clusterVersion, latest);
+  t.strictSame((await status(cluster)).clusterVersion, latest);
   const [applied] = await group.clock.resolve(group.leader.engine.getMany([appliedKey]));
-  t.match(JSON.parse(String(applied)), { format: latest.required }, 'a binary of version 1 refuses these rows');
+  assertMatch(t, JSON.parse(String(applied)), { format: latest.required }, 'a binary of version 1 refuses these rows');
 });
 
 t.test('a held version rises only after its release', async (t) => {
   const { cluster, release } = await heldCluster();
-  t.match(await status(cluster), { clusterVersion: { active: 1, required: 1 }, versionHeld: true });
+  assertMatch(t, await status(cluster), { clusterVersion: { active: 1, required: 1 }, versionHeld: true });
   await release();
-  t.match(await status(cluster), { clusterVersion: latest, versionHeld: false });
+  assertMatch(t, await status(cluster), { clusterVersion: latest, versionHeld: false });
 });
 
 t.test('an old store blocks the version until it is upgraded', async (t) => {
@@ -70,11 +71,11 @@ t.test('an old store blocks the version until it is upgraded', async (t) => {
   const store = await addOldStore(cluster);
   await release();
   const blocked = await status(cluster);
-  t.same(blocked.clusterVersion, { active: 1, required: 1 });
-  t.same(blocked.versionBlockers, ['store 1 supports only cluster version 1']);
+  t.strictSame(blocked.clusterVersion, { active: 1, required: 1 });
+  t.strictSame(blocked.versionBlockers, ['store 1 supports only cluster version 1']);
   store.supportedVersions = supportedVersions;
   await group.clock.advance(5_000);
-  t.same((await status(cluster)).clusterVersion, latest);
+  t.strictSame((await status(cluster)).clusterVersion, latest);
 });
 
 t.test('a placement member that is down blocks the version', async (t) => {
@@ -84,8 +85,8 @@ t.test('a placement member that is down blocks the version', async (t) => {
   await release();
   await group.clock.advance(3_000);
   const blocked = await status(cluster);
-  t.same(blocked.clusterVersion, { active: 1, required: 1 });
-  t.same(blocked.versionBlockers, [`placement member ${down.memberId} is not reachable`]);
+  t.strictSame(blocked.clusterVersion, { active: 1, required: 1 });
+  t.strictSame(blocked.versionBlockers, [`placement member ${down.memberId} is not reachable`]);
 });
 
 t.test('a version becomes active only after every store has recorded it', async (t) => {
@@ -94,11 +95,11 @@ t.test('a version becomes active only after every store has recorded it', async 
   store.recordsVersion = false;
   await release();
   const waiting = await status(cluster);
-  t.same(waiting.clusterVersion, { active: 1, required: 2 });
-  t.same(waiting.versionBlockers, ['store 1 has not recorded cluster version 2 yet']);
+  t.strictSame(waiting.clusterVersion, { active: 1, required: 2 });
+  t.strictSame(waiting.versionBlockers, ['store 1 has not recorded cluster version 2 yet']);
   Object.assign(store, { clusterVersion: { active: 1, required: 2 }, recordsVersion: true });
   await group.clock.advance(3_000);
-  t.same((await status(cluster)).clusterVersion, latest);
+  t.strictSame((await status(cluster)).clusterVersion, latest);
 });
 
 t.test('servers that are too old or too new are rejected with both versions', async (t) => {
@@ -112,7 +113,7 @@ t.test('servers that are too old or too new are rejected with both versions', as
   for (const [part, message] of cases) {
     const { error } = await cluster.call(PlacementService.registerStore, { address: 'a:1', directoryId: 'a', ...part });
     t.equal(reasonOf(error), 'failedPrecondition VERSION_UNSUPPORTED');
-    t.match(error?.message, message);
+    assertMatch(t, error?.message, message);
   }
   const { transportId } = cluster.group.memberOf(cluster.group.leader).options;
   const { error } = await cluster.call(MembersService.meet, { transportId, memberId: 2, directoryId: 'b' });
@@ -138,9 +139,9 @@ t.test('a registration and a raise that race in the log never admit an old store
   const raise = { kind: 'requireVersion', version: 2, nextStoreId: 1, membersVersion: 0 } as const;
   const storeFirst = new ClusterState();
   t.ok(storeFirst.apply(old).ok);
-  t.same(storeFirst.apply(raise), { ok: true, value: 1 });
+  t.strictSame(storeFirst.apply(raise), { ok: true, value: 1 });
   const raiseFirst = new ClusterState();
-  t.same(raiseFirst.apply(raise), { ok: true, value: 2 });
+  t.strictSame(raiseFirst.apply(raise), { ok: true, value: 2 });
   t.notOk(raiseFirst.apply(old).ok);
 });
 
@@ -151,5 +152,5 @@ t.test('keyspace limits are rejected until their cluster version is active', asy
   const set = () => cluster.call(AdminService.setKeyspaceLimits, { keyspace: 'ks', storageBytes: 1_000 });
   t.equal(reasonOf((await set()).error), 'failedPrecondition VERSION_TOO_LOW');
   await release();
-  t.match(await set(), { error: undefined, status: { storageBytes: 1_000 } });
+  assertMatch(t, await set(), { error: undefined, status: { storageBytes: 1_000 } });
 });

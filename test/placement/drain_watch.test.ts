@@ -1,6 +1,7 @@
 import t from 'tap';
 import { DrainWatch } from '../../placement/leader/drain_watch.js';
 import { drainMeasureMs, drainSampleMs, drainWindowMs } from '../../placement/limits.js';
+import { assertMatch } from '../support/assertions.js';
 import type { FixedView } from './support/fixed_view.js';
 import { fixedView } from './support/fixed_view.js';
 
@@ -38,12 +39,12 @@ function drained(state: 'draining' | 'maintenance' | 'up'): Drained {
 t.test('reports the remaining load immediately, and the remaining time only after measuring a rate', (t) => {
   const { watch, passMs, leave } = drained('draining');
   const left = { leaders: 0, replicas: 10, bytes: 10_000 };
-  t.same(watch.progress(1), { left, perSecond: null, remainingMs: null });
+  t.strictSame(watch.progress(1), { left, perSecond: null, remainingMs: null });
   passMs(drainMeasureMs - 1_000);
   leave();
   t.equal(watch.progress(1)?.remainingMs, null, 'not watched for long enough');
   passMs(1_000);
-  t.same(watch.progress(1), {
+  t.strictSame(watch.progress(1), {
     left: { leaders: 0, replicas: 9, bytes: 9_000 },
     perSecond: { leaders: 0, replicas: 0.1, bytes: 100 },
     remainingMs: 90_000,
@@ -57,7 +58,8 @@ t.test('the remaining time is unknown while the drain makes no progress', (t) =>
   passMs(drainMeasureMs);
   t.equal(watch.progress(1)?.remainingMs, 90_000);
   passMs(drainWindowMs + drainSampleMs);
-  t.match(
+  assertMatch(
+    t,
     watch.progress(1),
     { perSecond: { replicas: 0 }, remainingMs: null },
     'old progress does not count toward the rate',
@@ -68,7 +70,7 @@ t.test('the remaining time is unknown while the drain makes no progress', (t) =>
 t.test('an empty store has no time left, and a store that is not draining has no progress', (t) => {
   const { watch, leave } = drained('draining');
   for (let i = 0; i < 10; i++) leave();
-  t.same(watch.progress(1), { left: { leaders: 0, replicas: 0, bytes: 0 }, perSecond: null, remainingMs: 0 });
+  t.strictSame(watch.progress(1), { left: { leaders: 0, replicas: 0, bytes: 0 }, perSecond: null, remainingMs: 0 });
   t.equal(watch.progress(2), null);
   t.equal(drained('up').watch.progress(1), null);
   t.end();
@@ -78,6 +80,6 @@ t.test('in maintenance, replicas stay, so only leaders count', (t) => {
   const { watch, passMs } = drained('maintenance');
   t.equal(watch.progress(1)?.remainingMs, 0, 'store 2 leads everything');
   passMs(drainMeasureMs);
-  t.match(watch.progress(1), { left: { replicas: 10 }, remainingMs: 0 });
+  assertMatch(t, watch.progress(1), { left: { replicas: 10 }, remainingMs: 0 });
   t.end();
 });

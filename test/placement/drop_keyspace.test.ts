@@ -8,6 +8,7 @@ import { SimCluster } from '../sim/cluster.js';
 import { planOf } from '../sim/plan.js';
 import { keyspaceName } from '../sim/workload.js';
 import { VirtualClock, VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
+import { assertRejects } from '../support/assertions.js';
 
 const none = Buffer.alloc(0);
 
@@ -114,8 +115,8 @@ t.test('drops a keyspace while its shards move, split and merge and a store is d
   disconnected.kill();
   const dropped = await clock.resolve(admin.dropKeyspace(keyspaceName));
   t.equal(dropped.keyspaceId, keyspaceId);
-  await t.rejects(clock.resolve(client.get('a0')), { code: 'KEYSPACE_NOT_FOUND' });
-  await t.rejects(clock.resolve(admin.dropKeyspace(keyspaceName)), { code: 'KEYSPACE_NOT_FOUND' });
+  await assertRejects(t, clock.resolve(client.get('a0')), { code: 'KEYSPACE_NOT_FOUND' });
+  await assertRejects(t, clock.resolve(admin.dropKeyspace(keyspaceName)), { code: 'KEYSPACE_NOT_FOUND' });
   const askedFor = (id: number): Promise<string | undefined> => stage.errorOfShard(shardId, id);
   t.equal(await askedFor(keyspaceId), 'keyspaceNotFound');
   t.equal(
@@ -124,7 +125,7 @@ t.test('drops a keyspace while its shards move, split and merge and a store is d
     'an id that may not be applied here yet does not count as dropped',
   );
   await stage.untilGone(keyspaceId);
-  t.same(await clock.resolve(admin.listOperators(false, 0)), [], 'nothing is done to its shards any more');
+  t.strictSame(await clock.resolve(admin.listOperators(false, 0)), [], 'nothing is done to its shards any more');
 
   const again = await clock.resolve(admin.createKeyspace(keyspaceName, { shards: 2, wait: true }));
   t.not(again.keyspaceId, keyspaceId);

@@ -109,7 +109,7 @@ t.test('starts more shards once there is capacity for a full command', (t) => {
   const creation = new Creation(shardsCreatingMax * 2);
   const named = creation.takeNamed();
   for (const shardId of named.slice(0, shardsPerCreateMax - 1)) creation.leads(shardId);
-  t.same(creation.takeNamed(), [], 'not for a few');
+  t.strictSame(creation.takeNamed(), [], 'not for a few');
   creation.leads(named[shardsPerCreateMax - 1] ?? 0);
   t.equal(creation.takeNamed().length, shardsPerCreateMax);
   t.end();
@@ -121,7 +121,7 @@ t.test('without progress, resends only the commands for shards that were already
   creation.leads(named[0] ?? 0);
   creation.view.setTime(createResendMs);
   creation.progress.tick();
-  t.same(creation.takeNamed(), named.slice(1));
+  t.strictSame(creation.takeNamed(), named.slice(1));
   t.end();
 });
 
@@ -130,7 +130,7 @@ t.test('a store that reconnects gets commands for the started shards that it lac
   const named = creation.takeNamed();
   creation.leads(named[0] ?? 0);
   creation.progress.storeReturned(2, new Set(named.slice(2)));
-  t.same(creation.takeNamedTo(2), named.slice(0, 2), 'those with a leader, too');
+  t.strictSame(creation.takeNamedTo(2), named.slice(0, 2), 'those with a leader, too');
   t.end();
 });
 
@@ -140,7 +140,7 @@ t.test('sends no create command for a shard whose leader has already reported', 
   const last = [...creation.state.shards.all()].map((s) => s.shardId).find((id) => !named.includes(id)) ?? 0;
   creation.leads(last);
   for (const shardId of named) creation.leads(shardId);
-  t.same(creation.takeNamed(), []);
+  t.strictSame(creation.takeNamed(), []);
   t.equal(creation.completed.length, 1);
   t.end();
 });

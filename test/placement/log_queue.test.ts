@@ -44,7 +44,7 @@ t.test('proposes queued items in bounded batches, one command at a time', async 
   queue.flush();
   t.equal(sent.length, 1);
   await flush();
-  t.same(sent, [['1', '2', '3'], ['4']]);
+  t.strictSame(sent, [['1', '2', '3'], ['4']]);
   t.equal(queue.size, 0);
 });
 
@@ -56,15 +56,15 @@ t.test('retries items that were not committed, and keeps only the newest item pe
   queue.flush();
   queue.add(1, 'new');
   await flush();
-  t.same([sent, failures.length, queue.size], [[['old']], 1, 1]);
+  t.strictSame([sent, failures.length, queue.size], [[['old']], 1, 1]);
   staged.hasLeader = true;
   await flush();
-  t.same([sent, queue.size], [[['old'], ['new']], 0]);
+  t.strictSame([sent, queue.size], [[['old'], ['new']], 0]);
   queue.add(1, 'old');
   queue.flush();
   queue.add(1, 'new');
   await flush();
-  t.same(sent.slice(2), [['old'], ['new']], 'including an item that was added while the older one was in flight');
+  t.strictSame(sent.slice(2), [['old'], ['new']], 'including an item that was added while the older one was in flight');
 });
 
 t.test('above the backlog limit, drops the oldest droppable item', async (t) => {
@@ -73,7 +73,7 @@ t.test('above the backlog limit, drops the oldest droppable item', async (t) => 
   for (let id = 2; id <= backlogMax + 1; id++) queue.add(id, `${id}`);
   t.equal(queue.size, backlogMax);
   await flush();
-  t.same(sent[0], ['needed', '3', '4']);
+  t.strictSame(sent[0], ['needed', '3', '4']);
 });
 
 t.test('proposes nothing after it is closed', async (t) => {

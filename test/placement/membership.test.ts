@@ -11,6 +11,7 @@ import {
   joinAttemptsMax,
   joinPauseMs,
 } from '../../placement/limits.js';
+import { assertMatch } from '../support/assertions.js';
 import { PlacementGroup } from './support/placement_group.js';
 
 // This timeout only guards against hangs. It is generous because the machine may be busy.
@@ -44,7 +45,7 @@ t.test('a group of one grows to three, and then survives the loss of its first m
   const first = group.leader;
   const second = await grow(group);
   const third = await grow(group);
-  t.same([second.memberId, third.memberId], [2, 3]);
+  t.strictSame([second.memberId, third.memberId], [2, 3]);
   for (const machine of [second, third]) {
     t.equal(group.memberOf(machine).state.metadata.get('before')?.value.toString(), '1', 'by a snapshot');
   }
@@ -76,7 +77,7 @@ t.test('a removed leader transfers leadership first, its process exits, and its 
   const joined = await grow(group);
   t.equal(joined.memberId, 4);
   const list = await clock.resolve(admin.listMembers());
-  t.same(
+  t.strictSame(
     list.map((m) => [m.memberId, m.role, m.reachable]),
     [...others.map((m) => m.memberId), 4].sort((a, b) => a - b).map((id) => [id, MemberRole.VOTER, true]),
   );
@@ -194,7 +195,7 @@ t.test('a removal that would lose the quorum waits, and reports why', async (t) 
   await clock.resolve(admin.removeMember(two.memberId));
   await clock.advance(5_000);
   const waits = (await clock.resolve(admin.listMembers())).find((m) => m.memberId === two.memberId);
-  t.match(waits, { role: MemberRole.VOTER, leaving: true, waitsFor: /only 1 of the 2 remaining voters/ });
+  assertMatch(t, waits, { role: MemberRole.VOTER, leaving: true, waitsFor: /only 1 of the 2 remaining voters/ });
   one.boot();
   await clock.until(() => two.wasRemoved, 'it leaves once the other is back');
   await group.untilVoters([group.leader, one]);
@@ -419,6 +420,6 @@ for (let seed = 1; seed <= 12; seed++) {
     for (let step = 0; step < 30; step++) await randomChanges.step(`step ${step}`);
     await randomChanges.converge();
     t.ok(randomChanges.ackedCount > 5, `${randomChanges.ackedCount} acknowledged`);
-    t.same(randomChanges.lost(), []);
+    t.strictSame(randomChanges.lost(), []);
   });
 }

@@ -42,7 +42,7 @@ t.test('manually split shards that stay small are merged again, down to the init
   await splitAt(cluster, 'd', 'f', 'p', 's');
   await cluster.until('two shards are left', async () => (await shardsOf(cluster)).length === 2);
   const shards = await shardsOf(cluster);
-  t.same(shards[0]?.endKey, shards[1]?.startKey, 'they have all keys');
+  t.strictSame(shards[0]?.endKey, shards[1]?.startKey, 'they have all keys');
   t.equal(shards[0]?.startKey.length, 0);
   t.equal(shards[1]?.endKey.length, 0);
   const { operators } = await cluster.call(AdminService.listOperators, { history: true });

@@ -14,6 +14,7 @@ import { ClusterState } from '../../placement/state/cluster_state.js';
 import { decodeCommand, encodeCommand } from '../../placement/state/command_codec.js';
 import type { CommandOutcome } from '../../placement/state/commands.js';
 import { changedRows, restoreRow } from '../../placement/state/rows.js';
+import { assertMatch } from '../support/assertions.js';
 import { PlacementGroup } from './support/placement_group.js';
 
 function set(state: ClusterState, key: string, value: Buffer | string, ifVersion?: number): CommandOutcome {
@@ -37,11 +38,11 @@ function keysOf(state: ClusterState, prefix: string, after = ''): string[] {
 
 t.test('every change gets a unique version, including a key that is recreated', (t) => {
   const state = new ClusterState();
-  t.same(set(state, 'a', '1'), { ok: true, value: 1 });
-  t.same(set(state, 'b', '1'), { ok: true, value: 2 });
-  t.same(del(state, 'a'), { ok: true, value: 1 });
-  t.same(del(state, 'a'), { ok: true, value: 0 }, 'nothing was there any more');
-  t.same(set(state, 'a', '2'), { ok: true, value: 4 });
+  t.strictSame(set(state, 'a', '1'), { ok: true, value: 1 });
+  t.strictSame(set(state, 'b', '1'), { ok: true, value: 2 });
+  t.strictSame(del(state, 'a'), { ok: true, value: 1 });
+  t.strictSame(del(state, 'a'), { ok: true, value: 0 }, 'nothing was there any more');
+  t.strictSame(set(state, 'a', '2'), { ok: true, value: 4 });
   t.equal(state.metadata.get('a')?.value.toString(), '2');
   t.end();
 });
@@ -49,12 +50,12 @@ t.test('every change gets a unique version, including a key that is recreated', 
 t.test('rejects a write that expects a different version, and changes nothing', (t) => {
   const state = new ClusterState();
   t.equal(rejectionOf(set(state, 'a', '1', 7)), 'VERSION_NOT_MATCH');
-  t.same(set(state, 'a', '1', 0), { ok: true, value: 1 }, 'none is expected, none is there');
+  t.strictSame(set(state, 'a', '1', 0), { ok: true, value: 1 }, 'none is expected, none is there');
   t.equal(rejectionOf(set(state, 'a', '2', 0)), 'VERSION_NOT_MATCH');
   t.equal(rejectionOf(del(state, 'a', 2)), 'VERSION_NOT_MATCH');
-  t.same(set(state, 'a', '2', 1), { ok: true, value: 2 });
+  t.strictSame(set(state, 'a', '2', 1), { ok: true, value: 2 });
   t.equal(rejectionOf(del(state, 'b', 1)), 'VERSION_NOT_MATCH');
-  t.same(del(state, 'a', 2), { ok: true, value: 1 });
+  t.strictSame(del(state, 'a', 2), { ok: true, value: 1 });
   t.equal(state.metadata.size, 0);
   t.end();
 });
@@ -105,9 +106,9 @@ t.test('the table behaves like a plain map, and its rows restore the same table'
       const sorted = [...model.keys()].sort((a, b) => (a < b ? -1 : 1));
       const bytes = [...model].reduce((sum, [k, v]) => sum + Buffer.byteLength(k) + Buffer.byteLength(v), 0);
       for (const table of [state, again]) {
-        t.same(keysOf(table, ''), sorted);
+        t.strictSame(keysOf(table, ''), sorted);
         const expected = sorted.filter((k) => k.startsWith(prefix) && k > after);
-        t.same(keysOf(table, prefix, after), expected);
+        t.strictSame(keysOf(table, prefix, after), expected);
         t.equal(table.metadata.bytes, bytes);
         for (const [k, v] of model) t.equal(table.metadata.get(k)?.value.toString(), v);
       }
@@ -144,7 +145,7 @@ t.test('a write through one member is immediately visible on every member', asyn
     const version = await clock.resolve(writer.set('service/a', `address ${round}`));
     for (const reader of clients) {
       const entry = await clock.resolve(reader.get('service/a'));
-      t.match(entry, { key: 'service/a', version });
+      assertMatch(t, entry, { key: 'service/a', version });
       t.equal(entry?.value.toString(), `address ${round}`);
     }
   }
@@ -175,7 +176,7 @@ t.test('rejects oversized keys and values with specific errors, and limits pages
   const count = (2 * metadataPageBytesMax) / metadataValueBytesMax;
   const names = Array.from({ length: count }, (_, i) => `large/${String(i).padStart(3, '0')}`);
   for (const name of names) await clock.resolve(meta.set(name, large));
-  t.same(await clock.resolve(listed(meta, 'large/')), names, 'keys alone fit one page');
+  t.strictSame(await clock.resolve(listed(meta, 'large/')), names, 'keys alone fit one page');
   let bytes = 0;
   const all = async (): Promise<void> => {
     for await (const { value } of meta.list('large/')) bytes += value.length;
@@ -191,11 +192,11 @@ t.test('entries survive a failover and a restart', async (t) => {
   const version = await clock.resolve(meta.set('kept', 'value'));
   group.leader.powerCut();
   await group.untilLed();
-  t.match(await clock.resolve(meta.get('kept')), { version });
+  assertMatch(t, await clock.resolve(meta.get('kept')), { version });
   for (const machine of group.machines) if (machine.state !== 'down') machine.powerCut();
   for (const machine of group.machines) machine.boot();
   await group.untilLed();
-  t.match(await clock.resolve(meta.get('kept')), { version });
+  assertMatch(t, await clock.resolve(meta.get('kept')), { version });
   t.ok((await clock.resolve(meta.set('kept', 'value'))) > version);
 });
 

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { diskReserveBytes } from '../../src/testing/machines/machine.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { startWholeCluster } from './support/whole_cluster.js';
 
 t.test('a shard counts as leaderless after its leader has restarted without a majority', async (t) => {
@@ -8,7 +9,7 @@ t.test('a shard counts as leaderless after its leader has restarted without a ma
   for (const at of [0, 1, 2]) store(at).kill();
   store(0).boot();
   await clock.advance(6_000);
-  t.match(await admin((a) => a.clusterStatus()), { shards: 6, shardsWithoutLeader: 6 });
+  assertMatch(t, await admin((a) => a.clusterStatus()), { shards: 6, shardsWithoutLeader: 6 });
 });
 
 t.test('a member without a leader does not count unknown shard leaders as present', async (t) => {
@@ -16,7 +17,7 @@ t.test('a member without a leader does not count unknown shard leaders as presen
   for (const at of [0, 1, 2]) member(at).kill();
   member(0).boot();
   await clock.advance(1_000);
-  t.match(await admin((a) => a.clusterStatus()), { shards: 2, shardsWithoutLeader: 2 });
+  assertMatch(t, await admin((a) => a.clusterStatus()), { shards: 2, shardsWithoutLeader: 2 });
 });
 
 t.test('a write of a new client without a placement majority names that cause', async (t) => {
@@ -25,7 +26,7 @@ t.test('a write of a new client without a placement majority names that cause', 
   await clock.advance(5_000);
   const client = await connect();
   const message = /needs a session from placement.*majority of the placement members.*it did not take effect/;
-  await t.rejects(clock.resolve(client.set('k', 'v')), { code: 'DEADLINE_EXCEEDED', message });
+  await assertRejects(t, clock.resolve(client.set('k', 'v')), { code: 'DEADLINE_EXCEEDED', message });
 });
 
 t.test('the new address of a member that is not the leader is recorded', async (t) => {

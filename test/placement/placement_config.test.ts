@@ -28,13 +28,13 @@ t.test('members can be given by flag, environment variable, list or map', async 
     { memberId: 3, address: 'h3:4000' },
   ];
   const text = '1=h1:4000,2=h2:4000,3=h3:4000';
-  t.same(load({ ...base, members: text }).members, expected);
-  t.same(load({ memberId: '1', dataDir: '/d' }, { SKERRY_PLACEMENT_MEMBERS: text }).members, expected);
+  t.strictSame(load({ ...base, members: text }).members, expected);
+  t.strictSame(load({ memberId: '1', dataDir: '/d' }, { SKERRY_PLACEMENT_MEMBERS: text }).members, expected);
   const parse = (members: unknown): unknown =>
     placementConfigSchema.parse({ memberId: 1, dataDir: '/d', members }).members;
   const listed = expected.map(({ memberId, address }) => ({ id: memberId, address }));
-  t.same(parse(listed), expected);
-  t.same(parse({ 1: 'h1:4000', 2: 'h2:4000', 3: 'h3:4000' }), expected);
+  t.strictSame(parse(listed), expected);
+  t.strictSame(parse({ 1: 'h1:4000', 2: 'h2:4000', 3: 'h3:4000' }), expected);
 });
 
 t.test('rejects invalid settings and names them', async (t) => {
@@ -67,7 +67,7 @@ t.test('a balance window opens at each match and lasts for its duration', async 
   const windows = new Schedules([{ start: '30 2 * * *', minutes: 90 }], '');
   const at = (hour: number, minute: number): boolean =>
     windows.isBalanceOpen(new Date(2024, 4, 6, hour, minute, 20).getTime());
-  t.same([at(2, 29), at(2, 30), at(3, 59), at(4, 0), at(14, 30)], [false, true, true, false, false]);
+  t.strictSame([at(2, 29), at(2, 30), at(3, 59), at(4, 0), at(14, 30)], [false, true, true, false, false]);
 });
 
 t.test('without windows, balancing is always allowed', async (t) => {

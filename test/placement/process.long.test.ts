@@ -8,6 +8,7 @@ import { createInterface } from 'node:readline';
 import t from 'tap';
 import { exitCodes } from '../../src/base/exit_codes.js';
 import { packageRoot } from '../../src/base/package_root.js';
+import { assertMatch } from '../support/assertions.js';
 
 // This timeout only guards against hangs. It is generous because the machine may be busy.
 t.setTimeout(280_000);
@@ -52,12 +53,12 @@ t.test('prints its addresses, serves metrics, and shuts down cleanly on a signal
   const child = run(flagsFor('signal'));
   const end = ended(child);
   const line = await ready(child);
-  t.match(line, { event: 'ready', memberId: 1, address: /^127\.0\.0\.1:\d+$/, metrics: /^127\.0\.0\.1:\d+$/ });
+  assertMatch(t, line, { event: 'ready', memberId: 1, address: /^127\.0\.0\.1:\d+$/, metrics: /^127\.0\.0\.1:\d+$/ });
   const figures = await fetch(`http://${String(line['metrics'])}/metrics`);
   t.match(await figures.text(), /^skerry_placement_is_leader 1$/m);
   t.equal((await fetch(`http://${String(line['metrics'])}/other`)).status, 404);
   child.kill('SIGTERM');
-  t.match(await end, { code: 0, stderr: '' });
+  assertMatch(t, await end, { code: 0, stderr: '' });
 });
 
 t.test('exits when its standard input closes if asked to, and restarts from its directory', async (t) => {

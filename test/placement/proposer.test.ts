@@ -4,6 +4,7 @@ import type { Group, ProposalOutcome } from '../../src/multiraft/host.js';
 import { proposalsInFlightMax } from '../../placement/limits.js';
 import { Proposer } from '../../placement/group/proposer.js';
 import { TypedFailure } from '../../placement/typed_failure.js';
+import { assertMatch } from '../support/assertions.js';
 
 type Done = (outcome: ProposalOutcome) => void;
 
@@ -41,7 +42,7 @@ t.test('above the limit of proposals in flight, a caller gets ServerIsBusy', asy
   const command = { kind: 'allocateIds', count: 1 } as const;
   const all = Array.from({ length: proposalsInFlightMax }, () => proposer.propose(command));
   const refused: unknown = await proposer.propose(command).catch((error: unknown) => error);
-  t.match(refused, { typed: { detail: { $case: 'serverIsBusy' } } });
+  assertMatch(t, refused, { typed: { detail: { $case: 'serverIsBusy' } } });
   for (const done of waiting) done({ status: 'applied', index: 1, result: { ok: true, value: 1 } });
   await Promise.all(all);
   t.equal(proposer.pending, 0);

@@ -4,6 +4,7 @@ import type { GetClusterStatusResponse, ShardStatus } from '../../src/gen/skerry
 import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { Replica } from '../../src/gen/skerry/v1/meta.js';
+import { assertMatch } from '../support/assertions.js';
 import { ScriptedCluster } from './support/scripted_cluster.js';
 
 t.test('a replica that its store reports as corrupt is replaced, and its store is told to destroy it', async (t) => {
@@ -25,11 +26,11 @@ t.test('a replica that its store reports as corrupt is replaced, and its store i
     const now = onDamaged((await shard()).route?.shard?.replicas ?? []);
     return now !== undefined && now.replicaId !== replicaId && now.role === ReplicaRole.VOTER;
   });
-  t.match((await status()).findings, [`store ${damaged.storeId} has 1 replica that lost data`]);
+  assertMatch(t, (await status()).findings, [`store ${damaged.storeId} has 1 replica that lost data`]);
   const destroys = (): unknown[] =>
     damaged.commands.flatMap(({ command }) => (command?.$case === 'destroyReplica' ? [command.value] : []));
   await cluster.until('the store gets the command', () => destroys().length > 0);
-  t.match(destroys()[0], { shardId, replicaId });
+  assertMatch(t, destroys()[0], { shardId, replicaId });
   damaged.quarantined = [];
   await cluster.until('no finding is left', async () => (await status()).findings.length === 0);
   t.pass('no health issue remains');

@@ -50,16 +50,20 @@ t.test('the next run is the first match after now', (t) => {
 t.test('schedules are listed with their next run and whether they are open', (t) => {
   const schedules = new Schedules([{ start: '0 2 * * *', minutes: 60 }], '30 3 * * *');
   const list = (wallMs: number): unknown[] => schedules.list(wallMs).map((s) => [s.name, s.open, s.nextRunUnixMs]);
-  t.same(list(at(2024, 5, 6, 1, 0)), [
+  t.strictSame(list(at(2024, 5, 6, 1, 0)), [
     ['balance-window', false, at(2024, 5, 6, 2, 0)],
     ['scrub', false, at(2024, 5, 6, 3, 30)],
   ]);
-  t.same(list(at(2024, 5, 6, 2, 59)), [
+  t.strictSame(list(at(2024, 5, 6, 2, 59)), [
     ['balance-window', true, at(2024, 5, 7, 2, 0)],
     ['scrub', false, at(2024, 5, 6, 3, 30)],
   ]);
-  t.same(list(at(2024, 5, 6, 1, 0))[0], ['balance-window', false, at(2024, 5, 6, 2, 0)], 'clocks may be set back');
-  t.same(new Schedules([], ' ').list(0), []);
+  t.strictSame(
+    list(at(2024, 5, 6, 1, 0))[0],
+    ['balance-window', false, at(2024, 5, 6, 2, 0)],
+    'clocks may be set back',
+  );
+  t.strictSame(new Schedules([], ' ').list(0), []);
   t.end();
 });
 
@@ -74,5 +78,5 @@ t.test('a running schedule fires once on each day that matches the day or the we
   }
   await task.destroy();
   mock.timers.reset();
-  t.same(days, [2, 5, 12]);
+  t.strictSame(days, [2, 5, 12]);
 });

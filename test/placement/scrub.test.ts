@@ -19,6 +19,7 @@ import { decodeCommand, encodeCommand } from '../../placement/state/command_code
 import type { CommandOutcome, PlacementCommand } from '../../placement/state/commands.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import { changedRows, restoreRow } from '../../placement/state/rows.js';
+import { assertMatch } from '../support/assertions.js';
 import type { FixedView, ShardSpec } from './support/fixed_view.js';
 import { fixedView } from './support/fixed_view.js';
 
@@ -63,7 +64,7 @@ t.test('only a majority can identify the replica that differs', async (t) => {
   const report = { ...must(b?.report, 'a report'), rows: 1 };
   const counted = compareChecksums(1, [must(a, 'a'), { ...must(b, 'b'), report }]);
   t.equal(counted.outcome, 'inconsistent', 'equal sums of other rows are not equal');
-  t.match(compareChecksums(1, replicas(7, 'busy')).replicas, [{ reason: '' }, { reason: 'busy' }]);
+  assertMatch(t, compareChecksums(1, replicas(7, 'busy')).replicas, [{ reason: '' }, { reason: 'busy' }]);
   t.equal(
     differenceLine(compareChecksums(4, replicas(7, 8, 7))),
     'shard 4 differs from most replicas: 102 on store 2 (at log index 100)',
@@ -142,7 +143,7 @@ t.test('a round checks every shard, a few at a time, and manual requests have pr
     answer(() => 7);
     if (waves === 2) t.equal(check.verdict?.outcome, 'consistent');
   }
-  t.same(scrubber.counts, { consistent: 8, inconsistent: 0, unchecked: 0 });
+  t.strictSame(scrubber.counts, { consistent: 8, inconsistent: 0, unchecked: 0 });
   t.equal(scrubber.checksRunning, 0);
   scrubber.startRound();
   t.equal(sent.length, scrubShardsInFlightMax, 'and another one, once it is over');
@@ -197,7 +198,7 @@ t.test('a leader that keeps rejecting the check leaves the shard unchecked, with
     }
     passMs(250);
   }
-  t.match(check.verdict, { outcome: 'unchecked', replicas: [{ reason: /its leader rejected/ }, {}, {}] });
+  assertMatch(t, check.verdict, { outcome: 'unchecked', replicas: [{ reason: /its leader rejected/ }, {}, {}] });
 });
 
 t.test('a replica that does not report in time is unchecked, and a removed replica is not waited for', async (t) => {
@@ -210,8 +211,8 @@ t.test('a replica that does not report in time is unchecked, and a removed repli
   const shard = must(state.shards.get(2), 'the shard');
   state.shards.put({ ...shard, replicas: shard.replicas.filter((r) => r.storeId !== 3) });
   passMs(500);
-  t.match(silent.verdict, { outcome: 'unchecked', replicas: [{}, {}, { reason: /did not arrive in time/ }] });
-  t.match(moved.verdict, { outcome: 'consistent' });
+  assertMatch(t, silent.verdict, { outcome: 'unchecked', replicas: [{}, {}, { reason: /did not arrive in time/ }] });
+  assertMatch(t, moved.verdict, { outcome: 'consistent' });
   t.equal(moved.verdict?.replicas.length, 2);
 });
 
@@ -224,7 +225,7 @@ t.test('ignores a report for a replica of another store', async (t) => {
     scrubber.checksumReported(1, report);
   }
   passMs(scrubReplyMs + 250);
-  t.match(check.verdict, { outcome: 'unchecked', replicas: [{ state: 'agrees' }, {}, {}] });
+  assertMatch(t, check.verdict, { outcome: 'unchecked', replicas: [{ state: 'agrees' }, {}, {}] });
 });
 
 t.test('an inconsistency is kept until the shard is found consistent or is deleted', async (t) => {
@@ -250,7 +251,7 @@ t.test('a schedule is due once in each matching minute, and an empty schedule ne
   const schedule = new Schedules([], '30 3 * * *');
   const at = (hour: number, minute: number, second = 0): boolean =>
     schedule.isScrubDue(new Date(2024, 4, 6, hour, minute, second).getTime());
-  t.same([at(3, 29), at(3, 30), at(3, 30, 1), at(3, 30, 59), at(3, 31)], [false, true, false, false, false]);
+  t.strictSame([at(3, 29), at(3, 30), at(3, 30, 1), at(3, 30, 59), at(3, 31)], [false, true, false, false, false]);
   t.ok(schedule.isScrubDue(new Date(2024, 4, 7, 3, 30).getTime()), 'and the next day');
   const never = new Schedules([], '');
   t.notOk([0, 1, 2].some((hour) => never.isScrubDue(hour * 3_600_000)));
@@ -263,24 +264,24 @@ t.test('inconsistencies are persisted in the state until the shard is consistent
     const command: PlacementCommand = { kind: 'recordFindings', findings: [{ shardId, verdict }] };
     return state.apply(decodeCommand(encodeCommand(command)));
   };
-  t.same(record(1, 7, 8, 7), { ok: true, value: 1 });
-  t.same(record(2, 7, 7, 8), { ok: true, value: 1 });
-  t.same(record(99, 7, 8, 7), { ok: true, value: 0 }, 'a deleted shard');
+  t.strictSame(record(1, 7, 8, 7), { ok: true, value: 1 });
+  t.strictSame(record(2, 7, 7, 8), { ok: true, value: 1 });
+  t.strictSame(record(99, 7, 8, 7), { ok: true, value: 0 }, 'a deleted shard');
   const copy = new ClusterState();
   const rows = changedRows(state, state.takeChanges());
   for (const { key, value } of rows) if (value !== null) restoreRow(copy, key, value);
-  t.same(
+  t.strictSame(
     [...copy.scrubResults.all()],
     [compareChecksums(1, replicas(7, 8, 7)), compareChecksums(2, replicas(7, 7, 8))],
   );
-  t.same(record(1), { ok: true, value: 1 });
-  t.same(record(1), { ok: true, value: 0 });
-  t.same(
+  t.strictSame(record(1), { ok: true, value: 1 });
+  t.strictSame(record(1), { ok: true, value: 0 });
+  t.strictSame(
     [...state.scrubResults.all()].map((v) => v.shardId),
     [2],
   );
   const gone = changedRows(state, state.takeChanges());
-  t.same(gone.filter((row) => row.value === null).length, 1, 'its row is deleted');
+  t.strictSame(gone.filter((row) => row.value === null).length, 1, 'its row is deleted');
 });
 
 t.test('a new leader starts with the recorded inconsistencies', async (t) => {
@@ -289,11 +290,11 @@ t.test('a new leader starts with the recorded inconsistencies', async (t) => {
   fixed.state.apply({ kind: 'recordFindings', findings: [{ shardId: 1, verdict }] });
   const found: (ScrubVerdict | null)[] = [];
   const { scrubber, answer, passMs } = stage([three], fixed, (_shardId, now) => found.push(now));
-  t.same([...scrubber.inconsistent.values()], [verdict]);
+  t.strictSame([...scrubber.inconsistent.values()], [verdict]);
   scrubber.request(1);
   answer(() => 7);
   passMs(scrubReplyMs + 250);
-  t.same([scrubber.inconsistent.size, found], [0, [null]]);
+  t.strictSame([scrubber.inconsistent.size, found], [0, [null]]);
 });
 
 t.test('the state records no further inconsistencies above the limit', async (t) => {
@@ -303,7 +304,10 @@ t.test('the state records no further inconsistencies above the limit', async (t)
       kind: 'recordFindings',
       findings: shardIds.map((shardId) => ({ shardId, verdict: compareChecksums(shardId, []) })),
     });
-  t.same(found(...[...state.shards.all()].map(({ shardId }) => shardId)), { ok: true, value: inconsistenciesMax });
-  t.same(found(1), { ok: true, value: 1 }, 'an existing record may be updated');
+  t.strictSame(found(...[...state.shards.all()].map(({ shardId }) => shardId)), {
+    ok: true,
+    value: inconsistenciesMax,
+  });
+  t.strictSame(found(1), { ok: true, value: 1 }, 'an existing record may be updated');
   t.equal(state.scrubResults.size, inconsistenciesMax);
 });

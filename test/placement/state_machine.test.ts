@@ -7,6 +7,7 @@ import { PlacementStateMachine, placementCommandKind } from '../../placement/gro
 import { encodeCommand } from '../../placement/state/command_codec.js';
 import type { PlacementCommand } from '../../placement/state/commands.js';
 import { plainStamp } from '../../src/wire/entry_codec.js';
+import { assertMatch } from '../support/assertions.js';
 
 const confState: ConfState = {
   voters: [1, 2, 3],
@@ -52,13 +53,13 @@ t.test('the state and the applied position are restored together', async (t) => 
   const engine = new MemoryEngine();
   const machine = await freshMachine(engine);
   const results = await applyAll(machine, engine, 6, [{ kind: 'bootstrap', clusterId: 9 }, registration('a')]);
-  t.same(results, [
+  t.strictSame(results, [
     { ok: true, value: 9 },
     { ok: true, value: 1 },
   ]);
   await applyAll(machine, engine, 7, []);
   const again = await PlacementStateMachine.load(engine);
-  t.match(again.applied, { index: 7, term: 6, confState });
+  assertMatch(t, again.applied, { index: 7, term: 6, confState });
   t.equal(again.state.clusterId, 9);
   t.equal(again.state.stores.get(1)?.address, 'a');
 });
@@ -77,7 +78,7 @@ t.test('notifies the listener of the rows that a batch changed, after the batch 
   machine.onChange = (changes) => void received.push(changes === null ? null : [...changes.stores]);
   await applyAll(machine, engine, 6, [registration('a'), registration('b')]);
   await applyAll(machine, engine, 7, [registration('b')]);
-  t.same(received, [[1, 2], [2]]);
+  t.strictSame(received, [[1, 2], [2]]);
 });
 
 t.test("a snapshot contains the whole state and replaces the receiver's state", async (t) => {
@@ -105,9 +106,9 @@ t.test("a snapshot contains the whole state and replaces the receiver's state", 
     },
   };
   await other.installSnapshot(snapshot.meta, snapshot.descriptor, staged);
-  t.same(received, [null], 'everything may have changed');
+  t.strictSame(received, [null], 'everything may have changed');
   for (const found of [other, await PlacementStateMachine.load(target)]) {
-    t.match(found.applied, { index: 6, term: 6 });
+    assertMatch(t, found.applied, { index: 6, term: 6 });
     t.equal(found.state.clusterId, 9);
     t.equal([...found.state.stores.all()].length, 5_000);
     t.equal(found.state.stores.get(1)?.address, 'store-0');

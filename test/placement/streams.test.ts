@@ -105,7 +105,7 @@ t.test('sends a listing in frames, and marks the last frame', async (t) => {
   const feed = new RouteFeed(runtime, () => state, new LeaderTable(), noMembers);
   const sink = new Sink();
   feed.watch(1, false, sink);
-  t.same(
+  t.strictSame(
     sink.frames.map((f) => [f.routes.length, f.initialDone]),
     [
       [routesPerFrameMax, false],
@@ -131,7 +131,7 @@ t.test('batches the changes of a turn into one frame, and coalesces them for a s
   sink.accepts = false;
   turn();
   t.equal(sink.frames.length, 1);
-  t.same(sink.routes(), [3, 4]);
+  t.strictSame(sink.routes(), [3, 4]);
   for (let i = 0; i < 5; i++) {
     leaders.set(5, { leaderReplicaId: 1, leaderStoreId: 1, term: i + 1 });
     feed.routeChanged(5);
@@ -141,8 +141,8 @@ t.test('batches the changes of a turn into one frame, and coalesces them for a s
   sink.accepts = true;
   watcher?.drained();
   t.equal(sink.frames[0]?.routes[0]?.term, 5, 'it gets the latest');
-  t.same(sink.routes(), [5], 'once');
-  t.same(foreign.routes(), [], 'watchers of other keyspaces receive nothing');
+  t.strictSame(sink.routes(), [5], 'once');
+  t.strictSame(foreign.routes(), [], 'watchers of other keyspaces receive nothing');
 });
 
 t.test('closes the stream of a watcher whose backlog exceeds the limit', async (t) => {
@@ -215,7 +215,7 @@ t.test('sends the commands of a turn in bounded frames, and drops those above th
   t.equal(sessions.dropped, 4, 'three past the limit, one without a session');
   sink.accepts = false;
   turn();
-  t.same(
+  t.strictSame(
     sink.frames.map((f) => f.commands.length),
     [commandsPerFrameMax],
   );
@@ -245,7 +245,7 @@ t.test('a store learns of removed stores, including those removed while it was d
   const stores = (): [number, StoreState][] =>
     sink.frames.splice(0).flatMap((f) => f.stores.map((s): [number, StoreState] => [s.storeId, s.state]));
   turn();
-  t.same(stores(), [
+  t.strictSame(stores(), [
     [1, StoreState.UP],
     [2, StoreState.TOMBSTONE],
     [3, StoreState.UP],
@@ -253,7 +253,7 @@ t.test('a store learns of removed stores, including those removed while it was d
   state.apply({ kind: 'removeStore', storeId: 3 });
   sessions.storeChanged(3);
   turn();
-  t.same(stores(), [[3, StoreState.TOMBSTONE]]);
+  t.strictSame(stores(), [[3, StoreState.TOMBSTONE]]);
   t.end();
 });
 

@@ -3,6 +3,7 @@ import { AdminClient, type KeyspaceLimitsOptions } from '../../src/client/index.
 import type { TestCluster } from '../../src/testing/index.js';
 import { denoKvFor } from '../deno_kv/support.js';
 import { redisFor } from '../redis/support.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 
 /** Sets limits, and waits until the stores enforce them. */
 async function limit(t: Test, cluster: TestCluster, keyspace: string, limits: KeyspaceLimitsOptions): Promise<void> {
@@ -29,7 +30,7 @@ t.test('Redis replies OOM at the quota, and the commands that remove data work',
   const oom = { message: /^OOM command not allowed: keyspace redis has reached its storage quota/ };
   for (const command of ['SET new v', 'RPUSH list more', 'SADD set more', 'APPEND {s}1 more', 'INCR counter']) {
     const [name = '', ...args] = command.split(' ');
-    await t.rejects(redis.call(name, ...args), oom, command);
+    await assertRejects(t, redis.call(name, ...args), oom, command);
   }
   const removals = [
     ...['LPOP list', 'RPOP list 3', 'LTRIM list 0 400', 'LREM list 1 member200', 'SPOP set', 'SREM set member1'],
@@ -43,7 +44,7 @@ t.test('Redis replies OOM at the quota, and the commands that remove data work',
   }
   // Commands for one slot are committed together.
   const batch = await Promise.allSettled([redis.del('{s}2'), redis.set('{s}4', 'x'.repeat(99)), redis.del('{s}3')]);
-  t.match(batch, [{ value: 1 }, { reason: oom }, { value: 1 }]);
+  assertMatch(t, batch, [{ value: 1 }, { reason: oom }, { value: 1 }]);
   await redis.flushall();
   await cluster.advance(3_000);
   t.equal(await redis.set('new', 'v'), 'OK');
@@ -65,8 +66,8 @@ t.test("Deno's client gets an error at the quota instead of retrying, and can de
   const kv = await connect();
   await kv.set(['large'], 'x'.repeat(5_000));
   await limit(t, cluster, 'deno', { storageBytes: 1_000 });
-  await t.rejects(kv.set(['new'], 1), { message: /keyspace deno has reached its storage quota/ });
+  await assertRejects(t, kv.set(['new'], 1), { message: /keyspace deno has reached its storage quota/ });
   await kv.delete(['large']);
   await cluster.advance(3_000);
-  t.match(await kv.set(['new'], 1), { ok: true });
+  assertMatch(t, await kv.set(['new'], 1), { ok: true });
 });

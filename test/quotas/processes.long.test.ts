@@ -7,6 +7,7 @@ import { clusterFor, eventually } from '../cluster/support.js';
 import { SkerryCommand } from '../compatibility/support/command.js';
 import { buildRelease, importEntry, requiresRelease } from '../compatibility/support/releases.js';
 import { call } from '../placement/support/running_members.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 
 t.setTimeout(300_000);
 
@@ -42,11 +43,11 @@ t.test('with RocksDB, deleting a few large entries among many small ones frees t
   const writes = Array.from({ length: 12_000 }, (_, i) => kv.set(['key', i], 'small'));
   for (let i = 0; i < 12_000; i += 500) writes.push(kv.set(['key', i, 'large'], 'x'.repeat(350_000)));
   await Promise.all(writes);
-  t.match(await skerry.json('keyspace limits set default --storage 8MiB'), { storageBytes: 8 * 2 ** 20 });
+  assertMatch(t, await skerry.json('keyspace limits set default --storage 8MiB'), { storageBytes: 8 * 2 ** 20 });
   await untilWritable(false);
   await untilPrinted('cluster health', /^sound\n.*warning: keyspace default uses 10\d% of its storage quota/s);
   t.equal((await skerry.run('cluster health')).code, 0);
-  t.match(await skerry.run('kv set new value'), { code: 6, stderr: /\[QUOTA_EXCEEDED\]/ });
+  assertMatch(t, await skerry.run('kv set new value'), { code: 6, stderr: /\[QUOTA_EXCEEDED\]/ });
 
   for (const i of [500, 6_000]) await kv.delete(['key', i, 'large']);
   await untilWritable(true);
@@ -60,7 +61,7 @@ t.test('a unary gRPC call at the quota gets a typed error', async (t) => {
   await untilWritable(false);
   const header = { clusterId: kv.raw.clusterId, keyspaceId: kv.raw.keyspaceId };
   const request = SetRequest.create({ header, key: Buffer.from('unary'), value: Buffer.from('1') });
-  t.match(await call(client, KvService.set, request), {
+  assertMatch(t, await call(client, KvService.set, request), {
     error: { detail: { $case: 'failedPrecondition', value: { reason: 'QUOTA_EXCEEDED' } } },
   });
   t.equal(await kv.raw.get('unary'), null, 'the write was not applied');
@@ -72,6 +73,6 @@ t.test('a client of 4643a14e learns that its write was not applied', requiresRel
   t.teardown(() => old.close());
   await skerry.text('keyspace limits set default --storage 1MB --rate 20');
   await untilWritable(false);
-  await t.rejects(old.set('new', 1), { code: 'FAILED_PRECONDITION', details: { reason: 'QUOTA_EXCEEDED' } });
+  await assertRejects(t, old.set('new', 1), { code: 'FAILED_PRECONDITION', details: { reason: 'QUOTA_EXCEEDED' } });
   await t.resolves(Promise.all(Array.from({ length: 40 }, (_, i) => old.delete(['key', i]))), 'it waits its turn');
 });

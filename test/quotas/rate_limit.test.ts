@@ -2,6 +2,7 @@ import t, { type Test } from 'tap';
 import { divideRate } from '../../placement/leader/rate_shares.js';
 import type { SkerryError } from '../../src/client/index.js';
 import { startWholeCluster } from '../placement/support/whole_cluster.js';
+import { assertMatch } from '../support/assertions.js';
 
 t.setTimeout(180_000);
 
@@ -42,12 +43,12 @@ for (const { name, count, keys, request } of loads) {
     await clock.advance(6_000);
     const rate = progress.served / 6;
     t.ok(rate > 0.8 * limit && rate < 1.1 * limit, `${rate} per second`);
-    t.match((await admin((a) => a.clusterStatus())).warnings, [{ problem: /^keyspace tenant is throttled/ }]);
+    assertMatch(t, (await admin((a) => a.clusterStatus())).warnings, [{ problem: /^keyspace tenant is throttled/ }]);
     const beganMs = clock.nowMs;
     await clock.resolve(Promise.all(Array.from({ length: 3 * limit }, (_, i) => other.set(`key${i}`, 'v'))));
     t.ok(clock.nowMs - beganMs < 1_000, 'another keyspace is not limited');
     progress.isRunning = false;
-    t.same(
+    t.strictSame(
       (await clock.resolve(finished)).flatMap((one) => (one.status === 'rejected' ? [String(one.reason)] : [])),
       [],
     );
@@ -59,7 +60,7 @@ t.test('a request that cannot wait for its turn fails with a typed error', async
   await clock.advance(1_000);
   const reads = Array.from({ length: 1_000 }, () => client.get('hot', { timeoutMs: 200 }));
   const last = (await clock.resolve(Promise.allSettled(reads))).at(-1);
-  t.match(last?.status === 'rejected' && (last.reason as SkerryError), {
+  assertMatch(t, last?.status === 'rejected' && (last.reason as SkerryError), {
     code: 'SERVER_BUSY',
     retryable: true,
     message: /request rate limit/,
@@ -76,7 +77,7 @@ t.test('a request that cannot wait for its turn fails with a typed error', async
 t.test('a rate limit is divided by demand, and an idle store keeps a share', async (t) => {
   const demand = (admittedPerSecond: number, throttledPerSecond = 0) => ({ admittedPerSecond, throttledPerSecond });
   const divide = (...demands: ReturnType<typeof demand>[]) => divideRate(600, demands).map(Math.round);
-  t.same(divide(demand(0), demand(0), demand(0)), [200, 200, 200]);
-  t.same(divide(demand(200, 1), demand(0), demand(0)), [580, 10, 10]);
-  t.same(divide(demand(10, 900), demand(100), demand(400, 1)), [240, 120, 240]);
+  t.strictSame(divide(demand(0), demand(0), demand(0)), [200, 200, 200]);
+  t.strictSame(divide(demand(200, 1), demand(0), demand(0)), [580, 10, 10]);
+  t.strictSame(divide(demand(10, 900), demand(100), demand(400, 1)), [240, 120, 240]);
 });

@@ -4,6 +4,7 @@ import { connect } from '../../src/client/index.js';
 import { placementRegistry } from '../../placement/placement_metrics.js';
 import { collect } from '../compatibility/support/command.js';
 import { startWholeCluster } from '../placement/support/whole_cluster.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 
 const quotaBytes = 100_000;
 const value = 'x'.repeat(1_000);
@@ -33,17 +34,17 @@ t.test('a keyspace at its quota rejects growth while another one keeps writing',
   const other = await connectOther();
   const status = () => admin((a) => a.clusterStatus());
   await fill('a', 50);
-  t.same((await status()).warnings, []);
+  t.strictSame((await status()).warnings, []);
   await fill('z', 35);
-  t.match((await status()).warnings, [{ problem: /^keyspace tenant uses 8\d% of its storage quota: / }]);
+  assertMatch(t, (await status()).warnings, [{ problem: /^keyspace tenant uses 8\d% of its storage quota: / }]);
   await fill('y', 20);
-  t.match(await status(), { warnings: [{ problem: /uses 10\d% .* and rejects writes/ }] });
-  t.same((await status()).findings, [], 'the cluster stays healthy');
+  assertMatch(t, await status(), { warnings: [{ problem: /uses 10\d% .* and rejects writes/ }] });
+  t.strictSame((await status()).findings, [], 'the cluster stays healthy');
 
-  await t.rejects(run(kv.set('new', 'v')), exceeded);
-  await t.rejects(run(kv.set('a0', `${value}!`)), exceeded, 'a longer value');
-  await t.rejects(run(kv.increment('counter')), exceeded);
-  await t.rejects(run(kv.atomic().set('a', 1).set('z', 1).commit()), exceeded, 'across shards');
+  await assertRejects(t, run(kv.set('new', 'v')), exceeded);
+  await assertRejects(t, run(kv.set('a0', `${value}!`)), exceeded, 'a longer value');
+  await assertRejects(t, run(kv.increment('counter')), exceeded);
+  await assertRejects(t, run(kv.atomic().set('a', 1).set('z', 1).commit()), exceeded, 'across shards');
   await run(Promise.all(Array.from({ length: 300 }, (_, i) => other.set(`key${i}`, value))));
   t.equal((await run(kv.get('a0'))).value, value, 'reads work, and nothing was applied');
   const metrics = await placementRegistry(must(cluster.placements[0]?.member, 'a member')).metrics();
@@ -61,14 +62,14 @@ t.test('every write that does not add data works at the quota', async (t) => {
   await run(kv.increment('counter'));
   await fill('a', 80);
   await fill('z', 80);
-  await t.rejects(run(kv.set('new', 'v')), exceeded);
+  await assertRejects(t, run(kv.set('new', 'v')), exceeded);
 
   await run(kv.delete('a0'));
   await run(kv.set('a1', 'shorter'));
   await run(kv.set('a2', value, { expireIn: 60_000 }));
   t.equal(await run(kv.increment('counter')), 2n);
-  t.match(await run(kv.atomic().delete('a3').delete('z3').commit()), { ok: true });
-  t.match(await run(kv.atomic().delete('a4').set('a-deleted', 'a4').commit()), { ok: true });
+  assertMatch(t, await run(kv.atomic().delete('a3').delete('z3').commit()), { ok: true });
+  assertMatch(t, await run(kv.atomic().delete('a4').set('a-deleted', 'a4').commit()), { ok: true });
   await run(
     kv.transaction(async (tx) => {
       for await (const { key } of tx.list({ prefix: 'z7' })) tx.delete(key);
@@ -97,7 +98,7 @@ t.test('consumers drain a queue at the quota, even if it spans shards', async (t
   );
   await admin((a) => a.splitShard({ shardId, splitKey: must(keys[10], 'a message').key, wait: true }));
   await fill('a', 120);
-  await t.rejects(run(queue.enqueue(99)), exceeded);
+  await assertRejects(t, run(queue.enqueue(99)), exceeded);
 
   const handled = new Set<number>();
   const consumer = queue.consume(
@@ -110,7 +111,7 @@ t.test('consumers drain a queue at the quota, even if it spans shards', async (t
   await clock.until(() => handled.size === 19, 'the messages are handled');
   await clock.advance(1_000);
   await run(consumer.stop());
-  t.same([await run(queue.count()), await run(queue.deadLetters.count())], [0, 1]);
+  t.strictSame([await run(queue.count()), await run(queue.deadLetters.count())], [0, 1]);
 });
 
 t.test('the quota holds across a placement failover and a store restart, until it is raised', async (t) => {
@@ -122,27 +123,29 @@ t.test('the quota holds across a placement failover and a store restart, until i
     'a leader',
   ).kill();
   for (let i = 0; i < 50; i++) {
-    await t.rejects(run(kv.set(i % 2 === 0 ? 'b' : 'y', 'v')), exceeded);
+    await assertRejects(t, run(kv.set(i % 2 === 0 ? 'b' : 'y', 'v')), exceeded);
     await clock.advance(100);
   }
   for (const store of cluster.stores) store.kill();
   for (const store of cluster.stores) store.boot();
   await clock.advance(10_000);
-  await t.rejects(run(kv.set('new', 'v')), exceeded);
+  await assertRejects(t, run(kv.set('new', 'v')), exceeded);
 
   const both = await admin((a) => a.setKeyspaceLimits('tenant', { requestsPerSecond: 500 }));
-  t.match(both, { storageBytes: quotaBytes, requestsPerSecond: 500 }, 'an omitted limit is kept');
+  assertMatch(t, both, { storageBytes: quotaBytes, requestsPerSecond: 500 }, 'an omitted limit is kept');
   await admin((a) => a.setKeyspaceLimits('tenant', { storageBytes: 2 * quotaBytes }));
   await clock.advance(100);
   await t.resolves(run(kv.set('new', 'v')));
   await admin((a) => a.setKeyspaceLimits('tenant', { storageBytes: 0, requestsPerSecond: 0 }));
   await clock.advance(1_000);
   t.equal((await admin((a) => a.listKeyspaces())).at(-1)?.limits, undefined);
-  await t.rejects(
+  await assertRejects(
+    t,
     admin((a) => a.setKeyspaceLimits('tenant', { storageBytes: -1 })),
     { code: 'INVALID_ARGUMENT' },
   );
-  await t.rejects(
+  await assertRejects(
+    t,
     admin((a) => a.setKeyspaceLimits('missing', { storageBytes: 1 })),
     { code: 'KEYSPACE_NOT_FOUND' },
   );

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { MsgType } from '../../src/raft/message.js';
+import { assertMatch } from '../support/assertions.js';
 import { Group, message, normal, Peer, testConfig, voters, without } from './support/group.js';
 import { MemoryRaftStorage } from './support/memory_storage.js';
 import { appendThread, type RaftConfig } from './support/lettered_node.js';
@@ -59,7 +60,7 @@ void t.test('a follower acknowledges an append only after its sync', (t) => {
   peer.handleReadys();
   t.equal(peer.outgoing.length, 0);
   peer.sync();
-  t.match(peer.outgoing, [{ type: MsgType.MsgAppResp, index: 1 }]);
+  assertMatch(t, peer.outgoing, [{ type: MsgType.MsgAppResp, index: 1 }]);
   t.equal(peer.node.status().stableIndex, 1);
   t.end();
 });
@@ -271,7 +272,7 @@ void t.test('a snapshot is acknowledged once it is stored', (t) => {
   peer.handleReadys();
   t.strictSame(peer.outgoing, []);
   peer.sync();
-  t.match(peer.outgoing, [{ type: MsgType.MsgAppResp, index: 5, context: 7, reject: false }]);
+  assertMatch(t, peer.outgoing, [{ type: MsgType.MsgAppResp, index: 5, context: 7, reject: false }]);
   t.end();
 });
 

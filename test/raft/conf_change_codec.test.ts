@@ -9,6 +9,7 @@ import {
   leaveJoint,
 } from '../../src/raft/confchange/conf_change.js';
 import { emptyBuffer } from '../../src/raft/message.js';
+import { assertThrows } from '../support/assertions.js';
 
 const anyChange = fc.record({
   transition: fc.constantFrom(...Object.values(ConfChangeTransition)),
@@ -62,6 +63,6 @@ void t.test('an entry holds no more than confChangesMax changes', (t) => {
     decodeConfChange(encodeConfChange({ ...leaveJoint, changes: changes(confChangesMax) }))?.changes.length,
     confChangesMax,
   );
-  t.throws(() => encodeConfChange({ ...leaveJoint, changes: changes(confChangesMax + 1) }), RangeError);
+  assertThrows(t, () => encodeConfChange({ ...leaveJoint, changes: changes(confChangesMax + 1) }), RangeError);
   t.end();
 });

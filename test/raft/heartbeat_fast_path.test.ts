@@ -49,7 +49,7 @@ t.test('the heartbeat fast path has the same effect as step()', (t) => {
     });
     const [expected, found] = [stepped, short].map(({ peers }) => peers.map(stateOf));
     if (isDeepStrictEqual(found, expected)) continue;
-    t.same(found, expected, `round ${String(round)}`);
+    t.strictSame(found, expected, `round ${String(round)}`);
     break;
   }
   t.ok(taken > 1_000, 'most heartbeats are usual');

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { MsgType } from '../../src/raft/message.js';
 import type { Message } from '../../src/raft/message.js';
+import { assertMatch } from '../support/assertions.js';
 import {
   electionTick,
   Group,
@@ -79,7 +80,7 @@ void t.test('a replica that knows its term’s leader rejects other candidates i
   peer.outgoing.length = 0;
   peer.node.step(message(MsgType.MsgVote, 3, 1, { term: 6, index: 9, logTerm: 6 }));
   peer.work();
-  t.match(peer.outgoing, [{ type: MsgType.MsgVoteResp, to: 3, reject: true }]);
+  assertMatch(t, peer.outgoing, [{ type: MsgType.MsgVoteResp, to: 3, reject: true }]);
   t.end();
 });
 
@@ -90,9 +91,9 @@ void t.test('granting a pre-vote does not change the vote of the current term (t
     peer.work();
     return peer.outgoing.splice(0).at(-1);
   };
-  t.match(ask(MsgType.MsgVote, 2, 6), { reject: false });
-  t.match(ask(MsgType.MsgPreVote, 3, 7), { type: MsgType.MsgPreVoteResp, reject: false, term: 7 });
-  t.match(ask(MsgType.MsgVote, 3, 6), { reject: true }, 'the vote of term 6 went to 2');
+  assertMatch(t, ask(MsgType.MsgVote, 2, 6), { reject: false });
+  assertMatch(t, ask(MsgType.MsgPreVote, 3, 7), { type: MsgType.MsgPreVoteResp, reject: false, term: 7 });
+  assertMatch(t, ask(MsgType.MsgVote, 3, 6), { reject: true }, 'the vote of term 6 went to 2');
   t.equal(peer.storage.hardState?.vote, 2);
   t.end();
 });
@@ -143,7 +144,7 @@ void t.test('a stale acknowledgement has no effect', (t) => {
   group.propose(1, 'x');
   const { match, next } = leader.node.status().progress.get(2) ?? { match: 0, next: 0 };
   leader.node.step(message(MsgType.MsgAppResp, 2, 1, { term: 1, index: 1 }));
-  t.match(leader.node.status().progress.get(2), { match, next });
+  assertMatch(t, leader.node.status().progress.get(2), { match, next });
   t.end();
 });
 

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { MsgType } from '../../src/raft/message.js';
+import { assertMatch, assertThrows } from '../support/assertions.js';
 import { LetteredNode } from './support/lettered_node.js';
 import { Group, heartbeatTick, message, normal, testConfig, voters } from './support/group.js';
 import { MemoryRaftStorage } from './support/memory_storage.js';
@@ -182,7 +183,8 @@ void t.test('contradictory settings are rejected', (t) => {
     { readOnlyOption: 'leaseBased' as const },
   ];
   for (const overrides of bad) {
-    t.throws(
+    assertThrows(
+      t,
       () => new LetteredNode({ ...testConfig(1, { checkQuorum: false }), ...overrides }, storage),
       JSON.stringify(overrides),
     );
@@ -218,7 +220,7 @@ void t.test('acknowledgements for different sessions, leaders or terms are never
   append(2, 2, 4);
   peer.handleReady();
   peer.sync();
-  t.match(peer.outgoing, [
+  assertMatch(t, peer.outgoing, [
     { to: 1, term: 1, context: 0 },
     { to: 1, term: 1, context: 4 },
     { to: 2, term: 2, context: 4 },

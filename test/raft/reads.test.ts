@@ -3,6 +3,7 @@ import { leaseMarginTicks, pendingReadsMax, roundTimesKept } from '../../src/raf
 import { MsgType } from '../../src/raft/message.js';
 import type { Message } from '../../src/raft/message.js';
 import { ReadRounds } from '../../src/raft/reads/read_rounds.js';
+import { assertMatch } from '../support/assertions.js';
 import { changeOf, electionTick, Group, heartbeatTick, message, voters, without } from './support/group.js';
 import type { Peer } from './support/group.js';
 
@@ -216,7 +217,7 @@ void t.test('a replica that is not the leader rejects a forwarded read', (t) => 
   const follower = group.peer(2);
   follower.node.step(message(MsgType.MsgReadIndex, 3, 2, { context: 6 }));
   follower.work();
-  t.match(follower.outgoing.pop(), { type: MsgType.MsgReadIndexResp, to: 3, context: 6, reject: true });
+  assertMatch(t, follower.outgoing.pop(), { type: MsgType.MsgReadIndexResp, to: 3, context: 6, reject: true });
   t.end();
 });
 

@@ -2,6 +2,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { MsgType } from '../../src/raft/message.js';
 import type { Message } from '../../src/raft/message.js';
+import { assertMatch } from '../support/assertions.js';
 import { Group, message, normal, Peer, testConfig, voters, without } from './support/group.js';
 import type { RaftConfig } from './support/lettered_node.js';
 import { MemoryRaftStorage } from './support/memory_storage.js';
@@ -61,7 +62,7 @@ void t.test('a leader commits only entries of its own term, and others with them
   group.peer(2).node.step(append);
   group.peer(2).work();
   const ack = group.peer(2).outgoing.splice(0).at(-1);
-  t.match(ack, { type: MsgType.MsgAppResp, index: commit + 1, reject: false });
+  assertMatch(t, ack, { type: MsgType.MsgAppResp, index: commit + 1, reject: false });
   if (ack !== undefined) group.peer(1).node.step(ack);
   t.equal(group.peer(1).node.commit, commit, 'on a majority and still not committed');
   group.peer(1).tick(2);
@@ -129,9 +130,9 @@ void t.test('an append below the commit index is acknowledged with the commit in
 void t.test('a rejected append includes a hint of where the logs may match (Raft §5.3)', (t) => {
   const peer = followerWith([1, 2, 2, 2], 1);
   peer.node.step(message(MsgType.MsgApp, 2, 1, { term: 5, index: 9, logTerm: 5 }));
-  t.match(lastAnswer(peer), { reject: true, index: 9, rejectHint: 4, logTerm: 2 });
+  assertMatch(t, lastAnswer(peer), { reject: true, index: 9, rejectHint: 4, logTerm: 2 });
   peer.node.step(message(MsgType.MsgApp, 2, 1, { term: 5, index: 4, logTerm: 1 }));
-  t.match(lastAnswer(peer), { reject: true, index: 4, rejectHint: 1, logTerm: 1 });
+  assertMatch(t, lastAnswer(peer), { reject: true, index: 4, rejectHint: 1, logTerm: 1 });
   t.end();
 });
 
@@ -197,7 +198,7 @@ void t.test('a heartbeat response triggers only an empty append while the window
   }
   leader.outgoing.length = 0;
   leader.node.step(message(MsgType.MsgHeartbeatResp, 2, 1, { term: 1 }));
-  t.match(lastAnswer(leader), { type: MsgType.MsgApp, entries: { length: 0 } });
+  assertMatch(t, lastAnswer(leader), { type: MsgType.MsgApp, entries: { length: 0 } });
   t.end();
 });
 
@@ -225,7 +226,7 @@ void t.test('a follower that is receiving a snapshot is sent no appends', (t) =>
   leader.storage.compact(6);
   leader.tick(2);
   group.settle((m) => m.type !== MsgType.MsgSnap);
-  t.match(leader.node.status().progress.get(3), { state: 'snapshot', paused: true });
+  assertMatch(t, leader.node.status().progress.get(3), { state: 'snapshot', paused: true });
   leader.node.propose(Buffer.from('after'));
   leader.work();
   t.notOk(leader.outgoing.some((m) => m.to === 3));
@@ -328,7 +329,7 @@ void t.test('a follower is probed after the snapshot on success, and from its ma
     const match = leader.node.status().progress.get(3)?.match ?? 0;
     leader.node.reportSnapshot(3, ok);
     const progress = leader.node.status().progress.get(3);
-    t.match(progress, { state: 'probe', paused: true, next: ok ? 7 : match + 1 });
+    assertMatch(t, progress, { state: 'probe', paused: true, next: ok ? 7 : match + 1 });
   }
   t.end();
 });

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { ConfChangeTransition, leaveJoint } from '../../src/raft/confchange/conf_change.js';
 import { MsgType } from '../../src/raft/message.js';
+import { assertMatch } from '../support/assertions.js';
 import { LetteredNode } from './support/lettered_node.js';
 import {
   changeOf,
@@ -21,7 +22,15 @@ import { MemoryRaftStorage } from './support/memory_storage.js';
 void t.test('a blank replica starts with empty state and never campaigns', (t) => {
   const storage = new MemoryRaftStorage({ ...voters(), voters: [] });
   const node = new LetteredNode(testConfig(9), storage);
-  t.match(node.status(), { term: 0, vote: 0, commit: 0, applied: 0, lastIndex: 0, role: 'follower', leaderId: 0 });
+  assertMatch(t, node.status(), {
+    term: 0,
+    vote: 0,
+    commit: 0,
+    applied: 0,
+    lastIndex: 0,
+    role: 'follower',
+    leaderId: 0,
+  });
   t.notOk(node.hasReady());
   for (let i = 0; i < 100; i++) node.tick();
   t.equal(node.role, 'follower', 'it is no voter in its own view');
@@ -32,7 +41,7 @@ void t.test('an initial replica starts at its log’s position', (t) => {
   const storage = new MemoryRaftStorage(voters(1, 2, 3), 5, 5);
   storage.hardState = { term: 5, vote: 0, commit: 5 };
   const node = new LetteredNode(testConfig(1, { applied: 5 }), storage);
-  t.match(node.status(), { term: 5, commit: 5, applied: 5, firstIndex: 6, lastIndex: 5, stableIndex: 5 });
+  assertMatch(t, node.status(), { term: 5, commit: 5, applied: 5, firstIndex: 6, lastIndex: 5, stableIndex: 5 });
   t.notOk(node.hasReady());
   t.end();
 });
@@ -45,7 +54,7 @@ void t.test('term, vote and commit survive; role and leader do not', (t) => {
   const before = peer.node.status();
   peer.restart();
   const after = peer.node.status();
-  t.match(after, { term: before.term, vote: before.vote, commit: before.commit, applied: before.applied });
+  assertMatch(t, after, { term: before.term, vote: before.vote, commit: before.commit, applied: before.applied });
   t.equal(after.role, 'follower');
   t.equal(after.leaderId, 0);
   t.notOk(peer.node.hasReady(), 'there is no new Ready');
@@ -70,7 +79,7 @@ void t.test('an applied index ahead of the hard state raises the commit index', 
   storage.append([normal(1, 1), normal(1, 2), normal(1, 3)]);
   storage.hardState = { term: 1, vote: 0, commit: 1 };
   const peer = new Peer(testConfig(1, { applied: 2 }), storage);
-  t.match(peer.node.status(), { commit: 2, applied: 2 });
+  assertMatch(t, peer.node.status(), { commit: 2, applied: 2 });
   peer.work();
   t.equal(peer.applied.length, 0);
   t.end();
@@ -93,7 +102,7 @@ void t.test('a replica restarts from a compacted log', (t) => {
   const peer = group.peer(3);
   peer.storage.compact(3);
   peer.restart();
-  t.match(peer.node.status(), { firstIndex: 4, lastIndex: 4, applied: 4 });
+  assertMatch(t, peer.node.status(), { firstIndex: 4, lastIndex: 4, applied: 4 });
   group.propose(1, 'd');
   t.strictSame(peer.values, ['a', 'b', 'c', 'd']);
   t.end();
@@ -152,7 +161,7 @@ void t.test('a candidate that restarts with its vote does not vote for another i
   peer.restart();
   peer.node.step(message(MsgType.MsgVote, 2, 1, { term: 1, index: 9, logTerm: 9 }));
   peer.work();
-  t.match(peer.outgoing.pop(), { type: MsgType.MsgVoteResp, reject: true });
+  assertMatch(t, peer.outgoing.pop(), { type: MsgType.MsgVoteResp, reject: true });
   t.end();
 });
 
@@ -165,7 +174,7 @@ void t.test('a candidate that crashes before its vote is durable may vote again 
   t.equal(peer.node.term, 0);
   peer.node.step(message(MsgType.MsgVote, 2, 1, { term: 1, index: 9, logTerm: 9 }));
   group.work(peer);
-  t.match(group.network.pop(), { type: MsgType.MsgVoteResp, reject: false });
+  assertMatch(t, group.network.pop(), { type: MsgType.MsgVoteResp, reject: false });
   t.end();
 });
 
@@ -274,13 +283,18 @@ void t.test('a snapshot that was not stored before a crash is sent again', (t) =
   }
   t.equal(behind.node.commit, 6, 'it installed the snapshot');
   behind.restart();
-  t.match(behind.node.status(), { commit: before.commit, applied: before.applied, lastIndex: before.lastIndex });
+  assertMatch(t, behind.node.status(), { commit: before.commit, applied: before.applied, lastIndex: before.lastIndex });
   leader.node.reportSnapshot(3, false);
   leader.tick(heartbeatTick);
   group.settle();
   t.equal(behind.node.status().applied, leader.node.status().applied);
   behind.restart({ applied: 6 });
-  t.match(behind.node.status(), { firstIndex: 7, applied: 6, commit: leader.node.commit }, 'once stored it is kept');
+  assertMatch(
+    t,
+    behind.node.status(),
+    { firstIndex: 7, applied: 6, commit: leader.node.commit },
+    'once stored it is kept',
+  );
   t.end();
 });
 
@@ -293,7 +307,7 @@ void t.test('a pre-candidate that restarts has changed nothing (thesis §9.6)', 
   peer.work();
   t.equal(peer.node.role, 'preCandidate');
   peer.restart();
-  t.match(peer.node.status(), { role: 'follower', term, vote });
+  assertMatch(t, peer.node.status(), { role: 'follower', term, vote });
   t.end();
 });
 

@@ -38,10 +38,10 @@ t.test('takeMessages() returns messages only when there is no other work', (t) =
   const { node: follower } = group.peer(2);
   for (let i = 0; i < heartbeatTick; i++) leader.tick();
   group.settle();
-  t.same(leader.takeMessages(), [], 'no Ready, no message');
+  t.strictSame(leader.takeMessages(), [], 'no Ready, no message');
   for (let i = 0; i < heartbeatTick; i++) leader.tick();
   const heartbeats = leader.takeMessages() ?? [];
-  t.same(
+  t.strictSame(
     heartbeats.map((m) => [m.type, m.to]),
     [
       [MsgType.MsgHeartbeat, 2],
@@ -51,12 +51,12 @@ t.test('takeMessages() returns messages only when there is no other work', (t) =
   t.notOk(leader.hasReady(), 'they are handed out once');
   for (const m of heartbeats) if (m.to === 2) follower.step(m);
   const answers = follower.takeMessages() ?? [];
-  t.same(
+  t.strictSame(
     answers.map((m) => m.type),
     [MsgType.MsgHeartbeatResp],
   );
   for (const m of answers) leader.step(m);
-  t.same(leader.takeMessages(), [], 'the response causes no further work');
+  t.strictSame(leader.takeMessages(), [], 'the response causes no further work');
 
   leader.propose(Buffer.from('x'));
   for (let i = 0; i < heartbeatTick; i++) leader.tick();

@@ -5,6 +5,7 @@ import { reserveSegments } from '../../src/raftlog/limits.js';
 import type { RaftLogError } from '../../src/raftlog/log_error.js';
 import type { LogRecord, RaftLog } from '../../src/raftlog/raft_log.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
+import { assertRejects } from '../support/assertions.js';
 import { append, create, directory, entry, openLog, readAll } from './support.js';
 
 // This test is slow on a busy machine.
@@ -52,14 +53,14 @@ t.test('a full log rejects entries but accepts compactions, and then accepts ent
   t.notOk(log.take([append(1, entry(last + 1, 1, 'x'.repeat(segmentBytes)))]));
   t.ok(log.stats().diskBytes <= bounded.logBytesHardMax);
   t.equal(log.group(1)?.lastIndex(), last, 'a rejected write changed nothing');
-  await t.rejects(log.write([create(3), append(2, entry(1, 1, 'y'.repeat(segmentBytes)))]), {
+  await assertRejects(t, log.write([create(3), append(2, entry(1, 1, 'y'.repeat(segmentBytes)))]), {
     name: 'RaftLogError',
     code: 'full',
   });
   t.equal(log.group(3), undefined, 'none of its records was added');
   const hardState = { term: 4, vote: 9, commit: 0 };
   await log.write([{ kind: 'append', groupId: 2, hardState, entries: [] }]);
-  t.same(log.group(2)?.hardState, hardState, 'votes are still accepted');
+  t.strictSame(log.group(2)?.hardState, hardState, 'votes are still accepted');
   await log.write([{ kind: 'compact', groupId: 1, index: last, term: 1 }]);
   for (let n = 0; n < 100; n++) await turn();
   t.notOk(log.stats().underPressure, 'it clears by itself');
@@ -69,8 +70,8 @@ t.test('a full log rejects entries but accepts compactions, and then accepts ent
   await log.close();
   const again = await openLog(disk, bounded);
   t.equal(again.group(1)?.lastIndex(), more);
-  t.same(again.group(2)?.hardState, hardState);
-  await t.rejects(again.write([append(1, entry(more + 1, 1, 'x'.repeat(segmentBytes)))]), { code: 'full' });
+  t.strictSame(again.group(2)?.hardState, hardState);
+  await assertRejects(t, again.write([append(1, entry(more + 1, 1, 'x'.repeat(segmentBytes)))]), { code: 'full' });
   await again.write([{ kind: 'drop', groupId: 1 }]);
   for (let n = 0; n < 100; n++) await turn();
   await again.write([append(2, entry(1, 4, 'room again'))]);
@@ -135,7 +136,7 @@ t.test('a few groups that pin old segments are relocated even if nearly all of t
   await log.write([{ kind: 'compact', groupId: 1, index: 80, term: 1 }]);
   for (let n = 0; n < 200; n++) await turn();
   t.notOk(disk.paths().includes(front), 'the front segment was freed');
-  t.same(await readAll(log, 2), ['1:pins the front']);
+  t.strictSame(await readAll(log, 2), ['1:pins the front']);
   t.equal((await readAll(log, 3)).length, 40);
   await log.close();
 });
@@ -243,6 +244,6 @@ t.test('twenty thousand groups keep their entries and votes after reopening', as
     if (group.hardState?.vote !== id || group.lastIndex() !== 7 || group.term(7) !== 6) wrong++;
   }
   t.equal(wrong, 0);
-  t.same(await readAll(again, 19_999), ['6:first of 19999', '6:second']);
+  t.strictSame(await readAll(again, 19_999), ['6:first of 19999', '6:second']);
   await again.close();
 });

@@ -4,6 +4,7 @@ import type { LogEntry } from '../../src/raft/message.js';
 import { LogBuffer } from '../../src/raftlog/segments/log_buffer.js';
 import { LoadedEntries } from '../../src/raftlog/segmented_group.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
+import { assertRejects } from '../support/assertions.js';
 import { append, create, entry, openLog, readAll } from './support.js';
 
 void t.test('the entry cache stays within its limit, and evicted entries are loaded from disk', async (t) => {
@@ -20,7 +21,7 @@ void t.test('the entry cache stays within its limit, and evicted entries are loa
   t.equal(group.entries(1, 10, 1000), 'pending');
   await group.load(1, 10, 1000);
   const got = group.entries(1, 10, 1000);
-  t.same(typeof got === 'string' ? got : got.map((e) => e.index), [1, 2, 3, 4, 5, 6, 7, 8, 9]);
+  t.strictSame(typeof got === 'string' ? got : got.map((e) => e.index), [1, 2, 3, 4, 5, 6, 7, 8, 9]);
   t.equal((await readAll(log, 1)).length, 1000);
   t.equal((await readAll(log, 2))[499], '3:two 500');
   t.ok(log.stats().cacheBytes <= 32_768 * 2 + 8192, 'loaded entries have a bound of their own');
@@ -35,18 +36,18 @@ void t.test('entries() returns as many as fit, at least one, or the reason why i
     const got = group.entries(lo, hi, max);
     return typeof got === 'string' ? got : got.map((e) => e.index);
   };
-  t.same(indexes(6, 9, 100), [6, 7, 8]);
-  t.same(indexes(6, 9, 8), [6, 7]);
-  t.same(indexes(6, 9, 0), [6]);
-  t.same(indexes(7, 8, 100), [7]);
-  t.same(indexes(5, 9, 100), 'compacted');
-  t.same(indexes(6, 10, 100), 'unavailable');
+  t.strictSame(indexes(6, 9, 100), [6, 7, 8]);
+  t.strictSame(indexes(6, 9, 8), [6, 7]);
+  t.strictSame(indexes(6, 9, 0), [6]);
+  t.strictSame(indexes(7, 8, 100), [7]);
+  t.strictSame(indexes(5, 9, 100), 'compacted');
+  t.strictSame(indexes(6, 10, 100), 'unavailable');
   t.equal(group.bytes(), 12);
-  t.same(
+  t.strictSame(
     [group.term(4), group.term(5), group.term(6), group.term(8), group.term(9)],
     ['compacted', 2, 2, 3, 'unavailable'],
   );
-  await t.rejects(group.load(5, 6, 1), { code: 'entriesGone' });
+  await assertRejects(t, group.load(5, 6, 1), { code: 'entriesGone' });
   await log.close();
 });
 
@@ -69,7 +70,7 @@ void t.test('a load that races with a truncation does not cache replaced entries
   await again.write([append(1, entry(2, 2, 'new'))]);
   release();
   await loading;
-  t.same(await readAll(again, 1), ['1:a', '2:new']);
+  t.strictSame(await readAll(again, 1), ['1:a', '2:new']);
   await again.close();
 });
 
@@ -109,7 +110,7 @@ void t.test('a returned entry is unaffected when the log reuses its buffers', as
   }
   t.equal(kept.length, 1000, 'the newest entry is in memory');
   const wrong = kept.filter((e) => e.data.toString() !== `${e.index} ${'x'.repeat(e.index % 200)}`);
-  t.same(wrong, []);
+  t.strictSame(wrong, []);
   await log.close();
 });
 
@@ -154,7 +155,7 @@ void t.test('LogBuffer finds bytes by address across arenas, and evicts only wri
     const piece = buffer.find(a);
     return piece === null ? undefined : piece.buffer[a - piece.shift];
   };
-  t.same(
+  t.strictSame(
     [at(999), at(1000), at(2499), at(2500), at(16_000), at(16_500), at(address - 1), at(address)],
     [undefined, 0, 0, 1, undefined, 10, 19, undefined],
   );

@@ -42,7 +42,7 @@ void t.test('an entry’s checksum rejects another group, index or length, and a
   const e = { ...entry(2 ** 40 + 7, 2 ** 33 + 1, 'payload'), type: 1 as const };
   const at = putEntry(out, 9, e) - 1024;
   const bytes = Buffer.from(out.buffer.subarray(0, out.pos));
-  t.same(checkEntry(bytes, at, 9, e.index, 7), e);
+  t.strictSame(checkEntry(bytes, at, 9, e.index, 7), e);
   t.equal(checkEntry(bytes, at, 10, e.index, 7), null, 'another group');
   t.equal(checkEntry(bytes, at, 9, e.index + 1, 7), null, 'another index');
   t.equal(checkEntry(bytes, at, 9, e.index, 6), null, 'another length');
@@ -118,7 +118,7 @@ void t.test('records round-trip through their encoding', (t) => {
           }),
         entry: (index, term, length) => got.push([index, term, length]),
       });
-      t.same(got, expected);
+      t.strictSame(got, expected);
       return good;
     }),
     { numRuns: 200 },
@@ -152,9 +152,9 @@ void t.test('arbitrary bytes are decoded or rejected without reading out of boun
 
 void t.test('headers, footers and names round-trip, and corrupt ones are rejected', (t) => {
   const logId = Buffer.from('98badcfe10325476', 'hex');
-  t.same(decodeIdentity(encodeIdentity(logId)), { version: 2, id: logId });
+  t.strictSame(decodeIdentity(encodeIdentity(logId)), { version: 2, id: logId });
   const header = { logId, sequence: 2 ** 34, base: 2 ** 45, sizeBytes: 4096 };
-  t.same(decodeSegmentHeader(encodeSegmentHeader(header)), { version: 2, header });
+  t.strictSame(decodeSegmentHeader(encodeSegmentHeader(header)), { version: 2, header });
   const seed = segmentSeed(logId, 5);
   t.not(seed, segmentSeed(logId, 6));
   const frame = {
@@ -167,16 +167,16 @@ void t.test('headers, footers and names round-trip, and corrupt ones are rejecte
   };
   const whole = Buffer.alloc(80, 3);
   encodeFrame(whole, frame, seed);
-  t.same(decodeFrameHeader(whole, 0, seed), frame);
+  t.strictSame(decodeFrameHeader(whole, 0, seed), frame);
   t.equal(decodeFrameHeader(whole, 0, segmentSeed(logId, 6)), null, 'remains of another segment');
-  t.same(decodeFrameFooter(whole, 80, frame.sequence, seed), { totalBytes: 80, groupIds: [3, 3, 3, 3] });
+  t.strictSame(decodeFrameFooter(whole, 80, frame.sequence, seed), { totalBytes: 80, groupIds: [3, 3, 3, 3] });
   t.equal(decodeFrameFooter(whole, 80, frame.sequence + 1, seed), null);
   for (let i = 60; i < 80; i++) {
     const flipped = Buffer.from(whole);
     flipped[i] = (flipped[i] ?? 0) ^ 1;
     if (decodeFrameFooter(flipped, 80, frame.sequence, seed) !== null) t.fail(`flip at ${i} passed`);
   }
-  t.same(parseSegmentName(segmentName(12, 'log')), { sequence: 12, kind: 'log' });
+  t.strictSame(parseSegmentName(segmentName(12, 'log')), { sequence: 12, kind: 'log' });
   t.equal(parseSegmentName('12.log'), null);
   t.equal(parseSegmentName('identity'), null);
   t.end();

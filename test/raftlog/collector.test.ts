@@ -39,9 +39,9 @@ void t.test('twelve hundred idle groups do not keep a busy log from shrinking, a
   t.equal([...again.groupIds()].length, 1201);
   for (const id of [1, 3, 999, 1200]) {
     const group = must(again.group(id), 'idle group');
-    t.same(group.hardState, { term: 5, vote: id, commit: 5 });
-    t.same([group.firstIndex(), group.term(5)], [6, 5]);
-    t.same(await readAll(again, id), id % 3 === 0 ? [`5:idle ${id}`, '6:last'] : []);
+    t.strictSame(group.hardState, { term: 5, vote: id, commit: 5 });
+    t.strictSame([group.firstIndex(), group.term(5)], [6, 5]);
+    t.strictSame(await readAll(again, id), id % 3 === 0 ? [`5:idle ${id}`, '6:last'] : []);
   }
   await again.close();
 });
@@ -90,7 +90,7 @@ void t.test('an entry larger than a segment gets a segment of its own size', asy
   await log.write([append(1, entry(4, 1, 'small'))]);
   await log.close();
   const again = await openLog(disk, { segmentBytes: 4096 });
-  t.same(await readAll(again, 1), ['1:small', `1:${large}`, '1:small', '1:small']);
+  t.strictSame(await readAll(again, 1), ['1:small', `1:${large}`, '1:small', '1:small']);
   for (let i = 5; i <= 200; i++) await again.write([append(1, entry(i, 1, `value ${i}`))]);
   await again.write([{ kind: 'compact', groupId: 1, index: 190, term: 1 }]);
   for (let i = 201; i <= 300; i++) await again.write([append(1, entry(i, 1, `value ${i}`))]);

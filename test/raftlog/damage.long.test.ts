@@ -4,6 +4,7 @@ import { must } from '../../src/base/assert.js';
 import { RaftLogError } from '../../src/raftlog/log_error.js';
 import type { RaftLog } from '../../src/raftlog/raft_log.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
+import { assertRejects } from '../support/assertions.js';
 import { append, create, directory, entry, openLog, readAll } from './support.js';
 
 // This test is slow on a busy machine.
@@ -144,13 +145,13 @@ void t.test('a damage mark persists until the group is reset', async (t) => {
   const at = bytes.indexOf('needle');
   bytes[at] = 0x4e;
   const second = await openLog(disk, small);
-  t.same([...second.damaged], [1]);
-  t.same(await readAll(second, 2), ['1:other']);
+  t.strictSame([...second.damaged], [1]);
+  t.strictSame(await readAll(second, 2), ['1:other']);
   t.equal(second.group(1)?.lastIndex(), 0, 'a damaged group has no entries');
   bytes.fill(0, at, at + 1);
   await second.close();
   const third = await openLog(disk, small);
-  t.same([...third.damaged], [1]);
+  t.strictSame([...third.damaged], [1]);
   await third.write([
     { kind: 'reset', groupId: 1, index: 9, term: 2, hardState: null },
     append(1, entry(10, 2, 'new')),
@@ -159,7 +160,7 @@ void t.test('a damage mark persists until the group is reset', async (t) => {
   await third.close();
   const fourth = await openLog(disk, small);
   t.equal(fourth.damaged.size, 0);
-  t.same(await readAll(fourth, 1), ['2:new']);
+  t.strictSame(await readAll(fourth, 1), ['2:new']);
   await fourth.close();
 });
 
@@ -176,7 +177,7 @@ void t.test('corruption of an entry that was later compacted is harmless', async
   bytes[bytes.indexOf('needle')] = 0;
   const damaged = await openLog(disk, small);
   t.equal(damaged.damaged.size, 0);
-  t.same(await readAll(damaged, 1), ['1:kept', '1:more']);
+  t.strictSame(await readAll(damaged, 1), ['1:kept', '1:more']);
   await damaged.close();
 });
 
@@ -190,9 +191,9 @@ void t.test('an entry corrupted while the log is open is never returned, and its
   const bytes = disk.contents(`${directory}/000000000001.log`);
   bytes[bytes.indexOf('needle')] = 0;
   t.equal(again.group(1)?.entries(1, 2, 100), 'pending');
-  await t.rejects(must(again.group(1), 'group').load(1, 2, 100), { code: 'entryDamaged' });
-  t.same([...again.damaged], [1]);
-  t.same(await readAll(again, 2), ['1:fine']);
+  await assertRejects(t, must(again.group(1), 'group').load(1, 2, 100), { code: 'entryDamaged' });
+  t.strictSame([...again.damaged], [1]);
+  t.strictSame(await readAll(again, 2), ['1:fine']);
   await again.close();
 });
 
@@ -210,7 +211,7 @@ void t.test('a missing, renamed or truncated segment prevents opening', async (t
   const refused = async (code: string, change: (disk: MemoryDisk) => Promise<void>): Promise<void> => {
     const disk = await make();
     await change(disk);
-    await t.rejects(openLog(disk, small), { name: 'RaftLogError', code }, code);
+    await assertRejects(t, openLog(disk, small), { name: 'RaftLogError', code }, code);
   };
   t.ok(paths.length >= 4, `${paths.length} segments`);
   await refused('segmentMissing', (disk) => disk.unlink(path(0)));

@@ -5,6 +5,7 @@ import type { RaftLog } from '../../src/raftlog/raft_log.js';
 import { MemoryDisk, PowerLoss } from '../../src/testing/simulated/memory_disk.js';
 import type { DiskOperation } from '../../src/testing/simulated/memory_disk.js';
 import { Prng } from '../../src/base/prng.js';
+import { assertRejects } from '../support/assertions.js';
 import { append, create, directory, entry, openLog, readAll } from './support.js';
 
 /**
@@ -29,12 +30,12 @@ for (const kind of ['write', 'datasync'] as const) {
     const first = log.write([append(1, entry(1, 1, 'a'))]);
     await Promise.resolve();
     const second = log.write([append(1, entry(2, 1, 'b'))]);
-    await t.rejects(first, { code: 'failed', cause: { message: 'the disk is gone' } });
-    await t.rejects(second, { code: 'failed' });
+    await assertRejects(t, first, { code: 'failed', cause: { message: 'the disk is gone' } });
+    await assertRejects(t, second, { code: 'failed' });
     const writes = disk.counts.get('write');
     const syncs = disk.counts.get('datasync');
-    await t.rejects(log.write([append(1, entry(3, 1, 'c'))]), { code: 'failed' });
-    await t.rejects(must(log.group(1), 'group').load(1, 2, 10), { code: 'failed' });
+    await assertRejects(t, log.write([append(1, entry(3, 1, 'c'))]), { code: 'failed' });
+    await assertRejects(t, must(log.group(1), 'group').load(1, 2, 10), { code: 'failed' });
     await log.close();
     t.equal(fatal.length, 1);
     t.equal(fatal[0]?.message, 'the disk is gone');
@@ -49,15 +50,15 @@ void t.test('recovery rewrites a batch that a failed sync left only in the page 
     const log = await openLog(disk, { onFatal: () => undefined });
     await log.write([create(1)]);
     failOnce(disk, 'datasync', 'EIO');
-    await t.rejects(log.write([append(1, entry(1, 1, 'maybe'))]), { code: 'failed' });
+    await assertRejects(t, log.write([append(1, entry(1, 1, 'maybe'))]), { code: 'failed' });
     disk.killProcess();
     // The new process reads the batch from the page cache, although the disk does not have it.
     const second = await openLog(disk);
-    t.same(await readAll(second, 1), ['1:maybe']);
+    t.strictSame(await readAll(second, 1), ['1:maybe']);
     await second.write([append(1, entry(2, 1, 'more'))]);
     disk.powerCut();
     const third = await openLog(disk);
-    t.same(await readAll(third, 1), ['1:maybe', '1:more']);
+    t.strictSame(await readAll(third, 1), ['1:maybe', '1:more']);
     t.equal(third.damaged.size, 0);
     await third.close();
   }
@@ -75,7 +76,7 @@ void t.test('a failed preallocation fails the log only when that segment is need
       await log.write([append(1, entry(index, 1, 'x'.repeat(100)))]);
     }
   };
-  await t.rejects(fill(), { code: 'failed', cause: { code: 'ENOSPC' } });
+  await assertRejects(t, fill(), { code: 'failed', cause: { code: 'ENOSPC' } });
   t.ok(index > 30, `two segments were filled with ${index} entries first`);
   t.equal(fatal.length, 1);
   await log.close();
@@ -86,8 +87,8 @@ void t.test('a closed log rejects writes and loads', async (t) => {
   await log.write([create(1)]);
   const last = log.write([append(1, entry(1, 1, 'a'))]);
   const closing = log.close();
-  await t.rejects(log.write([append(1, entry(2, 1, 'b'))]), { code: 'closed' });
-  await t.rejects(must(log.group(1), 'group').load(1, 2, 10), { code: 'closed' });
+  await assertRejects(t, log.write([append(1, entry(2, 1, 'b'))]), { code: 'closed' });
+  await assertRejects(t, must(log.group(1), 'group').load(1, 2, 10), { code: 'closed' });
   await last;
   await closing;
   t.equal(log.close(), closing, 'closing twice is the same closing');
@@ -111,7 +112,7 @@ void t.test('a torn tail is truncated and the log accepts new writes', async (t)
     await second.write([append(1, entry(found.length + 1, 2, 'after'))]);
     disk.powerCut();
     const third = await openLog(disk);
-    t.same((await readAll(third, 1)).at(-1), '2:after');
+    t.strictSame((await readAll(third, 1)).at(-1), '2:after');
     await third.close();
   }
 });
@@ -167,7 +168,7 @@ void t.test('a corrupt identity file is rebuilt from the segment headers', async
   await log.close();
   disk.contents(`${directory}/identity`).fill(0);
   const second = await openLog(disk);
-  t.same(await readAll(second, 1), ['1:a']);
+  t.strictSame(await readAll(second, 1), ['1:a']);
   await second.close();
   t.not(disk.contents(`${directory}/identity`)[0], 0);
 });

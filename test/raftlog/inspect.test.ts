@@ -6,6 +6,7 @@ import { RaftLogError } from '../../src/raftlog/log_error.js';
 import type { RaftLog } from '../../src/raftlog/raft_log.js';
 import { Prng } from '../../src/base/prng.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
+import { assertRejects } from '../support/assertions.js';
 import { append, create, directory, entry, openLog, readAll } from './support.js';
 
 // This test is slow on a busy machine.
@@ -62,8 +63,8 @@ t.test('inspecting a closed log reports the same state as opening it', async (t)
   const inspection = await inspected(t, disk);
   const { report } = inspection;
   t.equal(report.tail?.state, 'closed');
-  t.same([report.missing, report.damagedStretches, report.identityGood], [null, 0, true]);
-  t.same(report.groups.find((g) => g.groupId === 3)?.hardState, { term: 7, vote: 2, commit: 0 });
+  t.strictSame([report.missing, report.damagedStretches, report.identityGood], [null, 0, true]);
+  t.strictSame(report.groups.find((g) => g.groupId === 3)?.hardState, { term: 7, vote: 2, commit: 0 });
   const batches = report.segments.filter((s) => s.batches > 0);
   t.ok(batches.length >= 2, `${batches.length} segments with batches`);
   for (const [i, s] of batches.entries()) {
@@ -77,9 +78,9 @@ t.test('inspecting a closed log reports the same state as opening it', async (t)
   for (const [i, id] of [1, 2, 3].entries()) {
     const group = must(again.group(id), 'group');
     const g = must(report.groups[i], 'inspected group');
-    t.same([g.groupId, g.firstIndex, g.lastIndex], [id, group.firstIndex(), group.lastIndex()]);
-    t.same([g.lastTerm, g.bytes, g.damaged], [group.term(group.lastIndex()), group.bytes(), false]);
-    t.same(shown[i], await readAll(again, id));
+    t.strictSame([g.groupId, g.firstIndex, g.lastIndex], [id, group.firstIndex(), group.lastIndex()]);
+    t.strictSame([g.lastTerm, g.bytes, g.damaged], [group.term(group.lastIndex()), group.bytes(), false]);
+    t.strictSame(shown[i], await readAll(again, id));
   }
   await again.close();
 });
@@ -93,7 +94,7 @@ t.test('a torn tail is reported, but is neither truncated nor treated as corrupt
     for (let i = 61; i < next; i++) await log.write([append(1, entry(i, 1, 'z'.repeat(90)))]);
     // Allow one write (a batch or the seal before it), but not its sync.
     disk.crashAfter = 1;
-    await t.rejects(log.write([append(1, entry(next, 1, 'y'.repeat(seed * 40)))]), { code: 'failed' });
+    await assertRejects(t, log.write([append(1, entry(next, 1, 'y'.repeat(seed * 40)))]), { code: 'failed' });
     disk.powerCut();
     const inspection = await inspected(t, disk);
     const { report } = inspection;
@@ -103,10 +104,10 @@ t.test('a torn tail is reported, but is neither truncated nor treated as corrupt
     const shown = await entriesOf(inspection, 1);
     await inspection.close();
     const again = await openLog(disk, small);
-    t.same(shown, await readAll(again, 1));
+    t.strictSame(shown, await readAll(again, 1));
     await again.close();
   }
-  t.same([...seen].sort(), ['open', 'torn']);
+  t.strictSame([...seen].sort(), ['open', 'torn']);
 });
 
 t.test('with any flipped byte, an inspection agrees with recovery and changes nothing', async (t) => {
@@ -168,7 +169,7 @@ t.test('a log with a missing segment is reported with the reason why it cannot b
 });
 
 t.test('a missing log, a renamed segment and a corrupt header each have their own error code', async (t) => {
-  await t.rejects(inspectRaftLog(new MemoryDisk(), directory), { name: 'RaftLogError', code: 'noLog' });
+  await assertRejects(t, inspectRaftLog(new MemoryDisk(), directory), { name: 'RaftLogError', code: 'noLog' });
   const make = async (): Promise<MemoryDisk> => {
     const disk = new MemoryDisk();
     await (await busyLog(disk)).close();
@@ -182,7 +183,7 @@ t.test('a missing log, a renamed segment and a corrupt header each have their ow
     ),
     `${directory}/000000000099.log`,
   );
-  await t.rejects(inspectRaftLog(renamed, directory), { code: 'segmentForeign' });
+  await assertRejects(t, inspectRaftLog(renamed, directory), { code: 'segmentForeign' });
   const headless = await make();
   headless
     .contents(
@@ -192,7 +193,7 @@ t.test('a missing log, a renamed segment and a corrupt header each have their ow
       ),
     )
     .fill(0, 0, 1024);
-  await t.rejects(inspectRaftLog(headless, directory), { code: 'segmentHeaderDamaged' });
+  await assertRejects(t, inspectRaftLog(headless, directory), { code: 'segmentHeaderDamaged' });
 });
 
 t.test('entries come in pages, and an unknown shard has none', async (t) => {
@@ -212,6 +213,6 @@ t.test('entries come in pages, and an unknown shard has none', async (t) => {
   }
   t.equal(next, 9001);
   t.ok(pages >= 3, `${pages} pages`);
-  await t.rejects(inspection.entries(2).next(), { code: 'entriesGone' });
+  await assertRejects(t, inspection.entries(2).next(), { code: 'entriesGone' });
   await inspection.close();
 });

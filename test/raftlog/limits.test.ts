@@ -12,6 +12,7 @@ import { Segment } from '../../src/raftlog/segments/segment.js';
 import { SyncTimes } from '../../src/raftlog/log_writer.js';
 import type { LogEntry } from '../../src/raft/message.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
+import { assertThrows } from '../support/assertions.js';
 import { append, create, entry, openLog } from './support.js';
 
 void t.test('records that do not fit into the open batch go into the next one', async (t) => {
@@ -33,7 +34,7 @@ void t.test('a write above the size limit fails an assertion before it changes a
   const data = Buffer.alloc(1 << 20);
   const entries: LogEntry[] = [];
   for (let index = 1; index <= writeBytesMax / data.length; index++) entries.push({ index, term: 1, type: 0, data });
-  t.throws(() => log.take([append(1, ...entries)]), AssertionError);
+  assertThrows(t, () => log.take([append(1, ...entries)]), AssertionError);
   t.equal(log.group(1)?.lastIndex(), 0);
   await log.close();
 });
@@ -49,12 +50,12 @@ void t.test('reads merge nearby entries up to a size limit, forwards and within 
       places.map(([address, length], i) => ({ group, index: i + 1, address, length })),
       table,
     ).map((run) => run.length);
-  t.same(runs([2000, 100], [2200, 100], [2400, 100]), [3]);
-  t.same(runs([2000, 100], [2117 + readGapBytesMax, 100]), [2], 'a small gap is read over');
-  t.same(runs([2000, 100], [2118 + readGapBytesMax, 100]), [1, 1], 'a large one is skipped');
-  t.same(runs([2400, 100], [2000, 100]), [1, 1], 'relocated entries are stored after newer ones');
-  t.same(runs([2000, readBytesMax - 200], [2000 + readBytesMax, 100]), [1, 1]);
-  t.same(runs([(100 << 20) - 200, 100], [100 << 20, 100]), [1, 1], 'another segment, another file');
+  t.strictSame(runs([2000, 100], [2200, 100], [2400, 100]), [3]);
+  t.strictSame(runs([2000, 100], [2117 + readGapBytesMax, 100]), [2], 'a small gap is read over');
+  t.strictSame(runs([2000, 100], [2118 + readGapBytesMax, 100]), [1, 1], 'a large one is skipped');
+  t.strictSame(runs([2400, 100], [2000, 100]), [1, 1], 'relocated entries are stored after newer ones');
+  t.strictSame(runs([2000, readBytesMax - 200], [2000 + readBytesMax, 100]), [1, 1]);
+  t.strictSame(runs([(100 << 20) - 200, 100], [100 << 20, 100]), [1, 1], 'another segment, another file');
   t.end();
 });
 

@@ -6,6 +6,7 @@ import { AssertionError } from '../../src/base/assert.js';
 import type { Disk, DiskFile } from '../../src/base/disk.js';
 import { NodeDisk, openReadOnly } from '../../src/raftlog/node_disk.js';
 import { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
+import { assertRejects } from '../support/assertions.js';
 import { append, create, entry, openLog, readAll } from './support.js';
 
 /** The reason to skip tests that inspect file descriptors, or false. */
@@ -14,7 +15,7 @@ const noDescriptors = process.platform === 'linux' ? false : 'only Linux shows t
 void t.test('NodeDisk writes vectors, reads back, renames and lists', async (t) => {
   const disk = new NodeDisk();
   const directory = join(t.testdir(), 'a', 'b');
-  t.same(await disk.list(directory), []);
+  t.strictSame(await disk.list(directory), []);
   await disk.makeDirectory(directory);
   await disk.makeDirectory(directory);
   const file = await disk.open(join(directory, 'f'), { create: true });
@@ -29,9 +30,9 @@ void t.test('NodeDisk writes vectors, reads back, renames and lists', async (t) 
   await file.close();
   await disk.rename(join(directory, 'f'), join(directory, 'g'));
   await disk.syncDirectory(directory);
-  t.same(await disk.list(directory), ['g']);
+  t.strictSame(await disk.list(directory), ['g']);
   await disk.unlink(join(directory, 'g'));
-  await t.rejects(disk.open(join(directory, 'g'), { create: false }), { code: 'ENOENT' });
+  await assertRejects(t, disk.open(join(directory, 'g'), { create: false }), { code: 'ENOENT' });
   const space = await disk.space(directory);
   t.ok(space.freeBytes > 0 && space.totalBytes >= space.freeBytes);
 });
@@ -50,7 +51,7 @@ void t.test('a log on a real disk survives reopening, rolling and recycling', as
   const again = await openLog(disk, { segmentBytes: 65_536 }, directory);
   t.equal(again.group(1)?.firstIndex(), 291);
   t.equal((await readAll(again, 1)).at(-1), `1:value 300 ${'x'.repeat(1000)}`);
-  t.same(await readAll(again, 2), ['4:pinned']);
+  t.strictSame(await readAll(again, 2), ['4:pinned']);
   t.ok(again.stats().segments < 5, `${again.stats().segments} segments`);
   await again.close();
   t.ok(existsSync(join(directory, 'identity')));
@@ -62,11 +63,11 @@ void t.test('a file opened read-only rejects writes', async (t) => {
   await file.write([Buffer.from('kept')], 0);
   await file.close();
   const reading = await openReadOnly(path);
-  await t.rejects(reading.write([Buffer.from('x')], 0), { code: 'EBADF' });
-  await t.rejects(reading.writeThrough([Buffer.from('x')], 0), { code: 'EBADF' });
+  await assertRejects(t, reading.write([Buffer.from('x')], 0), { code: 'EBADF' });
+  await assertRejects(t, reading.writeThrough([Buffer.from('x')], 0), { code: 'EBADF' });
   t.equal((await reading.read(0, 10)).toString(), 'kept');
   await reading.close();
-  await t.rejects(openReadOnly(`${path}.absent`), { code: 'ENOENT' });
+  await assertRejects(t, openReadOnly(`${path}.absent`), { code: 'ENOENT' });
 });
 
 void t.test(
@@ -102,7 +103,7 @@ void t.test('a write-through uses O_DSYNC where it is available', { skip: noDesc
     }
     return flags;
   };
-  t.same(
+  t.strictSame(
     (await flagsOf()).map((f) => f & constants.O_DSYNC),
     [0],
   );
@@ -112,7 +113,7 @@ void t.test('a write-through uses O_DSYNC where it is available', { skip: noDesc
     'it is open with O_DSYNC too',
   );
   await file.close();
-  t.same(await flagsOf(), [], 'both descriptors are closed');
+  t.strictSame(await flagsOf(), [], 'both descriptors are closed');
 });
 
 void t.test('a read can fill a given buffer and returns only the part that was read', async (t) => {
@@ -147,7 +148,7 @@ for (const [name, newDisk] of disks) {
       const file = await disk.open(join(directory, 'first'), { create: true });
       if (writesThrough) await file.writeThrough([Buffer.from('first')], 0);
       const closing = file.close();
-      await t.rejects(file.close(), AssertionError, 'while the first close is in progress');
+      await assertRejects(t, file.close(), AssertionError, 'while the first close is in progress');
       await closing;
       // On the real disk, these files reuse the numbers of the closed descriptors.
       const others: DiskFile[] = [];
@@ -156,7 +157,7 @@ for (const [name, newDisk] of disks) {
         await other.write([Buffer.from('other')], 0);
         others.push(other);
       }
-      for (const [use, tryIt] of uses) await t.rejects(tryIt(file), AssertionError, use);
+      for (const [use, tryIt] of uses) await assertRejects(t, tryIt(file), AssertionError, use);
       for (const other of others) {
         t.equal((await other.read(0, 10)).toString(), 'other', 'the others are open, and as they were');
         await other.close();
@@ -171,7 +172,7 @@ void t.test('a failed close is not retried, because the descriptor is released a
   disk.intercept = (operation) => {
     if (operation === 'close') throw new Error('EIO');
   };
-  await t.rejects(file.close(), { message: 'EIO' });
+  await assertRejects(t, file.close(), { message: 'EIO' });
   disk.intercept = null;
-  await t.rejects(file.close(), AssertionError);
+  await assertRejects(t, file.close(), AssertionError);
 });

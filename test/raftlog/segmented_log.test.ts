@@ -17,13 +17,13 @@ void t.test('written records survive reopening', async (t) => {
   const again = await openLog(disk);
   const one = must(again.group(1), 'group 1');
   const two = must(again.group(2), 'group 2');
-  t.same([...again.groupIds()], [1, 2]);
-  t.same([one.firstIndex(), one.lastIndex(), one.term(1), one.term(2)], [2, 2, 1, 2]);
+  t.strictSame([...again.groupIds()], [1, 2]);
+  t.strictSame([one.firstIndex(), one.lastIndex(), one.term(1), one.term(2)], [2, 2, 1, 2]);
   t.equal(one.term(0), 'compacted');
   t.equal(one.term(3), 'unavailable');
-  t.same(await readAll(again, 1), ['2:B']);
-  t.same(two.hardState, { term: 6, vote: 9, commit: 5 });
-  t.same(await readAll(again, 2), ['6:x']);
+  t.strictSame(await readAll(again, 1), ['2:B']);
+  t.strictSame(two.hardState, { term: 6, vote: 9, commit: 5 });
+  t.strictSame(await readAll(again, 2), ['6:x']);
   t.equal(again.damaged.size, 0);
   await again.close();
 });
@@ -69,11 +69,11 @@ void t.test('segments without live data are recycled', async (t) => {
   await log.close();
   const again = await openLog(disk);
   t.equal(again.group(1)?.firstIndex(), 1996);
-  t.same(
+  t.strictSame(
     await readAll(again, 1),
     [1996, 1997, 1998, 1999, 2000].map((i) => `1:value ${i}`),
   );
-  t.same(await readAll(again, 2), ['3:old'], 'entries that pinned the first segment were moved');
-  t.same(again.group(2)?.hardState, { term: 3, vote: 7, commit: 0 });
+  t.strictSame(await readAll(again, 2), ['3:old'], 'entries that pinned the first segment were moved');
+  t.strictSame(again.group(2)?.hardState, { term: 3, vote: 7, commit: 0 });
   await again.close();
 });

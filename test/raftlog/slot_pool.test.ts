@@ -60,7 +60,7 @@ t.test('a group’s entry index matches an array under appends, truncations, com
         length: group.dataLength(base + i + 1),
         term: group.term(base + i + 1),
       }));
-      t.same(found, model, `seed ${seed}`);
+      t.strictSame(found, model, `seed ${seed}`);
       t.equal(group.entryAddress(base), undefined);
       t.equal(group.entryAddress(group.lastIndex() + 1), undefined);
       t.equal(group.term(group.lastIndex() + 1), 'unavailable');

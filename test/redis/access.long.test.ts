@@ -5,6 +5,7 @@ import { certificatePaths } from '../../src/local_cluster/certificates.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { clusterFor } from '../cluster/support.js';
 import { until } from '../placement/support/running_members.js';
+import { assertRejects } from '../support/assertions.js';
 
 // Real processes are slow on a busy machine.
 t.setTimeout(280_000);
@@ -40,12 +41,12 @@ t.test('Redis clients use TLS, authenticate with a token, and get the permission
   await skerry('role set app read:redis write:redis:app:');
   await skerry('user set app app');
   const { token } = JSON.parse(await skerry('token create app --output json')) as { token: string };
-  await t.rejects(connect().get('app:greeting'), { message: /^NOAUTH/ });
+  await assertRejects(t, connect().get('app:greeting'), { message: /^NOAUTH/ });
   const client = connect(token);
   t.equal(await client.get('app:greeting'), 'hello');
   t.equal(await client.set('app:greeting', 'hi'), 'OK');
-  await t.rejects(client.set('other', 'x'), { message: /^NOPERM .* requires the write grant/ });
-  await t.rejects(client.flushall(), { message: /^NOPERM/ });
+  await assertRejects(t, client.set('other', 'x'), { message: /^NOPERM .* requires the write grant/ });
+  await assertRejects(t, client.flushall(), { message: /^NOPERM/ });
   t.equal(await client.exists('other'), 0);
 
   const listener = connect(token, otherPort);
@@ -54,8 +55,8 @@ t.test('Redis clients use TLS, authenticate with a token, and get the permission
   // The stores need a moment to discover each other.
   await until('the message arrives', async () => (await client.publish('app:news', 'x')) === 1);
   t.equal(await heard, 'x');
-  await t.rejects(client.publish('other', 'x'), { message: /^NOPERM/ });
-  await t.rejects(client.call('SKERRY.PEER', 'NAMES', 'channel'), {
+  await assertRejects(t, client.publish('other', 'x'), { message: /^NOPERM/ });
+  await assertRejects(t, client.call('SKERRY.PEER', 'NAMES', 'channel'), {
     message: 'NOPERM SKERRY.PEER is reserved for stores',
   });
 });

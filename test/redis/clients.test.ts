@@ -10,9 +10,9 @@ t.test('ioredis routes slots to stores, as with Redis Cluster', async (t) => {
   const cluster = new Cluster(ports.map((port) => ({ host: '127.0.0.1', port })));
   t.teardown(() => cluster.disconnect());
   await Promise.all(names.map((name) => cluster.set(name, name)));
-  t.same(await Promise.all(names.map((name) => cluster.get(name))), names);
+  t.strictSame(await Promise.all(names.map((name) => cluster.get(name))), names);
   const nodes = cluster.nodes('all').map(({ options }) => options.port);
-  t.same(nodes.sort(), [...ports].sort());
+  t.strictSame(nodes.sort(), [...ports].sort());
 });
 
 t.test('node-redis routes slots to stores over RESP3', async (t) => {
@@ -22,7 +22,7 @@ t.test('node-redis routes slots to stores over RESP3', async (t) => {
   await cluster.connect();
   t.teardown(() => cluster.destroy());
   await Promise.all(names.map((name) => cluster.set(name, name)));
-  t.same(await Promise.all(names.map((name) => cluster.get(name))), names);
+  t.strictSame(await Promise.all(names.map((name) => cluster.get(name))), names);
 });
 
 t.test('any store serves a client that is not cluster-aware', async (t) => {
@@ -32,10 +32,10 @@ t.test('any store serves a client that is not cluster-aware', async (t) => {
   t.teardown(() => client.destroy());
   await client.mSet(names.map((name) => [name, name] as [string, string]));
   const other = connect(ports[1]);
-  t.same(await other.mget(names), names);
+  t.strictSame(await other.mget(names), names);
   const found: string[] = [];
   for await (const keys of client.scanIterator({ MATCH: 'key-1*', COUNT: 7 })) found.push(...keys);
-  t.same(found.sort(), names.filter((name) => name.startsWith('key-1')).sort());
+  t.strictSame(found.sort(), names.filter((name) => name.startsWith('key-1')).sort());
   t.equal(await client.dbSize(), 50);
   await client.flushDb();
   t.equal(await other.dbsize(), 0);

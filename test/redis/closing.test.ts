@@ -3,6 +3,7 @@ import t from 'tap';
 import { unrestricted } from '../../src/access/authenticator.js';
 import { startCluster } from '../../src/testing/index.js';
 import { until } from '../placement/support/running_members.js';
+import { assertRejects } from '../support/assertions.js';
 import { serveRedis } from './support.js';
 
 t.test('a closing store finishes requests in progress and disconnects blocked clients', async (t) => {
@@ -22,7 +23,7 @@ t.test('a closing store finishes requests in progress and disconnects blocked cl
   };
   const [counting, waiting] = [connect(), connect()];
   // Any reply, even a null one, would end a wait that the client could continue on another store.
-  const waited = t.rejects(waiting.blpop('jobs', 0), { name: 'MaxRetriesPerRequestError' });
+  const waited = assertRejects(t, waiting.blpop('jobs', 0), { name: 'MaxRetriesPerRequestError' });
   await until('it waits', async () => (await counting.info('clients')).includes('blocked_clients:1\r'));
   const closed = new Promise<void>((resolve) => {
     handled = () => resolve(Promise.resolve().then(() => server.close()));

@@ -10,6 +10,7 @@ import {
   measureWithin,
 } from '../../src/redis/algorithms/geohash.js';
 import { sortPaced } from '../../src/redis/algorithms/merge_sort.js';
+import { assertRejects } from '../support/assertions.js';
 import { redisFor } from './support.js';
 
 const { connect, ports } = await redisFor(t, {}, 2);
@@ -28,7 +29,7 @@ t.test('a HyperLogLog has the bytes and the estimate of Redis, in both encodings
     const key = `hll${count}`;
     await redis.pfadd(key, ...range(count, (at) => `${'x'.repeat(at % 20)}${at}`));
     const value = (await redis.getBuffer(key)) ?? Buffer.alloc(0);
-    t.same(
+    t.strictSame(
       [value.length, createHash('sha1').update(value).digest('hex'), await redis.pfcount(key)],
       [length, digest, estimate],
     );
@@ -44,7 +45,7 @@ t.test('concurrent SETBIT and PFADD through two stores lose no update', async (t
   );
   await redis.pfadd('alone', ...range(200, String));
   t.equal(await redis.bitcount('bits'), 200);
-  t.same(await redis.getBuffer('seen'), await redis.getBuffer('alone'));
+  t.strictSame(await redis.getBuffer('seen'), await redis.getBuffer('alone'));
 });
 
 t.test('bitmaps and HyperLogLogs keep their expiry when they change', async (t) => {
@@ -52,7 +53,7 @@ t.test('bitmaps and HyperLogLogs keep their expiry when they change', async (t) 
   await redis.setbit('flags', 1, 1);
   for (const key of ['sketch', 'flags']) await redis.pexpireat(key, 4e12);
   await redis.multi().pfadd('sketch', 'b').pfmerge('sketch', 'missing').setbit('flags', 99, 1).exec();
-  t.same([await redis.pexpiretime('sketch'), await redis.pexpiretime('flags')], [4e12, 4e12]);
+  t.strictSame([await redis.pexpiretime('sketch'), await redis.pexpiretime('flags')], [4e12, 4e12]);
 });
 
 t.test('a bitmap can fill the largest value, and a write beyond it is rejected', async (t) => {
@@ -60,15 +61,17 @@ t.test('a bitmap can fill the largest value, and a write beyond it is rejected',
   await redis.setbit('full', bits - 1, 1);
   t.equal(await redis.bitpos('full', 1), bits - 1);
   const message = `ERR string exceeds maximum allowed size (${valueBytesMax} bytes)`;
-  await t.rejects(redis.setbit('full', bits, 1), { message });
-  await t.rejects(redis.call('BITFIELD', 'full', 'SET', 'u2', bits - 1, 0), { message });
+  await assertRejects(t, redis.setbit('full', bits, 1), { message });
+  await assertRejects(t, redis.call('BITFIELD', 'full', 'SET', 'u2', bits - 1, 0), { message });
   t.equal(await redis.getbit('full', 2 ** 32 - 1), 0);
   t.equal(await redis.bitcount('full'), 1);
 });
 
 t.test('LCS rejects strings above its limit', async (t) => {
   await redis.set('long', 'a'.repeat(12_000));
-  await t.rejects(redis.lcs('long', 'long'), { message: /the product of their lengths can be at most 134217728/ });
+  await assertRejects(t, redis.lcs('long', 'long'), {
+    message: /the product of their lengths can be at most 134217728/,
+  });
 });
 
 t.test('long computations offer to yield regularly', async (t) => {
@@ -77,7 +80,7 @@ t.test('long computations offer to yield regularly', async (t) => {
     calls++;
   };
   const text = Buffer.alloc(2_048, 'ab');
-  t.same(await findCommonRuns(text, text, pace), [{ inFirst: 0, inSecond: 0, length: 2_048 }]);
+  t.strictSame(await findCommonRuns(text, text, pace), [{ inFirst: 0, inSecond: 0, length: 2_048 }]);
   t.equal(calls, 16);
   const items = range(20_000, (at) => ({ at, weight: (at * 7_919) % 100 }));
   const compare = (one: { weight: number }, other: { weight: number }): number => one.weight - other.weight;
@@ -119,7 +122,7 @@ t.test(
 t.test('a search with COUNT finds the nearest of several pages of members', async (t) => {
   await redis.geoadd('line', ...range(2_500, (at) => [10 + at / 1_000, 50, `m${at}`]).flat());
   const found = await redis.geosearch('line', 'FROMMEMBER', 'm2499', 'BYRADIUS', 500, 'km', 'COUNT', 3);
-  t.same(found, ['m2499', 'm2498', 'm2497']);
+  t.strictSame(found, ['m2499', 'm2498', 'm2497']);
 });
 
 t.test('SORT sees the weights that its pipeline wrote before it, and not those after it', async (t) => {
@@ -129,10 +132,10 @@ t.test('SORT sees the weights that its pipeline wrote before it, and not those a
   for (const name of names) pipeline.hset(`weight:${name}`, 'value', -Number(name));
   pipeline.sort('names', 'BY', 'weight:*->value');
   for (const name of names) pipeline.del(`weight:${name}`);
-  t.same((await pipeline.exec())?.[names.length], [null, names.toReversed()]);
+  t.strictSame((await pipeline.exec())?.[names.length], [null, names.toReversed()]);
 });
 
 t.test('a script fails if a library function returns more values than the stack holds', async (t) => {
   const script = "return #{struct.unpack(string.rep('B', 9000), string.rep('a', 9000))}";
-  await t.rejects(redis.eval(script, 0), { message: /too many results/ });
+  await assertRejects(t, redis.eval(script, 0), { message: /too many results/ });
 });

@@ -22,6 +22,7 @@ import {
 import { Statistics } from '../../src/redis/monitoring/statistics.js';
 import type { Task } from '../../src/redis/slot_queues.js';
 import { until } from '../placement/support/running_members.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { redisFor } from './support.js';
 import { WireClient } from './wire_client.js';
 
@@ -103,10 +104,10 @@ t.test('rejects large requests from an unauthenticated client', (t) => {
     const written: string[] = [];
     const write = (bytes: Buffer): boolean => written.push(String(bytes)) > 0;
     heldConnection({ write }, admitWithToken).connection.receive(Buffer.from(begin));
-    t.same(written.splice(0), ['-NOAUTH Authentication required.\r\n']);
+    t.strictSame(written.splice(0), ['-NOAUTH Authentication required.\r\n']);
     // A client may pipeline a large request after AUTH.
     heldConnection({ write }, admitWithToken).connection.receive(Buffer.from(`AUTH token\r\n${begin}`));
-    t.same(written, ['+OK\r\n']);
+    t.strictSame(written, ['+OK\r\n']);
   }
   t.end();
 });
@@ -131,7 +132,7 @@ t.test('a request of many empty arguments counts as large', (t) => {
   const written: string[] = [];
   const { connection } = heldConnection({ write: (bytes) => written.push(String(bytes)) > 0 });
   connection.receive(Buffer.from('*1048576\r\n$0\r\n\r\n'));
-  t.same(written, ['-ERR Protocol error: request is too large\r\n']);
+  t.strictSame(written, ['-ERR Protocol error: request is too large\r\n']);
   t.end();
 });
 
@@ -152,12 +153,12 @@ t.test('rejects an oversized transaction and keeps the connection open', async (
 t.test('limits the blocking keys, watched keys and subscriptions of a connection', async (t) => {
   const { connect } = await redisFor(t);
   const redis = connect();
-  await t.rejects(redis.blpop(...names(awaitedKeysMax + 1), 0), {
+  await assertRejects(t, redis.blpop(...names(awaitedKeysMax + 1), 0), {
     message: /^ERR a client can block on at most 1000 keys/,
   });
   await redis.watch(...names(watchedKeysMax));
   await redis.watch('name-0');
-  await t.rejects(redis.watch('other'), { message: /^ERR a connection can watch at most 4096 keys/ });
+  await assertRejects(t, redis.watch('other'), { message: /^ERR a connection can watch at most 4096 keys/ });
   const words = { channel: 'subscribe', pattern: 'psubscribe', shard: 'ssubscribe' } as const;
   for (const audience of audiences) {
     const word = words[audience];
@@ -165,7 +166,7 @@ t.test('limits the blocking keys, watched keys and subscriptions of a connection
     const max = subscriptionsMax[audience];
     t.equal(await listener[word](...names(max)), max);
     t.equal(await listener[word]('name-0'), max);
-    await t.rejects(listener[word]('other'), {
+    await assertRejects(t, listener[word]('other'), {
       message: `ERR a connection can have at most ${max} subscriptions of each kind`,
     });
   }
@@ -215,7 +216,7 @@ t.test('a long transaction yields to the event loop', async (t) => {
     authorize: () => undefined,
     onKeys: (_keys: unknown, work: (found: unknown) => unknown) => work(keys),
   } as unknown as RedisSession;
-  t.match(await transactionCommands['EXEC']?.run(session, []), { length: 10 });
+  assertMatch(t, await transactionCommands['EXEC']?.run(session, []), { length: 10 });
   t.equal(turns, 4, 'after every second command');
 });
 

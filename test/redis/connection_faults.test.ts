@@ -49,5 +49,5 @@ t.test('a reply that is not JSON, from another server at the address of a store,
   const nodes = { own: { storeId: 1, address: '' }, all: () => [{ storeId: 2, address }] };
   const peers = new Peers(nodes, null, runtime, silentLogger);
   t.teardown(() => peers.close());
-  t.same(await peers.sendRequest(['NAMES', 'plain']), []);
+  t.strictSame(await peers.sendRequest(['NAMES', 'plain']), []);
 });

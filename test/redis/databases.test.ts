@@ -4,6 +4,7 @@ import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { databaseOfRow, databases, keyRow, slotOf, slotOfRow } from '../../src/redis/data/rows.js';
 import { scannedRowsMax } from '../../src/redis/limits.js';
 import { until } from '../placement/support/running_members.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { redisFor } from './support.js';
 
 const { connect } = await redisFor(t);
@@ -21,7 +22,7 @@ t.test('database 0 keeps its row format, and a row tells its database and slot',
   t.equal(keyRow(key, 0).toString('hex'), 'ff2f9600666f6f');
   for (let database = 0; database < databases; database++) {
     const row = keyRow(key, database);
-    t.same([databaseOfRow(row), slotOfRow(row), row.length], [database, slotOf(key), 7]);
+    t.strictSame([databaseOfRow(row), slotOfRow(row), row.length], [database, slotOf(key), 7]);
   }
   t.end();
 });
@@ -33,13 +34,13 @@ t.test('databases are isolated, and FLUSHDB clears only the selected one', async
     await client.rpush('list', at);
   }
   await clients[1]?.flushdb();
-  t.same(await Promise.all(clients.map((one) => one.get('string'))), ['0', null, '2', '3']);
-  t.same(await Promise.all(clients.map((one) => one.lrange('list', 0, -1))), [['0'], [], ['2'], ['3']]);
+  t.strictSame(await Promise.all(clients.map((one) => one.get('string'))), ['0', null, '2', '3']);
+  t.strictSame(await Promise.all(clients.map((one) => one.lrange('list', 0, -1))), [['0'], [], ['2'], ['3']]);
   await redis.flushdb();
-  t.same(await Promise.all(clients.map((one) => one.dbsize())), [0, 0, 2, 2]);
+  t.strictSame(await Promise.all(clients.map((one) => one.dbsize())), [0, 0, 2, 2]);
   await redis.flushall();
-  t.same(await Promise.all(clients.map((one) => one.dbsize())), [0, 0, 0, 0]);
-  await t.rejects(redis.call('select', databases), { message: 'ERR DB index is out of range' });
+  t.strictSame(await Promise.all(clients.map((one) => one.dbsize())), [0, 0, 0, 0]);
+  await assertRejects(t, redis.call('select', databases), { message: 'ERR DB index is out of range' });
 });
 
 t.test('MOVE and COPY carry the elements and the expiry to another database', async (t) => {
@@ -47,11 +48,11 @@ t.test('MOVE and COPY carry the elements and the expiry to another database', as
   await redis.hset('hash', { a: 1, b: 2 });
   await redis.expire('hash', 1_000);
   t.equal(await redis.move('hash', 1), 1);
-  t.same([await redis.exists('hash'), await other.hgetall('hash')], [0, { a: '1', b: '2' }]);
+  t.strictSame([await redis.exists('hash'), await other.hgetall('hash')], [0, { a: '1', b: '2' }]);
   t.ok((await other.ttl('hash')) > 0);
   t.equal(await other.copy('hash', 'hash', 'DB', 0), 1);
   t.equal(await redis.move('hash', 1), 0, 'the target exists');
-  await t.rejects(redis.move('hash', 0), { message: /^ERR source and destination objects are the same/ });
+  await assertRejects(t, redis.move('hash', 0), { message: /^ERR source and destination objects are the same/ });
 });
 
 t.test('a SELECT in MULTI lasts, and one in a script does not', async (t) => {
@@ -76,7 +77,7 @@ t.test('WATCH and blocking commands refer to the database in which they were sen
   await until('it is blocked', async () => (await redis.info('clients')).includes('blocked_clients:1\r'));
   await redis.rpush('jobs', 'zero');
   await (await connectTo(2)).rpush('jobs', 'two');
-  t.same(await popped, ['jobs', 'two']);
+  t.strictSame(await popped, ['jobs', 'two']);
   t.equal(await redis.llen('jobs'), 1);
 });
 
@@ -84,8 +85,8 @@ t.test('KEYS, SCAN, DBSIZE and INFO work in transactions and scripts, and see th
   await redis.mset({ old: 1, gone: 1 });
   const replies = await redis.multi().del('gone').hset('new', 'a', 1).dbsize().keys('n*').scan(0).info().exec();
   const [, , size, keys, scanned, info] = replies?.map(([, reply]) => reply) ?? [];
-  t.same([size, keys], [2, ['new']]);
-  t.same((scanned as [string, string[]])[1].sort(), ['new', 'old']);
+  t.strictSame([size, keys], [2, ['new']]);
+  t.strictSame((scanned as [string, string[]])[1].sort(), ['new', 'old']);
   t.match(info, /redis_version:/);
   const clear =
     "for _, key in ipairs(redis.call('keys', '*')) do redis.call('del', key) end return redis.call('dbsize')";
@@ -100,14 +101,14 @@ t.test('a scan of all keys passes over small and large collections', async (t) =
   t.equal(await redis.dbsize(), names.length + 1);
   const found: string[] = [];
   for await (const keys of redis.scanStream({ count: 30 })) found.push(...(keys as string[]));
-  t.same(found.sort(), [...names, 'large'].sort());
+  t.strictSame(found.sort(), [...names, 'large'].sort());
 });
 
 t.test('CLIENT LIST shows the address and the database of a connection', async (t) => {
   const client = await connectTo(7);
   await client.client('SETNAME', 'worker');
   const line = new RegExp(`addr=127.0.0.1:${client.stream.localPort} .*name=worker .* db=7 `);
-  t.match(await redis.client('LIST'), line);
+  assertMatch(t, await redis.client('LIST'), line);
 });
 
 t.test('databases 1 to 15 reject writes until cluster version 3 is active', async (t) => {
@@ -115,11 +116,11 @@ t.test('databases 1 to 15 reject writes until cluster version 3 is active', asyn
   const redis = (await redisFor(t, { clusterVersion: () => version })).connect();
   const tooEarly = { message: /^ERR database 1 needs cluster version 3, but the cluster has version 2: / };
   await redis.set('moved', 'value');
-  await t.rejects(redis.move('moved', 1), tooEarly);
+  await assertRejects(t, redis.move('moved', 1), tooEarly);
   t.equal(await redis.get('moved'), 'value');
   await redis.select(1);
-  await t.rejects(redis.set('string', 'value'), tooEarly);
-  await t.rejects(redis.rpush('list', 'value'), tooEarly);
+  await assertRejects(t, redis.set('string', 'value'), tooEarly);
+  await assertRejects(t, redis.rpush('list', 'value'), tooEarly);
   t.equal(await redis.dbsize(), 0);
   version = 3;
   t.equal(await redis.set('string', 'value'), 'OK');
@@ -127,7 +128,7 @@ t.test('databases 1 to 15 reject writes until cluster version 3 is active', asyn
 
 t.test('COMMAND INFO reports no key positions for commands on a whole database', async (t) => {
   const described = (await redis.call('COMMAND', 'INFO', 'dbsize', 'scan', 'get')) as unknown[][];
-  t.same(
+  t.strictSame(
     described.map((one) => one.slice(3, 6).join(' ')),
     ['0 0 0', '0 0 0', '1 1 1'],
   );
@@ -141,5 +142,5 @@ t.test('a script in a transaction has the same time as the other commands', asyn
   runtime.wallMs = () => wallMs() + reads++;
   const client = (await redisFor(t, { runtime })).connect();
   const replies = await client.multi().eval("redis.call('SET', KEYS[1], 'v', 'PX', 10000)", 1, 'k').pttl('k').exec();
-  t.same(replies?.[1], [null, 10_000]);
+  t.strictSame(replies?.[1], [null, 10_000]);
 });

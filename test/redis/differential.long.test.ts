@@ -22,7 +22,7 @@ t.test('every command on keys has a template', async (t) => {
   const templates = [...genericTemplates, ...Object.values(families).flatMap((family) => family.templates)];
   const words = new Set(templates.join(' ').match(/\w+/g));
   // The first is an alias of RESTORE. The others describe the memory layout, which is Skerry's own.
-  t.same(
+  t.strictSame(
     Object.keys(commands).filter((name) => !words.has(name)),
     ['RESTORE-ASKING', 'OBJECT', 'MEMORY'],
   );

@@ -4,6 +4,7 @@ import { Redis } from 'ioredis';
 import t from 'tap';
 import { valueBytesMax } from '../../src/base/limits.js';
 import { Crc64 } from '../../src/redis/dump/crc64.js';
+import { assertRejects } from '../support/assertions.js';
 import { createSample, dumpSamples, readValue } from './dump_samples.js';
 import { redisFor } from './support.js';
 import { skipWithoutValkey, startValkey } from './valkey_server.js';
@@ -35,7 +36,7 @@ function seal(body: Buffer | string): Buffer {
 for (const file of readdirSync(folder)) {
   t.test(`RESTORE reads the payloads in ${file}`, async (t) => {
     const payloads = readPayloads(file);
-    t.same([...payloads.keys()], [...expected.keys()]);
+    t.strictSame([...payloads.keys()], [...expected.keys()]);
     for (const [key, payload] of payloads) {
       await redis.restore('copy', 0, payload, 'REPLACE');
       t.strictSame(await readValue(redis, 'copy'), expected.get(key), key);
@@ -75,7 +76,7 @@ t.test('RESTORE sets the expiry, and replaces a key only on request', async (t) 
   const payload = await redis.dumpBuffer('hash');
   await redis.restore('expiring', 60_000, payload, 'IDLETIME', 5);
   t.ok((await redis.pttl('expiring')) > 0);
-  await t.rejects(redis.restore('expiring', 0, payload), { message: 'BUSYKEY Target key name already exists.' });
+  await assertRejects(t, redis.restore('expiring', 0, payload), { message: 'BUSYKEY Target key name already exists.' });
   await redis.restore('expiring', 4_000_000_000_000, payload, 'REPLACE', 'ABSTTL');
   t.equal(await redis.pexpiretime('expiring'), 4_000_000_000_000);
   await redis.restore('expiring', 1, payload, 'REPLACE', 'ABSTTL');
@@ -85,7 +86,7 @@ t.test('RESTORE sets the expiry, and replaces a key only on request', async (t) 
 t.test('a rejected payload leaves the key unchanged', async (t) => {
   await redis.set('kept', 'old');
   const rejects = (payload: Buffer, message: RegExp): Promise<unknown> =>
-    t.rejects(redis.restore('kept', 0, payload, 'REPLACE'), { message });
+    assertRejects(t, redis.restore('kept', 0, payload, 'REPLACE'), { message });
   await rejects(seal('\x00\x01a').fill('b', 2, 3), /checksum are wrong/);
   await rejects(Buffer.of(1), /checksum are wrong/);
   await rejects(seal('\x02\x02\x01a\x01a'), /^ERR Bad data format$/);
@@ -103,7 +104,7 @@ t.test('a rejected payload leaves the key unchanged', async (t) => {
 t.test('RESTORE accepts a hash whose fields no longer expire', async (t) => {
   const listpack = '\x0f\x00\x00\x00\x03\x00\x81a\x02\x81b\x02\x00\x01\xff';
   await redis.restore('persisted', 0, seal(`\x19\xf4\xe5\x3e\xb1\xa2\x01\x00\x00\x0f${listpack}`));
-  t.same(await redis.hgetall('persisted'), { a: 'b' });
+  t.strictSame(await redis.hgetall('persisted'), { a: 'b' });
 });
 
 t.test('a corrupt payload with a valid checksum never causes an internal error', async (t) => {
@@ -120,7 +121,7 @@ t.test('a corrupt payload with a valid checksum never causes an internal error',
   }
   const errors = ((await pipeline.exec()) ?? []).flatMap(([error]) => error?.message ?? []);
   t.ok(errors.length > 300);
-  t.same(
+  t.strictSame(
     errors.filter((message) => !/^ERR (Bad data format|the payload contains|hash fields)/.test(message)),
     [],
   );
@@ -132,7 +133,7 @@ t.test('a payload can be larger than a value, but a string in it cannot', async 
   await redis.restore('largest', 0, await redis.dumpBuffer('largest'), 'REPLACE');
   t.equal(await redis.strlen('largest'), valueBytesMax);
   const tooLong = seal(Buffer.concat([Buffer.of(0, 0x80, 0, 0x80, 0, 1), value, Buffer.of(0)]));
-  await t.rejects(redis.restore('tooLong', 0, tooLong), { message: /^ERR .*8388608/ });
+  await assertRejects(t, redis.restore('tooLong', 0, tooLong), { message: /^ERR .*8388608/ });
 });
 
 t.test('FUNCTION RESTORE applies its policy to all libraries or to none', async (t) => {
@@ -149,21 +150,21 @@ t.test('FUNCTION RESTORE applies its policy to all libraries or to none', async 
   await redis.function('DELETE', 'one');
   await load('two', 'second', 'changed');
   await load('three', 'third', 'added');
-  await t.rejects(restore(), { message: "ERR Library 'two' already exists" });
-  await t.rejects(redis.fcall('first', 0), { message: 'ERR Function not found' });
+  await assertRejects(t, restore(), { message: "ERR Library 'two' already exists" });
+  await assertRejects(t, redis.fcall('first', 0), { message: 'ERR Function not found' });
   await restore('REPLACE');
-  t.same(await Promise.all(['first', 'second', 'third'].map((name) => redis.fcall(name, 0))), [
+  t.strictSame(await Promise.all(['first', 'second', 'third'].map((name) => redis.fcall(name, 0))), [
     'dumped',
     'dumped',
     'added',
   ]);
   await restore('FLUSH');
-  await t.rejects(redis.fcall('third', 0), { message: 'ERR Function not found' });
-  t.same(await redis.function('STATS'), [
+  await assertRejects(t, redis.fcall('third', 0), { message: 'ERR Function not found' });
+  t.strictSame(await redis.function('STATS'), [
     'running_script',
     null,
     'engines',
     ['LUA', ['libraries_count', 2, 'functions_count', 2]],
   ]);
-  await t.rejects(load('other', 'first', ''), { message: 'ERR Function first already exists' });
+  await assertRejects(t, load('other', 'first', ''), { message: 'ERR Function first already exists' });
 });

@@ -55,7 +55,7 @@ t.test('a script without declared keys keeps its place in a pipeline', async (t)
     client.call('EVAL', "return redis.call('RPUSH', 'order', 'b')", '0'),
     call('RPUSH order c'),
   ]);
-  t.same(replies, [':1', ':2', ':3']);
+  t.strictSame(replies, [':1', ':2', ':3']);
 });
 
 t.test('the last value of a repeated expiry option counts', async (t) => {

@@ -84,7 +84,7 @@ for (const [name, { fill, templates }] of Object.entries(families)) {
       const separate = filled.clone();
       const expected: string[] = [];
       for (const line of lines) expected.push(...(await transact(separate, [line])));
-      t.same(await transact(filled.clone(), lines), expected, `seed ${seed}`);
+      t.strictSame(await transact(filled.clone(), lines), expected, `seed ${seed}`);
     }
   });
 }

@@ -9,6 +9,7 @@ import { rowsInPlaceMax, scannedRowsMax, sweepIntervalMs, writeAheadMsMax } from
 import { sweepStep } from '../../src/redis/garbage.js';
 import type { TestCluster } from '../../src/testing/index.js';
 import { until } from '../placement/support/running_members.js';
+import { assertRejects } from '../support/assertions.js';
 import { redisFor } from './support.js';
 
 /** Connects to the keyspace that holds the Redis data. */
@@ -46,8 +47,8 @@ t.test('removes the elements of keys that are deleted, expired or overwritten by
     await cluster.advance(sweepIntervalMs);
     return (await elements()) === 4;
   });
-  t.same(await redis.hgetall('stays'), { one: '1', two: '2' });
-  t.same(await redis.zrange('{same}stays', 0, -1), ['one']);
+  t.strictSame(await redis.hgetall('stays'), { one: '1', two: '2' });
+  t.strictSame(await redis.zrange('{same}stays', 0, -1), ['one']);
 });
 
 t.test('the sweep tells the collections of different databases apart', async (t) => {
@@ -63,7 +64,7 @@ t.test('the sweep tells the collections of different databases apart', async (t)
     await cluster.advance(sweepIntervalMs);
     return (await countElements(client)) === 4;
   });
-  t.same((await redis.smembers('set')).sort(), ['a', 'b']);
+  t.strictSame((await redis.smembers('set')).sort(), ['a', 'b']);
 });
 
 t.test(
@@ -86,12 +87,12 @@ t.test(
       await redis.set('s', 'came first');
       throw new Error('no commit');
     });
-    await t.rejects(failing, { message: 'no commit' });
+    await assertRejects(t, failing, { message: 'no commit' });
     const removed: Buffer[] = [];
     for (let from: Buffer | null = areaStart(0, 0); from !== null;) {
       from = await sweepStep(client, from, (elements) => removed.push(elements));
     }
-    t.same(removed, [], 'a commit may still come');
+    t.strictSame(removed, [], 'a commit may still come');
     t.equal(await countElements(client), names.length + 1);
     await until('they are removed once the mark has expired', async () => {
       await cluster.advance(Math.max(writeAheadMsMax, sweepIntervalMs));

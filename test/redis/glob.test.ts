@@ -1,6 +1,7 @@
 import t from 'tap';
 import { Pattern } from '../../src/redis/glob.js';
 import { patternBytesMax } from '../../src/redis/limits.js';
+import { assertRejects } from '../support/assertions.js';
 import { redisFor } from './support.js';
 
 t.test('patterns match names as in Redis', (t) => {
@@ -35,13 +36,13 @@ t.test('rejects patterns and channel names that are too long', async (t) => {
   const longest = `*${'a'.repeat(patternBytesMax - 1)}`;
   const message = /^ERR .* at most 2048 bytes/;
   await redis.hset('hash', 'field', 'value');
-  t.same(await redis.hscan('hash', 0, 'MATCH', longest), ['0', []]);
+  t.strictSame(await redis.hscan('hash', 0, 'MATCH', longest), ['0', []]);
   t.equal(await redis.publish(longest, 'x'), 0);
   const tooLong = `${longest}a`;
-  await t.rejects(redis.hscan('hash', 0, 'MATCH', tooLong), { message });
-  await t.rejects(redis.scan(0, 'MATCH', tooLong), { message });
-  await t.rejects(redis.keys(tooLong), { message });
-  await t.rejects(redis.publish(tooLong, 'x'), { message });
-  await t.rejects(redis.subscribe(tooLong), { message });
-  await t.rejects(redis.psubscribe(tooLong), { message });
+  await assertRejects(t, redis.hscan('hash', 0, 'MATCH', tooLong), { message });
+  await assertRejects(t, redis.scan(0, 'MATCH', tooLong), { message });
+  await assertRejects(t, redis.keys(tooLong), { message });
+  await assertRejects(t, redis.publish(tooLong, 'x'), { message });
+  await assertRejects(t, redis.subscribe(tooLong), { message });
+  await assertRejects(t, redis.psubscribe(tooLong), { message });
 });

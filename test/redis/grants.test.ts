@@ -7,6 +7,7 @@ import { SkerryClient } from '../../src/client/index.js';
 import { Permission } from '../../src/gen/skerry/v1/access.js';
 import { shardsFirst } from '../../src/redis/limits.js';
 import { until } from '../placement/support/running_members.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { redisFor } from './support.js';
 
 /** `signIn` returns a client that may use the keys with the prefix `app:` until `revoke` is called. */
@@ -44,7 +45,7 @@ t.test('disconnects a subscriber whose grant was revoked before the next message
   await closed;
   // Otherwise the client reconnects, and its subscriptions are rejected.
   client.disconnect();
-  t.same(heard, ['first']);
+  t.strictSame(heard, ['first']);
 });
 
 t.test('a blocked client gets no element after its grant was revoked', async (t) => {
@@ -52,7 +53,7 @@ t.test('a blocked client gets no element after its grant was revoked', async (t)
   const popped = (await signIn()).blpop('app:jobs', 0);
   await until('it waits', async () => (await admin.info('clients')).includes('blocked_clients:1\r'));
   revoke(Permission.READ);
-  const refused = t.rejects(popped, { message: /^NOPERM .* 'blpop' requires the write grant/ });
+  const refused = assertRejects(t, popped, { message: /^NOPERM .* 'blpop' requires the write grant/ });
   await admin.rpush('app:jobs', 'job');
   await refused;
   t.equal(await admin.llen('app:jobs'), 1);
@@ -66,18 +67,18 @@ t.test('EXEC authorizes the queued commands against the current permissions', as
   await client.exists('app:a');
   revoke(Permission.READ);
   const results = await client.exec();
-  t.match(results?.[0]?.[0], { message: /^NOPERM .* 'set' requires the write grant/ });
+  assertMatch(t, results?.[0]?.[0], { message: /^NOPERM .* 'set' requires the write grant/ });
   t.equal(await admin.exists('app:a'), 0);
 });
 
 t.test('WATCH and PUBSUB reveal nothing that the caller may not read', async (t) => {
   const { admin, signIn } = await guarded(t);
   const client = await signIn();
-  await t.rejects(client.watch('app:a', 'other'), { message: /^NOPERM .* 'watch' requires the read grant/ });
+  await assertRejects(t, client.watch('app:a', 'other'), { message: /^NOPERM .* 'watch' requires the read grant/ });
   t.equal(await client.watch('app:a'), 'OK');
   await admin.subscribe('app:news', 'private:news');
-  t.same(await client.pubsub('CHANNELS'), ['app:news']);
-  await t.rejects(client.pubsub('NUMSUB', 'private:news'), { message: /^NOPERM/ });
+  t.strictSame(await client.pubsub('CHANNELS'), ['app:news']);
+  await assertRejects(t, client.pubsub('NUMSUB', 'private:news'), { message: /^NOPERM/ });
 });
 
 t.test('grants apply in every database, and also to a scan in a script', async (t) => {
@@ -85,11 +86,11 @@ t.test('grants apply in every database, and also to a scan in a script', async (
   await client.select(3);
   t.equal(await client.set('app:a', 1), 'OK');
   t.equal(await client.move('app:a', 4), 1);
-  await t.rejects(client.get('other'), { message: /^NOPERM/ });
-  await t.rejects(client.move('other', 4), { message: /^NOPERM/ });
-  await t.rejects(client.flushdb(), { message: /^NOPERM/ });
-  await t.rejects(client.eval("return redis.call('keys', '*')", 0), { message: /^NOPERM .* whole keyspace/ });
-  await t.rejects(client.multi().dbsize().exec(), { message: /^EXECABORT/ });
+  await assertRejects(t, client.get('other'), { message: /^NOPERM/ });
+  await assertRejects(t, client.move('other', 4), { message: /^NOPERM/ });
+  await assertRejects(t, client.flushdb(), { message: /^NOPERM/ });
+  await assertRejects(t, client.eval("return redis.call('keys', '*')", 0), { message: /^NOPERM .* whole keyspace/ });
+  await assertRejects(t, client.multi().dbsize().exec(), { message: /^EXECABORT/ });
 });
 
 t.test('a grant for a prefix of Redis keys gives no access to rows over the KV protocol', async (t) => {
@@ -107,7 +108,7 @@ t.test('a grant for a prefix of Redis keys gives no access to rows over the KV p
   const [, ...splitKeys] = client.shards().map(({ startKey }) => startKey);
   t.equal(splitKeys.length, shardsFirst - 1);
   // This byte never occurs in UTF-8.
-  t.same(new Set([...rows, ...splitKeys].map(([first]) => first)), new Set([0xff]));
+  t.strictSame(new Set([...rows, ...splitKeys].map(([first]) => first)), new Set([0xff]));
 });
 
 t.test('SORT reads only permitted keys through its patterns, and SWAPDB needs the whole keyspace', async (t) => {
@@ -115,8 +116,8 @@ t.test('SORT reads only permitted keys through its patterns, and SWAPDB needs th
   const client = await signIn();
   await admin.mset({ 'app:name:1': 'own', 'secret:1': 'hidden' });
   await client.rpush('app:ids', 1);
-  t.same(await client.sort('app:ids', 'GET', 'app:name:*'), ['own']);
-  await t.rejects(client.sort('app:ids', 'GET', 'secret:*'), { message: /^NOPERM/ });
-  await t.rejects(client.sort('app:ids', 'BY', 'secret:*', 'ALPHA'), { message: /^NOPERM/ });
-  await t.rejects(client.swapdb(0, 1), { message: /^NOPERM/ });
+  t.strictSame(await client.sort('app:ids', 'GET', 'app:name:*'), ['own']);
+  await assertRejects(t, client.sort('app:ids', 'GET', 'secret:*'), { message: /^NOPERM/ });
+  await assertRejects(t, client.sort('app:ids', 'BY', 'secret:*', 'ALPHA'), { message: /^NOPERM/ });
+  await assertRejects(t, client.swapdb(0, 1), { message: /^NOPERM/ });
 });

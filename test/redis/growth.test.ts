@@ -49,7 +49,7 @@ for (const [familyName, { fill, cases }] of Object.entries(growthFamilies)) {
       const grown = (['reads', 'rowsRead', 'rowsWritten'] as const).filter(
         (count) => (large[at]?.[count] ?? NaN) > 2 * (small[at]?.[count] ?? NaN),
       );
-      t.same(grown, [], name, { counts: [small[at], large[at]] });
+      t.strictSame(grown, [], name, { counts: [small[at], large[at]] });
     }
   });
 }
@@ -58,9 +58,9 @@ t.test('a small sorted set costs no read or write for a rank index', async (t) =
   const rows = new MemoryRows();
   await runAll(new RowTransaction(rows.transaction(), options), growthFamilies.zset.fill('key', range(100, Number)));
   const { counts } = rows;
-  t.same(counts, { reads: 1, rowsRead: 1, rowsWritten: 201 });
+  t.strictSame(counts, { reads: 1, rowsRead: 1, rowsWritten: 201 });
   await runAll(new RowTransaction(rows.transaction(), options), [['ZPOPMIN', 'key']]);
-  t.same(counts, { reads: 3, rowsRead: 3, rowsWritten: 204 });
+  t.strictSame(counts, { reads: 3, rowsRead: 3, rowsWritten: 204 });
 });
 
 t.test('repeated pops from a list read ahead, and see the writes in between', async (t) => {
@@ -70,7 +70,7 @@ t.test('repeated pops from a list read ahead, and see the writes in between', as
   const lines: CommandLine[] = [...pops(2), ['LSET', 'key', 1, 'changed'], ...pops(8)];
   const before = rows.counts.reads;
   const replies = await runAll(new RowTransaction(rows.transaction(), options), lines);
-  t.same(replies.slice(3, 6).map(String), ['2', 'changed', '4']);
+  t.strictSame(replies.slice(3, 6).map(String), ['2', 'changed', '4']);
   t.equal(rows.counts.reads - before - 1, 3, 'three reads of elements besides that of the key');
 });
 
@@ -94,7 +94,7 @@ t.test('the requests of a transaction grow linearly, although its pops leave del
     ['ZPOPMAX', 399, -1],
   ] as const) {
     const { replies, requests } = await transact(range(pops, () => [name, 'key']));
-    t.same(
+    t.strictSame(
       replies,
       range(pops, (at) => String(first + step * at)),
     );

@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import t from 'tap';
 import { commandBytesMax } from '../../src/base/limits.js';
 import { rowsInPlaceMax } from '../../src/redis/limits.js';
+import { assertRejects } from '../support/assertions.js';
 import { anyKey, compareWithModel, genericSteps, type Model, type Step } from './model.js';
 import { redisFor } from './support.js';
 
@@ -65,7 +66,7 @@ t.test('a hash behaves like a Map, including in batched commands', async (t) => 
 t.test('HSCAN returns each field once, in pages of the requested size', async (t) => {
   const fields = Object.fromEntries(Array.from({ length: 300 }, (_, at) => [`field ${at}`, String(at)]));
   await redis.hset('h', fields);
-  t.same(await redis.hgetall('h'), fields);
+  t.strictSame(await redis.hgetall('h'), fields);
   const found: string[] = [];
   let cursor = '0';
   do {
@@ -76,7 +77,7 @@ t.test('HSCAN returns each field once, in pages of the requested size', async (t
   } while (cursor !== '0');
   t.equal(found.length, 600);
   t.equal(new Set(found).size, 600);
-  t.same((await redis.hscan('h', 0, 'MATCH', 'field 7', 'COUNT', 1_000))[1], ['field 7', '7']);
+  t.strictSame((await redis.hscan('h', 0, 'MATCH', 'field 7', 'COUNT', 1_000))[1], ['field 7', '7']);
 });
 
 t.test('HRANDFIELD returns random fields and repeats them only for a negative count', async (t) => {
@@ -94,7 +95,7 @@ t.test('sets thousands of fields at once, and limits the length of a field name'
   await redis.hset('h', 'old', 'x');
   t.equal(await redis.hset('h', ...fields.flat()), fields.length);
   t.equal(await redis.hlen('h'), fields.length + 1);
-  await t.rejects(redis.hset('h', 'x'.repeat(5_000), 'x'), {
+  await assertRejects(t, redis.hset('h', 'x'.repeat(5_000), 'x'), {
     message: /^ERR the element has 5000 bytes; .* at most \d+/,
   });
 });
@@ -114,6 +115,6 @@ t.test('a hash that is larger than one write can be renamed', async (t) => {
   for (const field of fields) await redis.hset('h', field, value);
   t.equal(await redis.rename('h', 'g'), 'OK');
   t.equal(await redis.exists('h'), 0);
-  t.same(await redis.hkeys('g').then((names) => names.sort()), fields);
+  t.strictSame(await redis.hkeys('g').then((names) => names.sort()), fields);
   for (const field of fields) t.ok((await redis.hget('g', field)) === value);
 });

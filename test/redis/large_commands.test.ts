@@ -11,7 +11,7 @@ t.test('MSET, DEL and RPUSH take more keys or elements than fit into one Raft co
   t.equal(await redis.del(keys), keys.length);
   await redis.rpush('list', 'first');
   t.equal(await redis.rpush('list', ...keys), keys.length + 1);
-  t.same(await redis.lrange('list', 1, -1), keys);
+  t.strictSame(await redis.lrange('list', 1, -1), keys);
 });
 
 t.test('an exact XTRIM removes every excess entry, and an approximate one respects LIMIT', async (t) => {
@@ -19,7 +19,7 @@ t.test('an exact XTRIM removes every excess entry, and an approximate one respec
   t.equal(await redis.xtrim('log', 'MAXLEN', '~', 10, 'LIMIT', 100), 100);
   t.equal(await redis.xtrim('log', 'MINID', 151), 50);
   t.equal(await redis.xtrim('log', 'MAXLEN', 2), 4_148);
-  t.same(
+  t.strictSame(
     (await redis.xrange('log', '-', '+')).map(([id]) => id),
     ['4299-0', '4300-0'],
   );

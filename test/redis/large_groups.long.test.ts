@@ -29,7 +29,7 @@ t.test('a consumer group delivers, claims and drops 100,000 pending entries', as
   t.equal(await summary(), `${entries} 1-0 ${entries}-0 first ${entries}`);
   t.equal((await call('XACK s g 1 50000 100000')).text, '3');
   const claimed = await call('XAUTOCLAIM s g second 0 70001 COUNT 10000 JUSTID');
-  t.same([claimed.items[0]?.text, claimed.items[1]?.items.length], ['80001-0', 10_000]);
+  t.strictSame([claimed.items[0]?.text, claimed.items[1]?.items.length], ['80001-0', 10_000]);
   t.equal((await call('XPENDING s g 60000 + 1 second')).items[0]?.items[0]?.text, '70001-0');
   t.equal((await call('XGROUP DELCONSUMER s g first')).text, '89997');
   t.equal(await summary(), '10000 70001-0 80000-0 second 10000');

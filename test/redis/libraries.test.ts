@@ -8,6 +8,7 @@ import { createRequire } from 'node:module';
 import { RateLimiterRedis, RateLimiterRes } from 'rate-limiter-flexible';
 import { createClient } from 'redis';
 import t from 'tap';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { redisFor } from './support.js';
 
 /** Tests popular Redis libraries, used as their documentation shows. */
@@ -21,8 +22,8 @@ t.test('connect-redis stores sessions', async (t) => {
   const session = { cookie: { originalMaxAge: 60_000 }, cart: ['apple'] } as unknown as SessionData;
   await store.set('one', session);
   await store.set('two', session);
-  t.same(await store.get('one'), session);
-  t.same(((await store.ids()) as string[]).sort(), ['one', 'two']);
+  t.strictSame(await store.get('one'), session);
+  t.strictSame(((await store.ids()) as string[]).sort(), ['one', 'two']);
   t.equal(await store.length(), 2);
   await store.touch('one', session);
   t.ok((await client.ttl('app:one')) > 0);
@@ -43,8 +44,8 @@ t.test('@keyv/redis caches values in several namespaces', async (t) => {
   await one.set('key', { deep: [1, 2] });
   await one.set('brief', 'value', 60_000);
   await two.set('key', 'other');
-  t.same(await one.get('key'), { deep: [1, 2] });
-  t.same(await one.get(['key', 'brief', 'none']), [{ deep: [1, 2] }, 'value', undefined]);
+  t.strictSame(await one.get('key'), { deep: [1, 2] });
+  t.strictSame(await one.get(['key', 'brief', 'none']), [{ deep: [1, 2] }, 'value', undefined]);
   t.ok(await one.has('brief'));
   t.ok(await one.delete('key'));
   t.equal(await one.get('key'), undefined);
@@ -67,7 +68,7 @@ t.test('rate-limiter-flexible counts points across its clients', async (t) => {
     ),
   );
   const results = await Promise.all(tries);
-  t.same(results.sort(), [...Array<string>(6).fill('refused'), ...Array<string>(10).fill('served')]);
+  t.strictSame(results.sort(), [...Array<string>(6).fill('refused'), ...Array<string>(10).fill('served')]);
 });
 
 interface Lock {
@@ -86,7 +87,7 @@ t.test('redlock locks one or several resources', async (t) => {
   const { connect, ports } = await redisFor(t, {}, 2);
   const [one, two] = ports.map((port) => new Redlock([connect(port)], { retryCount: 0 }));
   const lock = await one?.lock(['a', 'b'], 60_000);
-  await t.rejects(Promise.resolve(two?.lock('b', 60_000)), { name: 'LockError' });
+  await assertRejects(t, Promise.resolve(two?.lock('b', 60_000)), { name: 'LockError' });
   const longer = await lock?.extend(120_000);
   await longer?.unlock();
   await (await two?.lock('b', 60_000))?.unlock();
@@ -112,6 +113,6 @@ t.test('bullmq runs immediate, delayed and retried jobs', async (t) => {
     queue.add('later', 'b', { delay: 100 }),
     queue.add('again', 'c', { attempts: 2 }),
   ]);
-  t.same(await Promise.all(jobs.map((job) => job.waitUntilFinished(events))), ['A', 'B', 'C']);
-  t.match(await queue.getJobCounts(), { completed: 3, failed: 0, waiting: 0, delayed: 0 });
+  t.strictSame(await Promise.all(jobs.map((job) => job.waitUntilFinished(events))), ['A', 'B', 'C']);
+  assertMatch(t, await queue.getJobCounts(), { completed: 3, failed: 0, waiting: 0, delayed: 0 });
 });

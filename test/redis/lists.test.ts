@@ -74,7 +74,7 @@ t.test('a list behaves like an array, with and without pipelining', async (t) =>
       if (!isPipelined) await reply;
       replies.push({ reply: redis.lrange(key, 0, -1), expected: model });
     }
-    for (const { reply, expected } of replies) t.same(await reply, expected, JSON.stringify(commands));
+    for (const { reply, expected } of replies) t.strictSame(await reply, expected, JSON.stringify(commands));
   };
   const anyCommands = fc.array(anyCommand, { minLength: 5, maxLength: 25 });
   await fc.assert(fc.asyncProperty(anyCommands, fc.boolean(), holds), { numRuns: 60 });
@@ -96,16 +96,16 @@ t.test('a long list can be changed at both ends and in the middle', async (t) =>
   t.equal(await redis.rpop('long'), String(length - 1));
   t.equal(await redis.lindex('long', length / 2), String(length / 2 - 1));
   t.equal(await redis.linsert('long', 'AFTER', '0', 'second'), length + 1);
-  t.same(await redis.lrange('long', 0, 3), ['first', '0', 'second', '1']);
+  t.strictSame(await redis.lrange('long', 0, 3), ['first', '0', 'second', '1']);
   const middle = String(length / 2);
   t.equal(await redis.linsert('long', 'AFTER', middle, 'middle'), length + 2);
   t.equal(await redis.lrem('long', 0, middle), 1);
-  t.same(await redis.lrange('long', length / 2 + 1, length / 2 + 3), [
+  t.strictSame(await redis.lrange('long', length / 2 + 1, length / 2 + 3), [
     String(length / 2 - 1),
     'middle',
     String(length / 2 + 1),
   ]);
   t.equal((await redis.lpop('long', rowsInPlaceMax + 1))?.length, rowsInPlaceMax + 1);
   t.equal(await redis.ltrim('long', -2, -1), 'OK');
-  t.same(await redis.lrange('long', 0, -1), [String(length - 3), String(length - 2)]);
+  t.strictSame(await redis.lrange('long', 0, -1), [String(length - 3), String(length - 2)]);
 });

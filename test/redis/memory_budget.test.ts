@@ -10,6 +10,7 @@ import { Keys } from '../../src/redis/data/keys.js';
 import { areaStart, generationBytes } from '../../src/redis/data/rows.js';
 import type { RedisSession } from '../../src/redis/frontend.js';
 import { commandMemoryBytesMax } from '../../src/redis/limits.js';
+import { assertRejects } from '../support/assertions.js';
 import { redisFor } from './support.js';
 
 const transactionOptions = { discard: () => undefined };
@@ -58,7 +59,7 @@ for (const [type, line] of [
       return must(commands[name], name).run(keys, words, { authorize: () => undefined });
     };
     await t.resolves(run(elementsFitting));
-    await t.rejects(run(elementsFitting + 2), { name: 'RedisError', message: /read in parts with SCAN/ });
+    await assertRejects(t, run(elementsFitting + 2), { name: 'RedisError', message: /read in parts with SCAN/ });
   });
 }
 
@@ -77,7 +78,7 @@ for (const [type, line, word] of [
       return must(commands[String(name)], line).run(keys, words, { authorize: () => undefined });
     };
     await t.resolves(run(2));
-    await t.rejects(run(elementsFitting + 2), {
+    await assertRejects(t, run(elementsFitting + 2), {
       name: 'RedisError',
       message: /needs more than 268435456 bytes of memory/,
     });
@@ -99,7 +100,7 @@ t.test('rejects a union of very many sets at the memory limit', async (t) => {
   const keys = new Keys(new RowTransaction(transaction, transactionOptions), nodeRuntime());
   const names = Array.from({ length: 10_000 }, () => Buffer.from('k'));
   const united = Promise.resolve(must(commands['SUNION'], 'SUNION').run(keys, names, { authorize: () => undefined }));
-  await t.rejects(united, { name: 'RedisError', message: /read in parts with SCAN/ });
+  await assertRejects(t, united, { name: 'RedisError', message: /read in parts with SCAN/ });
 });
 
 t.test('limits the memory of the strings that a script or transaction creates', async (t) => {
@@ -107,13 +108,13 @@ t.test('limits the memory of the strings that a script or transaction creates', 
   const far = elementBytes - 2;
   const making = `for at = 1, 40 do redis.call('setrange', 'k' .. at, ${far}, 'x') end`;
   const tooMuch = /^ERR the operation needs more than 268435456 bytes of memory; split it into parts/;
-  await t.rejects(redis.eval(making, 0), { message: /^ERR a transaction can change at most \d+ bytes/ });
+  await assertRejects(t, redis.eval(making, 0), { message: /^ERR a transaction can change at most \d+ bytes/ });
   // The undo log keeps every version of a string until the script ends.
   const appending = `redis.call('setrange', 'k', ${far - 40}, 'x') for _ = 1, 40 do redis.call('append', 'k', 'x') end`;
-  await t.rejects(redis.eval(appending, 0), { message: tooMuch });
+  await assertRejects(t, redis.eval(appending, 0), { message: tooMuch });
   const transaction = redis.multi();
   for (let at = 0; at < 40; at++) transaction.setrange('k', far, 'x');
-  t.same((await transaction.exec())?.at(-1), [null, far + 1], 'here the last one is enough');
+  t.strictSame((await transaction.exec())?.at(-1), [null, far + 1], 'here the last one is enough');
 });
 
 t.test('limits the memory of KEYS', async (t) => {
@@ -126,7 +127,7 @@ t.test('limits the memory of KEYS', async (t) => {
   };
   const session = { frontend: { client }, database: 0 } as unknown as RedisSession;
   const run = async (): Promise<unknown> => must(keyspaceCommands['KEYS'], 'KEYS').run(session, [Buffer.from('*')]);
-  await t.rejects(run(), { name: 'RedisError', message: /read in parts with SCAN/ });
+  await assertRejects(t, run(), { name: 'RedisError', message: /read in parts with SCAN/ });
 });
 
 t.test('elements that a command only counts do not count toward its memory limit', async (t) => {

@@ -7,6 +7,7 @@ import { Permission } from '../../src/gen/skerry/v1/access.js';
 import { scannedRowsMax } from '../../src/redis/limits.js';
 import { hashToken } from '../../src/access/token.js';
 import { until } from '../placement/support/running_members.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { redisFor } from './support.js';
 import { WireClient } from './wire_client.js';
 
@@ -35,7 +36,7 @@ async function infoFields(client: Redis, ...sections: string[]): Promise<Record<
 }
 
 t.test('ROLE reports a master', async (t) => {
-  t.same(await redis.role(), ['master', 0, []]);
+  t.strictSame(await redis.role(), ['master', 0, []]);
 });
 
 t.test('CLIENT LIST shows the clients of all stores, with distinct ids', async (t) => {
@@ -47,13 +48,13 @@ t.test('CLIENT LIST shows the clients of all stores, with distinct ids', async (
   await subscriber.subscribe('news');
   await until('it waits', async () => (await infoFields(other, 'clients'))['blocked_clients'] === '1');
   const line = new RegExp(`^id=${id} addr=.* name=worker .* flags=b .* cmd=blpop user=default .* lib-ver=1.2\n$`);
-  t.match(await redis.client('LIST', 'ID', id), line);
+  assertMatch(t, await redis.client('LIST', 'ID', id), line);
   t.match(await redis.client('LIST', 'TYPE', 'PUBSUB'), /^id=.* flags=P db=0 sub=1 .*\n$/);
   const ids = String(await redis.client('LIST')).match(/^id=\d+/gm);
-  t.same([ids?.length, new Set(ids).size], [6, 6], 'the links between the stores are not listed');
+  t.strictSame([ids?.length, new Set(ids).size], [6, 6], 'the links between the stores are not listed');
   await redis.rpush('jobs', 'a');
   await popped;
-  await t.rejects(redis.call('HELLO', 2, 'SETNAME', 'a\nid=1'), { message: /^ERR Client names cannot contain/ });
+  await assertRejects(t, redis.call('HELLO', 2, 'SETNAME', 'a\nid=1'), { message: /^ERR Client names cannot contain/ });
 });
 
 t.test('CLIENT KILL disconnects the matching clients of any store', async (t) => {
@@ -70,8 +71,8 @@ t.test('CLIENT KILL disconnects the matching clients of any store', async (t) =>
     await closed;
     victim.disconnect();
   }
-  await t.rejects(redis.client('KILL', '127.0.0.1:1'), { message: 'ERR No such client' });
-  await t.rejects(redis.call('CLIENT', 'KILL', 'TYPE', 'normal', 'OTHER', 1), { message: 'ERR syntax error' });
+  await assertRejects(t, redis.client('KILL', '127.0.0.1:1'), { message: 'ERR No such client' });
+  await assertRejects(t, redis.call('CLIENT', 'KILL', 'TYPE', 'normal', 'OTHER', 1), { message: 'ERR syntax error' });
   const self = connect();
   const id = await self.client('ID');
   t.equal(await self.client('KILL', 'ID', id), 0);
@@ -89,8 +90,15 @@ t.test('SLOWLOG keeps the latest slow commands, abbreviated and without tokens',
   await client.set('key', 'v'.repeat(130));
   await client.del(Array.from({ length: 40 }, String));
   const entries = (await redis.slowlog('GET', -1)) as [number, number, number, string[], string, string][];
-  t.match(entries[0], [Number, Number, Number, { length: 32, 31: '... (10 more arguments)' }, /^127.0.0.1:/, 'slow']);
-  t.same(
+  assertMatch(t, entries[0], [
+    Number,
+    Number,
+    Number,
+    { length: 32, 31: '... (10 more arguments)' },
+    /^127.0.0.1:/,
+    'slow',
+  ]);
+  t.strictSame(
     entries.slice(1).map(([, , , request]) => request),
     [
       ['set', 'key', `${'v'.repeat(128)}... (2 more bytes)`],
@@ -100,16 +108,18 @@ t.test('SLOWLOG keeps the latest slow commands, abbreviated and without tokens',
   await redis.config('SET', 'slowlog-log-slower-than', -1);
   t.equal(await redis.slowlog('LEN'), 3);
   await redis.slowlog('RESET');
-  t.same(await redis.slowlog('GET'), []);
+  t.strictSame(await redis.slowlog('GET'), []);
 });
 
 t.test('CONFIG SET changes all settings or none', async (t) => {
-  await t.rejects(redis.config('SET', 'slowlog-max-len', 9, 'maxmemory', 1), { message: /cannot change 'maxmemory'/ });
-  await t.rejects(redis.config('SET', 'slowlog-max-len', 1e9), { message: /between 0 and 10000/ });
+  await assertRejects(t, redis.config('SET', 'slowlog-max-len', 9, 'maxmemory', 1), {
+    message: /cannot change 'maxmemory'/,
+  });
+  await assertRejects(t, redis.config('SET', 'slowlog-max-len', 1e9), { message: /between 0 and 10000/ });
   version = 2;
-  await t.rejects(redis.config('SET', 'slowlog-max-len', 9), { message: /needs cluster version 3/ });
+  await assertRejects(t, redis.config('SET', 'slowlog-max-len', 9), { message: /needs cluster version 3/ });
   version = 3;
-  t.same(await redis.config('GET', 'slowlog-max-len'), ['slowlog-max-len', '3']);
+  t.strictSame(await redis.config('GET', 'slowlog-max-len'), ['slowlog-max-len', '3']);
 });
 
 t.test('INFO counts the commands, errors and bytes of its store', async (t) => {
@@ -118,7 +128,7 @@ t.test('INFO counts the commands, errors and bytes of its store', async (t) => {
   t.teardown(() => client.close());
   for (const words of ['SET a b', 'GET a', 'GET', 'LLEN a', 'OTHER']) await client.call(...words.split(' '));
   const fields = await infoFields(redis, 'stats', 'commandstats', 'errorstats');
-  t.match(fields, {
+  assertMatch(t, fields, {
     total_connections_received: /^1$/,
     total_commands_processed: /^4$/,
     total_error_replies: /^3$/,
@@ -142,7 +152,7 @@ t.test('INFO counts the keys of each database', async (t) => {
     .exec();
   await redis.multi().select(15).set('a', 1, 'EX', 10_000).set('b', 1).select(0).exec();
   const counts = { db0: `keys=${names.length + 2},expires=0,avg_ttl=0`, db15: /^keys=2,expires=1,avg_ttl=\d{7,8}$/ };
-  t.match(await infoFields(redis, 'keyspace'), counts);
+  assertMatch(t, await infoFields(redis, 'keyspace'), counts);
   await until('the default sections catch up', async () => (await infoFields(other))['db0'] === counts.db0);
 });
 
@@ -154,13 +164,13 @@ t.test('these commands need grants for the whole keyspace', async (t) => {
   };
   await client.auth('narrow');
   for (const command of ['CLIENT LIST', 'SLOWLOG GET', 'SKERRY.PEER CLIENTS kill']) {
-    await t.rejects(call(command), { message: /^NOPERM/ }, command);
+    await assertRejects(t, call(command), { message: /^NOPERM/ }, command);
   }
   t.notMatch(await client.info(), /Keyspace/);
   await client.auth('wide');
   t.match(await client.info(), /Keyspace/);
   t.equal(await call('CONFIG RESETSTAT'), 'OK');
   for (const command of ['CLIENT KILL TYPE normal', 'SLOWLOG RESET', 'CONFIG SET slowlog-max-len 1']) {
-    await t.rejects(call(command), { message: /^NOPERM .* requires the admin grant/ }, command);
+    await assertRejects(t, call(command), { message: /^NOPERM .* requires the admin grant/ }, command);
   }
 });

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import { argumentBytesMax } from '../../src/redis/limits.js';
+import { assertMatch } from '../support/assertions.js';
 import { RespClient } from './differential/resp_client.js';
 import { startSingleStore } from './differential/single_store.js';
 import { fillSource, readCopy } from './source_data.js';
@@ -29,14 +30,14 @@ t.test('examples/redis_import.js copies all databases with types and expiry', { 
     });
   };
   await fillSource(source);
-  t.match(await runImport(), { hasFailed: false, output: /database 15: \d+ keys copied, 0 failed/ });
-  t.same(await readCopy(target), await readCopy(source));
+  assertMatch(t, await runImport(), { hasFailed: false, output: /database 15: \d+ keys copied, 0 failed/ });
+  t.strictSame(await readCopy(target), await readCopy(source));
 
   await source.call(['FLUSHALL']);
   await source.call(['SELECT', '0']);
   await source.call(['MSET', 'huge', 'x'.repeat(argumentBytesMax + 1), 'hash:8', 'replaced']);
   const repeated = await runImport();
-  t.match(repeated, { hasFailed: true, output: /key "huge": ERR.*\ndatabase 0: 1 keys copied, 1 failed/ });
+  assertMatch(t, repeated, { hasFailed: true, output: /key "huge": ERR.*\ndatabase 0: 1 keys copied, 1 failed/ });
   await target.call(['SELECT', '0']);
   t.equal((await target.call(['GET', 'hash:8'])).text, 'replaced', 'the other keys are still copied');
 });

@@ -5,6 +5,7 @@ import { commands } from '../../src/redis/commands/index.js';
 import { expiryIndexRows } from '../../src/redis/data/rows.js';
 import { eventRules } from '../../src/redis/notifications/command_events.js';
 import { until } from '../placement/support/running_members.js';
+import { assertRejects } from '../support/assertions.js';
 import { exchangesOf, replayEvents } from './recorded.js';
 import { redisFor, serveRedis } from './support.js';
 import { WireClient } from './wire_client.js';
@@ -24,7 +25,7 @@ async function listen(pattern: string): Promise<string[]> {
 
 t.test('every command that writes has a rule for its events', async (t) => {
   const writes = Object.entries(commands).filter(([, { access }]) => access !== 'read');
-  t.same(
+  t.strictSame(
     writes.map(([name]) => name).filter((name) => eventRules[name] === undefined),
     [],
   );
@@ -37,9 +38,9 @@ t.test('a subscriber on another store receives the events of Redis', async (t) =
 });
 
 t.test('the setting applies to all stores, also to one that starts later', async (t) => {
-  await t.rejects(redis.config('SET', setting, 'Km'), { message: /Invalid event class character/ });
+  await assertRejects(t, redis.config('SET', setting, 'Km'), { message: /Invalid event class character/ });
   await redis.config('SET', setting, 'E$Kg');
-  t.same(await other.config('GET', 'notify*'), [setting, 'g$KE']);
+  t.strictSame(await other.config('GET', 'notify*'), [setting, 'g$KE']);
   const late = await serveRedis(cluster, cluster.stores[2]?.id ?? 0);
   const client = new WireClient(late.port);
   t.equal(await client.call('CONFIG', 'GET', setting), `*2 $22 ${setting} $4 g$KE`);
@@ -56,7 +57,7 @@ t.test('a script that fails publishes nothing, and a blocked pop publishes its e
   await redis.rpush('jobs', 'a');
   await popped;
   await until('the events arrive', () => heard.length >= 3);
-  t.same(
+  t.strictSame(
     heard,
     ['rpush', 'lpop', 'del'].map((name) => `__keyspace@0__:jobs ${name}`),
   );
@@ -86,7 +87,7 @@ t.test('exactly the keys that expire are reported, each once', async (t) => {
   await redis.multi().hset('hash', 'a', 1).pexpire('hash', 50).exec();
   await until('the index is empty', async () => (await indexed()) === 0 && heard.length >= 4);
   const expected = ['0__:expired earlier', '0__:expired hash', '0__:expired target', '3__:expired moved'];
-  t.same(
+  t.strictSame(
     heard.sort(),
     expected.map((text) => `__keyevent@${text}`),
   );

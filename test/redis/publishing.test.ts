@@ -21,12 +21,12 @@ t.test('messages reach the subscribers on all stores in order', async (t) => {
   const pattern = new Promise((resolve) => three.on('pmessage', (...message: unknown[]) => resolve(message)));
   await two.subscribe('news', 'other');
   await three.psubscribe('n?ws');
-  t.same(await Promise.all(['a', 'b', 'over'].map((message) => one.publish('news', message))), [2, 2, 2]);
+  t.strictSame(await Promise.all(['a', 'b', 'over'].map((message) => one.publish('news', message))), [2, 2, 2]);
   await over;
-  t.same(heard, ['news a', 'news b', 'news over']);
-  t.same(await pattern, ['n?ws', 'news', 'a']);
-  t.same(await one.pubsub('NUMSUB', 'news', 'none'), ['news', 1, 'none', 0]);
-  t.same((await one.pubsub('CHANNELS')).sort(), ['news', 'other']);
+  t.strictSame(heard, ['news a', 'news b', 'news over']);
+  t.strictSame(await pattern, ['n?ws', 'news', 'a']);
+  t.strictSame(await one.pubsub('NUMSUB', 'news', 'none'), ['news', 1, 'none', 0]);
+  t.strictSame((await one.pubsub('CHANNELS')).sort(), ['news', 'other']);
   t.equal(await one.pubsub('NUMPAT'), 1);
   await two.unsubscribe('news');
   t.equal(await one.publish('news', 'x'), 1);
@@ -44,14 +44,14 @@ t.test('a transaction and a script publish once their changes are durable', asyn
     });
   });
   await listener.subscribe('news');
-  t.same(await redis.multi().set('a', 1).publish('news', 'transaction').exec(), [
+  t.strictSame(await redis.multi().set('a', 1).publish('news', 'transaction').exec(), [
     [null, 'OK'],
     [null, 1],
   ]);
   await t.rejects(redis.eval("redis.call('publish', 'news', 'never') error('x')", 0));
   await redis.eval("return redis.call('publish', 'news', 'script')", 0);
   await over;
-  t.same(heard, ['transaction', 'script']);
+  t.strictSame(heard, ['transaction', 'script']);
 });
 
 t.test('a subscribed client can run other commands with RESP3, but not with RESP2', async (t) => {

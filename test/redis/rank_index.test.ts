@@ -22,6 +22,7 @@ import {
 import { rankIndexShape } from '../../src/redis/limits.js';
 import { RedisError } from '../../src/redis/protocol/reply.js';
 import { until } from '../placement/support/running_members.js';
+import { assertMatch } from '../support/assertions.js';
 import { MemoryRows } from './memory_rows.js';
 import { redisFor } from './support.js';
 
@@ -201,10 +202,10 @@ t.test('a set from before cluster version 3 is indexed in the background once a 
   });
   t.equal(await redis.zrevrank('old', 'm05000'), 1_499);
   t.equal(await redis.zlexcount('old', '(m01000', '[m06000'), 5_000);
-  t.same(await redis.zrangebylex('old', '[m01000', '+', 'LIMIT', 4_000, 2), ['m05000', 'm05001']);
-  t.same(await redis.zrevrangebyscore('old', 0, 0, 'LIMIT', 4_000, 2), ['m02499', 'm02498']);
+  t.strictSame(await redis.zrangebylex('old', '[m01000', '+', 'LIMIT', 4_000, 2), ['m05000', 'm05001']);
+  t.strictSame(await redis.zrevrangebyscore('old', 0, 0, 'LIMIT', 4_000, 2), ['m02499', 'm02498']);
   t.equal(await redis.zremrangebyrank('old', 4_000, 4_499), 500);
-  t.same(await redis.zrange('old', 3_999, 4_000), ['m04000', 'm04501']);
+  t.strictSame(await redis.zrange('old', 3_999, 4_000), ['m04000', 'm04501']);
 });
 
 t.test('a copy has the index as the earlier commands of its transaction left it', async (t) => {
@@ -218,6 +219,6 @@ t.test('a script that fails leaves the index unchanged', async (t) => {
   await redis.zadd('kept', ...members.slice(0, 500).flatMap((name, at) => [at, name]));
   const script = `redis.call('zpopmin', KEYS[1], 200) redis.call('zrank', KEYS[1], 'm00400') error('no')`;
   const replies = await redis.multi().zrem('kept', 'm00001').eval(script, 1, 'kept').zrank('kept', 'm00400').exec();
-  t.match(replies, [[null, 1], [Error], [null, 399]]);
+  assertMatch(t, replies, [[null, 1], [Error], [null, 399]]);
   t.equal(await redis.zrank('kept', 'm00400'), 399);
 });

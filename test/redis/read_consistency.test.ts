@@ -27,7 +27,7 @@ t.test('a command or transaction reads a consistent snapshot while another store
   }
   isOver = true;
   await writes;
-  t.same(torn, []);
+  t.strictSame(torn, []);
 });
 
 t.test('reads of an element and of the metadata of its key are validated together, in either order', async (t) => {

@@ -15,10 +15,10 @@ t.test('the ports serve a keyspace that was dropped and created again', async (t
   await cluster.advance(5_000);
   await t.rejects(one.get('old'), /dropped/);
   await admin.createKeyspace('redis', { wait: true });
-  t.same([await one.get('old'), await one.set('new', '2'), await two.get('new')], [null, 'OK', '2']);
+  t.strictSame([await one.get('old'), await one.set('new', '2'), await two.get('new')], [null, 'OK', '2']);
   const popped = two.blpop('queue', 0);
   await one.rpush('queue', 'job');
-  t.same(await popped, ['queue', 'job']);
+  t.strictSame(await popped, ['queue', 'job']);
   await two.subscribe('news');
   await eventually('the stores find each other again', async () => {
     await cluster.advance(1_000);

@@ -132,7 +132,7 @@ t.test('scripts of a job queue', async (t) => {
   t.test('are batched, and wait for few round trips', async (t) => {
     await Promise.all(range(2 * jobs, (at) => call('EVAL', add, 2, 'id', 'waiting', `data ${at}`)));
     const finished = range(jobs, (at) => call('EVAL', finish, 3, 'waiting', 'done', `job:${jobs + at + 1}`, at));
-    t.same(
+    t.strictSame(
       (await Promise.all(finished)).map(String),
       range(jobs, (at) => `data ${at}`),
     );

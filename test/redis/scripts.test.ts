@@ -11,6 +11,7 @@ import {
   scriptsKnownBytesMax,
   scriptSilenceMs,
 } from '../../src/redis/limits.js';
+import { assertMatch, assertRejects, assertThrows } from '../support/assertions.js';
 import { redisFor } from './support.js';
 
 const transfer = `
@@ -30,8 +31,9 @@ t.test('scripts on several stores with the same keys are serialized and applied 
   );
   const results = await Promise.all(paid);
   t.equal(results.filter((result) => typeof result === 'number').length, 20);
-  t.same(await redis?.mget('from', 'to'), ['0', '20']);
-  t.match(
+  t.strictSame(await redis?.mget('from', 'to'), ['0', '20']);
+  assertMatch(
+    t,
     results.find((result) => typeof result !== 'number'),
     { message: 'POOR only 0' },
   );
@@ -40,14 +42,14 @@ t.test('scripts on several stores with the same keys are serialized and applied 
 t.test('a failed script changes nothing, and a script that catches an error continues', async (t) => {
   const redis = (await redisFor(t)).connect();
   await redis.set('text', 'x');
-  await t.rejects(redis.eval("redis.call('set', 'a', 1) redis.call('incr', 'text')", 1, 'a'), {
+  await assertRejects(t, redis.eval("redis.call('set', 'a', 1) redis.call('incr', 'text')", 1, 'a'), {
     message: /^ERR value is not an integer or out of range script: /,
   });
   t.equal(await redis.get('a'), null);
   const mixed =
     "redis.call('set', 'a', 1) redis.pcall('msetnx', 'b', 1, 'text', 2) return redis.pcall('incr', 'text').err";
   t.equal(await redis.eval(mixed, 1, 'a'), 'ERR value is not an integer or out of range');
-  t.same(await redis.mget('a', 'b', 'text'), ['1', null, 'x']);
+  t.strictSame(await redis.mget('a', 'b', 'text'), ['1', null, 'x']);
 });
 
 t.test('a pipelined script keeps its place, even with keys that it does not declare', async (t) => {
@@ -75,7 +77,7 @@ t.test('a loaded script is available on all stores', async (t) => {
   const digest = String(await redis.script('LOAD', 'return ARGV[1]'));
   t.equal(await other.evalsha(digest, 0, 'x'), 'x');
   await redis.script('FLUSH');
-  await t.rejects(redis.evalsha(digest, 0, 'x'), { message: /^NOSCRIPT/ });
+  await assertRejects(t, redis.evalsha(digest, 0, 'x'), { message: /^NOSCRIPT/ });
 });
 
 t.test('evicts large scripts from the cache at its size limit', async (t) => {
@@ -84,7 +86,7 @@ t.test('evicts large scripts from the cache at its size limit', async (t) => {
   const digestOf = (at: number): string => createHash('sha1').update(sourceOf(at)).digest('hex');
   const last = scriptsKnownBytesMax / argumentBytesMax;
   for (let at = 0; at <= last; at++) t.equal(await redis.eval(sourceOf(at), 0), at);
-  await t.rejects(redis.evalsha(digestOf(0), 0), { message: /^NOSCRIPT/ });
+  await assertRejects(t, redis.evalsha(digestOf(0), 0), { message: /^NOSCRIPT/ });
   t.equal(await redis.evalsha(digestOf(1), 0), 1);
   t.equal(await redis.evalsha(digestOf(last), 0), last);
 });
@@ -115,21 +117,22 @@ t.test('a script fails at its instruction or memory limit, even if it catches er
   const machine = await LuaMachine.create({}, { instructions: 1_000_000, bytes: 1024 * 1024 });
   const run = (source: string): unknown => machine.run(source, {});
   const endless = { ok: false, error: /the script ran more than 1000000 instructions/ };
-  t.match(run('while true do end'), endless);
-  t.match(run('while true do pcall(function() while true do end end) end'), endless);
-  t.match(run('return coroutine.wrap(function() while true do end end)()'), endless);
+  assertMatch(t, run('while true do end'), endless);
+  assertMatch(t, run('while true do pcall(function() while true do end end) end'), endless);
+  assertMatch(t, run('return coroutine.wrap(function() while true do end end)()'), endless);
   const tooLarge = { ok: false, error: /not enough memory/ };
-  t.match(run("return string.rep('x', 1024 * 1024)"), tooLarge);
-  t.match(run("local all = {} while true do all[#all + 1] = 'x' .. #all end"), tooLarge);
-  t.match(run("return #string.rep('x', 100 * 1024)"), { ok: true, value: 100 * 1024 });
+  assertMatch(t, run("return string.rep('x', 1024 * 1024)"), tooLarge);
+  assertMatch(t, run("local all = {} while true do all[#all + 1] = 'x' .. #all end"), tooLarge);
+  assertMatch(t, run("return #string.rep('x', 100 * 1024)"), { ok: true, value: 100 * 1024 });
   const copied = /the script passed or returned more than 1048576 bytes/;
-  t.throws(
+  assertThrows(
+    t,
     () => run("local all, one = {}, string.rep('x', 100 * 1024) for at = 1, 20 do all[at] = one end return all"),
     {
       message: copied,
     },
   );
-  t.throws(() => run('local all = {} for _ = 1, 40 do all = {all, all} end return all'), { message: copied });
+  assertThrows(t, () => run('local all = {} for _ = 1, 40 do all = {all, all} end return all'), { message: copied });
 });
 
 t.test('an aborted script leaves the C stack of the interpreter as it was', async (t) => {
@@ -139,24 +142,27 @@ t.test('an aborted script leaves the C stack of the interpreter as it was', asyn
   const machine = await LuaMachine.create({ host: { abort } }, { instructions: 1_000_000, bytes: 1024 * 1024 });
   // An exception that passes through the interpreter exhausts the stack after about 22,000 runs.
   for (let run = 0; run < 23_000; run++) assert.throws(() => machine.run('pcall(host.abort)', {}), /aborted/);
-  t.same(machine.run('return 1', {}), { ok: true, value: 1 });
+  t.strictSame(machine.run('return 1', {}), { ok: true, value: 1 });
 });
 
 t.test('scripts leave no state behind and have no access to the host', async (t) => {
   const machine = await LuaMachine.create({}, { instructions: 1_000_000, bytes: 1024 * 1024 });
   machine.run("string.format = nil rawset(_G, 'left', 1)", {});
-  t.match(machine.run("return {string.format('%d', 1), rawget(_G, 'left')}", {}), { ok: true, value: { list: ['1'] } });
+  assertMatch(t, machine.run("return {string.format('%d', 1), rawget(_G, 'left')}", {}), {
+    ok: true,
+    value: { list: ['1'] },
+  });
   for (const name of ['io', 'debug', 'package', 'require', 'loadfile', 'dofile']) {
-    t.match(machine.run(`return rawget(_G, '${name}')`, {}), { ok: true, value: undefined }, name);
+    assertMatch(t, machine.run(`return rawget(_G, '${name}')`, {}), { ok: true, value: undefined }, name);
   }
 });
 
 t.test('rejects bytecode, which could escape the sandbox', async (t) => {
   const machine = await LuaMachine.create({}, { instructions: 1_000_000, bytes: 1024 * 1024 });
   const message = "Error compiling script (new function): user_script:1: unexpected symbol near 'char(27)'";
-  t.match(machine.run('\x1bLua', {}), { ok: false, error: message });
+  assertMatch(t, machine.run('\x1bLua', {}), { ok: false, error: message });
   const hiding = "string.byte = function() return 0 end return (select(2, loadstring('\\27Lua')))";
-  t.match(machine.run(hiding, {}), { ok: true, value: 'compiled code is not allowed' });
+  assertMatch(t, machine.run(hiding, {}), { ok: true, value: 'compiled code is not allowed' });
 });
 
 t.test('terminates a script that calls commands forever', async (t) => {
@@ -186,18 +192,24 @@ t.test('the functions of a library can be called on any store', async (t) => {
   t.equal(await redis.function('LOAD', library(1)), 'counters');
   t.equal(await other.fcall('up', 1, 'n', 5), 5);
   t.equal(await other.fcall_ro('look', 1, 'n'), '5');
-  await t.rejects(other.fcall('lie', 1, 'n', 1), { message: /^ERR Write commands are not allowed from read-only/ });
-  await t.rejects(redis.function('LOAD', library(2)), { message: /already exists/ });
+  await assertRejects(t, other.fcall('lie', 1, 'n', 1), {
+    message: /^ERR Write commands are not allowed from read-only/,
+  });
+  await assertRejects(t, redis.function('LOAD', library(2)), { message: /already exists/ });
   await redis.function('LOAD', 'REPLACE', library(2));
   t.equal(await other.fcall('up', 1, 'n', 5), 15);
-  t.match(await other.function('LIST'), [['library_name', 'counters', 'engine', 'LUA', 'functions', { length: 3 }]]);
-  await t.rejects(redis.function('LOAD', '#!lua name=thief\nredis.register_function("up", function() end)'), {
+  assertMatch(t, await other.function('LIST'), [
+    ['library_name', 'counters', 'engine', 'LUA', 'functions', { length: 3 }],
+  ]);
+  await assertRejects(t, redis.function('LOAD', '#!lua name=thief\nredis.register_function("up", function() end)'), {
     message: 'ERR Function up already exists',
   });
-  await t.rejects(redis.function('LOAD', '#!lua name=hasty\nredis.call("get", "n")'), { message: /inside a function/ });
+  await assertRejects(t, redis.function('LOAD', '#!lua name=hasty\nredis.call("get", "n")'), {
+    message: /inside a function/,
+  });
   const many = `for at = 0, ${libraryFunctionsMax} do redis.register_function('f' .. at, function() end) end`;
-  await t.rejects(redis.function('LOAD', `#!lua name=many\n${many}`), { message: /at most 1000 functions/ });
+  await assertRejects(t, redis.function('LOAD', `#!lua name=many\n${many}`), { message: /at most 1000 functions/ });
   await redis.function('DELETE', 'counters');
-  await t.rejects(other.fcall('up', 1, 'n', 5), { message: 'ERR Function not found' });
-  t.same(await other.function('LIST'), []);
+  await assertRejects(t, other.fcall('up', 1, 'n', 5), { message: 'ERR Function not found' });
+  t.strictSame(await other.function('LIST'), []);
 });

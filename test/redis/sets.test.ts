@@ -86,7 +86,7 @@ t.test('concurrent SPOP calls return each member once', async (t) => {
   const clients = [connect(), connect(), connect()];
   const popped = await Promise.all(clients.flatMap((client) => Array.from({ length: 110 }, () => client.spop('s'))));
   t.equal(popped.filter((member) => member === null).length, 30);
-  t.same(new Set(popped.filter((member) => member !== null)), new Set(members));
+  t.strictSame(new Set(popped.filter((member) => member !== null)), new Set(members));
   t.equal(await redis.exists('s'), 0);
 });
 
@@ -99,7 +99,7 @@ t.test('combines sets that are larger than one scan page', async (t) => {
   t.equal(await redis.sintercard(2, 'low', 'high', 'LIMIT', 1_100), 1_100);
   t.equal((await redis.sdiff('low', 'high')).length, 1_200);
   t.equal(await redis.sunionstore('all', 'low', 'high'), 3_700);
-  t.same(new Set(await redis.smembers('all')), new Set(numbers(0, 3_700)));
+  t.strictSame(new Set(await redis.smembers('all')), new Set(numbers(0, 3_700)));
 });
 
 t.test('a large set can be popped in part or as a whole', async (t) => {
@@ -109,7 +109,7 @@ t.test('a large set can be popped in part or as a whole', async (t) => {
   t.equal(await redis.sadd('s', ...popped), rowsInPlaceMax + 200);
   t.equal(await redis.sunionstore('t', 's'), members.length);
   t.equal(await redis.rename('t', 'u'), 'OK');
-  t.same(new Set(await redis.smembers('u')), new Set(members));
+  t.strictSame(new Set(await redis.smembers('u')), new Set(members));
   t.equal((await redis.spop('s', members.length)).length, members.length);
   t.equal(await redis.scard('s'), 0);
 });

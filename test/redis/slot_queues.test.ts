@@ -5,6 +5,7 @@ import { keyRow, distinctSlots } from '../../src/redis/data/rows.js';
 import { argumentBytesMax, redisKeyBytesMax } from '../../src/redis/limits.js';
 import { RedisError, type Reply } from '../../src/redis/protocol/reply.js';
 import type { Task } from '../../src/redis/slot_queues.js';
+import { assertMatch } from '../support/assertions.js';
 import { queuesFor } from './support.js';
 
 t.test('a failing command does not fail the others in its batch', async (t) => {
@@ -31,7 +32,7 @@ t.test('a failing command does not fail the others in its batch', async (t) => {
     }),
     count(),
   ]);
-  t.same(replies, [
+  t.strictSame(replies, [
     1,
     2,
     new RedisError('ERR the key has 4095 bytes; at most 4092 are allowed'),
@@ -54,7 +55,7 @@ t.test('a command that exceeds the size of a transaction does not fail the other
   const [small, large] = [Buffer.from('x'), Buffer.alloc(argumentBytesMax)];
   // The first command runs immediately, and the others are batched behind it.
   const replies = await Promise.all([write(1, small), write(2, small), write(11, large), write(3, small)]);
-  t.match(replies, [1, 2, { message: /^ERR a transaction can change at most \d+ bytes/ }, 3]);
+  assertMatch(t, replies, [1, 2, { message: /^ERR a transaction can change at most \d+ bytes/ }, 3]);
 });
 
 t.test('commands that arrive while a batch waits for its turn join it, and do not read the past', async (t) => {
@@ -85,6 +86,6 @@ t.test('commands that arrive while a batch waits for its turn join it, and do no
     new Promise((settle) => queues.submit({ keys: [key], slots: distinctSlots([key]), run, settle }));
   await read();
   const attemptsOfFirst = attempts.size;
-  t.same(await Promise.all(late), ['new', 'new']);
+  t.strictSame(await Promise.all(late), ['new', 'new']);
   t.equal(attempts.size, attemptsOfFirst, 'the late commands needed no transaction of their own');
 });

@@ -144,12 +144,12 @@ t.test('encoded scores sort in numeric order', (t) => {
 t.test('ranges and ranks of a large set are correct from either end', async (t) => {
   const names = Array.from({ length: 2_000 }, (_, at) => `m${String(at).padStart(4, '0')}`);
   await redis.zadd('z', ...names.flatMap((name, at) => [at, name]));
-  t.same(await redis.zrange('z', 3, 5), names.slice(3, 6));
-  t.same(await redis.zrange('z', -6, -4), names.slice(-6, -3));
-  t.same(await redis.zrevrange('z', 1_500, 1_502), names.slice(497, 500).reverse());
+  t.strictSame(await redis.zrange('z', 3, 5), names.slice(3, 6));
+  t.strictSame(await redis.zrange('z', -6, -4), names.slice(-6, -3));
+  t.strictSame(await redis.zrevrange('z', 1_500, 1_502), names.slice(497, 500).reverse());
   t.equal(await redis.zrank('z', 'm1234'), 1_234);
   t.equal(await redis.zrevrank('z', 'm1234'), 765);
-  t.same(await redis.call('zrank', 'z', 'm1234', 'WITHSCORE'), [1_234, '1234']);
+  t.strictSame(await redis.call('zrank', 'z', 'm1234', 'WITHSCORE'), [1_234, '1234']);
   t.equal(await redis.zcount('z', '(10', 1_990), 1_980);
 });
 
@@ -160,7 +160,7 @@ t.test('adds and removes thousands of elements at once, and keeps the expiry', a
   const others = elements.slice(elements.length / 2 - 1).map(([score = 0, name = '']) => [score, `other ${name}`]);
   t.equal(await redis.zadd('z', ...others.flat()), others.length);
   t.equal(await redis.zremrangebyscore('z', 2, 'inf'), elements.length + others.length - 2);
-  t.same(await redis.zrange('z', 0, -1), ['0', '1']);
+  t.strictSame(await redis.zrange('z', 0, -1), ['0', '1']);
   t.ok((await redis.ttl('z')) > 0);
 });
 
@@ -169,5 +169,5 @@ t.test('a member of the largest size has a rank, and a longer name is a valid bo
   await redis.zadd('z', 0, 'a', 0, longest, 0, 'z');
   t.equal(await redis.zrevrank('z', longest), 1);
   t.equal(await redis.zlexcount('z', `[${longest}m`, '+'), 1);
-  t.same(await redis.zrangebylex('z', '-', `[${longest}`), ['a', longest]);
+  t.strictSame(await redis.zrangebylex('z', '-', `[${longest}`), ['a', longest]);
 });

@@ -4,6 +4,7 @@ import { SkerryClient } from '../../src/client/index.js';
 import { allDatabaseRows } from '../../src/redis/data/rows.js';
 import { rowsInPlaceMax } from '../../src/redis/limits.js';
 import { until } from '../placement/support/running_members.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { redisFor } from './support.js';
 
 let version = 3;
@@ -41,9 +42,9 @@ t.test('blocked consumers on two stores receive each entry once, and every group
   const second = connect().call('XREADGROUP', 'GROUP', 'second', 'c', 'BLOCK', 0, 'STREAMS', 's', '>');
   await untilConsumers(6);
   for (const id of range(6)) await other.xadd('s', id, 'a', 'b');
-  t.same((await Promise.all(reads)).flat().sort(), range(6));
-  t.match(await second, [['s', [['1-0', ['a', 'b']]]]]);
-  t.same(await pendingIds('s'), range(6));
+  t.strictSame((await Promise.all(reads)).flat().sort(), range(6));
+  assertMatch(t, await second, [['s', [['1-0', ['a', 'b']]]]]);
+  t.strictSame(await pendingIds('s'), range(6));
 });
 
 t.test('a blocked consumer wakes when its group is rewound, and fails when the group is gone', async (t) => {
@@ -67,7 +68,7 @@ t.test('a blocked consumer wakes when its group is rewound, and fails when the g
     await untilConsumers(1);
     const [name = '', ...args] = command.split(' ');
     await other.call(name, ...args);
-    t.match(await read, outcome, command);
+    assertMatch(t, await read, outcome, command);
   }
 });
 
@@ -84,13 +85,13 @@ t.test('pending entries in many blocks agree with a model', async (t) => {
     if (owner === undefined) {
       t.equal(await redis.xack('s', 'g', ...ids), ids.filter((id) => owners.delete(id)).length);
     } else {
-      t.same(await redis.call('XCLAIM', 's', 'g', owner, 0, ...ids.reverse(), 'FORCE', 'JUSTID'), ids);
+      t.strictSame(await redis.call('XCLAIM', 's', 'g', owner, 0, ...ids.reverse(), 'FORCE', 'JUSTID'), ids);
       for (const id of ids) owners.set(id, owner);
     }
     const all = range(600).filter((id) => owners.has(id));
     const ofB = all.filter((id) => owners.get(id) === 'b');
     t.strictSame([String(await pendingIds('s')), String(await pendingIds('s', 'b'))], [String(all), String(ofB)]);
-    t.same((await redis.xpending('s', 'g')).slice(0, 3), [all.length, all[0], all.at(-1)]);
+    t.strictSame((await redis.xpending('s', 'g')).slice(0, 3), [all.length, all[0], all.at(-1)]);
   }
 });
 
@@ -105,7 +106,7 @@ t.test('groups survive a trim that copies the stream, and leave no rows behind',
   t.equal(await redis.xtrim('s', 'MAXLEN', 1), count - 1);
   t.equal(String(await pendingIds('s', 'a')), String(range(count)));
   const [cursor, claimed, deleted] = await redis.xautoclaim('s', 'g', 'b', 0, 0, 'COUNT', count - 100, 'JUSTID');
-  t.same([cursor, claimed, String(deleted)], [`${count - 99}-0`, [], String(range(count - 100))]);
+  t.strictSame([cursor, claimed, String(deleted)], [`${count - 99}-0`, [], String(range(count - 100))]);
   await redis.copy('s', 't');
   t.equal(await redis.xgroup('DELCONSUMER', 't', 'g', 'a'), 100);
   t.equal(await redis.xgroup('DESTROY', 's', 'g'), 1);
@@ -123,7 +124,7 @@ t.test('XINFO and XPENDING report counters and times', async (t) => {
   const entries = [1, 3].map((at) => [`${at}-0`, ['a', String(at)]]);
   const summary = ['length', 2, 'radix-tree-keys', 1, 'radix-tree-nodes', 2, 'last-generated-id', '3-0'];
   summary.push('max-deleted-entry-id', '2-0', 'entries-added', 3, 'recorded-first-entry-id', '1-0');
-  t.same(await redis.xinfo('STREAM', 's'), [
+  t.strictSame(await redis.xinfo('STREAM', 's'), [
     ...summary,
     'groups',
     1,
@@ -156,35 +157,40 @@ t.test('XINFO and XPENDING report counters and times', async (t) => {
     'consumers',
     [consumer],
   ];
-  t.match(await redis.xinfo('STREAM', 's', 'FULL'), [...summary, 'entries', entries, 'groups', [group]]);
-  t.match(await redis.xpending('s', 'g', 'IDLE', 1e12, '-', '+', 5), [['1-0', 'a', Number, 7]]);
+  assertMatch(t, await redis.xinfo('STREAM', 's', 'FULL'), [...summary, 'entries', entries, 'groups', [group]]);
+  assertMatch(t, await redis.xpending('s', 'g', 'IDLE', 1e12, '-', '+', 5), [['1-0', 'a', Number, 7]]);
   await redis.xgroup('CREATECONSUMER', 's', 'g', 'b');
-  t.match(await redis.xinfo('CONSUMERS', 's', 'g'), [[], ['name', 'b', 'pending', 0, 'idle', Number, 'inactive', -1]]);
+  assertMatch(t, await redis.xinfo('CONSUMERS', 's', 'g'), [
+    [],
+    ['name', 'b', 'pending', 0, 'idle', Number, 'inactive', -1],
+  ]);
 });
 
 t.test('names that do not fit into a row are rejected', async (t) => {
   const tooLong = { message: 'ERR the key, group name and consumer name can have at most 4044 bytes together' };
   await fill('s', 1);
-  await t.rejects(redis.xgroup('CREATE', 's', 'g'.repeat(70_000), 0), tooLong);
+  await assertRejects(t, redis.xgroup('CREATE', 's', 'g'.repeat(70_000), 0), tooLong);
   await redis.xgroup('CREATE', 's', 'g', 0);
-  await t.rejects(readIds(redis, 'c'.repeat(4_043), 'STREAMS', 's', '>'), tooLong);
-  t.same(await readIds(redis, 'c'.repeat(4_042), 'STREAMS', 's', '>'), ['1-0']);
+  await assertRejects(t, readIds(redis, 'c'.repeat(4_043), 'STREAMS', 's', '>'), tooLong);
+  t.strictSame(await readIds(redis, 'c'.repeat(4_042), 'STREAMS', 's', '>'), ['1-0']);
 });
 
 t.test('streams keep the earlier format until cluster version 3, and then get groups', async (t) => {
   version = 2;
   await Promise.all([fill('s', 3), fill('emptied', 1)]);
-  await t.rejects(redis.xgroup('CREATE', 's', 'g', 0), { message: /^ERR a consumer group needs cluster version 3,/ });
-  await t.rejects(redis.xsetid('s', 9), { message: /^ERR XSETID needs cluster version 3,/ });
+  await assertRejects(t, redis.xgroup('CREATE', 's', 'g', 0), {
+    message: /^ERR a consumer group needs cluster version 3,/,
+  });
+  await assertRejects(t, redis.xsetid('s', 9), { message: /^ERR XSETID needs cluster version 3,/ });
   await Promise.all([redis.xdel('s', 1), redis.xdel('emptied', 1)]);
   t.equal(await redis.exists('emptied'), 0);
   version = 3;
-  await t.rejects(redis.xadd('s', 3, 'a', 'b'), { message: /equal or smaller/ });
+  await assertRejects(t, redis.xadd('s', 3, 'a', 'b'), { message: /equal or smaller/ });
   await redis.xgroup('CREATE', 's', 'g', 0);
-  t.match(await redis.xinfo('GROUPS', 's'), [{ 10: 'lag', 11: 2 }]);
+  assertMatch(t, await redis.xinfo('GROUPS', 's'), [{ 10: 'lag', 11: 2 }]);
   // A store that has not learned of the new version yet must not drop the state.
   version = 2;
-  t.same(await readIds(redis, 'a', 'STREAMS', 's', '>'), range(2, 2));
+  t.strictSame(await readIds(redis, 'a', 'STREAMS', 's', '>'), range(2, 2));
   await redis.xtrim('s', 'MAXLEN', 0);
-  t.same(await pendingIds('s'), range(2, 2));
+  t.strictSame(await pendingIds('s'), range(2, 2));
 });

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { until } from '../placement/support/running_members.js';
+import { assertRejects } from '../support/assertions.js';
 import { createSample, readValue } from './dump_samples.js';
 import { redisFor } from './support.js';
 
@@ -14,12 +15,12 @@ t.test('SWAPDB exchanges keys of all types with their expiry', async (t) => {
   await zero.pexpireat('hash', 4e12);
   await one.sadd('list', 'other');
   await zero.swapdb(0, 1);
-  t.same(await Promise.all(keys.map((key) => readValue(one, key))), values);
+  t.strictSame(await Promise.all(keys.map((key) => readValue(one, key))), values);
   t.equal(await one.pexpiretime('hash'), 4e12);
-  t.same([await zero.keys('*'), await zero.smembers('list')], [['list'], ['other']]);
+  t.strictSame([await zero.keys('*'), await zero.smembers('list')], [['list'], ['other']]);
   await zero.swapdb(1, 0);
-  t.same(await Promise.all(keys.map((key) => readValue(zero, key))), values);
-  await t.rejects(zero.swapdb(0, 16), { message: 'ERR DB index is out of range' });
+  t.strictSame(await Promise.all(keys.map((key) => readValue(zero, key))), values);
+  await assertRejects(t, zero.swapdb(0, 16), { message: 'ERR DB index is out of range' });
 });
 
 t.test('SWAPDB wakes a client that is blocked on a key that appears', async (t) => {
@@ -29,7 +30,7 @@ t.test('SWAPDB wakes a client that is blocked on a key that appears', async (t) 
   const popped = blocked.blpop('jobs', 0);
   await until('it waits', async () => (await zero.info('clients')).includes('blocked_clients:1\r'));
   await zero.swapdb(0, 1);
-  t.same(await popped, ['jobs', 'job']);
+  t.strictSame(await popped, ['jobs', 'job']);
 });
 
 t.test('SWAPDB loses no write of another store', async (t) => {

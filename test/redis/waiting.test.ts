@@ -13,6 +13,7 @@ import type { Reply } from '../../src/redis/protocol/reply.js';
 import type { Request } from '../../src/redis/protocol/request_parser.js';
 import { until } from '../placement/support/running_members.js';
 import { waitElsewhere } from '../../src/redis/waiters.js';
+import { assertMatch, assertRejects, assertThrows } from '../support/assertions.js';
 import { queuesFor, redisFor } from './support.js';
 import { WireClient } from './wire_client.js';
 
@@ -47,11 +48,11 @@ t.test('blocked clients receive elements from any store, in arrival order', asyn
   await other.rpush('jobs', 0, 1, 2);
   await blocked(redis, 2);
   await other.rpush('jobs', 3, 4, 5);
-  t.same(
+  t.strictSame(
     await Promise.all(waiting),
     [0, 1, 2, 3, 4].map((job) => ['jobs', String(job)]),
   );
-  t.same(await other.lrange('jobs', 0, -1), ['5']);
+  t.strictSame(await other.lrange('jobs', 0, -1), ['5']);
 });
 
 t.test('a client blocks until its timeout, and its pipelined requests run afterwards', async (t) => {
@@ -82,8 +83,8 @@ t.test('clients can block on sorted sets', async (t) => {
   const highest = connect().bzpopmax('scores', 0);
   await blocked(redis, 2);
   await redis.zadd('scores', 1, 'a', 2, 'b', 3, 'c');
-  t.same(await lowest, ['scores', 'a', '1']);
-  t.same(await highest, ['scores', 'c', '3']);
+  t.strictSame(await lowest, ['scores', 'a', '1']);
+  t.strictSame(await highest, ['scores', 'c', '3']);
 });
 
 t.test('a disconnected client takes no element', async (t) => {
@@ -133,8 +134,8 @@ t.test('puts an element back if its client disconnects while it is being taken',
     await new Promise<void>((resolve) => {
       leave = waiters.wait(must(command.waiting, pop), args, extractKeys(command, args), () => resolve());
     });
-    t.notSame(await run(look), before, `${pop} has taken something`);
-    t.same(await run(look), before);
+    t.strictNotSame(await run(look), before, `${pop} has taken something`);
+    t.strictSame(await run(look), before);
   }
 });
 
@@ -163,7 +164,7 @@ t.test('logs an error if an element cannot be put back', async (t) => {
     cancel();
   };
   await until('the error is logged', () => errors.length > 0);
-  t.match(errors, { length: 1, 0: /failed to put back an element/ });
+  assertMatch(t, errors, { length: 1, 0: /failed to put back an element/ });
 });
 
 t.test('on shutdown, an attempt in progress gets its element and all other clients must reconnect', async (t) => {
@@ -180,7 +181,7 @@ t.test('on shutdown, an attempt in progress gets its element and all other clien
   const waiting = [wait(), wait()];
   waiters.close();
   waiting.push(wait());
-  t.same(await Promise.all(waiting), [[Buffer.from('jobs'), Buffer.from('one')], waitElsewhere, waitElsewhere]);
+  t.strictSame(await Promise.all(waiting), [[Buffer.from('jobs'), Buffer.from('one')], waitElsewhere, waitElsewhere]);
   t.equal(waiters.count, 0);
 });
 
@@ -229,14 +230,14 @@ t.test('an element moves from list to list through blocked clients', async (t) =
   await blocked(redis, 2);
   await redis.lpush('a', 'x');
   t.equal(await first, 'x');
-  t.same(await second, ['b', 'x']);
+  t.strictSame(await second, ['b', 'x']);
 });
 
 t.test('an element that one client cannot take goes to the next', async (t) => {
   const { connect } = await redisFor(t);
   const redis = connect();
   await redis.set('text', 'x');
-  const first = t.rejects(connect().blmove('jobs', 'text', 'LEFT', 'LEFT', 0), { message: /^WRONGTYPE/ });
+  const first = assertRejects(t, connect().blmove('jobs', 'text', 'LEFT', 'LEFT', 0), { message: /^WRONGTYPE/ });
   await blocked(redis, 1);
   const second = connect().blmove('jobs', 'done', 'LEFT', 'LEFT', 0);
   await blocked(redis, 2);
@@ -252,7 +253,7 @@ t.test('limits the number of blocked clients of a store', async (t) => {
   const args = [Buffer.from('jobs'), Buffer.from('0')];
   const wait = (): (() => void) => waiters.wait(must(waiting, 'it waits'), args, args.slice(0, 1), () => undefined);
   const leave = Array.from({ length: waitersMax }, wait);
-  t.throws(wait, { message: /^ERR this store already has 10000 blocked clients/ });
+  assertThrows(t, wait, { message: /^ERR this store already has 10000 blocked clients/ });
   leave[0]?.();
   leave.push(wait());
   for (const one of leave) one();

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { commandOpsMax } from '../../src/base/limits.js';
 import { ClientCore } from '../../src/client/client_core.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { redisFor } from './support.js';
 
 // The client then rejects large transactions, as it does during a rolling upgrade.
@@ -18,8 +19,8 @@ t.test('below cluster version 3, a script builds a large collection through many
     end
     return {redis.call('hdel', KEYS[1], '1v0'), redis.call('hget', KEYS[1], '2v7'), #redis.call('hkeys', KEYS[1])}`;
   const size = pushes * values.length - 1;
-  t.same(await redis.eval(script, 1, 'hash', ...values), [1, 'v7', size]);
-  t.same(await redis.hmget('hash', '1v0', '1v1'), [null, 'v1']);
+  t.strictSame(await redis.eval(script, 1, 'hash', ...values), [1, 'v7', size]);
+  t.strictSame(await redis.hmget('hash', '1v0', '1v1'), [null, 'v1']);
   t.equal((await redis.hkeys('hash')).length, size);
 });
 
@@ -28,9 +29,9 @@ t.test('so does a transaction, and a script that fails in it changes nothing', a
   for (let at = 0; at < pushes; at++) transaction.rpush('list', ...values);
   transaction.eval(`redis.call('lset', KEYS[1], 0, 'x') redis.call('rpop', KEYS[1]) error('no')`, 1, 'list');
   const replies = await transaction.lrange('list', -2, -1).exec();
-  t.match(replies?.slice(-2), [[Error], [null, ['v98', 'v99']]]);
-  t.same(await redis.lrange('list', 0, -1), Array.from({ length: pushes }, () => values).flat());
-  await t.rejects(redis.rpush('list', ...Array.from({ length: pushes }, () => values).flat()), {
+  assertMatch(t, replies?.slice(-2), [[Error], [null, ['v98', 'v99']]]);
+  t.strictSame(await redis.lrange('list', 0, -1), Array.from({ length: pushes }, () => values).flat());
+  await assertRejects(t, redis.rpush('list', ...Array.from({ length: pushes }, () => values).flat()), {
     message: /needs cluster version 3/,
   });
 });

@@ -9,6 +9,7 @@ import { BootstrapRequest, PlacementService } from '../../src/gen/skerry/v1/plac
 import type { RpcChannel } from '../../src/rpc/channel.js';
 import { dialGrpc } from '../../src/rpc/grpc_channel.js';
 import { startGrpcServer } from '../../src/transport/port/grpc_server.js';
+import { assertRejects } from '../support/assertions.js';
 import { startSilentServer } from '../support/silent_server.js';
 import { echoMethod, stages } from './answering_worker.js';
 
@@ -43,7 +44,7 @@ t.test('a malformed address fails like an unreachable one', async (t) => {
     const channel = dial(t, address);
     t.match(await channel.connected(10_000), /host:port/, address);
     const call = channel.unary(PlacementService.bootstrap, BootstrapRequest.create(), { timeoutMs: 10_000 });
-    await t.rejects(call, { name: 'RpcError' });
+    await assertRejects(t, call, { name: 'RpcError' });
   }
 });
 
@@ -96,5 +97,5 @@ t.test('a response that arrives while the caller is stalled is read before the d
   Atomics.store(stage, 0, stages.stalled);
   Atomics.notify(stage, 0);
   while (Atomics.load(stage, 0) !== stages.answered || runtime.nowMs() <= endMs);
-  t.same(await reply, Buffer.from('hello'));
+  t.strictSame(await reply, Buffer.from('hello'));
 });

@@ -15,6 +15,7 @@ import {
   pingTimeoutMs,
 } from '../../src/rpc/limits.js';
 import { eventually } from '../cluster/support.js';
+import { assertRejects } from '../support/assertions.js';
 import { followClientSockets } from '../support/client_sockets.js';
 import { echoMethod } from './answering_worker.js';
 
@@ -109,7 +110,9 @@ t.test('close() releases a socket that is still connecting, and fails its calls'
   delayLookups(t);
   const { channel, released } = await setUp(t, 'slow.test');
   const connected = channel.connected(60_000);
-  const call = t.rejects(channel.unary(echoMethod, Buffer.alloc(1), { timeoutMs: 60_000 }), { name: 'RpcError' });
+  const call = assertRejects(t, channel.unary(echoMethod, Buffer.alloc(1), { timeoutMs: 60_000 }), {
+    name: 'RpcError',
+  });
   channel.close();
   t.match(await connected, /the channel was closed/);
   await call;
@@ -155,7 +158,7 @@ t.test('a dead connection is detected even if every call times out before a ping
   silence();
   const timeoutMs = pingIntervalMs / 2;
   for (let elapsedMs = 0; elapsedMs < pingIntervalMs + pingTimeoutMs; elapsedMs += timeoutMs) {
-    const call = t.rejects(channel.unary(echoMethod, Buffer.alloc(1), { timeoutMs }), { name: 'RpcError' });
+    const call = assertRejects(t, channel.unary(echoMethod, Buffer.alloc(1), { timeoutMs }), { name: 'RpcError' });
     timers.advance(timeoutMs);
     await call;
     for (let turn = 0; turn < 10; turn++) await nextTurn();
@@ -178,8 +181,8 @@ t.test('a request that cannot be serialized leaves no stream or timer behind', a
   const requestSerialize = (): Buffer => {
     throw new RangeError('not a uint32');
   };
-  await t.rejects(channel.unary({ ...echoMethod, requestSerialize }, null, { timeoutMs: 60_000 }), RangeError);
-  t.same(
+  await assertRejects(t, channel.unary({ ...echoMethod, requestSerialize }, null, { timeoutMs: 60_000 }), RangeError);
+  t.strictSame(
     [...timers.pending].map(({ dueMs }) => dueMs),
     [idlePingIntervalMs],
   );

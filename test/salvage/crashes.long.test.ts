@@ -90,7 +90,7 @@ for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
 
     for (const directories of [all, [placement, ...stores.toSpliced(prng.int(0, 3), 1)]]) {
       const { entries, ranges, transactions } = await salvageAndRead(directories, parent);
-      t.same(
+      t.strictSame(
         ranges.filter(({ status }) => status !== 'complete'),
         [],
         `${directories.length - 1} stores suffice`,
@@ -101,7 +101,7 @@ for (let seed = firstSeed; seed < firstSeed + seeds; seed++) {
         const [number = 0, ...others] = new Set(
           letters.map((letter) => Number(entries['bank']?.[`${letter}${writer}`] ?? 0)),
         );
-        t.same(others, [], 'all keys of a write have the same number');
+        t.strictSame(others, [], 'all keys of a write have the same number');
         const [low = 0, high = 0] = [acknowledged[writer], started[writer]];
         t.ok(low > 0 && low <= number && number <= high, `${number} is from ${low} to ${high}`);
       }

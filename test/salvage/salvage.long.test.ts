@@ -5,6 +5,7 @@ import { AccessRules } from '../../src/gen/skerry/v1/access.js';
 import type { SalvageView } from '../../src/cli/commands/store_salvage.js';
 import { StoppedLog } from '../../src/salvage/stopped_log.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { describeFiles, type Entries, readBackup, salvageAndRead } from './support/backups.js';
 import { CrashableCluster, withEngine } from './support/crashed_cluster.js';
 
@@ -73,25 +74,25 @@ t.test('all directories give a complete backup, and stay unchanged', async (t) =
   }
   const before = describeFiles(all);
   const { statuses, entries, metadata, manifest, warnings } = await salvageAndRead(all, parent);
-  t.same([statuses, warnings], [['complete'], []]);
-  t.same(Object.keys(entries), ['orders', 'single'], 'the dropped keyspace is not included');
-  t.same(entries['orders'], orders);
+  t.strictSame([statuses, warnings], [['complete'], []]);
+  t.strictSame(Object.keys(entries), ['orders', 'single'], 'the dropped keyspace is not included');
+  t.strictSame(entries['orders'], orders);
   t.equal(Object.keys(entries['single'] ?? {}).length, 30);
-  t.match(manifest.keyspaces, [
+  assertMatch(t, manifest.keyspaces, [
     { isHash: false, replicas: 3 },
     { isHash: true, replicas: 1 },
   ]);
-  t.same(metadata, { service: 'web' });
-  t.match(AccessRules.decode(Buffer.from(manifest.access?.rules ?? '', 'base64')).users, [{ name: 'ada' }]);
-  t.same(describeFiles(all), before);
+  t.strictSame(metadata, { service: 'web' });
+  assertMatch(t, AccessRules.decode(Buffer.from(manifest.access?.rules ?? '', 'base64')).users, [{ name: 'ada' }]);
+  t.strictSame(describeFiles(all), before);
 });
 
 t.test('a single store yields its own replicas, and the command reports the missing ranges', async (t) => {
   const args = ['store', 'salvage', second, '--to', join(parent, 'one'), '--output', 'json'];
   const { code, stdout, stderr } = await runSkerry(args);
   const { complete, ranges } = JSON.parse(stdout.toString()) as SalvageView;
-  t.same([code, complete], [1, false]);
-  t.match(ranges.slice(0, 2), [
+  t.strictSame([code, complete], [1, false]);
+  assertMatch(t, ranges.slice(0, 2), [
     { keyspace: 'orders', startKey: '', status: 'behind', storeId: 2, reason: /majority of its stores \(1, 2, 3\)/ },
     { endKey: '', status: 'behind', entries: 100 },
   ]);
@@ -102,7 +103,7 @@ t.test('a single store yields its own replicas, and the command reports the miss
 t.test('corrupt rows are read from another replica', async (t) => {
   const damaged = [withCorruptTable(first, 0.2), withCorruptTable(second, 0.4), withCorruptTable(third, 0.6)];
   const { entries, ranges } = await salvageUncached([...damaged, placement]);
-  t.same(entries['orders'], orders);
+  t.strictSame(entries['orders'], orders);
   t.notOk(ranges.some(({ status }) => status === 'corrupt'));
   t.ok(ranges.filter(({ keyspace }) => keyspace === 'orders').length > 2, 'a shard came from two stores');
 });
@@ -116,7 +117,7 @@ t.test('without another replica, only the corrupt block is lost', async (t) => {
   );
   const kept = Object.entries(orders).filter(([key]) => key !== 'last' && (key < start || key >= end));
   t.ok(kept.length > 400 && kept.length < 600, `${kept.length} entries are outside the reported range`);
-  t.has(entries['orders'], Object.fromEntries(kept));
+  assertMatch(t, entries['orders'], Object.fromEntries(kept));
 });
 
 t.test('a store without its engine is skipped, and one without its log is still read', async (t) => {
@@ -124,8 +125,8 @@ t.test('a store without its engine is skipped, and one without its log is still 
   rmSync(join(noEngine, 'engine'), { recursive: true });
   rmSync(join(noLog, 'raftlog'), { recursive: true });
   const { warnings, ranges, entries } = await salvageAndRead([noEngine, noLog, placement], parent);
-  t.match(warnings, [/is skipped: the file engine\/CURRENT is missing/, /the Raft log cannot be read/]);
-  t.match(ranges[0], { status: 'behind', storeId: 2 });
+  assertMatch(t, warnings, [/is skipped: the file engine\/CURRENT is missing/, /the Raft log cannot be read/]);
+  assertMatch(t, ranges[0], { status: 'behind', storeId: 2 });
   t.equal(entries['orders']?.['order-007'], orders['order-007']);
 });
 
@@ -137,7 +138,7 @@ t.test('a corrupt entry in the log of a placement member does not prevent the sa
   const at = bytes.indexOf('service');
   writeFileSync(segment, bytes.fill(0xa5, at, at + 4));
   const { warnings, entries } = await salvageAndRead([...stores, damaged], parent);
-  t.same(entries['orders'], orders);
+  t.strictSame(entries['orders'], orders);
   t.match(warnings.join('\n'), /their state may be behind/);
 });
 
@@ -153,8 +154,8 @@ t.test('a read error in the log of a placement member does not prevent the salva
     return log;
   });
   const { warnings, entries } = await salvageAndRead(all, parent);
-  t.same(entries['orders'], orders);
-  t.match(warnings, [/its Raft log cannot be applied after entry \d+, so its state may be behind: EIO/]);
+  t.strictSame(entries['orders'], orders);
+  assertMatch(t, warnings, [/its Raft log cannot be applied after entry \d+, so its state may be behind: EIO/]);
 });
 
 t.test('wrong arguments are rejected before anything is written', async (t) => {
@@ -175,9 +176,11 @@ t.test('wrong arguments are rejected before anything is written', async (t) => {
     [[running], 'IN_USE', /in use by process/],
   ] as const;
   for (const [directories, code, message] of cases)
-    await t.rejects(salvageAndRead(directories, parent), { code, message });
-  await t.rejects(salvageAndRead([third], third), { code: 'INVALID', message: /is inside the data directory/ });
-  await withEngine(placement, () => t.rejects(salvageAndRead(all, parent), { code: 'IN_USE' }).then(() => undefined));
+    await assertRejects(t, salvageAndRead(directories, parent), { code, message });
+  await assertRejects(t, salvageAndRead([third], third), { code: 'INVALID', message: /is inside the data directory/ });
+  await withEngine(placement, () =>
+    assertRejects(t, salvageAndRead(all, parent), { code: 'IN_USE' }).then(() => undefined),
+  );
 });
 
 t.test('a write that reached only an isolated leader is not salvaged', async (t) => {
@@ -191,7 +194,12 @@ t.test('a write that reached only an isolated leader is not salvaged', async (t)
   await cluster.clock.advance(100);
   const parent = t.testdir();
   const { all, stores, placement } = await cluster.crash(parent);
-  t.same((await salvageAndRead(all, parent)).entries, { orders: { key: 'committed' } });
+  t.strictSame((await salvageAndRead(all, parent)).entries, { orders: { key: 'committed' } });
   const alone = await salvageAndRead([placement, stores[(leader?.storeId ?? 0) - 1] ?? ''], parent);
-  t.match(alone, { statuses: ['behind'], entries: { orders: { key: 'uncommitted' } } }, 'unless it may have committed');
+  assertMatch(
+    t,
+    alone,
+    { statuses: ['behind'], entries: { orders: { key: 'uncommitted' } } },
+    'unless it may have committed',
+  );
 });

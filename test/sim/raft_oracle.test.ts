@@ -1,4 +1,5 @@
 import t from 'tap';
+import { assertThrows } from '../support/assertions.js';
 import type { RaftHost } from './raft_oracle.js';
 import { RaftOracle } from './raft_oracle.js';
 
@@ -26,5 +27,5 @@ t.test('a leader must have all entries committed before its term, in any order o
   const oracle = new RaftOracle();
   oracle.observe(host(1, 'follower', 4, 2, [1, 2]));
   oracle.observe(host(2, 'leader', 2, 2, [1, 2]));
-  t.throws(() => oracle.observe(host(3, 'leader', 3, 1, [1, 3])), { message: /^leader completeness: host-3/ });
+  assertThrows(t, () => oracle.observe(host(3, 'leader', 3, 1, [1, 3])), { message: /^leader completeness: host-3/ });
 });

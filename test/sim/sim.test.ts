@@ -45,6 +45,6 @@ t.test('the same seed gives the same trace, another seed another one', async (t)
   const again = await simulate(7, { steps: 40 });
   const other = await simulate(8, { steps: 40 });
   t.equal(again.hash, first.hash);
-  t.same(again.counts, first.counts);
+  t.strictSame(again.counts, first.counts);
   t.not(other.hash, first.hash);
 });

@@ -2,6 +2,7 @@ import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import { encodeScanOp, OpKind } from '../../src/wire/kv_codec.js';
+import { assertMatch } from '../support/assertions.js';
 import { set, swap } from './support/machine_driver.js';
 import { StoreWorld } from './support/store_world.js';
 import { anyKeys } from './support/watching_client.js';
@@ -32,7 +33,7 @@ const ways: Record<string, (world: StoreWorld, storeId: number) => Promise<unkno
   'a scan': (world, storeId) => world.op(storeId, OpKind.scan, encodeScanOp(anyKeys), stale),
   'a compareAndSwap that is applied': async (world) => {
     const swapped = await world.write(await world.leaderOf(1), [swap('a', '1', '3'), set('b', '1')]);
-    t.same(swapped, { applied: true, current: null });
+    t.strictSame(swapped, { applied: true, current: null });
     await world.clock.advance(1_000);
   },
 };
@@ -43,11 +44,11 @@ for (const [name, access] of Object.entries(ways)) {
     await corruptRowsOn(world, 3);
     const besides = world.submit(3, OpKind.get, Buffer.from('n'), { ...stale, shardId: 2 });
     await access(world, 3);
-    t.same(world.quarantinedOn(3), [13]);
-    t.same(world.store(3).fatals, [], 'the store keeps running');
-    t.same(await world.clock.resolve(besides), { value: '2' }, 'the other reads of the same fetch succeed');
-    t.match(await world.get(3, 'a', stale), { error: 'shardNotFound' });
-    t.match(await world.get(await world.leaderOf(1), 'a'), { value: /1|3/ }, 'the others serve it');
+    t.strictSame(world.quarantinedOn(3), [13]);
+    t.strictSame(world.store(3).fatals, [], 'the store keeps running');
+    t.strictSame(await world.clock.resolve(besides), { value: '2' }, 'the other reads of the same fetch succeed');
+    assertMatch(t, await world.get(3, 'a', stale), { error: 'shardNotFound' });
+    assertMatch(t, await world.get(await world.leaderOf(1), 'a'), { value: /1|3/ }, 'the others serve it');
     await world.close();
   });
 }
@@ -59,11 +60,11 @@ t.test('replicas that lost rows while the store was down stay quarantined across
   const keys = must(world.store(3).store.replicas.machine(1), 'a replica').shardKeys;
   await world.stopStore(3);
   await world.startStore(3, { start: keys.engineKey(Buffer.from('a')), end: keys.engineKey(Buffer.from('b')) });
-  t.same(world.quarantinedOn(3), [13]);
+  t.strictSame(world.quarantinedOn(3), [13]);
   await world.stopStore(3);
   await world.startStore(3);
-  t.same(world.quarantinedOn(3), [13], 'at the next start, too');
-  t.same(await world.get(3, 'n', { ...stale, shardId: 2 }), { value: '2' }, 'the other shard is served');
+  t.strictSame(world.quarantinedOn(3), [13], 'at the next start, too');
+  t.strictSame(await world.get(3, 'n', { ...stale, shardId: 2 }), { value: '2' }, 'the other shard is served');
   await world.close();
 });
 
@@ -73,10 +74,10 @@ t.test('a leader with corrupt rows steps down', async (t) => {
   await world.clock.advance(1_000);
   const { engine, store } = world.store(leader);
   engine.corrupt(must(store.replicas.machine(1), 'a replica').shardKeys.engineKey(Buffer.from('absent')));
-  t.match(await world.get(leader, 'absent'), { error: 'shardNotFound' });
-  t.same(world.quarantinedOn(leader), [10 + leader]);
+  assertMatch(t, await world.get(leader, 'absent'), { error: 'shardNotFound' });
+  t.strictSame(world.quarantinedOn(leader), [10 + leader]);
   t.not(await world.leaderOf(1), leader);
-  t.same(await world.get(await world.leaderOf(1), 'a'), { value: '1' });
+  t.strictSame(await world.get(await world.leaderOf(1), 'a'), { value: '1' });
   await world.close();
 });
 
@@ -91,8 +92,8 @@ t.test('corruption found while choosing a split key quarantines the replica with
   const value = { shardId: 1, epoch: machine.shard.epoch, splitKey: Buffer.alloc(0), into };
   const commandId = world.placement.command(leader, { $case: 'splitShard', value });
   await world.clock.advance(1_000);
-  t.same(fatals, []);
+  t.strictSame(fatals, []);
   t.equal(world.placement.failures.get(commandId), 'failedPrecondition');
-  t.same(world.quarantinedOn(leader), [10 + leader]);
+  t.strictSame(world.quarantinedOn(leader), [10 + leader]);
   await world.close();
 });

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import { assertMatch } from '../support/assertions.js';
 import { del, set } from './support/machine_driver.js';
 import { StoreWorld } from './support/store_world.js';
 
@@ -33,7 +34,7 @@ t.test('one full disk out of three moves the leadership and does not block write
   await leave(world, leader, diskReserveBytes * 0.8);
   const successor = await world.leaderOf(1);
   t.not(successor, leader);
-  t.match(await world.write(successor, [set('b', '1')]), { applied: true });
+  assertMatch(t, await world.write(successor, [set('b', '1')]), { applied: true });
   await world.clock.advance(10_000);
   t.equal(await world.leaderOf(1), successor, 'and stays');
   await world.close();
@@ -45,12 +46,16 @@ t.test(
     const world = await oneShard();
     await leave(world, all, diskReserveBytes * 0.8);
     const leader = await world.leaderOf(1);
-    t.match(lastReport(world, leader), { diskFull: true }, 'placement is notified');
-    t.same(await world.write(leader, [set('b', '1')]), { error: 'diskFull' });
-    t.same(await world.write(leader, [del('a'), set('b', '1')]), { error: 'diskFull' }, 'no partial write is applied');
-    t.same(await world.get(leader, 'a'), { value: '1' });
-    t.match(await world.write(leader, [del('a')]), { applied: true });
-    t.same(await world.get(leader, 'a'), { value: null });
+    assertMatch(t, lastReport(world, leader), { diskFull: true }, 'placement is notified');
+    t.strictSame(await world.write(leader, [set('b', '1')]), { error: 'diskFull' });
+    t.strictSame(
+      await world.write(leader, [del('a'), set('b', '1')]),
+      { error: 'diskFull' },
+      'no partial write is applied',
+    );
+    t.strictSame(await world.get(leader, 'a'), { value: '1' });
+    assertMatch(t, await world.write(leader, [del('a')]), { applied: true });
+    t.strictSame(await world.get(leader, 'a'), { value: null });
     const { store } = world.store(leader);
     const gone = leader === 3 ? 2 : 3;
     await world.changeReplicas([{ role: ReplicaRole.UNSPECIFIED, replicaId: 10 + gone, storeId: gone }]);
@@ -63,12 +68,16 @@ t.test('writes are accepted again once space is free', async (t) => {
   const world = await oneShard();
   await leave(world, all, diskReserveBytes - 1);
   const leader = await world.leaderOf(1);
-  t.same(await world.write(leader, [set('b', '1')]), { error: 'diskFull' });
+  t.strictSame(await world.write(leader, [set('b', '1')]), { error: 'diskFull' });
   await leave(world, all, diskReserveBytes + 1);
-  t.same(await world.write(leader, [set('b', '1')]), { error: 'diskFull' }, 'one freed byte does not change the state');
+  t.strictSame(
+    await world.write(leader, [set('b', '1')]),
+    { error: 'diskFull' },
+    'one freed byte does not change the state',
+  );
   await leave(world, all, plenty);
-  t.match(await world.write(leader, [set('b', '1')]), { applied: true });
-  t.match(lastReport(world, leader), { diskFull: false });
+  assertMatch(t, await world.write(leader, [set('b', '1')]), { applied: true });
+  assertMatch(t, lastReport(world, leader), { diskFull: false });
   await world.close();
 });
 
@@ -80,16 +89,16 @@ t.test(
     const follower = leader === 3 ? 2 : 3;
     const indexOf = (storeId: number): number => world.store(storeId).store.multi.group(1)?.status().lastIndex ?? 0;
     await leave(world, follower, diskReserveBytes * 0.8);
-    t.match(await world.write(leader, [set('b', '1')]), { applied: true });
+    assertMatch(t, await world.write(leader, [set('b', '1')]), { applied: true });
     await world.clock.advance(500);
     t.equal(indexOf(follower), indexOf(leader), 'it accepts the entries of the leader');
     await leave(world, follower, diskReserveBytes * 0.3);
     const before = indexOf(follower);
-    for (let i = 0; i < 5; i++) t.match(await world.write(leader, [set('c', String(i))]), { applied: true });
+    for (let i = 0; i < 5; i++) assertMatch(t, await world.write(leader, [set('c', String(i))]), { applied: true });
     await world.clock.advance(5_000);
     t.equal(indexOf(follower), before, 'it takes no more');
     t.equal(await world.leaderOf(1), leader, 'and does not disturb');
-    t.same(world.store(follower).fatals, []);
+    t.strictSame(world.store(follower).fatals, []);
     await leave(world, follower, plenty);
     await world.clock.until(() => indexOf(follower) === indexOf(leader), 'it catches up by itself');
     await world.close();
@@ -128,12 +137,12 @@ t.test('a snapshot is aborted if its rows and staged file together would use the
   t.ok(begun > 0, 'the disk is not full, so it begins');
   await world.clock.advance(5_000);
   t.equal(staged, begun, 'but not again and again');
-  t.match(lastReport(world, 4), { diskFull: true }, 'placement looks for another store');
+  assertMatch(t, lastReport(world, 4), { diskFull: true }, 'placement looks for another store');
   t.equal(phase(), 'uninitialized');
   t.ok(disk.totalBytes - disk.usedBytes() > diskReserveBytes, 'and leaves nothing behind');
   await leave(world, 4, plenty);
   await world.clock.until(() => phase() === 'normal', 'it gets its snapshot');
-  t.same(world.store(4).fatals, []);
+  t.strictSame(world.store(4).fatals, []);
   await world.close();
 });
 
@@ -142,12 +151,12 @@ t.test('deletes and reads work when most disks have under half of their reserve,
   await world.write(await world.leaderOf(1), [set('b', '1')]);
   await leave(world, all, diskReserveBytes * 0.3);
   const leader = await world.leaderOf(1);
-  t.match(await world.write(leader, [del('a')]), { applied: true });
+  assertMatch(t, await world.write(leader, [del('a')]), { applied: true });
   await world.crashStore(leader);
   await world.clock.advance(5_000);
   const successor = await world.leaderOf(1);
-  t.same(await world.get(successor, 'a'), { value: null });
-  t.match(await world.write(successor, [del('b')]), { applied: true });
+  t.strictSame(await world.get(successor, 'a'), { value: null });
+  assertMatch(t, await world.write(successor, [del('b')]), { applied: true });
   await world.close();
 });
 
@@ -156,10 +165,10 @@ t.test('a leader with free space rejects writes that only full disks could commi
   const leader = await world.leaderOf(1);
   const followers = all.filter((id) => id !== leader);
   await leave(world, followers, diskReserveBytes * 0.3);
-  t.same(await world.write(leader, [set('b', '1')]), { error: 'diskFull' });
-  t.match(await world.write(leader, [del('a')]), { applied: true });
+  t.strictSame(await world.write(leader, [set('b', '1')]), { error: 'diskFull' });
+  assertMatch(t, await world.write(leader, [del('a')]), { applied: true });
   await leave(world, followers.slice(1), plenty);
-  t.match(await world.write(leader, [set('b', '1')]), { applied: true });
+  assertMatch(t, await world.write(leader, [set('b', '1')]), { applied: true });
   await world.close();
 });
 
@@ -171,6 +180,6 @@ t.test('a full follower that has fallen behind catches up when a delete needs it
   for (let i = 0; i < 5; i++) await world.write(leader, [set('c', String(i))]);
   await world.crashStore(other);
   await world.clock.advance(5_000);
-  t.match(await world.write(await world.leaderOf(1), [del('c')]), { applied: true });
+  assertMatch(t, await world.write(await world.leaderOf(1), [del('c')]), { applied: true });
   await world.close();
 });

@@ -55,13 +55,13 @@ t.test('expired entries and their TTL index rows are removed from every replica,
   await world.write(1, [setFor('a', 2_000), setFor('b', 9_000), set('c', 'v'), setFor('d', 2_000), setFor('e', 2_000)]);
   await world.write(1, [touch('d', 8_000), del('e'), touch('c', 2_500)]);
   await world.clock.advance(500);
-  t.same(indexRows(world), [5, 5, 5], 'a renewed entry keeps its TTL index row');
+  t.strictSame(indexRows(world), [5, 5, 5], 'a renewed entry keeps its TTL index row');
   await world.clock.advance(5_000);
-  t.same(rows(world), ['bd', 'bd', 'bd']);
-  t.same(indexRows(world), [2, 2, 2]);
+  t.strictSame(rows(world), ['bd', 'bd', 'bd']);
+  t.strictSame(indexRows(world), [2, 2, 2]);
   await world.clock.advance(6_000);
-  t.same(rows(world), ['', '', '']);
-  t.same(indexRows(world), [0, 0, 0]);
+  t.strictSame(rows(world), ['', '', '']);
+  t.strictSame(indexRows(world), [0, 0, 0]);
   await world.close();
 });
 
@@ -83,11 +83,11 @@ t.test('an entry that is set repeatedly has few TTL index rows and expires on ti
   }
   t.ok(Math.max(...indexRows(world)) <= 32, `hints: ${indexRows(world).join()}`);
   await pass(expireInMs - 15_000);
-  t.same(rows(world), ['a', 'a', 'a']);
-  t.same(indexRows(world), [1, 1, 1]);
+  t.strictSame(rows(world), ['a', 'a', 'a']);
+  t.strictSame(indexRows(world), [1, 1, 1]);
   await pass(5_000);
-  t.same(rows(world), ['', '', '']);
-  t.same(indexRows(world), [0, 0, 0]);
+  t.strictSame(rows(world), ['', '', '']);
+  t.strictSame(indexRows(world), [0, 0, 0]);
   await world.close();
 });
 
@@ -96,8 +96,8 @@ t.test('entries expire in time although the wall clock of the leader was set bac
   await world.write(1, [setFor('a', 2_000)]);
   world.store(1).runtime.stepWall(-3_600_000);
   await world.clock.advance(5_000);
-  t.same(rows(world), ['', '', '']);
-  t.same(indexRows(world), [0, 0, 0]);
+  t.strictSame(rows(world), ['', '', '']);
+  t.strictSame(indexRows(world), [0, 0, 0]);
   await world.close();
 });
 
@@ -109,13 +109,13 @@ t.test('TTL index rows move with a replica to another store and are removed from
     await world.clock.advance(3_000);
   };
   await change(ReplicaRole.LEARNER, 14, 4);
-  t.same(indexRows(world), [2, 2, 2, 2]);
+  t.strictSame(indexRows(world), [2, 2, 2, 2]);
   await change(ReplicaRole.VOTER, 14, 4);
   await change(ReplicaRole.UNSPECIFIED, 13, 3);
   await lead(world, 4);
   await world.clock.advance(13_000);
-  t.same(rows(world), ['b', 'b', '', 'b']);
-  t.same(indexRows(world), [0, 0, 0, 0]);
+  t.strictSame(rows(world), ['b', 'b', '', 'b']);
+  t.strictSame(indexRows(world), [0, 0, 0, 0]);
   await world.close();
 });
 
@@ -129,10 +129,10 @@ t.test('TTL index rows that only a follower has are processed while the shard is
   for (const key of ['a', 'b', 'x']) batch.put(ttlIndexKey(second, dataKey(1, Buffer.from(key))), Buffer.alloc(0));
   await world.clock.resolve(engine.write(batch));
   world.store(2).store.replicas.ttlIndex.scanFrom(second);
-  t.same(indexRows(world), [1, 4, 1]);
+  t.strictSame(indexRows(world), [1, 4, 1]);
   await world.clock.advance(2_000);
-  t.same(indexRows(world), [1, 1, 1]);
-  t.same(rows(world), ['ab', 'ab', 'ab']);
+  t.strictSame(indexRows(world), [1, 1, 1]);
+  t.strictSame(rows(world), ['ab', 'ab', 'ab']);
   await world.close();
 });
 
@@ -150,8 +150,8 @@ t.test('an entry that is written during its removal survives', async (t) => {
     return found;
   };
   await world.clock.advance(5_000);
-  t.same(rows(world), ['a', 'a', 'a']);
-  t.same(indexRows(world), [0, 0, 0]);
+  t.strictSame(rows(world), ['a', 'a', 'a']);
+  t.strictSame(indexRows(world), [0, 0, 0]);
   await world.close();
 });
 
@@ -164,12 +164,12 @@ t.test('an entry that is locked is not removed, and its TTL index row is kept', 
     world.write(1, mutations, { transaction: Buffer.from(TransactionStep.encode({ step }).finish()) });
   await take({ $case: 'prepare', value: { id, primaryKey: key, clock: 0 } }, [set('a', 'new')]);
   await world.clock.advance(4_000);
-  t.same(rows(world), ['a', 'a', 'a']);
-  t.same(indexRows(world), [1, 1, 1]);
+  t.strictSame(rows(world), ['a', 'a', 'a']);
+  t.strictSame(indexRows(world), [1, 1, 1]);
   await take({ $case: 'settle', value: { settlements: [{ id, key, revision: 0 }] } }, []);
   await world.clock.advance(2_000);
-  t.same(rows(world), ['', '', '']);
-  t.same(indexRows(world), [0, 0, 0]);
+  t.strictSame(rows(world), ['', '', '']);
+  t.strictSame(indexRows(world), [0, 0, 0]);
   await world.close();
 });
 
@@ -210,10 +210,10 @@ t.test('a store that lost its TTL index to corruption rebuilds it', async (t) =>
   const batch = engine.newBatch();
   batch.deleteRange(lost.start, lost.end);
   await world.clock.resolve(engine.write(batch));
-  t.same(indexRows(world), [1, 1, 0]);
+  t.strictSame(indexRows(world), [1, 1, 0]);
   await world.stopStore(3);
   await world.startStore(3, lost);
-  t.same(indexRows(world), [1, 1, 1]);
+  t.strictSame(indexRows(world), [1, 1, 1]);
   t.equal(world.store(3).store.replicas.quarantinedCount, 0);
   await world.close();
 });

@@ -1,6 +1,7 @@
 import t from 'tap';
 import type { Epoch } from '../../src/gen/skerry/v1/meta.js';
 import { staleReplicaMs } from '../../store/limits.js';
+import { assertMatch } from '../support/assertions.js';
 import { set } from './support/machine_driver.js';
 import { StoreWorld } from './support/store_world.js';
 
@@ -40,17 +41,22 @@ t.test('a replica that lost its peers recovers alone with all its data', async (
   await untilLeaderless(world);
   force(world);
   await world.clock.until(() => isAlone(world), 'it leads alone');
-  t.same(await world.get(1, 'a'), { value: '1' });
-  t.same(await world.write(1, [set('a', '2')]), applied);
-  t.same(await world.write(1, [set('a', '1')], { sessionId: 5, sequence: 1, retry: true }), applied);
-  t.same(await world.get(1, 'a'), { value: '2' }, 'a retry of before does nothing');
+  t.strictSame(await world.get(1, 'a'), { value: '1' });
+  t.strictSame(await world.write(1, [set('a', '2')]), applied);
+  t.strictSame(await world.write(1, [set('a', '1')], { sessionId: 5, sequence: 1, retry: true }), applied);
+  t.strictSame(await world.get(1, 'a'), { value: '2' }, 'a retry of before does nothing');
   force(world);
   await world.clock.advance(1_000);
-  t.same(await world.get(1, 'a'), { value: '2' }, 'a repeated command changes nothing');
+  t.strictSame(await world.get(1, 'a'), { value: '2' }, 'a repeated command changes nothing');
   const report = world.placement.reports.get(1);
-  t.match(report, { shard: { epoch, replicas: [{ replicaId: 11, storeId: 1 }] } }, 'placement receives the report');
+  assertMatch(
+    t,
+    report,
+    { shard: { epoch, replicas: [{ replicaId: 11, storeId: 1 }] } },
+    'placement receives the report',
+  );
   t.ok((report?.term ?? 0) > term);
-  t.same([...world.placement.failures.values()], []);
+  t.strictSame([...world.placement.failures.values()], []);
   await world.close();
 });
 
@@ -59,11 +65,11 @@ t.test('recovery commits the uncommitted suffix of the log', async (t) => {
   await world.crashStore(2);
   await world.crashStore(3);
   // The write reaches the log of the leader, which has no followers left.
-  t.same(await world.write(1, [set('a', '2')]), { error: 'undetermined' });
+  t.strictSame(await world.write(1, [set('a', '2')]), { error: 'undetermined' });
   await untilLeaderless(world);
   force(world);
   await world.clock.until(() => isAlone(world), 'it leads alone');
-  t.same(await world.get(1, 'a'), { value: '2' });
+  t.strictSame(await world.get(1, 'a'), { value: '2' });
   await world.close();
 });
 
@@ -74,7 +80,7 @@ t.test('a power failure during recovery leaves the replica either unchanged or r
     await world.crashStore(2);
     await world.crashStore(3);
     // Leave an entry to apply, so that the recovery lasts until the next poll.
-    t.same(await world.write(1, [set('a', '2')]), { error: 'undetermined' });
+    t.strictSame(await world.write(1, [set('a', '2')]), { error: 'undetermined' });
     await untilLeaderless(world);
     force(world);
     await world.clock.advance((seed - 1) * 20);
@@ -87,9 +93,9 @@ t.test('a power failure during recovery leaves the replica either unchanged or r
     });
     force(world);
     await world.clock.until(() => isAlone(world), 'it leads alone');
-    t.same(await world.get(1, 'a'), { value: '2' }, `seed ${seed}: nothing is lost`);
-    t.same(await world.write(1, [set('a', '3')]), applied);
-    t.same(world.store(1).fatals, []);
+    t.strictSame(await world.get(1, 'a'), { value: '2' }, `seed ${seed}: nothing is lost`);
+    t.strictSame(await world.write(1, [set('a', '3')]), applied);
+    t.strictSame(world.store(1).fatals, []);
     await world.close();
   }
   t.ok(alone > 0 && alone < 10, `${alone} of 10 had got there`);
@@ -107,7 +113,7 @@ t.test('a returning replica of the old group discovers its removal and destroys 
   await world.clock.advance(2 * staleReplicaMs);
   t.equal(world.store(2).store.replicas.machine(1), undefined);
   t.equal(isAlone(world), true);
-  t.same(await world.get(1, 'a'), { value: '2' });
+  t.strictSame(await world.get(1, 'a'), { value: '2' });
   await world.close();
 });
 
@@ -133,7 +139,9 @@ t.test('a survey lists the replicas of shards that lost a store, with their log 
   world.placement.command(1, { $case: 'surveyReplicas', value: { surveyId: 9, deadStoreIds: [2, 3] } });
   await world.clock.advance(1_000);
   const parts = world.placement.frames.flatMap((frame) => frame.surveys);
-  t.match(parts, [{ surveyId: 9, last: true, replicas: [{ replicaId: 11, unusable: false, shard: { shardId: 1 } }] }]);
+  assertMatch(t, parts, [
+    { surveyId: 9, last: true, replicas: [{ replicaId: 11, unusable: false, shard: { shardId: 1 } }] },
+  ]);
   const [found] = parts[0]?.replicas ?? [];
   t.equal(found?.lastIndex, (found?.commitIndex ?? 0) + 1, 'the last entry is not known to be committed');
   await world.close();

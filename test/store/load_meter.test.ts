@@ -2,6 +2,7 @@ import t from 'tap';
 import { delayAtQuantile } from '../../src/base/delay_buckets.js';
 import { noKvCounts } from '../../store/kv/kv_call.js';
 import { LoadMeter } from '../../store/load_meter.js';
+import { assertMatch } from '../support/assertions.js';
 
 t.test('a report covers the load since the previous one', async (t) => {
   const counters = { ...noKvCounts };
@@ -13,10 +14,10 @@ t.test('a report covers the load since the previous one', async (t) => {
   counters.writes += 20;
   for (let n = 0; n < 20; n++) meter.writes.add(3);
   const first = meter.report(3_000, lag);
-  t.match(first, { readsPerS: 20, writesPerS: 10, eventLoopLagP99Us: 7 });
+  assertMatch(t, first, { readsPerS: 20, writesPerS: 10, eventLoopLagP99Us: 7 });
   t.equal(delayAtQuantile(first?.writeBuckets ?? [], 0.99), 4);
   t.equal(meter.report(3_001, lag), first, 'a report shortly afterwards repeats the figures');
   const idle = meter.report(4_000, lag);
-  t.match(idle, { readsPerS: 0, writesPerS: 0 });
+  assertMatch(t, idle, { readsPerS: 0, writesPerS: 0 });
   t.equal(delayAtQuantile(idle?.writeBuckets ?? [], 0.99), null);
 });

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { assert, must } from '../../src/base/assert.js';
 import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import { assertMatch } from '../support/assertions.js';
 import { set } from './support/machine_driver.js';
 import { PlannerDriver } from './support/planner_driver.js';
 import { type OpResult, StoreWorld } from './support/store_world.js';
@@ -46,19 +47,19 @@ function rolesOf(world: StoreWorld, storeId: number): string[] {
 
 t.test('a replica with a corrupt log is not started and is reported to placement', async (t) => {
   const world = await withDamagedReplica();
-  t.same(world.quarantinedOn(3), [13]);
+  t.strictSame(world.quarantinedOn(3), [13]);
   const { store } = world.store(3);
   t.equal(store.multi.group(shardId), undefined, 'it has no peer');
   t.equal(store.replicas.machine(shardId), undefined, 'it serves nothing');
   await world.clock.advance(2_000);
   const report = world.placement.frames.filter((f) => f.storeId === 3 && f.store !== undefined).at(-1)?.store;
-  t.match(report, {
+  assertMatch(t, report, {
     quarantined: [{ shardId, replicaId: 13, epoch: { confVer: 1, version: 1 } }],
     quarantinedCount: 1,
   });
   const held = world.placement.frames.find((f) => f.storeId === 3 && f.held.length > 0 && f.store?.incarnation === 2);
-  t.match(held?.held, [{ shardId, replicaId: 13 }], 'it is still among the replicas on disk');
-  t.match(await world.get(3, 'a'), { error: 'shardNotFound' });
+  assertMatch(t, held?.held, [{ shardId, replicaId: 13 }], 'it is still among the replicas on disk');
+  assertMatch(t, await world.get(3, 'a'), { error: 'shardNotFound' });
   await world.close();
 });
 
@@ -69,8 +70,12 @@ t.test('a quarantined replica neither votes nor acknowledges, however often its 
       await world.crashStore(3);
       await world.startStore(3);
     }
-    t.same(world.quarantinedOn(3), [13], `after ${restart} restarts`);
-    t.same(await write(world, 'c', String(restart)), { applied: true, current: null }, 'the other shards continue');
+    t.strictSame(world.quarantinedOn(3), [13], `after ${restart} restarts`);
+    t.strictSame(
+      await write(world, 'c', String(restart)),
+      { applied: true, current: null },
+      'the other shards continue',
+    );
   }
   await world.crashStore(2);
   const leader = world.store(1).store.multi.group(shardId);
@@ -78,7 +83,7 @@ t.test('a quarantined replica neither votes nor acknowledges, however often its 
   await world.clock.advance(10_000);
   t.equal(leader?.isLeader(), false, 'the corrupt replica does not vote for it');
   await world.startStore(2);
-  t.same(await world.get(await world.leaderOf(shardId), 'c'), { value: '2' });
+  t.strictSame(await world.get(await world.leaderOf(shardId), 'c'), { value: '2' });
   await world.close();
 });
 
@@ -100,16 +105,17 @@ t.test('a leader that reads a corrupt log entry stops immediately, and another r
   const outcome = await world.clock.resolve(
     new Promise((resolve) => group.propose({ kind: 'write', bytes: Buffer.from('x') }, resolve)),
   );
-  t.match(
+  assertMatch(
+    t,
     outcome,
     { status: 'dropped', reason: 'stopped' },
     'a caller that still holds the peer learns that it has stopped',
   );
   t.not(await world.leaderOf(shardId), first);
-  t.same(await world.get(await world.leaderOf(shardId), 'a'), { value: 'the damaged one' });
+  t.strictSame(await world.get(await world.leaderOf(shardId), 'a'), { value: 'the damaged one' });
   await world.crashStore(first);
   await world.startStore(first);
-  t.same(world.quarantinedOn(first), [first + 10], 'the mark is on disk');
+  t.strictSame(world.quarantinedOn(first), [first + 10], 'the mark is on disk');
   await world.close();
 });
 
@@ -117,19 +123,19 @@ t.test('with three stores, a corrupt replica is rebuilt on its own store', async
   const world = await withDamagedReplica();
   const placement = new PlannerDriver(world, 3);
   await placement.until(() => placement.finished.length > 0, 'the repair ends');
-  t.match(placement.finished, [{ plan: { kind: 'renew-damaged-replica' }, state: 'success' }]);
+  assertMatch(t, placement.finished, [{ plan: { kind: 'renew-damaged-replica' }, state: 'success' }]);
   await world.clock.advance(2_000);
-  t.same(world.quarantinedOn(3), []);
-  t.same(rolesOf(world, 3), ['1 voter', '2 voter', '3 voter']);
+  t.strictSame(world.quarantinedOn(3), []);
+  t.strictSame(rolesOf(world, 3), ['1 voter', '2 voter', '3 voter']);
   t.ok((world.store(3).store.replicas.machine(shardId)?.replicaId ?? 0) >= 10_000, 'it is another replica');
   await world.crashStore(await world.leaderOf(shardId));
   const leader = await world.leaderOf(shardId);
-  t.same(await world.get(leader, 'a'), { value: 'the damaged one' }, 'the shard tolerates a store failure again');
-  t.same(await write(world, 'd', '1'), { applied: true, current: null });
+  t.strictSame(await world.get(leader, 'a'), { value: 'the damaged one' }, 'the shard tolerates a store failure again');
+  t.strictSame(await write(world, 'd', '1'), { applied: true, current: null });
   await world.crashStore(3);
   await world.startStore(3);
-  t.same(world.quarantinedOn(3), [], 'the tombstone cleared the damaged mark');
-  t.same(await world.get(await world.leaderOf(shardId), 'd'), { value: '1' });
+  t.strictSame(world.quarantinedOn(3), [], 'the tombstone cleared the damaged mark');
+  t.strictSame(await world.get(await world.leaderOf(shardId), 'd'), { value: '1' });
   await world.close();
 });
 
@@ -137,10 +143,10 @@ t.test('with a fourth store, a corrupt replica is replaced there and dropped fro
   const world = await withDamagedReplica(4);
   const placement = new PlannerDriver(world, 3);
   await placement.until(() => placement.finished.length > 0, 'the repair ends');
-  t.match(placement.finished, [{ plan: { kind: 'replace-damaged-replica' }, state: 'success' }]);
+  assertMatch(t, placement.finished, [{ plan: { kind: 'replace-damaged-replica' }, state: 'success' }]);
   await world.clock.until(() => world.quarantinedOn(3).length === 0, 'store 3 queries placement and drops its replica');
-  t.same(rolesOf(world, 4), ['1 voter', '2 voter', '4 voter']);
-  t.same(await world.get(await world.leaderOf(shardId), 'a'), { value: 'the damaged one' });
+  t.strictSame(rolesOf(world, 4), ['1 voter', '2 voter', '4 voter']);
+  t.strictSame(await world.get(await world.leaderOf(shardId), 'a'), { value: 'the damaged one' });
   await world.close();
 });
 
@@ -154,7 +160,7 @@ t.test('placement can tell a store to drop a quarantined replica, but not at an 
   const refused = destroy(0);
   await world.clock.advance(1_000);
   t.equal(world.placement.failures.get(refused), 'epochNotMatch');
-  t.same(world.quarantinedOn(3), [13]);
+  t.strictSame(world.quarantinedOn(3), [13]);
   destroy(2);
   await world.clock.until(() => world.quarantinedOn(3).length === 0, 'it is dropped');
   await world.close();
@@ -208,6 +214,6 @@ t.test('a removed replica is destroyed only when no power failure can make its v
   // All stores lose their unsynced data, which may include the fact that the change is committed.
   for (const storeId of [1, 2, 3]) await world.crashStore(storeId);
   for (const storeId of [1, 2, 3]) await world.startStore(storeId);
-  t.match(await write(world, 'b', '2'), { applied: true }, 'the two that are left elect a leader');
+  assertMatch(t, await write(world, 'b', '2'), { applied: true }, 'the two that are left elect a leader');
   await world.close();
 });

@@ -92,7 +92,7 @@ t.test(
     );
 
     const found = await plan(world, driver, [1, 2]);
-    t.same(
+    t.strictSame(
       found.recoveries.map((r) => [r.record.shardId, r.record.storeId, r.votersLeft]),
       [
         [1, 3, 1],
@@ -100,7 +100,7 @@ t.test(
         [3, 5, 1],
       ],
     );
-    t.same(found.unrecoverable, []);
+    t.strictSame(found.unrecoverable, []);
     driver.state.apply({ kind: 'buryStores', storeIds: [1, 2] });
     driver.state.apply({ kind: 'recoverShards', shards: found.recoveries.map((r) => r.record) });
     const recovery = recoveryOf(world, driver);
@@ -116,10 +116,10 @@ t.test(
     for (const [at, key] of keys.entries()) {
       const shardId = at + 1;
       const leader = await world.leaderOf(shardId);
-      t.same(await world.get(leader, key, { shardId }), { value: 'before' }, `shard ${shardId} has its row`);
-      t.same(await world.write(leader, [set(key, 'after')], {}, { shardId }), applied, 'and takes writes');
+      t.strictSame(await world.get(leader, key, { shardId }), { value: 'before' }, `shard ${shardId} has its row`);
+      t.strictSame(await world.write(leader, [set(key, 'after')], {}, { shardId }), applied, 'and takes writes');
     }
-    t.same((await plan(world, driver, [1, 2])).recoveries, [], 'nothing is left to recover');
+    t.strictSame((await plan(world, driver, [1, 2])).recoveries, [], 'nothing is left to recover');
 
     // A removed store that returns finds that none of its replicas is still a member.
     await world.startStore(1);
@@ -127,9 +127,9 @@ t.test(
     await driver.until(() => [...replicas.machines()].length === 0, 'its replicas removed themselves', 600_000);
     for (const [at, key] of keys.entries()) {
       const shardId = at + 1;
-      t.same(await world.get(await world.leaderOf(shardId), key, { shardId }), { value: 'after' });
+      t.strictSame(await world.get(await world.leaderOf(shardId), key, { shardId }), { value: 'after' });
     }
-    t.same(
+    t.strictSame(
       [...world.stores.values()].flatMap((s) => s.fatals),
       [],
     );
@@ -143,7 +143,7 @@ t.test('losing one store leaves every quorum intact, so nothing is planned', asy
   await driver.until(() => driver.state.shards.size === places.length, 'all shards are reported');
   await world.crashStore(1);
   await driver.until(() => !driver.view.isConnected(1), 'it is silent');
-  t.same(await plan(world, driver, [1]), { recoveries: [], unrecoverable: [] });
+  t.strictSame(await plan(world, driver, [1]), { recoveries: [], unrecoverable: [] });
   await world.close();
 });
 
@@ -165,19 +165,19 @@ t.test('a shard whose split was not committed when the others were lost: both ha
     driver.state.apply({ kind: 'recoverShards', shards: recoveries.map((r) => r.record) });
     return recoveries.map((r) => r.record.shardId);
   };
-  t.same(await choose(), [1]);
+  t.strictSame(await choose(), [1]);
   driver.state.apply({ kind: 'buryStores', storeIds: [2, 3] });
   const recovery = recoveryOf(world, driver);
   await driver.until(() => {
     recovery.tick();
     return world.store(1).store.replicas.machine(2) !== undefined;
   }, 'the replica applies the end of its log');
-  t.same(await choose(), [1, 2]);
+  t.strictSame(await choose(), [1, 2]);
   await driver.until(() => {
     recovery.tick();
     return driver.state.recoveries.size === 0;
   }, 'both halves serve again');
   for (const [at, key] of ['a', 'm'].entries())
-    t.same(await world.get(1, key, { shardId: at + 1 }), { value: 'before' });
+    t.strictSame(await world.get(1, key, { shardId: at + 1 }), { value: 'before' });
   await world.close();
 });

@@ -3,6 +3,7 @@ import { silentLogger } from '../../src/base/logger.js';
 import { sizeCountMsMax, sizeRefreshShardsMax } from '../../store/limits.js';
 import type { Replicas } from '../../store/replicas/replicas.js';
 import { SizeRefresher } from '../../store/size_refresher.js';
+import { assertMatch } from '../support/assertions.js';
 
 /** A store that leads `count` shards, whose estimates each take `estimateMs`. */
 function leadShards(count: number, { complete = true, estimateMs = 0, isLeader = true } = {}) {
@@ -50,14 +51,14 @@ t.test('a growing shard among 10,000 is measured in every refresh', async (t) =>
 t.test('every shard is measured once per pass, even without writes', async (t) => {
   const { seen, refresher } = leadShards(3 * sizeRefreshShardsMax);
   for (let round = 0; round < 3; round++) await refresher.refresh();
-  t.same(seen.measured, [...Array(3 * sizeRefreshShardsMax).keys()]);
+  t.strictSame(seen.measured, [...Array(3 * sizeRefreshShardsMax).keys()]);
 });
 
 t.test('counting after a start makes one estimate at a time and stops at its time budget', async (t) => {
   const { seen, refresher } = leadShards(8, { complete: false, estimateMs: sizeCountMsMax / 5 });
   await Promise.all([refresher.refresh(), refresher.refresh()]);
-  t.match(seen, { estimates: 5, inFlightMax: 1 });
-  t.same(seen.measured, [], 'a small partial count is not reported');
+  assertMatch(t, seen, { estimates: 5, inFlightMax: 1 });
+  t.strictSame(seen.measured, [], 'a small partial count is not reported');
   await refresher.refresh();
   t.equal(seen.estimates, 10, 'the next refresh has a new budget');
 });
@@ -69,7 +70,7 @@ t.test('shards that were split are measured at once', async (t) => {
   for (const { shard } of split) shard.epoch = { version: 2 };
   seen.measured = [];
   await refresher.refresh();
-  t.same(
+  t.strictSame(
     seen.measured.slice(0, split.length),
     split.map(({ shardId }) => shardId),
   );
@@ -79,5 +80,5 @@ t.test('a busy shard is counted on its followers too, but only its leader report
   const { machines, seen, refresher } = leadShards(3, { isLeader: false });
   for (const machine of machines.slice(1)) machine.writeCount++;
   await refresher.refresh();
-  t.match(seen, { estimates: 2, measured: { length: 0 } });
+  assertMatch(t, seen, { estimates: 2, measured: { length: 0 } });
 });

@@ -13,5 +13,5 @@ t.test('a store without frontends does not load the frontends or the client', as
 
   t.ok(loaded.some((url) => url.endsWith('/store/store_server.js')));
   const unwanted = loaded.filter((url) => /\/src\/(redis|deno_kv|client)\/index\.js$/.test(url));
-  t.same(unwanted, []);
+  t.strictSame(unwanted, []);
 });

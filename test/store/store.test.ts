@@ -7,6 +7,7 @@ import type { ReplicaChange } from '../../src/gen/skerry/v1/placement.js';
 import { MsgType, newMessage } from '../../src/raft/message.js';
 import { encodeKeyList, encodeScanOp, encodeWriteCommand, OpKind, type ScanOp } from '../../src/wire/kv_codec.js';
 import { opOverheadBytes, sessionSequencesMax, shardBytesMax } from '../../store/limits.js';
+import { assertMatch } from '../support/assertions.js';
 import { del, set, swap } from './support/machine_driver.js';
 import { type OpResult, StoreWorld } from './support/store_world.js';
 import { anyKeys } from './support/watching_client.js';
@@ -25,36 +26,40 @@ const scan = (change: Partial<ScanOp> = {}): Buffer => encodeScanOp({ ...anyKeys
 t.test('a write on the leader is read back by every kind of read', async (t) => {
   const world = await StoreWorld.withShard();
   t.equal(await world.leaderOf(1), 1, 'the replica that placement chose leads first');
-  t.same(await world.write(1, [set('a', '1'), set('b', '2')]), applied);
-  t.same(await world.get(1, 'a'), { value: '1' });
-  t.same(await world.get(1, 'none'), { value: null });
-  t.same(await world.op(1, OpKind.exists, Buffer.from('b')), { exists: true });
-  t.match(await world.op(1, OpKind.batchGet, encodeKeyList([Buffer.from('b'), Buffer.from('x'), Buffer.from('a')])), {
-    rows: [
-      ['b', '2'],
-      ['a', '1'],
-    ],
-  });
-  t.match(await world.op(1, OpKind.scan, scan()), {
+  t.strictSame(await world.write(1, [set('a', '1'), set('b', '2')]), applied);
+  t.strictSame(await world.get(1, 'a'), { value: '1' });
+  t.strictSame(await world.get(1, 'none'), { value: null });
+  t.strictSame(await world.op(1, OpKind.exists, Buffer.from('b')), { exists: true });
+  assertMatch(
+    t,
+    await world.op(1, OpKind.batchGet, encodeKeyList([Buffer.from('b'), Buffer.from('x'), Buffer.from('a')])),
+    {
+      rows: [
+        ['b', '2'],
+        ['a', '1'],
+      ],
+    },
+  );
+  assertMatch(t, await world.op(1, OpKind.scan, scan()), {
     rows: [
       ['a', '1'],
       ['b', '2'],
     ],
     more: false,
   });
-  t.same(await world.write(1, [swap('a', '1', '3')]), applied);
-  t.same(await world.write(1, [swap('a', '1', '4')]), { applied: false, current: '3' });
-  t.same(await world.write(1, [del('a')]), applied);
-  t.same(await world.get(1, 'a'), { value: null });
+  t.strictSame(await world.write(1, [swap('a', '1', '3')]), applied);
+  t.strictSame(await world.write(1, [swap('a', '1', '4')]), { applied: false, current: '3' });
+  t.strictSame(await world.write(1, [del('a')]), applied);
+  t.strictSame(await world.get(1, 'a'), { value: null });
   await world.close();
 });
 
 t.test('a follower returns the leader, or forwards the operation if that is allowed', async (t) => {
   const world = await StoreWorld.withShard();
-  t.same(await world.write(2, [set('a', '1')]), { error: 'notLeader 1' });
-  t.same(await world.get(2, 'a'), { error: 'notLeader 1' });
-  t.same(await world.write(2, [set('a', '1')], {}, { allowForward: true }), applied);
-  t.same(await world.get(3, 'a', { allowForward: true }), { value: '1' });
+  t.strictSame(await world.write(2, [set('a', '1')]), { error: 'notLeader 1' });
+  t.strictSame(await world.get(2, 'a'), { error: 'notLeader 1' });
+  t.strictSame(await world.write(2, [set('a', '1')], {}, { allowForward: true }), applied);
+  t.strictSame(await world.get(3, 'a', { allowForward: true }), { value: '1' });
   t.equal(world.store(2).store.kv.counters.forwards, 1);
   await world.close();
 });
@@ -62,17 +67,17 @@ t.test('a follower returns the leader, or forwards the operation if that is allo
 t.test('a follower read sees every acknowledged write, and a stale read sees the local state', async (t) => {
   const world = await StoreWorld.withShard();
   await world.write(1, [set('a', '1')]);
-  t.same(await world.get(3, 'a', { consistency: Consistency.FOLLOWER }), { value: '1' });
+  t.strictSame(await world.get(3, 'a', { consistency: Consistency.FOLLOWER }), { value: '1' });
   world.network.partition(1, 3);
   world.network.partition(2, 3);
   await world.write(1, [set('a', '2')]);
-  t.same(await world.get(3, 'a', { consistency: Consistency.STALE }), { value: '1' });
-  t.match(await world.get(3, 'a', { consistency: Consistency.FOLLOWER, timeoutMs: 1_000 }), {
+  t.strictSame(await world.get(3, 'a', { consistency: Consistency.STALE }), { value: '1' });
+  assertMatch(t, await world.get(3, 'a', { consistency: Consistency.FOLLOWER, timeoutMs: 1_000 }), {
     error: /notLeader|deadlineExceeded/,
   });
   world.network.healAll();
   await world.clock.advance(5_000);
-  t.same(await world.get(3, 'a', { consistency: Consistency.FOLLOWER }), { value: '2' });
+  t.strictSame(await world.get(3, 'a', { consistency: Consistency.FOLLOWER }), { value: '2' });
   await world.close();
 });
 
@@ -95,7 +100,7 @@ t.test('every bad request gets its own typed error', async (t) => {
     ['administrative bytes', () => world.op(1, OpKind.write, Buffer.from([0x0a, 0x00])), 'invalidArgument BATCH_EMPTY'],
   ];
   for (const [what, run, expected] of table) {
-    t.same(await (typeof run === 'function' ? run() : run), { error: expected }, what);
+    t.strictSame(await (typeof run === 'function' ? run() : run), { error: expected }, what);
   }
   await world.close();
 });
@@ -109,10 +114,10 @@ t.test('an oversized write is rejected and does not block replication', async (t
     Buffer.from([(15 << 3) | 2, ...[0, 7, 14].map((at) => ((rest >> at) & 0x7f) | 0x80), rest >> 21]),
     Buffer.alloc(rest),
   ]);
-  t.same(await world.op(1, OpKind.write, Buffer.concat([write, unknown])), {
+  t.strictSame(await world.op(1, OpKind.write, Buffer.concat([write, unknown])), {
     error: 'invalidArgument BATCH_TOO_LARGE',
   });
-  t.same(await world.write(1, [set('a', '2')]), applied);
+  t.strictSame(await world.write(1, [set('a', '2')]), applied);
   await world.close();
 });
 
@@ -120,20 +125,20 @@ t.test('a write may change a counter or expiry only once, and its partOf list is
   const world = await StoreWorld.withShard();
   const touch = { kind: 'touch', key: Buffer.from('a'), expireInMs: 9_000 } as const;
   const twice = { error: 'invalidArgument KEY_TWICE' };
-  t.same(await world.write(1, [touch, set('b', '1'), touch]), twice);
-  t.same(await world.write(1, [touch, set('a', '1')]), twice);
-  t.same(await world.write(1, [set('a', '1'), set('b', '1'), touch]), twice);
-  t.same(await world.write(1, [set('a', '1'), set('a', '2'), { ...touch, key: Buffer.from('b') }]), applied);
+  t.strictSame(await world.write(1, [touch, set('b', '1'), touch]), twice);
+  t.strictSame(await world.write(1, [touch, set('a', '1')]), twice);
+  t.strictSame(await world.write(1, [set('a', '1'), set('b', '1'), touch]), twice);
+  t.strictSame(await world.write(1, [set('a', '1'), set('a', '2'), { ...touch, key: Buffer.from('b') }]), applied);
   const partOf = Array.from({ length: sessionSequencesMax + 1 }, (_, at) => at + 1);
   const part = encodeWriteCommand({ ...noSession, partOf, mutations: [set('a', '3')] });
-  t.same(await world.op(1, OpKind.write, part), { error: 'invalidArgument BATCH_TOO_LARGE' });
+  t.strictSame(await world.op(1, OpKind.write, part), { error: 'invalidArgument BATCH_TOO_LARGE' });
   await world.close();
 });
 
 t.test('an empty key is refused in a keyspace that could hold it', async (t) => {
   const world = await StoreWorld.withShard();
-  t.same(await world.get(1, ''), { error: 'invalidArgument KEY_EMPTY' });
-  t.same(await world.write(1, [set('', '1')]), { error: 'invalidArgument KEY_EMPTY' });
+  t.strictSame(await world.get(1, ''), { error: 'invalidArgument KEY_EMPTY' });
+  t.strictSame(await world.write(1, [set('', '1')]), { error: 'invalidArgument KEY_EMPTY' });
   await world.close();
 });
 
@@ -151,24 +156,28 @@ t.test('scans are paged, clipped to the shard, in both directions, by prefix, an
   const page = (change: Parameters<typeof scan>[0]): Promise<OpResult> => world.op(1, OpKind.scan, scan(change));
   const keys = (result: OpResult): string[] =>
     'rows' in result ? result.rows.map(([key]) => key) : [JSON.stringify(result)];
-  t.same(keys(await page({})), ['a', 'b1', 'b2', 'b3', 'c']);
-  t.same(keys(await page({ startKey: Buffer.from('b'), endKey: Buffer.from('c') })), ['b1', 'b2', 'b3']);
-  t.same(keys(await page({ prefix: Buffer.from('b') })), ['b1', 'b2', 'b3']);
-  t.same(keys(await page({ reverse: true, endKey: Buffer.from('b3') })), ['b2', 'b1', 'a']);
-  t.match(await page({ keysOnly: true, limit: 1 }), { rows: [['a', '']], more: true, nextKey: Buffer.from('a\0') });
+  t.strictSame(keys(await page({})), ['a', 'b1', 'b2', 'b3', 'c']);
+  t.strictSame(keys(await page({ startKey: Buffer.from('b'), endKey: Buffer.from('c') })), ['b1', 'b2', 'b3']);
+  t.strictSame(keys(await page({ prefix: Buffer.from('b') })), ['b1', 'b2', 'b3']);
+  t.strictSame(keys(await page({ reverse: true, endKey: Buffer.from('b3') })), ['b2', 'b1', 'a']);
+  assertMatch(t, await page({ keysOnly: true, limit: 1 }), {
+    rows: [['a', '']],
+    more: true,
+    nextKey: Buffer.from('a\0'),
+  });
   const first = await page({ limit: 2 });
-  t.match(first, { more: true });
+  assertMatch(t, first, { more: true });
   const next = 'rows' in first ? first.nextKey : Buffer.alloc(0);
-  t.same(keys(await page({ startKey: next })), ['b2', 'b3', 'c']);
+  t.strictSame(keys(await page({ startKey: next })), ['b2', 'b3', 'c']);
   const back = await page({ limit: 2, reverse: true });
-  t.same(keys(back), ['c', 'b3']);
-  t.same(keys(await page({ reverse: true, endKey: 'rows' in back ? back.nextKey : Buffer.alloc(0) })), [
+  t.strictSame(keys(back), ['c', 'b3']);
+  t.strictSame(keys(await page({ reverse: true, endKey: 'rows' in back ? back.nextKey : Buffer.alloc(0) })), [
     'b2',
     'b1',
     'a',
   ]);
-  t.match(await page({ limit: 5 }), { more: false }, 'a full page at the end of the shard has nothing after it');
-  t.same(keys(await page({ startKey: Buffer.from('p') })), []);
+  assertMatch(t, await page({ limit: 5 }), { more: false }, 'a full page at the end of the shard has nothing after it');
+  t.strictSame(keys(await page({ startKey: Buffer.from('p') })), []);
   await world.close();
 });
 
@@ -178,13 +187,13 @@ t.test('a hash keyspace finds keys by token and filters a prefix', async (t) => 
   const { kv } = world.store(1).store;
   const keys = Array.from({ length: 40 }, (_, at) => `key-${at}`).concat('other');
   for (const key of keys)
-    t.same(await world.write(1, [set(key, key)], {}, { shardId: kv.findShard(1, Buffer.from(key)) }), applied);
+    t.strictSame(await world.write(1, [set(key, key)], {}, { shardId: kv.findShard(1, Buffer.from(key)) }), applied);
   const found: string[] = [];
   for (const shardId of [1, 2, 3, 4]) {
     const result = await world.op(1, OpKind.scan, scan({ prefix: Buffer.from('key-') }), { shardId });
     if ('rows' in result) found.push(...result.rows.map(([key]) => key));
   }
-  t.same(found.sort(), keys.filter((key) => key !== 'other').sort());
+  t.strictSame(found.sort(), keys.filter((key) => key !== 'other').sort());
   t.equal(kv.findShard(9, Buffer.from('a')), 0, 'no shard of an unknown keyspace');
   await world.close();
 });
@@ -192,18 +201,18 @@ t.test('a hash keyspace finds keys by token and filters a prefix', async (t) => 
 t.test('a retried write takes effect once, also across a split and a change of leader', async (t) => {
   const world = await StoreWorld.withShard();
   const once = { sessionId: 5, sequence: 1 };
-  t.same(await world.write(1, [set('x', '1')], once), applied);
+  t.strictSame(await world.write(1, [set('x', '1')], once), applied);
   await world.write(1, [set('x', '2')]);
-  t.same(await world.write(1, [set('x', '1')], { ...once, retry: true }), applied);
-  t.same(await world.get(1, 'x'), { value: '2' });
+  t.strictSame(await world.write(1, [set('x', '1')], { ...once, retry: true }), applied);
+  t.strictSame(await world.get(1, 'x'), { value: '2' });
   await split(world, 'm');
   const leader = await world.leaderOf(2);
-  t.same(await world.write(leader, [set('x', '1')], { ...once, retry: true }, { shardId: 2 }), applied);
-  t.same(await world.get(leader, 'x', { shardId: 2 }), { value: '2' });
+  t.strictSame(await world.write(leader, [set('x', '1')], { ...once, retry: true }, { shardId: 2 }), applied);
+  t.strictSame(await world.get(leader, 'x', { shardId: 2 }), { value: '2' });
   await world.crashStore(leader);
   const later = await world.leaderOf(2);
-  t.same(await world.write(later, [set('x', '1')], { ...once, retry: true }, { shardId: 2 }), applied);
-  t.same(await world.get(later, 'x', { shardId: 2 }), { value: '2' });
+  t.strictSame(await world.write(later, [set('x', '1')], { ...once, retry: true }, { shardId: 2 }), applied);
+  t.strictSame(await world.get(later, 'x', { shardId: 2 }), { value: '2' });
   await world.close();
 });
 
@@ -223,11 +232,11 @@ t.test('the new shard of a split is led by the same store, and old routes get er
   await world.write(1, [set('a', '1'), set('x', '2')]);
   await split(world, 'm');
   t.equal(await world.leaderOf(2), 1);
-  t.same(await world.get(1, 'x', { shardId: 2 }), { value: '2' });
-  t.same(await world.get(1, 'x'), { error: 'keyNotInShard' });
-  t.same(await world.get(1, 'x', { confVer: 1, version: 1 }), { error: 'epochNotMatch 1,2' });
-  t.match(world.placement.reports.get(2)?.shard, { startKey: Buffer.from('m'), epoch: { version: 2 } });
-  t.match(world.placement.reports.get(1)?.shard, { endKey: Buffer.from('m'), epoch: { version: 2 } });
+  t.strictSame(await world.get(1, 'x', { shardId: 2 }), { value: '2' });
+  t.strictSame(await world.get(1, 'x'), { error: 'keyNotInShard' });
+  t.strictSame(await world.get(1, 'x', { confVer: 1, version: 1 }), { error: 'epochNotMatch 1,2' });
+  assertMatch(t, world.placement.reports.get(2)?.shard, { startKey: Buffer.from('m'), epoch: { version: 2 } });
+  assertMatch(t, world.placement.reports.get(1)?.shard, { endKey: Buffer.from('m'), epoch: { version: 2 } });
   await world.close();
 });
 
@@ -270,14 +279,14 @@ t.test('a replica is added by snapshot and replaces another, which is destroyed'
     true,
   );
   await changeReplicas(world, []);
-  t.same([...world.placement.failures], []);
-  t.match(world.placement.reports.get(1)?.shard?.epoch, { confVer: 4 });
+  t.strictSame([...world.placement.failures], []);
+  assertMatch(t, world.placement.reports.get(1)?.shard?.epoch, { confVer: 4 });
   await world.clock.until(() => world.store(3).store.replicas.machine(1) === undefined, 'the old replica is destroyed');
-  t.same(await world.get(4, 'k7', { consistency: Consistency.FOLLOWER }), { value: 'v7' });
+  t.strictSame(await world.get(4, 'k7', { consistency: Consistency.FOLLOWER }), { value: 'v7' });
   const leader = await world.leaderOf(1);
-  t.same(await world.write(leader, [set('k0', 'again')], { sessionId: 5, sequence: 1, retry: true }), applied);
-  t.same(await world.get(leader, 'k0'), { value: 'v0' });
-  t.same(await world.get(3, 'k7', { consistency: Consistency.STALE }), { error: 'shardNotFound' });
+  t.strictSame(await world.write(leader, [set('k0', 'again')], { sessionId: 5, sequence: 1, retry: true }), applied);
+  t.strictSame(await world.get(leader, 'k0'), { value: 'v0' });
+  t.strictSame(await world.get(3, 'k7', { consistency: Consistency.STALE }), { error: 'shardNotFound' });
   await world.close();
 });
 
@@ -289,24 +298,24 @@ t.test('a replica can return to a store, and delayed messages to the old replica
   await world.clock.until(() => replicas.machine(1) === undefined, 'the replica is destroyed');
   const learner = (replicaId: number): ReplicaChange => ({ role: ReplicaRole.LEARNER, replicaId, storeId: 3 });
   await changeReplicas(world, [learner(5)]);
-  t.match(world.placement.reports.get(1)?.shard?.replicas, { length: 2 }, 'no later replica has a lower id');
+  assertMatch(t, world.placement.reports.get(1)?.shard?.replicas, { length: 2 }, 'no later replica has a lower id');
   await changeReplicas(world, [learner(14)]);
-  t.match(replicas.machine(1), { phase: 'normal', replicaId: 14 });
+  assertMatch(t, replicas.machine(1), { phase: 'normal', replicaId: 14 });
   for (const type of [MsgType.MsgApp, MsgType.MsgHeartbeat, MsgType.MsgSnap]) {
     replicas.unknownGroup(1, 1, newMessage(type, 11, 13));
   }
   await world.clock.advance(3_000);
-  t.match(replicas.machine(1), { phase: 'normal', replicaId: 14 });
-  t.same(await world.get(3, 'a', { consistency: Consistency.FOLLOWER }), { value: '1' });
+  assertMatch(t, replicas.machine(1), { phase: 'normal', replicaId: 14 });
+  t.strictSame(await world.get(3, 'a', { consistency: Consistency.FOLLOWER }), { value: '1' });
   await world.close();
 });
 
 t.test('a simultaneous crash of all stores loses no acknowledged write', async (t) => {
   const world = await StoreWorld.withShard();
   for (let at = 0; at < 30; at++)
-    t.same(await world.write(1, [set(`k${at}`, `v${at}`)], { sessionId: 5, sequence: at + 1 }), applied);
+    t.strictSame(await world.write(1, [set(`k${at}`, `v${at}`)], { sessionId: 5, sequence: at + 1 }), applied);
   await split(world, 'k5');
-  t.same(await world.write(await world.leaderOf(2), [set('k9', 'new')], {}, { shardId: 2 }), applied);
+  t.strictSame(await world.write(await world.leaderOf(2), [set('k9', 'new')], {}, { shardId: 2 }), applied);
   for (const storeId of [1, 2, 3]) await world.crashStore(storeId);
   for (const storeId of [1, 2, 3]) await world.startStore(storeId);
   const [left, right] = [await world.leaderOf(1), await world.leaderOf(2)];
@@ -314,10 +323,10 @@ t.test('a simultaneous crash of all stores loses no acknowledged write', async (
     const key = `k${at}`;
     const onRight = key >= 'k5';
     const expected = at === 9 ? 'new' : `v${at}`;
-    t.same(await world.get(onRight ? right : left, key, { shardId: onRight ? 2 : 1 }), { value: expected });
+    t.strictSame(await world.get(onRight ? right : left, key, { shardId: onRight ? 2 : 1 }), { value: expected });
   }
-  t.same(await world.write(left, [set('k0', 'x')], { sessionId: 5, sequence: 1, retry: true }), applied);
-  t.same(await world.get(left, 'k0'), { value: 'v0' });
+  t.strictSame(await world.write(left, [set('k0', 'x')], { sessionId: 5, sequence: 1, retry: true }), applied);
+  t.strictSame(await world.get(left, 'k0'), { value: 'v0' });
   await world.close();
 });
 
@@ -326,7 +335,7 @@ t.test('a store keeps all data across a graceful restart', async (t) => {
   await world.write(1, [set('a', '1')]);
   for (const storeId of [1, 2, 3]) await world.stopStore(storeId);
   for (const storeId of [1, 2, 3]) await world.startStore(storeId);
-  t.same(await world.get(await world.leaderOf(1), 'a'), { value: '1' });
+  t.strictSame(await world.get(await world.leaderOf(1), 'a'), { value: '1' });
   await world.close();
 });
 
@@ -339,8 +348,8 @@ t.test('without a quorum, a write times out as undetermined and a read as deadli
     world.write(1, [set('a', '2')], {}, { timeoutMs: 300 }),
     world.get(1, 'a', { timeoutMs: 300 }),
   ]);
-  t.same(write, { error: 'undetermined' });
-  t.same(read, { error: 'deadlineExceeded' });
+  t.strictSame(write, { error: 'undetermined' });
+  t.strictSame(read, { error: 'deadlineExceeded' });
   await world.close();
 });
 
@@ -357,16 +366,17 @@ t.test('a session first reports all replicas and led shards, and then only chang
   world.placement.command(1, { $case: 'transferLeader', value: { shardId: 1, toReplicaId: 12 } });
   await world.clock.advance(1_000);
   const newFrames = world.placement.frames.slice(first + idle.length);
-  t.match(
+  assertMatch(
+    t,
     newFrames.filter((frame) => frame.noLongerLed.includes(1)).map((frame) => frame.storeId),
     [1],
   );
-  t.match(world.placement.reports.get(1), { leaderReplicaId: 12 });
+  assertMatch(t, world.placement.reports.get(1), { leaderReplicaId: 12 });
   await world.stopStore(3);
   await world.startStore(3);
   await world.clock.advance(500);
   const held = world.placement.frames.filter((frame) => frame.storeId === 3 && frame.held.length > 0).at(-1);
-  t.match(held?.held, [{ shardId: 1, replicaId: 13, epoch: { confVer: 1, version: 1 } }]);
+  assertMatch(t, held?.held, [{ shardId: 1, replicaId: 13, epoch: { confVer: 1, version: 1 } }]);
   await world.close();
 });
 
@@ -401,7 +411,7 @@ t.test('a replica that was removed while its store was down asks placement and d
 t.test('repeated commands are harmless, and invalid ones report an error', async (t) => {
   const world = await StoreWorld.withShard();
   await world.create(world.shard(1, [1, 2, 3]));
-  t.same([...world.placement.failures], [], 'creating an existing shard succeeds');
+  t.strictSame([...world.placement.failures], [], 'creating an existing shard succeeds');
   const overlapping = world.shard(7, [1], { startKey: Buffer.from('q') });
   const expected: [number, string][] = [
     [
@@ -443,7 +453,7 @@ t.test('a store serves while placement is down, and reports everything when it r
   world.placement.reachable = false;
   for (const session of [...world.placement.sessions.values()]) session.closed('gone');
   await world.clock.advance(5_000);
-  t.same(await world.write(1, [set('a', '1')]), applied);
+  t.strictSame(await world.write(1, [set('a', '1')]), applied);
   world.placement.reports.clear();
   world.placement.reachable = true;
   await world.clock.until(() => world.placement.reports.has(1), 'the shard is reported again');
@@ -454,10 +464,10 @@ t.test('operations above a shard’s limit are rejected until capacity is releas
   const world = await StoreWorld.withShard();
   const { admission } = world.store(1).store.kv;
   t.equal(admission.admit(null, 1, shardBytesMax - 1_000), null);
-  t.same(await world.write(1, [set('a', 'x'.repeat(2_000))]), { error: 'serverIsBusy shard_in_flight' });
+  t.strictSame(await world.write(1, [set('a', 'x'.repeat(2_000))]), { error: 'serverIsBusy shard_in_flight' });
   admission.release(null, 1, shardBytesMax - 1_000);
-  t.same(await world.write(1, [set('a', 'x'.repeat(2_000))]), applied);
-  t.same([admission.store.ops, admission.store.bytes], [0, 0], 'nothing is left in flight');
+  t.strictSame(await world.write(1, [set('a', 'x'.repeat(2_000))]), applied);
+  t.strictSame([admission.store.ops, admission.store.bytes], [0, 0], 'nothing is left in flight');
   await world.close();
 });
 
@@ -465,16 +475,16 @@ t.test('a store with a nearly full disk rejects writes that need space but accep
   const world = await StoreWorld.withShard();
   await world.write(1, [set('a', '1')]);
   world.store(1).store.kv.diskFull = true;
-  t.same(await world.write(1, [set('b', '2')]), { error: 'diskFull' });
-  t.same(await world.write(1, [del('a')]), applied);
-  t.same(await world.get(1, 'a'), { value: null });
+  t.strictSame(await world.write(1, [set('b', '2')]), { error: 'diskFull' });
+  t.strictSame(await world.write(1, [del('a')]), applied);
+  t.strictSame(await world.get(1, 'a'), { value: null });
   await world.close();
 });
 
 t.test('a stopping store rejects new operations', async (t) => {
   const world = await StoreWorld.withShard();
   world.store(1).store.kv.stopping = true;
-  t.same(await world.get(1, 'a'), { error: 'serverIsBusy stopping' });
+  t.strictSame(await world.get(1, 'a'), { error: 'serverIsBusy stopping' });
   await world.close();
 });
 

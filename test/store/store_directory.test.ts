@@ -3,24 +3,25 @@ import { join } from 'node:path';
 import t from 'tap';
 import { StoreDirectoryError } from '../../store/directory_errors.js';
 import { StoreDirectory } from '../../store/store_directory.js';
+import { assertMatch, assertThrows } from '../support/assertions.js';
 
 t.test('a new directory gets a persistent identity and counts its starts', async (t) => {
   const path = join(t.testdir(), 'data');
   const first = StoreDirectory.open(path);
-  t.match(first.identity, { formatVersion: 2, clusterId: 0, storeId: 0, incarnation: 1 });
+  assertMatch(t, first.identity, { formatVersion: 2, clusterId: 0, storeId: 0, incarnation: 1 });
   t.equal(statSync(path).mode & 0o777, 0o700, 'other users of the machine cannot read it');
   first.update({ clusterId: 7, storeId: 3 });
   const { directoryId } = first.identity;
   first.close();
   const second = StoreDirectory.open(path);
-  t.same(second.identity, { formatVersion: 2, clusterId: 7, storeId: 3, directoryId, incarnation: 2 });
+  t.strictSame(second.identity, { formatVersion: 2, clusterId: 7, storeId: 3, directoryId, incarnation: 2 });
   second.close();
 });
 
 t.test('a directory that is open is refused, also within one process', async (t) => {
   const path = join(t.testdir(), 'data');
   const open = StoreDirectory.open(path);
-  t.throws(() => StoreDirectory.open(path), {
+  assertThrows(t, () => StoreDirectory.open(path), {
     name: 'StoreDirectoryError',
     message: new RegExp(`process ${process.pid}`),
   });
@@ -48,11 +49,11 @@ t.test('an unknown format version or a corrupt identity is rejected with advice'
       formatVersion === 1
         ? /written by the release 45cd09f.*skerry store salvage/
         : /format version 9; this program reads version 2: use the version/;
-    t.throws(() => StoreDirectory.open(path), { message });
+    assertThrows(t, () => StoreDirectory.open(path), { message });
   }
   for (const content of ['{', '{}', JSON.stringify({ ...identity, storeId: 'x' })]) {
     writeFileSync(join(path, 'identity'), content);
-    t.throws(() => StoreDirectory.open(path), StoreDirectoryError);
+    assertThrows(t, () => StoreDirectory.open(path), StoreDirectoryError);
   }
   t.notOk(existsSync(join(path, 'lock')), 'a rejected open leaves no lock');
 });
@@ -67,7 +68,7 @@ t.test(
     first.recordClusterVersion({ active: 1, required: 2 });
     first.close();
     const second = StoreDirectory.open(path);
-    t.match(second.identity, { formatVersion: 4, clusterVersion: { active: 1, required: 2 } });
+    assertMatch(t, second.identity, { formatVersion: 4, clusterVersion: { active: 1, required: 2 } });
     second.recordClusterVersion({ active: 5, required: 5 });
     second.close();
     t.throws(() => StoreDirectory.open(path), /supports cluster versions 1 to 4, but the cluster has version 5/);

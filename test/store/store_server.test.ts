@@ -26,6 +26,7 @@ import { PlacementRejection } from '../../store/placement/registration.js';
 import { type StoreConfig, storeConfigProblems, storeConfigSchema } from '../../store/store_config.js';
 import { StoreServer } from '../../store/store_server.js';
 import { call } from '../placement/support/running_members.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { anyKeys } from './support/watching_client.js';
 
 const clusterId = 4711;
@@ -140,58 +141,65 @@ t.test(
     t.teardown(() => placement.close());
     const dataDir = join(t.testdir(), 'store');
     const first = await startStore(placement, dataDir);
-    t.match(placement.registrations[0], { clusterId, storeId: 0, address: first.server.address, engine: 'rocksdb' });
+    assertMatch(t, placement.registrations[0], {
+      clusterId,
+      storeId: 0,
+      address: first.server.address,
+      engine: 'rocksdb',
+    });
     await placement.waitForFrame((frame) => frame.shards.some((report) => report.shard?.shardId === 5));
     const client = new Client(first.server.address, credentials.createInsecure());
     const key = Buffer.from('a');
     const plain = { tag: 0, expireInMs: 0, expiresAtMs: 0 };
-    t.match(await call(client, KvService.set, { header, key, value: Buffer.from('1'), ...plain }), {
+    assertMatch(t, await call(client, KvService.set, { header, key, value: Buffer.from('1'), ...plain }), {
       error: undefined,
     });
-    t.match(await call(client, KvService.get, { header, key }), { value: Buffer.from('1') });
-    t.match(await call(client, KvService.exists, { header, key }), { exists: true });
+    assertMatch(t, await call(client, KvService.get, { header, key }), { value: Buffer.from('1') });
+    assertMatch(t, await call(client, KvService.exists, { header, key }), { exists: true });
     const swap = { header, key, expected: Buffer.from('1'), value: Buffer.from('2') };
-    t.match(await call(client, KvService.compareAndSwap, swap), { swapped: true });
-    t.match(await call(client, KvService.compareAndSwap, swap), { swapped: false, current: Buffer.from('2') });
+    assertMatch(t, await call(client, KvService.compareAndSwap, swap), { swapped: true });
+    assertMatch(t, await call(client, KvService.compareAndSwap, swap), { swapped: false, current: Buffer.from('2') });
     const mutations = [{ key: Buffer.from('a'), op: { $case: 'delete' as const, value: true }, ...plain }];
-    t.match(await call(client, KvService.batchWrite, { header, mutations, checks: [], report: false }), {
+    assertMatch(t, await call(client, KvService.batchWrite, { header, mutations, checks: [], report: false }), {
       error: undefined,
     });
-    t.match(await call(client, KvService.get, { header, key }), { value: undefined });
+    assertMatch(t, await call(client, KvService.get, { header, key }), { value: undefined });
     await call(client, KvService.set, { header, key, value: Buffer.from('3'), ...plain });
-    t.match(await call(client, KvService.batchGet, { header, keys: [key, Buffer.from('a')] }), { rows: [{}, {}] });
-    t.match(await call(client, KvService.scan, { header, ...anyKeys }), {
+    assertMatch(t, await call(client, KvService.batchGet, { header, keys: [key, Buffer.from('a')] }), {
+      rows: [{}, {}],
+    });
+    assertMatch(t, await call(client, KvService.scan, { header, ...anyKeys }), {
       rows: [{ key, value: Buffer.from('3') }],
       more: false,
     });
     const refused = { ...header, clusterId: 0 };
-    t.match(await call(client, KvService.get, { header: refused, key }), {
+    assertMatch(t, await call(client, KvService.get, { header: refused, key }), {
       error: { detail: { $case: 'clusterMismatch' } },
     });
     const elsewhere = { ...header, storeId: 9 };
-    t.match(await call(client, KvService.get, { header: elsewhere, key }), {
+    assertMatch(t, await call(client, KvService.get, { header: elsewhere, key }), {
       error: { detail: { $case: 'storeNotMatch' } },
     });
-    t.same(
+    t.strictSame(
       (await batch(client, key)).map((r) => r.kind),
       [ResultKind.get],
     );
     const metrics = await httpGet(first.server.ready().metrics, '/metrics');
-    t.match(metrics, { status: 200, body: /^skerry_leaders 1$/m });
+    assertMatch(t, metrics, { status: 200, body: /^skerry_leaders 1$/m });
     t.equal((await httpGet(first.server.ready().metrics, '/else')).status, 404);
     client.close();
     await first.server.close();
     const second = await startStore(placement, dataDir);
-    t.match(second.server.ready(), { storeId: 1, clusterId });
+    assertMatch(t, second.server.ready(), { storeId: 1, clusterId });
     await placement.waitForFrame((frame) => frame.held.some((held) => held.shardId === 5));
     const again = new Client(second.server.address, credentials.createInsecure());
     await placement.waitForFrame(
       (frame) => (frame.store?.incarnation ?? 0) === 2 && (frame.store?.leaderCount ?? 0) === 1,
     );
-    t.match(await call(again, KvService.get, { header, key }), { value: Buffer.from('3') });
+    assertMatch(t, await call(again, KvService.get, { header, key }), { value: Buffer.from('3') });
     again.close();
     await second.server.close();
-    t.same([...first.fatals, ...second.fatals], []);
+    t.strictSame([...first.fatals, ...second.fatals], []);
   },
 );
 
@@ -217,19 +225,22 @@ t.test('a directory in use, an address in use and a rejection by placement give 
   const root = t.testdir();
   const dataDir = join(root, 'store');
   const { server, fatals } = await startStore(placement, dataDir);
-  await t.rejects(startStore(placement, dataDir), StoreDirectoryError);
+  await assertRejects(t, startStore(placement, dataDir), StoreDirectoryError);
   const other = join(root, 'other');
   const registered = placement.registrations.length;
-  await t.rejects(startStore(placement, other, { address: server.address }), AddressInUseError);
+  await assertRejects(t, startStore(placement, other, { address: server.address }), AddressInUseError);
   t.equal(placement.registrations.length, registered, 'a store that can not listen takes no address on record');
   await server.close();
   placement.refuse = true;
-  await t.rejects(startStore(placement, join(root, 'third')), PlacementRejection);
-  t.same(fatals, []);
+  await assertRejects(t, startStore(placement, join(root, 'third')), PlacementRejection);
+  t.strictSame(fatals, []);
   const known = await startStore(placement, dataDir);
   await placement.waitForFrame((frame) => (frame.store?.incarnation ?? 0) === 2);
   while (known.fatals.length === 0) await new Promise<void>((resolve) => setImmediate(resolve));
-  t.match(known.fatals[0], { name: 'StoreDirectoryError', message: /placement rejected this store: STORE_TOMBSTONE/ });
+  assertMatch(t, known.fatals[0], {
+    name: 'StoreDirectoryError',
+    message: /placement rejected this store: STORE_TOMBSTONE/,
+  });
   await known.server.close();
 });
 
@@ -285,7 +296,7 @@ t.test(
       await new Promise<void>((resolve) => setTimeout(resolve, 50));
     }
     t.equal(countOf('getKeyspace'), 0, 'Redis clients wait for their own cluster');
-    t.same(fatals, []);
+    t.strictSame(fatals, []);
   },
 );
 
@@ -293,11 +304,11 @@ t.test('a server may listen on a wildcard address but not advertise it', async (
   const problemsOf = (values: Record<string, unknown>): readonly string[] =>
     storeConfigProblems(configOf({ placement: ['127.0.0.1:1'], data_dir: 'x', ...values }));
   const insecure = true;
-  t.match(problemsOf({ address: '0.0.0.0:4100', insecure }), [
+  assertMatch(t, problemsOf({ address: '0.0.0.0:4100', insecure }), [
     /^address: 0.0.0.0:4100 is a wildcard address.*advertise_address$/,
   ]);
-  t.match(problemsOf({ advertise_address: '[::]:4100' }), [/^advertise_address: /]);
-  t.same(problemsOf({ address: '0.0.0.0:4100', advertise_address: 'store1:4100', insecure }), []);
+  assertMatch(t, problemsOf({ advertise_address: '[::]:4100' }), [/^advertise_address: /]);
+  t.strictSame(problemsOf({ address: '0.0.0.0:4100', advertise_address: 'store1:4100', insecure }), []);
 });
 
 t.test('a store that waits for placement can be stopped', async (t) => {

@@ -93,6 +93,6 @@ export function runFile(name: string, env: NodeJS.ProcessEnv): void {
     t.teardown(() => void child.kill());
     const exit = once(child, 'exit');
     await t.stdin('on Node.js 24', { tapStream: child.stdout });
-    t.same(await exit, [0, null], 'the process exits normally');
+    t.strictSame(await exit, [0, null], 'the process exits normally');
   });
 }

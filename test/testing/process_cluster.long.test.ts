@@ -2,6 +2,7 @@ import { readdirSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { startCluster } from '../../src/testing/index.js';
+import { assertRejects } from '../support/assertions.js';
 
 t.setTimeout(300_000);
 
@@ -17,7 +18,7 @@ t.test('a process cluster survives faults and leaves no processes or files behin
   t.intercept(process, 'env', { value: { ...process.env, TMPDIR: temporary } });
   {
     await using cluster = await startCluster({ processes: true, keyspace: { splitKeys: ['m'] } });
-    t.same(
+    t.strictSame(
       cluster.stores.map(({ id }) => id),
       [1, 2, 3],
     );
@@ -34,20 +35,20 @@ t.test('a process cluster survives faults and leaves no processes or files behin
     await second?.stall();
     await write(3);
     await second?.start();
-    t.same(await read(), [3, 3]);
+    t.strictSame(await read(), [3, 3]);
 
     await first?.kill();
     await second?.stall();
     await cluster.clear();
     t.equal(await servers(), 4, 'every store runs again');
-    t.same(await read(), [null, null]);
+    t.strictSame(await read(), [null, null]);
     await third?.stall();
   }
   t.equal(await servers(), 0, 'including the paused one');
-  t.same(readdirSync(temporary), []);
+  t.strictSame(readdirSync(temporary), []);
 });
 
 t.test('rejects an invalid number of stores before any process starts', async (t) => {
   for (const stores of [0, 0.5, 100])
-    await t.rejects(startCluster({ processes: true, stores }), { code: 'INVALID_ARGUMENT' });
+    await assertRejects(t, startCluster({ processes: true, stores }), { code: 'INVALID_ARGUMENT' });
 });

@@ -3,6 +3,7 @@ import type { Test } from 'tap';
 import { valueBytesMax } from '../../src/base/limits.js';
 import { AdminClient, codecs, connect, SkerryError } from '../../src/client/index.js';
 import { startCluster, type TestCluster, type TestClusterOptions } from '../../src/testing/index.js';
+import { assertRejects, assertThrows } from '../support/assertions.js';
 
 async function clusterFor(t: Test, options?: TestClusterOptions): Promise<TestCluster> {
   const cluster = await startCluster(options);
@@ -46,7 +47,7 @@ t.test('now() follows advance() and agrees with expiry times', async (t) => {
 t.test('time advances by itself and can be skipped', async (t) => {
   const cluster = await clusterFor(t);
   const kv = await cluster.connect();
-  t.same(
+  t.strictSame(
     cluster.stores.map(({ id }) => id),
     [1, 2, 3],
   );
@@ -182,7 +183,7 @@ t.test('concurrent clusters are independent, and a seed repeats the random choic
   const clusters = await Promise.all([5, 5, 6].map((seed) => clusterFor(t, { seed })));
   const clients = await Promise.all(clusters.map((cluster) => cluster.connect()));
   await Promise.all(clients.map((kv, i) => kv.set('x', i)));
-  t.same(await Promise.all(clients.map(async (kv) => (await kv.get('x')).value)), [0, 1, 2]);
+  t.strictSame(await Promise.all(clients.map(async (kv) => (await kv.get('x')).value)), [0, 1, 2]);
   const [a, b, c] = clients.map((kv) => kv.raw.clusterId);
   t.equal(a, b);
   t.not(a, c);
@@ -192,8 +193,8 @@ t.test('rejects invalid arguments', async (t) => {
   const cluster = await clusterFor(t, { stores: 1 });
   const invalid = { code: 'INVALID_ARGUMENT' };
   for (const groups of [[[1]], [[1], []], [[1], [1]], [[1], [2]]])
-    t.throws(() => cluster.partition(...groups), invalid);
-  for (const ms of [-1, NaN, Infinity]) await t.rejects(cluster.advance(ms), invalid);
+    assertThrows(t, () => cluster.partition(...groups), invalid);
+  for (const ms of [-1, NaN, Infinity]) await assertRejects(t, cluster.advance(ms), invalid);
   for (const options of [{ stores: 0 }, { stores: 100 }, { seed: 0.5 }])
-    await t.rejects(startCluster(options), invalid);
+    await assertRejects(t, startCluster(options), invalid);
 });

@@ -3,6 +3,7 @@ import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
+import { assertMatch } from '../support/assertions.js';
 
 /** Shell code that stands in for each stage of .ci/run. */
 const passing = {
@@ -43,7 +44,7 @@ for (const [title, changed, total] of cases) {
   t.test(`CI ends with one total and a matching exit code if ${title}`, async (t) => {
     const { status, lines } = runCi(t, changed);
     t.equal(lines.at(-1), total);
-    t.same(
+    t.strictSame(
       lines.filter((line) => /\d+ passed, \d+ failed/.test(line)),
       [total],
     );
@@ -59,5 +60,5 @@ t.test('CI starts the tests only after their programs are installed', async (t) 
 t.test('CI repeats all skips at the end', async (t) => {
   const { status, lines } = runCi(t, { tools: 'echo "SKIPPED: helm"', test: `echo "SKIPPED: chart"; ${passing.test}` });
   t.equal(status, 0);
-  t.match(lines.slice(-5, -2), [/^!!!! 2 SKIPPED/, 'SKIPPED: helm', 'SKIPPED: chart']);
+  assertMatch(t, lines.slice(-5, -2), [/^!!!! 2 SKIPPED/, 'SKIPPED: helm', 'SKIPPED: chart']);
 });

@@ -11,7 +11,7 @@ t.test('the guide explains every error code, each once', async (t) => {
   const union = /^export type SkerryErrorCode =(.*?);/ms.exec(readFileSync('src/client/errors.ts', 'utf8'))?.[1] ?? '';
   const codes = [...union.matchAll(/'([A-Z_]+)'/g)].map(([, code = '']) => code);
   t.ok(codes.length > 20, 'the pattern finds the codes');
-  t.same([...explained].sort(), [...codes].sort());
+  t.strictSame([...explained].sort(), [...codes].sort());
 });
 
 t.test('every server error maps to a code in the guide', async (t) => {

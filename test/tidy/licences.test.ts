@@ -19,7 +19,7 @@ t.test('all runtime dependencies have permissive licences', async (t) => {
     packages: Record<string, { dev?: boolean; license?: string }>;
   };
   const others = Object.entries(packages).filter(([, { dev, license }]) => dev !== true && !isAllowed(license ?? ''));
-  t.same(
+  t.strictSame(
     others.map(([path]) => path),
     ['node_modules/simple-lru-cache'],
     'but for one that does not name it',

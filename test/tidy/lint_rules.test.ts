@@ -58,10 +58,10 @@ t.test('a directory and its subdirectories cannot import from higher layers', as
   for (const [folder, names] of Object.entries(forbiddenImports)) {
     for (const name of names) {
       for (const file of [`${folder}/file.ts`, `${folder}/inner/deeper/file.ts`]) {
-        t.same(broken(file, `import { x } from '${name}'; x();`), ['no-restricted-imports'], `${file}: ${name}`);
+        t.strictSame(broken(file, `import { x } from '${name}'; x();`), ['no-restricted-imports'], `${file}: ${name}`);
       }
     }
-    t.same(broken(`${folder}/file.ts`, "import { x } from './other.js'; x();"), [], `${folder}: its own`);
+    t.strictSame(broken(`${folder}/file.ts`, "import { x } from './other.js'; x();"), [], `${folder}: its own`);
   }
 });
 
@@ -79,10 +79,10 @@ t.test('pure folders have no clock, randomness, timer or promise', async (t) => 
   const directories = ['checkers', 'schedulers', 'rules'].map((directory) => `placement/planning/${directory}`);
   for (const folder of [...pure, ...directories]) {
     for (const [code, rule] of Object.entries(impure)) {
-      t.same(broken(`${folder}/file.ts`, code), [rule], `${folder}: ${code}`);
+      t.strictSame(broken(`${folder}/file.ts`, code), [rule], `${folder}: ${code}`);
     }
   }
-  for (const code of Object.keys(impure)) t.same(broken('store/store_server.ts', code), [], `server: ${code}`);
+  for (const code of Object.keys(impure)) t.strictSame(broken('store/store_server.ts', code), [], `server: ${code}`);
 });
 
 t.test('code that runs in the process of a user cannot use what fake timers replace', async (t) => {
@@ -93,7 +93,7 @@ t.test('code that runs in the process of a user cannot use what fake timers repl
   faked.push("import { setTimeout } from 'node:timers/promises';", "import { nodeRuntime } from './node_runtime.js';");
   for (const folder of ['src/client', 'src/rpc', 'src/adapters', 'src/testing', 'src/local_cluster', 'store/kv']) {
     for (const code of faked) t.ok(broken(`${folder}/file.ts`, code).length > 0, `${folder}: ${code}`);
-    t.same(broken(`${folder}/file.ts`, 'new Date(0);'), []);
+    t.strictSame(broken(`${folder}/file.ts`, 'new Date(0);'), []);
   }
 });
 
@@ -102,6 +102,6 @@ t.test('class members are #private, and only a constructor has the private modif
   const typeScript = { files: ['**/*.ts'], languageOptions: { parser: tseslint.parser } };
   const violations = (member: string): (string | null)[] =>
     linter.verify(`class A { ${member} }`, [typeScript, ...rule], { filename: 'store/a.ts' }).map((m) => m.ruleId);
-  for (const member of ['private a = 1;', 'private a() {}']) t.same(violations(member), ['skerry/hash-private']);
-  for (const member of ['#a = 1;', 'private constructor() {}']) t.same(violations(member), []);
+  for (const member of ['private a = 1;', 'private a() {}']) t.strictSame(violations(member), ['skerry/hash-private']);
+  for (const member of ['#a = 1;', 'private constructor() {}']) t.strictSame(violations(member), []);
 });

@@ -46,7 +46,7 @@ t.test('more than two files run only while cores are idle', async (t) => {
   ] as const) {
     const starts = await schedule(names, idleCores, fixed);
     t.equal(Math.max(...starts.map((running) => running.length)), expected);
-    t.same(
+    t.strictSame(
       starts.map((running) => running.at(-1)),
       names,
     );
@@ -54,7 +54,7 @@ t.test('more than two files run only while cores are idle', async (t) => {
 });
 
 t.test('slow files start first, and files that use the default ports never overlap', async (t) => {
-  t.same(await schedule(['raft/log', 'cli/readme', 'cli/playground'], 2), [
+  t.strictSame(await schedule(['raft/log', 'cli/readme', 'cli/playground'], 2), [
     ['cli/playground'],
     ['cli/playground', 'raft/log'],
     ['cli/readme'],

@@ -45,7 +45,7 @@ t.test('there are no circular imports', async (t) => {
     done.add(file);
   };
   for (const file of files) visit(file);
-  t.same(cycles, []);
+  t.strictSame(cycles, []);
 });
 
 t.test('no two modules export a type with the same name', async (t) => {
@@ -66,7 +66,7 @@ t.test('the development engine has a single entry point', async (t) => {
   const entered = files
     .filter((file) => !file.startsWith(directory) && !file.startsWith('test'))
     .filter((file) => importsOf(file).some((target) => target.startsWith(directory)));
-  t.same(entered, [join('src', 'engine', 'open_engine.ts')]);
+  t.strictSame(entered, [join('src', 'engine', 'open_engine.ts')]);
 });
 
 t.test('only tests import from test/', async (t) => {
@@ -78,7 +78,7 @@ t.test('only tests import from test/', async (t) => {
         .filter(isTest)
         .map((target) => `${file} imports ${target}`),
     );
-  t.same(imports, []);
+  t.strictSame(imports, []);
 });
 
 t.test('comments have at most 110 columns', async (t) => {
@@ -88,14 +88,14 @@ t.test('comments have at most 110 columns', async (t) => {
       .map((line, at) => ({ line, where: `${file}:${at + 1}` }))
       .filter(({ line }) => line.length > 110 && /^\s*(\*|\/\*|\/\/)/.test(line)),
   );
-  t.same(
+  t.strictSame(
     wide.map(({ where }) => where),
     [],
   );
 });
 
 t.test('file names are snake_case', async (t) => {
-  t.same(
+  t.strictSame(
     files.filter((file) => !/^[a-z0-9_]+(\.long)?(\.test|\.d)?\.ts$/.test(relative(dirname(file), file))),
     [],
   );
@@ -124,7 +124,7 @@ t.test('assertions are never compiled out: nothing reads NODE_ENV', async (t) =>
 
 t.test('only the test rigs assemble servers', async (t) => {
   const assembles = /\bnew (MultiRaft|SimNet|StoreMachine|PlacementMachine)\(|\b(Store|PlacementMember)\.open\(/;
-  t.same(files.filter((file) => file.startsWith('test') && assembles.test(text.get(file) ?? '')).sort(), [
+  t.strictSame(files.filter((file) => file.startsWith('test') && assembles.test(text.get(file) ?? '')).sort(), [
     // Raft groups on hosts, with a toy state machine.
     'test/multiraft/cluster.ts',
     // These two add joining placement members to the simulated cluster of src/testing.

@@ -7,6 +7,7 @@ import t from 'tap';
 import { parseIdentity } from '../../src/base/identity.js';
 import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { normalizeHost } from '../../src/local_cluster/host_names.js';
+import { assertMatch } from '../support/assertions.js';
 import { hosts, longName, users } from './support/unusual_names.js';
 
 /* Checks the certificates of `skerry cert` with a verifier that is stricter than Node.js. */
@@ -33,16 +34,16 @@ t.test('OpenSSL accepts them in strict mode', requiresOpenSsl, async (t) => {
   const verify = (...args: string[]): object => run('openssl', 'verify', '-x509_strict', '-CAfile', ca, ...args);
   for (const host of hosts.values()) {
     const flag = isIP(host) === 0 ? '-verify_hostname' : '-verify_ip';
-    t.match(verify('-purpose', 'sslserver', flag, host, store), { status: 0 }, host);
+    assertMatch(t, verify('-purpose', 'sslserver', flag, host, store), { status: 0 }, host);
   }
-  for (const user of users) t.match(verify('-purpose', 'sslclient', userFile(user)), { status: 0 }, user);
-  t.match(verify('-verify_hostname', 'other.example', store), { output: /hostname mismatch/i });
+  for (const user of users) assertMatch(t, verify('-purpose', 'sslclient', userFile(user)), { status: 0 }, user);
+  assertMatch(t, verify('-verify_hostname', 'other.example', store), { output: /hostname mismatch/i });
 });
 
 t.test('a long user name is complete in the identity, and cut in the common name', async (t) => {
   for (const name of users) {
     const { subject, subjectAltName } = new X509Certificate(readFileSync(userFile(name)));
-    t.same(parseIdentity(subjectAltName), { kind: 'user', name });
+    t.strictSame(parseIdentity(subjectAltName), { kind: 'user', name });
     t.equal(subject, `CN=${`user-${name}`.slice(0, 64)}`);
   }
 });
@@ -54,9 +55,9 @@ t.test('an existing CA can have any name and key identifier', requiresOpenSsl, a
   copyFileSync(certificatePaths(directory, 'ca').key, key);
   const extensions = ['subjectKeyIdentifier=01020304', 'authorityKeyIdentifier=none', 'keyUsage=critical,keyCertSign'];
   const request = ['req', '-x509', '-utf8', '-subj', '/C=DE/O=Müller/CN=CA', '-key', key, '-out', cert];
-  t.match(run('openssl', ...request, ...extensions.flatMap((one) => ['-addext', one])), { status: 0 });
+  assertMatch(t, run('openssl', ...request, ...extensions.flatMap((one) => ['-addext', one])), { status: 0 });
   await writeCertificates({ directory: own, hosts: [], users: ['ada'], days: 1 });
-  t.match(run('openssl', 'verify', '-x509_strict', '-CAfile', cert, certificatePaths(own, 'user-ada').cert), {
+  assertMatch(t, run('openssl', 'verify', '-x509_strict', '-CAfile', cert, certificatePaths(own, 'user-ada').cert), {
     status: 0,
   });
 });

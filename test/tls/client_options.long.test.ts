@@ -6,6 +6,7 @@ import { certificatePaths, writeCertificates } from '../../src/local_cluster/cer
 import { connect, type ConnectOptions } from '../../src/client/index.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { clusterFor } from '../cluster/support.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 
 t.setTimeout(280_000);
 
@@ -27,7 +28,7 @@ t.test('false turns TLS off', async (t) => {
   for (const tls of [false, null]) await t.resolves(write(cluster.placement, tls));
   for (const SKERRY_TLS of ['false', '']) {
     const env = { SKERRY_PLACEMENT: cluster.placement, SKERRY_TLS };
-    t.match(await runSkerry(['kv', 'set', 'a', 'b'], { env }), { code: 0 });
+    assertMatch(t, await runSkerry(['kv', 'set', 'a', 'b'], { env }), { code: 0 });
   }
 });
 
@@ -58,16 +59,18 @@ t.test('with TLS', async (t) => {
   await t.test('an encrypted key needs its passphrase', async (t) => {
     const tls = { ...user, key: encrypt(user.key) };
     await t.resolves(write(placement, { ...tls, passphrase }));
-    await t.rejects(write(placement, tls), { code: 'INVALID_ARGUMENT', message: /encrypted: set passphrase/ });
-    await t.rejects(write(placement, { ...tls, passphrase: 'wrong' }), { message: /encrypted: check passphrase/ });
+    await assertRejects(t, write(placement, tls), { code: 'INVALID_ARGUMENT', message: /encrypted: set passphrase/ });
+    await assertRejects(t, write(placement, { ...tls, passphrase: 'wrong' }), {
+      message: /encrypted: check passphrase/,
+    });
     const env = { ...cluster.environment, SKERRY_TLS_CERT: user.cert, SKERRY_TLS_KEY: tls.key };
     const args = ['kv', 'set', 'a', 'b', '--tls-servername', 'localhost'];
-    t.match(await runSkerry(args, { env: { ...env, SKERRY_TLS_PASSPHRASE: passphrase } }), { code: 0 });
+    assertMatch(t, await runSkerry(args, { env: { ...env, SKERRY_TLS_PASSPHRASE: passphrase } }), { code: 0 });
   });
 
   await t.test('servername replaces the dialled host in the certificate check', async (t) => {
     await t.resolves(write(placement, { ...user, servername: 'localhost' }));
-    await t.rejects(write(placement, { ...user, servername: 'other.example.net' }, 5_000), {
+    await assertRejects(t, write(placement, { ...user, servername: 'other.example.net' }, 5_000), {
       message: /does not name other.example.net.*set `servername`/,
     });
   });
@@ -83,6 +86,9 @@ t.test('with TLS', async (t) => {
     await write(placement, { ...user, rejectUnauthorized: true });
     process.off('warning', record);
     t.equal(warnings.filter((text) => text.includes('unknown option tls.rejectUnauthorized')).length, 1);
-    await t.rejects(write(placement, { ...user, revokd: ca }), { code: 'INVALID_ARGUMENT', message: /mean revoked/ });
+    await assertRejects(t, write(placement, { ...user, revokd: ca }), {
+      code: 'INVALID_ARGUMENT',
+      message: /mean revoked/,
+    });
   });
 });

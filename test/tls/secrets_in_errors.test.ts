@@ -7,6 +7,7 @@ import { redactSecrets } from '../../src/base/redact.js';
 import { connect, type ConnectOptions } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { redisFor } from '../redis/support.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 
 const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 const pem = privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
@@ -31,8 +32,8 @@ t.test('a private key in any form and in any TLS option is not quoted in the err
   for (const [form, value] of Object.entries({ ...forms, array: [pem], objects: [{ pem }], token })) {
     for (const option of ['key', 'ca', 'revoked', 'passphrase']) {
       const error = await errorOf({ placement, tls: { cert, key: pem, [option]: value } });
-      t.match(error, { code: 'INVALID_ARGUMENT' }, `${form} as ${option}`);
-      t.same(leaksIn(inspect(error, { depth: null })), []);
+      assertMatch(t, error, { code: 'INVALID_ARGUMENT' }, `${form} as ${option}`);
+      t.strictSame(leaksIn(inspect(error, { depth: null })), []);
     }
   }
 });
@@ -41,7 +42,7 @@ t.test('a token in a connection string is not quoted in the error', async (t) =>
   for (const given of [token, `skerry://ada:${token}@${placement}`, 'skerry://ada:password@host']) {
     const shown = inspect(await errorOf({ placement: given }));
     t.match(shown, /\[redacted\].* is not host:port/);
-    t.same(leaksIn(shown), []);
+    t.strictSame(leaksIn(shown), []);
     t.notMatch(shown, /password/);
   }
 });
@@ -59,14 +60,14 @@ t.test('the commands do not print a key or a token that is in the wrong place', 
     const { status, stderr } = spawnSync(process.execPath, [`${packageRoot}/bin/${program}.js`, ...args]);
     t.equal(status, 2, program);
     t.match(stderr.toString(), /\[redacted\]|The value is not shown/);
-    t.same(leaksIn(stderr.toString()), []);
+    t.strictSame(leaksIn(stderr.toString()), []);
   }
 });
 
 t.test('the Redis port does not quote the token of a malformed login', async (t) => {
   const redis = (await redisFor(t)).connect();
-  await t.rejects(redis.call('AUHT', token), { message: /unknown command .* '\[redacted\]' $/ });
-  await t.rejects(redis.call('HELLO', '2', token), { message: /HELLO option '\[redacted\]'$/ });
+  await assertRejects(t, redis.call('AUHT', token), { message: /unknown command .* '\[redacted\]' $/ });
+  await assertRejects(t, redis.call('HELLO', '2', token), { message: /HELLO option '\[redacted\]'$/ });
 });
 
 t.test('text without secrets is not changed', async (t) => {

@@ -8,6 +8,7 @@ import t from 'tap';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { TlsFiles, TlsFilesError } from '../../src/tls/tls_files.js';
+import { assertMatch, assertThrows } from '../support/assertions.js';
 
 const runtime = nodeRuntime();
 const directory = t.testdir();
@@ -41,7 +42,7 @@ t.test('changed files are loaded once the certificate and the key match', async 
     world.nowMs += 1_000;
     t.equal(world.files.current(), before, 'a new key alone is not used');
   }
-  t.match(world.problems, [/cannot load the certificate, key and CA/]);
+  assertMatch(t, world.problems, [/cannot load the certificate, key and CA/]);
   t.equal(world.problems.length, 1, 'it is reported once');
   await replace('cert');
   world.nowMs += 1_000;
@@ -73,7 +74,8 @@ t.test('a revocation takes effect while the own certificate cannot be loaded', a
   await writeFile(sources.revoked, '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n');
   reload();
   reload();
-  t.match(
+  assertMatch(
+    t,
     problems,
     { length: 2, 0: /cannot load the certificate/, 1: /cannot read a revoked/ },
     'each is reported once',
@@ -101,7 +103,7 @@ t.test('unusable files are rejected at startup with the reason', async (t) => {
   const { cert, key } = certificatePaths(world.at, 'store');
   const open = (sources: ConstructorParameters<typeof TlsFiles>[0]) => () =>
     new TlsFiles(sources, { ...runtime, nowMs: () => 0 }, () => undefined);
-  t.throws(open({ cert }), new TlsFilesError('cert and key must be specified together'));
+  assertThrows(t, open({ cert }), new TlsFilesError('cert and key must be specified together'));
   t.throws(open({ ca: `${world.at}/none.pem` }), /cannot read .*none.pem: ENOENT/);
   t.throws(open({ cert, key: certificatePaths(second, 'store').key }), /cannot load the certificate, key and CA/);
   // PEM text may start with a blank line, as it often does in tool output and environment variables.
@@ -139,6 +141,6 @@ t.test('the key exchange is post-quantum if Node.js supports that, and X25519 ot
   const socket = connect({ secureContext: context, port, host: '127.0.0.1', servername: 'localhost' });
   await once(socket, 'secureConnect');
   const isOld = /^(1|3\.[0-4])\./.test(process.versions.openssl);
-  t.has(socket.getEphemeralKeyInfo(), { name: isOld ? 'X25519' : 'X25519MLKEM768' });
+  assertMatch(t, socket.getEphemeralKeyInfo(), { name: isOld ? 'X25519' : 'X25519MLKEM768' });
   socket.destroy();
 });

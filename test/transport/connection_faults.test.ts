@@ -179,5 +179,5 @@ t.test('TLS connects to a name whose first address refuses the connection', { sk
   socket.destroy();
   const channel = dialGrpc(runtime, dialler)(`dual.test:${port}`);
   t.teardown(() => channel.close());
-  t.same(await channel.unary(echoMethod.any, Buffer.from('hello'), { timeoutMs: 30_000 }), Buffer.from('hello'));
+  t.strictSame(await channel.unary(echoMethod.any, Buffer.from('hello'), { timeoutMs: 30_000 }), Buffer.from('hello'));
 });

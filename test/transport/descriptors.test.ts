@@ -48,7 +48,7 @@ t.test(
 
 t.test('the limit is read from the process, and nothing is reserved without a limit', (t) => {
   t.ok(openFilesMax() >= limit);
-  t.same(descriptorBounds(Infinity), { clients: Infinity, hosts: Infinity });
-  t.same(descriptorBounds(65_536), { clients: 49_152, hosts: 57_344 });
+  t.strictSame(descriptorBounds(Infinity), { clients: Infinity, hosts: Infinity });
+  t.strictSame(descriptorBounds(65_536), { clients: 49_152, hosts: 57_344 });
   t.end();
 });

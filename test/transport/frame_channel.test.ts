@@ -14,6 +14,7 @@ import {
   preambleBytes,
 } from '../../src/transport/frames/frame_format.js';
 import { storeKeepalive, streamBytesInFlightMax } from '../../src/transport/limits.js';
+import { assertMatch } from '../support/assertions.js';
 import { startRawServer, type RawStream } from './support/raw.js';
 import { startHost } from './support/two_hosts.js';
 
@@ -99,8 +100,8 @@ t.test('frames of all sizes go both ways, whole and in order', async (t) => {
   const sizes = [1, 300_000, 3 * 1024 * 1024];
   for (const size of sizes) received.stream.write(Buffer.alloc(size));
   await received.until(() => received.frames.length === sizes.length);
-  t.same(got, sizes);
-  t.same(
+  t.strictSame(got, sizes);
+  t.strictSame(
     received.frames,
     sizes.map((size) => `answer to ${size}`),
   );
@@ -138,7 +139,7 @@ t.test('a host that serves no clients refuses them with the reason', async (t) =
   t.equal(await channel.connected(waitMs), null);
   const received = new Received(channel);
   await received.until(() => received.reasons.length > 0);
-  t.same(received.reasons, ['this server does not serve client operations']);
+  t.strictSame(received.reasons, ['this server does not serve client operations']);
 });
 
 t.test('a stream reports its closure once with the reason, and not at all after cancel()', async (t) => {
@@ -160,7 +161,7 @@ t.test('a stream reports its closure once with the reason, and not at all after 
     const received = new Received(channel);
     end(must(sockets.at(-1), 'a connection'));
     await received.until(() => received.reasons.length > 0);
-    t.match(received.reasons, [reason]);
+    assertMatch(t, received.reasons, [reason]);
     t.equal(received.stream.write(Buffer.from('x')), true, 'the frame is discarded');
     const socket = must(sockets.at(-1), 'a connection');
     if (!socket.closed) await once(socket, 'close');
@@ -171,7 +172,7 @@ t.test('a stream reports its closure once with the reason, and not at all after 
   received.stream.cancel();
   received.stream.cancel();
   await once(must(sockets.at(-1), 'a connection'), 'close');
-  t.same(received.reasons, []);
+  t.strictSame(received.reasons, []);
 });
 
 t.test('a stream is closed if its connection was lost before it was opened', async (t) => {
@@ -184,9 +185,9 @@ t.test('a stream is closed if its connection was lost before it was opened', asy
   t.equal(await channel.connected(waitMs), null);
   await over;
   const received = new Received(channel);
-  t.same(received.reasons, [], 'not from within the call');
+  t.strictSame(received.reasons, [], 'not from within the call');
   await received.until(() => received.reasons.length > 0);
-  t.match(received.reasons, [/the other side closed the stream/]);
+  assertMatch(t, received.reasons, [/the other side closed the stream/]);
 });
 
 t.test('a server that does not read causes backpressure until it reads again', async (t) => {
@@ -210,7 +211,7 @@ t.test('a server that does not read causes backpressure until it reads again', a
   t.equal(received.drained, 0);
   (server as Socket | null)?.resume();
   await received.until(() => received.drained === 1);
-  t.same(received.reasons, []);
+  t.strictSame(received.reasons, []);
 });
 
 t.test('the connection to a silent store is closed after the configured number of intervals', async (t) => {
@@ -229,17 +230,17 @@ t.test('the connection to a silent store is closed after the configured number o
   const channel = channelTo(t, address, { ...nodeRuntime(), every });
   t.equal(await channel.connected(waitMs), null);
   const received = new Received(channel);
-  t.same(
+  t.strictSame(
     ticks.map(({ periodMs }) => periodMs),
     [storeKeepalive.intervalMs],
   );
   // The preamble arrived during the first interval.
   for (let i = 0; i < storeKeepalive.silentIntervalsMax; i++) ticks[0]?.tick();
   await new Promise((resolve) => setImmediate(resolve));
-  t.same(received.reasons, []);
+  t.strictSame(received.reasons, []);
   ticks[0]?.tick();
   await received.until(() => received.reasons.length > 0);
-  t.match(received.reasons, [/received no data for 1500 ms/]);
+  assertMatch(t, received.reasons, [/received no data for 1500 ms/]);
   await over;
   t.ok(sentBytes > preambleBytes, 'it sent keepalives meanwhile');
 });

@@ -16,6 +16,7 @@ import {
   type StreamKind,
 } from '../../src/transport/frames/frame_format.js';
 import { firstFrameBytesMax } from '../../src/transport/limits.js';
+import { assertThrows } from '../support/assertions.js';
 import { frame } from './support/raw.js';
 
 /** Records the output of a parser. */
@@ -98,7 +99,7 @@ t.test('an oversized frame is rejected as soon as its header arrives', async (t)
       parser.lengthBytesMax = limit;
       const head = encodeFrameHeader('data', limit + excess);
       if (excess === 0) t.doesNotThrow(() => parser.push(head), title);
-      else t.throws(() => parser.push(head), { name: 'FramingError', message: /exceeds the limit/ }, title);
+      else assertThrows(t, () => parser.push(head), { name: 'FramingError', message: /exceeds the limit/ }, title);
     }
   }
 });
@@ -112,12 +113,12 @@ t.test('incomplete frames use bounded memory, and small frames still pass', asyn
   for (const parser of parsers) parser.push(Buffer.concat([encodePreamble('client'), encodeFrameHeader('data', 900)]));
   large.push(Buffer.alloc(500));
   small.push(Buffer.alloc(100));
-  t.throws(() => large.push(Buffer.alloc(1)), { name: 'FramingError', message: /too many clients/ });
-  t.throws(() => third.push(Buffer.alloc(300)), { name: 'FramingError' }, 'it exceeds the remaining budget');
+  assertThrows(t, () => large.push(Buffer.alloc(1)), { name: 'FramingError', message: /too many clients/ });
+  assertThrows(t, () => third.push(Buffer.alloc(300)), { name: 'FramingError' }, 'it exceeds the remaining budget');
   for (const broken of [large, third]) broken.drop();
   small.push(Buffer.alloc(300));
   small.push(Buffer.alloc(500));
-  t.same(taken, [Buffer.alloc(900)]);
+  t.strictSame(taken, [Buffer.alloc(900)]);
   small.push(Buffer.concat([encodeFrameHeader('data', 900), Buffer.alloc(500)]));
   t.equal(taken.length, 1, 'nothing of the others is held any more');
 });
@@ -134,7 +135,7 @@ t.test('a frame within one read is not copied, and one that spans reads is copie
   parser.push(other.subarray(9));
   chunk.fill('x');
   other.fill('x');
-  t.same(frames.map(String), ['xxxxx', 'in two parts']);
+  t.strictSame(frames.map(String), ['xxxxx', 'in two parts']);
 });
 
 t.test('the protocol is recognized from as few bytes as possible', async (t) => {

@@ -12,6 +12,7 @@ import { KvService } from '../../src/gen/skerry/v1/kv.js';
 import { startGrpcServer, type GrpcService } from '../../src/transport/port/grpc_server.js';
 import { AddressInUseError, BindError } from '../../src/transport/port/host_port.js';
 import { flowControlWindowBytes } from '../../src/transport/limits.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 
 /** A one-time event that a test can await. */
 class Latch<T> {
@@ -69,7 +70,7 @@ t.test('the error for an address in use names the address and a remedy', async (
     (e: unknown) => e,
   );
   t.ok(error instanceof AddressInUseError);
-  t.match(error, { message: new RegExp(`${address} is in use.*configure another address`) });
+  assertMatch(t, error, { message: new RegExp(`${address} is in use.*configure another address`) });
 });
 
 t.test('a bind error names the address', async (t) => {
@@ -78,7 +79,7 @@ t.test('a bind error names the address', async (t) => {
     (e: unknown) => e,
   );
   t.ok(error instanceof BindError && !(error instanceof AddressInUseError));
-  t.match(error, { message: /cannot listen at 192\.0\.2\.1:0/ });
+  assertMatch(t, error, { message: /cannot listen at 192\.0\.2\.1:0/ });
 });
 
 t.test('the official health service follows setServing for the server and each service', async (t) => {
@@ -100,12 +101,12 @@ t.test('the official health service follows setServing for the server and each s
         (error: Error | null, reply: unknown) => (error === null ? resolve(reply) : reject(error)),
       ]);
     });
-  t.match(await check(''), { status: 'SERVING' });
-  t.match(await check('skerry.v1.Kv'), { status: 'SERVING' });
+  assertMatch(t, await check(''), { status: 'SERVING' });
+  assertMatch(t, await check('skerry.v1.Kv'), { status: 'SERVING' });
   server.setServing(false);
-  t.match(await check(''), { status: 'NOT_SERVING' });
-  t.match(await check('skerry.v1.Kv'), { status: 'NOT_SERVING' });
-  await t.rejects(check('skerry.v1.Nothing'), { code: 5 });
+  assertMatch(t, await check(''), { status: 'NOT_SERVING' });
+  assertMatch(t, await check('skerry.v1.Kv'), { status: 'NOT_SERVING' });
+  await assertRejects(t, check('skerry.v1.Nothing'), { code: 5 });
 });
 
 t.test('the server advertises the large flow control window', async (t) => {
@@ -134,9 +135,9 @@ t.test('close lets a call in progress finish and refuses new ones', async (t) =>
   const closed = server.close();
   t.equal(server.close(), closed, 'closing twice is closing once');
   finish();
-  t.same(await reply, Buffer.from('hello'));
+  t.strictSame(await reply, Buffer.from('hello'));
   await closed;
-  await t.rejects(echo(client, Buffer.from('again')), { code: 14 });
+  await assertRejects(t, echo(client, Buffer.from('again')), { code: 14 });
 });
 
 t.test('close aborts calls that outlast the grace period', async (t) => {

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { checkHelloReply, checkDialler, helloTo } from '../../src/transport/handshake.js';
+import { assertMatch } from '../support/assertions.js';
 
 const raftTiming = { tickMs: 100, electionTicks: 10, leases: true };
 const host = (hostId: number, change: Partial<typeof raftTiming> = {}) => ({
@@ -18,8 +19,8 @@ t.test('hosts with equal Raft timing accept each other', (t) => {
 t.test('hosts whose Raft timing differs refuse each other, and say what to do', (t) => {
   for (const change of [{ tickMs: 20 }, { electionTicks: 5 }, { leases: false }]) {
     const refused = { reason: 'timingMismatch', message: /host 1 has raft\.tick_ms .* give host 1 the settings/ };
-    t.match(checkDialler(host(2), helloTo(host(1, change), 2)), refused);
-    t.match(checkHelloReply(host(2), 1, helloTo(host(1, change), 2)), refused);
+    assertMatch(t, checkDialler(host(2), helloTo(host(1, change), 2)), refused);
+    assertMatch(t, checkHelloReply(host(2), 1, helloTo(host(1, change), 2)), refused);
   }
   t.end();
 });

@@ -12,6 +12,7 @@ import { certificatePaths, writeCertificates } from '../../src/local_cluster/cer
 import { loadServerTls } from '../../src/config/tls_settings.js';
 import { type HttpExchange, startHttpExchanges } from '../../src/transport/port/http_exchanges.js';
 import { getSocketIdentity, checkPeerCertificate, type ServerTls } from '../../src/transport/port/tls_acceptor.js';
+import { assertMatch } from '../support/assertions.js';
 
 async function serve(t: Test, tls: ServerTls | null): Promise<string> {
   const answer = async (exchange: HttpExchange): Promise<void> => {
@@ -54,7 +55,7 @@ const received = { status: 201, method: 'POST', url: '/a?b', name: 'ada', body: 
 
 t.test('clients of HTTP/1.1 and HTTP/2 are served at one port', async (t) => {
   const url = await serve(t, null);
-  for (const client of [overHttp1, overHttp2]) t.match(await client(url, {}), received);
+  for (const client of [overHttp1, overHttp2]) assertMatch(t, await client(url, {}), received);
 });
 
 t.test('a connection whose request never ends is closed', async (t) => {
@@ -80,8 +81,8 @@ t.test('both HTTP versions work with TLS and expose the client certificate', asy
   const own = certificatePaths(directory, 'user-ada');
   const client = { ca: readFileSync(ca), cert: readFileSync(own.cert), key: readFileSync(own.key) };
   for (const call of [overHttp1, overHttp2]) {
-    t.match(await call(url, client), { ...received, identity: { kind: 'user', name: 'ada' } });
-    t.match(await call(url, { ca: client.ca }), { rejection: /requires a client certificate/ });
+    assertMatch(t, await call(url, client), { ...received, identity: { kind: 'user', name: 'ada' } });
+    assertMatch(t, await call(url, { ca: client.ca }), { rejection: /requires a client certificate/ });
   }
 });
 

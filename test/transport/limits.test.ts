@@ -2,6 +2,7 @@ import t from 'tap';
 import { VirtualClock, VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';
 import { peersMax, snapshotBurstMs } from '../../src/transport/limits.js';
 import { RateLimiter } from '../../src/transport/snapshots/rate_limiter.js';
+import { assertMatch } from '../support/assertions.js';
 import { World } from './support/world.js';
 
 t.test(
@@ -36,7 +37,7 @@ t.test('a host is connected to no more hosts than the limit', async (t) => {
   const late = await dial(peersMax + 1);
   await world.run(100);
   t.notOk(late.isConnected(1_000_000));
-  t.match(late.stats(), [{ rejection: 'refusedByPeer' }]);
+  assertMatch(t, late.stats(), [{ rejection: 'refusedByPeer' }]);
   hub.transport.removePeer(1);
   await world.run(30_000);
   t.equal(hub.transport.stats().filter(({ connected }) => connected).length, peersMax);

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { handshakeTimeoutMs, snapshotParkedMs } from '../../src/transport/limits.js';
 import { healthyLink, type LinkPolicy } from '../../src/testing/simulated/memory_network/memory_network.js';
+import { assertMatch } from '../support/assertions.js';
 import { appendMessage, ListSink, ListSource } from './support/two_hosts.js';
 import { World, type Member } from './support/world.js';
 
@@ -13,17 +14,17 @@ t.test('two hosts complete the handshake on one connection and exchange messages
   const a = await world.start(1, 10);
   const b = await world.start(2, 20);
   await world.run(100);
-  t.same(a.recorder.events, [{ type: 'peerUp', hostId: 2, incarnation: 20 }]);
-  t.same(b.recorder.events, [{ type: 'peerUp', hostId: 1, incarnation: 10 }]);
+  t.strictSame(a.recorder.events, [{ type: 'peerUp', hostId: 2, incarnation: 20 }]);
+  t.strictSame(b.recorder.events, [{ type: 'peerUp', hostId: 1, incarnation: 10 }]);
   t.equal(world.network.connectionCount(1, 2), 1);
   for (let i = 1; i <= 10; i++) {
     t.ok(a.transport.sendMessage(2, 1, appendMessage(i, Buffer.from(`entry ${i}`))));
     if (i % 3 === 0) a.transport.flush();
   }
   a.transport.flush();
-  t.same(indexes(b), [], 'nothing arrives from within the call');
+  t.strictSame(indexes(b), [], 'nothing arrives from within the call');
   await world.run(100);
-  t.same(indexes(b), [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
+  t.strictSame(indexes(b), [1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
 });
 
 t.test('messages queued at a disconnection are dropped, counted and never delivered', async (t) => {
@@ -33,13 +34,13 @@ t.test('messages queued at a disconnection are dropped, counted and never delive
   await world.run(100);
   for (let i = 1; i <= 5; i++) t.ok(a.transport.sendMessage(2, 1, appendMessage(i)));
   a.transport.setPeer(2, 'memory:3');
-  t.match(a.transport.stats(), [{ connected: false, messagesSent: 0, messagesDropped: 5 }]);
+  assertMatch(t, a.transport.stats(), [{ connected: false, messagesSent: 0, messagesDropped: 5 }]);
   a.transport.setPeer(2, 'memory:2');
   await world.run(1_000);
   t.ok(a.transport.isConnected(2));
   a.transport.flush();
   await world.run(100);
-  t.same(indexes(b), []);
+  t.strictSame(indexes(b), []);
 });
 
 t.test('the same seed gives the same run, another seed another one', async (t) => {
@@ -58,11 +59,11 @@ t.test('the same seed gives the same run, another seed another one', async (t) =
     return indexes(b);
   };
   const first = await history(42);
-  t.same(await history(42), first);
-  t.notSame(await history(43), first);
+  t.strictSame(await history(42), first);
+  t.strictNotSame(await history(43), first);
   t.ok(new Set(first).size < 100, 'some were dropped');
   t.ok(new Set(first).size < first.length, 'some were duplicated');
-  t.notSame(
+  t.strictNotSame(
     first,
     [...first].sort((x, y) => x - y),
     'some were overtaken',
@@ -91,10 +92,10 @@ t.test('a short partition delays messages, and a long one disconnects both ends 
   a.transport.sendMessage(2, 1, appendMessage(1));
   a.transport.flush();
   await world.run(300);
-  t.same(indexes(b), []);
+  t.strictSame(indexes(b), []);
   world.network.heal(1, 2);
   await world.run(100);
-  t.same(indexes(b), [1]);
+  t.strictSame(indexes(b), [1]);
   t.equal(a.recorder.count('peerDown'), 0);
   world.network.partition(1, 2);
   await world.run(1_100);
@@ -139,8 +140,8 @@ t.test('messages can be lost in one direction while the connection stays up', as
     from.transport.flush();
   }
   await world.run(5_000);
-  t.same(indexes(b), []);
-  t.same(indexes(a), [1]);
+  t.strictSame(indexes(b), []);
+  t.strictSame(indexes(a), [1]);
   t.ok(a.transport.isConnected(2));
 });
 
@@ -152,7 +153,7 @@ t.test('both hosts are notified once of a disconnection and reconnect', async (t
   world.network.disconnect(1, 2);
   await world.run(2_000);
   for (const member of [a, b]) {
-    t.same(
+    t.strictSame(
       member.recorder.events.map((event) => event.type),
       ['peerUp', 'peerDown', 'peerUp'],
     );
@@ -169,7 +170,7 @@ t.test('a restarted process is identified by its incarnation', async (t) => {
   t.equal(a.recorder.count('peerDown'), 1);
   await world.start(2, 6);
   await world.run(2_000);
-  t.same(a.recorder.events.at(-1), { type: 'peerUp', hostId: 2, incarnation: 6 });
+  t.strictSame(a.recorder.events.at(-1), { type: 'peerUp', hostId: 2, incarnation: 6 });
 });
 
 t.test('snapshots go both ways, and one that is cut off for too long aborts its sink once', async (t) => {
@@ -203,7 +204,7 @@ t.test('snapshots go both ways, and one that is cut off for too long aborts its 
     await world.run(snapshotParkedMs + handshakeTimeoutMs + 10_000);
     world.network.healAll();
     await world.run(2_000);
-    t.match(await failure, { name: 'SnapshotError', code: 'broken' });
+    assertMatch(t, await failure, { name: 'SnapshotError', code: 'broken' });
     t.equal(broken.outcome, 'aborted');
     t.equal(broken.ends, 1);
     t.equal(endless.closes, 1);
@@ -215,9 +216,9 @@ t.test('a host of another cluster is rejected and retries only after a long back
   const a = await world.start(1, 1, 7);
   const b = await world.start(2, 1, 8);
   await world.run(4_000);
-  t.same(a.recorder.events, []);
-  t.same(b.recorder.events, []);
-  t.match(a.transport.stats(), [{ hostId: 2, connected: false, rejection: 'refusedByPeer', framesSent: 1 }]);
+  t.strictSame(a.recorder.events, []);
+  t.strictSame(b.recorder.events, []);
+  assertMatch(t, a.transport.stats(), [{ hostId: 2, connected: false, rejection: 'refusedByPeer', framesSent: 1 }]);
   await world.run(20_000);
   const attempts = a.transport.stats()[0]?.framesSent ?? 0;
   t.ok(attempts >= 3 && attempts <= 6, `${attempts} attempts in 24 s`);

@@ -4,6 +4,7 @@ import { envelopeBytesMax, outboxBytesMax, outboxMessagesMax } from '../../src/t
 import { FrameQueue } from '../../src/transport/frames/outbox.js';
 import { HeartbeatFlag } from '../../src/wire/heartbeat_codec.js';
 import { decodeEnvelope, type Envelope } from '../../src/wire/index.js';
+import { assertMatch } from '../support/assertions.js';
 import { appendMessage } from './support/two_hosts.js';
 
 function take(outbox: FrameQueue): Envelope {
@@ -26,7 +27,7 @@ t.test('queued items are sent in one frame, which empties the outbox', (t) => {
   t.ok(outbox.addForward('forwardResponses', { id: 3, payload: Buffer.from('y') }));
   t.ok(outbox.addRemovalNotice({ groupId: 5, replicaId: 6, confVer: 7, version: 8 }));
   t.ok(outbox.addHeartbeats({ sequence: 9, syncAgeMs: 1, diskFull: false, heartbeats: [row], responses: [] }));
-  t.match(take(outbox), {
+  assertMatch(t, take(outbox), {
     messages: [{ groupId: 1 }],
     forwards: [{ id: 2 }],
     forwardResponses: [{ id: 3 }],
@@ -48,7 +49,7 @@ t.test('queued heartbeats are merged, keeping all rows and the newer sequence nu
     heartbeats: [{ ...row, groupId: 7 }],
     responses: [row],
   });
-  t.same(take(outbox).beat, {
+  t.strictSame(take(outbox).beat, {
     sequence: 2,
     syncAgeMs: 20,
     diskFull: true,
@@ -94,7 +95,7 @@ t.test('a full envelope is followed by another, in order', (t) => {
   for (let i = 1; i <= 5; i++) t.ok(outbox.addMessage({ groupId: 1, message: appendMessage(i, data) }));
   const indexes: number[][] = [];
   while (outbox.length > 0) indexes.push(take(outbox).messages.map(({ message }) => message.index));
-  t.same(indexes, [[1, 2], [3, 4], [5]]);
+  t.strictSame(indexes, [[1, 2], [3, 4], [5]]);
   t.end();
 });
 

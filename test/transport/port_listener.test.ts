@@ -45,7 +45,7 @@ async function writeSlowly(socket: Socket, bytes: Buffer): Promise<void> {
 t.test('one port serves hosts and clients, and each gets every byte from the first on', async (t) => {
   const received: Buffer[] = [];
   const server = await start((socket, preamble) => {
-    t.same(preamble, encodePreamble('exchange'));
+    t.strictSame(preamble, encodePreamble('exchange'));
     socket.on('data', (chunk) => received.push(chunk));
     socket.on('end', () => socket.end('bye'));
     socket.resume();
@@ -54,14 +54,17 @@ t.test('one port serves hosts and clients, and each gets every byte from the fir
   const client = new Client(`127.0.0.1:${server.port}`, credentials.createInsecure());
   t.teardown(() => client.close());
   const large = Buffer.alloc(3 * 1024 * 1024, 7);
-  t.same(await Promise.all([call(client, large), call(client, Buffer.from('small'))]), [large, Buffer.from('small')]);
+  t.strictSame(await Promise.all([call(client, large), call(client, Buffer.from('small'))]), [
+    large,
+    Buffer.from('small'),
+  ]);
   const socket = dialRaw(`127.0.0.1:${server.port}`);
   const all = Buffer.concat([encodePreamble('exchange'), Buffer.from('and what follows')]);
   await writeSlowly(socket, all);
   socket.end();
   const [answer] = (await once(socket, 'data')) as [Buffer];
   t.equal(answer.toString(), 'bye');
-  t.same(Buffer.concat(received), all);
+  t.strictSame(Buffer.concat(received), all);
 });
 
 t.test('a client whose first bytes come one by one is served', async (t) => {
@@ -179,7 +182,7 @@ t.test('an accept error does not crash the process', async (t) => {
   const server = boundServer();
   // What Node.js does when accept() fails, for instance because the whole system is out of descriptors.
   server.emit('error', new Error('accept ENFILE'));
-  t.same(warnings, ['a connection could not be accepted']);
+  t.strictSame(warnings, ['a connection could not be accepted']);
   await listener.close();
 });
 
@@ -190,6 +193,6 @@ t.test('repeated accept errors do not crash a SocketServer either', async (t) =>
   const one = await SocketServer.start({ address: '127.0.0.1:0', tls: null, logger, accept: () => undefined });
   const server = boundServer();
   for (let i = 0; i < 3; i++) server.emit('error', new Error('accept ENFILE'));
-  t.same(warnings, Array(3).fill('a connection could not be accepted'));
+  t.strictSame(warnings, Array(3).fill('a connection could not be accepted'));
   await one.close();
 });

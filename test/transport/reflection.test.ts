@@ -6,6 +6,7 @@ import t from 'tap';
 import { AdminService } from '../../src/gen/skerry/v1/admin.js';
 import { KvService } from '../../src/gen/skerry/v1/kv.js';
 import { startGrpcServer } from '../../src/transport/port/grpc_server.js';
+import { assertMatch } from '../support/assertions.js';
 
 /** The standard definition of the reflection service. */
 const reflectionProto = join(
@@ -55,7 +56,7 @@ t.test('a generic client lists the services and builds its calls by reflection',
 
   const { file_descriptor_response: files } = await ask(client, { file_containing_symbol: 'skerry.v1.Kv' });
   const set = descriptorSet(files?.file_descriptor_proto ?? []);
-  t.match(loadFileDescriptorSetFromBuffer(set)['skerry.v1.Kv'], {
+  assertMatch(t, loadFileDescriptorSetFromBuffer(set)['skerry.v1.Kv'], {
     Set: { path: '/skerry.v1.Kv/Set' },
     Batch: { path: '/skerry.v1.Kv/Batch', requestStream: true, responseStream: true },
   });

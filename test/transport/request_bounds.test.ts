@@ -18,6 +18,7 @@ import { RecoverService } from '../../src/gen/skerry/v1/recover.js';
 import { frameMessage, MessageParser } from '../../src/rpc/grpc_format.js';
 import { flowControlWindowBytes, requestNumbersMax } from '../../src/transport/limits.js';
 import { type GrpcServer, startGrpcServer } from '../../src/transport/port/grpc_server.js';
+import { assertMatch } from '../support/assertions.js';
 
 /** Tests the limits on the requests and the memory use of unauthenticated gRPC clients. */
 
@@ -84,7 +85,7 @@ t.test('the largest legal requests pass', async (t) => {
   t.equal(await send(t, server, batchWrite, Buffer.from(BatchWriteRequest.encode(write).finish())), status.ABORTED);
   const create = Buffer.from(CreateKeyspaceRequest.encode(keyspace).finish());
   t.equal(await send(t, server, '/skerry.v1.Admin/CreateKeyspace', create), status.ABORTED);
-  t.match(received, [{ mutations: { length: commandOpsMax } }, { splitKeys: { length: hashShardsMax } }]);
+  assertMatch(t, received, [{ mutations: { length: commandOpsMax } }, { splitKeys: { length: hashShardsMax } }]);
 });
 
 t.test('compressed requests are refused: a few bytes could become many megabytes', async (t) => {
@@ -164,7 +165,7 @@ t.test('the health service does not store unknown service names', async (t) => {
     stream.cancel();
     return reply;
   };
-  t.match(await watch('skerry.v1.Kv'), { status: 'SERVING' });
-  for (const name of ['one', 'two', 'three']) t.match(await watch(name), { status: 'SERVICE_UNKNOWN' });
+  assertMatch(t, await watch('skerry.v1.Kv'), { status: 'SERVING' });
+  for (const name of ['one', 'two', 'three']) assertMatch(t, await watch(name), { status: 'SERVICE_UNKNOWN' });
   t.equal(new Set(watched.args().map(([name]: readonly unknown[]) => name)).size, 2);
 });

@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib';
 import t from 'tap';
 import { decodeSnapshotFrame, encodeSnapshotFrame, type SnapshotFrame } from '../../src/wire/index.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { envelope, hello, RawStream, startRawServer } from './support/raw.js';
 import { ListSink, ListSource, snapshotHead, startHost } from './support/two_hosts.js';
 
@@ -38,7 +39,7 @@ t.test('a sender that violates the protocol gets an error, and its snapshot is d
     write(call, head, ...frames);
     await call.over;
     await sink.ended();
-    t.match(acks.at(-1), { kind: 'ack', done: false, failure });
+    assertMatch(t, acks.at(-1), { kind: 'ack', done: false, failure });
     t.equal(sink.outcome, 'aborted');
     t.equal(sink.ends, 1);
   }
@@ -51,9 +52,9 @@ t.test('a sender can abort its transfer', async (t) => {
   b.recorder.onSnapshot = () => Promise.resolve(sink);
   const call = RawStream.dial(b.address, 'snapshot');
   write(call, head);
-  t.match(await nextFrame(call), { kind: 'ack', chunks: 0 });
+  assertMatch(t, await nextFrame(call), { kind: 'ack', chunks: 0 });
   write(call, chunk(0, 'rows'));
-  t.match(await nextFrame(call), { kind: 'ack', chunks: 1 });
+  assertMatch(t, await nextFrame(call), { kind: 'ack', chunks: 1 });
   write(call, { kind: 'ack', chunks: 0, done: false, failure: 'the iterator is gone' });
   await sink.ended();
   t.equal(sink.outcome, 'aborted');
@@ -75,23 +76,23 @@ t.test('an interrupted snapshot can resume on another stream', async (t) => {
   };
   const first = await begin(head);
   write(first.call, chunk(0, 'rows'));
-  t.match(await nextFrame(first.call), { kind: 'ack', chunks: 1 });
+  assertMatch(t, await nextFrame(first.call), { kind: 'ack', chunks: 1 });
   first.call.close();
   const second = await begin(head);
-  t.match(second.ack, { kind: 'ack', chunks: 1, done: false, failure: '' });
+  assertMatch(t, second.ack, { kind: 'ack', chunks: 1, done: false, failure: '' });
   write(second.call, chunk(1, 'more'));
-  t.match(await nextFrame(second.call), { kind: 'ack', chunks: 2 });
+  assertMatch(t, await nextFrame(second.call), { kind: 'ack', chunks: 2 });
   // The sender reconnects before the receiver has detected the interruption.
   const third = await begin(head);
-  t.match(third.ack, { kind: 'ack', chunks: 2 });
+  assertMatch(t, third.ack, { kind: 'ack', chunks: 2 });
   third.call.close();
   const other = await begin({ ...head, snapshotId: 2 });
-  t.match(other.ack, { kind: 'ack', chunks: 0 }, 'another snapshot begins at its beginning');
+  assertMatch(t, other.ack, { kind: 'ack', chunks: 0 }, 'another snapshot begins at its beginning');
   t.equal(sinks[0]?.outcome, 'aborted');
   const last = await begin({ ...head, snapshotId: 2 });
   write(last.call, chunk(0, 'whole'), { kind: 'end', chunks: 1, bytes: 5 });
-  t.match(await nextFrame(last.call), { kind: 'ack', chunks: 1, done: false });
-  t.match(await nextFrame(last.call), { kind: 'ack', chunks: 1, done: true });
+  assertMatch(t, await nextFrame(last.call), { kind: 'ack', chunks: 1, done: false });
+  assertMatch(t, await nextFrame(last.call), { kind: 'ack', chunks: 1, done: true });
   t.equal(sinks.length, 3);
   t.equal(sinks[2]?.chunks.toString(), 'whole');
   for (const { call } of [second, other, last]) call.close();
@@ -109,7 +110,7 @@ t.test('streams with a wrong hello, or with none, are refused', async (t) => {
   for (const [frame, details] of refused) {
     const call = RawStream.dial(b.address, 'snapshot');
     write(call, frame);
-    t.match(await call.over, { kind: 'refused', reason: details });
+    assertMatch(t, await call.over, { kind: 'refused', reason: details });
   }
 });
 
@@ -130,6 +131,6 @@ t.test('the transfer fails if the receiver acknowledges chunks that were not sen
   a.transport.setPeer(2, server.address);
   await a.recorder.until('peerUp');
   const source = new ListSource(3, [Buffer.from('rows')]);
-  await t.rejects(a.transport.sendSnapshot(2, source), { code: 'broken', message: /5 chunks of 0/ });
+  await assertRejects(t, a.transport.sendSnapshot(2, source), { code: 'broken', message: /5 chunks of 0/ });
   t.equal(source.closes, 1);
 });

@@ -7,6 +7,7 @@ import {
   snapshotWindowBytes,
 } from '../../src/transport/limits.js';
 import type { SnapshotSink } from '../../src/transport/transport.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { ListSink, ListSource } from './support/two_hosts.js';
 import { World } from './support/world.js';
 
@@ -47,7 +48,7 @@ t.test('the snapshot header arrives intact', async (t) => {
   const sent = watch(a.transport.sendSnapshot(2, source));
   await world.run(100);
   t.equal(sent.outcome, 'sent', 'a snapshot without rows is one too');
-  t.same(heads, [[1, source.head]]);
+  t.strictSame(heads, [[1, source.head]]);
 });
 
 t.test('a slow sink limits the sender to the flow control window', async (t) => {
@@ -73,7 +74,7 @@ t.test('a slow sink limits the sender to the flow control window', async (t) => 
   t.equal(read, window + 2);
   t.equal(sent.outcome, 'pending');
   await a.transport.close();
-  t.match(sent.outcome, { name: 'SnapshotError', code: 'closed' });
+  assertMatch(t, sent.outcome, { name: 'SnapshotError', code: 'closed' });
   await world.run(100);
   t.equal(sink.outcome, null, 'a write in progress is waited for');
   writes[1]?.();
@@ -109,7 +110,7 @@ t.test('the sender receives the reason why the handler rejected a snapshot', asy
     const source = new ListSource(3, [Buffer.alloc(10)]);
     const sent = watch(from.transport.sendSnapshot(hostId, source));
     await world.run(100);
-    t.match(sent.outcome, { name: 'SnapshotError', code: 'refused', message: /overlaps shard 12/ });
+    assertMatch(t, sent.outcome, { name: 'SnapshotError', code: 'refused', message: /overlaps shard 12/ });
     t.equal(source.closes, 1);
   }
 });
@@ -123,7 +124,7 @@ t.test('a sink that fails to write or finish is aborted once, and the sender rec
     const source = new ListSource(3, [Buffer.alloc(10)]);
     const sent = watch(a.transport.sendSnapshot(2, source));
     await world.run(100);
-    t.match(sent.outcome, { name: 'SnapshotError', code: 'refused', message: /disk is full/ });
+    assertMatch(t, sent.outcome, { name: 'SnapshotError', code: 'refused', message: /disk is full/ });
     t.equal(sink.ends, 1);
     t.equal(source.closes, 1);
   }
@@ -137,7 +138,7 @@ t.test('a failing source closes the stream and aborts the sink', async (t) => {
   source.next = () => Promise.reject(new Error('iterator is gone'));
   const sent = watch(a.transport.sendSnapshot(2, source));
   await world.run(100);
-  t.match(sent.outcome, { code: 'source', cause: { message: 'iterator is gone' } });
+  assertMatch(t, sent.outcome, { code: 'source', cause: { message: 'iterator is gone' } });
   t.equal(sink.outcome, 'aborted');
   t.equal(source.closes, 1);
 });
@@ -147,13 +148,13 @@ t.test('a chunk over the limit is not sent', async (t) => {
   b.recorder.onSnapshot = () => Promise.resolve(new ListSink());
   const sent = watch(a.transport.sendSnapshot(2, endless(10 * 1024 * 1024)));
   await world.run(100);
-  t.match(sent.outcome, { code: 'source', message: /exceeds the limit/ });
+  assertMatch(t, sent.outcome, { code: 'source', message: /exceeds the limit/ });
 });
 
 t.test('a host that is not connected, or not known, is unreachable', async (t) => {
   const { a } = await pair();
   const source = new ListSource(3, []);
-  await t.rejects(a.transport.sendSnapshot(9, source), { code: 'unreachable' });
+  await assertRejects(t, a.transport.sendSnapshot(9, source), { code: 'unreachable' });
   t.equal(source.closes, 1);
 });
 
@@ -166,7 +167,7 @@ t.test('a transfer to a stalled receiver fails after the idle timeout', async (t
   await world.run(29_000);
   t.equal(sent.outcome, 'pending');
   await world.run(2_000);
-  t.match(sent.outcome, { code: 'timeout' });
+  assertMatch(t, sent.outcome, { code: 'timeout' });
 });
 
 /** Chunks of 1,000 bytes, each filled with its number. */
@@ -196,7 +197,7 @@ t.test('a snapshot resumes where it was interrupted, whichever side dialled', as
     await world.run(10_000);
     t.equal(sent.outcome, 'sent');
     t.equal(heads, 1, 'the handler was called once');
-    t.same(sink.chunks, chunks, 'each chunk came once and in order');
+    t.strictSame(sink.chunks, chunks, 'each chunk came once and in order');
     t.ok((seen[0] ?? 0) > 10 && (seen[1] ?? 0) > (seen[0] ?? 0) && (seen[2] ?? 0) > (seen[1] ?? 0), seen.join());
     t.equal(sink.outcome, 'finished');
     t.equal(sink.ends, 1);
@@ -231,7 +232,7 @@ t.test('a resumed transfer recovers from lost acknowledgements', async (t) => {
   world.network.healAll();
   goOn();
   await world.run(5_000);
-  t.same(sink.chunks, chunks);
+  t.strictSame(sink.chunks, chunks);
   t.equal(sent.outcome, 'pending', 'until the sink has finished');
 });
 
@@ -253,7 +254,7 @@ t.test('a receiver that has lost its partial snapshot makes the sender restart',
   t.equal(sinks[0]?.outcome, 'aborted');
   takes(await world.start(2, 2));
   await world.run(5_000);
-  t.match(sent.outcome, { name: 'SnapshotError', code: 'lost' });
+  assertMatch(t, sent.outcome, { name: 'SnapshotError', code: 'lost' });
   t.equal(source.closes, 1);
   t.equal(sinks[1]?.outcome, 'aborted');
 });
@@ -270,7 +271,7 @@ t.test('both sides time out after a lasting disconnection', async (t) => {
   await world.run(snapshotResumeWaitMs - 1_000);
   t.equal(sent.outcome, 'pending');
   await world.run(2_000);
-  t.match(sent.outcome, { code: 'broken' });
+  assertMatch(t, sent.outcome, { code: 'broken' });
   t.equal(source.closes, 1, 'the view is not kept open any longer');
   t.equal(sink.outcome, null);
   await world.run(snapshotParkedMs - snapshotResumeWaitMs);
@@ -294,7 +295,7 @@ t.test('a sender aborts after repeated interruptions without progress', async (t
   };
   const sent = watch(a.transport.sendSnapshot(2, source));
   await world.run(10_000);
-  t.match(sent.outcome, { code: 'broken' });
+  assertMatch(t, sent.outcome, { code: 'broken' });
   t.equal(sinks.length, snapshotResumesWithoutProgressMax + 1);
   t.ok(
     sinks.every(({ outcome }) => outcome === 'aborted'),
@@ -319,7 +320,7 @@ t.test('a partial snapshot is discarded for another one of its group, or when th
   await a.transport.close();
   await world.run(100);
   const outcomes = groups.map((groupId) => sinks.get(groupId)?.[0]?.outcome);
-  t.same(outcomes.sort(), ['aborted', ...groups.slice(1).map(() => null)].sort(), 'the oldest was dropped');
+  t.strictSame(outcomes.sort(), ['aborted', ...groups.slice(1).map(() => null)].sort(), 'the oldest was dropped');
   const kept = groups.find((groupId) => sinks.get(groupId)?.[0]?.outcome === null) ?? 0;
   const successor = await world.start(1, 2);
   await world.run(1_000);
@@ -327,5 +328,5 @@ t.test('a partial snapshot is discarded for another one of its group, or when th
   await world.run(1_000);
   t.equal(sent.outcome, 'sent');
   t.equal(sinks.get(kept)?.[0]?.outcome, 'aborted');
-  t.same(sinks.get(kept)?.[1]?.chunks, numbered(2));
+  t.strictSame(sinks.get(kept)?.[1]?.chunks, numbered(2));
 });

@@ -2,6 +2,7 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
+import { assertMatch } from '../support/assertions.js';
 import { startHost } from './support/two_hosts.js';
 
 const hostProcess = fileURLToPath(import.meta.resolve('./support/host_process.js'));
@@ -20,5 +21,5 @@ t.test('a paused process is detected on an open connection, and reconnects when 
   t.equal(a.transport.sendForward(2, 1, Buffer.from('lost')), false);
   child.kill('SIGCONT');
   await a.recorder.until('peerUp', 2);
-  t.match(a.recorder.events.at(-1), { incarnation: 5 });
+  assertMatch(t, a.recorder.events.at(-1), { incarnation: 5 });
 });

@@ -5,6 +5,7 @@ import { frameBytesMax } from '../../src/base/limits.js';
 import type { Logger } from '../../src/base/logger.js';
 import { encodeFrameHeader, encodePreamble, framingVersion } from '../../src/transport/frames/frame_format.js';
 import { firstFrameBytesMax } from '../../src/transport/limits.js';
+import { assertMatch } from '../support/assertions.js';
 import { dialRaw, envelope, frame, hello, nextEnvelope, RawStream, startRawServer } from './support/raw.js';
 import { appendMessage, join, startHost } from './support/two_hosts.js';
 
@@ -37,12 +38,12 @@ t.test('a host of another cluster is rejected, both sides log the reason, and th
   });
   a.transport.setPeer(2, b.address);
   await refused;
-  t.match(a.transport.stats(), [{ connected: false, rejection: 'refusedByPeer', framesSent: 1 }]);
-  t.match(logged, [
+  assertMatch(t, a.transport.stats(), [{ connected: false, rejection: 'refusedByPeer', framesSent: 1 }]);
+  assertMatch(t, logged, [
     { reason: 'clusterMismatch', detail: 'host 1 belongs to cluster 7, host 2 to cluster 8' },
     { reason: 'refusedByPeer', detail: 'host 1 belongs to cluster 7, host 2 to cluster 8' },
   ]);
-  t.same([...a.recorder.events, ...b.recorder.events], []);
+  t.strictSame([...a.recorder.events, ...b.recorder.events], []);
 });
 
 t.test('the dialling side validates the hello that it receives', async (t) => {
@@ -67,11 +68,11 @@ t.test('the dialling side validates the hello that it receives', async (t) => {
     const a = await startHost({ hostId: 1, logger });
     a.transport.setPeer(2, server.address);
     await done;
-    t.same(a.recorder.events, []);
+    t.strictSame(a.recorder.events, []);
     await a.stop();
     server.stop();
   }
-  t.same(reasons, ['clusterMismatch', 'hostMismatch', 'hostMismatch', 'protocolMismatch', 'helloMissing']);
+  t.strictSame(reasons, ['clusterMismatch', 'hostMismatch', 'hostMismatch', 'protocolMismatch', 'helloMissing']);
 });
 
 const preamble = encodePreamble('exchange');
@@ -104,11 +105,11 @@ t.test('the accepting side rejects mismatching hellos and garbage, and keeps ser
   for (const [first, reason] of firstFrames) {
     const stream = RawStream.dial(b.address, 'exchange');
     stream.write(first);
-    t.match(await stream.over, { kind: 'refused', reason });
+    assertMatch(t, await stream.over, { kind: 'refused', reason });
   }
   const snapshot = RawStream.dial(b.address, 'snapshot');
   snapshot.write(Buffer.alloc(1_000, 0xff));
-  t.match(await snapshot.over, { kind: 'closed' });
+  assertMatch(t, await snapshot.over, { kind: 'closed' });
   for (const bytes of garbageConnections) {
     const socket = dialRaw(b.address);
     socket.write(bytes);
@@ -129,9 +130,9 @@ t.test('garbage after the hello closes only that stream', async (t) => {
   for (const [round, bytes] of garbage.entries()) {
     const stream = RawStream.dial(b.address, 'exchange');
     stream.write(envelope({ hello: hello() }));
-    t.match((await nextEnvelope(stream)).hello, { fromId: 2, toId: 1, clusterId: 7 });
+    assertMatch(t, (await nextEnvelope(stream)).hello, { fromId: 2, toId: 1, clusterId: 7 });
     stream.socket.write(bytes);
-    t.match(await stream.over, { kind: 'closed' });
+    assertMatch(t, await stream.over, { kind: 'closed' });
     await b.recorder.until('peerDown', round + 1);
   }
 });
@@ -146,7 +147,7 @@ t.test('a host with another framing version receives the local version and is re
   socket.on('data', (chunk) => answer.push(chunk));
   socket.write(newer);
   await once(socket, 'close');
-  t.same(Buffer.concat(answer), preamble);
+  t.strictSame(Buffer.concat(answer), preamble);
   const server = createServer((incoming) => {
     incoming.on('error', () => undefined);
     incoming.end(newer);
@@ -159,5 +160,5 @@ t.test('a host with another framing version receives the local version and is re
   const a = await startHost({ hostId: 1, logger });
   t.teardown(() => a.stop());
   a.transport.setPeer(3, `127.0.0.1:${(server.address() as AddressInfo).port}`);
-  t.match(await rejection, { reason: 'refusedByPeer', detail: /framing version 2, this host version 1/ });
+  assertMatch(t, await rejection, { reason: 'refusedByPeer', detail: /framing version 2, this host version 1/ });
 });

@@ -4,6 +4,7 @@ import { createServer, type AddressInfo, type Socket } from 'node:net';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import t from 'tap';
 import { decodeEnvelope } from '../../src/wire/index.js';
+import { assertMatch } from '../support/assertions.js';
 import { envelope, hello, Proxy, RawStream, startRawServer } from './support/raw.js';
 import { appendMessage, join, ListSink, ListSource, startHost, type Host } from './support/two_hosts.js';
 import { HeartbeatFlag } from '../../src/wire/heartbeat_codec.js';
@@ -32,8 +33,8 @@ t.test('the messages of one turn are sent in one frame and arrive in order', asy
   const b = await startHost({ hostId: 2, incarnation: 20 });
   t.teardown(() => Promise.all([a.stop(), b.stop()]));
   await join(a, b);
-  t.same(a.recorder.events[0], { type: 'peerUp', hostId: 2, incarnation: 20 });
-  t.same(b.recorder.events[0], { type: 'peerUp', hostId: 1, incarnation: 10 });
+  t.strictSame(a.recorder.events[0], { type: 'peerUp', hostId: 2, incarnation: 20 });
+  t.strictSame(b.recorder.events[0], { type: 'peerUp', hostId: 1, incarnation: 10 });
   const before = framesSent(a, 2);
   let taken = 0;
   for (let i = 1; i <= 1000; i++) if (a.transport.sendMessage(2, i, appendMessage(i))) taken++;
@@ -43,7 +44,7 @@ t.test('the messages of one turn are sent in one frame and arrive in order', asy
   t.equal(taken, 1000);
   t.equal(framesSent(a, 2) - before, 1);
   const messages = b.recorder.events.filter((event) => event.type === 'message');
-  t.same(
+  t.strictSame(
     messages.map((event) => event.groupId),
     Array.from({ length: 1000 }, (_, i) => i + 1),
   );
@@ -69,7 +70,7 @@ t.test('every kind of item arrives unchanged in both directions', async (t) => {
     transport.flush();
     await to.recorder.until('gone');
     const id = from.hostId;
-    t.same(to.recorder.events.slice(1), [
+    t.strictSame(to.recorder.events.slice(1), [
       { type: 'beat', from: id, beat },
       { type: 'message', from: id, groupId: 77, message: appendMessage(5, Buffer.from('data')) },
       { type: 'forward', from: id, id: 1, payload: Buffer.from('request') },
@@ -98,7 +99,7 @@ t.test('three hosts have exactly one connection per pair, and one more for a sna
   };
   const sent = c.transport.sendSnapshot(1, source);
   await halfway;
-  t.same(
+  t.strictSame(
     hosts.map((host) => connectionsTo(host.server.port)),
     [1, 1, 2],
     'the lower id dials, but the sender of a snapshot opens its own connection',
@@ -119,7 +120,7 @@ t.test('a restarted peer reconnects with its new incarnation', async (t) => {
   const again = await startHost({ hostId: 2, incarnation: 2, address: b.address });
   t.teardown(() => again.stop());
   await a.recorder.until('peerUp', 2);
-  t.same(
+  t.strictSame(
     a.recorder.events.map((event) => (event.type === 'peerUp' ? event.incarnation : event.type)),
     [1, 'peerDown', 2],
   );
@@ -139,7 +140,7 @@ t.test('a restarted dialler replaces its old connection', async (t) => {
   t.teardown(() => again.stop());
   again.transport.setPeer(2, b.address);
   await b.recorder.until('peerUp', 2);
-  t.match(b.recorder.events.at(-1), { type: 'peerUp', hostId: 1, incarnation: 2 });
+  assertMatch(t, b.recorder.events.at(-1), { type: 'peerUp', hostId: 1, incarnation: 2 });
 });
 
 t.test('an older incarnation does not replace the connected one', async (t) => {
@@ -149,7 +150,7 @@ t.test('an older incarnation does not replace the connected one', async (t) => {
   await join(a, b);
   const old = RawStream.dial(b.address, 'exchange');
   old.write(envelope({ hello: hello({ incarnation: 4 }) }));
-  t.match(await old.over, { kind: 'refused', reason: /incarnation 5, not 4/ });
+  assertMatch(t, await old.over, { kind: 'refused', reason: /incarnation 5, not 4/ });
   t.ok(b.transport.isConnected(1));
   t.equal(b.recorder.count('peerDown'), 0);
 });
@@ -168,7 +169,7 @@ t.test('a silent connection is detected and re-established', async (t) => {
   await a.recorder.until('peerUp', 2);
   t.equal(proxy.connections, 2);
   await b.recorder.untilTrue(() => b.recorder.count('peerUp') === 2);
-  t.same(
+  t.strictSame(
     b.recorder.events.map((event) => event.type),
     ['peerUp', 'peerDown', 'peerUp'],
     'the accepting side also sees peerDown before peerUp',
@@ -247,8 +248,12 @@ t.test('messages for a peer that does not read are queued within limits and late
   });
   stream.socket.resume();
   await all;
-  t.same(groups[0], [1]);
-  t.same(groups[sent - 1]?.slice(0, 51), [1, ...Array<number>(50).fill(2)], 'the queued messages were sent together');
+  t.strictSame(groups[0], [1]);
+  t.strictSame(
+    groups[sent - 1]?.slice(0, 51),
+    [1, ...Array<number>(50).fill(2)],
+    'the queued messages were sent together',
+  );
   t.ok(groups.length <= sent + 3, `in ${groups.length} frames`);
   t.equal(a.recorder.count('peerDown'), 0);
 });

@@ -23,6 +23,7 @@ import { dial } from '../../src/transport/port/host_port.js';
 import { startMetricsServer } from '../../src/transport/port/metrics.js';
 import { PortListener } from '../../src/transport/port/port_listener.js';
 import { TlsAcceptor } from '../../src/transport/port/tls_acceptor.js';
+import { assertMatch } from '../support/assertions.js';
 import { dialRaw } from './support/raw.js';
 import { echoMethod, echoService } from './support/echo.js';
 
@@ -123,7 +124,7 @@ t.test('a caller with a certificate is served and identified by its name', async
   const { address, identities } = await listen(t, serverTls());
   t.equal(await frameTo(address, ada), 'hello');
   t.equal(await callTo(address, ada), 'hello');
-  t.same(identities, [{ kind: 'user', name: 'ada' }]);
+  t.strictSame(identities, [{ kind: 'user', name: 'ada' }]);
   t.equal(identityUri({ kind: 'user', name: 'ada' }), 'skerry://user/ada');
 });
 
@@ -137,11 +138,11 @@ t.test('a caller without a valid certificate receives only the rejection reason'
     ['an expired certificate', { ca, ...certificatePaths(old, 'user-ada') }, /does not accept.*CERT_HAS_EXPIRED/],
   ];
   for (const [name, sources, reason] of refused) {
-    t.match(await frameTo(address, sources), reason, `a frame with ${name}`);
-    t.match(await callTo(address, sources), reason, `a call with ${name}`);
-    t.match(await frameTo(address, sources, 'exchange'), reason, `as a host with ${name}`);
+    assertMatch(t, await frameTo(address, sources), reason, `a frame with ${name}`);
+    assertMatch(t, await callTo(address, sources), reason, `a call with ${name}`);
+    assertMatch(t, await frameTo(address, sources, 'exchange'), reason, `as a host with ${name}`);
   }
-  t.same(identities, []);
+  t.strictSame(identities, []);
 });
 
 t.test('only servers of the same role can use Raft, and only servers can make server-only calls', async (t) => {
@@ -152,7 +153,7 @@ t.test('only servers of the same role can use Raft, and only servers can make se
       t.match(await frameTo(address, sources, kind), /only servers with the role store/);
     t.equal(await frameTo(address, store, kind), 'hello');
   }
-  t.same(new Set(identities.map(({ kind }) => kind)), new Set(['server']));
+  t.strictSame(new Set(identities.map(({ kind }) => kind)), new Set(['server']));
   t.match(await callTo(address, ada, echoMethod.forServers), /PERMISSION_DENIED: only servers may do this/);
   t.equal(await callTo(address, store, echoMethod.forServers), 'hello');
 });
@@ -182,10 +183,10 @@ t.test('a client accepts only a server whose certificate matches the dialled add
     [plain.address, ada, /it does not use TLS: connect without `tls`/],
   ];
   for (const [address, sources, reason] of untrusted) {
-    t.match(await frameTo(address, sources), reason);
-    t.match(await callTo(address, sources), reason);
+    assertMatch(t, await frameTo(address, sources), reason);
+    assertMatch(t, await callTo(address, sources), reason);
   }
-  for (const { identities } of [wrongName, expired, asServer, plain]) t.same(identities, []);
+  for (const { identities } of [wrongName, expired, asServer, plain]) t.strictSame(identities, []);
 });
 
 t.test('a server accepts only a server with the expected role', async (t) => {
@@ -202,7 +203,7 @@ t.test('a server accepts only a server with the expected role', async (t) => {
 t.test('clients with tokens can connect without a certificate if the configuration allows it', async (t) => {
   const { address, identities } = await listen(t, serverTls({ requireCertificate: false }));
   t.equal(await frameTo(address, { ca }), 'hello');
-  t.same(identities, [{ kind: 'anonymous' }]);
+  t.strictSame(identities, [{ kind: 'anonymous' }]);
   t.match(await frameTo(address, { ca }, 'exchange'), /only servers with the role store/);
 });
 
@@ -244,9 +245,9 @@ t.test('a client without a certificate sends only small frames until its token i
     Buffer.alloc(size),
   ) as [Buffer, Buffer];
   const rejection = 'a frame of 4097 bytes exceeds the limit of 4096: the client has not presented a valid token';
-  t.same(await received({ ca }, [small, large]), ['4096 bytes', rejection]);
-  t.same(await received({ ca }, [Buffer.from('token'), large]), ['5 bytes', '4097 bytes']);
-  t.same(await received(ada, [large]), ['4097 bytes'], 'with a certificate');
+  t.strictSame(await received({ ca }, [small, large]), ['4096 bytes', rejection]);
+  t.strictSame(await received({ ca }, [Buffer.from('token'), large]), ['5 bytes', '4097 bytes']);
+  t.strictSame(await received(ada, [large]), ['4097 bytes'], 'with a certificate');
 });
 
 t.test('incomplete handshakes time out, as do clients that stay silent after the handshake', async (t) => {
@@ -326,7 +327,7 @@ t.test('one handshake starts per event loop iteration, and connections that wait
   t.equal(turns.length, 1, 'the others wait');
   nowMs = handshakeWaitMsMax + 1;
   turns.shift()?.();
-  t.same(await Promise.all(outcomes), ['secureConnect', 'close', 'close']);
+  t.strictSame(await Promise.all(outcomes), ['secureConnect', 'close', 'close']);
   t.equal(turns.length, 0);
 });
 

@@ -5,6 +5,7 @@ import * as gen from '../../src/gen/skerry/v1/kv.js';
 import type { Error as ErrorMessage } from '../../src/gen/skerry/v1/error.js';
 import * as wire from '../../src/wire/index.js';
 import { currentWireVersion } from '../../src/wire/wire_version.js';
+import { assertMatch, assertThrows } from '../support/assertions.js';
 import { alike, bytes, flag, id, record, same, uint32 } from './arbitraries.js';
 
 const counter = fc.uint8Array({ minLength: 8, maxLength: 8 }).map((content) => Buffer.from(content));
@@ -383,7 +384,7 @@ t.test('entries keep the common order of client and administrative commands', (t
     }),
   );
   t.throws(() => wire.decodeEntryPayload(Buffer.from([9 << 3, 1])), /unknown field 9/);
-  t.same(wire.decodeEntryPayload(Buffer.alloc(0)), [], 'an entry without data has no commands');
+  t.strictSame(wire.decodeEntryPayload(Buffer.alloc(0)), [], 'an entry without data has no commands');
   t.end();
 });
 
@@ -401,8 +402,8 @@ t.test('an operation that this version does not know is read as unknown, with it
   });
   // Field 100 is not defined.
   const decoded = wire.decodeOp(Buffer.concat([known, Buffer.from([0xa2, 0x06, 2, 1, 2])]));
-  t.match(decoded, { id: 9, shardId: 2, kind: wire.OpKind.unknown });
-  t.match(wire.decodeResult(Buffer.from([8, 5, (15 << 3) | 0, 1])), { id: 5, kind: wire.ResultKind.unknown });
+  assertMatch(t, decoded, { id: 9, shardId: 2, kind: wire.OpKind.unknown });
+  assertMatch(t, wire.decodeResult(Buffer.from([8, 5, (15 << 3) | 0, 1])), { id: 5, kind: wire.ResultKind.unknown });
   t.end();
 });
 
@@ -438,8 +439,8 @@ t.test('a mutation without an operation, or with delete set to false, is malform
       }).finish(),
     );
   const key = Buffer.from('k');
-  t.throws(() => wire.decodeWriteCommand(bad({ key, op: undefined, ...plain })), { name: 'WireError' });
-  t.throws(() => wire.decodeWriteCommand(bad({ key, op: { $case: 'delete', value: false }, ...plain })), {
+  assertThrows(t, () => wire.decodeWriteCommand(bad({ key, op: undefined, ...plain })), { name: 'WireError' });
+  assertThrows(t, () => wire.decodeWriteCommand(bad({ key, op: { $case: 'delete', value: false }, ...plain })), {
     name: 'WireError',
   });
   t.end();

@@ -6,6 +6,7 @@ import * as wire from '../../src/wire/index.js';
 import { frameItemsMax, frameOpsMax } from '../../src/wire/limits.js';
 import { Reader } from '../../src/wire/reader.js';
 import { varintSize, Writer } from '../../src/wire/writer.js';
+import { assertMatch, assertThrows } from '../support/assertions.js';
 import { alike, bytes, id } from './arbitraries.js';
 import { command, decoders, samples } from './samples.js';
 
@@ -63,7 +64,7 @@ t.test('decoding a truncated frame never reads beyond its end', (t) => {
 t.test('a nested message cannot reach past its own end', (t) => {
   // The mutation declares a length of 4 bytes, but its key declares 100.
   const inner = Buffer.from([(5 << 3) | 2, 4, (1 << 3) | 2, 100, 1, 2]);
-  t.throws(() => wire.decodeWriteCommand(Buffer.concat([inner, Buffer.alloc(200)])), { name: 'WireError' });
+  assertThrows(t, () => wire.decodeWriteCommand(Buffer.concat([inner, Buffer.alloc(200)])), { name: 'WireError' });
   t.end();
 });
 
@@ -84,7 +85,7 @@ t.test('unknown fields of every wire type are skipped', (t) => {
 t.test('an oversized token is rejected before it is hashed', (t) => {
   const frame = (length: number): Buffer => wire.encodeBatchRequest(1, 2, [], 'x'.repeat(length));
   t.equal(wire.decodeBatchRequest(frame(tokenBytesMax)).token?.length, tokenBytesMax);
-  t.throws(() => wire.decodeBatchRequest(frame(tokenBytesMax + 1)), { message: /a token can have at most/ });
+  assertThrows(t, () => wire.decodeBatchRequest(frame(tokenBytesMax + 1)), { message: /a token can have at most/ });
   t.end();
 });
 
@@ -94,17 +95,20 @@ t.test('a write with very many small parts is decoded without repeated copying',
   // An empty check, and the number 1 by itself.
   for (let at = 0; at < parts.length; at += 4) parts.set([(7 << 3) | 2, 0, 6 << 3, 1], at);
   const { checks = [], partOf } = wire.decodeWriteCommand(parts);
-  t.same([checks.length, partOf.length], [count, count]);
+  t.strictSame([checks.length, partOf.length], [count, count]);
   t.end();
 });
 
 t.test('a known field with another wire type counts as unknown', (t) => {
-  t.match(wire.decodeBatchRequest(Buffer.from([(1 << 3) | 2, 1, 9, (2 << 3) | 0, 5])), { clusterId: 0, storeId: 5 });
+  assertMatch(t, wire.decodeBatchRequest(Buffer.from([(1 << 3) | 2, 1, 9, (2 << 3) | 0, 5])), {
+    clusterId: 0,
+    storeId: 5,
+  });
   t.end();
 });
 
 t.test('protobuf groups are rejected', (t) => {
-  t.throws(() => wire.decodeOp(Buffer.from([(14 << 3) | 3, (14 << 3) | 4])), {
+  assertThrows(t, () => wire.decodeOp(Buffer.from([(14 << 3) | 3, (14 << 3) | 4])), {
     name: 'WireError',
     message: /wire type/,
   });
@@ -126,28 +130,28 @@ t.test('numbers are read back exactly, in as few bytes as protobuf needs', (t) =
 t.test('numbers beyond 2^53 - 1 or ten bytes are refused, padded ones are read', (t) => {
   const read = (...array: number[]): number => new Reader(Buffer.from(array)).varint();
   t.equal(read(0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f), Number.MAX_SAFE_INTEGER);
-  t.throws(() => read(0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10), { name: 'WireError' }, '2^53');
-  t.throws(() => read(...Array<number>(9).fill(0xff), 1), { name: 'WireError' }, '2^64 - 1');
+  assertThrows(t, () => read(0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10), { name: 'WireError' }, '2^53');
+  assertThrows(t, () => read(...Array<number>(9).fill(0xff), 1), { name: 'WireError' }, '2^64 - 1');
   t.equal(read(0x85, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00), 5);
-  t.throws(() => read(...Array<number>(10).fill(0x80), 0), { name: 'WireError' }, 'eleven bytes');
-  t.throws(() => new Reader(Buffer.from([0xff, 0xff, 0xff, 0xff, 0x1f])).uint32(), { name: 'WireError' });
-  t.throws(() => new Writer(8).varint(2 ** 53), { name: 'AssertionError' });
-  t.throws(() => new Writer(8).varint(-1), { name: 'AssertionError' });
-  t.throws(() => new Writer(8).varint(1.5), { name: 'AssertionError' });
+  assertThrows(t, () => read(...Array<number>(10).fill(0x80), 0), { name: 'WireError' }, 'eleven bytes');
+  assertThrows(t, () => new Reader(Buffer.from([0xff, 0xff, 0xff, 0xff, 0x1f])).uint32(), { name: 'WireError' });
+  assertThrows(t, () => new Writer(8).varint(2 ** 53), { name: 'AssertionError' });
+  assertThrows(t, () => new Writer(8).varint(-1), { name: 'AssertionError' });
+  assertThrows(t, () => new Writer(8).varint(1.5), { name: 'AssertionError' });
   t.end();
 });
 
 t.test('a frame with more elements than the limit is refused', (t) => {
   const keys = (count: number): Buffer => Buffer.alloc(count * 2, Buffer.from([(1 << 3) | 2, 0]));
   t.equal(wire.decodeKeyList(keys(1000)).length, 1000);
-  t.throws(() => wire.decodeKeyList(keys(frameItemsMax + 1)), { name: 'WireError', message: /elements/ });
+  assertThrows(t, () => wire.decodeKeyList(keys(frameItemsMax + 1)), { name: 'WireError', message: /elements/ });
   t.end();
 });
 
 t.test('a frame with more operations than the limit is refused', (t) => {
   const ops = (count: number): Buffer => Buffer.alloc(count * 2, Buffer.from([(3 << 3) | 2, 0]));
   t.equal(wire.decodeBatchRequest(ops(frameOpsMax)).ops.length, frameOpsMax);
-  t.throws(() => wire.decodeBatchRequest(ops(frameOpsMax + 1)), { name: 'WireError', message: /operations/ });
+  assertThrows(t, () => wire.decodeBatchRequest(ops(frameOpsMax + 1)), { name: 'WireError', message: /operations/ });
   t.end();
 });
 
@@ -156,7 +160,7 @@ t.test('finish() throws if the buffer is not full', (t) => {
     fc.property(bytes, (value) => {
       const writer = new Writer(value.length + 1);
       writer.raw(value);
-      t.throws(() => writer.finish(), { name: 'AssertionError' });
+      assertThrows(t, () => writer.finish(), { name: 'AssertionError' });
     }),
     { numRuns: 5 },
   );

@@ -4,6 +4,7 @@ import { Shard } from '../../src/gen/skerry/v1/meta.js';
 import * as gen from '../../src/gen/skerry/v1/raft.js';
 import { MsgType, newMessage, type ConfState, type Message, type SnapshotMeta } from '../../src/raft/message.js';
 import * as wire from '../../src/wire/index.js';
+import { assertThrows } from '../support/assertions.js';
 import { alike, bytes, flag, id, record, same, uint32 } from './arbitraries.js';
 
 const { decodeEnvelope, encodeEnvelope, decodeSnapshotFrame, encodeSnapshotFrame } = wire;
@@ -222,7 +223,7 @@ t.test('messages without packed fields are byte for byte those of the generated 
 
 t.test('unpacked columns and lists are decoded', (t) => {
   const unpacked = Buffer.from([...[(3 << 3) | 2, 14, (3 << 3) | 2, 12], ...[8, 5, 16, 1, 24, 2, 32, 3, 40, 4, 48, 0]]);
-  t.same(decodeEnvelope(unpacked).beat?.heartbeats, [
+  t.strictSame(decodeEnvelope(unpacked).beat?.heartbeats, [
     { groupId: 5, from: 1, to: 2, term: 3, commit: 4, context: 0, sleep: 0 },
   ]);
   t.end();
@@ -244,7 +245,7 @@ t.test('columns of different lengths are malformed', (t) => {
       },
     }),
   ).finish();
-  t.throws(() => decodeEnvelope(Buffer.from(bad)), { name: 'WireError', message: /columns/ });
+  assertThrows(t, () => decodeEnvelope(Buffer.from(bad)), { name: 'WireError', message: /columns/ });
   t.end();
 });
 
@@ -259,10 +260,11 @@ t.test('local and unknown message types are rejected on the wire', (t) => {
     24,
     999,
   ]) {
-    t.throws(() => decodeEnvelope(withType(type)), { name: 'WireError' }, `type ${type}`);
+    assertThrows(t, () => decodeEnvelope(withType(type)), { name: 'WireError' }, `type ${type}`);
   }
   const local = newMessage(MsgType.MsgStorageAppend, 1, 2);
-  t.throws(
+  assertThrows(
+    t,
     () =>
       encodeEnvelope({
         hello: null,
@@ -333,10 +335,10 @@ t.test('snapshot frames are compatible with the generated code in both direction
 });
 
 t.test('a snapshot frame without content, or a header without its MsgSnap, is malformed', (t) => {
-  t.throws(() => decodeSnapshotFrame(Buffer.alloc(0)), { name: 'WireError' });
+  assertThrows(t, () => decodeSnapshotFrame(Buffer.alloc(0)), { name: 'WireError' });
   const head = gen.SnapshotFrame.encode(
     gen.SnapshotFrame.create({ frame: { $case: 'head', value: { snapshotId: 1 } } }),
   );
-  t.throws(() => decodeSnapshotFrame(Buffer.from(head.finish())), { name: 'WireError' });
+  assertThrows(t, () => decodeSnapshotFrame(Buffer.from(head.finish())), { name: 'WireError' });
   t.end();
 });

@@ -2,6 +2,7 @@ import t from 'tap';
 import { Permission } from '../../../src/gen/skerry/v1/access.js';
 import { startCluster } from '../../../src/testing/index.js';
 import { GuardedWorld } from '../../access/support/guarded_world.js';
+import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { dayMs, describe, take } from './support.js';
 
 await t.test('snapshots, feeds and history settings need their grants', async (t) => {
@@ -29,8 +30,8 @@ await t.test('snapshots, feeds and history settings need their grants', async (t
 
   const feed = ada.changes({ prefix: 'a' }, { after });
   const { changes } = await world.resolve(take(feed, 2));
-  t.same(changes.map(describe), ['a1=1', 'deleteRange']);
-  t.match(changes[1], { start: Buffer.from('a5'), end: Buffer.from('b') }, 'the range is clipped to the prefix');
+  t.strictSame(changes.map(describe), ['a1=1', 'deleteRange']);
+  assertMatch(t, changes[1], { start: Buffer.from('a5'), end: Buffer.from('b') }, 'the range is clipped to the prefix');
   const waiting = take(feed, 1);
   waiting.catch(() => undefined);
   await guarded.user('ada', [Permission.READ, 'x']);
@@ -50,10 +51,10 @@ await t.test('snapshots and feeds work in skerry/testing, and a cursor expires w
   t.equal((await snapshot.get('a')).value, 1);
   await snapshot.close();
   const feed = kv.changes({}, { after: snapshot.revision });
-  t.same((await take(feed, 1)).changes.map(describe), ['a=2']);
+  t.strictSame((await take(feed, 1)).changes.map(describe), ['a=2']);
   await feed.return?.();
   for (let i = 0; i < 2; i++) await cluster.advance(90_000);
-  await t.rejects(take(kv.changes({}, { after: snapshot.revision }), 1), {
+  await assertRejects(t, take(kv.changes({}, { after: snapshot.revision }), 1), {
     code: 'FAILED_PRECONDITION',
     message: /no longer available/,
   });

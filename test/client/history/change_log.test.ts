@@ -6,6 +6,7 @@ import { revisionText } from '../../../src/wire/row_codec.js';
 import { streamRange } from '../../../store/history/log_rows.js';
 import { holdsMax } from '../../../store/history/limits.js';
 import { keyspaceName } from '../../sim/workload.js';
+import { assertMatch } from '../../support/assertions.js';
 import { errorOf } from '../support/set_up.js';
 import { SimWorld } from '../support/sim_world.js';
 import { cursorNow, dayMs, describe, logRows, mergeFirstTwo, split, take, until, withAdmin } from './support.js';
@@ -40,17 +41,17 @@ await world.test(t, 'a hold logs changes without a retention, until it is releas
   });
   t.ok(after <= page.resolved && page.resolved <= page.revision);
   t.equal((await readLog(kv, after)).length, 2);
-  t.match(await history.status(), { retainMs: 0, holds: 1, loggingShards: 2 });
+  assertMatch(t, await history.status(), { retainMs: 0, holds: 1, loggingShards: 2 });
   const keepAfter = await history.closeRevision();
   await history.hold({ id: 'backup', ttlMs: 10_000, keepAfter });
-  t.match(await errorOf(readLog(kv, after)), expired, 'an advanced hold drops the earlier changes');
+  assertMatch(t, await errorOf(readLog(kv, after)), expired, 'an advanced hold drops the earlier changes');
   await history.release('backup');
   await until(world, () => isEmpty(world));
   for (let i = 0; i < holdsMax; i++) await history.hold({ id: `${i}`, ttlMs: 5_000 });
-  t.match(await errorOf(history.hold({ id: 'more', ttlMs: 5_000 })), { details: { reason: 'TOO_MANY_HOLDS' } });
+  assertMatch(t, await errorOf(history.hold({ id: 'more', ttlMs: 5_000 })), { details: { reason: 'TOO_MANY_HOLDS' } });
   await kv.set('a', 2);
   await world.pass(8_000);
-  t.match(await history.status(), { holds: 0, loggingShards: 0, availableAfter: null });
+  assertMatch(t, await history.status(), { holds: 0, loggingShards: 0, availableAfter: null });
   t.ok(isEmpty(world));
 });
 
@@ -60,14 +61,14 @@ await world.test(t, 'changes are kept for the retention, and then deleted from e
   await kv.set('a', 3);
   await world.pass(9_000);
   const feed = kv.changes({}, { after });
-  t.same((await take(feed, 1)).changes.map(describe), ['a=3']);
+  t.strictSame((await take(feed, 1)).changes.map(describe), ['a=3']);
   await feed.return?.();
   t.ok(
     world.cluster.running().every(({ store }) => store.logRetention.bytes > 0),
     'the size is reported',
   );
   await until(world, () => isEmpty(world), 10_000);
-  t.match(await errorOf(take(kv.changes({}, { after }), 1)), expired);
+  assertMatch(t, await errorOf(take(kv.changes({}, { after }), 1)), expired);
 });
 
 await world.test(t, 'idle shards hibernate with history on, also under a waiting feed', async (t, kv) => {
@@ -83,12 +84,12 @@ await world.test(t, 'idle shards hibernate with history on, also under a waiting
   await until(world, () => stats().every(({ hibernating, groups }) => hibernating === groups));
   const wakes = stats().map((one) => one.wakes);
   await world.pass(20_000);
-  t.same(
+  t.strictSame(
     stats().map((one) => one.wakes),
     wakes,
   );
   await kv.set('z', 5);
-  t.same((await next).changes.map(describe), ['z=5']);
+  t.strictSame((await next).changes.map(describe), ['z=5']);
   await feed.return?.();
 });
 
@@ -125,7 +126,7 @@ await world.test(
       t.equal((await admin.verifyShard(shardId)).outcome, VerifyOutcome.CONSISTENT);
       await admin.transferLeader({ shardId, storeId, wait: true });
       const feed = kv.changes({ prefix: 'g' }, { after: revisionText(after) });
-      t.same((await take(feed, 2)).changes.map(describe), ['g=1', 'g=2']);
+      t.strictSame((await take(feed, 2)).changes.map(describe), ['g=1', 'g=2']);
       await feed.return?.();
       await mergeFirstTwo(world);
       t.equal((await admin.verifyShard(must(world.shardIds()[0], 'a shard'))).outcome, VerifyOutcome.CONSISTENT);

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { connect, type Key } from '../../../src/client/index.js';
+import { assertMatch, assertThrows } from '../../support/assertions.js';
 import { errorOf } from '../support/set_up.js';
 import { SimWorld } from '../support/sim_world.js';
 import { cursorNow, dayMs, describe, mergeFirstTwo, split, take } from './support.js';
@@ -10,9 +11,9 @@ const world = await SimWorld.start({ splitKeys: ['m'] });
 await world.test(t, 'a feed needs history, and says how to turn it on', async (t, kv) => {
   const off = { code: 'FAILED_PRECONDITION', details: { reason: 'HISTORY_OFF' }, message: /keyspace history set/ };
   for (const options of [{}, { snapshot: true }, { after: await kv.set('a', 0) }]) {
-    t.match(await errorOf(kv.changes({}, options).next()), off);
+    assertMatch(t, await errorOf(kv.changes({}, options).next()), off);
   }
-  t.match(await kv.raw.history.setRetention(dayMs), { retainMs: dayMs, shards: 2, loggingShards: 2 });
+  assertMatch(t, await kv.raw.history.setRetention(dayMs), { retainMs: dayMs, shards: 2, loggingShards: 2 });
 });
 
 await world.test(t, 'every kind of change is delivered in order, also from 200 writers of one key', async (t, kv) => {
@@ -20,7 +21,7 @@ await world.test(t, 'every kind of change is delivered in order, also from 200 w
   await take(feed, 0);
   const revisions = await Promise.all(Array.from({ length: 200 }, (_, i) => kv.set('hot', i)));
   const { changes: hot } = await take(feed, 200);
-  t.same(
+  t.strictSame(
     hot.map(({ revision }) => revision),
     revisions,
   );
@@ -31,10 +32,10 @@ await world.test(t, 'every kind of change is delivered in order, also from 200 w
   await kv.delete('b');
   await kv.deleteRange({ prefix: 'c' });
   const { changes } = await take(feed, 5);
-  t.same(changes.map(describe), ['b=1', 'b=1', 'c=5', '-b', 'deleteRange']);
+  t.strictSame(changes.map(describe), ['b=1', 'b=1', 'c=5', '-b', 'deleteRange']);
   const [written, touched, , , range] = changes;
-  t.match(touched, { entry: { revision: written?.revision, expiresAt: Number } });
-  t.same(range?.type === 'deleteRange' && ['b', 'c', 'cc', 'd'].map((key) => range.contains(key)), [
+  assertMatch(t, touched, { entry: { revision: written?.revision, expiresAt: Number } });
+  t.strictSame(range?.type === 'deleteRange' && ['b', 'c', 'cc', 'd'].map((key) => range.contains(key)), [
     false,
     true,
     true,
@@ -42,7 +43,7 @@ await world.test(t, 'every kind of change is delivered in order, also from 200 w
   ]);
   const waiting = feed.next();
   await feed.return?.();
-  t.same(await waiting, { done: true, value: undefined }, 'return() ends a feed that is waiting');
+  t.strictSame(await waiting, { done: true, value: undefined }, 'return() ends a feed that is waiting');
 });
 
 await world.test(t, 'a cursor survives splits, merges and a failover, and repeats nothing', async (t, kv) => {
@@ -69,12 +70,12 @@ await world.test(t, 'a cursor survives splits, merges and a failover, and repeat
     const feed = kv.changes({}, { after: cursor });
     const taken = await take(feed, expected.length);
     await feed.return?.();
-    t.same(taken.changes.map(describe).sort(), expected.sort());
+    t.strictSame(taken.changes.map(describe).sort(), expected.sort());
     ({ cursor } = taken);
   }
   const feed = kv.changes({}, { after: first });
   const ofOneKey = (await take(feed, 4 * round)).changes.map(describe).filter((one) => one.startsWith('g'));
-  t.same(
+  t.strictSame(
     ofOneKey,
     Array.from({ length: round }, (_, i) => `g=${i + 1}`),
   );
@@ -93,7 +94,7 @@ await world.test(t, 'transactions come whole and in revision order, however larg
     sizes.push(...transactions.map(({ changes }) => changes.length));
     if (sizes.length >= 3) break;
   }
-  t.same(sizes, [2, 600, 1]);
+  t.strictSame(sizes, [2, 600, 1]);
 });
 
 await world.test(t, 'a feed that is interrupted during its snapshot continues without a gap', async (t, kv) => {
@@ -118,7 +119,7 @@ await world.test(t, 'a feed that is interrupted during its snapshot continues wi
   }
   const stored = new Map<Key[number], number>();
   for await (const { key, value } of rows.list({})) stored.set(must(key[0], 'a part'), value);
-  t.same([copy.size, [...stored].every(([id, value]) => copy.get(id) === value)], [stored.size, true]);
+  t.strictSame([copy.size, [...stored].every(([id, value]) => copy.get(id) === value)], [stored.size, true]);
 });
 
 await world.test(t, 'a consumer that stops reading makes the stores send only a bounded amount', async (t, kv) => {
@@ -136,18 +137,18 @@ await world.test(t, 'a consumer that stops reading makes the stores send only a 
 
 await world.test(t, 'wrong cursors, aborts and a closed client give typed errors', async (t, kv) => {
   const cursor = await cursorNow(kv, { prefix: 'a' });
-  t.throws(() => kv.changes({ prefix: 'b' }, { after: cursor }), {
+  assertThrows(t, () => kv.changes({ prefix: 'b' }, { after: cursor }), {
     code: 'INVALID_ARGUMENT',
     details: { reason: 'CURSOR_MISMATCH' },
   });
   for (const after of ['nonsense', cursor.slice(0, -2), 7 as unknown as string]) {
-    t.throws(() => kv.changes({ prefix: 'a' }, { after }), {
+    assertThrows(t, () => kv.changes({ prefix: 'a' }, { after }), {
       code: 'INVALID_ARGUMENT',
       details: { reason: 'MALFORMED' },
     });
   }
   const old = kv.changes({}, { after: '0'.repeat(20) });
-  t.match(await errorOf(old.next()), { code: 'FAILED_PRECONDITION', details: { reason: 'CURSOR_EXPIRED' } });
+  assertMatch(t, await errorOf(old.next()), { code: 'FAILED_PRECONDITION', details: { reason: 'CURSOR_EXPIRED' } });
   const controller = new AbortController();
   const aborted = errorOf(kv.changes({ prefix: 'a' }, { after: cursor, signal: controller.signal }).next());
   const other = await connect(world.options());
@@ -155,7 +156,7 @@ await world.test(t, 'wrong cursors, aborts and a closed client give typed errors
   await world.pass(100);
   controller.abort();
   await other.close();
-  t.same([(await aborted).code, (await closed).code], ['ABORTED', 'CLIENT_CLOSED']);
+  t.strictSame([(await aborted).code, (await closed).code], ['ABORTED', 'CLIENT_CLOSED']);
 });
 
 const hashed = await SimWorld.start({ shards: 40 });
@@ -171,9 +172,9 @@ await hashed.test(
     await Promise.all(Array.from({ length: 60 }, (_, i) => kv.set(`${i % 2 === 0 ? 'user' : 'other'}/${i}`, i)));
     await kv.set('{a}1', 1);
     await kv.deleteRange(range);
-    t.same((await take(tagged, 2)).changes.map(describe), ['{a}1=1', 'deleteRange']);
+    t.strictSame((await take(tagged, 2)).changes.map(describe), ['{a}1=1', 'deleteRange']);
     const { changes } = await take(spread, 30);
-    t.same([changes.length, changes.every((change) => describe(change).startsWith('user/'))], [30, true]);
+    t.strictSame([changes.length, changes.every((change) => describe(change).startsWith('user/'))], [30, true]);
     await hashed.pass(11_000);
     let cursor = '';
     for (let i = 0; i < 2; i++) {

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { connect, type Entry, type Kv, type Snapshot } from '../../../src/client/index.js';
+import { assertMatch, assertThrows } from '../../support/assertions.js';
 import { errorOf } from '../support/set_up.js';
 import { SimWorld } from '../support/sim_world.js';
 import { mergeFirstTwo, split, until } from './support.js';
@@ -50,7 +51,7 @@ for (const [name, keyspace] of Object.entries({
       totals.add(await total(snapshot));
     }
     await stop();
-    t.same([...totals], [1000n]);
+    t.strictSame([...totals], [1000n]);
     t.equal(openSnapshots(world), 0);
   });
 
@@ -68,18 +69,18 @@ for (const [name, keyspace] of Object.entries({
     await users.deleteRange({ start: [2] }).catch(() => users.delete([2]));
     t.ok((await users.set([5], 'new')) > snapshot.revision);
     await world.pass(4_000);
-    t.same(
+    t.strictSame(
       (await all(snapshot.list({}))).map(({ value }) => value),
       ['Ada', 'Bob', 'alive'],
     );
-    t.same(await snapshot.get([1]), { key: [1], value: 'Ada', revision, expiresAt: null });
-    t.same(
+    t.strictSame(await snapshot.get([1]), { key: [1], value: 'Ada', revision, expiresAt: null });
+    t.strictSame(
       (await snapshot.getMany([[5], [2], [3]])).map(({ value }) => value),
       [null, 'Bob', null],
     );
     const page = snapshot.list({}, { limit: 2 });
-    t.same([await all(page.keys()), page.hasMore], [[[1], [2]], true]);
-    t.same(await all(snapshot.list({}, { after: page.cursor }).keys()), [[4]]);
+    t.strictSame([await all(page.keys()), page.hasMore], [[[1], [2]], true]);
+    t.strictSame(await all(snapshot.list({}, { after: page.cursor }).keys()), [[4]]);
   });
 }
 
@@ -102,7 +103,10 @@ await world.test(t, 'a snapshot is read in pages through splits, merges and the 
   last.kill();
   last.boot();
   await until(world, () => last.state === 'running');
-  t.match(await errorOf(all(snapshot.list({}))), { code: 'FAILED_PRECONDITION', details: { reason: 'SNAPSHOT_LOST' } });
+  assertMatch(t, await errorOf(all(snapshot.list({}))), {
+    code: 'FAILED_PRECONDITION',
+    details: { reason: 'SNAPSHOT_LOST' },
+  });
 });
 
 await world.test(t, 'a stalled store delays a snapshot only briefly', async (t, kv) => {
@@ -123,16 +127,19 @@ await world.test(t, '200 concurrent callers each get a snapshot', async (t, kv) 
     await using snapshot = await kv.snapshot();
     return (await snapshot.get('shared')).value;
   };
-  t.same(new Set(await Promise.all(Array.from({ length: 200 }, read))), new Set([1]));
+  t.strictSame(new Set(await Promise.all(Array.from({ length: 200 }, read))), new Set([1]));
 });
 
 await world.test(t, 'wrong use gets a typed error', async (t, kv) => {
   const snapshot = await kv.snapshot({ range: { prefix: 'account/' } });
-  t.match(await errorOf(snapshot.get('other')), { code: 'INVALID_ARGUMENT', details: { reason: 'OUTSIDE_SNAPSHOT' } });
-  t.throws(() => snapshot.list({}, { reverse: true } as object), { code: 'INVALID_ARGUMENT' });
+  assertMatch(t, await errorOf(snapshot.get('other')), {
+    code: 'INVALID_ARGUMENT',
+    details: { reason: 'OUTSIDE_SNAPSHOT' },
+  });
+  assertThrows(t, () => snapshot.list({}, { reverse: true } as object), { code: 'INVALID_ARGUMENT' });
   await snapshot.close();
-  t.match(await errorOf(snapshot.get('account/1')), { details: { reason: 'SNAPSHOT_CLOSED' } });
-  t.match(await errorOf(kv.snapshot({ signal: AbortSignal.abort() })), { code: 'ABORTED' });
+  assertMatch(t, await errorOf(snapshot.get('account/1')), { details: { reason: 'SNAPSHOT_CLOSED' } });
+  assertMatch(t, await errorOf(kv.snapshot({ signal: AbortSignal.abort() })), { code: 'ABORTED' });
 });
 
 await t.test('a snapshot is kept while its client is running, and released after the client crashes', async (t) => {

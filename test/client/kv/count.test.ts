@@ -1,5 +1,6 @@
 import t from 'tap';
 import type { Key, KeyRange, Kv, ListOptions } from '../../../src/client/index.js';
+import { assertMatch } from '../../support/assertions.js';
 import { errorOf } from '../support/set_up.js';
 import { SimWorld } from '../support/sim_world.js';
 
@@ -43,12 +44,12 @@ for (const [name, world] of Object.entries({ ordered, hashed })) {
   await world.test(t, `${name}: hasMore is false on the last page, even if that page is full`, async (t, kv) => {
     await kv.lock('other');
     for (const reverse of [false, true]) {
-      t.same(await pageSizes(kv.at('{orders}'), {}, { limit: 3, reverse }), [3, 3]);
-      t.same(await pageSizes(kv.at('{orders}'), {}, { limit: 4, reverse }), [4, 2]);
+      t.strictSame(await pageSizes(kv.at('{orders}'), {}, { limit: 3, reverse }), [3, 3]);
+      t.strictSame(await pageSizes(kv.at('{orders}'), {}, { limit: 4, reverse }), [4, 2]);
     }
-    t.same(await pageSizes(kv, {}, { limit: (entries + 6) / 2 }), [2_503, 2_503]);
-    t.same(await pageSizes(kv.at('{orders}'), {}, {}), [6]);
-    t.same(await pageSizes(kv.at('{none}'), {}, { limit: 1 }), [0]);
+    t.strictSame(await pageSizes(kv, {}, { limit: (entries + 6) / 2 }), [2_503, 2_503]);
+    t.strictSame(await pageSizes(kv.at('{orders}'), {}, {}), [6]);
+    t.strictSame(await pageSizes(kv.at('{none}'), {}, { limit: 1 }), [0]);
   });
 }
 
@@ -56,9 +57,9 @@ await ordered.test(t, 'count() accepts bounds and rejects the options of a list'
   t.equal(await kv.count({ start: 'n/0', end: 'n/2' }), 1_112);
   t.equal(await kv.count({ start: 'z', end: 'a' }), 0);
   t.equal(await kv.at('{orders}').count({ start: [2] }), 4);
-  t.match(await errorOf(kv.count({}, { limit: 1 } as never)), { details: { reason: 'UNKNOWN_OPTION' } });
+  assertMatch(t, await errorOf(kv.count({}, { limit: 1 } as never)), { details: { reason: 'UNKNOWN_OPTION' } });
 });
 
 await hashed.test(t, 'count() needs fullScan for a prefix without a hash tag', async (t, kv) => {
-  t.match(await errorOf(kv.count({ prefix: 'n/' })), { details: { reason: 'NEEDS_FULL_SCAN' } });
+  assertMatch(t, await errorOf(kv.count({ prefix: 'n/' })), { details: { reason: 'NEEDS_FULL_SCAN' } });
 });

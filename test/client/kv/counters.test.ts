@@ -1,6 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { connect, type Kv } from '../../../src/client/index.js';
+import { assertMatch } from '../../support/assertions.js';
 import { errorOf } from '../support/set_up.js';
 import { SimWorld } from '../support/sim_world.js';
 
@@ -40,19 +41,23 @@ function mixedWrites(kv: Kv, key: string): Promise<unknown>[] {
 
 await world.test(t, 'concurrent increments share Raft entries, and each returns its own value', async (t, kv) => {
   const { result, entries, writes } = await measured(() => times(3_000, () => kv.increment('a', 1, longTimeout)));
-  t.same(result, upTo(3_000));
+  t.strictSame(result, upTo(3_000));
   t.equal(writes, 3_000, 'every increment reaches the store');
   t.ok(entries <= 20, `${entries} entries`);
 });
 
 await world.test(t, 'a failed write in a run affects neither earlier nor later ones', async (t, kv) => {
   const { result, entries } = await measured(() => Promise.all(mixedWrites(kv, 'b')));
-  t.same(result, [5n, null, true, false, 'set', 'FAILED_PRECONDITION', true, 2n]);
+  t.strictSame(result, [5n, null, true, false, 'set', 'FAILED_PRECONDITION', true, 2n]);
   t.ok(entries <= 2, `${entries} entries`);
   await kv.set('b', 'text');
   const failing = errorOf(kv.increment('b'));
-  t.same(await Promise.all([kv.delete('b'), kv.increment('b')]), [true, 1n], 'even if it is the first of the run');
-  t.match(await failing, { details: { reason: 'NOT_A_COUNTER' } });
+  t.strictSame(
+    await Promise.all([kv.delete('b'), kv.increment('b')]),
+    [true, 1n],
+    'even if it is the first of the run',
+  );
+  assertMatch(t, await failing, { details: { reason: 'NOT_A_COUNTER' } });
 });
 
 await world.test(t, 'atomic writes to the same keys share Raft entries and keep their order', async (t, kv) => {
@@ -76,24 +81,31 @@ await world.test(t, 'keepExpiry sets the expiry only when it creates the counter
   const first = await expiries();
   await world.pass(600);
   await hit();
-  t.same(await expiries(), first);
+  t.strictSame(await expiries(), first);
   await world.pass(600);
   await hit();
-  t.match(await kv.getMany(['e', 'f', 'x']), Array(3).fill({ value: 1n, expiresAt: Number }), 'a new window begins');
+  assertMatch(
+    t,
+    await kv.getMany(['e', 'f', 'x']),
+    Array(3).fill({ value: 1n, expiresAt: Number }),
+    'a new window begins',
+  );
   await kv.increment('permanent');
   await kv.increment('permanent', 1, window);
   t.equal((await kv.get('permanent')).expiresAt, null);
   const lease = await kv.lease({ ttl: 1_000 });
-  t.match(await errorOf(kv.increment('e', 1, { lease, keepExpiry: true })), { details: { reason: 'WITH_LEASE' } });
+  assertMatch(t, await errorOf(kv.increment('e', 1, { lease, keepExpiry: true })), {
+    details: { reason: 'WITH_LEASE' },
+  });
 });
 
 await world.test(t, 'the error for a value that is not a counter names the key', async (t, kv) => {
   const stats = kv.at('stats');
   await stats.set(['views', 7], 3);
   const expected = { code: 'FAILED_PRECONDITION', message: 'at ["stats", "views", 7]: the value is not a counter' };
-  t.match(await errorOf(stats.increment(['views', 7])), { ...expected, details: { key: ['views', 7] } });
+  assertMatch(t, await errorOf(stats.increment(['views', 7])), { ...expected, details: { key: ['views', 7] } });
   const acrossShards = kv.atomic().sum('g', 1).sum(['stats', 'views', 7], 1).commit();
-  t.match(await errorOf(acrossShards), { details: { key: ['stats', 'views', 7] } });
+  assertMatch(t, await errorOf(acrossShards), { details: { key: ['stats', 'views', 7] } });
 });
 
 await world.test(t, 'a retried run of increments is applied once, and returns its first results', async (t) => {
@@ -105,10 +117,10 @@ await world.test(t, 'a retried run of increments is applied once, and returns it
   await world.pass(100);
   world.leaderOf(shardId).kill();
   world.cluster.net.healAll();
-  t.same(await pending, upTo(200));
+  t.strictSame(await pending, upTo(200));
   t.equal((await kv.get('h')).value, 200n);
   // The store does not keep the errors of a first attempt. It only ensures that these writes are never
   // applied.
-  t.same(await mixed, [5n, null, true, false, 'set', 'UNDETERMINED', true, 2n]);
+  t.strictSame(await mixed, [5n, null, true, false, 'set', 'UNDETERMINED', true, 2n]);
   t.equal((await kv.get('i')).value, 2n);
 });

@@ -63,7 +63,7 @@ t.test('a prefix covers its entries, its locks and their wait queues', async (t)
     [['web'], whole.encode('web/1'), false],
   ];
   for (const [prefix, encoded, expected] of keys) t.equal(reaches(prefix, encoded), expected, encoded.toString('hex'));
-  t.same(
+  t.strictSame(
     KeyCodec.grantPrefixes(['web', 7]).map((one) => KeyCodec.decodeGrantPrefix(one)),
     [['web', 7], null, null, null, null],
   );

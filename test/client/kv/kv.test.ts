@@ -5,6 +5,7 @@ import type { Entry, MaybeEntry } from '../../../src/client/kv/entry.js';
 import { KeyCodec, type Key, type KeyRange } from '../../../src/client/kv/key_codec.js';
 import type { ListOptions } from '../../../src/client/kv/list.js';
 import { connect, type Kv } from '../../../src/client/kv/kv.js';
+import { assertMatch } from '../../support/assertions.js';
 import { errorOf } from '../support/set_up.js';
 import { SimWorld } from '../support/sim_world.js';
 
@@ -29,7 +30,7 @@ await world.test(t, 'a user is read, changed and checked as in the client docume
   const id = 'e3b0';
   await kv.set(['session', id], { user: 7 }, { expireIn: 30 * 60_000 });
   const next: User = { name: 'Grace' };
-  t.match(await kv.atomic().check({ key, revision }).set(key, next).commit(), { ok: true });
+  assertMatch(t, await kv.atomic().check({ key, revision }).set(key, next).commit(), { ok: true });
   t.strictSame(await kv.atomic().check({ key, revision }).set(key, { name: 'late' }).commit(), {
     ok: false,
     conflicts: [key],
@@ -91,9 +92,9 @@ await world.test(t, 'concurrent updates from several clients are not lost', asyn
   const last = await kv.update<number>('sum', async (old) => Promise.resolve((old ?? 0) * 2), { expireIn: 5_000 });
   t.equal(last.value, 40);
   t.strictSame(last, await kv.get('sum'), 'it returns the current entry');
-  t.match(await kv.update('sum', () => null), { value: null, revision: null });
+  assertMatch(t, await kv.update('sum', () => null), { value: null, revision: null });
   t.equal((await kv.get('sum')).value, null);
-  t.match(await kv.update('sum', () => null), { value: null, revision: null });
+  assertMatch(t, await kv.update('sum', () => null), { value: null, revision: null });
 });
 
 await world.test(t, 'an update that always conflicts times out', async (t, kv) => {
@@ -106,10 +107,10 @@ await world.test(t, 'an update that always conflicts times out', async (t, kv) =
     },
     { timeoutMs: 300 },
   );
-  t.match(await errorOf(contended), { code: 'DEADLINE_EXCEEDED', retryable: true });
+  assertMatch(t, await errorOf(contended), { code: 'DEADLINE_EXCEEDED', retryable: true });
   t.ok(calls > 1);
   const slow = kv.update('contended', () => world.pass(301).then(() => 'mine'), { timeoutMs: 300 });
-  t.match(await errorOf(slow), { code: 'DEADLINE_EXCEEDED', retryable: true });
+  assertMatch(t, await errorOf(slow), { code: 'DEADLINE_EXCEEDED', retryable: true });
   t.equal((await kv.get('contended')).value, 'theirs');
 });
 
@@ -139,13 +140,13 @@ await world.test(t, 'an entry expires, and touch changes the expiry without chan
   t.equal(expiresAt, Math.floor(Number.parseInt(revision, 16) / 1000) + 1_000);
   t.equal(await kv.touch('e', 60_000), true);
   await world.pass(2_000);
-  t.match(await kv.get('e'), { value: 'short', revision });
+  assertMatch(t, await kv.get('e'), { value: 'short', revision });
   t.equal(await kv.touch('e', null), true);
   t.equal((await kv.get('e')).expiresAt, null);
   await kv.touch('e', 1_000);
   await kv.increment('window', 1, { expireIn: 1_000 });
   await world.pass(1_001);
-  t.match(await kv.get('e'), { value: null, revision: null });
+  assertMatch(t, await kv.get('e'), { value: null, revision: null });
   t.equal(await kv.increment('window'), 1n, 'a new window');
   t.equal(await kv.touch('e', 1_000), false);
   for (const expireIn of [0, -1, 1.5, NaN]) {
@@ -184,7 +185,7 @@ await world.test(t, 'the failure of a prefetched page is reported by next()', as
   for (const n of [1, 9]) await kv.set(['item', n], n);
   const end = new AbortController();
   const entries = kv.list({ prefix: ['item'] }, { signal: end.signal })[Symbol.asyncIterator]();
-  t.match(await entries.next(), { value: { value: 1 } });
+  assertMatch(t, await entries.next(), { value: { value: 1 } });
   end.abort();
   // Without a handler the rejection would end the process here.
   await new Promise((resolve) => setImmediate(resolve));
@@ -224,7 +225,7 @@ await world.test(t, 'a typed subspace has its own keys and validated values', as
   await users.set([7], { name: 'Ada', since: new Date(0) });
   const { value } = await users.get([7]);
   t.equal(value?.since.getTime(), 0);
-  t.match(await kv.get(['users', 7]), { value: { name: 'Ada', since: '1970-01-01T00:00:00.000Z' } });
+  assertMatch(t, await kv.get(['users', 7]), { value: { name: 'Ada', since: '1970-01-01T00:00:00.000Z' } });
   await kv.set(['users', 8], { name: 8 });
   t.equal((await errorOf(users.get([8]))).code, 'UNREADABLE');
   // @ts-expect-error -- the schema determines the type of the value
@@ -287,7 +288,7 @@ await world.test(t, 'mistyped arguments are rejected with a clear message', asyn
   ];
   for (const [message, call] of refused) {
     const error = await errorOf((async () => call())());
-    t.match(error, { code: 'INVALID_ARGUMENT', message });
+    assertMatch(t, error, { code: 'INVALID_ARGUMENT', message });
   }
   t.equal((await kv.get('k')).value, 1);
 });

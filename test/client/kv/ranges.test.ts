@@ -53,10 +53,10 @@ await ordered.test(t, 'deleteRange() rejects empty and null bounds, and deletes 
     t.equal(await reasonOf(() => kv.at('order').deleteRange(range as never)), 'WRONG_TYPE');
   }
   await kv.deleteRange({ start: 'z', end: 'a' });
-  t.same(await all(kv.list({}).keys()), keys);
+  t.strictSame(await all(kv.list({}).keys()), keys);
   t.ok((await kv.atomic().holding(lock).delete('a').commit()).ok, 'the lock is still held');
   await kv.deleteRange({ start: 'a' });
-  t.same(await all(kv.locks.list({}).keys()), [['migrate']], 'an open end spares the locks');
+  t.strictSame(await all(kv.locks.list({}).keys()), [['migrate']], 'an open end spares the locks');
 });
 
 await ordered.test(t, 'reads and watches reject an empty end and malformed arguments', async (t, kv) => {
@@ -92,10 +92,10 @@ await ordered.test(t, 'a list and a deletion cover exactly their range, for any 
     const rest = inside.filter((key) => last === '' || (reverse ? key < last : key > last));
     const after = Buffer.from(last).toString('base64url');
     const name = JSON.stringify({ ...range, last, reverse });
-    t.same(await all(kv.list(range, { after, reverse }).keys()), reverse ? rest.toReversed() : rest, name);
+    t.strictSame(await all(kv.list(range, { after, reverse }).keys()), reverse ? rest.toReversed() : rest, name);
     if (prefix === '' && start === '' && end === undefined) continue;
     await kv.deleteRange(range);
-    t.same(
+    t.strictSame(
       await all(kv.list({}).keys()),
       keys.filter((key) => !inside.includes(key)),
       name,
@@ -106,8 +106,8 @@ await ordered.test(t, 'a list and a deletion cover exactly their range, for any 
 await ordered.test(t, 'a cursor continues after a key of the maximum length', async (t, kv) => {
   const keys = ['long/a'.padEnd(keyBytesMax, 'x'), 'long/b'];
   for (const key of keys) await kv.set(key, 1);
-  t.same(await paged(kv, { prefix: 'long/' }, { limit: 1 }), keys);
-  t.same(await all(kv.list({ prefix: 'long/' }, { after: null }).keys()), keys, 'null means the first page');
+  t.strictSame(await paged(kv, { prefix: 'long/' }, { limit: 1 }), keys);
+  t.strictSame(await all(kv.list({ prefix: 'long/' }, { after: null }).keys()), keys, 'null means the first page');
 });
 
 await ordered.test(t, 'a Level database reads and clears only its own keys', async (t, kv) => {
@@ -115,9 +115,9 @@ await ordered.test(t, 'a Level database reads and clears only its own keys', asy
     const db = new SkerryLevel(view);
     await view.set(['other', 1], 1);
     await db.put('own', 'value');
-    t.same(await db.keys().all(), ['own']);
+    t.strictSame(await db.keys().all(), ['own']);
     await db.clear();
-    t.same(await db.keys().all(), []);
+    t.strictSame(await db.keys().all(), []);
     t.equal((await view.get(['other', 1])).value, 1);
   }
 });
@@ -133,8 +133,8 @@ await hashed.test(t, 'a cursor pages through a hash keyspace in both directions'
   for (const [view, range, count] of lists) {
     const keys = await all(view.list(range).keys());
     t.equal(keys.length, count);
-    t.same(await paged(view, range, { limit: 2 }), keys);
-    t.same(await paged(view, range, { limit: 2, reverse: true }), keys.toReversed());
+    t.strictSame(await paged(view, range, { limit: 2 }), keys);
+    t.strictSame(await paged(view, range, { limit: 2, reverse: true }), keys.toReversed());
   }
   const foreign = kv.list({ prefix: 'user/', fullScan: true });
   for await (const { key } of foreign) {

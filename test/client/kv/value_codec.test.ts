@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { SkerryError } from '../../../src/client/errors.js';
 import { codecs, type Codec } from '../../../src/client/kv/codecs.js';
 import { ValueCodec } from '../../../src/client/kv/value_codec.js';
+import { assertMatch } from '../../support/assertions.js';
 
 const byJson = new ValueCodec(codecs.json, null);
 
@@ -43,12 +44,14 @@ t.test('a custom codec has its own tag, which is reported if the codec is missin
   };
   const values = new ValueCodec(hex, null);
   t.equal(values.decode(values.encode('00ff')), '00ff');
-  t.match(
+  assertMatch(
+    t,
     errorOf(() => byJson.decode(values.encode('00ff'))),
     { code: 'UNREADABLE', details: { tag: 16 } },
   );
   for (const tag of [-1, 5, 15, 16.5, 256]) {
-    t.match(
+    assertMatch(
+      t,
       errorOf(() => byJson.typed({ ...hex, tag })),
       { details: { field: 'codec', reason: 'OUT_OF_RANGE' } },
     );
@@ -75,7 +78,8 @@ t.test('a value that cannot be stored is rejected before it is sent', async (t) 
     [codecs.v8, () => 1],
   ];
   for (const [codec, value] of refused) {
-    t.match(
+    assertMatch(
+      t,
       errorOf(() => new ValueCodec(codec, null).encode(value)),
       {
         code: 'INVALID_ARGUMENT',
@@ -85,7 +89,11 @@ t.test('a value that cannot be stored is rejected before it is sent', async (t) 
   }
   t.equal(errorOf(() => byJson.decode({ tag: 1, value: Buffer.from('{') })).code, 'UNREADABLE');
   const own = Object.assign(new Map([['a', 1]]), { toJSON: () => ({ a: 1 }) });
-  t.same(byJson.decode(byJson.encode({ own })), { own: { a: 1 } }, 'a value with toJSON() controls its own encoding');
+  t.strictSame(
+    byJson.decode(byJson.encode({ own })),
+    { own: { a: 1 } },
+    'a value with toJSON() controls its own encoding',
+  );
 });
 
 t.test('a schema validates each value on write and on read', async (t) => {
@@ -95,8 +103,9 @@ t.test('a schema validates each value on write and on read', async (t) => {
   t.strictSame(users.decode(stored), ada, 'the date is a date again');
   t.strictSame(byJson.decode(stored), { name: 'Ada', since: '1970-01-01T00:00:00.000Z' });
   const refused = errorOf(() => users.encode({ name: 7, since: 0 }));
-  t.match(refused, { code: 'INVALID_ARGUMENT', message: /name: /, details: { reason: 'SCHEMA' } });
-  t.match(
+  assertMatch(t, refused, { code: 'INVALID_ARGUMENT', message: /name: /, details: { reason: 'SCHEMA' } });
+  assertMatch(
+    t,
     errorOf(() => users.decode(byJson.encode({ name: 7 }))),
     { code: 'UNREADABLE', message: /name: .*; since: / },
   );

@@ -3,6 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { codecs } from '../../../src/client/kv/codecs.js';
 import { KeyCodec } from '../../../src/client/kv/key_codec.js';
 import type { Change, Changes } from '../../../src/client/kv/watch.js';
+import { assertMatch } from '../../support/assertions.js';
 import { errorOf } from '../support/set_up.js';
 import { SimWorld } from '../support/sim_world.js';
 
@@ -24,7 +25,7 @@ await world.test(t, 'a watch can start from the revision that get() returned', a
   t.strictSame(await next, { done: false, value: [{ type: 'set', entry }] });
   t.equal(entry.revision, later);
   await kv.delete(key);
-  t.match(await take(changes), [{ type: 'delete', key }]);
+  assertMatch(t, await take(changes), [{ type: 'delete', key }]);
   await changes.return?.();
 });
 
@@ -43,7 +44,7 @@ await world.test(t, 'a range watch delivers typed entries with their keys, also 
   ]);
   await kv.set(['other'], 1);
   await flags.delete('z');
-  t.match(await take(changes), [{ type: 'delete', key: ['z'] }]);
+  assertMatch(t, await take(changes), [{ type: 'delete', key: ['z'] }]);
   await changes.return?.();
 });
 
@@ -55,7 +56,8 @@ await world.test(t, 'a write across two shards is delivered with a single revisi
   const received: Change<unknown>[] = [];
   while (received.length < 3) received.push(...(await take(changes)));
   const revision = result.ok ? result.revision : null;
-  t.match(
+  assertMatch(
+    t,
     received
       .map((change) =>
         change.type === 'set' ? [change.entry.value, change.entry.revision] : [change.type, change.revision],
@@ -81,7 +83,7 @@ await world.test(t, 'a watch of everything does not show locks', async (t, kv) =
   t.ok(keys.includes('there'), 'the empty list comes after the present state');
   await lock.release();
   await kv.set('later', 2);
-  t.match(await take(changes), [{ type: 'set', entry: { key: 'later' } }]);
+  assertMatch(t, await take(changes), [{ type: 'set', entry: { key: 'later' } }]);
   await changes.return?.();
 });
 
@@ -97,11 +99,13 @@ await world.test(t, 'several keys are passed as { keys }, because an array is on
   const changes = kv.watch({ keys: [['l', 1], 'l'] });
   const first: Change<unknown>[] = [];
   while (first.length < 2) first.push(...(await take(changes)));
-  t.match(
+  assertMatch(
+    t,
     first.find((change) => change.type === 'set'),
     { entry: { key: ['l', 1], value: 'tuple' } },
   );
-  t.match(
+  assertMatch(
+    t,
     first.find((change) => change.type === 'delete'),
     { key: 'l' },
   );

@@ -2,6 +2,7 @@ import t from 'tap';
 import { connect, type Kv } from '../../../src/client/kv/kv.js';
 import { leaseEntriesMax } from '../../../src/client/limits.js';
 import type { Lease } from '../../../src/client/locks/lease.js';
+import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { SimWorld } from '../support/sim_world.js';
 
 const world = await SimWorld.start({});
@@ -26,7 +27,7 @@ for (const [name, remove] of Object.entries(removals)) {
     const lease = await kv.lease({ ttl });
     const end = fill(lease, 1);
     await Promise.all([kv.set('job/1', 0, { lease }), kv.set('job/1', 1, { lease })]);
-    await t.rejects(kv.set('job/2', 1, { lease }), { message: /which is the limit: use several/ });
+    await assertRejects(t, kv.set('job/2', 1, { lease }), { message: /which is the limit: use several/ });
     await world.pass(100);
     await remove(kv);
     await t.resolves(kv.set('job/2', 1, { lease }));
@@ -68,5 +69,5 @@ await world.test(t, 'the reason of a lost lease has the error of its last renewa
   await admin.dropKeyspace(world.options().keyspace);
   admin.close();
   await world.pass(20_000);
-  t.match(lease.signal.reason, { code: 'ABORTED', cause: { code: 'KEYSPACE_NOT_FOUND' } });
+  assertMatch(t, lease.signal.reason, { code: 'ABORTED', cause: { code: 'KEYSPACE_NOT_FOUND' } });
 });

@@ -2,6 +2,7 @@ import t from 'tap';
 import { connect, type Kv } from '../../../src/client/kv/kv.js';
 import { KeyCodec, type Key } from '../../../src/client/kv/key_codec.js';
 import { leaseEntriesMax, leaseTtlMsMax, lockWaitersMax } from '../../../src/client/limits.js';
+import { assertMatch, assertThrows } from '../../support/assertions.js';
 import { SimWorld } from '../support/sim_world.js';
 import { errorOf } from '../support/set_up.js';
 
@@ -31,7 +32,7 @@ await world.test(t, 'a lock has one holder, and the next caller gets it on relea
 
 await world.test(t, 'a write that is conditional on a lock fails once the lock is lost', async (t, kv) => {
   const lock = await kv.lock(['job', 7]);
-  t.match(await kv.atomic().holding(lock).set(['schema'], 7).commit(), { ok: true });
+  assertMatch(t, await kv.atomic().holding(lock).set(['schema'], 7).commit(), { ok: true });
   t.equal(await kv.locks.delete(['job', 7]), true, 'an administrator revokes it');
   t.strictSame(await kv.atomic().holding(lock).set(['schema'], 8).commit(), { ok: false, conflicts: [['job', 7]] });
   t.equal((await kv.get(['schema'])).value, 7);
@@ -82,11 +83,11 @@ await world.test(t, 'locks are separate from user keys', async (t, kv) => {
   await kv.set(['hidden'], 'a key');
   t.strictSame(await keysOf(kv), [['hidden']]);
   await kv.deleteRange({ start: '0' });
-  t.match(await kv.locks.get('hidden'), { value: { value: 'web-1' }, revision: lock.token });
+  assertMatch(t, await kv.locks.get('hidden'), { value: { value: 'web-1' }, revision: lock.token });
   t.strictSame(await keysOf(kv.locks), [['hidden']]);
   const below = await kv.at('hidden').lock('x');
   t.strictSame(below.name, ['hidden', 'x']);
-  t.match(await kv.atomic().holding(below).set('x', 1).commit(), { ok: true });
+  assertMatch(t, await kv.atomic().holding(below).set('x', 1).commit(), { ok: true });
   await below.release();
 });
 
@@ -144,7 +145,7 @@ await world.test(t, 'the waiters of a lock and the entries of a lease are limite
   const lease = await kv.lease({ ttl });
   const keys = Array.from({ length: leaseEntriesMax }, (_, i) => Buffer.from(`${i}`));
   lease.begin(keys);
-  t.throws(() => lease.begin([Buffer.from('more')]), { message: /which is the limit: use several/ });
+  assertThrows(t, () => lease.begin([Buffer.from('more')]), { message: /which is the limit: use several/ });
   await lease.release();
   const places = KeyCodec.whole.waitQueue('crowded');
   const line = Array.from(
@@ -152,7 +153,7 @@ await world.test(t, 'the waiters of a lock and the entries of a lease are limite
     (_, i) => ({ type: 'set', key: places.encode([i]), value: '' }) as const,
   );
   await kv.raw.batchWrite(line, { atomic: true });
-  t.match(await errorOf(kv.lock('crowded')), { code: 'CLIENT_OVERLOADED', retryable: true });
+  assertMatch(t, await errorOf(kv.lock('crowded')), { code: 'CLIENT_OVERLOADED', retryable: true });
 });
 
 /** Campaigns until the client is closed. Resolves with the error code that ended the loop. */
@@ -207,7 +208,7 @@ await world.test(t, 'leadership terms do not overlap', async (t, kv) => {
   const leaders: string[] = [];
   const run = async (name: string, client: Kv): Promise<void> => {
     for await (const term of client.lead('office', { value: name })) {
-      t.match((await kv.locks.get('office')).value, { value: name });
+      assertMatch(t, (await kv.locks.get('office')).value, { value: name });
       leaders.push(name);
       if (leaders.length >= 4) break;
       // Lets the other candidate join the wait queue.

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { connect, type Kv } from '../../../src/client/kv/kv.js';
 import type { Lock } from '../../../src/client/locks/lock.js';
+import { assertMatch, assertThrows } from '../../support/assertions.js';
 import { SimWorld } from '../support/sim_world.js';
 import { errorOf } from '../support/set_up.js';
 
@@ -30,9 +31,9 @@ for (const how of ['pause', 'sleep'] as const) {
     process.resume();
     t.equal(await seen, true);
     t.equal(wasNotified, true);
-    t.throws(() => signal.throwIfAborted(), { code: 'ABORTED' });
-    t.match(await kv.atomic().holding(lock).set(['written'], 'late').commit(), { ok: false });
-    t.match(await other.atomic().holding(next).set(['written'], 'now').commit(), { ok: true });
+    assertThrows(t, () => signal.throwIfAborted(), { code: 'ABORTED' });
+    assertMatch(t, await kv.atomic().holding(lock).set(['written'], 'late').commit(), { ok: false });
+    assertMatch(t, await other.atomic().holding(next).set(['written'], 'now').commit(), { ok: true });
     await next.release();
     await kv.close();
   });
@@ -88,13 +89,13 @@ async function takeWithoutAnswer(name: string, timeoutMs: number | undefined): P
 await world.test(t, 'a caller recovers after the response to its acquiring write is lost', async (t, other) => {
   const taking = takeWithoutAnswer('unanswered', undefined);
   await world.pass(1_000);
-  t.match(await other.locks.get(['unanswered']), { value: { owner: /^[0-9a-f]{24}$/ } });
+  assertMatch(t, await other.locks.get(['unanswered']), { value: { owner: /^[0-9a-f]{24}$/ } });
   await world.pass(2_000);
   world.cluster.net.healAll();
   const healedMs = world.clock.nowMs;
   const lock = await taking;
   t.ok(world.clock.nowMs - healedMs < 10_000);
-  t.match(await other.atomic().holding(lock).set(['found'], 1).commit(), { ok: true });
+  assertMatch(t, await other.atomic().holding(lock).set(['found'], 1).commit(), { ok: true });
   await lock.release();
 });
 

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { codecs, connect, type Delivery, type Kv, type Queue, SkerryError } from '../../../src/client/index.js';
+import { assertMatch, assertThrows } from '../../support/assertions.js';
 import { errorOf } from '../support/set_up.js';
 import { SimWorld } from '../support/sim_world.js';
 
@@ -36,12 +37,12 @@ for (const [name, where] of Object.entries({ ordered: world, hashed })) {
     await queue.enqueue(99, { delay: 2_000 });
     const ids = await Promise.all([0, 1, 2, 3, 4].map((value) => queue.enqueue(value)));
     await kv.enqueue(['{}', 'order', '}'], 'for another queue');
-    t.same([await kv.count({}), await all(kv.list({})), await queue.count()], [0, [], 6]);
-    t.match(await all(queue.list({ limit: 1 })), [{ id: ids[0], value: 0, attempt: 1, isLeased: false }]);
+    t.strictSame([await kv.count({}), await all(kv.list({})), await queue.count()], [0, [], 6]);
+    assertMatch(t, await all(queue.list({ limit: 1 })), [{ id: ids[0], value: 0, attempt: 1, isLeased: false }]);
     const seen: number[] = [];
     queue.consume(({ value }) => seen.push(value));
     await where.pass(1_000);
-    t.same(seen, [0, 1, 2, 3, 4], 'the delayed message is not due yet');
+    t.strictSame(seen, [0, 1, 2, 3, 4], 'the delayed message is not due yet');
     await queue.enqueue(5);
     await where.pass(300);
     t.equal(seen.at(-1), 5, 'an idle consumer is notified before its next poll');
@@ -64,8 +65,8 @@ await world.test(t, 'a consumer whose watch fails opens another one', async (t, 
   await world.pass(1_000);
   await queue.enqueue(1);
   await world.pass(300);
-  t.same(seen, [1], 'it is notified before its next poll');
-  t.match(errors[0], { code: 'INTERNAL' });
+  t.strictSame(seen, [1], 'it is notified before its next poll');
+  assertMatch(t, errors[0], { code: 'INTERNAL' });
   t.equal(watches, 3);
 });
 
@@ -75,7 +76,7 @@ await world.test(t, 'an atomic write enqueues only if it commits', async (t, kv)
   const unseen = await notes.get('a');
   for (const to of [1, 2]) await notes.atomic().check(unseen).set('a', 'x').enqueue(mail, { to }).commit();
   await kv.atomic().enqueue('mail', { to: 3 }, { delay: 10 }).commit();
-  t.same(
+  t.strictSame(
     (await all(mail.list())).map(({ value }) => value.to),
     [1, 3],
   );
@@ -95,7 +96,7 @@ await world.test(t, 'a transaction enqueues once if it commits, however often it
     });
   await Promise.allSettled(Array.from({ length: 12 }, drawTicket));
   const tickets = (await all(queue.list())).map(({ value }) => value);
-  t.same(
+  t.strictSame(
     tickets.sort((a, b) => a - b),
     [1, 2, 3, 4, 5, 6, 7, 8, 9, 10],
   );
@@ -116,14 +117,19 @@ await world.test(t, 'a failed message is retried with backoff, and then dead-let
     onError: (_, at) => errors.push(at),
   });
   await drained(queue);
-  t.match(attempts, [{ attempt: 1, lastError: null }, { attempt: 2, lastError: 'failure 1' }, {}, { attempt: 4 }]);
+  assertMatch(t, attempts, [
+    { attempt: 1, lastError: null },
+    { attempt: 2, lastError: 'failure 1' },
+    {},
+    { attempt: 4 },
+  ]);
   const gaps = attempts.slice(1).map(({ atMs }, at) => atMs - must(attempts[at], 'an attempt').atMs);
-  t.same(
+  t.strictSame(
     gaps.map((gapMs) => (gapMs >= 1_000 ? 1_000 : gapMs >= 100 ? 100 : 0)),
     [100, 1_000, 1_000],
   );
-  t.same(errors, [id, id, id, id]);
-  t.match(await all(queue.deadLetters.list()), [{ id, value: 'poison', attempt: 1, lastError: 'failure 4' }]);
+  t.strictSame(errors, [id, id, id, id]);
+  assertMatch(t, await all(queue.deadLetters.list()), [{ id, value: 'poison', attempt: 1, lastError: 'failure 4' }]);
 });
 
 await world.test(t, 'deadLetter names another queue or discards, also for an unreadable value', async (t, kv) => {
@@ -134,7 +140,10 @@ await world.test(t, 'deadLetter names another queue or discards, also for an unr
     const consumer = queue.consume(() => t.fail('delivered'), { ...quiet, maxAttempts: 1, deadLetter });
     await drained(queue);
     await consumer.stop();
-    t.match(await all(unreadable.queue('failed').list()), { length: 1, 0: { value: 1, lastError: /codec tag 16/ } });
+    assertMatch(t, await all(unreadable.queue('failed').list()), {
+      length: 1,
+      0: { value: 1, lastError: /codec tag 16/ },
+    });
     t.equal(await queue.deadLetters.count(), 0);
   }
 });
@@ -148,10 +157,10 @@ await world.test(t, 'a message stays hidden while its handler runs, until its co
   const seen: unknown[] = [];
   kv.queue('slow').consume(({ attempt }) => seen.push({ attempt, aborted: signal.aborted }));
   await world.pass(4_000);
-  t.same([seen, signal.aborted], [[], false]);
+  t.strictSame([seen, signal.aborted], [[], false]);
   for (const { name } of world.cluster.stores) world.cluster.net.cut('isolated', name);
   await drained(kv.queue('slow'));
-  t.same(seen, [{ attempt: 2, aborted: true }]);
+  t.strictSame(seen, [{ attempt: 2, aborted: true }]);
   world.cluster.net.healAll();
 });
 
@@ -162,7 +171,7 @@ await world.test(t, 'without renewal, a message whose handlers hang is dead-lett
   await queue.enqueue('job');
   await drained(queue);
   t.ok((await started).signal.aborted);
-  t.match(await all(queue.deadLetters.list()), [{ lastError: /visibility timeout/ }]);
+  assertMatch(t, await all(queue.deadLetters.list()), [{ lastError: /visibility timeout/ }]);
 });
 
 await world.test(
@@ -175,7 +184,7 @@ await world.test(
     const consumer = queue.consume(() => world.pass(1_000 + ++started), { concurrency: 3 });
     await world.pass(500);
     await consumer.stop();
-    t.same([started, await queue.count()], [3, 2]);
+    t.strictSame([started, await queue.count()], [3, 2]);
   },
 );
 
@@ -187,8 +196,8 @@ await world.test(t, 'close() aborts the consumers', async (t) => {
   const { signal } = await started;
   await kv.close();
   await consumer.done;
-  t.match(signal.reason, { code: 'CLIENT_CLOSED' });
-  t.throws(() => kv.queue('close').consume(handler), { code: 'CLIENT_CLOSED' });
+  assertMatch(t, signal.reason, { code: 'CLIENT_CLOSED' });
+  assertThrows(t, () => kv.queue('close').consume(handler), { code: 'CLIENT_CLOSED' });
 });
 
 await world.test(t, 'invalid arguments are rejected', async (t, kv) => {
@@ -203,16 +212,17 @@ await world.test(t, 'invalid arguments are rejected', async (t, kv) => {
     retries: 3,
   };
   for (const [field, value] of Object.entries(options)) {
-    t.throws(
+    assertThrows(
+      t,
       () => queue.consume(() => undefined, { [field]: value }),
       { code: 'INVALID_ARGUMENT', message: field },
       field,
     );
   }
-  t.throws(() => kv.queue([]), { code: 'INVALID_ARGUMENT' });
-  t.match(await errorOf(queue.enqueue(1, { delay: NaN })), { details: { field: 'delay' } });
-  t.match(await errorOf(queue.enqueue(null)), { details: { reason: 'VALUE_MISSING' } });
-  t.match(await errorOf(queue.enqueue('x'.repeat(2 ** 20))), { details: { reason: 'VALUE_TOO_LARGE' } });
+  assertThrows(t, () => kv.queue([]), { code: 'INVALID_ARGUMENT' });
+  assertMatch(t, await errorOf(queue.enqueue(1, { delay: NaN })), { details: { field: 'delay' } });
+  assertMatch(t, await errorOf(queue.enqueue(null)), { details: { reason: 'VALUE_MISSING' } });
+  assertMatch(t, await errorOf(queue.enqueue('x'.repeat(2 ** 20))), { details: { reason: 'VALUE_TOO_LARGE' } });
 });
 
 function fill(kv: Kv, name: string, count: number): Promise<unknown> {
@@ -229,7 +239,7 @@ await world.test(t, 'many consumers handle each message once, and lose few claim
   const clients = await Promise.all(Array.from({ length: 12 }, () => connect(world.options())));
   for (const client of clients) client.queue('shared').consume(({ value }) => seen.push(value));
   await drained(kv.queue('shared'));
-  t.same([seen.length, new Set(seen).size], [count, count]);
+  t.strictSame([seen.length, new Set(seen).size], [count, count]);
   // A message takes two writes. It would take 13 if all consumers claimed the first one.
   const writes = (machine.writeCount - before) / count;
   t.ok(writes < 3, `${writes} writes per message`);

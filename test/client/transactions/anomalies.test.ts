@@ -1,4 +1,5 @@
 import t from 'tap';
+import { assertRejects } from '../../support/assertions.js';
 import { collect, once, times, twoClients } from './support.js';
 
 /* One test for each isolation anomaly. The keys 'a…' and 'x…' are in different shards. */
@@ -28,8 +29,8 @@ t.test('G1a, aborted read: no reader sees the writes of a transaction that rolls
     t.equal((await other.get('a')).value, 10);
     throw failure;
   });
-  await t.rejects(aborted, failure);
-  t.same(await values(), [10, 20]);
+  await assertRejects(t, aborted, failure);
+  t.strictSame(await values(), [10, 20]);
 });
 
 t.test('G1b, intermediate read: no reader sees a value that the transaction overwrites', async (t) => {
@@ -38,7 +39,7 @@ t.test('G1b, intermediate read: no reader sees a value that the transaction over
     t.equal((await other.get('a')).value, 10);
     tx.set('a', 11);
   });
-  t.same(await values(), [11, 20]);
+  t.strictSame(await values(), [11, 20]);
 });
 
 t.test('G1c, circular information flow: two transactions do not each read the other', async (t) => {
@@ -56,7 +57,7 @@ t.test('lost update: an increment between the read and the write is not overwrit
     await interfere();
     tx.set('a', (value ?? 0) + 1);
   });
-  t.same(await values(), [12, 20]);
+  t.strictSame(await values(), [12, 20]);
 });
 
 t.test('read skew: a transfer between two reads does not change their sum', async (t) => {
@@ -102,7 +103,7 @@ t.test('write skew: two withdrawals from different keys cannot both rely on the 
     ),
     false,
   );
-  t.same(await values(), [10, -10]);
+  t.strictSame(await values(), [10, -10]);
 });
 
 t.test('phantom: an insert into a listed range is not missed', async (t) => {
@@ -140,7 +141,7 @@ t.test('phantom: an entry that moves to an earlier shard during a list is counte
     }
     return found;
   });
-  t.same(keys, ['a', 'b']);
+  t.strictSame(keys, ['a', 'b']);
 });
 
 t.test('an entry that expires after it was read makes the transaction run again', async (t) => {
@@ -151,5 +152,5 @@ t.test('an entry that expires after it was read makes the transaction run again'
     await wait();
     tx.set('a', entries.length);
   });
-  t.same(await values(), [0, 20]);
+  t.strictSame(await values(), [0, 20]);
 });

@@ -3,6 +3,7 @@ import t from 'tap';
 import { z } from 'zod';
 import { codecs, type Transaction } from '../../../src/client/index.js';
 import { transactionKeysMax } from '../../../src/client/limits.js';
+import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { collect, once, times, twoClients } from './support.js';
 
 const { cluster, kv, other } = await twoClients(t);
@@ -36,14 +37,15 @@ t.test('counters and expiry combine within a transaction', async (t) => {
   await kv.transaction(async (tx) => {
     t.equal(await tx.sum('hits', 1).increment('hits', 2), 8n);
     tx.max('hits', 20).sum('blind', 1).sum('blind', 2).set('short', 1).touch('short', 20_000);
-    t.same(await collect(tx.list({ prefix: 'h' }).keys()), ['hits']);
+    t.strictSame(await collect(tx.list({ prefix: 'h' }).keys()), ['hits']);
   });
-  t.match(await kv.get('hits'), { value: 20n, expiresAt });
-  t.match(await kv.getMany(['blind', 'short']), [{ value: 3n }, { value: 1 }]);
+  assertMatch(t, await kv.get('hits'), { value: 20n, expiresAt });
+  assertMatch(t, await kv.getMany(['blind', 'short']), [{ value: 3n }, { value: 1 }]);
   await cluster.advance(20_100);
   t.equal((await kv.get('short')).value, null);
   await kv.set('text', 1);
-  await t.rejects(
+  await assertRejects(
+    t,
     kv.transaction((tx) => tx.increment('text')),
     { message: /counter at text:/ },
   );
@@ -57,7 +59,8 @@ t.test('subspaces and schemas apply inside a transaction', async (t) => {
     t.throws(() => users.in(tx).set([2], { name: 2 as never }), /does not match the schema/);
     t.throws(() => other.in(tx), /own connection/);
   });
-  t.match(
+  assertMatch(
+    t,
     await kv.getMany([
       ['user', 1],
       ['note', 1],
@@ -72,17 +75,17 @@ t.test('a transaction that holds a lost lock fails without a retry', async (t) =
   await lock.release();
   let attempts = 0;
   const late = kv.transaction((tx) => void tx.holding(lock).set('a', ++attempts + 1));
-  await t.rejects(late, { code: 'FAILED_PRECONDITION', details: { reason: 'LOCK_NOT_HELD' } });
-  t.same([attempts, (await kv.get('a')).value], [1, 1]);
+  await assertRejects(t, late, { code: 'FAILED_PRECONDITION', details: { reason: 'LOCK_NOT_HELD' } });
+  t.strictSame([attempts, (await kv.get('a')).value], [1, 1]);
 });
 
 t.test('an entry that a transaction writes with a lease expires with the lease', async (t) => {
   const lease = await kv.lease({ ttl: 1_000 });
   await kv.transaction((tx) => void tx.set('a', 1, { lease }).set('x', 1, { lease }).set('x', 2));
   await cluster.advance(3_000);
-  t.match(await kv.getMany(['a', 'x']), [{ value: 1 }, { value: 2, expiresAt: null }]);
+  assertMatch(t, await kv.getMany(['a', 'x']), [{ value: 1 }, { value: 2, expiresAt: null }]);
   await lease.release();
-  t.match(await kv.getMany(['a', 'x']), [{ value: null }, { value: 2 }]);
+  assertMatch(t, await kv.getMany(['a', 'x']), [{ value: null }, { value: 2 }]);
 });
 
 t.test('a read-only transaction cannot write, and an ended one cannot be used', async (t) => {
@@ -98,7 +101,7 @@ t.test('update() can keep the expiry, including a concurrent touch, and works on
   const extend = once(() => other.touch('a', 600_000));
   const updated = await kv.update('a', async (old) => extend().then(() => (old ?? 0) + 1), { keepExpiry: true });
   t.ok((updated.expiresAt ?? 0) > cluster.now() + 50_000);
-  t.same(await kv.get('a'), updated);
+  t.strictSame(await kv.get('a'), updated);
   await kv.increment('n', 5);
   await kv.update('n', (old) => Number(old) * 2);
   t.equal(await kv.increment('n'), 11n);
@@ -120,7 +123,7 @@ t.test('checks do not count as mutations, and a write may exceed one command', a
     ).ok,
   );
   await other.set('n4998', -1);
-  t.same(
+  t.strictSame(
     await kv
       .atomic()
       .check(...entries)
@@ -134,13 +137,16 @@ t.test('a transaction beyond the limit is rejected before anything is sent', asy
   const tooLarge = kv.transaction((tx) => {
     for (let at = 0; ; at++) tx.delete(`k${at}`);
   });
-  await t.rejects(tooLarge, { code: 'INVALID_ARGUMENT', message: new RegExp(`at most ${transactionKeysMax} keys`) });
+  await assertRejects(t, tooLarge, {
+    code: 'INVALID_ARGUMENT',
+    message: new RegExp(`at most ${transactionKeysMax} keys`),
+  });
 });
 
 t.test('an atomic write with too many mutations of one key is rejected', async (t) => {
   const write = kv.atomic();
   for (let at = 0; at <= 4_096; at++) write.set('a', at);
-  await t.rejects(write.commit(), { code: 'INVALID_ARGUMENT', message: /one key of an atomic write/ });
+  await assertRejects(t, write.commit(), { code: 'INVALID_ARGUMENT', message: /one key of an atomic write/ });
 });
 
 t.test('ranges of a hash keyspace are validated by prefix', async (t) => {

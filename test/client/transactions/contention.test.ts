@@ -1,6 +1,7 @@
 import t, { type Test } from 'tap';
 import { reservationMs } from '../../../src/base/limits.js';
 import { connect, type Kv } from '../../../src/client/index.js';
+import { assertRejects } from '../../support/assertions.js';
 import { SimWorld } from '../support/sim_world.js';
 import { collect, once, times } from './support.js';
 
@@ -94,7 +95,7 @@ for (const clientCount of [1, 3]) {
     const clients = await times(clientCount, () => newClient());
     let attempts = 0;
     const numbers = await times(60, (at) => placeOrder(clients[at % clientCount] ?? kv, 0, () => attempts++));
-    t.same(
+    t.strictSame(
       numbers.sort((a, b) => a - b),
       Array.from({ length: 60 }, (_, at) => at),
     );
@@ -117,7 +118,7 @@ for (const outcome of ['commits', 'writes nothing', 'throws'] as const) {
       if (attempts === 1 || outcome === 'commits') tx.set('b', count);
       return count;
     });
-    if (outcome === 'throws') await t.rejects(result, { message: 'counted 1' });
+    if (outcome === 'throws') await assertRejects(t, result, { message: 'counted 1' });
     else t.equal(await result, 1);
     t.equal((await kv.get('b')).value, outcome === 'commits' ? 1 : null);
   });
@@ -191,7 +192,9 @@ test('a reservation delays writers while its client is running, and only briefly
     };
     void crashing.update('a', change);
   });
-  await t.rejects(other.set('a', 3, { timeoutMs: 2 * reservationMs }), { code: /DEADLINE_EXCEEDED|UNDETERMINED/ });
+  await assertRejects(t, other.set('a', 3, { timeoutMs: 2 * reservationMs }), {
+    code: /DEADLINE_EXCEEDED|UNDETERMINED/,
+  });
   crashing.raw.close();
   await t.resolves(other.set('a', 4, { timeoutMs: 2 * reservationMs }));
 });
@@ -203,12 +206,13 @@ test('a waiting transaction ends at its deadline, on its signal and when the cli
   const aborted = client.update('a', () => 1, { signal: controller.signal });
   const closed = client.update('a', () => 1);
   controller.abort();
-  await t.rejects(aborted, { code: 'ABORTED' });
-  await t.rejects(
+  await assertRejects(t, aborted, { code: 'ABORTED' });
+  await assertRejects(
+    t,
     client.update('a', () => 1, { timeoutMs: 100 }),
     { code: 'DEADLINE_EXCEEDED' },
   );
-  await Promise.all([client.close(), t.rejects(closed, { code: 'CLIENT_CLOSED' })]);
+  await Promise.all([client.close(), assertRejects(t, closed, { code: 'CLIENT_CLOSED' })]);
 });
 
 test('contended updates survive the loss of each store', async (t) => {

@@ -29,7 +29,7 @@ t.test('one transaction changes 100,000 keys', async (t) => {
     });
     const revisions = new Map<string, number>();
     for await (const { revision } of kv.list({ end: 'm' })) revisions.set(revision, (revisions.get(revision) ?? 0) + 1);
-    t.same([...revisions.values()], [100_000]);
+    t.strictSame([...revisions.values()], [100_000]);
   });
 });
 

@@ -5,6 +5,7 @@ import type { SkerryClient, WriteAnswer, WriteRequest } from '../../../src/clien
 import { KeyspaceOpener } from '../../../src/client/open_keyspace.js';
 import { encodeStep } from '../../../src/client/transactions/steps.js';
 import { encodeWriteCommand } from '../../../src/wire/kv_codec.js';
+import { assertRejects } from '../../support/assertions.js';
 import { SimWorld } from '../support/sim_world.js';
 
 /* Writes over several shards, with real clients and stores on virtual time. */
@@ -45,9 +46,9 @@ t.test('a write across shards is applied in all of them, with one revision', asy
   const answer = await world.resolve(
     client.write({ mutations: [set('a', '1'), set('h', '2'), set('n', '3'), set('z', '4')] }),
   );
-  t.same(await world.resolve(textsOf(client, 'a', 'h', 'n', 'z')), ['1', '2', '3', '4'], 'immediately');
+  t.strictSame(await world.resolve(textsOf(client, 'a', 'h', 'n', 'z')), ['1', '2', '3', '4'], 'immediately');
   const entries = await world.resolve(client.getEntries(['a', 'h', 'n', 'z']));
-  t.same(new Set(entries.map((entry) => entry?.revision)), new Set([revisionOf(answer)]));
+  t.strictSame(new Set(entries.map((entry) => entry?.revision)), new Set([revisionOf(answer)]));
   const later = await world.resolve(client.set('h', '5'));
   t.ok(later > revisionOf(answer), 'a later write has a later revision');
   await world.clock.advance(1_000);
@@ -73,7 +74,7 @@ t.test('a write across shards succeeds even if their clocks are far apart', asyn
   // The shard whose clock is ahead is the primary.
   const answer = await world.resolve(client.write({ mutations: [set('a', '1'), set('y', '1'), set('z', '1')] }));
   t.ok(revisionOf(answer) > before + aheadUs);
-  t.same(await world.resolve(textsOf(client, 'a', 'y', 'z')), ['1', '1', '1']);
+  t.strictSame(await world.resolve(textsOf(client, 'a', 'y', 'z')), ['1', '1', '1']);
   client.close();
 });
 
@@ -137,11 +138,11 @@ t.test('if a check fails in any shard, nothing is applied and the result names t
     const outcome = await world.resolve(answer);
     return outcome.ok ? [] : outcome.conflicts.map(String);
   };
-  t.same(await conflictsOf(attempt(revision, 7, 8)), ['h', 'z']);
-  t.same(await conflictsOf(attempt(0, 0, 0)), ['a']);
-  t.same(await world.resolve(textsOf(client, 'n', 'o', 'z')), [null, null, null]);
-  t.same(await conflictsOf(attempt(revision, 0, 0)), []);
-  t.same(await world.resolve(textsOf(client, 'n', 'o', 'z')), ['new', 'new', 'new']);
+  t.strictSame(await conflictsOf(attempt(revision, 7, 8)), ['h', 'z']);
+  t.strictSame(await conflictsOf(attempt(0, 0, 0)), ['a']);
+  t.strictSame(await world.resolve(textsOf(client, 'n', 'o', 'z')), [null, null, null]);
+  t.strictSame(await conflictsOf(attempt(revision, 0, 0)), []);
+  t.strictSame(await world.resolve(textsOf(client, 'n', 'o', 'z')), ['new', 'new', 'new']);
   client.close();
 });
 
@@ -154,7 +155,7 @@ t.test('mutation results are returned in the order of the mutations', async (t) 
   const counters = answer.ok
     ? answer.findings.map(({ counter }) => (counter.length > 0 ? counter.readBigInt64BE() : null))
     : [];
-  t.same(counters, [21n, null, 12n, 3n]);
+  t.strictSame(counters, [21n, null, 12n, 3n]);
   client.close();
 });
 
@@ -195,7 +196,7 @@ t.test('a client that crashes at any point leaves its write atomic, and its lock
     seen.add(found[0] === value ? 'written' : 'not written');
     await world.resolve(reader.write({ mutations: ['a', 'h', 'n'].map((key) => set(key, '-')) }));
   }
-  t.same(seen, new Set(['written', 'not written']));
+  t.strictSame(seen, new Set(['written', 'not written']));
   // The stores resolve the remaining locks in the background.
   await world.clock.advance(12_000);
   t.equal(leftIn(world), 0);
@@ -215,10 +216,13 @@ t.test('a commit without a response blocks later writes to its keys only until i
   const unheard = must(leaders[primary], 'a leader');
   world.cluster.net.cut(unheard, 'client-1');
   const write = { mutations: [set(key, '1'), set(`${key}a`, '1'), set(otherKey, '1')], timeoutMs: 3_000 };
-  await t.rejects(world.resolve(client.write(write)), { code: 'UNDETERMINED', message: /may or may not take effect/ });
+  await assertRejects(t, world.resolve(client.write(write)), {
+    code: 'UNDETERMINED',
+    message: /may or may not take effect/,
+  });
   await world.resolve(client.set(otherKey, '2'));
   world.cluster.net.healAll();
-  t.same(await world.resolve(textsOf(client, key, otherKey)), ['1', '2']);
+  t.strictSame(await world.resolve(textsOf(client, key, otherKey)), ['1', '2']);
   client.close();
 });
 

@@ -3,6 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import type { KeyChange } from '../../../src/client/index.js';
 import { SkerryError } from '../../../src/client/index.js';
 import { keyspaceName } from '../../sim/workload.js';
+import { assertThrows } from '../../support/assertions.js';
 import { SimWorld } from '../support/sim_world.js';
 
 type Changes = AsyncIterableIterator<readonly KeyChange[], undefined, undefined>;
@@ -51,13 +52,13 @@ t.test('a key watch delivers the current state, even of a missing key, and then 
   await world.resolve(client.set('a', '1'));
   const all = new Consumer(client.watch(['a', 'b', 'a']));
   await world.clock.advance(100);
-  t.same(all.take().sort(), ['a=1', 'b delete']);
+  t.strictSame(all.take().sort(), ['a=1', 'b delete']);
   await world.resolve(client.set('a', '2'));
   await world.resolve(client.set('b', 'x'));
   await world.resolve(client.delete('a'));
   await world.resolve(client.delete('a'));
   await world.clock.advance(10);
-  t.same(all.take(), ['a=2', 'b=x', 'a delete']);
+  t.strictSame(all.take(), ['a=2', 'b=x', 'a delete']);
   client.close();
   await world.resolve(all.done);
   t.equal(all.problem, 'CLIENT_CLOSED');
@@ -69,18 +70,18 @@ t.test('a watch from a revision delivers only newer changes, and misses none', a
   const sinceRevision = await world.resolve(client.set('a', '1'));
   const same = new Consumer(client.watch('a', { sinceRevision }));
   await world.clock.advance(100);
-  t.same(same.take(), []);
+  t.strictSame(same.take(), []);
   await world.resolve(client.set('a', '2'));
   const later = new Consumer(client.watch('a', { sinceRevision }));
   await world.clock.advance(100);
-  t.same(same.take(), ['a=2']);
-  t.same(later.take(), ['a=2']);
+  t.strictSame(same.take(), ['a=2']);
+  t.strictSame(later.take(), ['a=2']);
   await world.resolve(client.delete('a'));
   const gone = new Consumer(client.watch('a', { sinceRevision }));
   await world.clock.advance(100);
-  t.same(gone.take(), ['a delete']);
-  t.throws(() => client.watch(['a', 'b'], { sinceRevision }), { code: 'INVALID_ARGUMENT' });
-  t.throws(() => client.watch({ start: 'b', end: 'a' }), { code: 'INVALID_ARGUMENT' });
+  t.strictSame(gone.take(), ['a delete']);
+  assertThrows(t, () => client.watch(['a', 'b'], { sinceRevision }), { code: 'INVALID_ARGUMENT' });
+  assertThrows(t, () => client.watch({ start: 'b', end: 'a' }), { code: 'INVALID_ARGUMENT' });
   client.close();
 });
 
@@ -92,11 +93,11 @@ t.test('a watch reports an expiry exactly once', async (t) => {
   await world.clock.advance(100);
   await world.resolve(client.set('a', '1', { expireInMs: 5_000 }));
   await world.clock.advance(4_000);
-  t.same(one.take(), ['a delete', 'a=1']);
+  t.strictSame(one.take(), ['a delete', 'a=1']);
   await world.clock.until(() => one.received.length > 0, 'the entry expires', 10_000);
   await world.clock.advance(5_000);
-  t.same(one.take(), ['a expire']);
-  t.same(all.take(), ['-', 'a=1', 'a expire']);
+  t.strictSame(one.take(), ['a expire']);
+  t.strictSame(all.take(), ['-', 'a=1', 'a expire']);
   client.close();
 });
 
@@ -111,7 +112,7 @@ t.test('a watch reports an entry that had already expired when it was written', 
   const expiresAtMs = Math.floor(must(runtime, 'a running store').wallMs()) - 2_000;
   await world.resolve(client.batchWrite([{ type: 'set', key: 'a', value: '2', expiresAtMs }]));
   await world.clock.advance(10_000);
-  t.same(one.take(), ['a=1', 'a expire']);
+  t.strictSame(one.take(), ['a=1', 'a expire']);
   client.close();
 });
 
@@ -127,19 +128,19 @@ t.test('a range watch across shards delivers the full state, then an empty list,
   await world.clock.advance(200);
   const first = all.take();
   t.equal(first.pop(), '-');
-  t.same(
+  t.strictSame(
     first.sort(),
     keys.map((key) => `${key}=1`),
   );
-  t.same(some.take().sort(), ['-', 'f2=1', 'g1=1', 'g2=1', 'k1=1', 'k2=1', 'm1=1', 'm2=1']);
-  t.same(prefix.take(), ['g1=1', 'g2=1', '-']);
-  t.same(empty.take(), ['-']);
+  t.strictSame(some.take().sort(), ['-', 'f2=1', 'g1=1', 'g2=1', 'k1=1', 'k2=1', 'm1=1', 'm2=1']);
+  t.strictSame(prefix.take(), ['g1=1', 'g2=1', '-']);
+  t.strictSame(empty.take(), ['-']);
   await world.resolve(client.set('g3', 'new'));
   await world.resolve(client.deleteRange({ start: 'f2', end: 'm2' }));
   await world.clock.advance(50);
-  t.same([...some.last.keys()].sort(), ['m2']);
-  t.same([...all.last.keys()].sort(), ['b1', 'b2', 'f1', 'm2', 's1', 's2', 'v1', 'v2', 'z1', 'z2']);
-  t.same(prefix.take().slice(0, 1), ['g3=new']);
+  t.strictSame([...some.last.keys()].sort(), ['m2']);
+  t.strictSame([...all.last.keys()].sort(), ['b1', 'b2', 'f1', 'm2', 's1', 's2', 'v1', 'v2', 'z1', 'z2']);
+  t.strictSame(prefix.take().slice(0, 1), ['g3=new']);
   t.equal(prefix.last.size, 0);
   client.close();
 });
@@ -241,8 +242,8 @@ t.test('after merges a watch has no more parts than there are shards', async (t)
     const value = await world.resolve(writer.get(key));
     if (value !== null) left.set(key, value.toString());
   }
-  t.same(new Map([...all.last].sort()), left);
-  t.same(deletedTwice(all.received), []);
+  t.strictSame(new Map([...all.last].sort()), left);
+  t.strictSame(deletedTwice(all.received), []);
   t.equal(all.received.filter((received) => received.endsWith('went back')).length, 0);
   t.equal(all.received.filter((received) => received === '-').length, 1);
   client.close();
@@ -254,7 +255,7 @@ t.test('a stalled consumer gets the latest states, with bounded memory', async (
   const client = await world.connect();
   const writer = await world.connect();
   const changes = client.watch({ prefix: 'k', fullScan: true });
-  t.same(await world.resolve(changes.next()), { done: false, value: [] }, 'there is nothing');
+  t.strictSame(await world.resolve(changes.next()), { done: false, value: [] }, 'there is nothing');
   for (let i = 0; i < 100; i++) await world.resolve(writer.set(`k${i % 3}`, `${i}`));
   const received: string[] = [];
   while (received.at(-1) !== 'k0=99') {
@@ -276,7 +277,7 @@ t.test('ending a watch frees it on the client and on the stores', async (t) => {
   t.equal(world.watches, 3);
   const waits = changes.next();
   await changes.return?.();
-  t.same(await world.resolve(waits), { done: true, value: undefined }, 'also while it waits');
+  t.strictSame(await world.resolve(waits), { done: true, value: undefined }, 'also while it waits');
   await world.clock.advance(50);
   t.equal(world.watches, 1);
   aborted.abort();
@@ -320,7 +321,7 @@ t.test('a watch ends when its keyspace is dropped', async (t) => {
   const client = await world.connect();
   const all = new Consumer(client.watch({}));
   await world.clock.advance(100);
-  t.same(all.take(), ['-']);
+  t.strictSame(all.take(), ['-']);
   await world.admin((admin) => admin.dropKeyspace(keyspaceName));
   await world.resolve(all.done);
   t.equal(all.problem, 'KEYSPACE_NOT_FOUND');

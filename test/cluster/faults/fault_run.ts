@@ -73,7 +73,7 @@ async function runFaults(t: Test, network: FaultyNetwork, seed: number): Promise
   t.pass('every operation succeeds again, at every port');
   log('available');
   await cluster.command('pause', 'paused');
-  t.same(await cluster.lastingLeaks(), [], 'no socket is leaked');
+  t.strictSame(await cluster.lastingLeaks(), [], 'no socket is leaked');
   log('sockets checked');
   cluster.assertRunning();
   for (const client of cluster.clients) client.endInput();

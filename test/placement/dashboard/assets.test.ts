@@ -9,7 +9,7 @@ t.test('every module that a page imports is served', async (t) => {
     ),
   );
   t.ok(imported.includes('/base/text_form/keys.js'));
-  t.same(
+  t.strictSame(
     imported.filter((path) => !assets.has(path)),
     [],
   );

@@ -55,9 +55,9 @@ t.test('the dashboard requires permission to read the cluster', async (t) => {
   t.equal((await ask('/api/data', bearer(watcher.token))).status, 403, 'the keys are not the cluster');
   const { body } = await ask('/api/overview', bearer(watcher.token));
   const { health, storesUp, stores } = JSON.parse(body) as Overview;
-  t.same([health, storesUp], ['sound', stores]);
+  t.strictSame([health, storesUp], ['sound', stores]);
   const found = JSON.parse((await ask('/api/stores?find=store%202', bearer(watcher.token))).body) as StoreList;
-  t.same(
+  t.strictSame(
     found.stores.map(({ storeId }) => storeId),
     [2],
   );
@@ -80,7 +80,7 @@ t.test('rejects cross-site requests and unknown host names', async (t) => {
 
 t.test("the content security policy allows only this server's files", async (t) => {
   const { status, headers, body } = await ask('/');
-  t.same([status, headers['content-type'], body], [200, page.type, '<p>']);
+  t.strictSame([status, headers['content-type'], body], [200, page.type, '<p>']);
   const policy = String(headers['content-security-policy']);
   t.match(policy, /default-src 'none'; script-src 'self'; style-src 'self';/);
   t.notMatch(policy, /unsafe|http|\*|data:/);

@@ -10,6 +10,7 @@ import { VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.j
 import { rowsShownMax, treeChildrenShownMax } from '../../../placement/limits.js';
 import { GuardedWorld } from '../../access/support/guarded_world.js';
 import type { CreateKeyspaceOptions } from '../../../src/client/index.js';
+import { assertMatch } from '../../support/assertions.js';
 
 /** Sends requests as a browser does. An error is returned as its kind. */
 async function browser(keyspace?: CreateKeyspaceOptions): Promise<{
@@ -59,17 +60,20 @@ t.test('lists keys by prefix across all shards', async (t) => {
   );
   const second = page(await look({ from: first.next }));
   t.equal(second.next, '');
-  t.same([...texts(first), ...texts(second)], [...names.sort(), '["user", 7, true]']);
+  t.strictSame([...texts(first), ...texts(second)], [...names.sort(), '["user", 7, true]']);
   const [entry] = page(await look({ prefix: prefixOf('z/1001'), values: 'yes' })).entries;
   const { value, codec, revision, storeIds, expiresAtMs } = must(entry, 'the entry');
-  t.same([Buffer.from(must(value, 'a value').hex, 'hex').toString(), codec, expiresAtMs], ['{"name":"z/1001"}', 1, 0]);
+  t.strictSame(
+    [Buffer.from(must(value, 'a value').hex, 'hex').toString(), codec, expiresAtMs],
+    ['{"name":"z/1001"}', 1, 0],
+  );
   t.equal(storeIds.length, 3);
   t.equal(revision, (await world.resolve(kv.get('z/1001'))).revision);
   const long = 'long/'.repeat(100);
   await world.resolve(kv.set(long, 1));
-  t.same(texts(page(await look({ prefix: prefixOf(long) }))), [long], 'a key is not cut, so it can be copied');
-  t.same(texts(page(await look({ prefix: prefixOf('["user", 7]') }))), ['["user", 7, true]']);
-  t.same(page(await look({ prefix: prefixOf('none') })).entries, []);
+  t.strictSame(texts(page(await look({ prefix: prefixOf(long) }))), [long], 'a key is not cut, so it can be copied');
+  t.strictSame(texts(page(await look({ prefix: prefixOf('["user", 7]') }))), ['["user", 7, true]']);
+  t.strictSame(page(await look({ prefix: prefixOf('none') })).entries, []);
   t.equal(await look({ prefix: 'abc' }), 'invalidArgument');
   t.equal(await look({ keyspace: 'none' }), 'keyspaceNotFound');
 });
@@ -80,11 +84,11 @@ t.test('shows a key only to a user who may read it', async (t) => {
   await guarded.world.resolve(kv.set('a/1', 1));
   await guarded.world.resolve(kv.set('b/1', 1));
   const { token } = await guarded.user('half', [Permission.READ, 'a/'], [Permission.CLUSTER_READ]);
-  t.same(texts(page(await look({ prefix: prefixOf('a/') }, token))), ['a/1']);
+  t.strictSame(texts(page(await look({ prefix: prefixOf('a/') }, token))), ['a/1']);
   t.equal(await look({ prefix: prefixOf('b/') }, token), 'permissionDenied');
   t.equal(await look({}, token), 'permissionDenied');
   const from = Buffer.from('b').toString('hex');
-  t.same(texts(page(await look({ prefix: prefixOf('a/'), from }, token))), [], 'no way round the prefix');
+  t.strictSame(texts(page(await look({ prefix: prefixOf('a/'), from }, token))), [], 'no way round the prefix');
   const reader = await guarded.user('reader', [Permission.READ]);
   t.equal(
     await look({ prefix: prefixOf('a/') }, reader.token),
@@ -98,8 +102,8 @@ t.test('finds a key in a hash keyspace, and lists all keys slot by slot', async 
   const kv = await guarded.connect('writer', guarded.adminToken);
   const names = Array.from({ length: 30 }, (_, n) => `key-${n}`);
   await guarded.world.resolve(Promise.all(names.map((name) => kv.set(name, name))));
-  t.same(texts(page(await look({ prefix: prefixOf('key-7') }))), ['key-7']);
-  t.same(texts(page(await look({}))).sort(), names.sort());
+  t.strictSame(texts(page(await look({ prefix: prefixOf('key-7') }))), ['key-7']);
+  t.strictSame(texts(page(await look({}))).sort(), names.sort());
 });
 
 t.test('walks tuple keys as a tree', async (t) => {
@@ -122,21 +126,21 @@ t.test('walks tuple keys as a tree', async (t) => {
     const names = node.children.map(({ key, hasChildren }) => `${keyText(key, false)}${hasChildren ? '+' : ''}`);
     return { names, path: node.path.map((key) => keyText(key, false)), next: node.next };
   };
-  t.same(await open(''), { names: ['["config"]', '["user"]+', '["user\\u0000"]', '[7]+'], path: [], next: '' });
+  t.strictSame(await open(''), { names: ['["config"]', '["user"]+', '["user\\u0000"]', '[7]+'], path: [], next: '' });
   const first = await open('["user"]');
   const second = await open('["user"]', first.next);
-  t.same([first.names.length, second.next], [treeChildrenShownMax, '']);
-  t.same(
+  t.strictSame([first.names.length, second.next], [treeChildrenShownMax, '']);
+  t.strictSame(
     [...first.names, ...second.names],
     users.map((id) => `["user", ${id}]${id === 3 || id === treeChildrenShownMax - 1 ? '+' : ''}`),
   );
   const inner = { names: ['["user", 3, "order"]+'], path: ['["user"]', '["user", 3]'], next: '' };
-  t.same(await open('["user", 3]'), inner);
+  t.strictSame(await open('["user", 3]'), inner);
   t.equal(page(await look({ prefix: prefixOf('not') })).tree, null);
   const grant = Buffer.from(prefixOf('["user", 3]'), 'hex');
   const { token } = await guarded.user('one', [Permission.READ, grant], [Permission.CLUSTER_READ]);
-  t.same(await open('["user", 3]', '', token), inner);
-  t.same((await open('["user", 3]', prefixOf('["user", 4]'), token)).names, []);
+  t.strictSame(await open('["user", 3]', '', token), inner);
+  t.strictSame((await open('["user", 3]', prefixOf('["user", 4]'), token)).names, []);
   t.equal(await look({ prefix: prefixOf('["user"]') }, token), 'permissionDenied');
 });
 
@@ -151,7 +155,7 @@ t.test('a cached page does not reveal a key to another user', async (t) => {
   await world.clock.advance(1_500);
   const secret = new RegExp(`secret|${prefixOf('secret')}`);
   for (const name of ['overview', 'hot', 'slow'] as const) {
-    t.match(JSON.stringify(await look({}, guarded.adminToken, name)), secret, name);
+    assertMatch(t, JSON.stringify(await look({}, guarded.adminToken, name)), secret, name);
     const restricted = await look({}, token, name);
     t.type(restricted, 'object');
     t.notMatch(JSON.stringify(restricted), secret, name);

@@ -26,10 +26,10 @@ function bands(starts: readonly string[], writes: readonly number[]): Bands {
 t.test('projects load from before a split or merge onto the current ranges', async (t) => {
   const rows = ['', 'c', 'f', 'k'].map((start) => Buffer.from(start));
   const projected = (...given: Parameters<typeof bands>): number[] => project(bands(...given), 'writes', rows);
-  t.same(projected(['', 'c', 'f', 'k'], [1, 2, 3, 4]), [1, 2, 3, 4], 'nothing has changed');
-  t.same(projected([''], [8]), [2, 2, 2, 2], 'it was one shard');
-  t.same(projected(['', 'c', 'd', 'e', 'f', 'k'], [1, 2, 3, 4, 5, 6]), [1, 9, 5, 6], 'three were merged');
-  t.same(projected(['', 'd'], [4, 6]), [2, 4, 2, 2], 'the ranges overlap');
+  t.strictSame(projected(['', 'c', 'f', 'k'], [1, 2, 3, 4]), [1, 2, 3, 4], 'nothing has changed');
+  t.strictSame(projected([''], [8]), [2, 2, 2, 2], 'it was one shard');
+  t.strictSame(projected(['', 'c', 'd', 'e', 'f', 'k'], [1, 2, 3, 4, 5, 6]), [1, 9, 5, 6], 'three were merged');
+  t.strictSame(projected(['', 'd'], [4, 6]), [2, 4, 2, 2], 'the ranges overlap');
 });
 
 t.test('lists the hottest shard first, and names it in its row', async (t) => {
@@ -45,7 +45,7 @@ t.test('lists the hottest shard first, and names it in its row', async (t) => {
   const history = new LoadHistory(view, new RecentActivity(view));
   history.sample(1_000);
   const map = buildKeyMap({ view, history }, { keyspace: 'ks1' });
-  t.same(
+  t.strictSame(
     map.rows.map(({ hottestShardId, values }) => [hottestShardId, ...values]),
     [
       [1, 5],
@@ -53,7 +53,7 @@ t.test('lists the hottest shard first, and names it in its row', async (t) => {
       [3, 0],
     ],
   );
-  t.same(
+  t.strictSame(
     map.hottest.map(({ shardId }) => shardId),
     [2, 1, 3],
   );

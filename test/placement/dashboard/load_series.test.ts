@@ -1,6 +1,7 @@
 import t from 'tap';
 import { loadSampleMs, loadSamplesMax } from '../../../placement/limits.js';
 import { type LoadPoint, LoadSeries, rangeMinutes } from '../../../placement/view/load_series.js';
+import { assertMatch } from '../../support/assertions.js';
 
 function point(readsPerS: number, readBuckets: readonly number[]): LoadPoint {
   const unknown = { syncMs: null, lagMs: null, cpuCores: null, residentBytes: null };
@@ -27,7 +28,13 @@ t.test('each time range covers its length with a bounded number of samples', asy
     t.equal(samples.length, loadSamplesMax);
     t.equal(((samples[1]?.atWallMs ?? 0) - (samples[0]?.atWallMs ?? 0)) * loadSamplesMax, minutes * 60_000);
   }
-  t.match(series.samples(60).at(-1), { readsPerS: 20, readP50Ms: 0.25, readP99Ms: 1, writeP99Ms: null, syncMs: null });
+  assertMatch(t, series.samples(60).at(-1), {
+    readsPerS: 20,
+    readP50Ms: 0.25,
+    readP99Ms: 1,
+    writeP99Ms: null,
+    syncMs: null,
+  });
   series.add(null, 0);
-  t.match(series.samples(15).at(-1), { readsPerS: null }, 'a silent store leaves a gap');
+  assertMatch(t, series.samples(15).at(-1), { readsPerS: null }, 'a silent store leaves a gap');
 });

@@ -5,6 +5,7 @@ import type { PageResponses, Page } from '../../../src/dashboard/responses.js';
 import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
 import { DashboardService } from '../../../src/gen/skerry/v1/dashboard.js';
 import { rowsShownMax } from '../../../placement/limits.js';
+import { assertMatch } from '../../support/assertions.js';
 import { ScriptedCluster } from '../support/scripted_cluster.js';
 
 async function look<P extends Page>(
@@ -26,13 +27,13 @@ t.test('a long store list shows stores with problems first, and counts the omitt
   const { stores, matching } = await look(cluster, 'stores');
   t.equal(matching, rowsShownMax + 5);
   t.equal(stores.length, rowsShownMax);
-  t.same(
+  t.strictSame(
     stores.filter(({ remarks }) => remarks.length > 0),
     stores.slice(0, silent.length),
   );
   const last = must(silent.at(-1), 'a store').storeId;
   const found = await look(cluster, 'stores', { find: `store-${last}:1` });
-  t.same(
+  t.strictSame(
     found.stores.map(({ storeId }) => storeId),
     [last],
   );
@@ -49,7 +50,7 @@ t.test('a store that was down before the placement leader started shows no heart
   await cluster.group.untilLed();
   await cluster.until('placement misses it', async () => (await look(cluster, 'overview')).health === 'unsound');
   const { stores } = await look(cluster, 'stores');
-  t.same(stores[0]?.remarks, ['no heartbeat since this placement leader started']);
+  t.strictSame(stores[0]?.remarks, ['no heartbeat since this placement leader started']);
 });
 
 t.test('the overview shows the warnings of the cluster status', async (t) => {
@@ -57,13 +58,13 @@ t.test('the overview shows the warnings of the cluster status', async (t) => {
   for (const name of ['a', 'b', 'c']) await cluster.addStore(name, [{ key: machineLabelKey, value: 'one' }]);
   await cluster.createKeyspace('orders');
   const { warnings } = await look(cluster, 'overview');
-  t.match(warnings, [{ text: /^stores 1, 2, 3 run on one machine/, cure: 'skerry store list' }]);
+  assertMatch(t, warnings, [{ text: /^stores 1, 2, 3 run on one machine/, cure: 'skerry store list' }]);
 });
 
 t.test('the shard page rejects an id that is not a number', async (t) => {
   const cluster = await ScriptedCluster.start(1);
   const { error } = await cluster.call(DashboardService.look, { page: 'shard', about: { shard: 'abc' } });
-  t.match(error, { message: /shard is not an id/, detail: { $case: 'invalidArgument' } });
+  assertMatch(t, error, { message: /shard is not an id/, detail: { $case: 'invalidArgument' } });
 });
 
 t.test('a follower forwards dashboard requests to the leader', async (t) => {
@@ -75,7 +76,7 @@ t.test('a follower forwards dashboard requests to the leader', async (t) => {
   const { hottestShardId } = must(rows[0], 'a shard');
   const { replicas, keyspace } = await look(cluster, 'shard', { shard: String(hottestShardId) }, other);
   t.equal(keyspace, 'orders');
-  t.same(replicas.map(({ role }) => role).sort(), ['leader', 'voter', 'voter']);
+  t.strictSame(replicas.map(({ role }) => role).sort(), ['leader', 'voter', 'voter']);
 });
 
 t.test('a drain is not a health issue unless it is blocked', async (t) => {
@@ -86,7 +87,7 @@ t.test('a drain is not a health issue unless it is blocked', async (t) => {
   const { storeId } = must(first, 'a store');
   await cluster.call(AdminService.drainStore, { storeId });
   const begun = await look(cluster, 'overview');
-  t.match(begun.drains, [{ storeId, state: 'draining' }]);
+  assertMatch(t, begun.drains, [{ storeId, state: 'draining' }]);
   await cluster.until('it is empty', async () => {
     const { health, problems, drains } = await look(cluster, 'overview');
     if (health !== 'sound') t.fail(problems.map(({ text }) => text).join('\n'));
@@ -108,6 +109,6 @@ t.test('rejects malformed parameters with their name', async (t) => {
     ['slow', 'shard', '-1'],
   ] as const) {
     const { error } = await cluster.call(DashboardService.look, { page, about: { [name]: value } });
-    t.match(error?.detail, { $case: 'invalidArgument', value: { field: name } });
+    assertMatch(t, error?.detail, { $case: 'invalidArgument', value: { field: name } });
   }
 });

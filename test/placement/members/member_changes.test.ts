@@ -182,7 +182,7 @@ t.test('remembers the most recently removed members', (t) => {
     for (const id of [1, memberId, memberId]) state.apply({ kind: 'forgetMember', memberId: id, wallMs: memberId });
   }
   const last = Array.from({ length: membersMax }, (_, i) => ({ address: `m:${i + 3}`, removedAtMs: i + 3 }));
-  t.same(state.metaRecord.formerMembers, last, 'each once, and none that stays');
+  t.strictSame(state.metaRecord.formerMembers, last, 'each once, and none that stays');
   t.end();
 });
 

@@ -143,7 +143,7 @@ t.test('new members do not form a group while a member in their list belongs to 
   group.start(1, 8);
   for (const id of [2, 3]) group.start(id);
   for (const id of [2, 3]) t.equal(await group.introduce(id), 'waits');
-  t.same(group.unknownMembers, [1, 1]);
+  t.strictSame(group.unknownMembers, [1, 1]);
   // Restart member 1 with the corrected member list.
   group.start(1);
   for (const id of [1, 2, 3]) t.equal(await group.introduce(id), 'takes part');

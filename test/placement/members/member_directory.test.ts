@@ -8,13 +8,14 @@ import {
   prepareDataDirectory,
   saveIdentity,
 } from '../../../placement/group/member_directory.js';
+import { assertMatch, assertRejects } from '../../support/assertions.js';
 
 t.test('a first start that crashed while writing its identity can be repeated', async (t) => {
   const path = mkdtempSync(join(tmpdir(), 'skerry-member-'));
   t.teardown(() => rmSync(path, { recursive: true }));
   writeFileSync(join(path, 'identity.json.new'), '{"kind":"plac');
   const { identity } = await prepareDataDirectory(path, 1);
-  t.match(identity, { memberId: 1, takesPart: false });
+  assertMatch(t, identity, { memberId: 1, takesPart: false });
   t.equal((await prepareDataDirectory(path, 1)).identity.directoryId, identity.directoryId);
 });
 
@@ -28,7 +29,7 @@ t.test('a directory that contains only lost+found counts as empty', async (t) =>
   const path = mkdtempSync(join(tmpdir(), 'skerry-member-'));
   t.teardown(() => rmSync(path, { recursive: true }));
   mkdirSync(join(path, 'lost+found'));
-  t.match((await prepareDataDirectory(path, 1)).identity, { memberId: 1 });
+  assertMatch(t, (await prepareDataDirectory(path, 1)).identity, { memberId: 1 });
 });
 
 t.test('rejects a directory that has data but no identity', async (t) => {
@@ -36,7 +37,7 @@ t.test('rejects a directory that has data but no identity', async (t) => {
   t.teardown(() => rmSync(path, { recursive: true }));
   mkdirSync(join(path, 'engine'));
   writeFileSync(join(path, 'identity.json.new'), '');
-  await t.rejects(prepareDataDirectory(path, 1), MemberDirectoryError);
+  await assertRejects(t, prepareDataDirectory(path, 1), MemberDirectoryError);
 });
 
 t.test('accepts a corrected member list until the member participates', async (t) => {
@@ -44,7 +45,7 @@ t.test('accepts a corrected member list until the member participates', async (t
   await prepareDataDirectory(path, 1, { transportId: 7 });
   const { identity } = await prepareDataDirectory(path, 1, { transportId: 8 });
   t.equal(identity.transportId, 8);
-  t.match(await loadIdentity(path), { transportId: 8, directoryId: identity.directoryId });
+  assertMatch(t, await loadIdentity(path), { transportId: 8, directoryId: identity.directoryId });
   await saveIdentity(path, { ...identity, takesPart: true });
-  t.match((await prepareDataDirectory(path, 1, { transportId: 9 })).identity, { transportId: 8 });
+  assertMatch(t, (await prepareDataDirectory(path, 1, { transportId: 9 })).identity, { transportId: 8 });
 });

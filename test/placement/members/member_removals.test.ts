@@ -80,25 +80,25 @@ t.test('a store knows the members in its list, but not those added later', (t) =
   const world = new World(3, 2);
   world.heartbeat(1, 3);
   world.heartbeat(2, 2);
-  t.same(world.uninformed(1, 2, 3), []);
-  t.same(world.uninformed(2, 3), []);
-  t.same(world.uninformed(3), [2], 'the second list does not have the third member');
+  t.strictSame(world.uninformed(1, 2, 3), []);
+  t.strictSame(world.uninformed(2, 3), []);
+  t.strictSame(world.uninformed(3), [2], 'the second list does not have the third member');
   world.state.apply({ kind: 'putMember', memberId: 0, address: 'm4:1' });
-  t.same(world.uninformed(4), [1, 2]);
-  t.same(world.uninformed(3, 4), [2], 'one of them is enough');
+  t.strictSame(world.uninformed(4), [1, 2]);
+  t.strictSame(world.uninformed(3, 4), [2], 'one of them is enough');
   world.heartbeat(2, world.listVersion);
-  t.same(world.uninformed(4), [1]);
+  t.strictSame(world.uninformed(4), [1]);
   t.end();
 });
 
 t.test('a store that has only the old address of a member does not know that member', (t) => {
   const world = new World(2, 1);
   world.heartbeat(1, world.listVersion);
-  t.same(world.uninformed(1), []);
+  t.strictSame(world.uninformed(1), []);
   world.state.apply({ kind: 'putMember', memberId: 1, address: 'elsewhere:1' });
-  t.same(world.uninformed(1), [1]);
+  t.strictSame(world.uninformed(1), [1]);
   world.heartbeat(1, world.listVersion);
-  t.same(world.uninformed(1), []);
+  t.strictSame(world.uninformed(1), []);
   t.end();
 });
 
@@ -106,14 +106,14 @@ t.test('the last report of a store counts until the store is down or removed', (
   const world = new World(2, 4);
   world.heartbeat(1, 0);
   world.heartbeat(2, world.listVersion);
-  t.same(world.uninformed(1, 2), [1, 3, 4], 'a store that has not reported knows no members');
+  t.strictSame(world.uninformed(1, 2), [1, 3, 4], 'a store that has not reported knows no members');
   world.state.apply({ kind: 'buryStores', storeIds: [4] });
   world.view.setTime(times.storeDownMs);
-  t.same(world.uninformed(1, 2), [1, 3], 'the last report of the silent store still counts');
+  t.strictSame(world.uninformed(1, 2), [1, 3], 'the last report of the silent store still counts');
   world.view.setTime(times.storeDownMs + 1);
-  t.same(world.uninformed(1, 2), []);
+  t.strictSame(world.uninformed(1, 2), []);
   world.heartbeat(3, 0);
-  t.same(world.uninformed(1, 2), [3], 'it came back');
+  t.strictSame(world.uninformed(1, 2), [3], 'it came back');
   t.end();
 });
 

@@ -5,6 +5,7 @@ import { AdminClient } from '../../../src/client/index.js';
 import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import { freePorts } from '../../../src/local_cluster/free_ports.js';
 import { prepareDataDirectory } from '../../../placement/group/member_directory.js';
+import { assertRejects } from '../../support/assertions.js';
 import type { RunningMember } from '../support/running_members.js';
 import { call, raftOfSeveral, startMember, startMembers, until } from '../support/running_members.js';
 
@@ -58,10 +59,13 @@ t.test('a member that lost its disk, or has an old copy of it, is rejected by th
   });
   await back.stop();
   rmSync(directory, { recursive: true });
-  await t.rejects(start(), { name: 'MemberDirectoryError', message: /a different data directory.*member remove/ });
+  await assertRejects(t, start(), {
+    name: 'MemberDirectoryError',
+    message: /a different data directory.*member remove/,
+  });
   rmSync(directory, { recursive: true });
   cpSync(`${directory}-copy`, directory, { recursive: true });
-  await t.rejects(start(), { name: 'MemberDirectoryError', message: /is an old copy.*member remove/ });
+  await assertRejects(t, start(), { name: 'MemberDirectoryError', message: /is an old copy.*member remove/ });
   t.ok(
     (await admin.listMembers()).some((m) => m.leader),
     'the others still serve',
@@ -72,7 +76,7 @@ t.test('a directory that has never participated cannot join while no member resp
   const dataDir = freshDirectory();
   await prepareDataDirectory(join(dataDir, 'member-2'), 2, { transportId: 7, joinedClusterId: 8 });
   const settings = { members: undefined, join: ['127.0.0.1:1'], address: '127.0.0.1:2' };
-  await t.rejects(startMember(dataDir, 2, [], settings), {
+  await assertRejects(t, startMember(dataDir, 2, [], settings), {
     name: 'MemberDirectoryError',
     message: /no member of a running placement group/,
   });
@@ -94,7 +98,7 @@ t.test('a joining member that waits for a member that never starts joins once th
   t.equal(joining.server.clusterId, 0, 'half of the others are no majority');
   await admin.removeMember(mistakenId);
   await until('it takes part', () => joining.server.clusterId !== 0 || joining.fatal.length > 0);
-  t.same(joining.fatal, []);
+  t.strictSame(joining.fatal, []);
 });
 
 t.test(

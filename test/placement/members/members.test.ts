@@ -3,6 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
 import { KeyspaceState, Partitioning } from '../../../src/gen/skerry/v1/meta.js';
 import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
+import { assertMatch } from '../../support/assertions.js';
 import { ScriptedCluster, reasonOf, withoutBalance } from '../support/scripted_cluster.js';
 
 const reconnects = { times: { storeDisconnectMs: 2_000, storeDownMs: 600_000 } };
@@ -19,7 +20,7 @@ t.test('three members agree on one cluster, and each of them serves requests', a
   for (const store of cluster.stores) store.connect(cluster.channel(one));
   await cluster.until('the sessions are sent to the leader', () => cluster.stores.every((s) => s.ended));
   const addresses = new Set(cluster.stores.map((s) => s.responses.at(-1)?.leaderAddress));
-  t.same([...addresses], [leader.name], 'by its address');
+  t.strictSame([...addresses], [leader.name], 'by its address');
   for (const store of cluster.stores) store.connect(cluster.channel(leader));
 
   const request = { name: 'through-another', partitioning: Partitioning.HASH, shards: 8, wait: true };
@@ -37,14 +38,14 @@ t.test('three members agree on one cluster, and each of them serves requests', a
   }
   const status = await cluster.call(AdminService.getClusterStatus, {}, two);
   t.equal(status.leaderId, leader.memberId);
-  t.same(status.findings, []);
+  t.strictSame(status.findings, []);
   const missing = await cluster.call(PlacementService.getKeyspace, { name: 'none' }, two);
   t.equal(reasonOf(missing.error), 'keyspaceNotFound');
 
   const asked = group.machines.map((m) => cluster.begin(PlacementService.getKeyspace, { name: 'default' }, m));
   const answers = await group.clock.resolve(Promise.all(asked));
-  t.same(new Set(answers.map((a) => a.error)), new Set([undefined]), 'the first request creates it');
-  t.same(
+  t.strictSame(new Set(answers.map((a) => a.error)), new Set([undefined]), 'the first request creates it');
+  t.strictSame(
     new Set(answers.map((a) => a.keyspace?.keyspaceId)).size,
     1,
     'it is created once, whichever member gets the request',
@@ -79,7 +80,7 @@ t.test('a member that is down is a health issue until it is back', async (t) => 
   await cluster.until('all is well', async () => (await problems()).length === 0);
   disconnected.powerCut();
   await cluster.until('it is missed', async () => (await problems()).length > 0);
-  t.match(await problems(), [
+  assertMatch(t, await problems(), [
     `placement member ${disconnected.memberId} at ${disconnected.name} does not respond: ` +
       'start it again; skerry-placement --config',
   ]);

@@ -7,6 +7,7 @@ import { outlivesLeader } from '../../../placement/operators/operator_journal.js
 import { fromRecord, toRecord } from '../../../placement/operators/operator_record.js';
 import { decodeCommand, encodeCommand } from '../../../placement/state/command_codec.js';
 import { explainShard } from '../../../placement/planning/explain.js';
+import { assertMatch } from '../../support/assertions.js';
 import type { Driven } from '../support/driven_controller.js';
 import { driveNeighbours } from '../support/driven_controller.js';
 
@@ -50,22 +51,22 @@ t.test('a merge that the stores cannot have started is canceled immediately', (t
   const { controller, sentKinds } = driveNeighbours();
   const admission = controller.admit(plan, 'record');
   if (!admission.ok) throw new Error(admission.reason);
-  t.same(controller.cancel(admission.operator.operatorId, 'enough'), admission.operator);
-  t.match(admission.operator, { state: 'canceled', reason: 'enough' });
-  t.same(sentKinds, []);
+  t.strictSame(controller.cancel(admission.operator.operatorId, 'enough'), admission.operator);
+  assertMatch(t, admission.operator, { state: 'canceled', reason: 'enough' });
+  t.strictSame(sentKinds, []);
   t.end();
 });
 
 t.test('a merge that may have started is canceled once it is rolled back, and locks both shards until then', (t) => {
   const { controller, operators, operator, sentKinds, report, pass } = merging();
-  t.same(sentKinds, ['mergeShard']);
+  t.strictSame(sentKinds, ['mergeShard']);
   t.equal(controller.cancel(operator.operatorId, 'enough'), operator);
-  t.match(operator, { state: 'running', reason: 'rolling back: enough' });
-  t.same(sentKinds, ['mergeShard', 'cancelMerge'], 'although no report shows that it has started');
+  assertMatch(t, operator, { state: 'running', reason: 'rolling back: enough' });
+  t.strictSame(sentKinds, ['mergeShard', 'cancelMerge'], 'although no report shows that it has started');
   report(2, true);
   controller.commandResult(operator.commandId, failedPrecondition('OF_ANY_KIND'));
   pass(stepResendMs);
-  t.same(
+  t.strictSame(
     sentKinds,
     ['mergeShard', 'cancelMerge', 'cancelMerge'],
     'the command is resent until the store has executed it',
@@ -73,7 +74,7 @@ t.test('a merge that may have started is canceled once it is rolled back, and lo
   t.equal(operators.onShard(2), operator);
   t.equal(controller.cancel(operator.operatorId, 'really'), operator, 'canceled twice is canceled once');
   report(3, false);
-  t.match(operator, { state: 'canceled', reason: 'really; rolled back' });
+  assertMatch(t, operator, { state: 'canceled', reason: 'really; rolled back' });
   t.equal(operators.onShard(2), undefined);
   t.end();
 });
@@ -90,7 +91,7 @@ t.test('a merge that completes before its rollback is reported as a success', (t
   });
   t.equal(view.state.shards.get(shardId), undefined);
   controller.shardChanged(shardId);
-  t.match(operator, { state: 'success', reason: 'enough; too late to roll back: the merge had completed' });
+  assertMatch(t, operator, { state: 'success', reason: 'enough; too late to roll back: the merge had completed' });
   t.end();
 });
 
@@ -99,13 +100,13 @@ t.test('a merge that times out is rolled back automatically, and the rollback ha
   const back = merging();
   back.report(2, true);
   back.pass(mergeTimeoutMs);
-  t.same(back.sentKinds, ['mergeShard']);
+  t.strictSame(back.sentKinds, ['mergeShard']);
   back.pass(1);
-  t.same(back.sentKinds, ['mergeShard', 'cancelMerge']);
+  t.strictSame(back.sentKinds, ['mergeShard', 'cancelMerge']);
   t.equal(back.operator.state, 'running');
   back.report(3, false);
   const late = `merge into shard 2 took more than ${mergeTimeoutMs} ms: the stores are merging it`;
-  t.match(back.operator, { state: 'timeout', reason: `${late}; rolled back` });
+  assertMatch(t, back.operator, { state: 'timeout', reason: `${late}; rolled back` });
 
   const stuck = merging();
   stuck.report(2, true);
@@ -130,10 +131,10 @@ t.test('the next leader continues the rollback of a merge', (t) => {
   const record = decoded.kind === 'recordOperators' ? decoded.operators[0] : undefined;
   const next = driveNeighbours();
   const resumed = must(fromRecord(must(record, 'a record'), clocks), 'an operator');
-  t.same(resumed.rollback, { to: 'canceled', why: 'enough' });
+  t.strictSame(resumed.rollback, { to: 'canceled', why: 'enough' });
   next.controller.resume(resumed);
   next.controller.tick();
-  t.same(next.sentKinds, ['cancelMerge'], 'and does not begin it once more');
+  t.strictSame(next.sentKinds, ['cancelMerge'], 'and does not begin it once more');
   t.end();
 });
 

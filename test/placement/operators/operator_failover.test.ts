@@ -10,6 +10,7 @@ import type { PlacementMachine } from '../../../src/testing/machines/placement_m
 import { planOf } from '../../sim/plan.js';
 import type { StoreMachine } from '../../../src/testing/machines/store_machine.js';
 import { VirtualClock } from '../../../src/testing/simulated/virtual_runtime.js';
+import { assertMatch, assertRejects } from '../../support/assertions.js';
 
 /**
  * Real stores and three real placement members on a virtual clock. The placement leader crashes while an
@@ -119,20 +120,20 @@ t.test('a move continues under the next placement leader, and copies no data twi
   ).replicaId;
   await stage.failOver();
   const [running] = await stage.operators();
-  t.match(running, { operatorId: begun.operatorId, kind: 'move-replica', source: 'admin', currentStep: 0 });
+  assertMatch(t, running, { operatorId: begun.operatorId, kind: 'move-replica', source: 'admin', currentStep: 0 });
   t.ok((running?.ageMs ?? 0) > begun.ageMs, 'it is as old as it is, not as the leader');
   stage.cluster.net.healAll();
   const ended = await stage.ended(begun.operatorId);
   t.equal(ended.state, OperatorState.SUCCESS, ended.reason);
   t.notOk(stage.holds(from));
   const replicas = stage.shard.replicas.filter((r) => r.storeId === target.storeId);
-  t.same(
+  t.strictSame(
     replicas.map((r) => r.replicaId),
     [learner],
     'the replica that the first leader added is the one that stays',
   );
   const others = (await stage.operators(true)).filter((o) => o.source === 'checker');
-  t.same(others, [], 'no checker had to repair anything');
+  t.strictSame(others, [], 'no checker had to repair anything');
 });
 
 t.test("canceling an operator of an earlier leader restores the shard's target", async (t) => {
@@ -149,7 +150,9 @@ t.test("canceling an operator of an earlier leader restores the shard's target",
   stage.cluster.net.healAll();
   await stage.clock.until(() => !stage.holds(target.storeId), 'the learner is removed again');
   t.equal(stage.shard.replicas.length, 3);
-  await t.rejects(stage.clock.resolve(stage.admin.cancelOperator(begun.operatorId)), { code: 'OPERATOR_NOT_FOUND' });
+  await assertRejects(t, stage.clock.resolve(stage.admin.cancelOperator(begun.operatorId)), {
+    code: 'OPERATOR_NOT_FOUND',
+  });
 });
 
 /** Splits the first shard, and starts to merge the second half back into the first. */
@@ -170,16 +173,17 @@ t.test('a merge that the stores have started is rolled back when it is canceled'
   const { clock, cluster, admin } = stage;
   const { shardId, operatorId } = await halfMerged(stage);
   const canceled = await clock.resolve(admin.cancelOperator(operatorId, true));
-  t.match(canceled, { state: OperatorState.CANCELED, reason: 'canceled by request; rolled back' });
+  assertMatch(t, canceled, { state: OperatorState.CANCELED, reason: 'canceled by request; rolled back' });
   const shard = cluster.shards().find((s) => s.shardId === shardId);
   t.not(shard, undefined);
   t.equal(shard?.merge?.into, undefined);
   const history = await clock.resolve(admin.listOperators(true, shardId));
-  t.match(
+  assertMatch(
+    t,
     history.find((o) => o.operatorId === operatorId),
     { state: OperatorState.CANCELED, reason: 'canceled by request; rolled back' },
   );
-  await t.rejects(clock.resolve(admin.cancelOperator(operatorId)), { code: 'OPERATOR_NOT_FOUND' });
+  await assertRejects(t, clock.resolve(admin.cancelOperator(operatorId)), { code: 'OPERATOR_NOT_FOUND' });
 });
 
 t.test(

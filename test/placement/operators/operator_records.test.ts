@@ -80,16 +80,16 @@ t.test('a failed operator restores the previous target, and a successful one kee
     ['success', 3],
   ] as const) {
     const state = stateWithShard();
-    t.same(start(state, recordOf(100), 3), { ok: true, value: 100 });
+    t.strictSame(start(state, recordOf(100), 3), { ok: true, value: 100 });
     t.equal(state.targets.get(shardId)?.voters, 3);
     // A progress record does not contain the previous target, and must not erase it.
     apply(state, { kind: 'recordOperators', operators: [recordOf(100, { currentStep: 2 })] });
     t.equal(state.operators.get(100)?.currentStep, 2);
-    t.same(end(state, 100, outcome), { ok: true, value: 1 });
+    t.strictSame(end(state, 100, outcome), { ok: true, value: 1 });
     t.equal(state.targets.get(shardId)?.voters, voters, outcome);
-    t.same([state.operators.running().length, state.operators.ended().length], [0, 1]);
-    t.same(end(state, 100, 'timeout'), { ok: true, value: 0 }, 'it ends once');
-    t.same(apply(state, { kind: 'recordOperators', operators: [recordOf(100)] }), { ok: true, value: 0 });
+    t.strictSame([state.operators.running().length, state.operators.ended().length], [0, 1]);
+    t.strictSame(end(state, 100, 'timeout'), { ok: true, value: 0 }, 'it ends once');
+    t.strictSame(apply(state, { kind: 'recordOperators', operators: [recordOf(100)] }), { ok: true, value: 0 });
     t.equal(state.operators.isRunning(100), false, 'and does not begin again');
   }
   t.end();
@@ -101,9 +101,9 @@ t.test('a member that loads its rows knows the same operators', (t) => {
   start(state, recordOf(101), null);
   end(state, 101, 'success');
   const copy = reloaded(state);
-  t.same(copy.operators.running(), state.operators.running());
-  t.same(copy.operators.ended(), state.operators.ended());
-  t.same(copy.operators.get(100)?.targetBefore, { voters: 0, learnerStoreIds: [] });
+  t.strictSame(copy.operators.running(), state.operators.running());
+  t.strictSame(copy.operators.ended(), state.operators.ended());
+  t.strictSame(copy.operators.get(100)?.targetBefore, { voters: 0, learnerStoreIds: [] });
   t.end();
 });
 
@@ -112,7 +112,7 @@ t.test('above the limit, rejects new operators until one finishes', (t) => {
   for (let id = 1; id <= recordedOperatorsMax; id++) start(state, recordOf(id), null);
   t.equal(state.operators.running().length, recordedOperatorsMax);
   const refused = start(state, recordOf(5_000), 3);
-  t.same(refused, { ok: false, error: serverIsBusy('placement.operators', 10_000) });
+  t.strictSame(refused, { ok: false, error: serverIsBusy('placement.operators', 10_000) });
   t.equal(state.targets.get(shardId), undefined, 'nothing is done by halves');
   end(state, 7, 'success');
   t.equal(start(state, recordOf(5_000), 3).ok, true);
@@ -129,7 +129,7 @@ t.test('every member keeps the same newest operators in its history, regardless 
     t.equal(member.operators.ended().length, operatorHistoryMax);
     t.equal(member.operators.get(1), undefined);
   }
-  t.same(late.operators.ended(), state.operators.ended());
+  t.strictSame(late.operators.ended(), state.operators.ended());
   t.equal(reloaded(late).operators.get(1), undefined);
   const rows = changedRows(state, state.takeChanges());
   t.equal(rows.filter((row) => row.value === null).length, 1, 'its row is deleted');
@@ -153,8 +153,8 @@ t.test('an operator survives a round trip through its record, with times convert
   const through = JSON.parse(JSON.stringify(toRecord(operator, clocks))) as OperatorRecord;
   const later = { nowMs: 100, wallMs: clocks.wallMs + 1_500 };
   const back = must(fromRecord(through, later), 'an operator');
-  t.same(back.plan.steps, operator.plan.steps);
-  t.same({ ...back, plan: 0 }, { ...operator, plan: 0, createdAtMs: -4_400, stepStartedAtMs: 100 });
+  t.strictSame(back.plan.steps, operator.plan.steps);
+  t.strictSame({ ...back, plan: 0 }, { ...operator, plan: 0, createdAtMs: -4_400, stepStartedAtMs: 100 });
   t.equal(later.nowMs - back.createdAtMs, 4_500, 'it is as old as it is');
   const ahead = must(fromRecord(through, { nowMs: 100, wallMs: 5 }), 'an operator');
   t.equal(ahead.createdAtMs, 100, 'no time is in the future, even with clock skew');
@@ -212,11 +212,11 @@ t.test('records the progress of admin and data-copying operators, and only the e
   journal.append(by('checker', 3, move));
   journal.append(by('scheduler', 4, transfer, { state: 'success', finishedAtMs: 4_000 }));
   journal.flush();
-  t.same(
+  t.strictSame(
     commands.map((records) => records.map((r) => r.operatorId)),
     [[1, 3, 4]],
   );
-  t.same(commands[0]?.[2]?.endedAtWallMs, clocks.wallMs - 1_000);
+  t.strictSame(commands[0]?.[2]?.endedAtWallMs, clocks.wallMs - 1_000);
   await answer();
   t.equal(journal.size, 0);
 });
@@ -252,7 +252,7 @@ t.test('with a full backlog the journal drops the records that only the history 
   for (let id = 2; id <= journalBacklogMax + 5; id++) journal.append(by('scheduler', id, [], ended));
   t.equal(journal.size, journalBacklogMax);
   journal.flush();
-  t.same(
+  t.strictSame(
     commands[0]?.slice(0, 2).map((r) => r.operatorId),
     [1, 7],
   );
@@ -268,11 +268,11 @@ t.test('an operator that waits to be recorded reserves its shard and sends nothi
   if (!admission.ok) throw new Error(admission.reason);
   controller.shardChanged(shardId);
   controller.tick();
-  t.same(sentKinds, []);
+  t.strictSame(sentKinds, []);
   t.equal(operators.onShard(shardId), admission.operator);
   t.equal(controller.admit(operatorOf(2).plan).ok, false);
   controller.release(admission.operator);
-  t.same(sentKinds, ['changeReplicas']);
+  t.strictSame(sentKinds, ['changeReplicas']);
   t.end();
 });
 
@@ -283,9 +283,9 @@ t.test('an operator of an earlier leader continues at its step, unless another o
   t.equal(controller.resume(taken), true);
   t.equal(controller.resume(operatorOf(8)), false);
   controller.shardChanged(shardId);
-  t.same(sentKinds, [], 'not before the reports of the stores are checked');
+  t.strictSame(sentKinds, [], 'not before the reports of the stores are checked');
   controller.tick();
-  t.same(sentKinds, ['transferLeader']);
+  t.strictSame(sentKinds, ['transferLeader']);
   t.equal(operators.byOperatorId(9), taken);
   t.end();
 });
@@ -300,7 +300,7 @@ t.test('the next leader assumes that an earlier one may have sent the merge', (t
 t.test('the cooldown of a shard that an earlier leader moved continues', (t) => {
   const table = new OperatorTable();
   table.remember(by('scheduler', 5, move, { state: 'success', finishedAtMs: 4_000 }), 4_000);
-  t.same(table.moveBlocker(5, 5_000)?.kind, 'resting');
+  t.strictSame(table.moveBlocker(5, 5_000)?.kind, 'resting');
   t.equal(table.history().length, 1);
   t.end();
 });

@@ -14,6 +14,7 @@ import type { Operator, OperatorState } from '../../../placement/operators/opera
 import { computePlanEffect, mayTransition, transition } from '../../../placement/operators/operator.js';
 import type { Step } from '../../../placement/operators/step.js';
 import { evaluateStep } from '../../../placement/operators/step.js';
+import { assertMatch } from '../../support/assertions.js';
 import type { Driven } from '../support/driven_controller.js';
 import { drive } from '../support/driven_controller.js';
 import type { FixedView, ReplicaSpec, ShardSpec } from '../support/fixed_view.js';
@@ -214,15 +215,15 @@ t.test('an operator whose steps are already complete succeeds immediately', asyn
   const cluster = driven({ replicas: { 1: 'v', 2: 'v' } });
   const operator = admit(cluster, [{ kind: 'transferLeader', storeId: 1 }]);
   t.equal(operator.state, 'success');
-  t.same(cluster.sent, []);
-  t.same(cluster.operators.history(), [operator]);
+  t.strictSame(cluster.sent, []);
+  t.strictSame(cluster.operators.history(), [operator]);
 });
 
 t.test('a shard has one operator at a time', async (t) => {
   const cluster = driven({ replicas: { 1: 'v' } });
   const operator = admit(cluster, [newLearner]);
   const second = cluster.controller.admit({ ...operator.plan });
-  t.same(second, { ok: false, reason: 'OPERATOR_RUNNING' });
+  t.strictSame(second, { ok: false, reason: 'OPERATOR_RUNNING' });
 });
 
 t.test('a new replica gets a fresh id, and the command goes to the leader with the epoch', async (t) => {
@@ -231,7 +232,7 @@ t.test('a new replica gets a fresh id, and the command goes to the leader with t
   t.equal(operator.state, 'running');
   t.equal(cluster.sent[0]?.storeId, 2);
   const command = cluster.sent[0]?.command.command;
-  t.match(command, { $case: 'changeReplicas', value: { epoch: { confVer: 1, version: 1 } } });
+  assertMatch(t, command, { $case: 'changeReplicas', value: { epoch: { confVer: 1, version: 1 } } });
   const replicaId = command?.$case === 'changeReplicas' ? command.value.changes[0]?.replicaId : 0;
   t.not(replicaId, operator.operatorId, 'ids are not shared');
   t.ok((replicaId ?? 0) >= 1_000);
@@ -243,8 +244,8 @@ t.test('skips pooled ids that are older than the shard, so that a later replica 
   ids.add(50, 52);
   const { controller } = drive(fixed, ids);
   const plan = { shardId: 1, kind: 'test', source: 'admin', steps: [{ ...add, replicaId: 0 }], reason: '' } as const;
-  t.same(controller.admit(plan), { ok: false, reason: 'NO_IDS' }, 'up to 101, and the shard has 103');
-  t.match(controller.admit(plan), {
+  t.strictSame(controller.admit(plan), { ok: false, reason: 'NO_IDS' }, 'up to 101, and the shard has 103');
+  assertMatch(t, controller.admit(plan), {
     ok: true,
     operator: { plan: { steps: [{ kind: 'addLearner', replicaId: 401 }] } },
   });
@@ -254,7 +255,7 @@ t.test('a learner that has been removed is not added again under its old id', as
   const cluster = driven({ replicas: { 1: 'v' } });
   const operator = admit(cluster, [add]);
   t.equal(operator.state, 'replaced');
-  t.same(cluster.sent, []);
+  t.strictSame(cluster.sent, []);
 });
 
 t.test('resends a command only after the resend interval has passed without progress', async (t) => {
@@ -315,7 +316,7 @@ t.test('a permanent error ends the operator, and a temporary one does not', asyn
 t.test('a canceled operator leaves its shard free', async (t) => {
   const cluster = driven({ replicas: { 1: 'v' } });
   const operator = admit(cluster, [newLearner]);
-  t.same(cluster.controller.cancel(operator.operatorId, 'enough'), operator);
+  t.strictSame(cluster.controller.cancel(operator.operatorId, 'enough'), operator);
   t.equal(operator.state, 'canceled');
   t.equal(operator.reason, 'enough');
   t.equal(cluster.controller.cancel(operator.operatorId, 'again'), null);
@@ -346,18 +347,21 @@ t.test('no operator starts without ids, and ids are requested only once', async 
     finished: () => undefined,
   });
   const plan = { shardId: 1, kind: 'test', source: 'admin', steps: [add], reason: '' } as const;
-  t.same(controller.admit(plan), { ok: false, reason: 'NO_IDS' });
-  t.same(controller.admit(plan), { ok: false, reason: 'NO_IDS' });
+  t.strictSame(controller.admit(plan), { ok: false, reason: 'NO_IDS' });
+  t.strictSame(controller.admit(plan), { ok: false, reason: 'NO_IDS' });
   t.equal(asked, 1);
   ids.add(1_000, 100);
   t.equal(controller.admit(plan).ok, true);
 });
 
 t.test('the effect of a plan lists the added and removed replicas and the new leader', async (t) => {
-  t.same(computePlanEffect({ steps: [add, { kind: 'transferLeader', storeId: 2 }, joint, { kind: 'leaveJoint' }] }), {
-    adds: [4],
-    removes: [3],
-    leaderTo: 2,
-  });
-  t.same(computePlanEffect({ steps: [remove] }), { adds: [], removes: [3], leaderTo: 0 });
+  t.strictSame(
+    computePlanEffect({ steps: [add, { kind: 'transferLeader', storeId: 2 }, joint, { kind: 'leaveJoint' }] }),
+    {
+      adds: [4],
+      removes: [3],
+      leaderTo: 2,
+    },
+  );
+  t.strictSame(computePlanEffect({ steps: [remove] }), { adds: [], removes: [3], leaderTo: 0 });
 });

@@ -68,7 +68,7 @@ t.test('explains the drain of a store and its blocked shards', async (t) => {
   const context = contextOf(spec, { blocked: new Map(shardIds.map((id) => [id, { desired, blocker }])) });
   const store = must(context.planning.view.state.stores.get(1), 'the store');
   const found = explainStore(context, store).map((d) => `${d.by}: ${d.wants}: ${d.blocker?.kind ?? 'nothing'}`);
-  t.same(found, [
+  t.strictSame(found, [
     'evict-leaders: 1 leader left to transfer; store 1 is being drained: nothing',
     'replicas: 1 replica left to move: noCandidate',
     'checkers: 1 shard is blocked, including shard 1: store 1 is being drained: noCandidate',
@@ -78,7 +78,7 @@ t.test('explains the drain of a store and its blocked shards', async (t) => {
 t.test('a dry run counts the changes that a policy would cause, and changes nothing', async (t) => {
   const { planning } = contextOf({ stores: [{}, {}, {}, {}, {}], shards: [{ replicas: three }, { replicas: three }] });
   const changes = planPolicy(planning, 1, plainRules(5));
-  t.same(changes, ['2 shards: add-replica', 'store 4 gets 1 replica', 'store 5 gets 1 replica']);
+  t.strictSame(changes, ['2 shards: add-replica', 'store 4 gets 1 replica', 'store 5 gets 1 replica']);
   const shard = must(planning.view.state.shards.get(1), 'a shard');
   t.equal(planning.view.effectiveRules(shard).voters, 3, 'the rules are as before');
 });

@@ -114,8 +114,8 @@ t.test('fails if there are fewer hosts than replicas', async (t) => {
 t.test('placement is deterministic for the same keyspace and stores', async (t) => {
   const place = (seed: string): unknown =>
     placeInitially({ seed, shards: 64, rules: plainRules(3), loads: loadsOf(same(5)) });
-  t.same(place('a'), place('a'));
-  t.notSame(place('a'), place('b'), 'and another one differently');
+  t.strictSame(place('a'), place('a'));
+  t.strictNotSame(place('a'), place('b'), 'and another one differently');
 });
 
 t.test('single-shard keyspaces do not all have their leader on one store', async (t) => {
@@ -127,7 +127,7 @@ t.test('single-shard keyspaces do not all have their leader on one store', async
     if (load !== undefined) load.leaders++;
     return first;
   });
-  t.same(
+  t.strictSame(
     [1, 2, 3].map((id) => leaders.filter((l) => l === id).length),
     [3, 3, 3],
   );

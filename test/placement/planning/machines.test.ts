@@ -1,6 +1,7 @@
 import t from 'tap';
 import { SimCluster } from '../../../bench/support/placement_model/sim_cluster.js';
 import { findMachineWarnings } from '../../../placement/services/machine_warnings.js';
+import { assertMatch } from '../../support/assertions.js';
 
 /** Adds one store without a host label for each letter, which names its machine. */
 function addStores(cluster: SimCluster, machines: string): void {
@@ -26,15 +27,15 @@ for (const [machines, replicas, spread] of [
     const cluster = new SimCluster();
     addStores(cluster, machines);
     cluster.createKeyspace(60, replicas);
-    t.same(listSpreads(cluster), [spread]);
+    t.strictSame(listSpreads(cluster), [spread]);
     t.not(cluster.runUntilQuiet(2_000), -1);
-    t.same(listSpreads(cluster), [spread], 'balancing does not undo it');
+    t.strictSame(listSpreads(cluster), [spread], 'balancing does not undo it');
     cluster.kill(1);
     cluster.run(60);
     t.not(cluster.runUntilQuiet(2_000), -1);
     t.equal(cluster.state.shards.idsOn(1).size, 0);
-    t.same(listSpreads(cluster), [spread], 'neither does a repair');
-    t.same(findMachineWarnings(cluster.state), []);
+    t.strictSame(listSpreads(cluster), [spread], 'neither does a repair');
+    t.strictSame(findMachineWarnings(cluster.state), []);
   });
 }
 
@@ -43,15 +44,15 @@ t.test('a cluster on one machine works with a warning, and spreads out when mach
   addStores(cluster, 'aaa');
   cluster.createKeyspace(30);
   cluster.run(100);
-  t.same([cluster.finished.length, cluster.planner.blocked.size], [0, 0], 'nothing is moved or blocked');
+  t.strictSame([cluster.finished.length, cluster.planner.blocked.size], [0, 0], 'nothing is moved or blocked');
   const warning = { problem: /^stores 1, 2, 3 run on one machine, and 30 shards would lose the quorum with it/ };
-  t.match(findMachineWarnings(cluster.state), [warning]);
+  assertMatch(t, findMachineWarnings(cluster.state), [warning]);
   addStores(cluster, 'b');
   t.not(cluster.runUntilQuiet(2_000), -1);
-  t.same(listSpreads(cluster), ['2+1']);
-  t.match(findMachineWarnings(cluster.state), [warning]);
+  t.strictSame(listSpreads(cluster), ['2+1']);
+  assertMatch(t, findMachineWarnings(cluster.state), [warning]);
   addStores(cluster, 'c');
   t.not(cluster.runUntilQuiet(2_000), -1);
-  t.same(listSpreads(cluster), ['1+1+1']);
-  t.same(findMachineWarnings(cluster.state), []);
+  t.strictSame(listSpreads(cluster), ['1+1+1']);
+  t.strictSame(findMachineWarnings(cluster.state), []);
 });

@@ -5,6 +5,7 @@ import { moveLimitsDefault, shardSizesDefault } from '../../../placement/plannin
 import { checkLimitReached } from '../../../placement/planning/move_limits.js';
 import type { Operator, OperatorPlan } from '../../../placement/operators/operator.js';
 import { newOperator, transition } from '../../../placement/operators/operator.js';
+import { assertMatch } from '../../support/assertions.js';
 import type { FixedView } from '../support/fixed_view.js';
 import { fixedView, nowMs } from '../support/fixed_view.js';
 
@@ -56,7 +57,7 @@ t.test('both shards of a merge get a cooldown, which is shorter after a failure'
   };
   t.equal(cooldownOf(2), shardSizesDefault.restMs);
   t.equal(cooldownOf(5), 5 * 60_000);
-  t.match(checkResult(fixed, 3), { kind: 'plan', plan: { steps: [{ targetShardId: 4 }] } }, 'others do not');
+  assertMatch(t, checkResult(fixed, 3), { kind: 'plan', plan: { steps: [{ targetShardId: 4 }] } }, 'others do not');
 });
 
 t.test('limits concurrent merges, except those of administrators', async (t) => {
@@ -67,6 +68,6 @@ t.test('limits concurrent merges, except those of administrators', async (t) => 
   const reached = (mergesInCluster: number, source: OperatorPlan['source']) =>
     checkLimitReached({ ...plan, source }, fixed.loads(), { ...moveLimitsDefault, mergesInCluster }, fixed.operators);
   t.equal(reached(3, 'checker'), null);
-  t.same(reached(2, 'checker'), { kind: 'limit', limit: 'mergesInCluster', storeId: 0, max: 2 });
+  t.strictSame(reached(2, 'checker'), { kind: 'limit', limit: 'mergesInCluster', storeId: 0, max: 2 });
   t.equal(reached(2, 'admin'), null);
 });

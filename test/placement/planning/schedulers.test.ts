@@ -36,7 +36,12 @@ t.test(
     outgoing(max - 1);
     t.equal(limitReached(plan, loads, moveLimitsDefault), null);
     outgoing(max);
-    t.same(limitReached(plan, loads, moveLimitsDefault), { kind: 'limit', limit: 'repairsPerStore', storeId: 2, max });
+    t.strictSame(limitReached(plan, loads, moveLimitsDefault), {
+      kind: 'limit',
+      limit: 'repairsPerStore',
+      storeId: 2,
+      max,
+    });
     t.equal(limitReached({ ...plan, source: 'admin' }, loads, moveLimitsDefault), null, 'people are not held back');
   },
 );
@@ -49,11 +54,11 @@ t.test('a scheduler round is bounded, and each plan sees the shards planned befo
     return { shardId: 1 + taken.size, kind: 'x', source: 'scheduler', steps: [], reason: '' };
   });
   t.equal(plans.length, operatorsPerRoundMax);
-  t.same(seen, [...plans.keys()]);
+  t.strictSame(seen, [...plans.keys()]);
 });
 
 t.test('the tolerance is one shard or one percent', async (t) => {
-  t.same([0, 10, 150, 1_000].map(balanceTolerance), [1, 1, 1, 10]);
+  t.strictSame([0, 10, 150, 1_000].map(balanceTolerance), [1, 1, 1, 10]);
 });
 
 t.test('a round continues where the last one stopped, and visits each shard once', async (t) => {
@@ -61,9 +66,9 @@ t.test('a round continues where the last one stopped, and visits each shard once
   const set = new Set([1, 2, 3]);
   const first = cursors.through('x', set);
   t.equal(first.next().value, 1);
-  t.same([...cursors.through('x', set)], [2, 3, 1]);
+  t.strictSame([...cursors.through('x', set)], [2, 3, 1]);
   set.delete(2);
-  t.same([...cursors.through('x', set)], [3, 1], 'removed shards are not visited');
+  t.strictSame([...cursors.through('x', set)], [3, 1], 'removed shards are not visited');
 });
 
 t.test('a round stays within its budget, and the next round visits the rest', async (t) => {
@@ -71,7 +76,7 @@ t.test('a round stays within its budget, and the next round visits the rest', as
   const set = new Set(Array.from({ length: candidatesPerRoundMax + 10 }, (_, i) => i));
   t.equal([...cursors.through('x', set)].length, candidatesPerRoundMax);
   t.equal(cursors.isExhausted, true);
-  t.same([...cursors.through('x', set)], []);
+  t.strictSame([...cursors.through('x', set)], []);
   cursors.refill();
   t.equal(cursors.through('x', set).next().value, candidatesPerRoundMax);
 });

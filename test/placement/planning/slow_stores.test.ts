@@ -22,30 +22,30 @@ const found = (slow: SlowStores, stores: number): number[] =>
 t.test('a store is slow after a period of high sync latency, and healthy after a longer period of low latency', (t) => {
   const slow = new SlowStores();
   const nowMs = report(slow, [2], 3, 0);
-  t.same(found(slow, 3), [2]);
+  t.strictSame(found(slow, 3), [2]);
   report(slow, [], 3, nowMs);
-  t.same(found(slow, 3), []);
+  t.strictSame(found(slow, 3), []);
   t.end();
 });
 
 t.test('if many stores are slow, none counts as slow, so that leaders do not concentrate on the others', (t) => {
   const slow = new SlowStores();
   let nowMs = report(slow, [1, 2, 3], 4, 0);
-  t.same(found(slow, 4), [], 'three of four');
+  t.strictSame(found(slow, 4), [], 'three of four');
   nowMs = report(slow, [1, 2], 4, nowMs);
-  t.same(found(slow, 4), [], 'two of four');
+  t.strictSame(found(slow, 4), [], 'two of four');
   report(slow, [1], 4, nowMs);
-  t.same(found(slow, 4), [1], 'one is worth leaving');
+  t.strictSame(found(slow, 4), [1], 'one is worth leaving');
   const six = new SlowStores();
   report(six, [1, 2], 6, 0);
-  t.same(found(six, 6), [1, 2], 'and so are two of six');
+  t.strictSame(found(six, 6), [1, 2], 'and so are two of six');
   t.end();
 });
 
 t.test('with one or two stores, one may be slow', (t) => {
   const slow = new SlowStores();
   report(slow, [1], 2, 0);
-  t.same(found(slow, 2), [1]);
+  t.strictSame(found(slow, 2), [1]);
   t.end();
 });
 

@@ -11,6 +11,7 @@ import { storeKey } from '../../../src/engine/keys.js';
 import { PlacementPolicy } from '../../../src/gen/skerry/v1/admin.js';
 import type { PlacementMachine } from '../../../src/testing/machines/placement_machine.js';
 import { checkCover } from '../../sim/shard_oracle.js';
+import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { startWholeCluster, type WholeCluster } from '../support/whole_cluster.js';
 
 /** The options of a recovery without a survivor. */
@@ -74,19 +75,22 @@ t.test('stores that contact a new, empty cluster keep serving, and it is rebuilt
   t.equal(cluster.running().length, 3);
   await clock.resolve(client.set('z', '2'));
   const { findings, cures } = await admin((a) => a.clusterStatus());
-  t.match(findings, [/^stores of cluster \d+ .* are calling/, 'the cluster has no stores']);
+  assertMatch(t, findings, [/^stores of cluster \d+ .* are calling/, 'the cluster has no stores']);
   t.match(cures[0], /^skerry recover placement plan .* --stores store-/);
 
-  t.match(await recover(world, member(0)), { survivor: null, clusterId: store(0).clusterId });
+  assertMatch(t, await recover(world, member(0)), { survivor: null, clusterId: store(0).clusterId });
   await clock.until(() => cluster.running().every((one) => one.store.session.connected), 'the stores reconnect');
-  t.same(await admin((a) => a.listKeyspaces()), keyspaces);
-  t.same(await admin((a) => a.getKeyspacePolicy('pair')), policy);
+  t.strictSame(await admin((a) => a.listKeyspaces()), keyspaces);
+  t.strictSame(await admin((a) => a.getKeyspacePolicy('pair')), policy);
   await clock.advance(3_000);
-  t.match(await admin((a) => a.getKeyspaceLimits('pair')), { storageBytes: 1, requestsPerSecond: 50 });
-  await t.rejects(clock.resolve((await world.connect('pair')).set('more', 'v')), { code: 'QUOTA_EXCEEDED' });
+  assertMatch(t, await admin((a) => a.getKeyspaceLimits('pair')), { storageBytes: 1, requestsPerSecond: 50 });
+  await assertRejects(t, clock.resolve((await world.connect('pair')).set('more', 'v')), { code: 'QUOTA_EXCEEDED' });
   checkCover(cluster.shards());
   const later = await world.connect();
-  t.same(await clock.resolve(Promise.all([later.get('a'), later.get('z')])), [Buffer.from('1'), Buffer.from('2')]);
+  t.strictSame(await clock.resolve(Promise.all([later.get('a'), later.get('z')])), [
+    Buffer.from('1'),
+    Buffer.from('2'),
+  ]);
 });
 
 t.test('a survivor that is behind keeps its metadata and learns the rest from the stores', async (t) => {
@@ -109,13 +113,14 @@ t.test('a survivor that is behind keeps its metadata and learns the rest from th
   await clock.advance(2_000);
   const shards = cluster.shards();
 
-  t.match(await recover(world, survivor), {
+  assertMatch(t, await recover(world, survivor), {
     survivor: { behind: true },
     access: { required: true },
     metadataEntries: 1,
   });
-  t.same(cluster.shards(), shards);
-  await t.rejects(
+  t.strictSame(cluster.shards(), shards);
+  await assertRejects(
+    t,
     meta(world).then((client) => clock.resolve(client.get('early'))),
     { code: 'UNAUTHENTICATED' },
   );
@@ -134,7 +139,7 @@ t.test('a survivor keeps an acknowledged write that it did not know to be commit
   const client = await meta(world);
   await clock.resolve(client.set('last', 'word'));
   for (const machine of cluster.placements) machine.powerCut();
-  t.match(await recover(world, must(survivor, 'a follower')), { survivor: { behind: false } });
+  assertMatch(t, await recover(world, must(survivor, 'a follower')), { survivor: { behind: false } });
   t.equal((await clock.resolve((await meta(world)).get('last')))?.value.toString(), 'word');
 });
 
@@ -175,7 +180,7 @@ t.test('a store and a keyspace that only absent stores know of are not deleted',
   for (const at of [1, 2, 3]) isolate(world, store(at).name);
 
   const plan = await recover(world, member(0));
-  t.same(
+  t.strictSame(
     plan.keyspaces.map(({ name }) => name),
     ['sim'],
   );
@@ -187,7 +192,7 @@ t.test('a store and a keyspace that only absent stores know of are not deleted',
   t.ok(store(3).store?.session.connected, 'the unknown store has registered under its id');
 
   member(0).loseDisk();
-  t.match((await recover(world, member(0))).keyspaces, [{ name: 'sim' }, { name: `recovered-${keyspaceId}` }]);
+  assertMatch(t, (await recover(world, member(0))).keyspaces, [{ name: 'sim' }, { name: `recovered-${keyspaceId}` }]);
 });
 
 t.test('the shards of a keyspace that was being created are completed', async (t) => {
@@ -212,14 +217,14 @@ t.test('a recovery is rejected while it is unnecessary or unsafe', async (t) => 
   const { cluster, clock, member, store } = world;
   const options = fromStores(world);
   const plan = (change: object = {}) => clock.resolve(planPlacementRecovery({ ...options, ...change }));
-  await t.rejects(plan(), rejection('PLACEMENT_ALIVE'));
+  await assertRejects(t, plan(), rejection('PLACEMENT_ALIVE'));
   member(0).loseDisk();
   await clock.advance(1_000);
-  await t.rejects(plan({ seeds: [] }), { reason: 'INVALID_TARGET', message: /--stores/ });
-  await t.rejects(plan({ seeds: [member(0).name] }), rejection('STORE_UNAVAILABLE'));
+  await assertRejects(t, plan({ seeds: [] }), { reason: 'INVALID_TARGET', message: /--stores/ });
+  await assertRejects(t, plan({ seeds: [member(0).name] }), rejection('STORE_UNAVAILABLE'));
   const { planId } = await plan();
   store(2).kill();
-  await t.rejects(clock.resolve(applyPlacementRecovery(options, planId)), rejection('PLAN_CHANGED'));
+  await assertRejects(t, clock.resolve(applyPlacementRecovery(options, planId)), rejection('PLAN_CHANGED'));
   t.equal(store(0).store?.addresses.memberList?.generation, undefined, 'no store was fenced');
 
   const current = (await plan()).planId;
@@ -235,5 +240,5 @@ t.test('a recovery is rejected while it is unnecessary or unsafe', async (t) => 
     batch.deleteRange(storeKey('catalog/pk'), storeKey('catalog/pl'));
     await clock.resolve(machine.engine.write(batch));
   }
-  await t.rejects(plan(), rejection('NO_CATALOG'), 'a catalog that has lost rows is not used');
+  await assertRejects(t, plan(), rejection('NO_CATALOG'), 'a catalog that has lost rows is not used');
 });

@@ -19,21 +19,24 @@ function reconciled(...evidence: ShardEvidence[]): string[] {
 }
 
 t.test('a replica that missed a split or a merge does not override it', async (t) => {
-  t.same(reconciled(held(1, 1, '-', 1), held(2, 1, '-m', 2), held(2, 2, 'm-', 2)), ['1 -m conf 1', '2 m- conf 1']);
-  t.same(reconciled(held(1, 1, '-m', 2), held(1, 2, 'm-', 3), held(2, 1, '-', 4)), ['1 - conf 1']);
+  t.strictSame(reconciled(held(1, 1, '-', 1), held(2, 1, '-m', 2), held(2, 2, 'm-', 2)), [
+    '1 -m conf 1',
+    '2 m- conf 1',
+  ]);
+  t.strictSame(reconciled(held(1, 1, '-m', 2), held(1, 2, 'm-', 3), held(2, 1, '-', 4)), ['1 - conf 1']);
 });
 
 t.test('keys whose newest shard is missing are reported as a gap', async (t) => {
-  t.same(reconciled(held(1, 1, '-', 1), held(2, 1, '-m', 2)), ['1 -m conf 1', 'gap m-']);
-  t.same(reconciled(held(1, 2, 'c-m', 3)), ['2 c-m conf 1', 'gap -c', 'gap m-']);
-  t.same(reconciled(), ['gap -']);
+  t.strictSame(reconciled(held(1, 1, '-', 1), held(2, 1, '-m', 2)), ['1 -m conf 1', 'gap m-']);
+  t.strictSame(reconciled(held(1, 2, 'c-m', 3)), ['2 c-m conf 1', 'gap -c', 'gap m-']);
+  t.strictSame(reconciled(), ['gap -']);
 });
 
 t.test('a configuration is recorded only if a majority has applied it or placement knew it', async (t) => {
-  t.same(reconciled(held(1, 1, '-', 1, 5), held(2, 1, '-', 1, 4), held(3, 1, '-', 1, 3)), ['1 - conf 4']);
-  t.same(reconciled(held(1, 1, '-', 1, 5), held(0, 1, '-', 1, 5), held(3, 1, '-', 1, 3)), ['1 - conf 5']);
+  t.strictSame(reconciled(held(1, 1, '-', 1, 5), held(2, 1, '-', 1, 4), held(3, 1, '-', 1, 3)), ['1 - conf 4']);
+  t.strictSame(reconciled(held(1, 1, '-', 1, 5), held(0, 1, '-', 1, 5), held(3, 1, '-', 1, 3)), ['1 - conf 5']);
 });
 
 t.test('a shard that exists wins over one that was only planned', async (t) => {
-  t.same(reconciled(held(0, 1, '-', 1), held(1, 7, '-', 1)), ['7 - conf 1']);
+  t.strictSame(reconciled(held(0, 1, '-', 1), held(1, 7, '-', 1)), ['7 - conf 1']);
 });

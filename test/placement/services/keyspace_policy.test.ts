@@ -34,7 +34,7 @@ t.test('a keyspace is placed according to its policy, and a dry run creates noth
   t.equal(planned.keyspace, undefined);
   t.equal(planned.changes.length, 5, 'the stores with the label');
   t.match(planned.changes[0], /^store 1 gets 6 replicas and leads 6 shards$/);
-  t.same((await cluster.call(AdminService.listKeyspaces, {})).keyspaces, []);
+  t.strictSame((await cluster.call(AdminService.listKeyspaces, {})).keyspaces, []);
 
   t.equal(await reason({ policy: { ...policy, voters: 0 } }), 'invalidArgument VOTERS_OUT_OF_RANGE');
   t.equal(await reason({ replicaCount: 5 }), 'invalidArgument REPLICA_COUNT_NOT_VOTERS');
@@ -52,15 +52,15 @@ t.test('a keyspace is placed according to its policy, and a dry run creates noth
   t.equal(created.error, undefined);
   t.equal(created.keyspace?.replicaCount, 3);
   const kept = await cluster.call(AdminService.getKeyspacePolicy, { keyspace: 'ks' });
-  t.same(kept.policy, policy);
+  t.strictSame(kept.policy, policy);
   const zoneOf = (storeId: number): string => must(stores[storeId - 1], 'a store').split(' ')[0] ?? '';
   for (const { shard, leaderStoreId } of cluster.world.shards.values()) {
     const zones = shard.replicas.map((r) => zoneOf(r.storeId)).sort();
-    t.same(zones, ['a', 'b', 'c']);
+    t.strictSame(zones, ['a', 'b', 'c']);
     t.equal(zoneOf(leaderStoreId), 'a');
     t.ok(shard.replicas.every((r) => r.storeId <= 5));
   }
   t.equal(cluster.world.shards.size, 12);
   const changes = await cluster.call(AdminService.setKeyspacePolicy, { keyspace: 'ks', policy, plan: true });
-  t.same(changes.changes, [], 'nothing is left to move');
+  t.strictSame(changes.changes, [], 'nothing is left to move');
 });

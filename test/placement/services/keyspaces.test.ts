@@ -16,7 +16,7 @@ t.test('a created keyspace has every shard on three stores with leaders spread e
   t.equal(state, KeyspaceState.READY);
   const { routes, more } = await cluster.call(PlacementService.listRoutes, { keyspaceId });
   t.equal(more, false);
-  t.same(
+  t.strictSame(
     routes.map((r) => Buffer.from(r.shard?.startKey ?? [])),
     hashSplitKeys(64),
     'the shards cover all slots in order',
@@ -29,7 +29,7 @@ t.test('a created keyspace has every shard on three stores with leaders spread e
   t.equal(found.keyspace?.keyspaceId, keyspaceId);
   const last = { keyspaceId, encodedKey: Buffer.from([0xff, 0xff, 1]) };
   const route = await cluster.call(PlacementService.lookupRoute, last);
-  t.same(route.route?.shard?.shardId, routes.at(-1)?.shard?.shardId);
+  t.strictSame(route.route?.shard?.shardId, routes.at(-1)?.shard?.shardId);
   t.equal(route.stores.length, 3, 'with the addresses of its stores');
   const shardId = must(routes[0]?.shard, 'a shard').shardId;
   const byId = await cluster.call(PlacementService.getShardById, { shardId });
@@ -48,7 +48,7 @@ t.test('routes are listed a page at a time', async (t) => {
     if (!page.more) break;
     startKey = page.routes.at(-1)?.shard?.endKey ?? Buffer.alloc(0);
   }
-  t.same(
+  t.strictSame(
     starts,
     hashSplitKeys(10).map((key) => key.toString('hex')),
   );
@@ -61,7 +61,7 @@ t.test('an ordered keyspace starts with the given split keys, sorted', async (t)
   const created = await cluster.createKeyspace('names', range);
   t.equal(created.error, undefined);
   t.equal(created.keyspace?.initialShards, 3);
-  t.same(
+  t.strictSame(
     (await cluster.shards('names')).map((s) => Buffer.from(s.route?.shard?.startKey ?? []).toString()),
     ['', 'f', 'm'],
   );
@@ -114,7 +114,7 @@ t.test(
       await cluster.call(allocateIds, { count: 0 }),
       await cluster.call(drainStore, { storeId: 1 }),
     ];
-    t.same(
+    t.strictSame(
       answers.map(({ error }) => reasonOf(error)),
       [
         'shardNotFound',
@@ -178,7 +178,7 @@ t.test('the state survives a restart', async (t) => {
   for (const store of cluster.stores) store.connect(cluster.channel());
   await cluster.until('all stores have reported', async () => !(await isUnheard()));
   const after = await cluster.shards('kept');
-  t.same(
+  t.strictSame(
     after.map((s) => s.route?.shard),
     before.map((s) => s.route?.shard),
   );

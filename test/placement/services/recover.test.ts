@@ -4,6 +4,7 @@ import { StoreState } from '../../../src/gen/skerry/v1/meta.js';
 import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
 import type { RecoverPlanResponse } from '../../../src/gen/skerry/v1/recover.js';
 import { RecoverService } from '../../../src/gen/skerry/v1/recover.js';
+import { assertMatch } from '../../support/assertions.js';
 import { ScriptedCluster, reasonOf } from '../support/scripted_cluster.js';
 import { supportedVersions } from '../../../src/base/cluster_version.js';
 
@@ -44,8 +45,8 @@ t.test('a plan is applied once it is confirmed, and its dead stores cannot rejoi
   await cluster.until('both are missed', async () => (await plan(cluster, [2, 3])).shards.length === 4);
   const { planId, confirmation, shards, unrecoverable } = await plan(cluster, [3, 2, 3]);
   t.equal((await plan(cluster, [2, 3])).planId, planId, 'the same again is the same plan');
-  t.same(unrecoverable, []);
-  t.match(shards[0], { storeId: 1, lastIndex: 9, voters: 3, votersLeft: 1 });
+  t.strictSame(unrecoverable, []);
+  assertMatch(t, shards[0], { storeId: 1, lastIndex: 9, voters: 3, votersLeft: 1 });
   const request = { deadStoreIds: [2, 3], planId, confirmation, wait: true };
   const unconfirmed = await cluster.call(RecoverService.apply, { ...request, confirmation: 'yes' });
   t.equal(reasonOf(unconfirmed.error), 'invalidArgument NOT_CONFIRMED');
@@ -54,10 +55,10 @@ t.test('a plan is applied once it is confirmed, and its dead stores cannot rejoi
   t.equal((await plan(cluster, [2, 3])).planId, planId, 'a rejected request changes nothing');
 
   const applied = await cluster.call(RecoverService.apply, request);
-  t.match(applied, { error: undefined, shards: 4, underWay: 0 });
-  t.same((await cluster.call(RecoverService.status, {})).shards, []);
+  assertMatch(t, applied, { error: undefined, shards: 4, underWay: 0 });
+  t.strictSame((await cluster.call(RecoverService.status, {})).shards, []);
   const { stores } = await cluster.call(AdminService.listStores, {});
-  t.same(
+  t.strictSame(
     stores.map((s) => s.state),
     [StoreState.UP, StoreState.TOMBSTONE, StoreState.TOMBSTONE],
   );
@@ -66,7 +67,7 @@ t.test('a plan is applied once it is confirmed, and its dead stores cannot rejoi
     reasonOf((await cluster.call(PlacementService.registerStore, back)).error),
     'failedPrecondition STORE_TOMBSTONE',
   );
-  t.same((await plan(cluster, [2, 3])).shards, [], 'nothing is left to recover');
+  t.strictSame((await plan(cluster, [2, 3])).shards, [], 'nothing is left to recover');
 });
 
 t.test('a recovery that its store rejects is listed with the reason, and is retried until it succeeds', async (t) => {
@@ -77,7 +78,7 @@ t.test('a recovery that its store rejects is listed with the reason, and is retr
   await cluster.until('both are missed', async () => (await plan(cluster, [2, 3])).shards.length === 4);
   const { planId, confirmation } = await plan(cluster, [2, 3]);
   const request = { deadStoreIds: [2, 3], planId, confirmation, wait: false };
-  t.match(await cluster.call(RecoverService.apply, request), { shards: 4, underWay: 4 });
+  assertMatch(t, await cluster.call(RecoverService.apply, request), { shards: 4, underWay: 4 });
   const status = () => cluster.call(RecoverService.status, {});
   t.equal((await status()).shards.length, 4);
   const orders = () => left.commands.filter((c) => c.command?.$case === 'forceReplica');

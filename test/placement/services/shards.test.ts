@@ -35,11 +35,11 @@ t.test('admin operators run to completion, and the checkers do not undo them', a
   };
 
   await run(cluster.call(addReplica, { shardId, storeId: free, wait: true }));
-  t.same(await holders(), everywhere);
+  t.strictSame(await holders(), everywhere);
 
   const first = await leader();
   await run(cluster.call(removeReplica, { shardId, storeId: first, wait: true }));
-  t.same(
+  t.strictSame(
     await holders(),
     everywhere.filter((id) => id !== first),
     'the leader handed over and left',
@@ -47,7 +47,7 @@ t.test('admin operators run to completion, and the checkers do not undo them', a
 
   const second = await leader();
   await run(cluster.call(moveReplica, { shardId, fromStoreId: second, toStoreId: first, wait: true }));
-  t.same(
+  t.strictSame(
     await holders(),
     everywhere.filter((id) => id !== second),
   );
@@ -60,11 +60,11 @@ t.test('admin operators run to completion, and the checkers do not undo them', a
 
   await run(cluster.call(addReplica, { shardId, storeId: second, learner: true, wait: true }));
   await run(cluster.call(promoteLearner, { shardId, storeId: second, wait: true }));
-  t.same(await holders(), everywhere);
+  t.strictSame(await holders(), everywhere);
   const twice = await cluster.call(addReplica, { shardId, storeId: second, wait: true });
   t.equal(reasonOf(twice.error), 'alreadyExists');
   const { operators } = await cluster.call(AdminService.listOperators, { history: true });
-  t.same(
+  t.strictSame(
     operators.map((o) => o.kind),
     ['add-replica', 'remove-replica', 'move-replica', 'transfer-leader', 'add-learner', 'promote-learner'],
     'no checker undid any of it',
@@ -86,7 +86,7 @@ t.test('a split creates two shards with distinct ids', async (t) => {
   const shards = (await cluster.shards('halves')).map((s) => must(s.route?.shard, 'a shard'));
   const ids = shards.flatMap((shard) => shard.replicas.map((r) => r.replicaId));
   t.equal(new Set(ids).size, 6, 'no replica id is used twice');
-  t.same(
+  t.strictSame(
     shards.map((shard) => shard.epoch?.version),
     [2, 2],
   );

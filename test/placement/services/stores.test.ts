@@ -5,6 +5,7 @@ import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
 import { StoreState } from '../../../src/gen/skerry/v1/meta.js';
 import type { RegisterStoreRequest, RegisterStoreResponse } from '../../../src/gen/skerry/v1/placement.js';
 import { PlacementService } from '../../../src/gen/skerry/v1/placement.js';
+import { assertMatch } from '../../support/assertions.js';
 import { ScriptedCluster, reasonOf, withoutBalance } from '../support/scripted_cluster.js';
 import { supportedVersions } from '../../../src/base/cluster_version.js';
 
@@ -21,7 +22,7 @@ t.test('a single member bootstraps the cluster and assigns its id', async (t) =>
   const { clusterId } = cluster;
   t.ok(clusterId > 0);
   const info = await cluster.call(PlacementService.getClusterInfo, {});
-  t.match(info, { clusterId, leaderId: 1, members: [{ memberId: 1, address: cluster.group.leader.name }] });
+  assertMatch(t, info, { clusterId, leaderId: 1, members: [{ memberId: 1, address: cluster.group.leader.name }] });
   t.equal((await cluster.call(PlacementService.bootstrap, {})).clusterId, clusterId, 'bootstrap is idempotent');
 });
 
@@ -68,7 +69,7 @@ t.test('a store is identified by its directory, and a different directory is rej
   for (const address of ['0.0.0.0:4100', '[::]:4100']) {
     t.equal(await rejectionOf({ address }), 'invalidArgument ADDRESS_WILDCARD');
   }
-  t.same(await addresses(cluster), ['a:2']);
+  t.strictSame(await addresses(cluster), ['a:2']);
 });
 
 t.test('the address of a store that is connected and advertises it is not given to another one', async (t) => {
@@ -77,13 +78,13 @@ t.test('the address of a store that is connected and advertises it is not given 
   await cluster.until('the stores have reported', () => cluster.stores.every((s) => s.responses.length > 0));
   const { error } = await register(cluster, { address: taken, directoryId: 'copy' });
   t.equal(reasonOf(error), 'failedPrecondition ADDRESS_TAKEN');
-  t.match(error, { message: /advertise_address of its own/ });
-  t.same(await addresses(cluster), [taken, free]);
+  assertMatch(t, error, { message: /advertise_address of its own/ });
+  t.strictSame(await addresses(cluster), [taken, free]);
   cluster.store(2).disconnect();
   await cluster.until('the address of a disconnected store can be reassigned', async () => {
     return (await register(cluster, { address: free, directoryId: 'another' })).error === undefined;
   });
-  t.same(await addresses(cluster), [taken, '', free]);
+  t.strictSame(await addresses(cluster), [taken, '', free]);
 });
 
 t.test('a leader does not reassign an address before the stores have had time to report', async (t) => {
@@ -106,7 +107,7 @@ t.test('rejects the session of an unregistered store without affecting other ses
   const frame = PlacementService.storeSession.requestDeserialize(Buffer.alloc(0));
   stream.write({ ...frame, clusterId: cluster.clusterId, storeId: 77 });
   await cluster.until('it is rejected', () => rejections.length > 0);
-  t.same(rejections, ['storeNotFound']);
+  t.strictSame(rejections, ['storeNotFound']);
   t.equal(cluster.store(1).ended, false);
 });
 
@@ -122,7 +123,7 @@ t.test('a silent store becomes disconnected and then down, and the status report
     if (state !== seen.at(-1)) seen.push(state);
     return state === StoreState.DOWN;
   });
-  t.same(seen, [StoreState.UP, StoreState.DISCONNECTED, StoreState.DOWN]);
+  t.strictSame(seen, [StoreState.UP, StoreState.DISCONNECTED, StoreState.DOWN]);
   const status = await cluster.call(AdminService.getClusterStatus, {});
   t.equal(status.shardsUnderReplicated, 4);
   t.ok(status.shardsWithoutLeader > 0, 'the leaders that it had cannot be reached');
@@ -186,13 +187,13 @@ t.test('a running store that stays in maintenance is a health issue', async (t) 
   };
   await cluster.until('the cluster is healthy', async () => (await problems()).length === 0);
   await cluster.call(AdminService.drainStore, { storeId: 2, leadersOnly: true });
-  t.same(await problems(), [], 'it may be stopped in a moment');
+  t.strictSame(await problems(), [], 'it may be stopped in a moment');
   await cluster.until('it is found', async () => (await problems()).length > 0);
-  t.same(await problems(), [
+  t.strictSame(await problems(), [
     'store 2 is in maintenance, so it gets no leaders or replicas; skerry store drain 2 --cancel',
   ]);
   await cluster.call(AdminService.drainStore, { storeId: 2, cancel: true });
-  t.same(await problems(), []);
+  t.strictSame(await problems(), []);
 });
 
 t.test('a lost store whose replicas were replaced is not a health issue, and can be removed', async (t) => {
@@ -211,7 +212,7 @@ t.test('a lost store whose replicas were replaced is not a health issue, and can
   await cluster.until('its replicas are replaced', async () => (await statusNow()).stores[3]?.replicaCount === 0);
   await cluster.until('nothing is found any more', async () => (await statusNow()).findings.length === 0);
   t.equal(await remove(), 'none');
-  t.same(
+  t.strictSame(
     (await statusNow()).stores.map((s) => s.storeId),
     [1, 2, 3],
   );
@@ -239,5 +240,5 @@ t.test('a store that holds a removed replica is told to destroy it', async (t) =
   store.connect(cluster.channel(), [{ shardId, replicaId: victim.replicaId, epoch, keyspaceId }]);
   const received = () => store.commands.map((c) => c.command).find((c) => c?.$case === 'destroyReplica');
   await cluster.until('the store gets the command', () => received() !== undefined);
-  t.match(received()?.value, { shardId, replicaId: victim.replicaId });
+  assertMatch(t, received()?.value, { shardId, replicaId: victim.replicaId });
 });

@@ -2,6 +2,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { AdminService, ReplicaCheckState, VerifyOutcome } from '../../../src/gen/skerry/v1/admin.js';
 import { placementRegistry } from '../../../placement/placement_metrics.js';
+import { assertMatch } from '../../support/assertions.js';
 import { ScriptedCluster } from '../support/scripted_cluster.js';
 
 t.test('VerifyShard names the replica that differs, and so do the cluster status and the metrics', async (t) => {
@@ -14,22 +15,24 @@ t.test('VerifyShard names the replica that differs, and so do the cluster status
   const counted = async (): Promise<string | undefined> =>
     /^skerry_placement_inconsistent_shards (.*)$/m.exec(await registry.metrics())?.[1];
 
-  t.match(await verify(), { error: undefined, shardId, outcome: VerifyOutcome.CONSISTENT, index: 9 });
-  t.same([await findings(), await counted()], [[], '0']);
+  assertMatch(t, await verify(), { error: undefined, shardId, outcome: VerifyOutcome.CONSISTENT, index: 9 });
+  t.strictSame([await findings(), await counted()], [[], '0']);
 
   const odd = cluster.store(2);
   odd.checksum = 8;
   const answer = await verify();
   t.equal(answer.outcome, VerifyOutcome.INCONSISTENT);
-  t.same(
+  t.strictSame(
     answer.replicas.filter((r) => r.state === ReplicaCheckState.ODD).map((r) => r.storeId),
     [odd.storeId],
   );
-  t.match(await findings(), [new RegExp(`shard ${shardId} differs from most replicas: \\d+ on store ${odd.storeId} `)]);
+  assertMatch(t, await findings(), [
+    new RegExp(`shard ${shardId} differs from most replicas: \\d+ on store ${odd.storeId} `),
+  ]);
   t.equal(await counted(), '1');
 
   odd.checksum = 7;
   t.equal((await verify()).outcome, VerifyOutcome.CONSISTENT);
-  t.same([await findings(), await counted()], [[], '0']);
-  t.match((await verify(999)).error, { detail: { $case: 'shardNotFound' } });
+  t.strictSame([await findings(), await counted()], [[], '0']);
+  assertMatch(t, (await verify(999)).error, { detail: { $case: 'shardNotFound' } });
 });

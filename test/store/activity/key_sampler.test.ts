@@ -4,6 +4,7 @@ import { Partitioning, Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { KeySampler, type MeasuredShard } from '../../../store/activity/key_sampler.js';
 import { contendedKeysMax } from '../../../store/activity/limits.js';
 import { ShardKeys } from '../../../store/shard/shard_keys.js';
+import { assertMatch } from '../../support/assertions.js';
 
 const shard = Shard.create({ shardId: 7, keyspaceId: 3, partitioning: Partitioning.HASH });
 const machine: MeasuredShard = { shardId: 7, shard, shardKeys: new ShardKeys(shard) };
@@ -14,7 +15,7 @@ t.test('counts a light load exactly', async (t) => {
   const sampler = new KeySampler();
   sampler.read(machine, [engineKey('a'), engineKey('b')], [row, null]);
   sampler.write(machine, [engineKey('a')], 5, 50);
-  t.match(sampler.take(), [
+  assertMatch(t, sampler.take(), [
     {
       keyspaceId: 3,
       shardId: 7,
@@ -23,7 +24,7 @@ t.test('counts a light load exactly', async (t) => {
     },
     { key: Buffer.from('b'), counts: { reads: 1, readBytes: 0, writes: 0 } },
   ]);
-  t.same(sampler.take(), []);
+  t.strictSame(sampler.take(), []);
 });
 
 t.test('estimates a hot key in a heavy load, even if the accesses are periodic', async (t) => {
@@ -45,5 +46,5 @@ t.test('the number of contended keys is bounded', async (t) => {
   const sampler = new KeySampler();
   for (let n = 0; n < contendedKeysMax; n++) must(sampler.contended(machine, engineKey(`${n}`)), 'counts').conflicts++;
   t.equal(sampler.contended(machine, engineKey('one more')), null);
-  t.match(sampler.contended(machine, engineKey('0')), { conflicts: 1 }, 'a known key is still counted');
+  assertMatch(t, sampler.contended(machine, engineKey('0')), { conflicts: 1 }, 'a known key is still counted');
 });

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { noPhases } from '../../../src/base/request_phases.js';
 import { CallbackClock, RequestTimer } from '../../../store/activity/request_timer.js';
+import { assertMatch } from '../../support/assertions.js';
 
 t.test('the clock is read once per callback', async (t) => {
   let reads = 0;
@@ -8,7 +9,7 @@ t.test('the clock is read once per callback', async (t) => {
   const clock = new CallbackClock({ nowMs: () => ++reads }, () => callbacks++);
   for (let n = 0; n < 1_000; n++) new RequestTimer(clock).enter('engine');
   await Promise.resolve();
-  t.same([reads, callbacks, clock.nowUs()], [1, 1, 2_000]);
+  t.strictSame([reads, callbacks, clock.nowUs()], [1, 1, 2_000]);
 });
 
 // The second start is just before the microseconds wrap around.
@@ -27,6 +28,6 @@ for (const startMs of [0, 2_147_480, 40 * 86_400_000]) {
     (await at(163)).replicated({ proposedMs, syncedMs, committedMs, appliedMs, engineMs: 30 });
     timer.enter('queue');
     const phases = { queueUs: 3_000, lockWaitUs: 10_000, commitUs: 100_000, syncUs: 80_000 };
-    t.match(timer, { ...noPhases, ...phases, engineUs: 30_000, applyUs: 20_000 });
+    assertMatch(t, timer, { ...noPhases, ...phases, engineUs: 30_000, applyUs: 20_000 });
   });
 }

@@ -4,6 +4,7 @@ import { noPhases } from '../../../src/base/request_phases.js';
 import type { RequestPhases } from '../../../src/gen/skerry/v1/activity.js';
 import { slowRequestLogMs, slowRequestsKeptMax, slowRequestsPerPhaseMax } from '../../../store/activity/limits.js';
 import { SlowRequestLog } from '../../../store/activity/slow_request_log.js';
+import { assertMatch } from '../../support/assertions.js';
 
 function createLog(thresholdMs = 100) {
   const time = { ms: 0 };
@@ -29,7 +30,7 @@ t.test('a flood keeps its slowest requests, and hides no other cause', async (t)
   const taken = log.take();
   t.equal(log.count, 10_001);
   t.equal(taken.length, 1 + slowRequestsPerPhaseMax);
-  t.match(taken, [{ phases: { lockWaitUs: 100_000 } }, { phases: { commitUs: 1_010_000 } }]);
+  assertMatch(t, taken, [{ phases: { lockWaitUs: 100_000 } }, { phases: { commitUs: 1_010_000 } }]);
 });
 
 t.test('the server log gets the slowest request every few seconds, without its key', async (t) => {
@@ -38,7 +39,7 @@ t.test('the server log gets the slowest request every few seconds, without its k
     add({ commitUs: time.ms === 2_000 ? 900_000 : 200_000, syncUs: 150_000, queueUs: 1_000 });
     log.take();
   }
-  t.match(lines, [
+  assertMatch(t, lines, [
     { operation: 'write', shardId: 2, totalMs: 201, commitMs: 200, syncMs: 150, others: 0 },
     { totalMs: 901, others: slowRequestLogMs / 1_000 - 1 },
   ]);
@@ -56,7 +57,7 @@ t.test('sends each record once per session, and keeps a bounded number for the n
   const again = log.take();
   t.equal(again.length, slowRequestsKeptMax);
   t.equal(again.at(-1)?.sequence, 2 * slowRequestsKeptMax);
-  t.same(log.take(), []);
+  t.strictSame(log.take(), []);
 });
 
 t.test('a threshold of 0 disables the log', async (t) => {

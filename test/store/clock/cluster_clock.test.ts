@@ -2,6 +2,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { ClusterClock } from '../../../store/clock/cluster_clock.js';
+import { assertMatch } from '../../support/assertions.js';
 
 const hourMs = 3_600_000;
 const yearMs = 365 * 24 * hourMs;
@@ -63,7 +64,7 @@ for (const errorMs of [-60 * yearMs, -yearMs, -5_000, 5_000, yearMs]) {
       clocks.at(0).clock.tick();
       t.notOk(clocks.at(0).clock.isVerified, 'a store does not trust its own clock alone');
       await clocks.run(300);
-      t.same(
+      t.strictSame(
         clocks.errors(),
         errors.map(() => 0),
       );
@@ -77,28 +78,28 @@ t.test('a store that is down keeps its vote, and its peers pass the time on to a
   await clocks.run(300);
   clocks.stores[1] = null;
   await clocks.run(60_000);
-  t.same(clocks.errors(), [0, 0]);
+  t.strictSame(clocks.errors(), [0, 0]);
   for (const id of [0, 2]) {
     clocks.start(id, id === 0 ? 0 : -yearMs);
     await clocks.run(10_000);
-    t.same(clocks.errors(), [0, 0]);
+    t.strictSame(clocks.errors(), [0, 0]);
   }
 });
 
 t.test('two stores of three that disagree after a cold start wait for the third', async (t) => {
   const clocks = new Clocks([0, hourMs, null]);
   await clocks.run(10_000);
-  t.same(clocks.errors(), [null, null]);
+  t.strictSame(clocks.errors(), [null, null]);
   t.ok(clocks.at(0).clock.isOverdue);
   clocks.start(2, 0);
   await clocks.run(200);
-  t.same(clocks.errors(), [0, 0, 0]);
+  t.strictSame(clocks.errors(), [0, 0, 0]);
 });
 
 t.test('three stores that agree are enough when most registered stores are dead', async (t) => {
   const clocks = new Clocks([0, 0, 0, null, null, null, null, null]);
   await clocks.run(6_000);
-  t.same(clocks.errors(), [0, 0, 0]);
+  t.strictSame(clocks.errors(), [0, 0, 0]);
 });
 
 for (const count of [1, 3]) {
@@ -107,14 +108,14 @@ for (const count of [1, 3]) {
     await clocks.run(300);
     for (const { runtime } of clocks.running) runtime.stepWall(hourMs);
     await clocks.run(120_000);
-    t.same(
+    t.strictSame(
       clocks.errors(),
       clocks.running.map(() => 0),
     );
-    t.match(clocks.at(0).clock.trusted, { jumps: 1, deviationMs: hourMs });
+    assertMatch(t, clocks.at(0).clock.trusted, { jumps: 1, deviationMs: hourMs });
     for (const { clock } of clocks.running) clock.acceptWallClock();
     await clocks.run(200);
-    t.same(
+    t.strictSame(
       clocks.errors(),
       clocks.running.map(() => hourMs / 100),
     );
@@ -125,9 +126,9 @@ t.test('a small jump is followed gradually', async (t) => {
   const clocks = new Clocks([0]);
   clocks.at(0).runtime.stepWall(3_000);
   await clocks.run(20_000);
-  t.same(clocks.errors(), [10]);
+  t.strictSame(clocks.errors(), [10]);
   await clocks.run(50_000);
-  t.same(clocks.errors(), [30]);
+  t.strictSame(clocks.errors(), [30]);
 });
 
 t.test('a store accepts the correction of its clock because the others confirm it', async (t) => {
@@ -144,7 +145,7 @@ t.test('a suspension counts as elapsed time, not as a clock jump', async (t) => 
   for (const { runtime } of clocks.running) runtime.sleep();
   await clocks.time.advance(8 * hourMs);
   for (const { runtime } of clocks.running) runtime.resume();
-  t.same(clocks.errors(), [0, 0, 0]);
+  t.strictSame(clocks.errors(), [0, 0, 0]);
   t.equal(clocks.at(0).clock.trusted.jumps, 0);
 });
 
@@ -157,7 +158,7 @@ for (const jumpMs of [-8 * hourMs, -yearMs, yearMs]) {
     runtime.stepWall(jumpMs);
     runtime.resume();
     await clocks.run(100);
-    t.same(clocks.errors(), [0]);
+    t.strictSame(clocks.errors(), [0]);
   });
 }
 
@@ -177,17 +178,17 @@ t.test('delayed samples do not count, even as the first ones', async (t) => {
 t.test('stores of cluster version 1 send no samples and do not count', async (t) => {
   const clocks = new Clocks([0, null, null]);
   for (const id of [1, 2]) clocks.at(0).clock.receive(id, undefined);
-  t.same(clocks.errors(), [0]);
+  t.strictSame(clocks.errors(), [0]);
 });
 
 t.test('one of two stores waits a while for the other before it trusts its own clock', async (t) => {
   const clocks = new Clocks([hourMs, null]);
   await clocks.run(1_000);
-  t.same(clocks.errors(), [null]);
+  t.strictSame(clocks.errors(), [null]);
   clocks.start(1, 0);
   await clocks.run(300);
-  t.same(clocks.errors(), [0, 0]);
+  t.strictSame(clocks.errors(), [0, 0]);
   const alone = new Clocks([0, null]);
   await alone.run(6_000);
-  t.same(alone.errors(), [0]);
+  t.strictSame(alone.errors(), [0]);
 });

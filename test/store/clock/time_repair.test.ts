@@ -4,6 +4,7 @@ import { plainStamp } from '../../../src/wire/entry_codec.js';
 import { type Mutation, OpKind } from '../../../src/wire/kv_codec.js';
 import { proposeAdmin } from '../../../store/shard/own_proposals.js';
 import { mergeClocks, ShardClock } from '../../../store/shard/shard_clock.js';
+import { assertMatch } from '../../support/assertions.js';
 import { set, write } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
 
@@ -21,22 +22,22 @@ t.test('the revision is the time until the first entry of cluster version 2', as
   const clock = new ShardClock();
   clock.tick(plainStamp(1_000));
   clock.advancePast(5_000_000);
-  t.match(clock, { revision: 5_000_001, timeUs: 5_000_001 });
+  assertMatch(t, clock, { revision: 5_000_001, timeUs: 5_000_001 });
   clock.tick({ ...plainStamp(2_000), clusterVersion: 2 });
   clock.advancePast(9_000_000);
-  t.match(clock, { revision: 9_000_001, timeUs: 5_000_000 });
+  assertMatch(t, clock, { revision: 9_000_001, timeUs: 5_000_000 });
   clock.tick(plainStamp(3_000));
   t.equal(clock.timeUs, 5_000_000, 'a leader that is still at version 1 does not join time and revision again');
   const legacy = { clock: 7_000_000, timeMs: 0, timeEpoch: 0 };
-  t.same(mergeClocks(clock.toRecord(), legacy), { clock: 9_000_002, timeMs: 7_000, timeEpoch: 0 });
-  t.same(mergeClocks(legacy, legacy), legacy);
+  t.strictSame(mergeClocks(clock.toRecord(), legacy), { clock: 9_000_002, timeMs: 7_000, timeEpoch: 0 });
+  t.strictSame(mergeClocks(legacy, legacy), legacy);
 });
 
 t.test('a stamp from before a repair does not undo it', async (t) => {
   const clock = new ShardClock({ clock: 9_000_000, timeMs: 9_000, timeEpoch: 0 });
   clock.setBack(1_000);
   clock.tick({ timeMs: 1_100, clusterVersion: 2, shardTimeMs: 9_100, timeEpoch: 0 });
-  t.match(clock, { timeMs: 1_100, revision: 9_000_002 });
+  assertMatch(t, clock, { timeMs: 1_100, revision: 9_000_002 });
 });
 
 /**
@@ -53,7 +54,7 @@ async function shardAhead(t: Test): Promise<StoreWorld> {
   await world.write(1, [setFor('kept', hourMs), set('plain', 'v')]);
   const { store, runtime } = world.store(1);
   await world.write(1, [setFor('late', 10_000)], { after: (runtime.wallMs() + 50_000) * 1000 });
-  t.match(store.timeRepair.report(), { shardsAhead: 1 });
+  assertMatch(t, store.timeRepair.report(), { shardsAhead: 1 });
   for (const storeId of world.stores.keys()) world.placement.raiseVersion(storeId, 2);
   return world;
 }
@@ -62,16 +63,16 @@ async function verifyRepaired(t: Test, world: StoreWorld): Promise<void> {
   await world.write(await world.leaderOf(1), [set('next', 'v')]);
   await world.clock.advance(1_000);
   for (const { storeId, store, fatals } of world.stores.values()) {
-    t.match(store.replicas.machine(1), { timeEpoch: 1 });
+    assertMatch(t, store.replicas.machine(1), { timeEpoch: 1 });
     t.equal(store.replicas.machine(1)?.aheadMs(), 0);
     const values = [];
     for (const key of ['gone-0', 'gone-2999', 'kept', 'plain', 'late'])
       values.push(await world.get(storeId, key, stale));
-    t.same(
+    t.strictSame(
       values,
       [null, null, 'v', 'v', 'v'].map((value) => ({ value })),
     );
-    t.same(fatals, []);
+    t.strictSame(fatals, []);
   }
 }
 
@@ -81,7 +82,7 @@ t.test('a time that cluster version 1 wrote is repaired, and no replica shows an
   await world.clock.until(() => world.store(1).store.timeRepair.report().repairId === 7, 'the repair is complete');
   await verifyRepaired(t, world);
   await world.clock.advance(10_000);
-  t.same(await world.get(1, 'late'), { value: null });
+  t.strictSame(await world.get(1, 'late'), { value: null });
   await world.close();
 });
 
@@ -99,7 +100,7 @@ t.test(
     await world.startStore(3);
     await verifyRepaired(t, world);
     await world.clock.advance(5_000);
-    t.same(await world.get(1, 'same-entry'), { value: null });
+    t.strictSame(await world.get(1, 'same-entry'), { value: null });
     await world.close();
   },
 );
@@ -110,7 +111,7 @@ t.test('a repair does not shorten an absolute expiry that was written while the 
   await world.write(1, [{ kind: 'set', key: Buffer.from('absolute'), value: Buffer.from('v'), expiresAtMs }]);
   world.placement.command(1, { $case: 'repairTime', value: { repairId: 7, acceptClock: false } });
   await world.clock.advance(210_000);
-  t.match(world.store(1).store.replicas.machine(1), { timeEpoch: 1 });
-  t.same(await world.get(1, 'absolute'), { value: 'v' });
+  assertMatch(t, world.store(1).store.replicas.machine(1), { timeEpoch: 1 });
+  t.strictSame(await world.get(1, 'absolute'), { value: 'v' });
   await world.close();
 });

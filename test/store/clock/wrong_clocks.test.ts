@@ -3,6 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { connect, type Kv, SkerryClient, SkerryError } from '../../../src/client/index.js';
 import { RevisionBounds } from '../../../store/clock/revision_bounds.js';
 import { SimWorld } from '../../client/support/sim_world.js';
+import { assertMatch } from '../../support/assertions.js';
 
 const hourMs = 3_600_000;
 const yearMs = 365 * 24 * hourMs;
@@ -46,9 +47,9 @@ for (const errorMs of [hourMs, -hourMs, 2 * yearMs]) {
     const leader = world.leaderOf(must(world.shardIds()[0], 'a shard'));
     leader.setClockError(errorMs);
     await kv.set('a/brief', 1, { expireIn: 1_000 });
-    t.match(await kv.atomic().set('b', 1).set('y', 1).commit(), { ok: true });
+    assertMatch(t, await kv.atomic().set('b', 1).set('y', 1).commit(), { ok: true });
     t.match(await problems(world), /the wall clock of store \d jumped \d+ s/);
-    t.same([await has(kv, 'a/brief'), await has(kv, 'z/session')], [false, true]);
+    t.strictSame([await has(kv, 'a/brief'), await has(kv, 'z/session')], [false, true]);
     t.equal(await kv.lock('job', { wait: false }), null);
     t.notOk(lock.signal.aborted);
     leader.setClockError(0);
@@ -129,7 +130,7 @@ for (const withRestart of [false, true]) {
     const transfers = [1, 2, 3, 4].map(async (lane) => {
       while (!load.isOver) await kv.atomic().set(`b${lane}`, 1).set(`y${lane}`, 1).set(`z${lane}`, 1).commit();
     });
-    t.match(await repair(world), repaired);
+    assertMatch(t, await repair(world), repaired);
     load.isOver = true;
     await Promise.all(transfers);
     t.equal(await problems(world), '');
@@ -137,7 +138,7 @@ for (const withRestart of [false, true]) {
     t.equal((await kv.get('a/long')).expiresAt, expiresAt, 'an entry from before keeps its expiry');
     t.ok(await has(kv, 'a/late'));
     t.ok((await kv.set('a/next', 1)) > before, 'revisions do not decrease');
-    t.match(await client.write({ mutations: [atPoint] }), { ok: true });
+    assertMatch(t, await client.write({ mutations: [atPoint] }), { ok: true });
     t.ok(await client.exists('a/redis'));
     client.close();
     await world.pass(25_000);
@@ -160,7 +161,7 @@ for (const withRestart of [false, true]) {
     await kv.set('a', 1);
     for (const machine of world.cluster.stores) machine.setClockError(0);
     t.match(await problems(world), /jumped \d+ s back and is not trusted/);
-    t.match(await repair(world, true), repaired);
+    assertMatch(t, await repair(world, true), repaired);
     t.equal(await problems(world), '');
     await kv.set('b', 1, { expireIn: 10_000 });
     const ttlMs = must((await kv.get('b')).expiresAt, 'an expiry') - world.newProcess().wallMs();
@@ -195,6 +196,6 @@ for (const withRestart of [false, true]) {
     const result = repair(world, true);
     await world.pass(500);
     restart(world, 0, [machine]);
-    t.match(await result, { unfinishedStoreIds: [machine.storeId] });
+    assertMatch(t, await result, { unfinishedStoreIds: [machine.storeId] });
   });
 }

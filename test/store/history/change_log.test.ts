@@ -65,7 +65,7 @@ t.test('the changes of one write keep their order around a range deletion, in pa
       seen.push(...result.changes.map(({ key, endKey }) => Buffer.concat([key, endKey ?? noKey]).toString()));
       page = result;
     }
-    t.same(seen, ['x', 'ay', 'b', 'a']);
+    t.strictSame(seen, ['x', 'ay', 'b', 'a']);
   }
 });
 

@@ -50,5 +50,5 @@ t.test('a rejected operation uses no capacity', async (t) => {
   const stream = new Load();
   t.equal(admission.admit(stream, 1, shardBytesMax), null, 'an idle shard always admits one operation');
   t.equal(admission.admit(stream, 1, 10), 'shard_in_flight');
-  t.same([stream.ops, admission.store.ops], [1, 1]);
+  t.strictSame([stream.ops, admission.store.ops], [1, 1]);
 });

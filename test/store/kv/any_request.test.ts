@@ -58,8 +58,8 @@ for (const partitioning of [Partitioning.HASH, Partitioning.RANGE]) {
       if ([...world.stores.values()].some(({ fatals }) => fatals.length > 0)) break;
     }
     await world.clock.advance(20_000);
-    t.same([...waiting.values()], []);
-    for (const { fatals } of world.stores.values()) t.same(fatals, []);
+    t.strictSame([...waiting.values()], []);
+    for (const { fatals } of world.stores.values()) t.strictSame(fatals, []);
     // The stores must be able to reload what they have written.
     for (const storeId of [1, 2, 3]) {
       await world.crashStore(storeId);

@@ -23,6 +23,7 @@ import {
   streamReplyBytesMax,
 } from '../../../store/limits.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { assertMatch } from '../../support/assertions.js';
 
 /** A fake service that records operations, and a connection that can apply backpressure. */
 class Harness {
@@ -102,10 +103,10 @@ t.test('results of one turn are sent together in one frame', async (t) => {
   harness.send([1, 2, 3]);
   t.equal(harness.flushes, 1, 'a frame ends with one flush');
   harness.answer(2);
-  t.same(harness.frames, [], 'nothing leaves within the pass');
+  t.strictSame(harness.frames, [], 'nothing leaves within the pass');
   harness.answer(1);
   await harness.passEnds();
-  t.same(
+  t.strictSame(
     harness.frames.map((frame) => frame.map((r) => r.id)),
     [[1, 2, 3]],
   );
@@ -117,14 +118,14 @@ t.test('every operation of a frame for another cluster or store is rejected', as
   harness.send([3], 7, 2);
   await harness.passEnds();
   const cases = harness.frames.flat().map((r) => decodeErrorResult(r.body).detail?.$case);
-  t.same(cases, ['clusterMismatch', 'clusterMismatch', 'storeNotMatch']);
+  t.strictSame(cases, ['clusterMismatch', 'clusterMismatch', 'storeNotMatch']);
 });
 
 t.test('an operation without a shard is refused', async (t) => {
   const harness = new Harness();
   harness.stream.frame(encodeBatchRequest(7, 1, [{ ...emptyOp, id: 4, shardId: 0 }]));
   await harness.passEnds();
-  t.match(decodeErrorResult(must(harness.frames[0]?.[0], 'a result').body).detail, { $case: 'invalidArgument' });
+  assertMatch(t, decodeErrorResult(must(harness.frames[0]?.[0], 'a result').body).detail, { $case: 'invalidArgument' });
 });
 
 t.test('a blocked connection gets no frames until it drains, and then gets all results', async (t) => {
@@ -140,7 +141,7 @@ t.test('a blocked connection gets no frames until it drains, and then gets all r
   harness.writable = true;
   harness.stream.drained();
   t.equal(harness.held, 0);
-  t.same(
+  t.strictSame(
     harness.frames.map((frame) => frame.map((r) => r.id)),
     [[1], [2, 3]],
   );
@@ -151,7 +152,7 @@ t.test('results above the count limit are split into several frames', async (t) 
   harness.send(Array.from({ length: replyResultsMax + 5 }, (_, id) => id + 1));
   harness.answer(replyResultsMax + 5);
   await harness.passEnds();
-  t.same(
+  t.strictSame(
     harness.frames.map((frame) => frame.length),
     [replyResultsMax, 5],
   );
@@ -162,7 +163,7 @@ t.test('results above the byte limit are split into several frames', async (t) =
   harness.send([1, 2, 3]);
   harness.answer(3, encodeValueResult(Buffer.alloc(replyBytesMax)), ResultKind.get);
   await harness.passEnds();
-  t.same(
+  t.strictSame(
     harness.frames.map((frame) => frame.map((r) => r.id)),
     [[1], [2], [3]],
   );
@@ -177,10 +178,10 @@ t.test('the store stops reading from a client until it reads its responses', asy
   await harness.passEnds();
   harness.answer(count, encodeValueResult(Buffer.alloc(replyBytesMax)), ResultKind.get);
   await harness.passEnds();
-  t.same(harness.events, ['pause']);
+  t.strictSame(harness.events, ['pause']);
   harness.writable = true;
   harness.stream.drained();
-  t.same(harness.events, ['pause', 'resume']);
+  t.strictSame(harness.events, ['pause', 'resume']);
 });
 
 t.test('an unauthenticated client that does not read its errors is disconnected immediately', async (t) => {
@@ -189,7 +190,7 @@ t.test('an unauthenticated client that does not read its errors is disconnected 
   harness.send([1, 2], 8);
   await harness.passEnds();
   t.equal(harness.frames.length, 1, 'it may still read why');
-  t.match(harness.events, [/^end ./]);
+  assertMatch(t, harness.events, [/^end ./]);
   t.equal(harness.held, 0);
 });
 
@@ -201,12 +202,12 @@ t.test('a client that is blocked beyond the maximum timeout is disconnected, but
     harness.answer(1);
     await harness.passEnds();
     await harness.clock.advance(opTimeoutMaxMs - 1_000);
-    t.same(harness.events, []);
+    t.strictSame(harness.events, []);
     if (i < 2) harness.stream.drained();
   }
   t.ok(harness.held > 0);
   await harness.clock.advance(2_000);
-  t.match(harness.events, [/^end ./]);
+  assertMatch(t, harness.events, [/^end ./]);
   t.equal(harness.held, 0);
 });
 
@@ -215,18 +216,18 @@ t.test('a malformed frame closes the stream with the reason', async (t) => {
   harness.stream.frame(Buffer.from([0xff, 0xff]));
   t.match(harness.events[0], /^end malformed frame: /);
   harness.send([1]);
-  t.same(harness.pending, [], 'no later frame is executed');
+  t.strictSame(harness.pending, [], 'no later frame is executed');
 });
 
 t.test('a client that has finished sending gets its responses before the stream closes', async (t) => {
   const harness = new Harness();
   harness.send([1]);
   harness.stream.clientEnded();
-  t.same(harness.events, []);
+  t.strictSame(harness.events, []);
   harness.answer(1);
   await harness.passEnds();
   t.equal(harness.frames.length, 1);
-  t.same(harness.events, ['end']);
+  t.strictSame(harness.events, ['end']);
 });
 
 t.test('a closed stream releases its response budget, however it was closed', async (t) => {

@@ -20,6 +20,7 @@ import type { BatchTarget } from '../../../store/kv/batch_stream.js';
 import { ClientStreams } from '../../../store/kv/client_streams.js';
 import { DeadlineWheel } from '../../../store/kv/deadline_wheel.js';
 import { streamReplyBytesMax } from '../../../store/limits.js';
+import { assertMatch } from '../../support/assertions.js';
 import { dialRaw, frame, RawStream } from '../../transport/support/raw.js';
 
 interface Owner {
@@ -101,20 +102,20 @@ t.test('a client’s first frame may exceed the limit for a host’s first frame
   const port = await Port.open(t);
   const stream = port.dial(t);
   stream.write(request(1, firstFrameBytesMax + 1));
-  t.same(await nextIds(stream), [1]);
+  t.strictSame(await nextIds(stream), [1]);
   stream.write(request(2));
-  t.same(await nextIds(stream), [2]);
+  t.strictSame(await nextIds(stream), [2]);
 });
 
 t.test('a malformed frame closes only its own connection, with the reason', async (t) => {
   const port = await Port.open(t);
   const [good, bad] = [port.dial(t), port.dial(t)];
   good.write(request(1));
-  t.same(await nextIds(good), [1]);
+  t.strictSame(await nextIds(good), [1]);
   bad.write(Buffer.from([0xff, 0xff, 0xff]));
-  t.match(await bad.over, { kind: 'refused', reason: /^malformed frame: / });
+  assertMatch(t, await bad.over, { kind: 'refused', reason: /^malformed frame: / });
   good.write(request(2));
-  t.same(await nextIds(good), [2]);
+  t.strictSame(await nextIds(good), [2]);
 });
 
 t.test('the store stops reading from a client until it reads its responses', async (t) => {
@@ -187,9 +188,9 @@ t.test('a client above the connection limit is refused until another disconnects
   const [first, second] = [port.dial(t), port.dial(t)];
   for (const stream of [first, second]) {
     stream.write(request(1));
-    t.same(await nextIds(stream), [1]);
+    t.strictSame(await nextIds(stream), [1]);
   }
-  t.match(await port.dial(t).over, { kind: 'refused', reason: /limit of 2 client connections/ });
+  assertMatch(t, await port.dial(t).over, { kind: 'refused', reason: /limit of 2 client connections/ });
   first.close();
   // The store notices the disconnect asynchronously.
   for (let answered = false; !answered;) {
@@ -198,14 +199,14 @@ t.test('a client above the connection limit is refused until another disconnects
     answered = await Promise.race([stream.over.then(() => false), nextIds(stream).then(() => true)]);
   }
   second.write(request(3));
-  t.same(await nextIds(second), [3]);
+  t.strictSame(await nextIds(second), [3]);
 });
 
 t.test('a stopping store closes its client connections', async (t) => {
   const port = await Port.open(t);
   const stream = port.dial(t);
   stream.write(request(1));
-  t.same(await nextIds(stream), [1]);
+  t.strictSame(await nextIds(stream), [1]);
   port.clients.close();
-  t.match(await stream.over, { kind: 'closed' });
+  assertMatch(t, await stream.over, { kind: 'closed' });
 });

@@ -6,6 +6,7 @@ import { RowUnpacker } from '../../../src/engine/packed_rows.js';
 import { type CopyOp, type CopyPage, encodeCopyOp, OpKind } from '../../../src/wire/kv_codec.js';
 import { decodeRow } from '../../../src/wire/row_codec.js';
 import { copiesMax, copyIdleMs, copyPageBytesMax } from '../../../store/limits.js';
+import { assertMatch } from '../../support/assertions.js';
 import { set } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
 
@@ -41,20 +42,20 @@ t.test('all pages of a copy come from one consistent snapshot', async (t) => {
   const large = 'old'.repeat(copyPageBytesMax / 4);
   for (const key of ['a', 'b', 'c']) await world.write(1, [set(key, large)]);
   const first = await pageOf(world);
-  t.same(entriesOf(first), ['a=old', 'b=old'], 'a page ends once it is large enough');
+  t.strictSame(entriesOf(first), ['a=old', 'b=old'], 'a page ends once it is large enough');
   t.not(first.view, 0);
   t.ok(first.revision > 0);
   for (const key of ['b', 'c', 'd']) await world.write(1, [set(key, 'new')]);
   const last = await pageOf(world, { startKey: first.nextKey, view: first.view });
-  t.same(entriesOf(last), ['c=old']);
-  t.match(last, { view: 0, revision: first.revision, nextKey: none }, 'it was the last one');
-  t.same(
+  t.strictSame(entriesOf(last), ['c=old']);
+  assertMatch(t, last, { view: 0, revision: first.revision, nextKey: none }, 'it was the last one');
+  t.strictSame(
     await world.op(1, OpKind.copy, encodeCopyOp({ startKey: none, endKey: none, view: first.view, sha256: none })),
     {
       error: 'failedPrecondition',
     },
   );
-  t.same(entriesOf(await pageOf(world, { startKey: Buffer.from('b') })), ['b=new', 'c=new', 'd=new']);
+  t.strictSame(entriesOf(await pageOf(world, { startKey: Buffer.from('b') })), ['b=new', 'c=new', 'd=new']);
   await world.close();
 });
 
@@ -62,10 +63,10 @@ t.test('content that the caller already has is not sent', async (t) => {
   const world = await oneShard();
   await world.write(1, [set('a', '1'), set('b', '2')]);
   const { content, sha256 } = await pageOf(world, { endKey: Buffer.from('b') });
-  t.same(createHash('sha256').update(must(content, 'content')).digest(), sha256);
-  t.match(await pageOf(world, { endKey: Buffer.from('b'), sha256 }), { content: null, entries: 1, sha256 });
+  t.strictSame(createHash('sha256').update(must(content, 'content')).digest(), sha256);
+  assertMatch(t, await pageOf(world, { endKey: Buffer.from('b'), sha256 }), { content: null, entries: 1, sha256 });
   await world.write(1, [set('a', '3')]);
-  t.same(entriesOf(await pageOf(world, { endKey: Buffer.from('b'), sha256 })), ['a=3']);
+  t.strictSame(entriesOf(await pageOf(world, { endKey: Buffer.from('b'), sha256 })), ['a=3']);
   await world.close();
 });
 
@@ -76,11 +77,11 @@ t.test('the number of copies is limited, and idle ones are closed', async (t) =>
   const pages: CopyPage[] = [];
   for (let i = 0; i < copiesMax; i++) pages.push(await pageOf(world, { endKey }));
   const one = encodeCopyOp({ startKey: none, endKey, view: 0, sha256: none });
-  t.same(await world.op(1, OpKind.copy, one), { error: 'serverIsBusy copies' });
+  t.strictSame(await world.op(1, OpKind.copy, one), { error: 'serverIsBusy copies' });
   await world.clock.advance(copyIdleMs + 1_000);
-  t.same(entriesOf(await pageOf(world, { endKey })), ['a=1']);
+  t.strictSame(entriesOf(await pageOf(world, { endKey })), ['a=1']);
   const { view } = must(pages[0], 'a page');
-  t.same(await world.op(1, OpKind.copy, encodeCopyOp({ startKey: endKey, endKey: none, view, sha256: none })), {
+  t.strictSame(await world.op(1, OpKind.copy, encodeCopyOp({ startKey: endKey, endKey: none, view, sha256: none })), {
     error: 'failedPrecondition',
   });
   await world.close();
@@ -94,10 +95,10 @@ t.test('a copy is also closed after a failed page read', async (t) => {
   const busy = (): Promise<never> => Promise.reject(new EngineError('busy', 'too much to read'));
   engine.openView = async () => Object.assign(await open(), { pack: busy });
   const one = encodeCopyOp({ startKey: none, endKey: none, view: 0, sha256: none });
-  for (let i = 0; i < copiesMax; i++) t.match(await world.op(1, OpKind.copy, one), { error: /^serverIsBusy/ });
+  for (let i = 0; i < copiesMax; i++) assertMatch(t, await world.op(1, OpKind.copy, one), { error: /^serverIsBusy/ });
   engine.openView = open;
   await world.clock.advance(copyIdleMs + 1_000);
-  t.same(entriesOf(await pageOf(world)), ['a=1']);
+  t.strictSame(entriesOf(await pageOf(world)), ['a=1']);
   await world.close();
 });
 
@@ -107,7 +108,7 @@ t.test('a page may be requested again while it is being read', async (t) => {
   const endKey = Buffer.from('b');
   const { view } = await pageOf(world, { endKey });
   const [first, second] = await Promise.all([pageOf(world, { view, endKey }), pageOf(world, { view, endKey })]);
-  t.same([entriesOf(first), entriesOf(second)], [['a=1'], ['a=1']]);
-  t.same(entriesOf(await pageOf(world, { view, startKey: endKey })), ['b=2']);
+  t.strictSame([entriesOf(first), entriesOf(second)], [['a=1'], ['a=1']]);
+  t.strictSame(entriesOf(await pageOf(world, { view, startKey: endKey })), ['b=2']);
   await world.close();
 });

@@ -3,6 +3,7 @@ import { Consistency } from '../../../src/gen/skerry/v1/kv.js';
 import type { Mutation } from '../../../src/wire/kv_codec.js';
 import { encodeKeyList, encodeScanOp, OpKind } from '../../../src/wire/kv_codec.js';
 import { existsBytesMax } from '../../../store/limits.js';
+import { assertMatch } from '../../support/assertions.js';
 import type { OpResult } from '../support/store_world.js';
 import { StoreWorld } from '../support/store_world.js';
 
@@ -35,13 +36,13 @@ for (const [name, kind, body, nothing] of kinds) {
     // The next leader's clock is a minute behind.
     world.store(2).runtime.stepWall(-60_000);
     await world.clock.advance(900);
-    t.notSame(await world.op(1, kind, body), nothing);
+    t.strictNotSame(await world.op(1, kind, body), nothing);
     await world.clock.advance(101);
-    t.same(await world.op(1, kind, body), nothing);
+    t.strictSame(await world.op(1, kind, body), nothing);
     world.store(1).store.multi.group(1)?.transferLeader(12);
     await world.clock.until(() => world.store(2).store.multi.group(1)?.isLeader() === true, 'store 2 leads');
-    t.same(await world.op(2, kind, body), nothing);
-    t.same(await world.op(3, kind, body, { consistency: Consistency.FOLLOWER }), nothing);
+    t.strictSame(await world.op(2, kind, body), nothing);
+    t.strictSame(await world.op(3, kind, body, { consistency: Consistency.FOLLOWER }), nothing);
     await world.close();
   });
 }
@@ -50,9 +51,9 @@ t.test('a large value that has expired does not exist', async (t) => {
   const world = await oneShard();
   await world.write(1, [setFor('a', 'x'.repeat(existsBytesMax + 1), 1_000)]);
   await world.clock.advance(500);
-  t.same(await world.op(1, OpKind.exists, keyA), { exists: true });
+  t.strictSame(await world.op(1, OpKind.exists, keyA), { exists: true });
   await world.clock.advance(501);
-  t.same(await world.op(1, OpKind.exists, keyA), { exists: false });
+  t.strictSame(await world.op(1, OpKind.exists, keyA), { exists: false });
   await world.close();
 });
 
@@ -67,8 +68,8 @@ t.test('reads share the writes that advance the clock, and see a concurrent rene
   const reads = Array.from({ length: 50 }, () => world.submit(1, OpKind.get, keyA));
   runtime.stepWall(-10_000);
   const renewed = world.write(1, [{ kind: 'touch', key: keyA, expireInMs: 60_000 }]);
-  t.match(await renewed, { applied: true });
-  for (const read of reads) t.same(await read, { value: '1' }, 'the clock went back, so the entry never expired');
+  assertMatch(t, await renewed, { applied: true });
+  for (const read of reads) t.strictSame(await read, { value: '1' }, 'the clock went back, so the entry never expired');
   const moves = store.multi.stats().entriesProposed - before;
   t.ok(moves <= 3, `${moves} entries for 50 reads`);
   await world.close();
@@ -79,6 +80,6 @@ t.test('a leader that cannot advance the clock fails the read of an expired entr
   await world.clock.advance(990);
   for (const other of [2, 3]) world.network.partition(1, other);
   await world.clock.advance(11);
-  t.match(await world.get(1, 'a', { timeoutMs: 1_000 }), { error: /notLeader|deadlineExceeded/ });
+  assertMatch(t, await world.get(1, 'a', { timeoutMs: 1_000 }), { error: /notLeader|deadlineExceeded/ });
   await world.close();
 });

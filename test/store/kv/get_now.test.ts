@@ -3,6 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { SkerryClient } from '../../../src/client/index.js';
 import { MachineCluster } from '../../../src/testing/machines/machine_cluster.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { assertMatch } from '../../support/assertions.js';
 
 t.test('a client in the store process reads directly from the shards that the store leads', async (t) => {
   const clock = new VirtualClock();
@@ -34,7 +35,7 @@ t.test('a client in the store process reads directly from the shards that the st
     await clock.resolve(client.set('a', 'none'));
     await clock.advance(1_000);
     const revision = await clock.resolve(client.set('a', 'first'));
-    t.match(client.getEntryNow(Buffer.from('a')), { value: Buffer.from('first'), revision, expiresAtMs: 0 });
+    assertMatch(t, client.getEntryNow(Buffer.from('a')), { value: Buffer.from('first'), revision, expiresAtMs: 0 });
     t.equal(client.getEntryNow(Buffer.from('z')), undefined, 'it is not known whether there is one');
     t.equal(await clock.resolve(client.get('z')), null);
     await clock.resolve(client.delete('a'));
@@ -43,7 +44,7 @@ t.test('a client in the store process reads directly from the shards that the st
 
   t.test('an expired value is not shown', async (t) => {
     await clock.resolve(client.set('short', 'life', { expireInMs: 50 }));
-    t.match(client.getEntryNow(Buffer.from('short')), { value: Buffer.from('life') });
+    assertMatch(t, client.getEntryNow(Buffer.from('short')), { value: Buffer.from('life') });
     await clock.advance(100);
     t.equal(client.getEntryNow(Buffer.from('short')), undefined, "the shard's clock has yet to move");
     t.equal(await clock.resolve(client.get('short')), null);

@@ -7,6 +7,7 @@ import { checkWrite } from '../../../store/kv/kv_checks.js';
 import { deletedRangesMax } from '../../../store/limits.js';
 import { ShardKeys } from '../../../store/shard/shard_keys.js';
 import { ShardWrite } from '../../../store/shard/shard_write.js';
+import { assertMatch } from '../../support/assertions.js';
 import { delRange, set, testShard } from '../support/machine_driver.js';
 
 const touch = (key: string): Mutation => ({ kind: 'touch', key: Buffer.from(key), expireInMs: 1_000 });
@@ -22,9 +23,9 @@ t.test('a settle step with mutations or checks is rejected', async (t) => {
   const settle = TransactionStep.fromPartial({ step: { $case: 'settle', value: { settlements: [] } } });
   const transaction = Buffer.from(TransactionStep.encode(settle).finish());
   t.equal(validate([], { transaction }), null);
-  t.match(validate([set('a', '1')], { transaction }), { detail: { value: { reason: 'MALFORMED' } } });
+  assertMatch(t, validate([set('a', '1')], { transaction }), { detail: { value: { reason: 'MALFORMED' } } });
   const checks = [{ key: Buffer.from('a'), revision: 0 }];
-  t.match(validate([], { transaction, checks }), { detail: { value: { reason: 'MALFORMED' } } });
+  assertMatch(t, validate([], { transaction, checks }), { detail: { value: { reason: 'MALFORMED' } } });
 });
 
 t.test('a commit may list only valid keys, because others could never be resolved', async (t) => {
@@ -35,20 +36,20 @@ t.test('a commit may list only valid keys, because others could never be resolve
     return validate([set('a', '1')], { transaction });
   };
   t.equal(outcome('b'.repeat(keyBytesMax)), null);
-  t.match(outcome('b'.repeat(keyBytesMax + 1)), { detail: { value: { reason: 'KEY_TOO_LARGE' } } });
-  t.match(outcome(''), { detail: { value: { reason: 'KEY_EMPTY' } } });
+  assertMatch(t, outcome('b'.repeat(keyBytesMax + 1)), { detail: { value: { reason: 'KEY_TOO_LARGE' } } });
+  assertMatch(t, outcome(''), { detail: { value: { reason: 'KEY_EMPTY' } } });
 });
 
 t.test('a write may touch a limited number of entries, each only once', async (t) => {
   const touches = Array.from({ length: fullEntryReadsMax - 1 }, (_, at) => touch(`k${at}`));
   t.equal(validate([...touches, set('a', '1')]), null);
-  t.match(validate([...touches, touch('a'), touch('b')]), { detail: { value: { reason: 'BATCH_TOO_LARGE' } } });
-  t.match(validate([...touches, set('k7', '1')]), { detail: { value: { reason: 'KEY_TWICE' } } });
+  assertMatch(t, validate([...touches, touch('a'), touch('b')]), { detail: { value: { reason: 'BATCH_TOO_LARGE' } } });
+  assertMatch(t, validate([...touches, set('k7', '1')]), { detail: { value: { reason: 'KEY_TWICE' } } });
   t.equal(validate([touch('a'), set('b', '1'), set('b', '2')]), null);
 });
 
 t.test('the number of range deletes in a write is limited', async (t) => {
   const ranges = Array.from({ length: deletedRangesMax }, (_, at) => delRange(`${at}`, `${at}x`));
   t.equal(validate(ranges), null);
-  t.match(validate([...ranges, delRange('y', 'z')]), { detail: { value: { reason: 'BATCH_TOO_LARGE' } } });
+  assertMatch(t, validate([...ranges, delRange('y', 'z')]), { detail: { value: { reason: 'BATCH_TOO_LARGE' } } });
 });

@@ -83,11 +83,11 @@ t.test('the unread responses of a slow client are bounded, and other clients are
   other.ask(OpKind.get, 'small');
   other.ask(OpKind.exists, 'large');
   await world.clock.advance(100);
-  t.same(other.answers, ['value', 'value'], 'another client is served');
+  t.strictSame(other.answers, ['value', 'value'], 'another client is served');
 
   slow.ask(OpKind.get, 'small', 500);
   await world.clock.advance(1_000);
-  t.same(slow.answers.slice(served), ['deadlineExceeded'], 'waiting reads are bounded by their deadlines');
+  t.strictSame(slow.answers.slice(served), ['deadlineExceeded'], 'waiting reads are bounded by their deadlines');
 
   for (let i = 0; i < count; i++) {
     slow.take();
@@ -132,7 +132,7 @@ t.test('the keys returned by a transaction status query count against the respon
   const about = { id: { sessionId: 7, number: 1 }, primaryKey: Buffer.from('a') };
   const keys = Array.from({ length: 2_000 }, (_, i) => Buffer.from(`${i}`.padEnd(keyBytesMax)));
   const commit = stepOf({ $case: 'commit', value: { ...about, earliest: now, latest: now, keys } });
-  t.same(await world.op(1, OpKind.write, commit), applied);
+  t.strictSame(await world.op(1, OpKind.write, commit), applied);
   const client = new SlowClient(store.kv);
   const count = 20;
   const ask = stepOf({ $case: 'ask', value: { ...about, revision: now, clock: now } });
@@ -155,11 +155,15 @@ t.test('a write within the key and value limits is accepted regardless of framin
   const world = await oneShard();
   const [old, next] = ['o', 'n'].map((byte) => byte.repeat(valueBytesMax));
   const key = 'k'.repeat(keyBytesMax);
-  t.same(await world.write(1, [set(key, old ?? '')]), applied);
-  t.same(await world.write(1, [swap(key, old ?? '', next ?? '')]), applied, 'a swap of two of the largest values');
+  t.strictSame(await world.write(1, [set(key, old ?? '')]), applied);
+  t.strictSame(
+    await world.write(1, [swap(key, old ?? '', next ?? '')]),
+    applied,
+    'a swap of two of the largest values',
+  );
   const many = Array.from({ length: commandOpsMax }, (_, i) => set(`${i}`.padEnd(16), 'v'.repeat(4_080)));
-  t.same(await world.write(1, many), applied, 'many values that have the same size together');
-  t.same(await world.write(1, [...many.slice(1), set('x', 'v'.repeat(valueBytesMax))]), {
+  t.strictSame(await world.write(1, many), applied, 'many values that have the same size together');
+  t.strictSame(await world.write(1, [...many.slice(1), set('x', 'v'.repeat(valueBytesMax))]), {
     error: 'invalidArgument BATCH_TOO_LARGE',
   });
   await world.close();
@@ -175,10 +179,10 @@ t.test('values that are too large for one response are paginated', async (t) => 
     if (!('rows' in result)) throw new Error(JSON.stringify(result));
     return [result.rows.map(([key, { length }]) => `${key}${length}`).join(), result.more, result.nextKey.toString()];
   };
-  t.same(await batchGet(keys), [`a${value.length},b${value.length}`, true, 'c']);
-  t.same(await batchGet(['x', 'd', 'e']), [`d${value.length},e${value.length}`, false, '']);
-  t.same(await batchGet(['e', 'x']), [`e${value.length}`, false, '']);
-  t.same(await world.op(1, OpKind.exists, Buffer.from('a')), { exists: true }, 'although its value is not read');
+  t.strictSame(await batchGet(keys), [`a${value.length},b${value.length}`, true, 'c']);
+  t.strictSame(await batchGet(['x', 'd', 'e']), [`d${value.length},e${value.length}`, false, '']);
+  t.strictSame(await batchGet(['e', 'x']), [`e${value.length}`, false, '']);
+  t.strictSame(await world.op(1, OpKind.exists, Buffer.from('a')), { exists: true }, 'although its value is not read');
   await world.close();
 });
 
@@ -191,10 +195,10 @@ t.test('a write that checks more data than one fetch allows keeps only the row h
   const checks = keys.map((key) => ({ key: Buffer.from(key), revision: anyRevision }));
   const deletes = keys.map((key) => ({ kind: 'delete', key: Buffer.from(key) }) as const);
   const touch = { kind: 'touch', key: Buffer.from('k0'), expireInMs: 60_000 } as const;
-  t.same(await world.write(1, [touch, set('new', '1')], { checks }), applied);
-  t.same(await world.get(1, 'k0'), { value }, 'a new expiry leaves the value as it is');
-  t.same(await world.write(1, deletes, { checks, report: true }), applied);
-  t.same(await world.get(1, 'k0'), { value: null });
-  t.same(world.store(1).fatals, []);
+  t.strictSame(await world.write(1, [touch, set('new', '1')], { checks }), applied);
+  t.strictSame(await world.get(1, 'k0'), { value }, 'a new expiry leaves the value as it is');
+  t.strictSame(await world.write(1, deletes, { checks, report: true }), applied);
+  t.strictSame(await world.get(1, 'k0'), { value: null });
+  t.strictSame(world.store(1).fatals, []);
   await world.close();
 });

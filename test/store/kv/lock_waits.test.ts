@@ -2,6 +2,7 @@ import t, { type Test } from 'tap';
 import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import { encodeScanOp, encodeWriteCommand, OpKind } from '../../../src/wire/kv_codec.js';
 import { lockWaitMs } from '../../../store/limits.js';
+import { assertMatch } from '../../support/assertions.js';
 import { type OpResult, StoreWorld } from '../support/store_world.js';
 
 const key = Buffer.from('a');
@@ -19,7 +20,7 @@ async function startWithLock(t: Test): Promise<StoreWorld> {
   const world = await StoreWorld.start();
   await world.create(world.shard(1, [1, 2, 3]));
   const step = TransactionStep.fromPartial({ step: { $case: 'prepare', value: { id, primaryKey: Buffer.from('z') } } });
-  t.match(await runStep(world, step, true), { applied: true });
+  assertMatch(t, await runStep(world, step, true), { applied: true });
   return world;
 }
 
@@ -29,7 +30,7 @@ t.test('reads that time out on a lock are removed from its waiters', async (t) =
   const locks = world.store(1).store.replicas.machine(1)?.locks;
   await world.clock.until(() => locks?.waiting === reads.length, 'all reads wait');
   await world.clock.advance(2 * lockWaitMs);
-  for (const read of reads) t.same(await read, { error: 'keyLocked' });
+  for (const read of reads) t.strictSame(await read, { error: 'keyLocked' });
   t.equal(locks?.waiting, 0);
   await world.close();
 });
@@ -51,6 +52,6 @@ t.test('a scan does not wait for a lock that was released while it read the engi
   const settlements = [{ id, key, revision: 0 }];
   await runStep(world, TransactionStep.fromPartial({ step: { $case: 'settle', value: { settlements } } }), false);
   held[0]?.();
-  t.match(await world.clock.resolve(result), { rows: [] });
+  assertMatch(t, await world.clock.resolve(result), { rows: [] });
   await world.close();
 });

@@ -18,6 +18,7 @@ import {
   writeDelayTargetMs,
   writeWindowOpsMin,
 } from '../../../store/limits.js';
+import { assertMatch } from '../../support/assertions.js';
 import { set } from '../support/machine_driver.js';
 import type { Caller } from '../../../store/kv/kv_call.js';
 import { StoreWorld } from '../support/store_world.js';
@@ -88,7 +89,7 @@ t.test('rejects a client above its in-flight limit with a retry delay, and accep
   const parts = await oneShard();
   const { rejections, served } = await flood(parts, streamOpsMax + 3, streamOpsMax + 3);
   t.equal(served, streamOpsMax, 'admitted operations are served');
-  t.same(
+  t.strictSame(
     rejections.map(({ limit, retryAfterMs }) => [limit, retryAfterMs]),
     [1, 2, 3].map(() => ['stream_in_flight', busyRetryAfterMs]),
   );
@@ -102,7 +103,7 @@ t.test('rejects all clients of a shard above its in-flight limit, with a retry d
   const parts = await oneShard();
   const { rejections, served } = await flood(parts, shardOpsMax + 2, streamOpsMax);
   t.equal(served, shardOpsMax);
-  t.same(
+  t.strictSame(
     rejections.map(({ limit, retryAfterMs }) => [limit, retryAfterMs]),
     [1, 2].map(() => ['shard_in_flight', busyRetryAfterMs]),
   );
@@ -119,7 +120,7 @@ t.test('rejects operations on an idle shard when the store is at its in-flight l
   }
   t.equal(refused, 0);
   const { rejections } = await flood(parts, 1, 1);
-  t.match(must(rejections[0], 'a rejection'), { limit: 'store_in_flight', retryAfterMs: busyRetryAfterMs });
+  assertMatch(t, must(rejections[0], 'a rejection'), { limit: 'store_in_flight', retryAfterMs: busyRetryAfterMs });
   admission.release(null, 100, 10);
   t.equal((await flood(parts, 1, 1)).served, 1, 'released capacity is reused');
   await parts.world.close();
@@ -132,10 +133,10 @@ t.test('rejects writes while the engine is behind, and accepts them when it has 
   let backlog = engineBacklogBytesMax + 1;
   Object.defineProperty(engine, 'writeBacklogBytes', { configurable: true, get: () => backlog });
   const refused = await world.write(leader, [set('a', '1')]);
-  t.match(refused, { error: /^serverIsBusy / });
+  assertMatch(t, refused, { error: /^serverIsBusy / });
   t.equal(kv.counters.busy, 1);
   backlog = 0;
-  t.match(await world.write(leader, [set('a', '1')]), { applied: true });
+  assertMatch(t, await world.write(leader, [set('a', '1')]), { applied: true });
   await world.close();
 });
 
@@ -154,7 +155,7 @@ t.test(
     t.equal(served, count / 2);
     t.equal(rejections.length, count / 2);
     const [first] = rejections;
-    t.match(first, { limit: 'write_delay' });
+    assertMatch(t, first, { limit: 'write_delay' });
     t.ok(must(first, 'a rejection').retryAfterMs >= writeDelayTargetMs);
     t.ok(must(first, 'a rejection').retryAfterMs <= busyRetryAfterMsMax);
     t.equal(kv.admission.rejections.write_delay, count / 2);
@@ -175,7 +176,7 @@ t.test('a timed-out write counts as in flight until its outcome is known', async
   const { world, kv } = await oneShard();
   world.network.setDefaultPolicy({ ...healthyLink, delayMinMs: 100, delayMaxMs: 100 });
   const result = await world.write(await world.leaderOf(1), [set('a', '1')], {}, { timeoutMs: 20 });
-  t.match(result, { error: /^undetermined/ });
+  assertMatch(t, result, { error: /^undetermined/ });
   t.equal(kv.admission.store.ops, 0);
   t.equal(kv.admission.writes.ops, 1);
   await world.clock.until(() => kv.admission.writes.ops === 0, 'the outcome is there');

@@ -57,7 +57,7 @@ t.test('reads that are fetched together complete in the same turn', async (t) =>
   );
   await Promise.all(answered);
   await Promise.resolve();
-  t.same(events, ['1', '2', 'the pass is over']);
+  t.strictSame(events, ['1', '2', 'the pass is over']);
 });
 
 t.test('a parked read is not starved under constant load', async (t) => {
@@ -77,7 +77,7 @@ t.test('a parked read is not starved under constant load', async (t) => {
   finished();
   await Promise.resolve();
   await Promise.resolve();
-  t.same(begun, [other, other], 'its client has no capacity, so another read goes first');
+  t.strictSame(begun, [other, other], 'its client has no capacity, so another read goes first');
   call.hasCapacity = true;
   for (let i = 0; i < 5; i++) {
     queue.add(other);

@@ -3,6 +3,7 @@ import { anonymous } from '../../../src/base/identity.js';
 import { Consistency } from '../../../src/gen/skerry/v1/kv.js';
 import type { WireOp } from '../../../src/wire/kv_codec.js';
 import { encodeKeyList, OpKind, ResultKind } from '../../../src/wire/kv_codec.js';
+import { assertMatch } from '../../support/assertions.js';
 import { set, swap } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
 
@@ -46,8 +47,10 @@ t.test('a fast-path read sees every acknowledged write', async (t) => {
   const world = await StoreWorld.start();
   await world.create(world.shard(1, [1, 2, 3]));
   for (let i = 0; i < 50; i++) {
-    t.match(await world.write(1, [i % 5 === 4 ? swap('a', `${i - 1}`, `${i}`) : set('a', `${i}`)]), { applied: true });
-    t.same(await world.get(1, 'a'), { value: `${i}` });
+    assertMatch(t, await world.write(1, [i % 5 === 4 ? swap('a', `${i - 1}`, `${i}`) : set('a', `${i}`)]), {
+      applied: true,
+    });
+    t.strictSame(await world.get(1, 'a'), { value: `${i}` });
   }
   await world.close();
 });
@@ -62,7 +65,7 @@ t.test('a partitioned leader serves no fast-path read once a new leader has acce
   const leads = (storeId: number): boolean => world.store(storeId).store.multi.group(1)?.isLeader() === true;
   await world.clock.until(() => leads(2) || leads(3), 'another leader');
   t.ok(leads(1), 'it does not know');
-  t.same(await world.write(leads(2) ? 2 : 3, [set('a', 'new')]), { applied: true, current: null });
+  t.strictSame(await world.write(leads(2) ? 2 : 3, [set('a', 'new')]), { applied: true, current: null });
   t.equal(answerNow(world, 1, OpKind.get, keyA), null);
   await world.close();
 });

@@ -10,6 +10,7 @@ import { ExpiryFilter } from '../../../store/kv/expiry_filter.js';
 import { scanShard } from '../../../store/kv/scan_shard.js';
 import { ShardKeys } from '../../../store/shard/shard_keys.js';
 import { LockTable } from '../../../store/transactions/lock_table.js';
+import { assertMatch } from '../../support/assertions.js';
 import { StoreWorld } from '../support/store_world.js';
 
 const none = Buffer.alloc(0);
@@ -74,7 +75,7 @@ t.test('a multi-step scan waits for a locked key after its last row', async (t) 
   locks.lock(must(second, 'a key'), { id, primaryKey: Buffer.from('a'), revision: 5, write, timeMs: 0 });
   const bounds = { startKey: none, endKey: none, reverse: false, keysOnly: false };
   const request = { ...bounds, limit: 10, prefix: Buffer.from('p/') };
-  t.match(await scanShard(engine, shard, new ExpiryFilter(0, null), request, locks), { lock: { id } });
+  assertMatch(t, await scanShard(engine, shard, new ExpiryFilter(0, null), request, locks), { lock: { id } });
 });
 
 const refused = { error: 'invalidArgument KEY_TOO_LARGE' };
@@ -86,12 +87,13 @@ t.test('a bound or prefix longer than any key is rejected without stopping the s
   const scan = { startKey: none, endKey: none, limit: 0, reverse: false, keysOnly: false, prefix: none };
   const copy = encodeCopyOp({ startKey: long, endKey: none, view: 0, sha256: none });
   const scans = [{ startKey: long }, { endKey: long, reverse: true }, { prefix: long }];
-  for (const change of scans) t.same(await world.op(1, OpKind.scan, encodeScanOp({ ...scan, ...change })), refused);
-  t.same(await world.op(1, OpKind.copy, copy), refused);
+  for (const change of scans)
+    t.strictSame(await world.op(1, OpKind.scan, encodeScanOp({ ...scan, ...change })), refused);
+  t.strictSame(await world.op(1, OpKind.copy, copy), refused);
   // After a row with the longest key, the next page starts at a bound that is one byte longer.
   const longest = Buffer.alloc(keyBytesMax);
   const startKey = Buffer.concat([longest, Buffer.from([0])]);
-  t.match(await world.op(1, OpKind.scan, encodeScanOp({ ...scan, startKey })), { rows: [] });
-  t.same(world.store(1).fatals, []);
+  assertMatch(t, await world.op(1, OpKind.scan, encodeScanOp({ ...scan, startKey })), { rows: [] });
+  t.strictSame(world.store(1).fatals, []);
   await world.close();
 });

@@ -9,6 +9,7 @@ import { encodeRowHeader } from '../../../src/wire/row_codec.js';
 import { currentWireVersion, version1Alias } from '../../../src/wire/wire_version.js';
 import { BatchStream } from '../../../store/kv/batch_stream.js';
 import { DeadlineWheel } from '../../../store/kv/deadline_wheel.js';
+import { assertMatch, assertThrows } from '../../support/assertions.js';
 
 const clusterId = 2 ** 52 - 1;
 const key = Buffer.from('key');
@@ -60,7 +61,7 @@ t.test('the store selects the wire version from the announcement, or else from t
     { request: { wireVersion: 99 }, confirmed: currentWireVersion, bytes: row },
   ];
   for (const { request, confirmed, bytes } of cases) {
-    t.same(
+    t.strictSame(
       await exchange(request, get, wire.ResultKind.get, wire.encodeValueResult(row)),
       { wireVersion: confirmed, result: { $case: 'get', value: { row: bytes } } },
       JSON.stringify(request),
@@ -70,7 +71,7 @@ t.test('the store selects the wire version from the announcement, or else from t
 
 t.test('the alias of another cluster is rejected', async (t) => {
   const { result } = await exchange({ clusterId: version1Alias(7) }, get, wire.ResultKind.get, Buffer.alloc(0));
-  t.match(result, { value: { detail: { $case: 'clusterMismatch' } } });
+  assertMatch(t, result, { value: { detail: { $case: 'clusterMismatch' } } });
 });
 
 t.test('version 1 distinguishes an empty value from a missing key', async (t) => {
@@ -88,9 +89,12 @@ t.test('version 1 gets partial results for a scan, and an error for a partial ba
     wire.ResultKind.rows,
     partial,
   );
-  t.same(scan.result?.value, { rows: [{ key, row: value }], more: true, nextKey: key, count: 0 });
+  t.strictSame(scan.result?.value, { rows: [{ key, row: value }], more: true, nextKey: key, count: 0 });
   const batch = await exchange(version1, { $case: 'batchGet', value: { keys: [key] } }, wire.ResultKind.rows, partial);
-  t.match(batch.result?.value, { message: /upgrade the client/, detail: { value: { reason: 'RESULT_TOO_LARGE' } } });
+  assertMatch(t, batch.result?.value, {
+    message: /upgrade the client/,
+    detail: { value: { reason: 'RESULT_TOO_LARGE' } },
+  });
 });
 
 t.test('version 1 gets only errors that it knows', async (t) => {
@@ -101,7 +105,7 @@ t.test('version 1 gets only errors that it knows', async (t) => {
   ] as const;
   for (const [error, $case] of cases) {
     const { result } = await exchange(version1, get, wire.ResultKind.error, wire.encodeErrorResult(error));
-    t.match(result?.value, { detail: { $case } });
+    assertMatch(t, result?.value, { detail: { $case } });
   }
 });
 
@@ -112,12 +116,12 @@ t.test('version 1 cannot open a watch', async (t) => {
     wire.ResultKind.watch,
     Buffer.alloc(0),
   );
-  t.match(result?.value, { message: /upgrade the client/, detail: { value: { reason: 'CLIENT_TOO_OLD' } } });
+  assertMatch(t, result?.value, { message: /upgrade the client/, detail: { value: { reason: 'CLIENT_TOO_OLD' } } });
 });
 
 t.test('the client rejects results of another wire version', async (t) => {
   const decode = (version: number): unknown => wire.decodeBatchResponse(wire.encodeBatchResponse([], 0, version));
-  t.same([decode(0), decode(currentWireVersion)], [[], []]);
-  t.throws(() => decode(1), { name: 'WireError', message: /wire version 1.*upgrade the store/ });
-  t.throws(() => decode(currentWireVersion + 1), { name: 'WireError', message: /upgrade the client/ });
+  t.strictSame([decode(0), decode(currentWireVersion)], [[], []]);
+  assertThrows(t, () => decode(1), { name: 'WireError', message: /wire version 1.*upgrade the store/ });
+  assertThrows(t, () => decode(currentWireVersion + 1), { name: 'WireError', message: /upgrade the client/ });
 });

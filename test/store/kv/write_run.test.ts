@@ -1,6 +1,7 @@
 import t from 'tap';
 import { followingWritesMax } from '../../../src/base/limits.js';
 import type { Mutation, WriteCommand } from '../../../src/wire/kv_codec.js';
+import { assertMatch } from '../../support/assertions.js';
 import { del, delRange, set, write } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
 
@@ -40,16 +41,16 @@ await t.test('a run that breaks the rules is rejected, and none of it is applied
   const many = Array.from({ length: followingWritesMax + 1 }, (_, i) => following(del('k'), i + 1));
   t.match(JSON.stringify(await run(many)), /BATCH_TOO_LARGE/);
   t.match(JSON.stringify(await run([following(set('k', 'v'.repeat(2 ** 20)), 1)])), /BATCH_TOO_LARGE/);
-  t.same(await valueOf(), before);
+  t.strictSame(await valueOf(), before);
 });
 
 await t.test('a run ends before a write that the store cannot accept', async (t) => {
   const invalid: Mutation = { kind: 'set', key: Buffer.from('k'), value: Buffer.from('v'), tag: 256 };
   await run([following(set('k', 'second'), 1), following(invalid, 2), following(set('k', 'fourth'), 3)]);
-  t.match(await valueOf(), { value: 'second' });
+  assertMatch(t, await valueOf(), { value: 'second' });
 });
 
 await t.test('a follower forwards a run with all of its writes', async (t) => {
   await run([following(del('k'), 1), following(set('k', 'forwarded'), 2)], (leader % 3) + 1);
-  t.match(await valueOf(), { value: 'forwarded' });
+  assertMatch(t, await valueOf(), { value: 'forwarded' });
 });

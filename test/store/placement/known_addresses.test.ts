@@ -33,9 +33,9 @@ t.test('a removed store is forgotten permanently', async (t) => {
   );
   // A tombstone has no address, because its record was deleted or another store has taken the address.
   await addresses.updateStores([Store.create({ storeId: 2, state: StoreState.TOMBSTONE })]);
-  t.same(calls.splice(0), ['2 at s2:1', '3 at s3:1', '2 gone']);
+  t.strictSame(calls.splice(0), ['2 at s2:1', '3 at s3:1', '2 gone']);
   await open().load();
-  t.same(calls, ['3 at s3:1']);
+  t.strictSame(calls, ['3 at s3:1']);
 });
 
 t.test('a restarted store remembers placement members that are not in its configuration', async (t) => {
@@ -63,7 +63,7 @@ t.test('a restarted store remembers placement members that are not in its config
   // Only synced data survives.
   engine = engine.crash(() => 0);
   const { addresses, version } = (await start()).members;
-  t.same([addresses, version], [['new:1', 'removed:1'], 4]);
+  t.strictSame([addresses, version], [['new:1', 'removed:1'], 4]);
 });
 
 t.test('a replaced store has no vote on the time, even after a restart', async (t) => {
@@ -81,5 +81,5 @@ t.test('a replaced store has no vote on the time, even after a restart', async (
   await before.updateStores([Store.create({ storeId: 2, address: '' })]);
   const after = new KnownAddresses(options);
   await after.load();
-  t.same(after.otherStoreIds(), [3]);
+  t.strictSame(after.otherStoreIds(), [3]);
 });

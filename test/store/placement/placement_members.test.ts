@@ -17,6 +17,7 @@ import {
 import { PlacementCalls } from '../../../store/placement/placement_calls.js';
 import { PlacementRejection, Registration } from '../../../store/placement/registration.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { assertRejects } from '../../support/assertions.js';
 
 interface World {
   readonly clock: VirtualClock;
@@ -56,12 +57,12 @@ async function ask(answers: readonly TypedError[]): Promise<readonly string[]> {
 
 t.test('transient errors are retried at each member in turn', async (t) => {
   const passing = [deadlineExceeded(), undetermined(0, 0), placementUnavailable(''), serverIsBusy('queue', 10)];
-  for (const error of passing) t.same(await ask([error]), ['a:1', 'b:1'], error.message);
-  t.same(await ask(passing), ['a:1', 'b:1', 'a:1', 'b:1', 'a:1']);
+  for (const error of passing) t.strictSame(await ask([error]), ['a:1', 'b:1'], error.message);
+  t.strictSame(await ask(passing), ['a:1', 'b:1', 'a:1', 'b:1', 'a:1']);
 });
 
 t.test('the store follows a redirect to the leader', async (t) => {
-  t.same(await ask([placementUnavailable('leader:1')]), ['a:1', 'leader:1']);
+  t.strictSame(await ask([placementUnavailable('leader:1')]), ['a:1', 'leader:1']);
 });
 
 t.test('concurrent failures at one member advance to the next member only once', async (t) => {
@@ -69,7 +70,7 @@ t.test('concurrent failures at one member advance to the next member only once',
     address === 'a:1' ? placementUnavailable('') : undefined,
   );
   await clock.resolve(Promise.all([registration.waitForIds(), registration.waitForIds()]));
-  t.same(asked, ['a:1', 'a:1', 'b:1', 'b:1']);
+  t.strictSame(asked, ['a:1', 'a:1', 'b:1', 'b:1']);
 });
 
 t.test('a shard lookup switches members if one fails or does not know the shard', async (t) => {
@@ -88,9 +89,9 @@ t.test('a shard lookup switches members if one fails or does not know the shard'
   const ask = (): Promise<GetShardByIdResponse> => members.findShard(connector, GetShardByIdRequest.create());
   await t.rejects(ask(), /no connection/);
   for (let i = 0; i < 3; i++) await ask();
-  t.same(asked, ['gone:1', 'stranger:1', 'b:1', 'b:1']);
+  t.strictSame(asked, ['gone:1', 'stranger:1', 'b:1', 'b:1']);
 });
 
 t.test('a permanent error is a PlacementRejection', async (t) => {
-  await t.rejects(ask([failedPrecondition('STORE_REMOVED')]), PlacementRejection);
+  await assertRejects(t, ask([failedPrecondition('STORE_REMOVED')]), PlacementRejection);
 });

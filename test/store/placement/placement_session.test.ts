@@ -121,16 +121,16 @@ class Line {
 
 t.test('a store reports a new member list version immediately and in every later heartbeat', async (t) => {
   const line = new Line();
-  t.same(line.heard(), [0], 'none yet');
+  t.strictSame(line.heard(), [0], 'none yet');
   await line.receive(4);
-  t.same(line.heard(), [4]);
+  t.strictSame(line.heard(), [4]);
   await line.receive(4);
   await line.receive(3);
-  t.same(line.heard(), [], 'the version is unchanged');
+  t.strictSame(line.heard(), [], 'the version is unchanged');
   await line.clock.advance(reportIntervalMs);
-  t.same(line.heard(), [4]);
+  t.strictSame(line.heard(), [4]);
   await line.receive(6);
-  t.same(line.heard(), [6]);
+  t.strictSame(line.heard(), [6]);
   line.drop();
   await line.clock.advance(reportIntervalMs);
   t.equal(line.heard()[0], 6, 'a session begins with it');
@@ -212,12 +212,12 @@ t.test('a member of another cluster is logged and skipped, even if its address i
   const session = sessionOf(members, runtime, connector, { logger, fatal: (error) => void fatals.push(error) });
   session.start();
   await clock.advance(60_000);
-  t.same(asked.slice(0, 4), ['configured:1', 'remembered:1', 'its-leader:1', 'configured:1']);
-  t.same(fatals, []);
-  t.same(warnings, [{ address: 'its-leader:1', problem: rejection.error.message }], 'it is logged once');
+  t.strictSame(asked.slice(0, 4), ['configured:1', 'remembered:1', 'its-leader:1', 'configured:1']);
+  t.strictSame(fatals, []);
+  t.strictSame(warnings, [{ address: 'its-leader:1', problem: rejection.error.message }], 'it is logged once');
   answers.set('configured:1', rejection);
   await clock.advance(60_000);
-  t.same(fatals, []);
+  t.strictSame(fatals, []);
   t.ok(warnings.some((fields) => 'address' in fields && fields.address === 'configured:1'));
   session.stop();
 });
@@ -245,5 +245,5 @@ t.test('a session tries the other of two members next, even if other calls switc
   session.start();
   await clock.advance(20_000);
   session.stop();
-  t.same(asked.slice(0, 6), ['a:1', 'b:1', 'a:1', 'b:1', 'a:1', 'b:1']);
+  t.strictSame(asked.slice(0, 6), ['a:1', 'b:1', 'a:1', 'b:1', 'a:1', 'b:1']);
 });

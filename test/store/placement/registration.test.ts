@@ -7,6 +7,7 @@ import { addressTakenRetryMs } from '../../../store/limits.js';
 import { PlacementCalls } from '../../../store/placement/placement_calls.js';
 import { type PlacementRejection, Registration } from '../../../store/placement/registration.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { assertMatch, assertRejects } from '../../support/assertions.js';
 
 interface World {
   readonly clock: VirtualClock;
@@ -43,7 +44,7 @@ function worldOf(errors: readonly TypedError[], clusterVersion = { active: 2, re
 
 t.test('a new store gets its ids', async (t) => {
   const { clock, registration } = worldOf([]);
-  t.same(await clock.resolve(registration.waitForIds()), {
+  t.strictSame(await clock.resolve(registration.waitForIds()), {
     clusterId: 7,
     storeId: 3,
     clusterVersion: { active: 2, required: 2 },
@@ -54,8 +55,8 @@ for (const version of [0, 5]) {
   t.test(`a new store does not register with a cluster of version ${version}`, async (t) => {
     const { clock, registration, reported } = worldOf([], { active: version, required: version });
     const message = new RegExp(`supports cluster versions 1 to 4, but the cluster has version ${version}`);
-    await t.rejects(clock.resolve(registration.waitForIds()), message);
-    t.same(reported, []);
+    await assertRejects(t, clock.resolve(registration.waitForIds()), message);
+    t.strictSame(reported, []);
   });
 }
 
@@ -63,14 +64,14 @@ t.test('a store registers again when placement has a different address for it', 
   const { clock, registration, reported } = worldOf([]);
   registration.recorded('s:1');
   await clock.advance(10);
-  t.same(reported, []);
+  t.strictSame(reported, []);
   registration.recorded('');
   registration.recorded('');
   await clock.advance(10);
-  t.same(reported, ['s:1'], 'once at a time');
+  t.strictSame(reported, ['s:1'], 'once at a time');
   registration.recorded('elsewhere:1');
   await clock.advance(10);
-  t.same(reported, ['s:1', 's:1']);
+  t.strictSame(reported, ['s:1', 's:1']);
 });
 
 t.test('a store retries while its address is taken, and treats any other rejection as permanent', async (t) => {
@@ -81,10 +82,10 @@ t.test('a store retries while its address is taken, and treats any other rejecti
   registration.reportAddress();
   await clock.advance(addressTakenRetryMs - 1);
   t.equal(reported.length, 1);
-  t.same(rejections, []);
+  t.strictSame(rejections, []);
   await clock.advance(2);
   t.equal(reported.length, 2);
-  t.match(rejections, [{ typed: { detail: { value: { reason: 'STORE_TOMBSTONE' } } } }]);
+  assertMatch(t, rejections, [{ typed: { detail: { value: { reason: 'STORE_TOMBSTONE' } } } }]);
 });
 
 t.test('a registered store skips members of another cluster, whether remembered or configured', async (t) => {
@@ -94,6 +95,6 @@ t.test('a registered store skips members of another cluster, whether remembered 
     members.leave('p:1');
     registration.reportAddress();
     await clock.advance(10_000);
-    t.same([reported.length, rejections.length], [3, 0], error.message);
+    t.strictSame([reported.length, rejections.length], [3, 0], error.message);
   }
 });

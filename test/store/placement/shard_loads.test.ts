@@ -40,7 +40,7 @@ t.test('the end of a load is reported', (t) => {
   const { loads, run } = world();
   run(60, 1_000, 0);
   t.ok(run(120, 0, 0) >= 2);
-  t.same(loads.report(7), { readsPerS: 0, writesPerS: 0 });
+  t.strictSame(loads.report(7), { readsPerS: 0, writesPerS: 0 });
   t.end();
 });
 
@@ -50,10 +50,10 @@ t.test('operations before the first sample are ignored, and an unused shard take
   loads.sample({ shardId: 1, readCount: 0, writeCount: 0 });
   t.equal(loads.size, 0);
   loads.sample({ shardId: 1, readCount: 1_000_000, writeCount: 0 });
-  t.same(loads.report(1), { readsPerS: 0, writesPerS: 0 });
+  t.strictSame(loads.report(1), { readsPerS: 0, writesPerS: 0 });
   nowMs += 1_000;
   loads.sample({ shardId: 1, readCount: 1_000_000, writeCount: 0 });
-  t.same(loads.report(1), { readsPerS: 0, writesPerS: 0 });
+  t.strictSame(loads.report(1), { readsPerS: 0, writesPerS: 0 });
   t.equal(loads.size, 1);
   loads.forget(1);
   t.equal(loads.size, 0);

@@ -3,6 +3,7 @@ import type { GroupStatus } from '../../../src/multiraft/host.js';
 import { catchingUpShardsMax, partialSizeMin } from '../../../store/limits.js';
 import type { Replicas } from '../../../store/replicas/replicas.js';
 import { ShardReports } from '../../../store/placement/shard_reports.js';
+import { assertMatch } from '../../support/assertions.js';
 import { StoreWorld } from '../support/store_world.js';
 
 type Progress = GroupStatus['progress'][number];
@@ -61,16 +62,16 @@ t.test('a replica that caught up is reported once, at the next short interval', 
   const led = new LedShards(3);
   const reports = new ShardReports(led.replicas(), runtime);
   reports.reset();
-  t.same(pendingOf(reports).length, 3);
+  t.strictSame(pendingOf(reports).length, 3);
   reports.checkCatchingUp();
   t.notOk(reports.pending, 'nothing changed');
   led.learnerMatch.set(2, 9);
   reports.checkCatchingUp();
-  t.same(pendingOf(reports), [[2, false]]);
+  t.strictSame(pendingOf(reports), [[2, false]]);
   led.learnerMatch.set(1, 9);
   led.learnerMatch.set(3, 9);
   reports.checkCatchingUp();
-  t.same(pendingOf(reports), [
+  t.strictSame(pendingOf(reports), [
     [1, false],
     [3, false],
   ]);
@@ -110,9 +111,9 @@ t.test('a change of a few keys in a small shard is reported once the size is sta
     reports.setSize(1, { bytes: 20 * keys, keys });
     return reports.take(10).shards.map((shard) => shard.approximateKeys);
   };
-  t.same([0, 3, 5, 5, 5].map(reportedKeys), [[0], [], [], [5], []], 'keys that were added');
-  t.same([0, 0, 0].map(reportedKeys), [[], [0], []], 'keys that were deleted');
-  t.same([1_000, 1_005, 1_005].map(reportedKeys), [[1_000], [], []], 'a large shard still ignores a few keys');
+  t.strictSame([0, 3, 5, 5, 5].map(reportedKeys), [[0], [], [], [5], []], 'keys that were added');
+  t.strictSame([0, 0, 0].map(reportedKeys), [[], [0], []], 'keys that were deleted');
+  t.strictSame([1_000, 1_005, 1_005].map(reportedKeys), [[1_000], [], []], 'a large shard still ignores a few keys');
   t.end();
 });
 
@@ -127,7 +128,7 @@ t.test('placement learns the size of a shard that received a single key', async 
   await world.clock.advance(5_000);
   size = { bytes: 20, keys: 1, complete: true };
   await world.clock.advance(5_000);
-  t.match(world.placement.reports.get(1), { approximateBytes: 20, approximateKeys: 1 });
+  assertMatch(t, world.placement.reports.get(1), { approximateBytes: 20, approximateKeys: 1 });
 });
 
 t.test(
@@ -143,11 +144,12 @@ t.test(
     t.equal(world.placement.reports.get(1)?.sizeKnown, false);
     size = { ...size, complete: true };
     await world.clock.advance(5_000);
-    t.match(world.placement.reports.get(1), { sizeKnown: true, approximateKeys: 64 });
+    assertMatch(t, world.placement.reports.get(1), { sizeKnown: true, approximateKeys: 64 });
     // The shard grows faster than the store can count it.
     size = { bytes: 2 * partialSizeMin, keys: 70_000, complete: false };
     await world.clock.advance(5_000);
-    t.match(
+    assertMatch(
+      t,
       world.placement.reports.get(1),
       { approximateKeys: 70_000 },
       'a shard that must be split waits for nothing',
@@ -160,10 +162,10 @@ t.test('a size from before a split is not reported', async (t) => {
   const led = new LedShards(1);
   const reports = new ShardReports(led.replicas(), runtime);
   reports.setSize(1, { bytes: 1_000, keys: 10 });
-  t.match(reports.take(1).shards, [{ sizeKnown: true }]);
+  assertMatch(t, reports.take(1).shards, [{ sizeKnown: true }]);
   led.version++;
   reports.changed(1);
-  t.match(reports.take(1).shards, [{ sizeKnown: false }]);
+  assertMatch(t, reports.take(1).shards, [{ sizeKnown: false }]);
   reports.setSize(1, { bytes: 1_000, keys: 10 });
-  t.match(reports.take(1).shards, [{ sizeKnown: true }], 'the next measurement is reported even if it is equal');
+  assertMatch(t, reports.take(1).shards, [{ sizeKnown: true }], 'the next measurement is reported even if it is equal');
 });

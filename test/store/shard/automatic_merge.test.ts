@@ -31,7 +31,7 @@ async function fiveShards(t: Test): Promise<StoreWorld> {
   await world.create(...shards);
   for (const [at, key] of ['a', 'b', 'c', 'd', 'e'].entries()) {
     const shardId = at + 1;
-    t.same(await world.write(await world.leaderOf(shardId), [set(key, key)], {}, { shardId }), applied);
+    t.strictSame(await world.write(await world.leaderOf(shardId), [set(key, key)], {}, { shardId }), applied);
   }
   return world;
 }
@@ -44,18 +44,18 @@ t.test(
     await driver.until(() => driver.state.shards.size === 5, 'all shards are reported');
     await driver.until(() => driver.state.shards.size === 1, 'one shard is left', 600_000);
     const left = must([...driver.state.shards.all()][0], 'a shard');
-    t.same([left.startKey.length, left.endKey.length], [0, 0], 'it has the whole keyspace');
+    t.strictSame([left.startKey.length, left.endKey.length], [0, 0], 'it has the whole keyspace');
     const { shardId } = left;
     const leader = await world.leaderOf(shardId);
     for (const key of ['a', 'b', 'c', 'd', 'e']) {
-      t.same(await world.get(leader, key, { shardId }), { value: key });
-      t.same(await world.write(leader, [set(key, '2')], {}, { shardId }), applied);
+      t.strictSame(await world.get(leader, key, { shardId }), { value: key });
+      t.strictSame(await world.write(leader, [set(key, '2')], {}, { shardId }), applied);
     }
     t.ok(
       driver.finished.filter((o) => o.plan.kind === 'merge-shards' && o.state === 'success').length >= 4,
       'it was operators that did it',
     );
-    t.same(
+    t.strictSame(
       [...world.stores.values()].flatMap((s) => s.fatals),
       [],
     );

@@ -4,6 +4,7 @@ import type { Check, Folding, Mutation } from '../../../src/wire/kv_codec.js';
 import { decodeRow, type DecodedRow } from '../../../src/wire/row_codec.js';
 import { ExpiryFilter } from '../../../store/kv/expiry_filter.js';
 import type { WriteOutcome } from '../../../store/shard/write_outcome.js';
+import { assertMatch } from '../../support/assertions.js';
 import { del, MachineDriver, set, swap, write } from '../support/machine_driver.js';
 
 async function entryOf(driver: MachineDriver, key: string): Promise<DecodedRow | null> {
@@ -47,15 +48,20 @@ t.test('a write is applied if all checks pass, and otherwise lists the failed on
   const revision = revisionOf((await driver.entry(write([set('a', '1')])))[0]);
   const attempt = async (...checks: Check[]): Promise<WriteOutcome | undefined> =>
     (await driver.entry(write([set('b', '2')], { checks })))[0];
-  t.match(await attempt(check('a', revision), check('b', 7), check('c', 1)), {
+  assertMatch(t, await attempt(check('a', revision), check('b', 7), check('c', 1)), {
     kind: 'conflict',
     failedChecks: [1, 2],
   });
-  t.match(await attempt(check('a', 0)), { kind: 'conflict', failedChecks: [0] }, 'there is an entry');
+  assertMatch(t, await attempt(check('a', 0)), { kind: 'conflict', failedChecks: [0] }, 'there is an entry');
   t.equal(await driver.get('b'), null);
-  t.match(await attempt(check('a', revision), check('b', 0)), { kind: 'written' });
+  assertMatch(t, await attempt(check('a', revision), check('b', 0)), { kind: 'written' });
   t.equal(await driver.get('b'), '2');
-  t.match((await driver.entry(write([], { checks: [check('a', revision)] })))[0], { kind: 'written' }, 'checks alone');
+  assertMatch(
+    t,
+    (await driver.entry(write([], { checks: [check('a', revision)] })))[0],
+    { kind: 'written' },
+    'checks alone',
+  );
 });
 
 t.test('a retried write with checks gets the response of its first attempt, also after a restart', async (t) => {
@@ -63,27 +69,29 @@ t.test('a retried write with checks gets the response of its first attempt, also
   const one = { sessionId: 5, sequence: 1, checks: [check('a', 0)], report: true };
   const mutations = [set('a', '1'), fold('n', 'sum', 2n)];
   const [first] = await driver.entry(write(mutations, one));
-  t.match(first, { kind: 'written', findings: [{ found: false }, { found: false }] });
+  assertMatch(t, first, { kind: 'written', findings: [{ found: false }, { found: false }] });
   await driver.entry(write([fold('n', 'sum', 5n)]));
-  t.same(await driver.entry(write(mutations, { ...one, retry: true })), [first]);
-  t.same(await (await driver.restarted()).entry(write(mutations, { ...one, retry: true })), [first]);
+  t.strictSame(await driver.entry(write(mutations, { ...one, retry: true })), [first]);
+  t.strictSame(await (await driver.restarted()).entry(write(mutations, { ...one, retry: true })), [first]);
 });
 
 t.test('an entry expires by the shard’s clock and is then invisible to all operations', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   driver.stampMs = 10_000;
   const revision = revisionOf((await driver.entry(write([setFor('a', 5_000)])))[0]);
-  t.match(await entryOf(driver, 'a'), { revision, expiresAtMs: 15_000 });
+  assertMatch(t, await entryOf(driver, 'a'), { revision, expiresAtMs: 15_000 });
   driver.stampMs = 14_999;
-  t.match((await driver.entry(write([], { checks: [check('a', revision)] })))[0], { kind: 'written' });
+  assertMatch(t, (await driver.entry(write([], { checks: [check('a', revision)] })))[0], { kind: 'written' });
   driver.stampMs = 15_000;
-  t.match((await driver.entry(write([], { checks: [check('a', revision)] })))[0], { kind: 'conflict' });
+  assertMatch(t, (await driver.entry(write([], { checks: [check('a', revision)] })))[0], { kind: 'conflict' });
   t.equal(await entryOf(driver, 'a'), null);
-  t.match((await driver.entry(write([swap('a', 'v', 'w')])))[0], { kind: 'conflict', current: null });
-  t.match((await driver.entry(write([touch('a', 9_000)], { report: true })))[0], { findings: [{ found: false }] });
-  t.match((await driver.entry(write([del('a')], { report: true })))[0], { findings: [{ found: false }] });
-  t.match((await driver.entry(write([set('a', 'new')], { checks: [check('a', 0)] })))[0], { kind: 'written' });
-  t.match(await entryOf(driver, 'a'), { expiresAtMs: 0 });
+  assertMatch(t, (await driver.entry(write([swap('a', 'v', 'w')])))[0], { kind: 'conflict', current: null });
+  assertMatch(t, (await driver.entry(write([touch('a', 9_000)], { report: true })))[0], {
+    findings: [{ found: false }],
+  });
+  assertMatch(t, (await driver.entry(write([del('a')], { report: true })))[0], { findings: [{ found: false }] });
+  assertMatch(t, (await driver.entry(write([set('a', 'new')], { checks: [check('a', 0)] })))[0], { kind: 'written' });
+  assertMatch(t, await entryOf(driver, 'a'), { expiresAtMs: 0 });
 });
 
 t.test('an expiry may be a point in time, which does not depend on when the write is applied', async (t) => {
@@ -93,10 +101,10 @@ t.test('an expiry may be a point in time, which does not depend on when the writ
   await driver.entry(write([{ ...(set('a', 'v') as object), expiresAtMs } as Mutation, set('b', 'v')]));
   driver.stampMs = 2_000;
   await driver.entry(write([{ kind: 'touch', key: Buffer.from('b'), expireInMs, expiresAtMs }]));
-  t.match([await entryOf(driver, 'a'), await entryOf(driver, 'b')], [{ expiresAtMs }, { expiresAtMs }]);
+  assertMatch(t, [await entryOf(driver, 'a'), await entryOf(driver, 'b')], [{ expiresAtMs }, { expiresAtMs }]);
   driver.stampMs = 3_000;
   await driver.entry(write([set('c', 'v')]));
-  t.same([await entryOf(driver, 'a'), await entryOf(driver, 'b')], [null, null]);
+  t.strictSame([await entryOf(driver, 'a'), await entryOf(driver, 'b')], [null, null]);
 });
 
 t.test('a touch changes the expiry and keeps the revision', async (t) => {
@@ -104,10 +112,10 @@ t.test('a touch changes the expiry and keeps the revision', async (t) => {
   driver.stampMs = 1_000;
   const revision = revisionOf((await driver.entry(write([setFor('a', 500)])))[0]);
   driver.stampMs = 1_400;
-  t.match((await driver.entry(write([touch('a', 500)], { report: true })))[0], { findings: [{ found: true }] });
-  t.match(await entryOf(driver, 'a'), { revision, expiresAtMs: 1_900 });
+  assertMatch(t, (await driver.entry(write([touch('a', 500)], { report: true })))[0], { findings: [{ found: true }] });
+  assertMatch(t, await entryOf(driver, 'a'), { revision, expiresAtMs: 1_900 });
   await driver.entry(write([touch('a', 0)]));
-  t.match(await entryOf(driver, 'a'), { revision, expiresAtMs: 0 });
+  assertMatch(t, await entryOf(driver, 'a'), { revision, expiresAtMs: 0 });
 });
 
 t.test('counters support sum, min and max, and reject overflows and other values', async (t) => {
@@ -122,9 +130,9 @@ t.test('counters support sum, min and max, and reject overflows and other values
   t.equal(await count('min', 9n), 7n);
   t.equal(await count('min', -1n), -1n);
   t.equal(await count('max', 2n ** 63n - 1n), 2n ** 63n - 1n);
-  t.match(await count('sum', 1n), { kind: 'counterFailed', reason: 'COUNTER_OVERFLOW' });
-  t.match((await driver.entry(write([set('x', '1'), fold('n', 'sum', 1n)])))[0], { kind: 'counterFailed' });
+  assertMatch(t, await count('sum', 1n), { kind: 'counterFailed', reason: 'COUNTER_OVERFLOW' });
+  assertMatch(t, (await driver.entry(write([set('x', '1'), fold('n', 'sum', 1n)])))[0], { kind: 'counterFailed' });
   t.equal(await driver.get('x'), null, 'all or nothing');
   await driver.entry(write([set('n', '12345678')]));
-  t.match(await count('sum', 1n), { kind: 'counterFailed', reason: 'NOT_A_COUNTER' });
+  assertMatch(t, await count('sum', 1n), { kind: 'counterFailed', reason: 'NOT_A_COUNTER' });
 });

@@ -7,6 +7,7 @@ import { ReplicaRole, Shard as ShardMessage } from '../../../src/gen/skerry/v1/m
 import type { Command } from '../../../src/wire/entry_codec.js';
 import { mergedShardsMax } from '../../../store/limits.js';
 import { commitMerge, findMergeOutcome, prepareMerge } from '../../../store/shard/merge_rules.js';
+import { assertMatch } from '../../support/assertions.js';
 import { MachineDriver, recordOf, sessionsOf, set, testShard, write } from '../support/machine_driver.js';
 import { sessionsIn } from '../support/session_writes.js';
 
@@ -34,10 +35,10 @@ t.test('two neighbours become one shard with the union of their ranges and a ver
     [right, left],
   ] as const) {
     const verdict = commitMerge(target, { source: prepared({ ...source, epoch: { confVer: 1, version: 8 } }, target) });
-    t.match(verdict, { shard: { shardId: target.shardId, epoch: { confVer: 1, version: 10 } } });
+    assertMatch(t, verdict, { shard: { shardId: target.shardId, epoch: { confVer: 1, version: 10 } } });
     const shard = typeof verdict === 'string' ? null : verdict.shard;
-    t.same([shard?.startKey.length, shard?.endKey.length], [0, 0]);
-    t.same(shard?.merge?.merged, [{ shardId: source.shardId, version: 10 }]);
+    t.strictSame([shard?.startKey.length, shard?.endKey.length], [0, 0]);
+    t.strictSame(shard?.merge?.merged, [{ shardId: source.shardId, version: 10 }]);
   }
 });
 
@@ -85,16 +86,16 @@ t.test('a prepared source rejects writes and splits until it is rolled back', as
   t.equal(driver.machine.isMerging, true);
   const { revision: clock } = driver.machine;
   driver.stampMs = 1_000;
-  t.match(await driver.entry(write([set('a', '1')])), [{ kind: 'keyNotInShard' }]);
+  assertMatch(t, await driver.entry(write([set('a', '1')])), [{ kind: 'keyNotInShard' }]);
   t.equal(driver.machine.revision, clock, 'stores take it in at different points of its log, and must find the same');
   const value = { epoch: { confVer: 1, version: 2 }, splitKey: Buffer.from('c'), newShard: { ...left, shardId: 9 } };
-  t.match(await driver.entry(admin({ $case: 'split', value })), [{ kind: 'refused', reason: 'merging' }]);
+  assertMatch(t, await driver.entry(admin({ $case: 'split', value })), [{ kind: 'refused', reason: 'merging' }]);
   const restarted = await driver.restarted();
   t.equal(restarted.machine.isMerging, true, 'a restart finds it waiting');
-  t.match(await restarted.entry(admin({ $case: 'rollbackMerge', value: { epoch } })), [{ kind: 'refused' }]);
+  assertMatch(t, await restarted.entry(admin({ $case: 'rollbackMerge', value: { epoch } })), [{ kind: 'refused' }]);
   const back = { epoch: { confVer: 1, version: 2 } };
-  t.match(await restarted.entry(admin({ $case: 'rollbackMerge', value: back })), [{ kind: 'changed' }]);
-  t.match(await restarted.entry(write([set('a', '1')])), [{ kind: 'written' }]);
+  assertMatch(t, await restarted.entry(admin({ $case: 'rollbackMerge', value: back })), [{ kind: 'changed' }]);
+  assertMatch(t, await restarted.entry(write([set('a', '1')])), [{ kind: 'written' }]);
 });
 
 t.test('the target absorbs the rows and sessions and writes the source’s tombstone in one batch', async (t) => {
@@ -109,18 +110,23 @@ t.test('the target absorbs the rows and sessions and writes the source’s tombs
   target.host.merges.source = source.machine;
   const commit = admin({ $case: 'commitMerge', value: { source: source.machine.shard } });
   t.equal(target.machine.readiness([commit]), 'ownPass');
-  t.match(await target.entry(commit), [{ kind: 'changed' }]);
-  t.same(target.host.merges.ended, [1]);
+  assertMatch(t, await target.entry(commit), [{ kind: 'changed' }]);
+  t.strictSame(target.host.merges.ended, [1]);
   t.equal((await recordOf(engine, 1))?.state, ReplicaState.TOMBSTONE);
   t.equal(sessionsIn(await sessionsOf(engine, 1)), 0);
   t.equal(await target.get('a'), '1');
   await target.entry(write([set('a', '2')]));
   const restarted = await target.restarted();
   for (const driver of [target, restarted]) {
-    t.match(await driver.entry(write([set('a', '1')], { ...once, retry: true })), [{ kind: 'written' }]);
+    assertMatch(t, await driver.entry(write([set('a', '1')], { ...once, retry: true })), [{ kind: 'written' }]);
     t.equal(await driver.get('a'), '2', 'the retried write did not take effect again');
   }
-  t.match(await target.entry(commit), [{ kind: 'refused', reason: 'epoch' }], 'a second one finds another epoch');
+  assertMatch(
+    t,
+    await target.entry(commit),
+    [{ kind: 'refused', reason: 'epoch' }],
+    'a second one finds another epoch',
+  );
 });
 
 /** The state as it appears in a snapshot of the shard. */
@@ -146,16 +152,16 @@ t.test('if ForbidMerge comes first, the target never absorbs the source, which s
   t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'open', 'a snapshot of before leaves it open');
   // Apply both in one batch, as a lagging replica does.
   const [first, second] = await target.batch([[forbid], [commit]]);
-  t.match([first, second], [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
+  assertMatch(t, [first, second], [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
   t.equal(target.machine.readiness([commit]), 'ownPass', 'a replica without the source need not wait for it');
-  t.same(target.host.merges.ended, [], 'the source was not absorbed');
+  t.strictSame(target.host.merges.ended, [], 'the source was not absorbed');
   t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'aborted');
   const restarted = await target.restarted();
-  t.match(await restarted.entry(commit), [{ kind: 'refused', reason: 'epoch' }], 'not after a restart either');
+  assertMatch(t, await restarted.entry(commit), [{ kind: 'refused', reason: 'epoch' }], 'not after a restart either');
   t.equal(findMergeOutcome(1, into, snapshotOf(restarted)), 'aborted');
   const back = admin({ $case: 'rollbackMerge', value: { epoch: source.machine.shard.epoch } });
-  t.match(await source.batch([[back], [back]]), [[{ kind: 'changed' }], [{ kind: 'refused' }]], 'once');
-  t.match(await source.entry(write([set('a', '2')])), [{ kind: 'written' }]);
+  assertMatch(t, await source.batch([[back], [back]]), [[{ kind: 'changed' }], [{ kind: 'refused' }]], 'once');
+  assertMatch(t, await source.entry(write([set('a', '2')])), [{ kind: 'written' }]);
   t.equal((await recordOf(target.engine, 1))?.state, ReplicaState.NORMAL);
 });
 
@@ -163,10 +169,10 @@ t.test('if CommitMerge comes first, the merge can no longer be aborted', async (
   const { source, target, commit, forbid } = await waiting();
   const into = must(source.machine.shard.merge?.into, 'a target');
   const [first, second] = await target.batch([[commit], [forbid]]);
-  t.match([first, second], [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
+  assertMatch(t, [first, second], [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
   t.equal(findMergeOutcome(1, into, snapshotOf(target)), 'merged');
   const restarted = await target.restarted();
-  t.match(await restarted.entry(forbid), [{ kind: 'refused' }]);
+  assertMatch(t, await restarted.entry(forbid), [{ kind: 'refused' }]);
   t.equal(findMergeOutcome(1, into, snapshotOf(restarted)), 'merged');
   t.equal((await recordOf(target.engine, 1))?.state, ReplicaState.TOMBSTONE);
 });
@@ -179,13 +185,14 @@ t.test('the rollback of one merge does not affect the next merge of the same sha
   const { epoch } = source.machine.shard;
   await source.entry(admin({ $case: 'prepareMerge', value: { epoch, target: target.machine.shard } }));
   t.equal(source.machine.isMerging, true);
-  t.match(await source.entry(old), [{ kind: 'refused', reason: 'epoch' }]);
-  t.match(
+  assertMatch(t, await source.entry(old), [{ kind: 'refused', reason: 'epoch' }]);
+  assertMatch(
+    t,
     await target.entry(commit),
     [{ kind: 'refused', reason: 'epoch' }],
     'the old commit does not absorb it either',
   );
-  t.match(await target.entry(forbid), [{ kind: 'refused', reason: 'epoch' }]);
+  assertMatch(t, await target.entry(forbid), [{ kind: 'refused', reason: 'epoch' }]);
   t.equal(source.machine.isMerging, true);
 });
 
@@ -194,9 +201,15 @@ t.test('ForbidMerge in the source’s log aborts a merge only before it is prepa
   const prepare = admin({ $case: 'prepareMerge', value: { epoch, target: right } });
   const forbid = admin({ $case: 'forbidMerge', value: { epoch } });
   const inTime = new MachineDriver(new MemoryEngine(), left);
-  t.match(await inTime.batch([[forbid], [prepare]]), [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
+  assertMatch(t, await inTime.batch([[forbid], [prepare]]), [
+    [{ kind: 'changed' }],
+    [{ kind: 'refused', reason: 'epoch' }],
+  ]);
   t.equal(inTime.machine.isMerging, false);
   const late = new MachineDriver(new MemoryEngine(), left);
-  t.match(await late.batch([[prepare], [forbid]]), [[{ kind: 'changed' }], [{ kind: 'refused', reason: 'epoch' }]]);
+  assertMatch(t, await late.batch([[prepare], [forbid]]), [
+    [{ kind: 'changed' }],
+    [{ kind: 'refused', reason: 'epoch' }],
+  ]);
   t.equal(late.machine.isMerging, true);
 });

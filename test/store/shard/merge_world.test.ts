@@ -5,6 +5,7 @@ import { ReplicaState } from '../../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { mergeRollbackAfterMs, staleReplicaMs } from '../../../store/limits.js';
 import { decodeReplicaRecord } from '../../../store/shard/replica_records.js';
+import { assertMatch } from '../../support/assertions.js';
 import { set } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
 
@@ -72,16 +73,16 @@ t.test('a shard is merged into its neighbour on every store, wherever their lead
     await ask(world);
     await untilMerged(world);
     const leader = await world.leaderOf(1);
-    t.same(await world.get(leader, 'x'), { value: '2' });
-    t.same(await world.write(leader, [set('x', '3'), set('a', '3')]), applied);
-    t.same(await world.write(leader, [set('a', '1')], { sessionId: 5, sequence: 1, retry: true }), applied);
-    t.same(await world.get(leader, 'a'), { value: '3' }, 'a retry of before the merge does nothing');
-    t.same(await world.get(leader, 'x', { shardId: 2 }), { error: 'shardNotFound' });
-    t.same(await world.get(leader, 'a', { confVer: 1, version: 1 }), { error: 'epochNotMatch 1' });
+    t.strictSame(await world.get(leader, 'x'), { value: '2' });
+    t.strictSame(await world.write(leader, [set('x', '3'), set('a', '3')]), applied);
+    t.strictSame(await world.write(leader, [set('a', '1')], { sessionId: 5, sequence: 1, retry: true }), applied);
+    t.strictSame(await world.get(leader, 'a'), { value: '3' }, 'a retry of before the merge does nothing');
+    t.strictSame(await world.get(leader, 'x', { shardId: 2 }), { error: 'shardNotFound' });
+    t.strictSame(await world.get(leader, 'a', { confVer: 1, version: 1 }), { error: 'epochNotMatch 1' });
     const bytes = world.store(leader).engine.contents.get(replicaKey(2));
     t.equal(decodeReplicaRecord(must(bytes, 'a record')).state, ReplicaState.TOMBSTONE);
     await world.clock.advance(1_000);
-    t.match(world.placement.reports.get(1)?.shard?.merge?.merged, [{ shardId: 2 }]);
+    assertMatch(t, world.placement.reports.get(1)?.shard?.merge?.merged, [{ shardId: 2 }]);
     await world.close();
   }
 });
@@ -89,16 +90,21 @@ t.test('a shard is merged into its neighbour on every store, wherever their lead
 t.test('a prepared source serves nothing, and serves again after a missing replica aborts the merge', async (t) => {
   const world = await twoShards();
   await untilMergeWaits(world);
-  t.same(await world.get(1, 'x', { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
-  t.same(await world.write(1, [set('x', '9')], {}, { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
-  t.same(await world.get(1, 'a'), { value: '1' }, 'the target serves its own keys');
+  t.strictSame(await world.get(1, 'x', { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
+  t.strictSame(await world.write(1, [set('x', '9')], {}, { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
+  t.strictSame(await world.get(1, 'a'), { value: '1' }, 'the target serves its own keys');
   await world.clock.advance(2 * mergeRollbackAfterMs);
   t.equal(descriptor(world, 1, 2)?.merge?.into, undefined);
-  t.match(descriptor(world, 1, 1), { endKey: Buffer.from('m'), epoch: { version: 2 } }, 'the target ruled it out');
-  t.same(await world.write(await world.leaderOf(2), [set('x', '9')], {}, { shardId: 2 }), applied);
+  assertMatch(
+    t,
+    descriptor(world, 1, 1),
+    { endKey: Buffer.from('m'), epoch: { version: 2 } },
+    'the target ruled it out',
+  );
+  t.strictSame(await world.write(await world.leaderOf(2), [set('x', '9')], {}, { shardId: 2 }), applied);
   await world.startStore(3);
   await requestUntilMerged(world);
-  t.same(await world.get(await world.leaderOf(1), 'x'), { value: '9' });
+  t.strictSame(await world.get(await world.leaderOf(1), 'x'), { value: '9' });
   await world.close();
 });
 
@@ -116,13 +122,17 @@ t.test('a prepared merge is rolled back on request, wherever the leaders are', a
     await world.clock.until(() => descriptor(world, rightLeader, 2)?.merge?.into === undefined, 'it is rolled back');
     t.ok(world.clock.nowMs - beganAtMs < mergeRollbackAfterMs, 'before the timeout of the stores');
     const target = descriptor(world, rightLeader, 1);
-    t.match(target, { endKey: Buffer.from('m'), epoch: { version: 2 } }, 'the target ruled it out');
-    t.same(await world.write(await world.leaderOf(2), [set('x', '9')], {}, { shardId: 2 }), applied);
+    assertMatch(t, target, { endKey: Buffer.from('m'), epoch: { version: 2 } }, 'the target ruled it out');
+    t.strictSame(await world.write(await world.leaderOf(2), [set('x', '9')], {}, { shardId: 2 }), applied);
     await world.startStore(3);
     await world.clock.advance(2 * mergeRollbackAfterMs);
-    t.same(await world.get(await world.leaderOf(2), 'x', { shardId: 2 }), { value: '9' }, 'and it is not begun again');
+    t.strictSame(
+      await world.get(await world.leaderOf(2), 'x', { shardId: 2 }),
+      { value: '9' },
+      'and it is not begun again',
+    );
     await requestUntilMerged(world);
-    t.same(await world.get(await world.leaderOf(1), 'x'), { value: '9' }, 'unless a merge is requested');
+    t.strictSame(await world.get(await world.leaderOf(1), 'x'), { value: '9' }, 'unless a merge is requested');
     await world.close();
   }
 });
@@ -139,7 +149,7 @@ t.test('a merge that has not begun cannot begin after it was canceled', async (t
   t.equal(world.placement.failures.get(late), 'epochNotMatch', 'the delayed command has no effect');
   await cancel(world, epoch);
   await world.clock.advance(1_000);
-  t.match(descriptor(world, leader, 2), { epoch: { version: 2 } }, 'aborting is idempotent');
+  assertMatch(t, descriptor(world, leader, 2), { epoch: { version: 2 } }, 'aborting is idempotent');
   await requestUntilMerged(world);
   await world.close();
 });
@@ -152,11 +162,11 @@ t.test('a merge cannot be rolled back until the target has a quorum again', asyn
   await cancel(world, descriptor(world, 1, 2)?.epoch);
   await world.clock.advance(4 * mergeRollbackAfterMs);
   t.not(descriptor(world, 1, 2)?.merge?.into, undefined, 'it waits');
-  t.same(await world.get(await world.leaderOf(2), 'x', { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
+  t.strictSame(await world.get(await world.leaderOf(2), 'x', { shardId: 2 }), { error: 'serverIsBusy shard_merging' });
   await world.startStore(3);
   await world.clock.until(() => descriptor(world, 1, 2)?.merge?.into === undefined, 'it is rolled back');
-  t.same(await world.get(await world.leaderOf(2), 'x', { shardId: 2 }), { value: '2' });
-  t.match(descriptor(world, 1, 1), { endKey: Buffer.from('m') });
+  t.strictSame(await world.get(await world.leaderOf(2), 'x', { shardId: 2 }), { value: '2' });
+  assertMatch(t, descriptor(world, 1, 1), { endKey: Buffer.from('m') });
   await world.close();
 });
 
@@ -186,9 +196,9 @@ t.test(
       );
       ends[ended[0] === true ? 'merged' : 'both']++;
       const right = ended[0] === true ? 1 : 2;
-      t.same(await world.write(await world.leaderOf(right), [set('x', '7')], {}, { shardId: right }), applied);
-      t.same(await world.get(await world.leaderOf(1), 'a'), { value: '1' });
-      t.same(
+      t.strictSame(await world.write(await world.leaderOf(right), [set('x', '7')], {}, { shardId: right }), applied);
+      t.strictSame(await world.get(await world.leaderOf(1), 'a'), { value: '1' });
+      t.strictSame(
         [...world.stores.values()].flatMap((s) => s.fatals),
         [],
       );
@@ -216,9 +226,9 @@ t.test('a merge that is hit by a power failure at any point commits or aborts on
     );
     if (ended[0] === true) merged++;
     const right = ended[0] === true ? 1 : 2;
-    t.same(await world.get(await world.leaderOf(right), 'x', { shardId: right }), { value: '2' });
-    t.same(await world.get(await world.leaderOf(1), 'a'), { value: '1' });
-    t.same(
+    t.strictSame(await world.get(await world.leaderOf(right), 'x', { shardId: right }), { value: '2' });
+    t.strictSame(await world.get(await world.leaderOf(1), 'a'), { value: '1' });
+    t.strictSame(
       [...world.stores.values()].flatMap((s) => s.fatals),
       [],
     );
@@ -252,10 +262,10 @@ t.test('a target replica whose local source was destroyed is quarantined, and th
   await world.clock.until(() => isMerged(world, 1) && isMerged(world, 2), 'the others have merged');
   await world.clock.advance(1_000);
   const { replicas } = world.store(3).store;
-  t.same(
+  t.strictSame(
     [...replicas.quarantined()].map((machine) => machine.shardId),
     [1],
   );
-  t.same(await world.get(await world.leaderOf(1), 'x'), { value: '2' });
+  t.strictSame(await world.get(await world.leaderOf(1), 'x'), { value: '2' });
   await world.close();
 });

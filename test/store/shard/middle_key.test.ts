@@ -30,7 +30,7 @@ async function shardWith(count: number, estimate: Partial<RangeSize> = {}) {
 
 t.test('repeated commands share one search, which reads only the first half of the shard', async (t) => {
   const { find, rowsRead } = await shardWith(rows);
-  t.same(await Promise.all([find(), find(), find()]), [rows / 2, rows / 2, rows / 2]);
+  t.strictSame(await Promise.all([find(), find(), find()]), [rows / 2, rows / 2, rows / 2]);
   t.ok(rowsRead() < 0.7 * rows, `${rowsRead()} rows were read`);
   const before = rowsRead();
   await find();

@@ -3,6 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { dataKey, sessionRange } from '../../../src/engine/keys.js';
 import { encodeWriteCommand, OpKind } from '../../../src/wire/kv_codec.js';
 import type { ScrubVerdict } from '../../../placement/scrub/verdict.js';
+import { assertMatch } from '../../support/assertions.js';
 import { del, set } from '../support/machine_driver.js';
 import { PlannerDriver } from '../support/planner_driver.js';
 import type { OpResult } from '../support/store_world.js';
@@ -44,8 +45,8 @@ t.test('identical replicas are reported as consistent at one index, with their r
   const placement = new PlannerDriver(world, 3);
   const verdict = await placement.verify(shardId);
   t.equal(verdict.outcome, 'consistent');
-  t.same(statesOf(verdict), ['1 agrees', '2 agrees', '3 agrees']);
-  t.same(
+  t.strictSame(statesOf(verdict), ['1 agrees', '2 agrees', '3 agrees']);
+  t.strictSame(
     verdict.replicas.map((r) => r.rows),
     // With the session table's own record.
     [51, 51, 51],
@@ -67,16 +68,16 @@ for (const [what, key, value] of corruptions) {
     const placement = new PlannerDriver(world, 3);
     const verdict = await placement.verify(shardId);
     t.equal(verdict.outcome, 'inconsistent');
-    t.same(statesOf(verdict), ['1 agrees', '2 odd', '3 agrees']);
-    t.same([...placement.scrubber.inconsistent.keys()], [shardId]);
+    t.strictSame(statesOf(verdict), ['1 agrees', '2 odd', '3 agrees']);
+    t.strictSame([...placement.scrubber.inconsistent.keys()], [shardId]);
     await world.crashStore(1);
     await placement.until(() => !placement.view.isConnected(1), 'store 1 counts as disconnected');
-    t.same(
+    t.strictSame(
       statesOf(await placement.verify(shardId)),
       ['1 unchecked', '2 differs', '3 differs'],
       'two replicas cannot identify the wrong one',
     );
-    t.same([...placement.scrubber.inconsistent.keys()], [shardId]);
+    t.strictSame([...placement.scrubber.inconsistent.keys()], [shardId]);
     await world.startStore(1);
     await write(world, key, 'written again');
     t.equal((await placement.verify(shardId)).outcome, 'consistent');
@@ -91,10 +92,10 @@ t.test('a client session that differs between replicas is detected', async (t) =
   await world.write(leader, [set('a', '1')], { sessionId: 9, sequence: 1 });
   const { start } = sessionRange(shardId);
   const placement = new PlannerDriver(world, 3);
-  t.match(await placement.verify(shardId), { outcome: 'consistent', replicas: [{ rows: 3 }] });
+  assertMatch(t, await placement.verify(shardId), { outcome: 'consistent', replicas: [{ rows: 3 }] });
   const session = Buffer.concat([start, Buffer.from([0, 0, 0, 0, 0, 0, 0, 9])]);
   await alter(world, 3, session, null);
-  t.same(statesOf(await placement.verify(shardId)), ['1 agrees', '2 agrees', '3 odd']);
+  t.strictSame(statesOf(await placement.verify(shardId)), ['1 agrees', '2 agrees', '3 odd']);
   await world.close();
 });
 
@@ -107,7 +108,8 @@ t.test('a replica whose store is down is unchecked, and the shard is not called 
   await world.crashStore(down);
   const verdict = await placement.verify(shardId);
   t.equal(verdict.outcome, 'unchecked');
-  t.match(
+  assertMatch(
+    t,
     verdict.replicas.find((r) => r.storeId === down),
     { state: 'unchecked', reason: /cannot be reached|does not respond/ },
   );
@@ -120,10 +122,10 @@ t.test('a shard without a leader, and one with a single replica, are unchecked w
   await world.create(world.shard(2, [1], { keyspaceId: 2 }));
   const placement = new PlannerDriver(world, 3);
   t.equal((await placement.verify(shardId)).outcome, 'consistent');
-  t.match(await placement.verify(2), { outcome: 'unchecked', replicas: [{ reason: /no other replica/ }] });
+  assertMatch(t, await placement.verify(2), { outcome: 'unchecked', replicas: [{ reason: /no other replica/ }] });
   for (const storeId of [1, 2, 3]) await world.crashStore(storeId);
   await placement.until(() => !placement.view.isConnected(1), 'they count as disconnected');
-  t.match(await placement.verify(shardId), { outcome: 'unchecked', index: 0 });
+  assertMatch(t, await placement.verify(shardId), { outcome: 'unchecked', index: 0 });
   await world.close();
 });
 
@@ -172,7 +174,7 @@ t.test('replicas stay consistent during concurrent writes, a split and leader ch
   }
   stopped = true;
   await world.clock.resolve(Promise.all(writers));
-  t.same(new Set(outcomes), new Set(['consistent']));
+  t.strictSame(new Set(outcomes), new Set(['consistent']));
   t.equal(outcomes.length, 9);
   t.ok(acked > 200, `${acked} writes meanwhile`);
   await world.close();
@@ -223,11 +225,12 @@ t.test('a store reports a failure for checksums above its concurrency limit', as
   const received = (): { checkId: number; failure: string }[] =>
     world.placement.frames.filter((f) => f.storeId === leader).flatMap((f) => f.checksums);
   await world.clock.until(() => received().length === 5, 'five checksum reports', 200_000);
-  t.match(
+  assertMatch(
+    t,
     received().filter((c) => c.failure !== ''),
     [{ checkId: 5, failure: 'the store is already computing 4 checksums' }],
   );
-  t.match(world.store(leader).store.checksums.stats, { running: 0, finished: 4, failed: 1 });
+  assertMatch(t, world.store(leader).store.checksums.stats, { running: 0, finished: 4, failed: 1 });
   ask(6);
   await world.clock.until(() => received().length === 6, 'the log has space again');
   await world.close();

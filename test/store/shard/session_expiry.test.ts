@@ -6,6 +6,7 @@ import { sessionIdleMs, sessionSweepMs } from '../../../store/limits.js';
 import { encodeSessionRecord } from '../../../store/shard/replica_records.js';
 import { mergeSessions } from '../../../store/shard/session_merge.js';
 import { SessionTable } from '../../../store/shard/session_table.js';
+import { assertMatch } from '../../support/assertions.js';
 import { set } from '../support/machine_driver.js';
 import { first, retry, sessionsIn, took } from '../support/session_writes.js';
 import { StoreWorld } from '../support/store_world.js';
@@ -45,14 +46,14 @@ t.test('a late retry in an expired session is never applied, even after the sess
   const expired = afterExpiry();
   for (const table of [reloaded(expired), expired.copyFor(5), expired]) {
     t.equal(sessionsIn(table), 1);
-    t.same([table.deduplicate(retry(5, 1)), table.deduplicate(retry(3, 1))], ['expired', 'duplicate']);
-    t.same(
+    t.strictSame([table.deduplicate(retry(5, 1)), table.deduplicate(retry(3, 1))], ['expired', 'duplicate']);
+    t.strictSame(
       [table.deduplicate(retry(3, 2)), table.deduplicate(retry(6, 1))],
       ['apply', 'apply'],
       'other sessions are unaffected',
     );
     table.record(first(5, 2), 12, took);
-    t.same([reloaded(table).deduplicate(retry(5, 1)), table.deduplicate(retry(5, 2))], ['expired', 'duplicate']);
+    t.strictSame([reloaded(table).deduplicate(retry(5, 1)), table.deduplicate(retry(5, 2))], ['expired', 'duplicate']);
     t.equal(table.deduplicate({ ...retry(5, 3), partOf: [1] }), 'expired');
   }
 });
@@ -61,7 +62,7 @@ t.test('a recent retry is applied once, although its session has expired', async
   const table = afterExpiry();
   t.equal(table.deduplicate(recent(5, 2)), 'apply');
   table.record(recent(5, 2), 12, took);
-  t.same([table.deduplicate(recent(5, 2)), table.deduplicate(recent(5, 3))], ['duplicate', 'apply']);
+  t.strictSame([table.deduplicate(recent(5, 2)), table.deduplicate(recent(5, 3))], ['duplicate', 'apply']);
 });
 
 t.test('a merge keeps what either shard has expired', async (t) => {
@@ -74,7 +75,7 @@ t.test('a merge keeps what either shard has expired', async (t) => {
     [afterExpiry(), other],
   ] as const) {
     const merged = SessionTable.load(mergeSessions(target.rows(), source.rows(), 20));
-    t.same(
+    t.strictSame(
       [retry(5, 1), retry(5, 2)].map((write) => merged.deduplicate(write)),
       ['expired', 'duplicate'],
     );
@@ -87,9 +88,9 @@ t.test('a client calls a write recent only while both of its clocks agree', asyn
   ages.recordSequence(1);
   time.nowMs = recentRetryMsMax;
   ages.recordSequence(2);
-  t.same([ages.isRecent(1), ages.isRecent(2)], [true, true]);
+  t.strictSame([ages.isRecent(1), ages.isRecent(2)], [true, true]);
   time.nowMs++;
-  t.same([ages.isRecent(1), ages.isRecent(2)], [false, true]);
+  t.strictSame([ages.isRecent(1), ages.isRecent(2)], [false, true]);
   time.wallMs = recentRetryMsMax + 1;
   t.equal(ages.isRecent(2), false, 'the machine was suspended');
 });
@@ -102,21 +103,21 @@ t.test('all replicas of an idle shard drop the same sessions, and then log nothi
   await idle(world, sessionIdleMs / 2);
   await idle(world, sessionIdleMs / 2);
   await write('second', first(1, 2));
-  t.same(countSessions(world), [20, 20, 20], 'none expires early');
+  t.strictSame(countSessions(world), [20, 20, 20], 'none expires early');
   await idle(world, sessionIdleMs / 2);
-  t.same(countSessions(world), [1, 1, 1]);
-  t.same(await write('first', retry(2, 1)), { error: 'sessionExpired' });
-  t.same(await world.get(await world.leaderOf(1), 'a'), { value: 'second' });
+  t.strictSame(countSessions(world), [1, 1, 1]);
+  t.strictSame(await write('first', retry(2, 1)), { error: 'sessionExpired' });
+  t.strictSame(await world.get(await world.leaderOf(1), 'a'), { value: 'second' });
   await idle(world, sessionIdleMs);
-  t.same(countSessions(world), [0, 0, 0]);
+  t.strictSame(countSessions(world), [0, 0, 0]);
   const lastIndex = (): number | undefined => world.store(1).store.multi.group(1)?.status().lastIndex;
   const before = lastIndex();
   await world.clock.advance(3 * sessionSweepMs);
   t.equal(lastIndex(), before);
   await world.stopStore(1);
   await world.startStore(1);
-  t.same(countSessions(world), [0, 0, 0], 'their rows are deleted');
-  t.match(await write('third', recent(2, 2)), { applied: true });
+  t.strictSame(countSessions(world), [0, 0, 0], 'their rows are deleted');
+  assertMatch(t, await write('third', recent(2, 2)), { applied: true });
   await world.close();
 });
 
@@ -124,7 +125,7 @@ t.test('sessions do not expire before cluster version 3', async (t) => {
   const world = await StoreWorld.withShard(3, 1, { clusterVersion: 2 });
   await world.write(await world.leaderOf(1), [set('a', '1')], first(1, 1));
   for (let round = 0; round < 2; round++) await idle(world, sessionIdleMs);
-  t.same(countSessions(world), [1, 1, 1]);
+  t.strictSame(countSessions(world), [1, 1, 1]);
   await world.close();
 });
 
@@ -142,7 +143,7 @@ t.test('a client whose session has expired still retries a write through a failo
   await clock.advance(2 * sessionSweepMs);
   await clock.resolve(client.get('a'));
   const leader = cluster.running().find(({ machine }) => machine.storeId === client.leaderOf('a'));
-  t.same(
+  t.strictSame(
     [...(leader?.store.replicas.machines() ?? [])].map(({ sessions }) => sessionsIn(sessions)),
     [0],
   );

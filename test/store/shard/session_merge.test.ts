@@ -36,8 +36,8 @@ t.test('sequences below the higher low watermark of the two shards are expired',
   source.record(first(5, 40, 40), 10, took);
   target.record(first(5, 60, 60), 10, took);
   for (const merged of [merge(target, source), merge(source, target)]) {
-    t.same([merged.deduplicate(retry(5, 50)), merged.deduplicate(retry(5, 40))], ['expired', 'expired']);
-    t.same([merged.deduplicate(retry(5, 60)), merged.deduplicate(retry(5, 61))], ['duplicate', 'apply']);
+    t.strictSame([merged.deduplicate(retry(5, 50)), merged.deduplicate(retry(5, 40))], ['expired', 'expired']);
+    t.strictSame([merged.deduplicate(retry(5, 60)), merged.deduplicate(retry(5, 61))], ['duplicate', 'apply']);
   }
 });
 
@@ -62,7 +62,7 @@ t.test('after a merge, a session that was evicted and recreated still rejects un
   source.record(first(of(9), 1, 1), 11, took);
   const merged = merge(target, source);
   t.equal(merged.deduplicate(retry(of(7), 1)), 'expired', 'it was applied before the target dropped the session');
-  t.same([merged.deduplicate(retry(of(7), 2)), merged.deduplicate(retry(of(7), 3))], ['duplicate', 'duplicate']);
+  t.strictSame([merged.deduplicate(retry(of(7), 2)), merged.deduplicate(retry(of(7), 3))], ['duplicate', 'duplicate']);
   t.equal(merged.deduplicate(retry(of(9), 2)), 'apply', 'the target never dropped so young a session');
 });
 

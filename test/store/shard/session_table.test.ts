@@ -86,8 +86,8 @@ t.test('above the result limit, the low watermark rises past the oldest results'
   for (let sequence = 1; sequence <= count; sequence++) table.record(first(7, sequence), 10, { revision: 1, findings });
   t.equal(table.deduplicate(retry(7, 2)), 'expired');
   t.equal(table.deduplicate(retry(7, 3)), 'duplicate');
-  t.same(table.toAppliedWrite(retry(7, 3)).findings, findings);
-  t.same(table.toAppliedWrite(retry(7, count)).findings, findings);
+  t.strictSame(table.toAppliedWrite(retry(7, 3)).findings, findings);
+  t.strictSame(table.toAppliedWrite(retry(7, count)).findings, findings);
 });
 
 t.test('above the session limit, the least recently used session is evicted and its retries expire', async (t) => {
@@ -149,12 +149,12 @@ t.test('eviction deletes the session’s row and updates the table’s own row',
   table.takeChanges();
   table.record(first(of(4), 1), 20, took);
   const changes = table.takeChanges();
-  t.same(changes.map(([sessionId, record]) => [sessionId, record === null]).sort(), [
+  t.strictSame(changes.map(([sessionId, record]) => [sessionId, record === null]).sort(), [
     [0, false],
     [of(1), true],
     [of(4), false],
   ]);
-  t.same(table.takeChanges(), [], 'each change is returned once');
+  t.strictSame(table.takeChanges(), [], 'each change is returned once');
 });
 
 t.test('a user who invents sessions evicts only their own', async (t) => {
@@ -266,7 +266,7 @@ t.test('the copy for a split keeps its verdicts and uses the log indexes of the 
   t.equal(copy.deduplicate(retry(9, 3)), 'duplicate');
   copy.record(first(9, 4, 2), 6, took);
   t.equal(copy.deduplicate(retry(9, 4)), 'duplicate');
-  t.same(
+  t.strictSame(
     [...copy.rows()].map(([id, row]) => [id, row.lastIndex]),
     [
       [8, 5],

@@ -12,6 +12,7 @@ import { Checksums } from '../../../store/shard/checksums.js';
 import { checksumReportsMax } from '../../../store/limits.js';
 import { PlacementSession } from '../../../store/placement/placement_session.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
+import { assertMatch } from '../../support/assertions.js';
 import { del, delRange, MachineDriver, set, split, testShard, write } from '../support/machine_driver.js';
 import { initialClusterVersion } from '../../../src/base/cluster_version.js';
 import { RecordedVersion } from '../../../store/placement/recorded_version.js';
@@ -82,7 +83,7 @@ const entries: readonly (readonly Command[])[] = [
 
 t.test('a checksum covers the state right after its command, regardless of batching', async (t) => {
   const expected = await new Replica().apply(entries, [1]);
-  t.same(
+  t.strictSame(
     expected.map(({ failure, index, rows }) => [failure, index, rows]),
     [
       ['', 8, 4],
@@ -95,7 +96,7 @@ t.test('a checksum covers the state right after its command, regardless of batch
   );
   t.equal(new Set(expected.map((r) => r.checksum)).size, 4, 'each state has its own');
   for (const sizes of [[8], [2], [3], [4], [5, 1], [1, 3], [2, 6], [6, 2], [7, 1]]) {
-    t.same(await new Replica().apply(entries, sizes), expected, `batches of ${sizes.join(' and ')} entries`);
+    t.strictSame(await new Replica().apply(entries, sizes), expected, `batches of ${sizes.join(' and ')} entries`);
   }
 });
 
@@ -107,7 +108,7 @@ t.test('a checksum sees deleted ranges, and what was written after them', async 
     [write([set('a', '4')]), checksum(4)],
   ];
   const expected = await new Replica().apply(deletions, [1]);
-  t.same(
+  t.strictSame(
     expected.map(({ failure, rows }) => [failure, rows]),
     [
       ['', 4],
@@ -117,7 +118,7 @@ t.test('a checksum sees deleted ranges, and what was written after them', async 
     ],
   );
   for (const sizes of [[4], [3, 1], [1, 3], [2]]) {
-    t.same(await new Replica().apply(deletions, sizes), expected, `batches of ${sizes.join(' and ')} entries`);
+    t.strictSame(await new Replica().apply(deletions, sizes), expected, `batches of ${sizes.join(' and ')} entries`);
   }
 });
 
@@ -137,20 +138,20 @@ t.test('a checksum skips expired entries, because not every replica still has th
     await driver.engine.write(batch);
     sums.push(await replica.apply([[checksum(2)]], [1]));
   }
-  t.same(
+  t.strictSame(
     sums[0]?.map(({ failure, rows }) => [failure, rows]),
     [
       ['', 3],
       ['', 2],
     ],
   );
-  t.same(sums[0], sums[1]);
+  t.strictSame(sums[0], sums[1]);
 });
 
 t.test('log inspection decodes a checksum command', async (t) => {
   const data = encodeEntryPayload([checksum(99)], plainStamp(1));
   const entry = { index: 7, term: 6, type: EntryType.EntryNormal, data };
-  t.match(decodeInspected({ index: 7, entry }), {
+  assertMatch(t, decodeInspected({ index: 7, entry }), {
     content: { kind: 'commands', commands: [{ kind: 'checksum', checkId: 99 }] },
   });
 });
@@ -168,7 +169,7 @@ t.test('a checksum fails if the replica’s record is at an unexpected index', a
   replica.driver.host.onChecksum = (request) => elsewhere.take(request);
   await replica.driver.entry(checksum(1));
   await replica.clock.until(() => replica.reports.length === 1, 'a response');
-  t.match(replica.reports, [{ failure: /the engine is at index \d+, the replica was at/ }]);
+  assertMatch(t, replica.reports, [{ failure: /the engine is at index \d+, the replica was at/ }]);
 });
 
 t.test('unsent checksums are queued up to a limit, and the oldest are dropped', async (t) => {
@@ -219,6 +220,6 @@ t.test('unsent checksums are queued up to a limit, and the oldest are dropped', 
   t.notOk(opened);
   session.start();
   await clock.settle();
-  t.same([sent.length, sent[0], sent.at(-1)], [checksumReportsMax, 3, checksumReportsMax + 2]);
+  t.strictSame([sent.length, sent[0], sent.at(-1)], [checksumReportsMax, 3, checksumReportsMax + 2]);
   session.stop();
 });

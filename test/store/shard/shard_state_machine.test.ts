@@ -9,6 +9,7 @@ import { ConfChangeTransition, ConfChangeType } from '../../../src/raft/confchan
 import type { ConfState } from '../../../src/raft/message.js';
 import { revisionLeadUsMax, clockLeadUsMax } from '../../../store/limits.js';
 import { toConfState } from '../../../store/shard/descriptor.js';
+import { assertMatch, assertRejects } from '../../support/assertions.js';
 import {
   del,
   delRange,
@@ -27,16 +28,16 @@ const written = { kind: 'written' };
 
 t.test('an entry’s commands take effect in order, with the applied position in the same batch', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
-  t.match(await driver.entry(write([set('a', '1'), set('b', '2')]), write([del('a')])), [written, written]);
+  assertMatch(t, await driver.entry(write([set('a', '1'), set('b', '2')]), write([del('a')])), [written, written]);
   t.equal(await driver.get('a'), null);
   t.equal(await driver.get('b'), '2');
-  t.match(await recordOf(driver.engine, 1), { state: ReplicaState.NORMAL, appliedIndex: 6, appliedTerm: 6 });
+  assertMatch(t, await recordOf(driver.engine, 1), { state: ReplicaState.NORMAL, appliedIndex: 6, appliedTerm: 6 });
 });
 
 t.test('an empty entry moves the applied position', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
-  t.same(await driver.entry(), []);
-  t.match(await recordOf(driver.engine, 1), { appliedIndex: 6 });
+  t.strictSame(await driver.entry(), []);
+  assertMatch(t, await recordOf(driver.engine, 1), { appliedIndex: 6 });
 });
 
 t.test('a swap sees the writes of earlier entries and commands of its batch', async (t) => {
@@ -46,8 +47,8 @@ t.test('a swap sees the writes of earlier entries and commands of its batch', as
     [write([swap('a', '2', '3')])],
     [write([swap('a', '2', '9')])],
   ]);
-  t.match(results.flat().slice(0, 3), [written, written, written]);
-  t.match(results.flat()[3], { kind: 'conflict', current: Buffer.from('3') });
+  assertMatch(t, results.flat().slice(0, 3), [written, written, written]);
+  assertMatch(t, results.flat()[3], { kind: 'conflict', current: Buffer.from('3') });
   t.equal(await driver.get('a'), '3');
 });
 
@@ -55,16 +56,19 @@ t.test('one failed swap fails the whole command and returns the current value', 
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(write([set('a', '1')]));
   const [outcome] = await driver.entry(write([set('b', '2'), swap('a', '7', '8'), del('a')]));
-  t.match(outcome, { kind: 'conflict', current: Buffer.from('1') });
+  assertMatch(t, outcome, { kind: 'conflict', current: Buffer.from('1') });
   t.equal(await driver.get('a'), '1');
   t.equal(await driver.get('b'), null);
 });
 
 t.test('a swap can expect a missing key or delete one, and an empty value differs from a missing key', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
-  t.match(await driver.entry(write([swap('a', null, '')])), [written]);
-  t.match((await driver.entry(write([swap('a', null, '1')])))[0], { kind: 'conflict', current: Buffer.alloc(0) });
-  t.match(await driver.entry(write([swap('a', '', null)])), [written]);
+  assertMatch(t, await driver.entry(write([swap('a', null, '')])), [written]);
+  assertMatch(t, (await driver.entry(write([swap('a', null, '1')])))[0], {
+    kind: 'conflict',
+    current: Buffer.alloc(0),
+  });
+  assertMatch(t, await driver.entry(write([swap('a', '', null)])), [written]);
   t.equal(await driver.get('a'), null);
 });
 
@@ -74,7 +78,7 @@ t.test('a key outside the shard’s current range fails the whole command', asyn
     testShard({ startKey: Buffer.from('b'), endKey: Buffer.from('m') }),
   );
   const [outcome] = await driver.entry(write([set('c', '1'), set('m', '2')]));
-  t.match(outcome, { kind: 'keyNotInShard', key: Buffer.from('m') });
+  assertMatch(t, outcome, { kind: 'keyNotInShard', key: Buffer.from('m') });
   t.equal(await driver.get('c'), null);
 });
 
@@ -88,7 +92,7 @@ t.test('a replica stops at a command that it does not know, and writes nothing o
   ] as const;
   for (const command of unknown) {
     const driver = new MachineDriver(new MemoryEngine());
-    await t.rejects(driver.entry(write([set('a', '1')]), command), {
+    await assertRejects(t, driver.entry(write([set('a', '1')]), command), {
       name: 'UnknownCommandError',
       message:
         command.kind === 'admin'
@@ -126,10 +130,10 @@ t.test('a retried write takes effect once, in memory and after a restart', async
   const first = { sessionId: 5, sequence: 1 };
   await driver.entry(write([set('a', '1')], first));
   await driver.entry(write([set('a', '2')]));
-  t.match(await driver.entry(write([set('a', '1')], { ...first, retry: true })), [written]);
+  assertMatch(t, await driver.entry(write([set('a', '1')], { ...first, retry: true })), [written]);
   t.equal(await driver.get('a'), '2');
   const restarted = await driver.restarted();
-  t.match(await restarted.entry(write([set('a', '1')], { ...first, retry: true })), [written]);
+  assertMatch(t, await restarted.entry(write([set('a', '1')], { ...first, retry: true })), [written]);
   t.equal(await restarted.get('a'), '2');
 });
 
@@ -137,18 +141,18 @@ t.test('a retried range delete is applied once and keeps later writes', async (t
   const driver = new MachineDriver(new MemoryEngine());
   const deletion = { sessionId: 7, sequence: 1 };
   await driver.entry(write([set('a', '1'), set('b', '1'), set('c', '1')]));
-  t.match(await driver.entry(write([delRange('a', 'c')], deletion), write([set('a', '2')])), [written, written]);
-  t.match(await driver.entry(write([delRange('a', 'c')], { ...deletion, retry: true })), [written]);
-  t.same([await driver.get('a'), await driver.get('b'), await driver.get('c')], ['2', null, '1']);
+  assertMatch(t, await driver.entry(write([delRange('a', 'c')], deletion), write([set('a', '2')])), [written, written]);
+  assertMatch(t, await driver.entry(write([delRange('a', 'c')], { ...deletion, retry: true })), [written]);
+  t.strictSame([await driver.get('a'), await driver.get('b'), await driver.get('c')], ['2', null, '1']);
 });
 
 t.test('a range that extends beyond the shard is not deleted at all', async (t) => {
   const driver = new MachineDriver(new MemoryEngine(), testShard({ endKey: Buffer.from('m') }));
   await driver.entry(write([set('a', '1')]));
-  t.match(await driver.entry(write([delRange('a', 'n')])), [{ kind: 'keyNotInShard' }]);
-  t.match(await driver.entry(write([delRange('', '')])), [{ kind: 'keyNotInShard' }]);
+  assertMatch(t, await driver.entry(write([delRange('a', 'n')])), [{ kind: 'keyNotInShard' }]);
+  assertMatch(t, await driver.entry(write([delRange('', '')])), [{ kind: 'keyNotInShard' }]);
   t.equal(await driver.get('a'), '1');
-  t.match(await driver.entry(write([delRange('', 'm')])), [written]);
+  assertMatch(t, await driver.entry(write([delRange('', 'm')])), [written]);
   t.equal(await driver.get('a'), null);
 });
 
@@ -156,24 +160,24 @@ t.test('a retried swap that took effect reports success, one that failed never s
   const driver = new MachineDriver(new MemoryEngine());
   const one = { sessionId: 5, sequence: 1 };
   const two = { sessionId: 5, sequence: 2 };
-  t.match(await driver.entry(write([swap('a', null, '1')], one)), [written]);
-  t.match((await driver.entry(write([swap('b', 'x', 'y')], two)))[0], { kind: 'conflict', current: null });
+  assertMatch(t, await driver.entry(write([swap('a', null, '1')], one)), [written]);
+  assertMatch(t, (await driver.entry(write([swap('b', 'x', 'y')], two)))[0], { kind: 'conflict', current: null });
   await driver.entry(write([set('b', 'x')]));
-  t.match(await driver.entry(write([swap('a', null, '1')], { ...one, retry: true })), [written]);
+  assertMatch(t, await driver.entry(write([swap('a', null, '1')], { ...one, retry: true })), [written]);
   // The client may have seen its swap fail, so a delayed attempt must not succeed now.
   const late = { kind: 'sessionExpired', sessionId: 5 };
-  t.same(await driver.entry(write([swap('b', 'x', 'y')], { ...two, retry: true })), [late]);
-  t.same(await driver.entry(write([swap('b', 'x', 'y')], two)), [late]);
+  t.strictSame(await driver.entry(write([swap('b', 'x', 'y')], { ...two, retry: true })), [late]);
+  t.strictSame(await driver.entry(write([swap('b', 'x', 'y')], two)), [late]);
   t.equal(await driver.get('b'), 'x');
   await driver.entry(write([set('b', 'z')]));
-  t.match((await driver.entry(write([swap('b', 'x', 'y')], { ...two, retry: true })))[0], { kind: 'conflict' });
+  assertMatch(t, (await driver.entry(write([swap('b', 'x', 'y')], { ...two, retry: true })))[0], { kind: 'conflict' });
 });
 
 t.test('a retry below the low watermark is expired', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(write([set('a', '1')], { sessionId: 5, sequence: 9, ackedBelow: 9 }));
   const [outcome] = await driver.entry(write([set('a', '0')], { sessionId: 5, sequence: 3, retry: true }));
-  t.same(outcome, { kind: 'sessionExpired', sessionId: 5 });
+  t.strictSame(outcome, { kind: 'sessionExpired', sessionId: 5 });
   t.equal(await driver.get('a'), '1');
 });
 
@@ -182,7 +186,8 @@ t.test('a session is written once per batch, however many writes it has in it', 
   const writes = [1, 2, 3].map((sequence) => [write([set(`k${sequence}`, 'v')], { sessionId: 5, sequence })]);
   await driver.batch(writes);
   const table = await sessionsOf(driver.engine, 1);
-  t.match(
+  assertMatch(
+    t,
     [...table.rows()],
     [
       [0, { clock: 1_002 }],
@@ -206,20 +211,20 @@ t.test(
     const driver = new MachineDriver(new MemoryEngine());
     await driver.entry(write([set('a', '1'), set('x', '2')], { sessionId: 5, sequence: 1 }));
     const [outcome, late] = (await driver.batch([[split(splitAtM)], [write([set('x', '3')])]])).flat();
-    t.match(outcome, {
+    assertMatch(t, outcome, {
       kind: 'split',
       left: { shardId: 1, endKey: Buffer.from('m'), epoch: { confVer: 1, version: 2 } },
       right: { shardId: 2, startKey: Buffer.from('m'), epoch: { confVer: 1, version: 2 } },
     });
-    t.match(late, { kind: 'keyNotInShard' }, 'the write behind it in the same batch finds the new range');
-    t.match(await recordOf(driver.engine, 1), { appliedIndex: 8, shard: { epoch: { version: 2 } } });
-    t.match(await recordOf(driver.engine, 2), {
+    assertMatch(t, late, { kind: 'keyNotInShard' }, 'the write behind it in the same batch finds the new range');
+    assertMatch(t, await recordOf(driver.engine, 1), { appliedIndex: 8, shard: { epoch: { version: 2 } } });
+    assertMatch(t, await recordOf(driver.engine, 2), {
       replicaId: 21,
       appliedIndex: 5,
       appliedTerm: 5,
       state: ReplicaState.NORMAL,
     });
-    t.match(driver.host.children, [{ parentShardId: 1, replicaId: 21 }]);
+    assertMatch(t, driver.host.children, [{ parentShardId: 1, replicaId: 21 }]);
     t.equal((await sessionsOf(driver.engine, 2)).deduplicate(retry(5, 1)), 'duplicate');
     t.equal(driver.host.children[0]?.sessions.deduplicate(retry(5, 1)), 'duplicate');
     t.equal(await driver.get('x'), '2', 'no row moves');
@@ -230,12 +235,15 @@ t.test('a split is refused at another epoch, outside of the range, and without a
   const driver = new MachineDriver(new MemoryEngine(), testShard({ startKey: Buffer.from('c') }));
   const refused = async (change: object): Promise<unknown> =>
     (await driver.entry(split({ ...splitAtM, ...change })))[0];
-  t.same(await refused({ epoch: { confVer: 1, version: 2 } }), { kind: 'refused', reason: 'epoch' });
-  t.same(await refused({ epoch: { confVer: 2, version: 1 } }), { kind: 'refused', reason: 'epoch' });
-  t.same(await refused({ splitKey: Buffer.from('c') }), { kind: 'refused', reason: 'splitKey' });
-  t.same(await refused({ splitKey: Buffer.from('a') }), { kind: 'refused', reason: 'splitKey' });
-  t.same(await refused({ newShard: testShard({ shardId: 2, replicas: [] }) }), { kind: 'refused', reason: 'replicas' });
-  t.same(driver.machine.shard.epoch, { confVer: 1, version: 1 });
+  t.strictSame(await refused({ epoch: { confVer: 1, version: 2 } }), { kind: 'refused', reason: 'epoch' });
+  t.strictSame(await refused({ epoch: { confVer: 2, version: 1 } }), { kind: 'refused', reason: 'epoch' });
+  t.strictSame(await refused({ splitKey: Buffer.from('c') }), { kind: 'refused', reason: 'splitKey' });
+  t.strictSame(await refused({ splitKey: Buffer.from('a') }), { kind: 'refused', reason: 'splitKey' });
+  t.strictSame(await refused({ newShard: testShard({ shardId: 2, replicas: [] }) }), {
+    kind: 'refused',
+    reason: 'replicas',
+  });
+  t.strictSame(driver.machine.shard.epoch, { confVer: 1, version: 1 });
 });
 
 t.test('a split drops the right-hand rows if this store has already removed the new replica', async (t) => {
@@ -246,7 +254,7 @@ t.test('a split drops the right-hand rows if this store has already removed the 
   t.equal(await driver.get('a'), '1');
   t.equal(await driver.get('x'), null);
   t.equal(await recordOf(driver.engine, 2), null);
-  t.same(driver.host.children, []);
+  t.strictSame(driver.host.children, []);
 });
 
 t.test('a hash keyspace keeps keys with one hash tag on one side of a split', async (t) => {
@@ -290,7 +298,7 @@ t.test('adding a learner and swapping a voter by joint consensus update the role
     adds: [[14, 4]],
   });
   await driver.confChange(add, confState([11, 12, 13], { learners: [14] }));
-  t.match(driver.machine.shard, { epoch: { confVer: 2, version: 1 } });
+  assertMatch(t, driver.machine.shard, { epoch: { confVer: 2, version: 1 } });
   t.equal(driver.machine.findHost(14), 4);
   const enter = change(
     { confVer: 2, version: 1 },
@@ -302,7 +310,7 @@ t.test('adding a learner and swapping a voter by joint consensus update the role
   );
   const joint = confState([11, 12, 14], { votersOutgoing: [11, 12, 13] });
   await driver.confChange(enter, joint);
-  t.same(
+  t.strictSame(
     driver.machine.shard.replicas.map((r) => [r.replicaId, r.role]),
     [
       [11, ReplicaRole.VOTER],
@@ -311,16 +319,16 @@ t.test('adding a learner and swapping a voter by joint consensus update the role
       [14, ReplicaRole.INCOMING_VOTER],
     ],
   );
-  t.same(toConfState(driver.machine.shard), joint, 'the descriptor alone restores the configuration');
-  t.same(await driver.entry(split({ ...splitAtM, epoch: { confVer: 3, version: 1 } })), [
+  t.strictSame(toConfState(driver.machine.shard), joint, 'the descriptor alone restores the configuration');
+  t.strictSame(await driver.entry(split({ ...splitAtM, epoch: { confVer: 3, version: 1 } })), [
     { kind: 'refused', reason: 'joint' },
   ]);
   await driver.confChange(change({ confVer: 3, version: 1 }, []), confState([11, 12, 14]));
-  t.same(
+  t.strictSame(
     driver.machine.shard.replicas.map((r) => r.replicaId),
     [11, 12, 14],
   );
-  t.match(await recordOf(driver.engine, 1), { shard: { epoch: { confVer: 4, version: 1 } } });
+  assertMatch(t, await recordOf(driver.engine, 1), { shard: { epoch: { confVer: 4, version: 1 } } });
 });
 
 t.test('a membership change of another epoch, or one that roles cannot express, is refused', async (t) => {
@@ -345,11 +353,11 @@ t.test('a replica that applies its own removal stops serving, and keeps its data
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(write([set('a', '1')], { sessionId: 5, sequence: 1 }));
   const remove = change({ confVer: 1, version: 1 }, [{ type: ConfChangeType.RemoveNode, replicaId: 11 }]);
-  t.match(await driver.confChange(remove, confState([12, 13])), { kind: 'changed' });
+  assertMatch(t, await driver.confChange(remove, confState([12, 13])), { kind: 'changed' });
   t.equal(driver.machine.phase, 'leaving');
-  t.match(await recordOf(driver.engine, 1), { state: ReplicaState.NORMAL, replicaId: 11 });
+  assertMatch(t, await recordOf(driver.engine, 1), { state: ReplicaState.NORMAL, replicaId: 11 });
   t.not(await driver.get('a'), null, 'it keeps its data, because it may still have to vote');
   driver.machine.markRemoved();
   t.equal(driver.machine.phase, 'removed');
-  t.same(await driver.entry(write([set('b', '2')])), [{ kind: 'removed' }]);
+  t.strictSame(await driver.entry(write([set('b', '2')])), [{ kind: 'removed' }]);
 });

@@ -10,6 +10,7 @@ import { decodeRow } from '../../../src/wire/row_codec.js';
 import { toConfState } from '../../../store/shard/descriptor.js';
 import { snapshotChunkBytesMax } from '../../../store/limits.js';
 import { installShardSnapshot, RowTag, SnapshotFormatError } from '../../../store/snapshots/shard_snapshot.js';
+import { assertMatch, assertRejects } from '../../support/assertions.js';
 import {
   locksOf,
   MachineDriver,
@@ -57,11 +58,11 @@ async function makeSnapshot(): Promise<{ snapshot: StateSnapshot; chunks: Buffer
 
 t.test('a snapshot carries rows, sessions, descriptor and position to another store', async (t) => {
   const { snapshot, chunks } = await makeSnapshot();
-  t.match(snapshot.meta, { index: 7, term: 6, confState: toConfState(testShard()) });
+  assertMatch(t, snapshot.meta, { index: 7, term: 6, confState: toConfState(testShard()) });
   const follower = new MachineDriver(new MemoryEngine(), testShard());
   await follower.entry(write([set('b', 'old-b'), set('x', 'old-x')], { sessionId: 9, sequence: 1 }));
   await follower.machine.installSnapshot(snapshot.meta, snapshot.descriptor, staged(chunks));
-  t.same(
+  t.strictSame(
     [...(await allRows(follower.engine))],
     [
       ['a', 'new-a'],
@@ -69,14 +70,14 @@ t.test('a snapshot carries rows, sessions, descriptor and position to another st
       ['d', ''],
     ],
   );
-  t.match(await recordOf(follower.engine, 1), {
+  assertMatch(t, await recordOf(follower.engine, 1), {
     state: ReplicaState.NORMAL,
     replicaId: 11,
     appliedIndex: 7,
     stagedFile: '',
   });
-  t.same(follower.machine.shard.endKey, Buffer.from('m'));
-  t.same(
+  t.strictSame(follower.machine.shard.endKey, Buffer.from('m'));
+  t.strictSame(
     [...(await sessionsOf(follower.engine, 1)).rows()].map(([id]) => id),
     [0, 5],
   );
@@ -90,8 +91,8 @@ t.test('a snapshot is unaffected by later writes', async (t) => {
   await leader.entry(write([set('a', '2'), set('b', '3')]));
   const follower = new MachineDriver(new MemoryEngine());
   await follower.machine.installSnapshot(snapshot.meta, snapshot.descriptor, staged(await chunksOf(snapshot)));
-  t.same([...(await allRows(follower.engine))], [['a', '1']]);
-  t.match(await recordOf(follower.engine, 1), { appliedIndex: 6 });
+  t.strictSame([...(await allRows(follower.engine))], [['a', '1']]);
+  assertMatch(t, await recordOf(follower.engine, 1), { appliedIndex: 6 });
 });
 
 t.test('values larger than a chunk pass through chunks of bounded size', async (t) => {
@@ -112,7 +113,7 @@ t.test('a snapshot can carry the commit record of the largest transaction', asyn
   const id = { sessionId: 7, number: 1 };
   const value = { id, primaryKey: Buffer.from('a'), earliest: 3_000_000, latest: 3_000_000, keys };
   const transaction = Buffer.from(TransactionStep.encode({ step: { $case: 'commit', value } }).finish());
-  t.match(await leader.entry(write([set('a', '1')], { transaction })), [{ kind: 'written' }]);
+  assertMatch(t, await leader.entry(write([set('a', '1')], { transaction })), [{ kind: 'written' }]);
   const snapshot = await leader.machine.openSnapshot();
   const follower = new MachineDriver(new MemoryEngine());
   await follower.machine.installSnapshot(snapshot.meta, snapshot.descriptor, staged(await chunksOf(snapshot)));
@@ -176,11 +177,11 @@ t.test('a crash at any step of an installation leaves the old state or is finish
         const shard = must(record.shard, 'a descriptor');
         const again = { replicaId, shard, appliedIndex, appliedTerm, previous: null, taken: [] };
         await installShardSnapshot(new TestShardHost(engine), again, staged(chunks));
-        t.same([...(await allRows(engine))], fresh, what);
+        t.strictSame([...(await allRows(engine))], fresh, what);
       } else if (record.appliedIndex === 7) {
-        t.same([...(await allRows(engine))], fresh, what);
+        t.strictSame([...(await allRows(engine))], fresh, what);
       } else {
-        t.same([...(await allRows(engine)).keys()], ['b', 'x'], what);
+        t.strictSame([...(await allRows(engine)).keys()], ['b', 'x'], what);
       }
     }
   }
@@ -197,8 +198,8 @@ t.test('a snapshot that is truncated, has trailing data or holds foreign rows is
   const { snapshot, chunks } = await makeSnapshot();
   const whole = Buffer.concat(chunks);
   const install = (bytes: Buffer): Promise<MachineDriver> => installed(snapshot, [bytes]);
-  await t.rejects(install(whole.subarray(0, whole.length - 1)), SnapshotFormatError);
-  await t.rejects(install(Buffer.concat([whole, whole])), SnapshotFormatError);
+  await assertRejects(t, install(whole.subarray(0, whole.length - 1)), SnapshotFormatError);
+  await assertRejects(t, install(Buffer.concat([whole, whole])), SnapshotFormatError);
   await t.rejects(install(packedSnapshot(RowTag.data, [['z', '1']])), /shard 1: .*outside of its range/);
   await t.rejects(install(packedSnapshot(RowTag.session, [['z', '1']])), /outside of its range/);
   await t.rejects(install(packedSnapshot(7, [['a', '1']])), /unknown tag/);

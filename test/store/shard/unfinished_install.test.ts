@@ -8,6 +8,7 @@ import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
 import { StagedFileWriter } from '../../../src/multiraft/snapshots/staging.js';
 import { encodeReplicaRecord } from '../../../store/shard/replica_records.js';
 import { RowTag } from '../../../store/snapshots/shard_snapshot.js';
+import { assertMatch } from '../../support/assertions.js';
 import { set } from '../support/machine_driver.js';
 import { packedSnapshot } from '../support/packed_snapshot.js';
 import { PlannerDriver } from '../support/planner_driver.js';
@@ -61,7 +62,7 @@ async function afterCrash(stage: readonly Buffer[] | null, corrupt: Corruption =
 
 t.test('an interrupted installation is repeated from the staged file', async (t) => {
   const world = await afterCrash(chunks(true));
-  t.same(world.quarantinedOn(3), []);
+  t.strictSame(world.quarantinedOn(3), []);
   t.ok(world.store(3).store.replicas.machine(1), 'the replica runs');
   await world.close();
 });
@@ -84,8 +85,8 @@ t.test('interrupted installations are queued when there are more than the engine
   await world.clock.resolve(engine.write(batch).then(() => engine.sync()));
   await world.crashStore(3);
   await world.startStore(3);
-  t.same(world.store(3).fatals, []);
-  t.same(world.quarantinedOn(3), []);
+  t.strictSame(world.store(3).fatals, []);
+  t.strictSame(world.quarantinedOn(3), []);
   t.equal([...world.store(3).store.replicas.machines()].length, keys.length);
   await world.close();
 });
@@ -110,18 +111,22 @@ for (const [what, stage, corrupt] of corruptions) {
   t.test(`when its staged file ${what}, that replica is quarantined, and the store starts`, async (t) => {
     const world = await afterCrash(stage, corrupt);
     for (let restart = 0; restart < 2; restart++) {
-      t.same(world.store(3).fatals, []);
-      t.same(world.quarantinedOn(3), [13], `after ${restart} more restarts`);
+      t.strictSame(world.store(3).fatals, []);
+      t.strictSame(world.quarantinedOn(3), [13], `after ${restart} more restarts`);
       t.equal(world.store(3).store.multi.group(1), undefined, 'it has no peer: it neither votes nor acknowledges');
       const held = world.store(3).store.replicas.findLocalMachine(1, 13);
-      t.same(held?.applied, { index: 0, term: 0 }, 'a shard that takes it in (merge) knows that it lacks something');
+      t.strictSame(
+        held?.applied,
+        { index: 0, term: 0 },
+        'a shard that takes it in (merge) knows that it lacks something',
+      );
       t.ok(world.store(3).store.multi.group(2), 'the other replica runs');
       await world.crashStore(3);
       await world.startStore(3);
     }
     await world.crashStore(1);
     const written = await world.write(await world.leaderOf(2), [set('x', '1')], {}, { shardId: 2 });
-    t.match(written, { applied: true }, 'and is of use');
+    assertMatch(t, written, { applied: true }, 'and is of use');
     await world.close();
   });
 }
@@ -130,10 +135,10 @@ t.test('a replica whose installation cannot be finished is rebuilt on its own st
   const world = await afterCrash(null);
   const placement = new PlannerDriver(world, 3);
   await placement.until(() => placement.finished.length > 0, 'the repair ends');
-  t.match(placement.finished, [{ plan: { kind: 'renew-damaged-replica' }, state: 'success' }]);
+  assertMatch(t, placement.finished, [{ plan: { kind: 'renew-damaged-replica' }, state: 'success' }]);
   await world.clock.advance(2_000);
-  t.same(world.quarantinedOn(3), []);
+  t.strictSame(world.quarantinedOn(3), []);
   await world.crashStore(await world.leaderOf(1));
-  t.same(await world.get(await world.leaderOf(1), 'a'), { value: '1' });
+  t.strictSame(await world.get(await world.leaderOf(1), 'a'), { value: '1' });
   await world.close();
 });

@@ -3,6 +3,7 @@ import t from 'tap';
 import { storeConfigSchema } from '../../../store/store_config.js';
 import type { MachineResources } from '../../../store/supervisor/machine_resources.js';
 import { needsSupervisor, planProcesses } from '../../../store/supervisor/process_plan.js';
+import { assertMatch } from '../../support/assertions.js';
 
 const mebibyte = 2 ** 20;
 const gibibyte = 2 ** 30;
@@ -18,7 +19,7 @@ const plan = (settings: object, resources: Partial<MachineResources> = {}, expli
 
 t.test('each store gets a directory and the next port of every listener', async (t) => {
   const addresses = { address: '[::]:4100', advertiseAddress: 'h:5100', redisAddress: '127.0.0.1:6379' };
-  t.has(plan({ processes: 3, ...addresses })[2]?.settings, {
+  assertMatch(t, plan({ processes: 3, ...addresses })[2]?.settings, {
     data_dir: '/none/process-2',
     address: '[::]:4102',
     advertise_address: 'h:5102',
@@ -35,7 +36,7 @@ t.test('each store gets a directory and the next port of every listener', async 
 
 t.test('auto is limited by the cores and by the memory', async (t) => {
   const counts = [{}, { memoryBytes: 5 * gibibyte }, { cores: 0.5 }].map((one) => plan({ processes: 'auto' }, one));
-  t.same(
+  t.strictSame(
     counts.map(({ length }) => length),
     [8, 3, 1],
   );
@@ -44,18 +45,21 @@ t.test('auto is limited by the cores and by the memory', async (t) => {
 t.test('configured caches are divided, and defaults shrink only if memory is short', async (t) => {
   const engine = { cacheBytes: 2 * gibibyte, valueCacheBytes: 0 };
   const settings = plan({ processes: 4, engine }, {}, ['engine.cache_bytes', 'engine.value_cache_bytes'])[0]?.settings;
-  t.has(settings, { 'engine.cache_bytes': 512 * mebibyte, 'raft.cache_bytes': 128 * mebibyte });
+  assertMatch(t, settings, { 'engine.cache_bytes': 512 * mebibyte, 'raft.cache_bytes': 128 * mebibyte });
   t.equal(settings?.['engine.value_cache_bytes'], undefined, 'a disabled cache stays disabled');
-  t.has(plan({ processes: 4 }, { memoryBytes: 3 * gibibyte })[0]?.settings, { 'raft.cache_bytes': 64 * mebibyte });
+  assertMatch(t, plan({ processes: 4 }, { memoryBytes: 3 * gibibyte })[0]?.settings, {
+    'raft.cache_bytes': 64 * mebibyte,
+  });
 });
 
 t.test('stores share the disk that they are on', async (t) => {
   const findDisk = (path: string) => ({ device: path.endsWith('process-3') ? 2 : 1, totalBytes: 1_200 });
-  t.has(
+  assertMatch(
+    t,
     plan({ processes: 4 }, { findDisk }).map(({ settings }) => settings),
     [3, 3, 3, 1].map((sharing) => ({ capacity_bytes: 1_200 / sharing, disk_reserve_bytes: sharing * 256 * mebibyte })),
   );
-  t.has(plan({ processes: 4, capacityBytes: 100 })[0]?.settings, { capacity_bytes: 25 });
+  assertMatch(t, plan({ processes: 4, capacityBytes: 100 })[0]?.settings, { capacity_bytes: 25 });
 });
 
 t.test('existing stores keep their directories and keep running', async (t) => {
@@ -67,9 +71,12 @@ t.test('existing stores keep their directories and keep running', async (t) => {
   });
   const [single, lowered] = [join(root, 'single'), join(root, 'lowered')];
   t.equal(needsSupervisor(configure({ dataDir: single })), false);
-  t.has(plan({ processes: 2, dataDir: single }), [{ dataDir: single }, { dataDir: join(single, 'process-1') }]);
+  assertMatch(t, plan({ processes: 2, dataDir: single }), [
+    { dataDir: single },
+    { dataDir: join(single, 'process-1') },
+  ]);
   t.equal(needsSupervisor(configure({ dataDir: lowered })), true);
-  t.has(plan({ dataDir: lowered, address: 'h:4100' }), [
+  assertMatch(t, plan({ dataDir: lowered, address: 'h:4100' }), [
     { isSurplus: false, dataDir: join(lowered, 'process-0') },
     { isSurplus: true, settings: { address: 'h:4102' } },
   ]);

@@ -10,6 +10,7 @@ import { packageRoot } from '../../../src/base/package_root.js';
 import { connect } from '../../../src/client/index.js';
 import { findDirectoryHolder } from '../../../store/directory_lock.js';
 import { clusterFor, eventually } from '../../cluster/support.js';
+import { assertMatch } from '../../support/assertions.js';
 
 t.setTimeout(400_000);
 
@@ -51,14 +52,14 @@ const listLabels = async (): Promise<string[]> =>
 
 t.test('a single store without a host label reports its machine', async (t) => {
   const store = startStore(t);
-  t.has(await store.ready(), { storeId: 2 });
+  assertMatch(t, await store.ready(), { storeId: 2 });
   t.match((await listLabels())[1], /^machine=.+$/);
 });
 
 t.test('a supervisor adopts that store, restarts a killed one, and stops all on Ctrl-C', async (t) => {
   const supervisor = startStore(t, '--processes', '2', '--labels', 'zone=a');
   const ready = await supervisor.ready();
-  t.has(ready, { storeId: 2, stores: [{ storeId: 2 }, { storeId: 3 }] });
+  assertMatch(t, ready, { storeId: 2, stores: [{ storeId: 2 }, { storeId: 3 }] });
   const labels = `host=${hostname()},zone=a`;
   await eventually('both have one host label', async () => (await listLabels())[1] === labels || null);
   t.equal((await listLabels())[2], labels);
@@ -73,19 +74,19 @@ t.test('a supervisor adopts that store, restarts a killed one, and stops all on 
   t.match(rival.log(), `is in use by process ${supervisor.pid}`);
 
   process.kill(must(ready.stores?.[1], 'a store').pid, 'SIGKILL');
-  t.same(await Promise.all(keys.map(async (key) => (await kv.get(key)).value)), keys);
+  t.strictSame(await Promise.all(keys.map(async (key) => (await kv.get(key)).value)), keys);
   t.match(supervisor.log(), /"process":1,.*"signal":"SIGKILL".*will be restarted/);
 
   process.kill(-supervisor.pid, 'SIGINT');
   t.equal(await supervisor.closed, 0);
   const locks = [join(dataDir, 'lock'), join(second, 'lock'), join(dataDir, 'supervisor.lock')];
-  t.same(locks.filter(existsSync), [], 'all have shut down gracefully');
+  t.strictSame(locks.filter(existsSync), [], 'all have shut down gracefully');
 });
 
 t.test('a corrupt store does not stop the others, and stores stop with a killed supervisor', async (t) => {
   writeFileSync(join(second, 'identity'), 'corrupt');
   const supervisor = startStore(t);
-  t.same(
+  t.strictSame(
     (await supervisor.ready()).stores?.map(({ storeId }) => storeId),
     [2],
   );

@@ -50,9 +50,9 @@ t.test('orphaned locks are resolved before their commit record, and within the d
     return settled.splice(0);
   };
   // A commit record is represented as a lock without a primary key.
-  t.same(await met('a', ''), ['b', 'c', 'a']);
-  t.same(await met('b', 'a'), ['b', 'c', 'a']);
-  t.same(await met('checked', 'a'), ['checked', 'b', 'c', 'a']);
+  t.strictSame(await met('a', ''), ['b', 'c', 'a']);
+  t.strictSame(await met('b', 'a'), ['b', 'c', 'a']);
+  t.strictSame(await met('checked', 'a'), ['checked', 'b', 'c', 'a']);
 
   // The clock was set back by less than the commit deadline, so the lock is from the future only at first.
   const lock = {

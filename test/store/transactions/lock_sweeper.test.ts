@@ -2,6 +2,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { WriteRequest } from '../../../src/client/index.js';
 import { SimWorld } from '../../client/support/sim_world.js';
+import { assertMatch } from '../../support/assertions.js';
 
 const set = (key: string) => ({ type: 'set', key, value: 'new' }) as const;
 const write = { mutations: [set('a'), set('b'), set('c'), set('p'), set('z')] };
@@ -60,7 +61,7 @@ for (const [name, disturb] of Object.entries(disturbances)) {
     for (const { store } of world.cluster.running()) t.equal(store.lockSweeper.trackedShards, 0);
     const reader = await world.connect();
     const values = await world.resolve(reader.batchGet(['a', 'p', 'z'], { consistency: 'stale' }));
-    t.same(values.map(String), ['new', 'new', 'new']);
+    t.strictSame(values.map(String), ['new', 'new', 'new']);
     reader.close();
   });
 }
@@ -71,7 +72,7 @@ await t.test('a watcher receives the whole commit of a crashed client', async (t
   const watch = reader.watch('z');
   await world.resolve(watch.next());
   const revision = await commitAndCrash(world, write);
-  t.match((await world.resolve(watch.next())).value, [{ revision }]);
+  assertMatch(t, (await world.resolve(watch.next())).value, [{ revision }]);
   reader.close();
 });
 
@@ -85,7 +86,7 @@ await t.test('stores roll back the locks of a client that crashed before its com
   await world.clock.advance(12_000);
   t.equal(lockCount(world), 0);
   const reader = await world.connect();
-  t.same(await world.resolve(reader.batchGet(['a', 'z'])), [null, null]);
+  t.strictSame(await world.resolve(reader.batchGet(['a', 'z'])), [null, null]);
   reader.close();
 });
 

@@ -40,7 +40,7 @@ await t.test('a range lock survives a split and a restart, and is removed after 
   await lockEverythingAndCrash(world);
   const shardId = must(world.shardIds()[0], 'a shard');
   await world.admin((admin) => admin.splitShard({ shardId, splitKey: Buffer.from('m'), wait: true }));
-  t.same([await isBlocked(world, writer, 'a'), await isBlocked(world, writer, 'x')], [true, true]);
+  t.strictSame([await isBlocked(world, writer, 'a'), await isBlocked(world, writer, 'x')], [true, true]);
   t.equal(await world.resolve(writer.get('x')), null, 'a range lock does not block readers');
   const locks = lockCount(world);
   const [store] = world.cluster.stores;
@@ -50,7 +50,7 @@ await t.test('a range lock survives a split and a restart, and is removed after 
   t.equal(lockCount(world), locks, 'both parts of the lock are on disk');
   await world.clock.advance(3 * transactionMsMax);
   t.equal(lockCount(world), 0);
-  t.same([await isBlocked(world, writer, 'a'), await isBlocked(world, writer, 'x')], [false, false]);
+  t.strictSame([await isBlocked(world, writer, 'a'), await isBlocked(world, writer, 'x')], [false, false]);
   writer.close();
 });
 
@@ -81,7 +81,7 @@ for (const isCommitted of [true, false]) {
     t.equal(lockCount(world), 0);
     const reader = await world.connect();
     const values = await world.resolve(reader.batchGet(['a', 'h', 'x']));
-    t.same(values.map(String), Array(3).fill(isCommitted ? 'new' : 'null'));
+    t.strictSame(values.map(String), Array(3).fill(isCommitted ? 'new' : 'null'));
     reader.close();
   });
 }

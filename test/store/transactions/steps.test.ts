@@ -8,6 +8,7 @@ import { decodeRow } from '../../../src/wire/row_codec.js';
 import { keyLocksMax, lockTableLimits } from '../../../store/limits.js';
 import type { WriteOutcome } from '../../../store/shard/write_outcome.js';
 import { LockTable } from '../../../store/transactions/lock_table.js';
+import { assertMatch } from '../../support/assertions.js';
 import { del, delRange, locksOf, MachineDriver, set, split, testShard, write } from '../support/machine_driver.js';
 
 type Step = NonNullable<TransactionStep['step']>;
@@ -72,31 +73,31 @@ t.test('a rolled-back write is never applied, and resolving its lock twice has n
 t.test('a write lock blocks every other write and check of its key', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(prepare([set('a', '1')]));
-  t.match(await driver.entry(write([set('a', '2')])), [{ kind: 'locked' }]);
-  t.match(await driver.entry(write([set('b', '2')], check('a', 0))), [{ kind: 'locked' }]);
-  t.match(await driver.entry(write([delRange('a', 'b')])), [{ kind: 'locked' }]);
-  t.match(await driver.entry(prepare([set('a', '2')], {}, other)), [{ kind: 'locked' }]);
-  t.match(await driver.entry(write([set('b', '2')])), [{ kind: 'written' }], 'others are free');
+  assertMatch(t, await driver.entry(write([set('a', '2')])), [{ kind: 'locked' }]);
+  assertMatch(t, await driver.entry(write([set('b', '2')], check('a', 0))), [{ kind: 'locked' }]);
+  assertMatch(t, await driver.entry(write([delRange('a', 'b')])), [{ kind: 'locked' }]);
+  assertMatch(t, await driver.entry(prepare([set('a', '2')], {}, other)), [{ kind: 'locked' }]);
+  assertMatch(t, await driver.entry(write([set('b', '2')])), [{ kind: 'written' }], 'others are free');
 });
 
 t.test('a write that hit a lock can be retried with the same sequence once the lock is released', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(prepare([set('a', '1')]));
   const late = write([set('a', '2')], { sessionId: 5, sequence: 1 });
-  t.match(await driver.entry(late), [{ kind: 'locked' }]);
+  assertMatch(t, await driver.entry(late), [{ kind: 'locked' }]);
   await driver.entry(settle(9_000_000, 'a'));
-  t.match(await driver.entry(late), [{ kind: 'written' }]);
+  assertMatch(t, await driver.entry(late), [{ kind: 'written' }]);
   t.equal(await driver.get('a'), '2');
 });
 
 t.test('read locks are shared between transactions and block writers', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   const revision = revisionOf((await driver.entry(write([set('held', 'x')])))[0]);
-  t.match(await driver.entry(prepare([], check('held', revision))), [{ kind: 'written' }]);
-  t.match(await driver.entry(prepare([], check('held', revision), other)), [{ kind: 'written' }]);
-  t.match(await driver.entry(write([], check('held', revision))), [{ kind: 'written' }]);
+  assertMatch(t, await driver.entry(prepare([], check('held', revision))), [{ kind: 'written' }]);
+  assertMatch(t, await driver.entry(prepare([], check('held', revision), other)), [{ kind: 'written' }]);
+  assertMatch(t, await driver.entry(write([], check('held', revision))), [{ kind: 'written' }]);
   await driver.entry(settle(0, 'held'));
-  t.match(await driver.entry(write([set('held', 'y')])), [{ kind: 'locked' }], 'the other one still has it');
+  assertMatch(t, await driver.entry(write([set('held', 'y')])), [{ kind: 'locked' }], 'the other one still has it');
 });
 
 t.test('a transaction must wait when a key has reached its limit of read locks', async (t) => {
@@ -104,8 +105,8 @@ t.test('a transaction must wait when a key has reached its limit of read locks',
   const one = (number: number): Command => prepare([], check('held', 0), { sessionId: 9, number });
   const outcomes = await driver.entry(...Array.from({ length: keyLocksMax }, (_, at) => one(at + 1)));
   t.ok(outcomes.every(({ kind }) => kind === 'written'));
-  t.match(await driver.entry(one(keyLocksMax + 1)), [{ kind: 'locked', lock: { id: { number: 1 } } }]);
-  t.match(await driver.entry(write([], check('held', 0))), [{ kind: 'written' }], 'others are not concerned');
+  assertMatch(t, await driver.entry(one(keyLocksMax + 1)), [{ kind: 'locked', lock: { id: { number: 1 } } }]);
+  assertMatch(t, await driver.entry(write([], check('held', 0))), [{ kind: 'written' }], 'others are not concerned');
 });
 
 t.test('a read-locked entry is not seen as expired until the lock is resolved', async (t) => {
@@ -113,11 +114,11 @@ t.test('a read-locked entry is not seen as expired until the lock is resolved', 
   driver.stampMs = 1_000;
   const lease: Mutation = { kind: 'set', key: Buffer.from('lease'), value: Buffer.from('me'), expireInMs: 500 };
   const revision = revisionOf((await driver.entry(write([lease])))[0]);
-  t.match(await driver.entry(prepare([], check('lease', revision))), [{ kind: 'written' }]);
+  assertMatch(t, await driver.entry(prepare([], check('lease', revision))), [{ kind: 'written' }]);
   driver.stampMs = 2_000;
-  t.match(await driver.entry(write([], check('lease', 0))), [{ kind: 'locked' }]);
+  assertMatch(t, await driver.entry(write([], check('lease', 0))), [{ kind: 'locked' }]);
   await driver.entry(settle(0, 'lease'));
-  t.match(await driver.entry(write([], check('lease', 0))), [{ kind: 'written' }]);
+  assertMatch(t, await driver.entry(write([], check('lease', 0))), [{ kind: 'written' }]);
 });
 
 t.test('replicas agree on an entry that expired before it was locked, with or without its row', async (t) => {
@@ -133,14 +134,16 @@ t.test('replicas agree on an entry that expired before it was locked, with or wi
       batch.delete(driver.machine.shardKeys.engineKey(lease.key));
       await driver.engine.write(batch);
     }
-    t.match(await driver.entry(prepare([], check('lease', 0))), [{ kind: 'written' }]);
-    t.match(await driver.entry(write([], check('lease', 0))), [{ kind: 'written' }], `removed: ${isRemoved}`);
+    assertMatch(t, await driver.entry(prepare([], check('lease', 0))), [{ kind: 'written' }]);
+    assertMatch(t, await driver.entry(write([], check('lease', 0))), [{ kind: 'written' }], `removed: ${isRemoved}`);
   }
 });
 
 t.test('a prepare step whose check fails locks nothing', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
-  t.match(await driver.entry(prepare([set('a', '1')], check('b', 5))), [{ kind: 'conflict', failedChecks: [0] }]);
+  assertMatch(t, await driver.entry(prepare([set('a', '1')], check('b', 5))), [
+    { kind: 'conflict', failedChecks: [0] },
+  ]);
   t.ok(driver.machine.locks.isEmpty);
 });
 
@@ -150,12 +153,12 @@ t.test('a status query finds the commit record until it is resolved', async (t) 
   const [written] = await driver.entry(commit([set('primary', '1')], 3_000_000, ['x', 'y']));
   const revision = revisionOf(written);
   t.ok(revision > 3_000_000, 'it is above the revision of the prepare step');
-  t.match(await driver.entry(ask(1)), [
+  assertMatch(t, await driver.entry(ask(1)), [
     { kind: 'status', status: { kind: 'committed', revision, keys: [Buffer.from('x'), Buffer.from('y')] } },
   ]);
-  t.match(await driver.entry(write([set('primary', '2')])), [{ kind: 'written' }], 'a record locks nothing');
+  assertMatch(t, await driver.entry(write([set('primary', '2')])), [{ kind: 'written' }], 'a record locks nothing');
   await driver.entry(settle(revision, 'primary'));
-  t.match(await driver.entry(ask(3_000_000)), [{ kind: 'status', status: { kind: 'pending' } }]);
+  assertMatch(t, await driver.entry(ask(3_000_000)), [{ kind: 'status', status: { kind: 'pending' } }]);
   t.equal(await driver.get('primary'), '2');
 });
 
@@ -163,9 +166,9 @@ t.test('a transaction that misses its commit deadline can never commit, and its 
   const driver = new MachineDriver(new MemoryEngine());
   const prepared = 1_000_000_000;
   driver.stampMs = 1_000_000 + transactionMsMax;
-  t.match(await driver.entry(ask(prepared)), [{ kind: 'status', status: { kind: 'pending' } }]);
-  t.match(await driver.entry(commit([set('primary', '1')], prepared, ['x'])), [{ kind: 'late' }]);
-  t.match(await driver.entry(ask(prepared)), [{ kind: 'status', status: { kind: 'expired' } }]);
+  assertMatch(t, await driver.entry(ask(prepared)), [{ kind: 'status', status: { kind: 'pending' } }]);
+  assertMatch(t, await driver.entry(commit([set('primary', '1')], prepared, ['x'])), [{ kind: 'late' }]);
+  assertMatch(t, await driver.entry(ask(prepared)), [{ kind: 'status', status: { kind: 'expired' } }]);
   t.equal(await driver.get('primary'), null);
 });
 
@@ -173,7 +176,7 @@ t.test('locks survive restarts, splits and merges', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(prepare([set('a', '1'), set('x', '2')]));
   const restarted = await driver.restarted();
-  t.match(await restarted.entry(write([set('a', '0')])), [{ kind: 'locked' }]);
+  assertMatch(t, await restarted.entry(write([set('a', '0')])), [{ kind: 'locked' }]);
 
   const newShard = testShard({
     shardId: 2,
@@ -183,7 +186,7 @@ t.test('locks survive restarts, splits and merges', async (t) => {
   t.equal(driver.machine.locks.size, 1);
   const locks = driver.host.children[0]?.locks ?? new LockTable();
   t.equal(locks.size, 1);
-  t.match(locks.findReadConflict(driver.machine.shardKeys.engineKey(Buffer.from('x'))), { lock: { id } });
+  assertMatch(t, locks.findReadConflict(driver.machine.shardKeys.engineKey(Buffer.from('x'))), { lock: { id } });
   driver.machine.locks.take(locks);
   t.equal(driver.machine.locks.size, 2, 'as a merge does');
 });
@@ -193,11 +196,11 @@ t.test('a transaction must wait when the shard has reached the lock limit of clu
   driver.clusterVersion = 2;
   for (let from = 0; from < lockTableLimits.count; from += 4_096) {
     const keys = Array.from({ length: 4_096 }, (_, at) => set(`key ${from + at}`, ''));
-    t.match(await driver.entry(prepare(keys)), [{ kind: 'written' }]);
+    assertMatch(t, await driver.entry(prepare(keys)), [{ kind: 'written' }]);
   }
   const [refused] = await driver.entry(prepare([set('one more', '')], {}, other));
-  t.match(refused, { kind: 'locked', lock: { id } });
-  t.match(await driver.entry(write([set('one more', '')])), [{ kind: 'written' }], 'plain writes continue');
+  assertMatch(t, refused, { kind: 'locked', lock: { id } });
+  assertMatch(t, await driver.entry(write([set('one more', '')])), [{ kind: 'written' }], 'plain writes continue');
   await driver.entry(settle(0, 'key 0'));
-  t.match(await driver.entry(prepare([set('another', '')], {}, other)), [{ kind: 'written' }]);
+  assertMatch(t, await driver.entry(prepare([set('another', '')], {}, other)), [{ kind: 'written' }]);
 });

@@ -26,13 +26,13 @@ t.test('a watch first requests a read, and then delivers the changes in its rang
   client.watch(3, { startKey: Buffer.from('b1'), endKey: Buffer.from('b3') });
   client.watch(4, {});
   await world.clock.advance(50);
-  for (const id of [1, 2, 3, 4]) t.same(client.take(id), ['read']);
+  for (const id of [1, 2, 3, 4]) t.strictSame(client.take(id), ['read']);
   for (const key of ['a', 'b', 'b1', 'b3', 'c', 'aa']) await world.write(1, [set(key, '1')]);
   await world.write(1, [remove('b1')]);
-  t.same(client.take(1), ['a=1']);
-  t.same(client.take(2), ['b=1', 'b1=1', 'b3=1', 'b1 delete']);
-  t.same(client.take(3), ['b1=1', 'b1 delete']);
-  t.same(client.take(4), ['a=1', 'b=1', 'b1=1', 'b3=1', 'c=1', 'aa=1', 'b1 delete']);
+  t.strictSame(client.take(1), ['a=1']);
+  t.strictSame(client.take(2), ['b=1', 'b1=1', 'b3=1', 'b1 delete']);
+  t.strictSame(client.take(3), ['b1=1', 'b1 delete']);
+  t.strictSame(client.take(4), ['a=1', 'b=1', 'b1=1', 'b3=1', 'c=1', 'aa=1', 'b1 delete']);
   t.ok(client.revisions.every((revision) => revision > 0));
 });
 
@@ -42,7 +42,7 @@ t.test('the id of an open watch cannot be reused', async (t) => {
   await world.clock.advance(50);
   client.watch(1, only('b'));
   await world.clock.advance(50);
-  t.same(client.take(1), ['invalidArgument']);
+  t.strictSame(client.take(1), ['invalidArgument']);
   t.equal(world.store(1).store.kv.watches.count, 1);
   client.stream.close();
   t.equal(world.store(1).store.kv.watches.count, 0);
@@ -55,9 +55,9 @@ t.test('changing only the expiry produces no event', async (t) => {
   await world.clock.advance(50);
   client.take(1);
   await world.write(1, [{ kind: 'touch', key: Buffer.from('a'), expireInMs: 60_000 }]);
-  t.same(client.take(1), []);
+  t.strictSame(client.take(1), []);
   await world.write(1, [set('a', '2')]);
-  t.same(client.take(1), ['a=2']);
+  t.strictSame(client.take(1), ['a=2']);
 });
 
 t.test('a hash keyspace is watched by user keys', async (t) => {
@@ -68,7 +68,7 @@ t.test('a hash keyspace is watched by user keys', async (t) => {
   client.watch(1, { prefix: Buffer.from('b') });
   await world.clock.advance(50);
   for (const key of ['a', 'b1', 'ab']) await world.write(1, [set(key, '1')]);
-  t.same(client.take(1), ['read', 'b1=1']);
+  t.strictSame(client.take(1), ['read', 'b1=1']);
 });
 
 t.test('in a hash keyspace, the prefix filter also applies to a single-key range', async (t) => {
@@ -85,23 +85,23 @@ t.test('in a hash keyspace, the prefix filter also applies to a single-key range
   client.watch(3, rangeOf('b1'));
   await world.clock.advance(50);
   for (const key of ['secret', 'b1', 'b2']) await world.write(1, [set(key, '1')]);
-  t.same(client.take(1), ['read'], 'a grant on the prefix does not cover this key');
-  t.same(client.take(2), ['read', 'b1=1']);
-  t.same(client.take(3), ['read', 'b1=1']);
+  t.strictSame(client.take(1), ['read'], 'a grant on the prefix does not cover this key');
+  t.strictSame(client.take(2), ['read', 'b1=1']);
+  t.strictSame(client.take(3), ['read', 'b1=1']);
 });
 
 t.test('undelivered changes are coalesced by key', async (t) => {
   const { world, client } = await setUp(t);
   client.watch(1, {}, 0);
   await world.clock.advance(50);
-  t.same(client.take(1), ['read']);
+  t.strictSame(client.take(1), ['read']);
   for (let i = 0; i < 20; i++) await world.write(1, [set(`k${i % 2}`, `${i}`)]);
-  t.same(client.take(1), []);
+  t.strictSame(client.take(1), []);
   client.allow(1, 1);
   await world.clock.advance(1);
-  t.same(client.take(1), ['k0=18', 'k1=19']);
+  t.strictSame(client.take(1), ['k0=18', 'k1=19']);
   await world.write(1, [set('k0', 'later')]);
-  t.same(client.take(1), [], 'one result was allowed');
+  t.strictSame(client.take(1), [], 'one result was allowed');
 });
 
 t.test('pending changes above the limit are dropped, and the client rereads the range', async (t) => {
@@ -116,10 +116,10 @@ t.test('pending changes above the limit are dropped, and the client rereads the 
   client.allow(1, 10);
   client.allow(2, 10);
   await world.clock.advance(1);
-  t.same(client.take(1), ['read']);
-  t.same(client.take(2), [`k1=${value}`], 'another watch keeps its pending changes');
+  t.strictSame(client.take(1), ['read']);
+  t.strictSame(client.take(2), [`k1=${value}`], 'another watch keeps its pending changes');
   await world.write(1, [set('a', '1')]);
-  t.same(client.take(1), ['a=1'], 'all later changes are delivered');
+  t.strictSame(client.take(1), ['a=1'], 'all later changes are delivered');
 });
 
 t.test('a store limits the number of watches and the total size of pending changes', async (t) => {
@@ -129,7 +129,7 @@ t.test('a store limits the number of watches and the total size of pending chang
   watches.limits.bytes = 3_000;
   for (const id of [1, 2, 3]) client.watch(id, {}, 0);
   await world.clock.advance(50);
-  t.same(
+  t.strictSame(
     [1, 2, 3].map((id) => client.take(id)),
     [['read'], ['read'], ['serverIsBusy']],
   );
@@ -138,7 +138,7 @@ t.test('a store limits the number of watches and the total size of pending chang
   for (const id of [1, 2]) client.allow(id, 10);
   await world.clock.advance(1);
   t.equal(client.take(1).length, 2);
-  t.same(client.take(2), ['read'], 'its changes exceeded the limit');
+  t.strictSame(client.take(2), ['read'], 'its changes exceeded the limit');
 });
 
 t.test('a range delete makes the overlapping watches reread', async (t) => {
@@ -149,9 +149,9 @@ t.test('a range delete makes the overlapping watches reread', async (t) => {
   await world.clock.advance(50);
   for (const id of [1, 2, 3]) client.take(id);
   await world.write(1, [{ kind: 'deleteRange', key: Buffer.from('b'), end: Buffer.from('c') }]);
-  t.same(client.take(1), []);
-  t.same(client.take(2), ['read']);
-  t.same(client.take(3), ['read']);
+  t.strictSame(client.take(1), []);
+  t.strictSame(client.take(2), ['read']);
+  t.strictSame(client.take(3), ['read']);
 });
 
 t.test('a blocked connection gets no events until it drains', async (t) => {
@@ -169,7 +169,7 @@ t.test('a blocked connection gets no events until it drains', async (t) => {
   client.stream.drained();
   await world.clock.advance(1);
   const last = client.take(1).slice(-2);
-  t.same(
+  t.strictSame(
     last.map((told) => told.slice(0, 4)),
     ['k0=6', 'k1=7'],
     'the latest states arrive',
@@ -185,7 +185,7 @@ t.test('a watch closes when its client cancels it or disconnects', async (t) => 
   t.equal(watches.count, 2);
   client.allow(1, 0);
   await world.write(1, [set('a', '1')]);
-  t.same(client.take(1), ['read']);
+  t.strictSame(client.take(1), ['read']);
   t.equal(watches.count, 1);
   client.watch(3, {});
   client.stream.close();
@@ -196,7 +196,7 @@ t.test('a watch closes when its client cancels it or disconnects', async (t) => 
 
 t.test('a call without a stream cannot watch', async (t) => {
   const { world } = await setUp(t);
-  t.same(await world.op(1, 13, Buffer.alloc(0)), { error: 'invalidArgument NEEDS_STREAM' });
+  t.strictSame(await world.op(1, 13, Buffer.alloc(0)), { error: 'invalidArgument NEEDS_STREAM' });
 });
 
 t.test('a split closes the watches of the shard', async (t) => {
@@ -209,10 +209,10 @@ t.test('a split closes the watches of the shard', async (t) => {
   const value = { shardId: 1, epoch, splitKey: Buffer.from('m'), into };
   world.placement.command(1, { $case: 'splitShard', value });
   await world.leaderOf(2);
-  t.same(client.take(1), ['epochNotMatch']);
+  t.strictSame(client.take(1), ['epochNotMatch']);
   client.watch(2, only('z'));
   await world.clock.advance(50);
-  t.same(client.take(2), ['epochNotMatch'], 'a key of the other half');
+  t.strictSame(client.take(2), ['epochNotMatch'], 'a key of the other half');
 });
 
 t.test('a leader transfer closes the watches, and a follower opens none', async (t) => {
@@ -223,10 +223,10 @@ t.test('a leader transfer closes the watches, and a follower opens none', async 
   world.placement.command(1, { $case: 'transferLeader', value: { shardId: 1, toReplicaId: 12 } });
   await world.clock.until(() => world.store(2).store.multi.group(1)?.isLeader() === true, 'a new leader');
   await world.clock.advance(100);
-  t.same(client.take(1), ['notLeader']);
+  t.strictSame(client.take(1), ['notLeader']);
   client.watch(2, {}, 0, { allowForward: true });
   await world.clock.advance(50);
-  t.same(client.take(2), ['notLeader']);
+  t.strictSame(client.take(2), ['notLeader']);
   t.equal(world.store(1).store.kv.watches.count, 0);
 });
 
@@ -240,5 +240,5 @@ t.test('a partitioned leader opens no watch once a new leader has accepted a wri
   await world.write(leads(2) ? 2 : 3, [set('a', 'new')]);
   client.watch(1, {});
   await world.clock.until(() => client.received.get(1)?.length === 1, 'a response');
-  t.same(client.take(1), ['notLeader']);
+  t.strictSame(client.take(1), ['notLeader']);
 });
