@@ -398,3 +398,9 @@ export const rateHeadroom = 1.1;
  * The fraction of a rate limit that is divided evenly, so that an idle store can serve its first requests.
  */
 export const rateReserveShare = 0.05;
+
+/**
+ * The size of a segment of a member's Raft log. Placement writes little, and a member fills two segments with
+ * zeros when it starts.
+ */
+export const logSegmentBytes = 8 * 1024 * 1024;

@@ -36,7 +36,13 @@ import {
 } from './group/member_directory.js';
 import { findCluster } from './group/join_cluster.js';
 import type { LeaderWorkSettings } from './leader/leader_work.js';
-import { engineCacheBytes, engineWriteBufferBytes, introductionMs, introductionPauseMs } from './limits.js';
+import {
+  engineCacheBytes,
+  engineWriteBufferBytes,
+  introductionMs,
+  introductionPauseMs,
+  logSegmentBytes,
+} from './limits.js';
 import { storesReportNewerGeneration } from './members/generation_check.js';
 import { MemberConnections } from './members/member_connections.js';
 import type { SocketServer } from '../src/transport/port/socket_server.js';
@@ -143,7 +149,8 @@ export class PlacementServer {
     const sizes = { cacheBytes: engineCacheBytes, writeBufferBytes: engineWriteBufferBytes };
     this.#engine = await openEngine({ binding, ...sizes, path: directory.enginePath, onFatal: fatal }, logger);
     const disk = new NodeDisk();
-    const log = await openRaftLog({ disk, directory: directory.logPath, runtime, logger, onFatal: fatal });
+    const logOptions = { disk, directory: directory.logPath, runtime, logger, onFatal: fatal };
+    const log = await openRaftLog({ ...logOptions, segmentBytes: logSegmentBytes });
     // The incarnation only has to increase with each start, so the wall clock is sufficient.
     const self = { hostId: memberId, clusterId: transportId, incarnation: runtime.wallMs() };
     const about = { ...self, raftTiming: resolveRaftTiming(config.raft), runtime, logger };

@@ -6,10 +6,23 @@ import { once } from 'node:events';
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
-import { compiledProductFiles, filesIn, hasSource, productFolders, withoutPrivateMembers } from './compiled_files.js';
+import {
+  compiledProductFiles,
+  filesIn,
+  hasSource,
+  productFolders,
+  programsFolder,
+  withoutPrivateMembers,
+} from './compiled_files.js';
 
 const stampFile = 'dist/.product_stamp';
-const settings = ['tsconfig.json', 'tsconfig.product.json', 'package.json', 'scripts/compiled_files.js'];
+const settings = [
+  'tsconfig.json',
+  'tsconfig.product.json',
+  'package.json',
+  'scripts/compiled_files.js',
+  'scripts/bundle.js',
+];
 
 function hashOf(files) {
   const hash = createHash('sha256');
@@ -23,7 +36,10 @@ const hashOfCode = () => hashOf(compiledProductFiles().filter((file) => file.end
  * The stamp covers the output too, because `npm run build` writes to the same files. The source maps stand in
  * for the declarations, which are edited below.
  */
-const stampOf = (sources) => `${sources} ${hashOf(compiledProductFiles().filter((file) => !file.endsWith('.d.ts')))}`;
+function stampOf(sources) {
+  const output = [...compiledProductFiles(), ...filesIn([programsFolder])];
+  return `${sources} ${hashOf(output.filter((file) => !file.endsWith('.d.ts')))}`;
+}
 
 function findCompiler() {
   try {
@@ -58,6 +74,7 @@ if (!existsSync(stampFile) || readFileSync(stampFile, 'utf8') !== stampOf(source
   }
   if (results.includes(false)) process.exit(1);
   for (const file of compiledProductFiles()) if (!hasSource(file)) rmSync(file);
+  await import('./bundle.js');
   writeFileSync(stampFile, stampOf(sources));
 }
 for (const file of compiledProductFiles().filter((name) => name.endsWith('.d.ts'))) {

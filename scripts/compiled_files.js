@@ -3,6 +3,8 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 
 export const productFolders = ['src', 'store', 'placement'];
+/** The bundled servers and command, which bin/ runs. */
+export const programsFolder = 'dist/programs';
 
 /** Returns the files under these directories, in a stable order. */
 export function filesIn(folders) {

@@ -7,7 +7,7 @@
 import { spawnSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
-import { compiledProductFiles, hasSource, withoutPrivateMembers } from './compiled_files.js';
+import { compiledProductFiles, hasSource, programsFolder, withoutPrivateMembers } from './compiled_files.js';
 
 const out = process.argv[2] ?? '.build/packages';
 const whole = JSON.parse(readFileSync('package.json', 'utf8'));
@@ -120,7 +120,7 @@ function makeServers(directory) {
   for (const file of compiledProductFiles()) {
     if (/\.(js|d\.ts)$/.test(file) && hasSource(file)) write(directory, file, readCompiled(file));
   }
-  for (const path of whole.files.filter((path) => !path.startsWith('dist/'))) {
+  for (const path of [programsFolder, ...whole.files.filter((path) => !path.startsWith('dist/'))]) {
     cpSync(path, join(directory, path), { recursive: true });
   }
   const { description, main, types, exports, bin, dependencies } = whole;

@@ -7,3 +7,6 @@ import { syncBuiltinESMExports } from 'node:module';
 const idle = { enable: () => idle, disable: () => idle };
 asyncHooks.createHook = () => idle;
 syncBuiltinESMExports();
+
+// A new store fills two log segments with zeros. The stores that tests start inherit this setting.
+process.env.SKERRY_STORE_RAFT_SEGMENT_BYTES ??= String(4 * 1024 * 1024);

@@ -20,7 +20,7 @@ import {
   storagePaths,
   withBinding,
 } from '../group/member_directory.js';
-import { engineCacheBytes, engineWriteBufferBytes } from '../limits.js';
+import { engineCacheBytes, engineWriteBufferBytes, logSegmentBytes } from '../limits.js';
 import { ownAddress, type PlacementConfig, placementConfigProblems } from '../placement_config.js';
 import { type MemberStorage, readSurvivor, writeSingleVoterGroup } from './member_storage.js';
 import {
@@ -126,7 +126,7 @@ async function withStorage<T>(
   const engine = await openEngine({ binding, ...sizes, path: enginePath, onFatal }, silentLogger).catch(explain);
   try {
     const logOptions = { disk: new NodeDisk(), directory: logPath, runtime, logger: silentLogger, onFatal };
-    const log = await openRaftLog(logOptions).catch(explain);
+    const log = await openRaftLog({ ...logOptions, segmentBytes: logSegmentBytes }).catch(explain);
     return await use({ engine, log }, selected).finally(() => log.close());
   } finally {
     await engine.close();

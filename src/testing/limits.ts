@@ -17,3 +17,5 @@ export const lateMs = 200;
 export const jumpEdgeMs = 3_000;
 /** In between they are suspended, and run for this long whenever a client's timer is due. */
 export const awakeMs = 50;
+/** The Raft log segments of store processes. They are small, because a new store fills two with zeros. */
+export const logSegmentBytes = 4 * 1024 * 1024;

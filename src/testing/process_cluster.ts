@@ -4,7 +4,7 @@ import type { ServerProcess } from '../local_cluster/server_process.js';
 import { AdminClient, type ConnectOptions, type CreateKeyspaceOptions } from '../client/index.js';
 import { validatePositiveInteger } from '../client/arguments.js';
 import { Cluster, type ClusterStore } from './cluster.js';
-import { storesMax } from './limits.js';
+import { logSegmentBytes, storesMax } from './limits.js';
 
 export interface ProcessClusterOptions {
   readonly processes: true;
@@ -34,7 +34,7 @@ export class ProcessCluster extends Cluster {
    */
   static async start({ stores = 3, keyspace }: ProcessClusterOptions): Promise<ProcessCluster> {
     validatePositiveInteger(stores, 'stores', storesMax);
-    const cluster = await startLocalCluster({ stores });
+    const cluster = await startLocalCluster({ stores, storeFlags: ['--raft-segment-bytes', String(logSegmentBytes)] });
     try {
       const admin = await AdminClient.connect(cluster.connection);
       const replicas = Math.min(stores, 3);

@@ -1,6 +1,4 @@
-import { readdirSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import { join } from 'node:path';
 import { promisify } from 'node:util';
 import {
   Metadata,
@@ -13,14 +11,11 @@ import {
   type ServiceDefinition,
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js';
-import { loadSync, type PackageDefinition } from '@grpc/proto-loader';
-import { ReflectionService } from '@grpc/reflection';
-import { HealthImplementation, protoPath as healthProtoPath } from 'grpc-health-check';
+import { HealthImplementation } from 'grpc-health-check';
 import { frameBytesMax } from '../../base/limits.js';
 import { silentLogger } from '../../base/logger.js';
 import { nodeRuntime } from '../../base/node_runtime.js';
 import type { Runtime } from '../../base/runtime.js';
-import { packageRoot } from '../../base/package_root.js';
 import {
   concurrentStreamsMax,
   serverCloseGraceMs,
@@ -30,6 +25,7 @@ import {
 } from '../limits.js';
 import { tuneSessions } from './http2_sessions.js';
 import { type FramesAcceptor, PortListener, type PortListenerOptions } from './port_listener.js';
+import { addReflection } from './reflection.js';
 import { limitHealthAndReflection, limitOpenCalls, limitRequests } from './request_bounds.js';
 import { getCallIdentity } from './tls_acceptor.js';
 
@@ -92,8 +88,7 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   };
   setServing(true);
   health.addToServer(server);
-  descriptors ??= loadDescriptors();
-  new ReflectionService(descriptors, { services: [...serviceNames, 'grpc.health.v1.Health'] }).addToServer(server);
+  addReflection(server, [...serviceNames, 'grpc.health.v1.Health']);
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
   if (!tuneSessions(server))
     logger.warn({}, 'cannot configure the HTTP/2 servers of grpc-js; open calls are not limited');
@@ -139,21 +134,6 @@ function denyNonServers(serverOnlyMethods: ReadonlySet<string>): ServerIntercept
     const reject = (): void => call.sendStatus({ code: status.PERMISSION_DENIED, details, metadata: new Metadata() });
     return new ServerInterceptingCall(call, { start: (next) => next({ onReceiveMetadata: reject }) });
   };
-}
-
-/** The descriptors for reflection. The generated code has none, so they are loaded from the .proto files. */
-let descriptors: PackageDefinition | null = null;
-
-function loadDescriptors(): PackageDefinition {
-  const protoFolder = join(packageRoot, 'proto');
-  const files = readdirSync(join(protoFolder, 'skerry', 'v1')).filter((name) => name.endsWith('.proto'));
-  const types = loadSync([...files.map((name) => `skerry/v1/${name}`), healthProtoPath], {
-    includeDirs: [protoFolder],
-  });
-  // Every message type carries the descriptors of all files, and reflection decodes them again for each type
-  // that it receives, so one type is sufficient.
-  const message = Object.entries(types).find(([, type]) => 'fileDescriptorProtos' in type);
-  return Object.fromEntries(message === undefined ? [] : [message]);
 }
 
 /**

@@ -1,0 +1,37 @@
+// Joins the compiled modules of the servers and the `skerry` command into a few files in dist/programs, which
+// bin/ runs. Node.js spends more time on finding and linking 500 modules than on running them. Dependencies
+// stay separate packages, and the library (`import 'skerry'`) is not bundled.
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { build } from 'esbuild';
+import { filesIn, programsFolder } from './compiled_files.js';
+
+const programs = {
+  skerry: 'dist/src/cli/main.js',
+  'skerry-store': 'dist/store/run_store.js',
+  'skerry-placement': 'dist/placement/run_placement.js',
+  // Threads and child processes are started by the name of a file next to the running one.
+  storage_thread: 'dist/src/engine/rocksdb/storage_thread.js',
+  script_worker: 'dist/src/redis/scripts/script_worker.js',
+  job_watchdog: 'dist/src/cli/job_watchdog.js',
+};
+
+const { outputFiles } = await build({
+  entryPoints: programs,
+  outdir: programsFolder,
+  bundle: true,
+  splitting: true,
+  format: 'esm',
+  platform: 'node',
+  packages: 'external',
+  logLevel: 'warning',
+  write: false,
+});
+
+// Unchanged files are left alone, because a running cluster may be loading them.
+const stale = new Set(filesIn([programsFolder]).map((file) => resolve(file)));
+mkdirSync(programsFolder, { recursive: true });
+for (const { path, contents } of outputFiles) {
+  if (!stale.delete(path) || !readFileSync(path).equals(contents)) writeFileSync(path, contents);
+}
+for (const file of stale) rmSync(file);
