@@ -31,12 +31,13 @@ export interface CommonOptions {
  * Returns a parser for whole numbers of at least `min`. It throws InvalidArgumentError, which commander
  * reports as a usage error.
  */
-export function wholeNumber(min: number): (text: string) => number {
+export function wholeNumber(min: number, max = Infinity): (text: string) => number {
   return (text) => {
     const value = Number(text);
     if (!/^\d+$/.test(text) || !Number.isSafeInteger(value) || value < min) {
       throw new InvalidArgumentError(`It must be a whole number of at least ${min}.`);
     }
+    if (value > max) throw new InvalidArgumentError(`It must be at most ${max}.`);
     return value;
   };
 }

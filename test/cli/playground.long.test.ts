@@ -9,11 +9,12 @@ import { exitCodes } from '../../src/base/exit_codes.js';
 import { freePorts } from '../../src/local_cluster/free_ports.js';
 import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { hidingPackages } from '../engine/hiding_packages.js';
-import { assertMatch } from '../support/assertions.js';
 import { ended, runSkerry, skerryInShell, startSkerry } from './support/run_skerry.js';
 
 // Real processes can be slow on a busy machine.
 t.setTimeout(590_000);
+
+const onFreePort = ['playground', '--port', '0'];
 
 /** Extracts the server pids from the playground's startup messages. */
 function pidsIn(stderr: string): number[] {
@@ -52,11 +53,13 @@ t.test(
     const dataDir = await mkdtemp(join(tmpdir(), 'skerry-playground-test-'));
     t.teardown(() => rm(dataDir, { recursive: true }));
     const skerry = skerryInShell();
-    const playground = (command: string) => ['playground', '--shards', '6', '--data-dir', dataDir, '--exec', command];
+    const playground = (command: string) => [...onFreePort, '--shards', '6', '--data-dir', dataDir, '--exec', command];
     const untilOrphaned = 'while kill -0 $PPID; do sleep 0.2; done';
 
     const first = await runSkerry(
       playground(`${skerry} kv set kept yes && ${skerry} shard list --output json; exit 7`),
+      // With this election timeout, a store that stalls on a busy machine keeps its leaders.
+      { env: { SKERRY_STORE_RAFT_ELECTION_TICKS: '100' } },
     );
     t.equal(first.code, 7, first.stderr);
     const shards = JSON.parse(first.stdout.toString()) as {
@@ -68,16 +71,11 @@ t.test(
       t.strictSame(new Set(replicas.map((r) => r.storeId)), new Set([1, 2, 3]));
       t.ok(replicas.every((r) => r.role === 'voter'));
     }
-    const countLeaders = (listed: typeof shards): number[] =>
-      [1, 2, 3].map((storeId) => listed.filter((s) => s.leaderStoreId === storeId).length);
-    const isSpread = (counts: readonly number[]): boolean => counts.every((count) => count >= 1 && count <= 3);
-    let led = countLeaders(shards);
-    // A store that stalls after the start loses its leaders, so another new playground gets a chance.
-    if (!isSpread(led)) {
-      const again = await runSkerry(['playground', '--shards', '6', '--exec', `${skerry} shard list --output json`]);
-      led = countLeaders(JSON.parse(again.stdout.toString()) as typeof shards);
-    }
-    t.ok(isSpread(led), `leaders are spread: ${led.join(', ')}`);
+    const led = [1, 2, 3].map((storeId) => shards.filter((s) => s.leaderStoreId === storeId).length);
+    t.ok(
+      led.every((count) => count >= 1 && count <= 3),
+      `leaders are spread: ${led.join(', ')}`,
+    );
     const pids = pidsIn(first.stderr);
     t.equal(pids.length, 4);
     t.strictSame(pids.filter(runs), []);
@@ -86,7 +84,7 @@ t.test(
     const run = ended(second);
     const printed = await output(second, ', finished');
     const restarted = pidsIn(printed);
-    t.match(printed, 'code 0, finished');
+    t.match(printed, /code 0, finished/);
     t.equal(restarted.filter(runs).length, 4);
     second.kill('SIGKILL');
     await t.resolves(gone(restarted), 'servers do not outlive a playground that was killed');
@@ -102,7 +100,7 @@ t.test('where the default engine has no binary, a playground uses another one', 
   t.teardown(() => rm(dataDir, { recursive: true }));
   const skerry = skerryInShell();
   const command = [
-    'playground',
+    ...onFreePort,
     '--stores',
     '1',
     '--data-dir',
@@ -125,7 +123,7 @@ t.test('a playground with --tls', async (t) => {
   const skerry = skerryInShell();
   const plain = `SKERRY_TLS_CA= SKERRY_TLS_CERT= SKERRY_TLS_KEY= ${skerry} --timeout 5000 kv get a`;
   const command = `${skerry} kv set a b && ${skerry} kv get a && ${plain}; echo "code $?, finished" >&2; sleep 600`;
-  const child = startSkerry(['playground', '--tls', '--stores', '1', '--exec', command], {
+  const child = startSkerry([...onFreePort, '--tls', '--stores', '1', '--exec', command], {
     env: { TMPDIR: temporary },
   });
   const run = ended(child);
@@ -135,7 +133,7 @@ t.test('a playground with --tls', async (t) => {
 
   await t.test('all connections are encrypted and commands get the certificates', async (t) => {
     t.equal(stdout.toString(), 'b');
-    t.match(stderr, `code ${exitCodes.unavailable}, finished`);
+    t.match(stderr, new RegExp(`code ${exitCodes.unavailable}, finished`));
     t.match(stderr, /this port requires TLS: connect with `tls`/);
   });
 
@@ -152,9 +150,9 @@ t.test('a playground with --tls', async (t) => {
 
 t.test('a playground that cannot start says why', async (t) => {
   const file = fileURLToPath(import.meta.url);
-  const run = await runSkerry(['playground', '--data-dir', file, '--exec', 'true']);
+  const run = await runSkerry([...onFreePort, '--data-dir', file, '--exec', 'true']);
   t.equal(run.code, 1);
-  assertMatch(t, run.stderr, file);
+  t.ok(run.stderr.includes(file), run.stderr);
 });
 
 t.test('free ports are available and distinct', async (t) => {
@@ -176,5 +174,8 @@ t.test('a playground whose port is taken says which address to use instead', asy
   const output: string[] = [];
   const cluster = await startLocalCluster({ stores: 0, placementPort: port, onProgress: (text) => output.push(text) });
   t.teardown(() => cluster.stop());
-  t.match(output.join('\n'), `use ${cluster.placement} where the documentation says 127.0.0.1:${port}`);
+  t.match(
+    output.join('\n'),
+    new RegExp(`use ${cluster.placement} where the documentation says 127.0.0.1:${port}$`, 'm'),
+  );
 });

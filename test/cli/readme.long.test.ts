@@ -8,7 +8,7 @@ import { assertMatch } from '../support/assertions.js';
 import { blocks } from '../support/pages.js';
 import { type Ended, ended, skerryInShell } from './support/run_skerry.js';
 
-/** Runs the examples of the README and the user documentation verbatim, on a fresh cluster. */
+/** Runs the examples of the README and the user documentation on a new cluster. Only its port differs. */
 
 // Real processes can be slow on a busy machine.
 t.setTimeout(590_000);
@@ -27,9 +27,8 @@ function run(command: string, args: readonly string[]): Promise<Ended> {
 }
 
 t.test('the examples in the documentation', async (t) => {
-  const cluster = await startLocalCluster({ stores: 3, placementPort });
+  const cluster = await startLocalCluster({ stores: 3 });
   t.teardown(() => cluster.stop());
-  // The text changes only if another program is using the default port.
   const here = (text: string): string => text.replaceAll(`127.0.0.1:${placementPort}`, cluster.placement);
 
   const programs = new Map(

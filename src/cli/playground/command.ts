@@ -16,6 +16,7 @@ const engineFlags = ['--engine-kind', 'any'];
 interface PlaygroundFlags {
   readonly stores: number;
   readonly placements: number;
+  readonly port: number;
   readonly shards?: number;
   readonly dataDir?: string;
   readonly exec?: string;
@@ -39,6 +40,12 @@ export function playgroundCommand(): Command {
         '--shards <count>',
         'make `default` a hash keyspace with this many shards (default: ordered, split as it grows)',
         wholeNumber(1),
+      )
+      .option(
+        '--port <port>',
+        'preferred port of placement; 0 selects a free one',
+        wholeNumber(0, 65_535),
+        placementPort,
       )
       .option('--data-dir <dir>', 'data directory (default: a temporary directory that is removed on exit)')
       .option(
@@ -87,7 +94,7 @@ async function run(flags: PlaygroundFlags, print: (text: string) => void, aborte
     cluster = await startLocalCluster({
       stores: flags.stores,
       placements: flags.placements,
-      placementPort,
+      placementPort: flags.port === 0 ? undefined : flags.port,
       dataDir: flags.dataDir,
       tls: flags.tls,
       redis: flags.redis,
