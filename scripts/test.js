@@ -1,28 +1,22 @@
-// Runs each compiled test file in its own process, and ends with a line that counts the tests: N passed, N
-// failed.
+// Runs the compiled test files, and ends with a line that counts the tests: N passed, N failed.
 //   node scripts/test.js            the quick tier, to run before each commit
-//   node scripts/test.js --all      both tiers, the quick tier first
+//   node scripts/test.js --all      both tiers
 //   node scripts/test.js --long     only the long tier
 //   node scripts/test.js raft kv    the files of both tiers whose path contains one of the words
-// Files whose names end in .long.test.ts form the long tier. JOBS=N runs a fixed number of files at a time.
-import { spawn } from 'node:child_process';
+// Files whose names end in .long.test.ts form the long tier. JOBS=N runs a fixed number of processes at a time,
+// and ISOLATE=1 gives each file a process of its own.
 import { existsSync, readdirSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { join } from 'node:path';
-import { Parser } from 'tap-parser';
-import { stringify } from 'yaml';
-import { idleCoreMeter, runFiles } from './test_scheduler.js';
+import { runInProcess } from './test_process.js';
+import { groupFiles, idleCoreMeter, isLong, runGroups } from './test_scheduler.js';
 
 const root = 'dist/test';
 /**
- * The timeout per file, in seconds. It is long because some tests install packages, which takes minutes on a
- * busy machine. On timeout, tap reports what it is waiting for, and the process is killed shortly afterwards.
+ * The CPU time in seconds that a file of each tier should not exceed. The runner only names the files above it,
+ * because machines differ in speed.
  */
-const fileSecondsMax = 600;
-const killSecondsMax = fileSecondsMax + 30;
-const slowestShown = 15;
-/** The maximum number of lines shown of a failure's diagnostics or of a crashed file's output. */
-const linesShownMax = 40;
+const cpuSecondsBudget = { quick: 8, long: 90 };
 
 /** Returns the compiled test files that still have a source. A deleted test leaves its output in dist. */
 function testFiles() {
@@ -31,89 +25,17 @@ function testFiles() {
   return names.map((name) => join(root, name)).filter((path) => path.endsWith('.test.js') && hasSource(path));
 }
 
-const totals = { passed: 0, failed: 0 };
-const skips = [];
-const failures = [];
-const durations = [];
+const results = [];
 
-/**
- * Node.js parses all root certificates at startup if NODE_EXTRA_CA_CERTS is set, and the tests start thousands
- * of processes. Only package installs need the variable, so test/support/registry_env.ts restores it for them.
- */
-const testEnv = {
-  ...process.env,
-  NODE_EXTRA_CA_CERTS: undefined,
-  REGISTRY_CA_CERTS: process.env.NODE_EXTRA_CA_CERTS,
-  TAP_TIMEOUT: String(fileSecondsMax),
-};
+const formatSeconds = (seconds) => seconds.toFixed(1).padStart(6);
 
-/** `path` holds the name of the file and those of the nested tests. */
-function fail(path, details) {
-  totals.failed++;
-  failures.push({ file: path[0], title: path.join(' > '), details: details.split('\n').slice(0, linesShownMax) });
+function report(result) {
+  results.push(result);
+  const { name, failures, seconds, cpuSeconds } = result;
+  const verdict = failures.length > 0 ? 'FAILED' : 'ok    ';
+  console.log(`${verdict} ${formatSeconds(seconds)} s ${formatSeconds(cpuSeconds)} s of CPU  ${name}`);
+  for (const { title, details } of failures) console.log(`\nFAILED: ${title}\n${details}\n`);
 }
-
-/** Counts the tests. A test is a subtest with its own assertions, or a file with top-level assertions. */
-function count(parser, path) {
-  let assertions = 0;
-  let subtestEnds = false;
-  const wrong = [];
-  parser.on('child', (child) => {
-    subtestEnds = true;
-    count(child, [...path, child.name]);
-  });
-  parser.on('assert', (result) => {
-    // This line only summarizes the preceding subtest.
-    if (subtestEnds) return void (subtestEnds = false);
-    const name = [...path, result.name].join(' > ');
-    if (result.skip) return void skips.push(`${name}: ${String(result.skip)}`);
-    assertions++;
-    if (!result.ok && !result.todo) wrong.push(`${name}\n${stringify(result.diag ?? {})}`);
-  });
-  parser.on('complete', ({ failures: all }) => {
-    // A violated plan produces no failed assertion. At file level, the process's exit and output explain
-    // more.
-    for (const { tapError } of path.length > 1 ? all : []) if (tapError) wrong.push(String(tapError));
-    if (wrong.length > 0) fail(path, wrong.join('\n'));
-    else if (assertions > 0) totals.passed++;
-  });
-}
-
-function run(file) {
-  return new Promise((resolve) => {
-    const begin = performance.now();
-    const name = file.replace(/^dist\//, '').replace(/\.js$/, '.ts');
-    const parser = new Parser();
-    count(parser, [name]);
-    const child = spawn(process.execPath, ['--import', './scripts/test_setup.js', file], {
-      stdio: ['ignore', 'pipe', 'pipe'],
-      env: testEnv,
-    });
-    const timer = setTimeout(() => child.kill('SIGKILL'), killSecondsMax * 1000);
-    let output = '';
-    const keep = (chunk) => (output = (output + String(chunk)).slice(-200 * linesShownMax));
-    child.stdout.on('data', keep).pipe(parser);
-    child.stderr.on('data', keep);
-    child.on('close', (code, signal) => {
-      clearTimeout(timer);
-      const seconds = (performance.now() - begin) / 1000;
-      durations.push([seconds, name]);
-      const ownFailures = () => failures.filter((failure) => failure.file === name);
-      // The file failed without a failed test: it crashed, was killed, or produced incomplete TAP output.
-      if ((code !== 0 || !parser.ok) && ownFailures().length === 0) {
-        fail(
-          [name],
-          `it ended with ${signal ?? `exit code ${code}`}:\n${output.split('\n').slice(-linesShownMax).join('\n')}`,
-        );
-      }
-      console.log(`${ownFailures().length > 0 ? 'FAILED' : 'ok    '} ${seconds.toFixed(1).padStart(6)} s  ${name}`);
-      for (const { title, details } of ownFailures()) console.log(`\nFAILED: ${title}\n${details.join('\n')}\n`);
-      resolve();
-    });
-  });
-}
-
-const isLong = (path) => path.endsWith('.long.test.js');
 
 const jobs = process.env.JOBS ? Number(process.env.JOBS) : undefined;
 if (jobs !== undefined && !(Number.isInteger(jobs) && jobs > 0)) {
@@ -133,25 +55,25 @@ if (wanted.length === 0) {
   process.exit(2);
 }
 
-for (const [name, tier] of [
-  ['quick tier', wanted.filter((path) => !isLong(path))],
-  ['long tests', wanted.filter(isLong)],
-]) {
-  if (tier.length === 0) continue;
-  const tierBegin = performance.now();
-  const measureIdleCores = idleCoreMeter();
-  await runFiles(tier, run, { jobs });
-  const seconds = ((performance.now() - tierBegin) / 1000).toFixed(0);
-  const idle = `${measureIdleCores().toFixed(1)} of ${cpus().length} cores were idle`;
-  console.log(`== ${name}: ${tier.length} files in ${seconds} s; on average, ${idle}\n`);
-}
+const beginMs = performance.now();
+const measureIdleCores = idleCoreMeter();
+const groups = process.env.ISOLATE ? wanted.map((file) => [file]) : groupFiles(wanted);
+await runGroups(groups, (files) => runInProcess(files, report), { jobs });
 
-console.log(`\nThe slowest files of ${wanted.length}:`);
-durations.sort(([a], [b]) => b - a);
-for (const [seconds, name] of durations.slice(0, slowestShown))
-  console.log(`${seconds.toFixed(1).padStart(6)} s  ${name}`);
-for (const skip of skips) console.log(`SKIPPED: ${skip}`);
+const sum = (field) => results.reduce((total, result) => total + result[field], 0);
+const seconds = ((performance.now() - beginMs) / 1000).toFixed(0);
+console.log(
+  `\n${wanted.length} files took ${seconds} s and ${sum('cpuSeconds').toFixed(0)} s of CPU; ` +
+    `on average, ${measureIdleCores().toFixed(1)} of ${cpus().length} cores were idle`,
+);
+for (const { name, cpuSeconds } of results.toSorted((a, b) => b.cpuSeconds - a.cpuSeconds)) {
+  const budget = isLong(name) ? cpuSecondsBudget.long : cpuSecondsBudget.quick;
+  if (cpuSeconds > budget)
+    console.log(`Above the budget of ${budget} s of CPU: ${formatSeconds(cpuSeconds)} s  ${name}`);
+}
+const failures = results.flatMap((result) => result.failures);
+for (const skip of results.flatMap((result) => result.skips)) console.log(`SKIPPED: ${skip}`);
 for (const { title } of failures) console.log(`FAILED: ${title}`);
-console.log(`${totals.passed} passed, ${totals.failed} failed`);
+console.log(`${sum('passed')} passed, ${failures.length} failed`);
 // Unlike process.exit(), this lets a slow pipe receive all output.
-process.exitCode = totals.failed === 0 ? 0 : 1;
+process.exitCode = failures.length === 0 ? 0 : 1;

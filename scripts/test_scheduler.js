@@ -1,12 +1,12 @@
-// Decides when each test file starts. Many files mostly wait for timeouts and elections, and others keep
-// every core busy, so the number of files that run at once follows the measured CPU use.
+// Decides which test files share a process, and when each process starts. Many files mostly wait for timeouts
+// and elections, and others keep every core busy, so the number of processes follows the measured CPU use.
 import { cpus } from 'node:os';
 
-/** This many files always run. */
+/** This many processes always run. */
 const jobsMin = 2;
 /** A waiting file can become busy at any time, so this bounds the overload that its neighbours can cause. */
 const jobsMax = 4;
-/** One more file starts after each interval in which at least this many cores were idle on average. */
+/** One more process starts after each interval in which at least this many cores were idle on average. */
 const idleCoresMin = 0.5;
 const sampleIntervalMs = 2_000;
 
@@ -26,25 +26,50 @@ const slowFiles = [
 ];
 
 /** Of the files that match one of these patterns, only one runs at a time. */
-const exclusiveGroups = [
-  // These listen on the playground's default ports.
-  /\/test\/(cli\/(playground|readme)|packages\/(packages|git_install)|examples\/)/,
+const exclusiveFiles = [
   // The first of these builds a release, and the others reuse it.
   /\/test\/(compatibility\/.*\.long|cluster\/rolling_upgrade)/,
   // The first of these installs the binding, and the other reuses it.
   /\/harper_binding\./,
 ];
 
-function startRank(file) {
-  const index = slowFiles.findIndex((part) => file.includes(part));
+/** The maximum number of files in one process. More would save little, and leave a core idle at the end. */
+const groupFilesMax = 32;
+/** These quick files get a process of their own, as all long files do. */
+const isolatedFiles = [];
+
+export const isLong = (file) => /\.long\.test\.[jt]s$/.test(file);
+
+/**
+ * Divides the files into groups that each run in one process. The same files always give the same groups, so a
+ * failure that depends on an earlier file can be repeated.
+ */
+export function groupFiles(files) {
+  const isIsolated = (file) => isLong(file) || isolatedFiles.some((part) => file.includes(part));
+  const shared = files.filter((file) => !isIsolated(file)).sort();
+  const count = Math.max(Math.ceil(shared.length / groupFilesMax), Math.min(shared.length, jobsMin));
+  const boundary = (index) => Math.round((index * shared.length) / count);
+  const groups = Array.from({ length: count }, (_, index) => shared.slice(boundary(index), boundary(index + 1)));
+  return [...groups, ...files.filter(isIsolated).map((file) => [file])];
+}
+
+function startRank(group) {
+  const index = slowFiles.findIndex((part) => group.some((file) => file.includes(part)));
   return index === -1 ? slowFiles.length : index;
 }
 
-const conflicts = (a, b) => exclusiveGroups.some((group) => group.test(a) && group.test(b));
+const conflicts = (a, b) =>
+  exclusiveFiles.some((pattern) => [a, b].every((group) => group.some((file) => pattern.test(file))));
 
-/** Returns a function that measures the average number of idle cores since its previous call. */
+/**
+ * Returns a function that measures the average number of idle cores since its previous call. Work of a low
+ * priority counts as idle time, because it yields to the tests.
+ */
 export function idleCoreMeter() {
-  const read = () => ({ idleMs: cpus().reduce((sum, { times }) => sum + times.idle, 0), atMs: performance.now() });
+  const read = () => ({
+    idleMs: cpus().reduce((sum, { times }) => sum + times.idle + times.nice, 0),
+    atMs: performance.now(),
+  });
   let last = read();
   return () => {
     const previous = last;
@@ -53,23 +78,27 @@ export function idleCoreMeter() {
   };
 }
 
-/** Calls `run` for each file, and resolves when all calls have. `jobs` sets a fixed number of files. */
-export function runFiles(files, run, { jobs, measureIdleCores = idleCoreMeter(), intervalMs = sampleIntervalMs } = {}) {
-  const waiting = files.toSorted((a, b) => startRank(a) - startRank(b));
+/** Calls `run` for each group, and resolves when all calls have. `jobs` sets a fixed number of groups. */
+export function runGroups(
+  groups,
+  run,
+  { jobs, measureIdleCores = idleCoreMeter(), intervalMs = sampleIntervalMs } = {},
+) {
+  const waiting = groups.toSorted((a, b) => startRank(a) - startRank(b));
   const running = new Set();
   return new Promise((resolve, reject) => {
     const timer = setInterval(() => {
       if (measureIdleCores() >= idleCoresMin && running.size < (jobs ?? jobsMax)) startNext();
     }, intervalMs);
 
-    /** Returns false if no file can start now. */
+    /** Returns false if no group can start now. */
     function startNext() {
-      const index = waiting.findIndex((file) => ![...running].some((other) => conflicts(file, other)));
+      const index = waiting.findIndex((group) => ![...running].some((other) => conflicts(group, other)));
       if (index === -1) return false;
-      const [file] = waiting.splice(index, 1);
-      running.add(file);
-      run(file).then(() => {
-        running.delete(file);
+      const [group] = waiting.splice(index, 1);
+      running.add(group);
+      run(group).then(() => {
+        running.delete(group);
         fill();
       }, reject);
       return true;

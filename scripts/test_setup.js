@@ -1,12 +1,16 @@
-// Loaded before each test file to disable async hooks. Tap uses them to track every promise, so that it can
-// attribute an unhandled error to a test, and that takes a fifth of the run time. Without them, an unhandled
-// error still fails the file.
+// Loaded into each process that runs test files.
 import asyncHooks from 'node:async_hooks';
 import { syncBuiltinESMExports } from 'node:module';
+import { isMainThread } from 'node:worker_threads';
+import { reportUsage } from './test_usage.js';
 
+// Tap tracks every promise with async hooks, so that it can attribute an unhandled error to a test, and that
+// takes a fifth of the run time. Without them, an unhandled error still fails the file.
 const idle = { enable: () => idle, disable: () => idle };
 asyncHooks.createHook = () => idle;
 syncBuiltinESMExports();
 
 // A new store fills two log segments with zeros. The stores that tests start inherit this setting.
 process.env.SKERRY_STORE_RAFT_SEGMENT_BYTES ??= String(4 * 1024 * 1024);
+
+if (isMainThread && process.env.SKERRY_TEST_RUNNER === String(process.ppid)) process.on('exit', reportUsage);

@@ -22,7 +22,7 @@ function runCi(t: Test, changed: Partial<typeof passing>): { status: number | nu
   for (const file of ['.ci/run', 'README.md']) cpSync(join(packageRoot, file), join(root, file));
   const scripts = {
     '.ci/install_tools': tools,
-    'bin/npm': `case "$*" in ci) ${ci};; test) ${test};; "run check") ${check};; *) exit 9;; esac`,
+    'bin/npm': `case "$*" in ci) ${ci};; test) ${test};; "run check") ${check};; *build:product) ;; *) exit 9;; esac`,
     'bin/node': `[ "$*" = "scripts/test.js --long" ] && ${long}`,
   };
   for (const [file, code] of Object.entries(scripts)) {
@@ -54,6 +54,15 @@ for (const [title, changed, total] of cases) {
 
 t.test('CI starts the tests only after their programs are installed', async (t) => {
   const { lines } = runCi(t, { tools: 'sleep 0.5; touch installed', test: `[ -e installed ] && ${passing.test}` });
+  t.equal(lines.at(-1), '112 passed, 0 failed');
+});
+
+t.test('CI runs the checks and the long tests at the same time', async (t) => {
+  const meet = (own: string, other: string): string => `touch ${own}; until [ -e ${other} ]; do sleep 0.05; done`;
+  const { lines } = runCi(t, {
+    check: `${meet('a', 'b')}; ${passing.check}`,
+    long: `${meet('b', 'a')}; ${passing.long}`,
+  });
   t.equal(lines.at(-1), '112 passed, 0 failed');
 });
 

@@ -1,24 +1,26 @@
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 
 interface Scheduler {
-  readonly runFiles: (
-    files: readonly string[],
-    run: (file: string) => Promise<void>,
+  readonly groupFiles: (files: readonly string[]) => string[][];
+  readonly runGroups: (
+    groups: readonly string[][],
+    run: (group: string[]) => Promise<void>,
     options: { jobs?: number; measureIdleCores: () => number; intervalMs: number },
   ) => Promise<void>;
 }
-const { runFiles } = (await import(pathToFileURL(join(packageRoot, 'scripts/test_scheduler.js')).href)) as Scheduler;
+const schedulerUrl = pathToFileURL(join(packageRoot, 'scripts/test_scheduler.js'));
+const { groupFiles, runGroups } = (await import(schedulerUrl.href)) as Scheduler;
 
 /** Returns the files that were running after each start. Every file takes ten measurements of the CPU. */
 async function schedule(names: readonly string[], idleCores: number, fixed: { jobs?: number } = {}) {
   const running = new Map<string, { endsAt: number; end: () => void }>();
   const starts: string[][] = [];
   let samples = 0;
-  const run = (file: string): Promise<void> =>
+  const run = ([file = '']: string[]): Promise<void> =>
     new Promise((end) => {
       running.set(file.replace('dist/test/', ''), { endsAt: samples + 10, end });
       starts.push([...running.keys()]);
@@ -32,8 +34,8 @@ async function schedule(names: readonly string[], idleCores: number, fixed: { jo
     }
     return idleCores;
   };
-  const files = names.map((name) => `dist/test/${name}`);
-  await runFiles(files, run, { ...fixed, measureIdleCores, intervalMs: 1 });
+  const groups = names.map((name) => [`dist/test/${name}`]);
+  await runGroups(groups, run, { ...fixed, measureIdleCores, intervalMs: 1 });
   return starts;
 }
 
@@ -53,29 +55,49 @@ t.test('more than two files run only while cores are idle', async (t) => {
   }
 });
 
-t.test('slow files start first, and files that use the default ports never overlap', async (t) => {
-  t.strictSame(await schedule(['raft/log', 'cli/readme', 'cli/playground'], 2), [
-    ['cli/playground'],
-    ['cli/playground', 'raft/log'],
-    ['cli/readme'],
+t.test('slow files start first', async (t) => {
+  t.strictSame(await schedule(['raft/log', 'cli/readme'], 2), [['cli/readme'], ['cli/readme', 'raft/log']]);
+});
+
+t.test('quick files share processes in a fixed order, and each long file has its own', async (t) => {
+  t.strictSame(groupFiles(['d.test.js', 'e.long.test.js', 'c.test.js', 'a.test.js', 'b.test.js']), [
+    ['a.test.js', 'b.test.js'],
+    ['c.test.js', 'd.test.js'],
+    ['e.long.test.js'],
   ]);
 });
 
-t.test('the runner prints the details of a failure before the next file ends', async (t) => {
+/** Runs the runner on files with the given code, one process at a time. */
+function runFiles(t: Test, code: Readonly<Record<string, string>>): { status: number | null; stdout: string } {
+  const files = (end: string, prefix: string): Record<string, string> =>
+    Object.fromEntries(Object.entries(code).map(([name, text]) => [`${name}.test.${end}`, `${prefix}${text}`]));
   const cwd = t.testdir({
-    scripts: { 'test_setup.js': '' },
-    test: { 'a.test.ts': '', 'b.test.ts': '', 'c.test.ts': '' },
-    dist: {
-      test: {
-        'a.test.js': String.raw`console.log('not ok 1 - sum\n  ---\n  found: 5\n  ...\n1..1')`,
-        'b.test.js': `throw new Error('crashed early')`,
-        'c.test.js': String.raw`console.log('ok 1\n1..1')`,
-      },
-    },
+    'package.json': '{ "type": "module" }',
+    test: files('ts', ''),
+    dist: { test: files('js', "import t from 'tap';\n") },
   });
-  const options = { cwd, env: { ...process.env, JOBS: '1' }, encoding: 'utf8' } as const;
-  const { status, stdout } = spawnSync(process.execPath, [join(packageRoot, 'scripts/test.js')], options);
-  t.match(stdout, /^FAILED +[\d.]+ s {2}test\/a.*found: 5.*test\/b.*crashed early.*\nok +[\d.]+ s {2}test\/c/s);
-  t.match(stdout, /\n1 passed, 2 failed\n$/);
+  const options = { cwd, env: { ...process.env, JOBS: '1', ISOLATE: '' }, encoding: 'utf8' } as const;
+  return spawnSync(process.execPath, [join(packageRoot, 'scripts/test.js')], options);
+}
+
+t.test('every way to fail is reported for its own file, and the files after it still run', async (t) => {
+  const { status, stdout } = runFiles(t, {
+    a: "t.teardown(() => { globalThis.left = 'a'; }); t.pass('first');",
+    b: "t.equal(globalThis.left, 'a'); t.test('sum', async (t) => t.equal(5, 4));",
+    c: "t.pass('first'); setTimeout(() => { throw new Error('thrown late'); }, 10);",
+    d: "t.test('hangs', () => new Promise(() => {}));",
+    e: "t.pass('first'); process.exit(0);",
+    f: "t.equal(globalThis.left, undefined); throw new Error('thrown early');",
+    g: "t.pass('first');",
+    h: 'for (let end = process.cpuUsage().user + 300_000; process.cpuUsage().user < end; ); t.pass();',
+  });
+  const lines = [...stdout.matchAll(/^(ok|FAILED) +[\d.]+ s +([\d.]+) s of CPU {2}test\/(\w)/gm)];
+  t.strictSame(
+    lines.map(([, verdict, , name]) => `${name} ${verdict}`),
+    ['a ok', 'b FAILED', 'c FAILED', 'd FAILED', 'e FAILED', 'f FAILED', 'g ok', 'h ok'],
+  );
+  t.match(stdout, /test\/b.*-4.*\+5.*test\/c.*thrown late.*test\/d.*unfinished.*test\/f.*thrown early.*test\/g/s);
+  t.ok(Number(lines.at(-1)?.[2]) >= 0.3, 'a file is charged the CPU time that it used');
+  t.match(stdout, /\n\d+ passed, [5-9] failed\n$/);
   t.equal(status, 1);
 });

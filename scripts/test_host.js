@@ -1,0 +1,32 @@
+// Runs the test files that SKERRY_TEST_FILES lists, one after the other, so that they share the cost of loading
+// and optimizing the product's code. Each file gets its own top-level test as the default export of 'tap', and
+// writes the same output as in a process of its own.
+import { once } from 'node:events';
+import { register } from 'node:module';
+import { resolve } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import root, { Test } from 'tap';
+import { nextFileLine, reportUsage } from './test_usage.js';
+
+const files = process.env.SKERRY_TEST_FILES.split('\n');
+const timeout = root.options.timeout;
+root.setTimeout(0);
+register('./test_host_hooks.js', import.meta.url);
+
+for (const file of files) {
+  const test = new Test({ name: file, timeout, cb: () => import(pathToFileURL(file).href) });
+  test.testdirName = resolve('.tap/fixtures', file.replaceAll('/', '-'));
+  globalThis[Symbol.for('skerry.test')] = test;
+  test.on('data', (chunk) => process.stdout.write(chunk));
+  test.runMain(() => undefined);
+  // A file ends when its own process would exit, so one that leaves a socket or timer open still hangs.
+  await once(process, 'beforeExit');
+  if (!test.results) test.endAll();
+  // The runner gives the remaining files a new process, because a failed test may have left anything behind.
+  if (!test.results?.ok) process.exitCode = 1;
+  if (!test.results?.ok || file === files.at(-1)) break;
+  reportUsage();
+  process.stdout.write(`${nextFileLine}\n`);
+  // Without more work in the event loop, 'beforeExit' would not be emitted again.
+  await new Promise((resolve) => setImmediate(resolve));
+}
