@@ -14,7 +14,7 @@ import { commands } from './commands/index.js';
 import { keyspaceCommandsWithin } from './commands/keyspace.js';
 import { publish, publishingWithin } from './commands/publishing.js';
 import { Connection } from './connection.js';
-import { areaStart, slots } from './data/rows.js';
+import { evenSplitKeys } from './data/rows.js';
 import { Cursors } from './cursors.js';
 import type { Frontend } from './frontend.js';
 import { Garbage } from './garbage.js';
@@ -74,10 +74,7 @@ export class RedisServer {
     this.#server = server;
     this.#threads = new ScriptThreads(options.runtime);
     const { cluster, runtime, logger } = options;
-    const splitKeys = Array.from({ length: shardsFirst - 1 }, (_, at) =>
-      areaStart(((at + 1) * slots) / shardsFirst, 0),
-    );
-    this.#keyspace = new KeyspaceOpener({ ...cluster, runtime }, { splitKeys }, logger);
+    this.#keyspace = new KeyspaceOpener({ ...cluster, runtime }, { splitKeys: evenSplitKeys(shardsFirst) }, logger);
     this.#frontend = this.#open();
   }
 

@@ -2,7 +2,7 @@ import { RateLimiterRes } from 'rate-limiter-flexible';
 import t from 'tap';
 import { RateLimiterSkerry } from '../../src/adapters/rate_limiter_flexible.js';
 import { startCluster } from '../../src/testing/index.js';
-import { assertMatch } from '../support/assertions.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { kvsFor } from './support.js';
 
 /** Runs the real rate-limiter-flexible against real servers. Each client stands for one process. */
@@ -53,7 +53,7 @@ t.test('rewarding, setting, blocking and deleting points affects all processes',
   await one.set('a', 2, 60);
   assertMatch(t, await two.get('a'), { consumedPoints: 2, remainingPoints: 3 });
   await one.block('a', 60);
-  await t.rejects(two.consume('a'));
+  await assertRejects(t, two.consume('a'), { remainingPoints: 0 });
   t.equal(await two.delete('a'), true);
   t.equal(await two.delete('a'), false);
   t.equal(await one.get('a'), null);

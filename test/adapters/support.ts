@@ -7,7 +7,7 @@ interface Owner {
 
 /** Starts an empty cluster and connects `count` clients. Everything is stopped when the test ends. */
 export async function kvsFor(t: Owner, count: number): Promise<Kv[]> {
-  const cluster = await startCluster();
+  const cluster = await startCluster({ stores: 1 });
   t.teardown(() => cluster.stop());
   return Promise.all(Array.from({ length: count }, () => cluster.connect()));
 }

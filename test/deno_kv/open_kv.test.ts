@@ -88,7 +88,7 @@ t.test('an exhausted list has an empty cursor, and an empty cursor starts at the
   }
   t.strictSame(pages, [[0, 1], [2]]);
   const empty = kv.list({ prefix: ['no pages'] });
-  t.throws(() => empty.cursor, 'it is nowhere yet');
+  t.throws(() => empty.cursor, /not available before the first call of next/);
   t.strictSame([await valuesOf(empty), empty.cursor], [[], '']);
 });
 

@@ -6,6 +6,7 @@ import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { DenoKvServer, type DenoKvServerOptions } from '../../src/deno_kv/index.js';
 import { startCluster, type TestCluster } from '../../src/testing/index.js';
+import { createUnreplicatedKeyspace } from '../support/keyspaces.js';
 
 export interface DenoKvCluster {
   readonly cluster: TestCluster;
@@ -16,7 +17,8 @@ export interface DenoKvCluster {
 
 /** Starts an in-process cluster with a KV Connect listener. */
 export async function denoKvFor(t: Test, options: Partial<DenoKvServerOptions> = {}): Promise<DenoKvCluster> {
-  const cluster = await startCluster();
+  const cluster = await startCluster({ stores: 1 });
+  await createUnreplicatedKeyspace(cluster, 'deno');
   const { connection } = cluster;
   const server = await DenoKvServer.start({
     address: '127.0.0.1:0',

@@ -8,7 +8,7 @@ import { Keys } from '../../src/redis/data/keys.js';
 import { redisFor } from './support.js';
 
 t.test('a command or transaction reads a consistent snapshot while another store writes', async (t) => {
-  const { connect, ports } = await redisFor(t, {}, 2);
+  const { connect, ports } = await redisFor(t, {}, 3);
   const [writer, reader] = [connect(), connect(ports[1])];
   const write = (value: number): Promise<unknown> =>
     writer.multi().mset({ a: value, b: value, c: value }).hset('{a}h', 'x', value, 'y', value).exec();

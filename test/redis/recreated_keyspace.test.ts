@@ -6,7 +6,7 @@ import { redisFor } from './support.js';
 t.setTimeout(120_000);
 
 t.test('the ports serve a keyspace that was dropped and created again', async (t) => {
-  const { cluster, connect, ports } = await redisFor(t, {}, 2);
+  const { cluster, connect, ports } = await redisFor(t, {}, 3);
   const [one, two] = [connect(ports[0]), connect(ports[1])];
   const admin = await AdminClient.connect(cluster.connection);
   t.teardown(() => admin.close());

@@ -6,14 +6,17 @@ import { supportedVersions } from '../../src/base/cluster_version.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { SkerryClient } from '../../src/client/index.js';
+import { evenSplitKeys } from '../../src/redis/data/rows.js';
 import { RedisServer, type RedisServerOptions } from '../../src/redis/index.js';
+import { shardsFirst } from '../../src/redis/limits.js';
 import { SlotQueues } from '../../src/redis/slot_queues.js';
 import { BlockedClients } from '../../src/redis/waiters.js';
 import { startCluster, type TestCluster } from '../../src/testing/index.js';
+import { createUnreplicatedKeyspace } from '../support/keyspaces.js';
 
 export interface RedisCluster {
   readonly cluster: TestCluster;
-  /** The Redis ports of the first stores. */
+  /** The Redis ports of the stores. */
   readonly ports: readonly number[];
   /** Connects a client, by default to the first port. It is disconnected when the test ends. */
   readonly connect: (port?: number) => Redis;
@@ -49,7 +52,7 @@ export async function queuesFor(
   seen = (client: SkerryClient): SkerryClient => client,
   logger = silentLogger,
 ): Promise<{ readonly queues: SlotQueues; readonly waiters: BlockedClients; readonly client: SkerryClient }> {
-  const cluster = await startCluster();
+  const cluster = await startCluster({ stores: 1 });
   const runtime = nodeRuntime();
   const client = await SkerryClient.connect({ ...cluster.connection, runtime });
   t.teardown(async () => {
@@ -60,9 +63,12 @@ export async function queuesFor(
   return { client, queues, waiters: new BlockedClients(client, queues, runtime, logger) };
 }
 
-/** Starts an in-process cluster whose first stores serve Redis, and waits until they discover each other. */
+/**
+ * Starts an in-process cluster whose stores serve Redis, and waits until they discover each other. The data is
+ * replicated only with three stores.
+ */
 export async function redisFor(t: Test, options: Partial<RedisServerOptions> = {}, stores = 1): Promise<RedisCluster> {
-  const cluster = await startCluster();
+  const cluster = await startCluster({ stores });
   const clients: Redis[] = [];
   const servers: RedisServer[] = [];
   t.teardown(async () => {
@@ -70,7 +76,8 @@ export async function redisFor(t: Test, options: Partial<RedisServerOptions> = {
     for (const server of servers) await server.close();
     await cluster.stop();
   });
-  for (const { id } of cluster.stores.slice(0, stores)) {
+  if (stores < 3) await createUnreplicatedKeyspace(cluster, 'redis', { splitKeys: evenSplitKeys(shardsFirst) });
+  for (const { id } of cluster.stores) {
     const server = await serveRedis(cluster, id, options);
     servers.push(server);
   }

@@ -168,3 +168,8 @@ export function isNodeRow(row: Buffer): boolean {
 export function storeOfNodeRow(row: Buffer): number {
   return row.readUInt32BE(nodeRows.length);
 }
+
+/** Returns the keys that divide the slots evenly between this number of shards. */
+export function evenSplitKeys(shards: number): Buffer[] {
+  return Array.from({ length: shards - 1 }, (_, at) => areaStart(((at + 1) * slots) / shards, 0));
+}

@@ -1,6 +1,6 @@
-import { AdminClient } from '../../../src/client/index.js';
-import { areaStart, slots } from '../../../src/redis/data/rows.js';
+import { evenSplitKeys } from '../../../src/redis/data/rows.js';
 import { startCluster } from '../../../src/testing/index.js';
+import { createUnreplicatedKeyspace } from '../../support/keyspaces.js';
 import { serveRedis } from '../support.js';
 
 const shards = 4;
@@ -11,9 +11,7 @@ const shards = 4;
  */
 export async function startSingleStore(): Promise<{ readonly port: number; stop(): Promise<void> }> {
   const cluster = await startCluster({ stores: 1 });
-  const admin = await AdminClient.connect(cluster.connection);
-  const splitKeys = Array.from({ length: shards - 1 }, (_, at) => areaStart(((at + 1) * slots) / shards, 0));
-  await admin.createKeyspace('redis', { replicas: 1, splitKeys, wait: true }).finally(() => admin.close());
+  await createUnreplicatedKeyspace(cluster, 'redis', { splitKeys: evenSplitKeys(shards) });
   const server = await serveRedis(cluster, 1);
   return { port: server.port, stop: () => server.close().then(() => cluster.stop()) };
 }
