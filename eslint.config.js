@@ -113,13 +113,27 @@ const hashPrivate = {
   }),
 };
 
+/** Forbids the assertions of tap that accept a wrong value: another type, a longer string or a longer array. */
+const tapCall = (names) => `CallExpression[callee.object.name=/^(t|test)$/][callee.property.name=/^(${names})$/]`;
+const looseAssertions = [
+  { selector: tapCall('same|notSame'), message: 'Use t.strictSame() or t.strictNotSame().' },
+  {
+    selector: tapCall('(has|notHas)(Strict)?|(match|notMatch)(Only|Strict|OnlyStrict)|resolveMatch'),
+    message: 'Use assertMatch() from test/support/assertions.ts.',
+  },
+  {
+    selector: `${tapCall('match|notMatch|rejects|throws')}:not([arguments.1.regex], [arguments.1.callee.name='RegExp'])`,
+    message: 'Pass a RegExp, or use assertMatch(), assertRejects() or assertThrows() from test/support/assertions.ts.',
+  },
+];
+
 export default tseslint.config(
   {
     files: ['**/*.{ts,tsx}'],
     plugins: { skerry: { rules: { 'hash-private': hashPrivate } } },
     rules: { 'skerry/hash-private': 'error' },
   },
-  { ignores: ['dist/**', '.build/**', 'node_modules/**', 'src/gen/**', 'bench-results/**'] },
+  { ignores: ['dist/**', '.build/**', '.tap/**', 'node_modules/**', 'src/gen/**', 'bench-results/**'] },
   ...tseslint.configs.recommended.map((config) => ({ ...config, files: [javaScript] })),
   {
     // No compiler checks these files, so lint also looks for the mistakes that a compiler would find.
@@ -260,6 +274,7 @@ export default tseslint.config(
       'max-lines-per-function': ['error', { max: 250, skipBlankLines: true, skipComments: true }],
     },
   },
+  { files: ['test/**/*.ts'], rules: { 'no-restricted-syntax': ['error', ...looseAssertions] } },
   {
     files: ['src/**/*.ts', 'store/**/*.ts', 'placement/**/*.ts'],
     // Pure folders have stricter rules.

@@ -79,7 +79,7 @@ t.test('a backup of a busy cluster contains all previously acknowledged writes',
   t.strictSame(await admin.getKeyspacePolicy('copy'), await admin.getKeyspacePolicy('default'));
   const copy = await entriesOf('copy');
   for (const [key, value] of before) if (copy.get(key) !== value) t.fail(`${key} is ${copy.get(key) ?? 'missing'}`);
-  t.match(restored.stderr, `restored ${copy.size} entries to copy`);
+  t.match(restored.stderr, new RegExp(`restored ${copy.size} entries to copy`));
   t.notOk(copy.has('key-0-short'), 'expired entries are not restored');
   t.ok(copy.has('key-0-long'));
   const again = await backup('restore', '--from', place, '--keyspace', 'default', '--as', 'copy');

@@ -44,7 +44,7 @@ t.test('the CLI alone can enable authentication and grant permissions', async (t
   await does('access open', 'user-admin', token, denied);
   await does(`token revoke ${tokenId}`);
   await does('kv get web/1 --keyspace orders', 'user-admin', token, denied);
-  t.notMatch(await does('token list'), token);
+  t.notOk((await does('token list')).includes(token));
 
   await does('access open', 'placement');
   await does('store list', 'user-web');

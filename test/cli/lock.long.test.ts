@@ -139,7 +139,7 @@ t.test('writes by a holder that was paused past its lease are rejected', async (
   const answer = output(stopped, 'exit code');
   const end = ended(stopped);
   stopped.stdin?.write('go\n');
-  t.match(await answer, `exit code ${exitCodes.conflict}`);
+  t.match(await answer, new RegExp(`exit code ${exitCodes.conflict}\\b`));
   stopped.kill('SIGCONT');
   assertMatch(t, await end, { code: 128 + 15, stderr: /the lock single was lost/ });
   t.equal((await kv('get', 'result')).stdout.toString(), 'new');

@@ -108,8 +108,12 @@ t.test('spans and durations follow the database conventions, without keys or val
   instrumentation.enable();
   await kv.set(['secret', 7], 'secret');
   await kv.getMany(['secret1', 'secret2']);
-  await t.rejects(kv.increment(['secret', 7]));
-  await t.rejects(kv.transaction(() => Promise.reject(new RangeError('secret'))));
+  await t.rejects(kv.increment(['secret', 7]), /not a counter/);
+  await assertRejects(
+    t,
+    kv.transaction(() => Promise.reject(new RangeError('secret'))),
+    RangeError,
+  );
   const attributes = {
     'db.system.name': 'skerry',
     'db.namespace': 'default',
@@ -126,9 +130,14 @@ t.test('spans and durations follow the database conventions, without keys or val
     { name: 'sum default', status, attributes: failure },
     { name: 'transaction default', status, attributes: { 'error.type': 'RangeError' } },
   ]);
-  assertMatch(t, durations, [{ name: 'db.client.operation.duration', attributes }, {}, { attributes: failure }, {}]);
+  assertMatch(t, durations, [
+    { name: 'db.client.operation.duration', attributes },
+    Object,
+    { attributes: failure },
+    Object,
+  ]);
   t.ok(durations.every(({ seconds }) => seconds > 0));
-  t.notMatch(JSON.stringify([spans, durations]), 'secret');
+  t.notMatch(JSON.stringify([spans, durations]), /secret/);
   instrumentation.disable();
   t.equal(channel.start.hasSubscribers, false);
 });

@@ -76,7 +76,7 @@ t.test('a hot key and a slow disk are found on real processes', async (t) => {
       stores: { storeId: number; syncMs: number; residentBytes: number }[];
     };
     t.equal(keys[0]?.key, hotKey);
-    t.match(await skerry('kv', 'get', keys[0]?.key ?? ''), '"price"');
+    t.match(await skerry('kv', 'get', keys[0]?.key ?? ''), /"price"/);
     const { syncMs, residentBytes } = must(stores[slowId - 1], 'the slow store');
     t.ok(syncMs >= 200 && residentBytes > 0);
   });
@@ -94,7 +94,7 @@ t.test('a hot key and a slow disk are found on real processes', async (t) => {
     const frame = must(screen.split('\u001b[H')[1], 'a frame');
     t.ok(frame.split('\n').length <= 24, 'it fits the terminal');
     t.match(frame, /KEY +KEYSPACE.*\s.*\["product", 42\] +default/s);
-    t.match(screen, '\u001b[?1049l', 'the terminal is restored');
+    t.ok(screen.includes('\u001b[?1049l'), 'the terminal is restored');
   });
 
   await t.test('skerry slow and the server log show the time in the commit phase', async (t) => {

@@ -298,6 +298,6 @@ t.test('a pod with several stores drains, probes and monitors each of them', { s
   t.strictSame(probe?.slice(-3), ['9100', '9101', '9102']);
   const ports = ['metrics', 'metrics', 'metrics-1', 'metrics-2'].map((port) => ({ port }));
   assertMatch(t, specsOf<MonitorSpec>('ServiceMonitor', settings).get('db')?.endpoints, ports);
-  t.match(JSON.stringify(specsOf('Service', settings).get('db-store')), '{"name":"metrics-2","port":9102}');
+  t.match(JSON.stringify(specsOf('Service', settings).get('db-store')), /\{"name":"metrics-2","port":9102\}/);
   t.throws(() => renderPod('store', 'tls.insecure=true,store.processes=auto'), /set store.processes to a whole/);
 });

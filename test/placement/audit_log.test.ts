@@ -59,7 +59,7 @@ t.test('logs range deletes and keyspace drops with their user, without keys', as
   const entries = await takeEntries();
   assertMatch(t, entries, [{ user: 'ada', token: ada.tokenId, call: 'Kv.DeleteRange', request, outcome: 'ok' }]);
   t.equal(entries.length, 1, 'other writes are not logged');
-  t.notMatch(JSON.stringify(entries), 'secret');
+  t.notMatch(JSON.stringify(entries), /secret/);
 
   t.equal(await guarded.outcome(() => asAda.deleteRange({ prefix: 'other/' })), 'PERMISSION_DENIED');
   assertMatch(t, await takeEntries(), [{ user: 'ada', outcome: 'permissionDenied' }]);

@@ -186,6 +186,7 @@ void t.test('contradictory settings are rejected', (t) => {
     assertThrows(
       t,
       () => new LetteredNode({ ...testConfig(1, { checkQuorum: false }), ...overrides }, storage),
+      { name: 'AssertionError', message: /^raft: / },
       JSON.stringify(overrides),
     );
   }

@@ -41,7 +41,7 @@ t.test('the setting applies to all stores, also to one that starts later', async
   await assertRejects(t, redis.config('SET', setting, 'Km'), { message: /Invalid event class character/ });
   await redis.config('SET', setting, 'E$Kg');
   t.strictSame(await other.config('GET', 'notify*'), [setting, 'g$KE']);
-  const late = await serveRedis(cluster, cluster.stores[2]?.id ?? 0);
+  const late = await serveRedis(cluster, 3);
   const client = new WireClient(late.port);
   t.equal(await client.call('CONFIG', 'GET', setting), `*2 $22 ${setting} $4 g$KE`);
   client.close();
@@ -51,7 +51,7 @@ t.test('the setting applies to all stores, also to one that starts later', async
 t.test('a script that fails publishes nothing, and a blocked pop publishes its event', async (t) => {
   await redis.config('SET', setting, 'KA');
   const heard = await listen('__keyspace@0__:job*');
-  await t.rejects(redis.eval("redis.call('SET', 'job', 1) error('failed')", 0));
+  await t.rejects(redis.eval("redis.call('SET', 'job', 1) error('failed')", 0), /user_script:1: failed/);
   const popped = connect().blpop('jobs', 0);
   await until('it waits', async () => (await redis.info('clients')).includes('blocked_clients:1\r'));
   await redis.rpush('jobs', 'a');

@@ -48,7 +48,7 @@ t.test('a transaction and a script publish once their changes are durable', asyn
     [null, 'OK'],
     [null, 1],
   ]);
-  await t.rejects(redis.eval("redis.call('publish', 'news', 'never') error('x')", 0));
+  await t.rejects(redis.eval("redis.call('publish', 'news', 'never') error('x')", 0), /user_script:1: x/);
   await redis.eval("return redis.call('publish', 'news', 'script')", 0);
   await over;
   t.strictSame(heard, ['transaction', 'script']);

@@ -24,5 +24,5 @@ t.test('all runtime dependencies have permissive licences', async (t) => {
     ['node_modules/simple-lru-cache'],
     'but for one that does not name it',
   );
-  t.match(read('node_modules/simple-lru-cache/LICENSE'), 'Permission is hereby granted, free of charge');
+  t.match(read('node_modules/simple-lru-cache/LICENSE'), /Permission is hereby granted, free of charge/);
 });

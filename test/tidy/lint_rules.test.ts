@@ -97,6 +97,23 @@ t.test('code that runs in the process of a user cannot use what fake timers repl
   }
 });
 
+t.test('tests cannot use the assertions that accept a wrong value', async (t) => {
+  const loose = [
+    'same(a, b)',
+    'has(a, {})',
+    'hasStrict(a, {})',
+    'match(a, { rows: [] })',
+    "match(a, 'b')",
+    'rejects(a)',
+  ];
+  for (const call of [...loose, "throws(a, 'title')", "rejects(a, { code: 'B' })"]) {
+    t.strictSame(broken('test/a.test.ts', `t.${call};`), ['no-restricted-syntax'], call);
+  }
+  for (const call of ['strictSame(a, b)', 'match(a, /b/)', 'rejects(a, new RegExp(b))']) {
+    t.strictSame(broken('test/a.test.ts', `t.${call};`), [], call);
+  }
+});
+
 t.test('class members are #private, and only a constructor has the private modifier', async (t) => {
   const rule = config.filter(({ rules = {} }) => 'skerry/hash-private' in rules);
   const typeScript = { files: ['**/*.ts'], languageOptions: { parser: tseslint.parser } };

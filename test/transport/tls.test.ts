@@ -23,7 +23,7 @@ import { dial } from '../../src/transport/port/host_port.js';
 import { startMetricsServer } from '../../src/transport/port/metrics.js';
 import { PortListener } from '../../src/transport/port/port_listener.js';
 import { TlsAcceptor } from '../../src/transport/port/tls_acceptor.js';
-import { assertMatch } from '../support/assertions.js';
+import { assertMatch, assertRejects } from '../support/assertions.js';
 import { dialRaw } from './support/raw.js';
 import { echoMethod, echoService } from './support/echo.js';
 
@@ -341,6 +341,6 @@ t.test('the metrics port requires a client certificate', async (t) => {
       request.on('error', reject).on('response', (response) => resolve(response.resume().statusCode));
     });
   t.equal(await ask(ada), 200);
-  await t.rejects(ask({ ca }));
-  await t.rejects(ask({ ca, ...certificatePaths(strange, 'user-ada') }));
+  await assertRejects(t, ask({ ca }), { code: 'ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED' });
+  await assertRejects(t, ask({ ca, ...certificatePaths(strange, 'user-ada') }), { code: 'ECONNRESET' });
 });

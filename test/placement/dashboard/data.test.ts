@@ -158,6 +158,6 @@ t.test('a cached page does not reveal a key to another user', async (t) => {
     assertMatch(t, JSON.stringify(await look({}, guarded.adminToken, name)), secret, name);
     const restricted = await look({}, token, name);
     t.type(restricted, 'object');
-    t.notMatch(JSON.stringify(restricted), secret, name);
+    t.notOk(secret.test(JSON.stringify(restricted)), name);
   }
 });

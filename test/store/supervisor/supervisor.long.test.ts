@@ -71,7 +71,7 @@ t.test('a supervisor adopts that store, restarts a killed one, and stops all on 
 
   const rival = startStore(t, '--processes', '2');
   t.equal(await rival.closed, 6);
-  t.match(rival.log(), `is in use by process ${supervisor.pid}`);
+  t.match(rival.log(), new RegExp(`is in use by process ${supervisor.pid}\\b`));
 
   process.kill(must(ready.stores?.[1], 'a store').pid, 'SIGKILL');
   t.strictSame(await Promise.all(keys.map(async (key) => (await kv.get(key)).value)), keys);

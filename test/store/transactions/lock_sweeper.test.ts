@@ -2,7 +2,7 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { WriteRequest } from '../../../src/client/index.js';
 import { SimWorld } from '../../client/support/sim_world.js';
-import { assertMatch } from '../../support/assertions.js';
+import { assertMatch, assertRejects } from '../../support/assertions.js';
 
 const set = (key: string) => ({ type: 'set', key, value: 'new' }) as const;
 const write = { mutations: [set('a'), set('b'), set('c'), set('p'), set('z')] };
@@ -79,7 +79,7 @@ await t.test('a watcher receives the whole commit of a crashed client', async (t
 await t.test('stores roll back the locks of a client that crashed before its commit', async (t) => {
   const world = await SimWorld.start({ splitKeys: ['m'] });
   const client = await world.connect();
-  const failed = t.rejects(client.write(write));
+  const failed = assertRejects(t, client.write(write), { code: 'CLIENT_CLOSED' });
   while (lockCount(world) === 0) await world.clock.advance(0.1);
   client.close();
   await failed;
