@@ -184,7 +184,11 @@ export class StoreServer {
     }));
     forgetLostRows(directory.enginePath);
     const clients = (this.#clients = new ClientStreams(store.kv));
-    const acceptFrames = transport.acceptor((stream, identity) => clients.accept(stream, identity));
+    const acceptFrames = transport.acceptor((stream, identity) => {
+      // A client that needs no token sends none, so its first frame may already be large.
+      if (store.access.admit({ identity }).error === undefined) stream.allowLargeFrames();
+      clients.accept(stream, identity);
+    });
     const recovery = {
       store,
       logger,
