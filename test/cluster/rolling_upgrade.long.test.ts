@@ -1,20 +1,28 @@
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { supportedVersions } from '../../src/base/cluster_version.js';
 import { connect } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import type { ServerProcess } from '../../src/local_cluster/server_process.js';
-import { buildRelease, importEntry, requiresRelease } from '../compatibility/support/releases.js';
+import { pollCommand } from '../compatibility/support/command.js';
+import {
+  buildRelease,
+  importEntry,
+  type Release,
+  releases,
+  requiresRelease,
+} from '../compatibility/support/releases.js';
 import { UpgradeSteps } from '../compatibility/support/upgrade.js';
 import { assertMatch } from '../support/assertions.js';
-import { clusterFor, eventually } from './support.js';
+import { clusterFor } from './support.js';
 import { UpgradeLoad } from './upgrade_load.js';
 
 // Real processes can be slow on a busy machine.
 t.setTimeout(540_000);
 
-t.test('a rolling upgrade from 4643a14e under load fails no operation', requiresRelease('4643a14e'), async (t) => {
-  const released = await buildRelease('4643a14e');
+async function upgradeUnderLoad(t: Test, release: Release): Promise<void> {
+  const released = await buildRelease(release);
+  const { clusterVersion } = releases[release];
   let root = released;
   const cluster = await clusterFor(t, { stores: 3, placements: 3, root: () => root });
   await cluster.createKeyspace('default', { splitKeys: ['a/m', 'm', 'z/m'] });
@@ -44,16 +52,18 @@ t.test('a rolling upgrade from 4643a14e under load fails no operation', requires
 
     // The new store gets its replicas as snapshots from stores of the old release.
     const added = await cluster.addStore();
-    await eventually('a replica on the new store', async () => {
+    await pollCommand('a replica on the new store', async () => {
       const shards = await steps.command.json<unknown[]>(`shard list --store ${added.ready.storeId ?? 0}`);
       return shards.length > 0 ? true : null;
     });
     for (const store of [first, second]) await restartStore(must(store, 'a store'));
     await t.resolves(steps.command.verifyAllShards(), 'replicas on old and new stores are equal');
-    assertMatch(t, await steps.versionWithBlockers(1), {
-      active: 1,
-      required: 1,
-      blockers: [/store 3 supports only cluster version 1/],
+    const isOlder = clusterVersion < supportedVersions.max;
+    const blockers = isOlder ? [new RegExp(`store 3 supports only cluster versions? (1 to )?${clusterVersion}`)] : [];
+    assertMatch(t, await steps.versionWithBlockers(blockers.length), {
+      active: clusterVersion,
+      required: clusterVersion,
+      blockers,
     });
 
     await restartStore(must(last, 'a store'));
@@ -64,4 +74,10 @@ t.test('a rolling upgrade from 4643a14e under load fails no operation', requires
   t.notOk(heldLock.signal.aborted, 'a lock that was acquired before the upgrade is still held');
   t.equal(await clients.current.lock('held throughout', { wait: false }), null);
   await t.resolves(steps.command.verifyAllShards(), 'all replicas are equal');
-});
+}
+
+for (const release of ['4643a14e', '317fdd80'] as const) {
+  t.test(`a rolling upgrade from ${release} under load fails no operation`, requiresRelease(release), (t) =>
+    upgradeUnderLoad(t, release),
+  );
+}

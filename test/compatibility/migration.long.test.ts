@@ -1,4 +1,4 @@
-import { cpSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
@@ -120,8 +120,7 @@ t.test('a cluster of 45cd09f is migrated', requiresRelease('45cd09f'), async (t)
   await t.test('the current servers refuse its directories and name the command', async (t) => {
     root = packageRoot;
     for (const server of servers.slice(-2)) {
-      await t.rejects(server.start());
-      t.match(readFileSync(server.logFile, 'utf8'), /written by the release 45cd09f.*skerry store salvage/);
+      await t.rejects(server.start(), /ended with code [1-9][^]*written by the release 45cd09f.*skerry store salvage/);
     }
   });
 

@@ -4,7 +4,7 @@ import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import { listExports, listTypes } from './support/library_surface.js';
 import { listAlerts, listCommands, listOutputs, listSettings } from './support/program_surface.js';
-import { buildRelease, readManifest, type Release, releases, requiresRelease } from './support/releases.js';
+import { buildRelease, readManifest, type Release, requiresRelease, surfaceReleases } from './support/releases.js';
 
 /** Everything that a release offered must still exist (docs/upgrading.md). Add an alias; do not remove. */
 
@@ -55,11 +55,13 @@ const changedMessages: Readonly<Record<Release, readonly string[]>> = {
     'BatchWriteResponse',
   ],
   '4643a14e': [],
+  '919ebc38': [],
+  '317fdd80': [],
 };
 
 let current: Promise<Surface> | null = null;
 
-for (const release of Object.keys(releases) as Release[]) {
+for (const release of surfaceReleases) {
   t.test(`the public surface of ${release} still exists`, requiresRelease(release), async (t) => {
     const root = await buildRelease(release);
     const now = await (current ??= listSurface(packageRoot));

@@ -36,6 +36,12 @@ export class ClusterUser {
     return new ClusterUser(cluster, root, await importEntry(root), token);
   }
 
+  /** `flags` are those of `skerry keyspace create`. */
+  async createKeyspace(name: string, ...flags: string[]): Promise<void> {
+    const replicas = this.cluster.stores.length < 3 ? ['--replicas', '1'] : [];
+    await this.command.text(['keyspace', 'create', name, ...replicas, ...flags]);
+  }
+
   kv(keyspace = 'main'): Promise<Skerry.Kv> {
     const kv = this.#keyspaces.get(keyspace) ?? this.#own(this.library.connect({ ...this.options, keyspace }));
     this.#keyspaces.set(keyspace, kv);

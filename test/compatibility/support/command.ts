@@ -1,4 +1,6 @@
-import { spawn } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { exitCodes } from '../../../src/base/exit_codes.js';
 import { runHosted } from '../../cli/support/run_hosted.js';
 import { type Ended, ended } from '../../cli/support/run_skerry.js';
@@ -8,11 +10,23 @@ type Environment = Readonly<Record<string, string>>;
 /** A string is split at spaces. */
 type Arguments = string | readonly string[];
 
-/** Runs Node.js without inherited Skerry settings, which could point at another cluster. */
-export function runNode(args: readonly string[], environment: Environment = {}, cwd?: string): Promise<Ended> {
+/** A command costs far more than the other conditions that tests poll, so it is repeated less often. */
+const commandPauseMs = 400;
+
+/** Starts Node.js without inherited Skerry settings, which could point at another cluster. */
+function startNode(args: readonly string[], environment: Environment, cwd?: string): ChildProcess {
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('SKERRY_'));
   const env = { ...Object.fromEntries(inherited), ...environment };
-  return ended(spawn(process.execPath, args, { env, cwd, stdio: ['ignore', 'pipe', 'pipe'] }));
+  return spawn(process.execPath, args, { env, cwd, stdio: ['ignore', 'pipe', 'pipe'] });
+}
+
+export function runNode(args: readonly string[], environment: Environment = {}, cwd?: string): Promise<Ended> {
+  return ended(startNode(args, environment, cwd));
+}
+
+/** Like eventually(), for a condition that runs commands. */
+export function pollCommand<T>(what: string, ask: () => Promise<T | null>): Promise<T> {
+  return eventually(what, async () => (await ask()) ?? sleep(commandPauseMs, null));
 }
 
 /** The `skerry` command of the package at `root`, connected to one cluster. */
@@ -31,6 +45,20 @@ export class SkerryCommand {
     return runHosted(line, { env: this.#environment }, this.#root);
   }
 
+  /** Starts the command in its own process, for one that needs signals or opens a data directory. */
+  start(args: Arguments): ChildProcess {
+    return startNode([join(this.#root, 'bin/skerry.js'), ...split(args), '--timeout', '60000'], this.#environment);
+  }
+
+  async waitUntilHealthy(): Promise<void> {
+    let report = '';
+    await pollCommand('a healthy cluster', async () => {
+      const { code, stdout, stderr } = await this.run('cluster health');
+      report = `${stdout.toString()}${stderr}`;
+      return code === 0 ? true : null;
+    }).catch((cause: unknown) => Promise.reject(new Error(`the cluster is not healthy: ${report}`, { cause })));
+  }
+
   /** Returns the standard output. Throws unless the command succeeds. */
   async text(args: Arguments): Promise<string> {
     const { code, stdout, stderr } = await this.run(args);
@@ -40,7 +68,7 @@ export class SkerryCommand {
 
   /** Throws if replicas differ. A replica that is being moved cannot be compared, so that is waited out. */
   async verifyAllShards(): Promise<void> {
-    const { code, stdout, stderr } = await eventually('every replica was compared', async () => {
+    const { code, stdout, stderr } = await pollCommand('every replica was compared', async () => {
       const run = await this.run('shard verify --all');
       return run.code === exitCodes.unavailable ? null : run;
     });

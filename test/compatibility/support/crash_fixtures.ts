@@ -6,7 +6,7 @@ import { collect, runNode } from './command.js';
 
 /** Runs crashing_client.ts in a new keyspace that is named after the crash point. Returns its output. */
 async function crashClient(user: ClusterUser, point: 'lock' | 'prepared' | 'committed'): Promise<string> {
-  await user.command.text(`keyspace create ${point} --split-key m`);
+  await user.createKeyspace(point, '--split-key', 'm');
   const script = fileURLToPath(new URL('crashing_client.js', import.meta.url));
   const { signal, stdout, stderr } = await runNode([script, user.root, JSON.stringify(user.options), point]);
   same(signal, 'SIGKILL', `the client did not reach its crash point: ${stderr}`);

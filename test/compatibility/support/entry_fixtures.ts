@@ -1,9 +1,8 @@
 import assert, { deepStrictEqual as same } from 'node:assert/strict';
 import { must } from '../../../src/base/assert.js';
 import type { Codec, KeyPart, Kv } from '../../../src/client/index.js';
-import { eventually } from '../../cluster/support.js';
 import type { ClusterUser, Fixture } from './cluster_user.js';
-import { collect } from './command.js';
+import { collect, pollCommand } from './command.js';
 
 export const yearMs = 365 * 86_400_000;
 
@@ -67,7 +66,7 @@ export async function listShards({ command }: ClusterUser, keyspace: string): Pr
 
 /** A split or a merge shows in the list only after the leaders have reported it. */
 function waitForShards(user: ClusterUser, keyspace: string, count: number): Promise<ShardBounds[]> {
-  return eventually(`${keyspace} has ${count} shards`, async () => {
+  return pollCommand(`${keyspace} has ${count} shards`, async () => {
     const shards = await listShards(user, keyspace);
     return shards.length === count ? shards : null;
   });
@@ -75,14 +74,14 @@ function waitForShards(user: ClusterUser, keyspace: string, count: number): Prom
 
 /** A new shard may have no leader yet, or the balancer may be moving its leader. */
 async function changeShard({ command }: ClusterUser, line: string): Promise<void> {
-  const { code, stderr } = await eventually(line, async () => {
+  const { code, stderr } = await pollCommand(line, async () => {
     const run = await command.run(line);
     return /no reachable store leads|is running on shard/.test(run.stderr) ? null : run;
   });
   same(code, 0, `${line}: ${stderr}`);
 }
 
-async function splitFirstShard(user: ClusterUser, keyspace: string, at: string): Promise<ShardBounds[]> {
+export async function splitFirstShard(user: ClusterUser, keyspace: string, at: string): Promise<ShardBounds[]> {
   const shards = await listShards(user, keyspace);
   await changeShard(user, `shard split ${must(shards[0], 'a shard').shardId} ${at}`);
   return waitForShards(user, keyspace, shards.length + 1);
@@ -179,7 +178,7 @@ export const entryFixtures: readonly Fixture[] = [
   {
     name: 'a hash keyspace with a split',
     async create(user) {
-      await user.command.text('keyspace create hashed --shards 4');
+      await user.createKeyspace('hashed', '--shards', '4');
       await writeRows(await user.kv('hashed'));
       await splitFirstShard(user, 'hashed', '--at-hex 1000');
       return async (user) => checkRows(await user.kv('hashed'), () => true);
@@ -188,7 +187,7 @@ export const entryFixtures: readonly Fixture[] = [
   {
     name: 'an ordered keyspace with splits, a merge, a deleted key and a deleted range',
     async create(user) {
-      await user.command.text('keyspace create ordered');
+      await user.createKeyspace('ordered');
       const kv = await user.kv('ordered');
       await writeRows(kv);
       await splitFirstShard(user, 'ordered', `--at ${rowKey(600)}`);

@@ -32,18 +32,33 @@ function listMembers(value: unknown): string[] {
   return Object.getOwnPropertyNames(value).filter((name) => !builtIn.includes(name));
 }
 
+const compilerOptions: ts.CompilerOptions = {
+  module: ts.ModuleKind.NodeNext,
+  target: ts.ScriptTarget.ESNext,
+  lib: ['lib.esnext.d.ts'],
+  strict: true,
+  types: ['node'],
+  typeRoots: [join(packageRoot, 'node_modules/@types')],
+};
+const fileHost = ts.createCompilerHost(compilerOptions);
+const parsedFiles = new Map<string, ts.SourceFile | undefined>();
+/** All releases use the same declarations of JavaScript and of the dependencies, which are parsed only once. */
+const compilerHost: ts.CompilerHost = {
+  ...fileHost,
+  jsDocParsingMode: ts.JSDocParsingMode.ParseNone,
+  getSourceFile(name, ...rest) {
+    if (!parsedFiles.has(name)) parsedFiles.set(name, fileHost.getSourceFile(name, ...rest));
+    return parsedFiles.get(name);
+  },
+};
+
 /** What TypeScript sees: names, members, options, result fields, primitive types and string literals. */
 export function listTypes(root: string): string[] {
   const entries = listEntryPoints(root);
   const program = ts.createProgram(
     entries.map(({ typesFile }) => typesFile),
-    {
-      module: ts.ModuleKind.NodeNext,
-      target: ts.ScriptTarget.ESNext,
-      strict: true,
-      types: ['node'],
-      typeRoots: [join(packageRoot, 'node_modules/@types')],
-    },
+    compilerOptions,
+    compilerHost,
   );
   const checker = program.getTypeChecker();
   const walker = new TypeWalker(checker);

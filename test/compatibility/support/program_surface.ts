@@ -2,8 +2,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { must } from '../../../src/base/assert.js';
 import { startLocalCluster } from '../../../src/local_cluster/local_cluster.js';
-import { eventually } from '../../cluster/support.js';
-import { runNode, SkerryCommand } from './command.js';
+import { pollCommand, runNode, SkerryCommand } from './command.js';
 import { readManifest } from './releases.js';
 
 /** The surface of the programs at `root`, as one line for each thing that a script can depend on. */
@@ -53,6 +52,8 @@ const jsonCommands = [
   ...['meta set a b', 'meta get a', 'meta exists a', 'meta list', 'meta delete a'],
   ...['shard split SHARD --at-hex 1000', 'shard list --keyspace k', 'shard show SHARD', 'shard verify SHARD'],
   ...['keyspace list', 'keyspace policy get k', 'store list', 'cluster status', 'cluster health'],
+  ...['keyspace history set k --retain 1h', 'keyspace history show k'],
+  ...['keyspace limits set k --storage 1GiB --rate 100000', 'keyspace limits show k', 'cluster version'],
   ...['operator history --shard SHARD', 'schedule list', 'placement member list'],
   ...['role set shop read:k', 'role list', 'user set web shop', 'user list', 'token create web', 'token list'],
 ];
@@ -97,7 +98,7 @@ interface ListedShard {
 
 /** Some fields depend on the cluster's state, so every version is examined when it is healthy and idle. */
 function waitForShards(skerry: SkerryCommand, count: number): Promise<ListedShard[]> {
-  return eventually(`${count} idle shards in a healthy cluster`, async () => {
+  return pollCommand(`${count} idle shards in a healthy cluster`, async () => {
     const shards = await skerry.json<ListedShard[]>('shard list --keyspace k');
     const isIdle = shards.every(({ leaderStoreId, operator }) => leaderStoreId !== 0 && operator === null);
     return shards.length >= count && isIdle && (await skerry.run('cluster health')).code === 0 ? shards : null;

@@ -1,11 +1,11 @@
 import { execFile, spawnSync } from 'node:child_process';
-import { createHash } from 'node:crypto';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import type * as Skerry from '../../../src/client/index.js';
 import { packageRoot } from '../../../src/base/package_root.js';
+import { buildOnce } from '../../support/build_once.js';
 
 /**
  * Builds releases from the git history, for the tests that run them beside the current code.
@@ -17,53 +17,54 @@ import { packageRoot } from '../../../src/base/package_root.js';
 
 const run = promisify(execFile);
 
+/** From the oldest to the latest. `clusterVersion` is the highest one that the release supports. */
 export const releases = {
-  '45cd09f': '45cd09f2e990908bf50d0303646c61256e05a060',
-  '4643a14e': '4643a14e7793e5f45a1aa8b2b78bc6aa17732087',
+  '45cd09f': { commit: '45cd09f2e990908bf50d0303646c61256e05a060', clusterVersion: 0 },
+  '4643a14e': { commit: '4643a14e7793e5f45a1aa8b2b78bc6aa17732087', clusterVersion: 1 },
+  '919ebc38': { commit: '919ebc38f7a107496170f87070ea11c7d71fd856', clusterVersion: 3 },
+  '317fdd80': { commit: '317fdd80e005410e1305ecdd65c942c75ca8490b', clusterVersion: 4 },
 } as const;
 export type Release = keyof typeof releases;
 
 const sources = ['bin', 'src', 'store', 'placement', 'proto', 'deploy/prometheus', 'package.json', 'tsconfig.json'];
 
-const buildConfig = JSON.stringify({
-  extends: './tsconfig.json',
-  include: ['src', 'store', 'placement'],
-  compilerOptions: { noCheck: true, sourceMap: false, inlineSources: false, incremental: false, tsBuildInfoFile: null },
-});
+/**
+ * The releases whose surface is compared with the current one. Each release has passed that test, so the
+ * surface of the latest contains those of all earlier ones. ALL_RELEASES=1 verifies this.
+ */
+export const surfaceReleases = (Object.keys(releases) as Release[]).slice(process.env['ALL_RELEASES'] ? 0 : -1);
+
+function buildConfigOf(release: Release): string {
+  // Declarations take most of the compiler's time, and only the surface test reads them.
+  const output = { declaration: surfaceReleases.includes(release), sourceMap: false, inlineSources: false };
+  return JSON.stringify({
+    extends: './tsconfig.json',
+    include: ['src', 'store', 'placement'],
+    compilerOptions: { ...output, noCheck: true, incremental: false, tsBuildInfoFile: null },
+  });
+}
 
 /** Options for t.test() that skip the test, with a reason, if this clone does not contain the release. */
 export function requiresRelease(release: Release): { readonly skip: string | false } {
-  const found = spawnSync('git', ['-C', packageRoot, 'cat-file', '-e', `${releases[release]}^{commit}`]).status === 0;
+  const found =
+    spawnSync('git', ['-C', packageRoot, 'cat-file', '-e', `${releases[release].commit}^{commit}`]).status === 0;
   const reason = `COMPATIBILITY WITH ${release} IS NOT TESTED: the clone lacks that commit; run git fetch --unshallow`;
   return { skip: found ? false : reason };
 }
 
 /** Returns the root directory of a built release. */
-export async function buildRelease(release: Release): Promise<string> {
-  const commit = releases[release];
-  const cache = join(packageRoot, '.build', 'releases');
-  const recipe = createHash('sha256')
-    .update([commit, buildConfig, ...sources].join())
-    .digest('hex');
-  const root = join(cache, `${release}-${recipe.slice(0, 8)}`);
-  if (existsSync(root)) return root;
-  mkdirSync(cache, { recursive: true });
-  // The build is renamed when it is complete, so that an interrupted one is never used.
-  const staging = mkdtempSync(join(cache, 'staging-'));
-  try {
-    const archive = join(staging, 'source.tar');
+export function buildRelease(release: Release): Promise<string> {
+  const { commit } = releases[release];
+  const buildConfig = buildConfigOf(release);
+  return buildOnce(`releases/${release}`, [commit, buildConfig, ...sources], async (root) => {
+    const archive = join(root, 'source.tar');
     await run('git', ['-C', packageRoot, 'archive', '--output', archive, commit, ...sources]);
-    await run('tar', ['-xf', archive, '-C', staging]);
+    await run('tar', ['-xf', archive, '-C', root]);
     rmSync(archive);
-    writeFileSync(join(staging, 'tsconfig.release.json'), buildConfig);
+    writeFileSync(join(root, 'tsconfig.release.json'), buildConfig);
     const compiler = join(packageRoot, 'node_modules/@typescript/native/bin/tsc');
-    await run(process.execPath, [compiler, '-p', join(staging, 'tsconfig.release.json')]);
-    // Another test file may have finished the same build in the meantime.
-    if (!existsSync(root)) renameSync(staging, root);
-    return root;
-  } finally {
-    rmSync(staging, { recursive: true, force: true });
-  }
+    await run(process.execPath, [compiler, '-p', join(root, 'tsconfig.release.json')]);
+  });
 }
 
 export interface Manifest {

@@ -14,7 +14,7 @@ const longList = Array.from({ length: 3_000 }, (_, i) => String(i));
 const redisExpiryMs = 4_000_000_000_000;
 
 /** Asserts that `actual` has all fields of `expected`. A later version may add fields. */
-function assertContains(actual: unknown, expected: unknown): void {
+export function assertContains(actual: unknown, expected: unknown): void {
   if (typeof expected !== 'object' || expected === null) {
     same(actual, expected);
     return;
@@ -36,7 +36,7 @@ export const serviceFixtures: readonly Fixture[] = [
     name: 'the cluster id, members, shards, operator history and a dropped keyspace',
     notInBackup: true,
     async create(user) {
-      await user.command.text('keyspace create dropped');
+      await user.createKeyspace('dropped');
       await user.command.text('kv set --keyspace dropped a b');
       await user.command.text('keyspace drop dropped --confirm dropped');
       const layout = await readLayout(user);
@@ -51,7 +51,8 @@ export const serviceFixtures: readonly Fixture[] = [
     name: 'a placement policy',
     async create({ command, cluster }) {
       const file = join(cluster.dataDir, 'policy.yaml');
-      writeFileSync(file, 'voters: 3\nleader: { host: h2 }\n');
+      const stores = cluster.stores.length;
+      writeFileSync(file, `voters: ${stores}\nleader: { host: h${stores} }\n`);
       await command.text(['keyspace', 'create', 'placed', '--policy', file]);
       const policy = await command.json('keyspace policy get placed');
       return async ({ command }) => assertContains(await command.json('keyspace policy get placed'), policy);
@@ -114,6 +115,7 @@ export const serviceFixtures: readonly Fixture[] = [
   {
     name: 'Deno KV entries',
     async create(user) {
+      await user.createKeyspace('deno');
       const db = await user.denoKv();
       await db.set(['deno', 1n, true], new Map([[1, new Date(5)]]));
       await db.set(['deno', 'bytes'], Uint8Array.of(1, 2), { expireIn: 20 * yearMs });

@@ -1,8 +1,7 @@
 import type { LocalCluster } from '../../../src/local_cluster/local_cluster.js';
 import type { ServerProcess } from '../../../src/local_cluster/server_process.js';
 import { packageRoot } from '../../../src/base/package_root.js';
-import { eventually } from '../../cluster/support.js';
-import { SkerryCommand } from './command.js';
+import { pollCommand, SkerryCommand } from './command.js';
 
 export interface ReportedVersion {
   readonly active: number;
@@ -21,7 +20,7 @@ export class UpgradeSteps {
 
   async restartMember(member: ServerProcess): Promise<void> {
     await member.restart();
-    await this.waitUntilHealthy();
+    await this.command.waitUntilHealthy();
   }
 
   async drainLeaders(store: ServerProcess): Promise<void> {
@@ -30,13 +29,7 @@ export class UpgradeSteps {
 
   async cancelDrain(store: ServerProcess): Promise<void> {
     await this.command.text(`store drain ${store.address} --cancel`);
-    await this.waitUntilHealthy();
-  }
-
-  async waitUntilHealthy(): Promise<void> {
-    await eventually('a healthy cluster', async () =>
-      (await this.command.run('cluster health')).code === 0 ? true : null,
-    );
+    await this.command.waitUntilHealthy();
   }
 
   version(): Promise<ReportedVersion> {
@@ -45,7 +38,7 @@ export class UpgradeSteps {
 
   /** The leader checks the servers periodically, so its list of blockers lags behind a restart. */
   versionWithBlockers(count: number): Promise<ReportedVersion> {
-    return eventually(`${count} servers block the next version`, async () => {
+    return pollCommand(`${count} servers block the next version`, async () => {
       const version = await this.version();
       const areReachable = version.blockers.every((blocker) => !blocker.includes('is not reachable'));
       return areReachable && version.blockers.length === count ? version : null;
@@ -53,7 +46,7 @@ export class UpgradeSteps {
   }
 
   async waitForVersion(version: number): Promise<void> {
-    await eventually(`cluster version ${version}`, async () =>
+    await pollCommand(`cluster version ${version}`, async () =>
       (await this.version()).active === version ? true : null,
     );
   }

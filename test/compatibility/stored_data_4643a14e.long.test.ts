@@ -1,0 +1,10 @@
+import t from 'tap';
+import { requiresRelease } from './support/releases.js';
+import { checkStoredData } from './support/stored_data.js';
+
+t.setTimeout(570_000);
+
+// The rolling upgrade from this release covers the directories of followers.
+t.test('the data of 4643a14e stays readable', requiresRelease('4643a14e'), (t) =>
+  checkStoredData(t, { release: '4643a14e', stores: 1, newFixtures: [] }),
+);
