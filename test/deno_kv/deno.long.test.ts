@@ -3,6 +3,7 @@ import t from 'tap';
 import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { Projects } from '../packages/projects.js';
+import { installTools } from '../packages/tools.js';
 
 /** Runs a program with the real Deno, installed from npm, against a cluster of real stores. */
 t.setTimeout(280_000);
@@ -13,15 +14,15 @@ const unreachable = await projects.skip();
 const skip = unreachable === false ? false : `no npm registry can be reached: Deno itself is NOT tested`;
 
 t.test('an unmodified Deno program runs on a cluster', { skip }, async (t) => {
+  const [deno, ...flags] = (await installTools()).deno;
   const stores = await startLocalCluster({ storeFlags: ['--deno-kv-address', '127.0.0.1:0'] });
   t.teardown(() => stores.stop());
-  const directory = await projects.create(t, 'deno', ['deno@2.9.6']);
   const program = join(packageRoot, 'test/deno_kv/deno_program.js');
   const environment = {
     DENO_KV_DEFAULT_PATH: `http://${stores.stores[1]?.ready.denoKv ?? ''}`,
     DENO_KV_ACCESS_TOKEN: 'any',
   };
-  const deno = [join(directory, 'node_modules/deno/bin.cjs'), 'run', '--allow-all', '--unstable-kv', '--no-config'];
-  const output = await projects.succeeds(t, directory, process.execPath, [...deno, program], environment);
+  const args = [...flags, '--unstable-kv', '--no-config', program];
+  const output = await projects.succeeds(t, projects.root, deno, args, environment);
   t.match(output, /totals 300, now 300, 30 transfers/);
 });

@@ -1,4 +1,4 @@
-import { cpSync, existsSync, readdirSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import t from 'tap';
@@ -16,6 +16,16 @@ t.teardown(() => projects.remove());
 const isClone = (await projects.run(packageRoot, 'sh', ['-c', 'git rev-parse HEAD'])).code === 0;
 const skip = isClone ? await projects.skip() : 'this is not a git clone, or git is not installed';
 
+/** The development dependencies that scripts/build.js needs. */
+const buildTools = ['@types/node', '@typescript/native', 'esbuild'];
+
+/** npm would install all test tools in the clone too. `npm ci` has installed those from the same lock file. */
+function removeTestTools(file: string): void {
+  const manifest = JSON.parse(readFileSync(file, 'utf8')) as { devDependencies: Record<string, string> };
+  const kept = Object.entries(manifest.devDependencies).filter(([name]) => buildTools.includes(name));
+  writeFileSync(file, JSON.stringify({ ...manifest, devDependencies: Object.fromEntries(kept) }));
+}
+
 t.test('an install from a git URL runs the playground and the examples of the README', { skip }, async (t) => {
   // Commit the working tree to a new repository, so that uncommitted changes are tested too.
   const repository = join(projects.root, 'repository');
@@ -23,13 +33,19 @@ t.test('an install from a git URL runs the playground and the examples of the RE
   for (const file of listed.stdout.toString().split('\0')) {
     if (file !== '' && existsSync(join(packageRoot, file))) cpSync(join(packageRoot, file), join(repository, file));
   }
+  removeTestTools(join(repository, 'package.json'));
   const settings = ['user.name=test', 'user.email=test@example.net', 'commit.gpgsign=false', 'core.hooksPath=none'];
   for (const args of [['init'], ['add', '.'], ['commit', '--message', 'Test']]) {
     await projects.succeeds(t, repository, 'git', [...settings.flatMap((one) => ['-c', one]), ...args]);
   }
 
   const directory = await projects.createWith(t, 'app', ['npm', 'install', `git+${pathToFileURL(repository).href}`]);
-  t.strictSame(readdirSync(join(directory, 'node_modules/skerry/dist')).sort(), ['placement', 'src', 'store']);
+  t.strictSame(readdirSync(join(directory, 'node_modules/skerry/dist')).sort(), [
+    'placement',
+    'programs',
+    'src',
+    'store',
+  ]);
   t.notOk(existsSync(join(directory, 'node_modules/skerry-client')));
   await checkExamples(t, projects, directory, ['npx', '--no-install']);
 });

@@ -9,6 +9,8 @@ import { packageRoot } from '../../src/base/package_root.js';
 import { clusterFor } from '../cluster/support.js';
 import { Projects } from './projects.js';
 import { checkExamples, connectExample, testingExample, writeExamples } from './readme_programs.js';
+import { checkTestRunners, testRunners } from './test_runners.js';
+import { installTools } from './tools.js';
 
 /**
  * Checks that the tarballs work as the README describes when they are installed into empty projects. They are
@@ -23,24 +25,6 @@ const bytesIn = (directory: string): number =>
   readdirSync(directory, { recursive: true, encoding: 'utf8' })
     .map((name) => statSync(join(directory, name)))
     .reduce((sum, stat) => sum + (stat.isFile() ? stat.size : 0), 0);
-
-const platform = `${process.platform}-${process.arch}`;
-const nodePackage = platform === 'darwin-arm64' ? `node-bin-${platform}` : `node-${platform}`;
-/** The first is the oldest version that the README names. */
-const nodeVersions = ['20.15.0', '22.24.0', '24.23.0'];
-
-/** Installs the runtimes, and returns the command of each by name. */
-async function installRuntimes(t: Test): Promise<Map<string, readonly string[]>> {
-  const nodes = nodeVersions.map((version) => `node-${version}@npm:${nodePackage}@${version}`);
-  const bun = `@oven/bun-${platform.replace('arm64', 'aarch64')}`;
-  const packages = [...nodes, `${bun}@1.5.0`, 'deno@2.9.6', '--no-bin-links'];
-  const modules = join(await projects.create(t, 'runtimes', packages), 'node_modules');
-  return new Map([
-    ...nodeVersions.map((version) => [`Node.js ${version}`, [join(modules, `node-${version}/bin/node`)]] as const),
-    ['Bun', [join(modules, bun, 'bin/bun'), '--no-install']],
-    ['Deno', [process.execPath, join(modules, 'deno/bin.cjs'), 'run', '--allow-all']],
-  ] as [string, readonly string[]][]);
-}
 
 /** Starts `npx skerry playground`, which runs until the test ends. Returns what its tour printed. */
 async function startTour(t: Test, cwd: string): Promise<string> {
@@ -66,6 +50,7 @@ async function startTour(t: Test, cwd: string): Promise<string> {
 
 t.test('the packed packages install and run', { skip: await projects.skip() }, async (t) => {
   const [client = '', full = ''] = await projects.pack(t);
+  const { runtimes, pnpm } = await installTools();
 
   await t.test('the client has no dependencies and is small', async (t) => {
     const modules = join(await projects.create(t, 'client', [client]), 'node_modules');
@@ -75,33 +60,32 @@ t.test('the packed packages install and run', { skip: await projects.skip() }, a
   });
 
   await t.test('pnpm installs the tarball of skerry alone, and then both', async (t) => {
-    const pnpm = join(await projects.create(t, 'tools', ['pnpm@10.34.10']), 'node_modules/.bin/pnpm');
-    const directory = await projects.createWith(t, 'pnpm', [pnpm, 'add', full]);
-    t.notMatch(readFileSync(join(directory, 'pnpm-lock.yaml'), 'utf8'), 'skerry-client');
-    await checkExamples(t, projects, directory, [pnpm, 'exec']);
-    await projects.install(t, directory, [pnpm, 'add', client]);
+    const directory = await projects.createWith(t, 'pnpm', [...pnpm, 'add', full]);
+    t.notMatch(readFileSync(join(directory, 'pnpm-lock.yaml'), 'utf8'), /skerry-client/);
+    await checkExamples(t, projects, directory, [...pnpm, 'exec']);
+    await projects.install(t, directory, [...pnpm, 'add', client]);
     cpSync(join(packageRoot, 'test/packages/runtime_program.js'), join(directory, 'program.mjs'));
     t.equal(await projects.succeeds(t, directory, process.execPath, ['program.mjs', '[]']), 'ok\n');
   });
 
-  const runtimes = await installRuntimes(t);
   const directory = await projects.createWith(t, 'all', ['npm', 'install', full]);
   const write = (name: string, text: string): void => writeFileSync(join(directory, name), text);
-  const run = (t: Test, [program = '', ...args]: readonly string[]): Promise<string> =>
+  const run = (t: Test, [program = '', ...args]: readonly string[], placement = ''): Promise<string> =>
     projects.succeeds(t, directory, program, args, { SKERRY_PLACEMENT: placement, NO_COLOR: '1' });
-  const node = (t: Test, ...args: string[]): Promise<string> => run(t, [process.execPath, ...args]);
-  const tour = await startTour(t, directory);
-  const placement = must(/export SKERRY_PLACEMENT=(\S+)/.exec(tour)?.[1], `an address in: ${tour}`);
   writeExamples(directory);
 
   await t.test('npm installs the tarball of skerry alone, and the playground runs', async (t) => {
     t.notOk(existsSync(join(directory, 'node_modules/skerry-client')));
+    const tour = await startTour(t, directory);
     t.match(tour, /scan --prefix city\/IS\/: 4000 cities/);
     t.match(tour, /still have 100,000 keys/);
-    t.equal(await node(t, 'try.mjs'), '1n\n');
+    const placement = must(/export SKERRY_PLACEMENT=(\S+)/.exec(tour)?.[1], `an address in: ${tour}`);
+    t.equal(await run(t, [process.execPath, 'try.mjs'], placement), '1n\n');
   });
 
-  await projects.install(t, directory, ['npm', 'install', client, '@types/node@20', 'rolldown@1.5.1']);
+  await projects.install(t, directory, ['npm', 'install', client, '@types/node@20', 'rolldown@1.5.1', ...testRunners]);
+
+  await t.test('node:test, Vitest and Jest run a cluster', (t) => checkTestRunners(t, projects, directory));
 
   await t.test('types check without skipLibCheck in every module resolution mode', async (t) => {
     write('connecting.mts', connectExample);
@@ -126,27 +110,29 @@ t.test('the packed packages install and run', { skip: await projects.skip() }, a
       ['@typescript/native', 'esnext', 'bundler'],
     ] as const) {
       const tsc = join(packageRoot, 'node_modules', compiler, 'bin/tsc');
-      t.equal(await node(t, tsc, ...flags, ...lib, '--module', module, '--moduleResolution', resolution, ...files), '');
+      const modules = ['--module', module, '--moduleResolution', resolution];
+      t.equal(await run(t, [process.execPath, tsc, ...flags, ...lib, ...modules, ...files]), '');
     }
   });
+
+  const [plain, secure] = [await clusterFor(t, { stores: 1 }), await clusterFor(t, { stores: 1, tls: true })];
+  for (const cluster of [plain, secure]) await cluster.createKeyspace('default');
 
   await t.test('the client runs in a bundle', async (t) => {
     write('client.mjs', readFileSync(join(directory, 'try.mjs'), 'utf8').replace("'skerry'", "'skerry-client'"));
     // Write the bundle outside the project, where no packages are installed.
     const output = ['--platform', 'node', '--format', 'esm', '--file', '../bundle.mjs'];
     await run(t, [process.execPath, 'node_modules/.bin/rolldown', 'client.mjs', ...output]);
-    t.match(await node(t, '../bundle.mjs'), /^\d+n\n$/);
+    t.equal(await run(t, [process.execPath, '../bundle.mjs'], plain.placement), '1n\n');
   });
 
-  const secure = await clusterFor(t, { stores: 1, tls: true });
-  await secure.createKeyspace('default');
-  const connections = JSON.stringify([{ placement }, secure.connection]);
+  const connections = JSON.stringify([plain.connection, secure.connection]);
   cpSync(join(packageRoot, 'test/packages/runtime_program.js'), join(directory, 'program.mjs'));
   // One process runs all three programs, so that each runtime loads and compiles the packages once.
   write('all.mjs', ['try', 'testing', 'program'].map((name) => `await import('./${name}.mjs');\n`).join(''));
   for (const [name, command] of runtimes) {
     await t.test(`${name} runs the examples as printed, both packages together, and TLS`, async (t) => {
-      t.match(await run(t, [...command, 'all.mjs', connections]), /^\d+n\nnull\nok\n$/);
+      t.match(await run(t, [...command, 'all.mjs', connections], plain.placement), /^\d+n\nnull\nok\n$/);
     });
   }
 });

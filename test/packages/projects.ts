@@ -53,7 +53,8 @@ export class Projects {
 
   run(cwd: string, command: string, args: readonly string[], env: NodeJS.ProcessEnv = {}): Promise<Ended> {
     // Child processes must not inherit the settings of the test runner.
-    const clean = { ...process.env, ...env, NODE_OPTIONS: undefined, TAP: undefined, NODE_TEST_CONTEXT: undefined };
+    const unset = { NODE_OPTIONS: undefined, TAP: undefined, NODE_TEST_CONTEXT: undefined };
+    const clean = { ...process.env, DENO_NO_UPDATE_CHECK: '1', ...env, ...unset };
     return ended(spawn(command, args, { cwd, env: clean, stdio: ['ignore', 'pipe', 'pipe'] }));
   }
 

@@ -1,15 +1,10 @@
-import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
-import { packageRoot } from '../../src/base/package_root.js';
+import type { Test } from 'tap';
 import { blocks } from '../support/pages.js';
-import { Projects } from './projects.js';
+import type { Projects } from './projects.js';
 
-/** Checks that the examples in docs/testing-your-app.md pass unmodified. */
-t.setTimeout(590_000);
-
-const projects = new Projects();
-t.teardown(() => projects.remove());
+export const testRunners = ['vitest@4.1.12', 'jest@30.5.2'];
 
 /** Returns a test file that enables a runner's fake timers before it imports the package. */
 const underFakeTimers = (runnerImport: string, runner: string): string => `${runnerImport}
@@ -26,17 +21,8 @@ test('fake timers', async () => {
 }, 120_000);
 `;
 
-t.test('node:test, Vitest and Jest run a cluster', { skip: await projects.skip() }, async (t) => {
-  const directory = await projects.create(t, 'tests', ['vitest@4.1.12', 'jest@30.5.2']);
-  // The other tests of this folder check the installs. This one copies the files of the package, and links
-  // only its dependencies, because test runners treat a linked package as source code.
-  const installed = join(directory, 'node_modules/skerry');
-  const { files } = JSON.parse(readFileSync(join(packageRoot, 'package.json'), 'utf8')) as { files: string[] };
-  for (const path of ['package.json', ...files]) {
-    cpSync(join(packageRoot, path), join(installed, path), { recursive: true });
-  }
-  symlinkSync(join(packageRoot, 'node_modules'), join(installed, 'node_modules'));
-
+/** Runs the examples of docs/testing-your-app.md unmodified, in a project that has skerry and the runners. */
+export async function checkTestRunners(t: Test, projects: Projects, directory: string): Promise<void> {
   const write = (name: string, text: string): void => writeFileSync(join(directory, name), text);
   const node = (...args: string[]): Promise<string> =>
     projects.succeeds(t, directory, process.execPath, args, { NO_COLOR: '1' });
@@ -53,4 +39,4 @@ t.test('node:test, Vitest and Jest run a cluster', { skip: await projects.skip()
   write('fake_j.spec.js', underFakeTimers("import { jest } from '@jest/globals';", 'jest'));
   const jestRun = ['--experimental-vm-modules', 'node_modules/.bin/jest', '--runInBand'];
   t.match(await node(...jestRun, 'jest.spec.js', 'fake_j.spec.js'), /Tests: +2 passed/);
-});
+}
