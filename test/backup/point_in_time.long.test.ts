@@ -12,10 +12,21 @@ import { must } from '../../src/base/assert.js';
 import { forEachBounded } from '../../src/client/bounded.js';
 import { connect, type Key, SkerryError } from '../../src/client/index.js';
 import { KeyCodec } from '../../src/client/kv/key_codec.js';
+import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';
 import { parseRevision } from '../../src/wire/row_codec.js';
+import { runHosted } from '../cli/support/run_hosted.js';
 import { type Ended, ended, runSkerry, startSkerry } from '../cli/support/run_skerry.js';
 import { Pacer } from '../cluster/pacer.js';
-import { clusterFor, eventually, retryUntilDone, metric, shardId, shardsOf, storesOf } from '../cluster/support.js';
+import {
+  changeShard,
+  clusterFor,
+  eventually,
+  leaderOf,
+  metric,
+  readKnob,
+  shardId,
+  storesOf,
+} from '../cluster/support.js';
 import { assertMatch } from '../support/assertions.js';
 import { connectBackupCluster, fullBackup } from './support/backup_rig.js';
 
@@ -26,7 +37,7 @@ import { connectBackupCluster, fullBackup } from './support/backup_rig.js';
 
 t.setTimeout(590_000);
 
-const cuts = Number(process.env['SKERRY_CUTS'] ?? 8);
+const cuts = readKnob('SKERRY_CUTS', 20, 1);
 const accounts = 60;
 const openingBalance = 100;
 const total = accounts * openingBalance;
@@ -41,7 +52,9 @@ const { admin } = saved;
 const directory = t.testdir({ key: randomBytes(32).toString('hex') });
 const [archive, encryptionKeyFile] = [join(directory, 'archive'), join(directory, 'key')];
 const env = { SKERRY_PLACEMENT: cluster.placement, SKERRY_BACKUP_KEY_FILE: encryptionKeyFile, TZ: 'Asia/Tokyo' };
-const skerry = (...args: string[]): Promise<Ended> => runSkerry(['--timeout', '120000', ...args], { env });
+const skerry = (...args: string[]): Promise<Ended> => runHosted(['--timeout', '120000', ...args], { env });
+/** Only a new process takes its time zone from TZ. */
+const skerryInTokyo = (...args: string[]): Promise<Ended> => runSkerry(['--timeout', '120000', ...args], { env });
 
 await admin.createKeyspace('bank', { splitKeys: [KeyCodec.whole.encode(accountKey(30))], wait: true });
 const kv = await connect<number>({ ...connection, keyspace: 'bank' });
@@ -77,39 +90,41 @@ async function transfer(): Promise<void> {
   if (result.ok) transfers.push({ revision: must(parseRevision(result.revision), 'a revision'), from, to, amount });
 }
 
-async function split(account: number): Promise<void> {
+function split(account: number): Promise<unknown> {
   const splitKey = KeyCodec.whole.encode(accountKey(account));
-  await retryUntilDone('the split', async () => {
-    const shards = await shardsOf(admin, 'bank');
-    const start = (shard: (typeof shards)[number]): Uint8Array => must(shard.route?.shard, 'a shard').startKey;
-    const before = shards.filter((shard) => splitKey.compare(start(shard)) > 0);
-    const shard = must(before.sort((a, b) => Buffer.compare(start(a), start(b))).at(-1), 'a shard');
-    return admin.splitShard({ shardId: shardId(shard), splitKey, wait: true });
+  const start = (shard: ShardStatus): Uint8Array => must(shard.route?.shard, 'a shard').startKey;
+  const select = (shards: readonly ShardStatus[]): ShardStatus | undefined =>
+    shards
+      .filter((shard) => splitKey.compare(start(shard)) > 0)
+      .sort((a, b) => Buffer.compare(start(a), start(b)))
+      .at(-1);
+  return changeShard(admin, 'bank', select, (shard) =>
+    admin.splitShard({ shardId: shardId(shard), splitKey, wait: true }),
+  );
+}
+
+function move(): Promise<unknown> {
+  const select = (shards: readonly ShardStatus[]): ShardStatus | undefined => shards[randomInt(shards.length)];
+  return changeShard(admin, 'bank', select, (shard) => {
+    const toStoreId = must(
+      [1, 2, 3, 4].find((store) => !storesOf(shard).includes(store)),
+      'a spare store',
+    );
+    return admin.moveReplica({ shardId: shardId(shard), fromStoreId: leaderOf(shard), toStoreId, wait: true });
   });
 }
 
-async function move(): Promise<void> {
-  await retryUntilDone('the move', async () => {
-    const shards = await shardsOf(admin, 'bank');
-    const shard = must(shards[randomInt(shards.length)], 'a shard');
-    const toStoreId = [1, 2, 3, 4].find((store) => !storesOf(shard).includes(store));
-    const fromStoreId = shard.route?.leaderStoreId ?? 0;
-    if (toStoreId === undefined || fromStoreId === 0) return null;
-    return admin.moveReplica({ shardId: shardId(shard), fromStoreId, toStoreId, wait: true });
-  });
-}
-
-/** Kills the leader of the first account's shard, and restarts it once another backup has completed. */
-async function killStore(): Promise<void> {
+/** Kills the leader of the first account's shard. */
+function killStore(): Promise<void> {
   const leader = kv.raw.leaderOf(KeyCodec.whole.encode(accountKey(0)));
-  const store = must(cluster.stores.find(({ ready }) => ready.storeId === leader) ?? cluster.stores[0], 'a store');
-  await store.kill();
-  await afterBackups(backups.length + 2);
-  await store.start();
+  return must(cluster.stores.find(({ ready }) => ready.storeId === leader) ?? cluster.stores[0], 'a store').kill();
 }
 
-function afterBackups(count: number): Promise<unknown> {
-  return eventually(`${count} backups`, () => backups.length >= Math.min(count, cuts) || null, 300_000);
+function restartStore(): Promise<void> {
+  return must(
+    cluster.stores.find(({ running }) => !running),
+    'a killed store',
+  ).start();
 }
 
 async function readBalances(keyspace: string): Promise<number[]> {
@@ -184,29 +199,27 @@ t.test('snapshots and the change feed are correct while the cluster changes', as
       await pacer.pause();
     }
   });
-  const backingUp = (async () => {
-    while (backups.length < cuts) {
-      const options = { ...fullBackup, incremental: backups.length % 2 === 1, bytesPerSecond: 10_000 };
-      backups.push(await underFullLoad(() => createBackup(saved, backupTarget, options)));
-      // Spread the backups over the faults.
-      await sleep(2_000);
-    }
-  })();
-  const disturbing = (async () => {
-    const faults = [() => split(10), move, () => split(45), killStore, () => split(20), move];
-    for (const [at, fault] of faults.entries()) {
-      await afterBackups(Math.floor(((at + 1) * cuts) / (faults.length + 2)));
-      await fault();
-    }
-  })();
   const snapshots: { revision: string; balances: number[] }[] = [];
-  const snapshotting = (async () => {
-    while (snapshots.length < cuts) {
-      await afterBackups(snapshots.length);
-      snapshots.push(await underFullLoad(readSnapshot));
+  const cutUntil = async (count: number): Promise<void> => {
+    while (backups.length < count) {
+      const options = { ...fullBackup, incremental: backups.length % 2 === 1, bytesPerSecond: 10_000 };
+      const [backup, snapshot] = await Promise.all([
+        underFullLoad(() => createBackup(saved, backupTarget, options)),
+        underFullLoad(readSnapshot),
+      ]);
+      backups.push(backup);
+      snapshots.push(snapshot);
+    }
+  };
+  // Each fault begins together with its share of the backups and snapshots.
+  const faults = [() => split(10), move, () => split(45), killStore, restartStore, () => split(20), move];
+  const cutting = (async () => {
+    await cutUntil(1);
+    for (const [at, fault] of faults.entries()) {
+      await Promise.all([fault(), cutUntil(Math.ceil(((at + 1) * cuts) / faults.length))]);
     }
   })();
-  await Promise.race([Promise.all([backingUp, disturbing, snapshotting]), following, ...writers]);
+  await Promise.race([cutting, following, ...writers]);
   stopping.abort();
   await Promise.all(writers);
   t.ok(transfers.length > cuts, `${transfers.length} transfers`);
@@ -249,15 +262,16 @@ t.test('random points in time restore to their revisions', async (t) => {
 t.test('the command restores a local time for a prefix, and explains other times', async (t) => {
   const timeMs = must(times[0], 'a time');
   const tokyoTime = new Date(timeMs + 9 * 3_600_000).toISOString().slice(0, -1).replace('T', ' ');
-  const restore = (...args: string[]): Promise<Ended> => skerry('backup', 'restore', '--from', archive, ...args);
+  const restore = (...args: string[]): Promise<Ended> => skerryInTokyo('backup', 'restore', '--from', archive, ...args);
   const restored = await restore('--at', tokyoTime, '--as', 'before', '--prefix', '["account"]');
-  assertMatch(t, restored, { code: 0, stderr: `understood --at as ${tokyoTime} +09:00 (Asia/Tokyo)` });
-  t.match(restored.stderr, `restored ${accounts} entries to before`);
+  const understood = new RegExp(`understood --at as ${tokyoTime} \\+09:00 \\(Asia/Tokyo\\)`);
+  assertMatch(t, restored, { code: 0, stderr: understood });
+  t.match(restored.stderr, new RegExp(`restored ${accounts} entries to before`));
   t.strictSame(await readBalances('before'), balancesAt(timeMs * 1000));
   assertMatch(t, await restore('--at', 'latest', '--as', 'latest'), { code: 0 });
   t.strictSame(await readBalances('latest'), balancesAt(Infinity));
   assertMatch(t, await restore('--at', '2 days ago', '--as', 'x'), { code: 3, stderr: /available from .*\+09:00 to / });
-  const listed = await skerry('backup', 'list', '--from', archive);
+  const listed = await skerryInTokyo('backup', 'list', '--from', archive);
   t.match(listed.stdout.toString(), /TIME +REVISION.*\n.* \+09:00 +[0-9a-f]{20} +yes/);
   t.match(listed.stderr, /bank can be restored to any time from/);
   assertMatch(t, await skerry('backup', 'verify', '--from', archive), { code: 0, stderr: /archive segments/ });

@@ -56,8 +56,7 @@ for (const hasTls of [false, true]) {
     const network = new ProxyNetwork();
     const cluster = new FaultCluster(network, hasTls);
     t.teardown(() => cluster.close());
-    // Only the replacement of stores needs more than one.
-    await cluster.start(1, hasTls ? 1 : 3);
+    await cluster.start(1);
     const servers = (): FaultCluster['stores'] => [...cluster.members, ...cluster.stores];
 
     if (hasTls) {

@@ -7,7 +7,7 @@ import t, { type Test } from 'tap';
 import { parse } from 'yaml';
 import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { packageRoot } from '../../src/base/package_root.js';
-import { runSkerry } from '../cli/support/run_skerry.js';
+import { runHosted } from '../cli/support/run_hosted.js';
 import { eventually } from './support.js';
 
 /*
@@ -48,18 +48,18 @@ async function serve(test: Test, command: readonly string[], environment: Enviro
 /** Waits for all three stores, then writes and reads as the documentation describes. */
 async function use(test: Test, env: Environment): Promise<void> {
   await eventually('three stores', async () => {
-    const { stdout } = await runSkerry(['--output', 'json', 'store', 'list'], { env });
+    const { stdout } = await runHosted(['--output', 'json', 'store', 'list'], { env });
     return stdout.toString().split('"address"').length === 4 ? true : null;
   });
   for (const command of [
     ['set', 'greeting', 'hello'],
     ['get', 'greeting'],
   ]) {
-    const { code, stdout, stderr } = await runSkerry(['kv', ...command], { env });
+    const { code, stdout, stderr } = await runHosted(['kv', ...command], { env });
     test.equal(code, 0, stderr);
-    if (command[0] === 'get') test.match(stdout.toString(), 'hello');
+    if (command[0] === 'get') test.match(stdout.toString(), /^hello\n?$/);
   }
-  const health = await runSkerry(['cluster', 'health'], { env });
+  const health = await runHosted(['cluster', 'health'], { env });
   test.notMatch(health.stdout.toString(), /insecure|TLS/, 'nothing is open');
 }
 

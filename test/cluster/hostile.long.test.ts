@@ -17,13 +17,12 @@ import { clusterFor, eventually } from './support.js';
 
 /*
  * Sends invalid input to every port of a running cluster over more than a thousand connections, while a
- * regular client keeps working.
+ * regular client keeps writing to a replicated shard.
  */
 
 t.setTimeout(590_000);
 
-// All stores have the same ports. With only one, the regular client depends on the store that gets the input.
-const cluster = await clusterFor(t, { tls: true, stores: 1 });
+const cluster = await clusterFor(t, { tls: true });
 await cluster.createKeyspace('default');
 const { tls } = cluster.connection;
 if (typeof tls !== 'object') throw new Error('the cluster has certificates');

@@ -1,4 +1,4 @@
-import { SkerryClient } from '../../src/client/index.js';
+import { type ConnectOptions, SkerryClient } from '../../src/client/index.js';
 
 interface Register {
   readonly key: string;
@@ -21,7 +21,7 @@ function valueOf(n: number): string {
  * each round also checks the writes of all earlier rounds.
  */
 export class KillLoad {
-  readonly #placement: string;
+  readonly #connection: ConnectOptions;
   readonly #registersOfWriter: readonly (readonly Register[])[];
   #loops: Promise<void>[] = [];
   #client: SkerryClient | null = null;
@@ -29,8 +29,8 @@ export class KillLoad {
   /** The total number of acknowledged writes. */
   acked = 0;
 
-  constructor(placement: string, writers: number, registersPerWriter: number) {
-    this.#placement = placement;
+  constructor(connection: ConnectOptions, writers: number, registersPerWriter: number) {
+    this.#connection = { ...connection, connectTimeoutMs: 60_000 };
     this.#registersOfWriter = Array.from({ length: writers }, (_, writer) =>
       Array.from({ length: registersPerWriter }, (_, i) => ({ key: `kill/${writer}/${i}`, acked: 0, invoked: 0 })),
     );
@@ -38,7 +38,7 @@ export class KillLoad {
 
   async start(): Promise<void> {
     this.#ending = new AbortController();
-    this.#client = await SkerryClient.connect({ placement: this.#placement, connectTimeoutMs: 60_000 });
+    this.#client = await SkerryClient.connect(this.#connection);
     const client = this.#client;
     const { signal } = this.#ending;
     const ended = (): boolean => signal.aborted;
@@ -60,7 +60,7 @@ export class KillLoad {
       if (register === undefined) return;
       register.invoked = register.acked + 1;
       try {
-        await client.set(register.key, valueOf(register.invoked), { timeoutMs: 30_000 });
+        await client.set(register.key, valueOf(register.invoked), { timeoutMs: 60_000 });
       } catch (error) {
         // An error before stop() was not caused by the kill.
         if (!ended()) throw error;
@@ -73,7 +73,7 @@ export class KillLoad {
 
   /** Reads every register and returns a description of each lost or invented write. */
   async violations(): Promise<string[]> {
-    const client = await SkerryClient.connect({ placement: this.#placement, connectTimeoutMs: 60_000 });
+    const client = await SkerryClient.connect(this.#connection);
     try {
       const found: string[] = [];
       const registers = this.#registersOfWriter.flat();

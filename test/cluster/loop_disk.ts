@@ -24,17 +24,9 @@ const noLogFlush = 2;
 
 /**
  * Node.js has no ioctl, but these programs do. Their arguments are the directory, the request, the flags, and
- * the processes to kill immediately before the call.
+ * the processes to kill immediately before the call. Perl is preferred because it starts faster.
  */
 const ioctlPrograms: readonly (readonly [string, ...string[]])[] = [
-  [
-    'python3',
-    '-c',
-    `import fcntl, os, struct, sys
-directory = os.open(sys.argv[1], os.O_RDONLY)
-for pid in sys.argv[4:]: os.kill(int(pid), 9)
-fcntl.ioctl(directory, int(sys.argv[2]), struct.pack("I", int(sys.argv[3])))`,
-  ],
   [
     'perl',
     '-e',
@@ -43,6 +35,14 @@ sysopen(D, $path, 0) or die "$!";
 kill(9, @pids) == @pids or die "$!";
 my $packed = pack("I", $flags);
 defined(ioctl(D, $request + 0, $packed)) or die "$!"`,
+  ],
+  [
+    'python3',
+    '-c',
+    `import fcntl, os, struct, sys
+directory = os.open(sys.argv[1], os.O_RDONLY)
+for pid in sys.argv[4:]: os.kill(int(pid), 9)
+fcntl.ioctl(directory, int(sys.argv[2]), struct.pack("I", int(sys.argv[3])))`,
   ],
 ];
 

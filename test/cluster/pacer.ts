@@ -17,14 +17,14 @@ export class Pacer {
   /** Each worker calls this after an operation. All wake together, because batches take far less CPU time. */
   pause(): Promise<void> {
     if (this.#bursts > 0 || this.#pauseMs === 0) return Promise.resolve();
-    if (this.#sleepers.length === 0) this.#timer = setTimeout(() => this.#wake(), this.#pauseMs);
+    if (this.#sleepers.length === 0) this.#timer = setTimeout(() => this.wake(), this.#pauseMs);
     return new Promise((resolve) => this.#sleepers.push(resolve));
   }
 
   /** Runs the workers at full speed until the promise settles. */
   async burst<T>(until: Promise<T>): Promise<T> {
     this.#bursts++;
-    this.#wake();
+    this.wake();
     try {
       return await until;
     } finally {
@@ -32,7 +32,8 @@ export class Pacer {
     }
   }
 
-  #wake(): void {
+  /** Ends the current pause of the workers. */
+  wake(): void {
     clearTimeout(this.#timer);
     for (const resolve of this.#sleepers.splice(0)) resolve();
   }

@@ -6,6 +6,7 @@ import { must } from '../../src/base/assert.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { MetaClient, SkerryClient } from '../../src/client/index.js';
+import type { ShardStatus } from '../../src/gen/skerry/v1/admin.js';
 import { MemberRole } from '../../src/gen/skerry/v1/members.js';
 import { PlacementRecoveryService } from '../../src/gen/skerry/v1/placement_recovery.js';
 import { certificatePaths } from '../../src/local_cluster/certificates.js';
@@ -16,7 +17,7 @@ import { TlsFiles } from '../../src/tls/tls_files.js';
 import { runHosted } from '../cli/support/run_hosted.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { assertRejects } from '../support/assertions.js';
-import { clusterFor, eventually, retryUntilDone, shardId, shardsOf, storesOf } from './support.js';
+import { changeShard, clusterFor, eventually, shardId, storesOf } from './support.js';
 
 // The timeout only detects hangs. It is generous because the machine may be busy.
 t.setTimeout(900_000);
@@ -94,18 +95,27 @@ async function addMembers(machines: readonly number[], joinAt: string): Promise<
 function splitAndMove(key: string): Promise<number> {
   return cluster.withAdmin(async (admin) => {
     const splitKey = Buffer.from(key);
-    const last = async () => must((await shardsOf(admin, 'orders')).at(-1), 'a shard');
-    await retryUntilDone('a split', async () =>
-      admin.splitShard({ shardId: shardId(await last()), splitKey, wait: true }),
+    await changeShard(
+      admin,
+      'orders',
+      (shards) => shards.at(-1),
+      (shard) => admin.splitShard({ shardId: shardId(shard), splitKey, wait: true }),
     );
-    return retryUntilDone('a move', async () => {
-      const shard = await last();
-      const held = storesOf(shard);
-      const toStoreId = [1, 2, 3, 4].find((id) => !held.includes(id));
-      if (toStoreId === undefined || !splitKey.equals(shard.route?.shard?.startKey ?? Buffer.alloc(0))) return null;
-      await admin.moveReplica({ shardId: shardId(shard), fromStoreId: held[0] ?? 0, toStoreId, wait: true });
-      return storesOf(await last()).includes(toStoreId) ? shardId(shard) : null;
-    });
+    const isNew = ({ route }: ShardStatus): boolean => splitKey.equals(route?.shard?.startKey ?? Buffer.alloc(0));
+    return changeShard(
+      admin,
+      'orders',
+      (shards) => shards.find(isNew),
+      async (shard) => {
+        const held = storesOf(shard);
+        const toStoreId = must(
+          [1, 2, 3, 4].find((id) => !held.includes(id)),
+          'a store without a replica',
+        );
+        await admin.moveReplica({ shardId: shardId(shard), fromStoreId: held[0] ?? 0, toStoreId, wait: true });
+        return storesOf(await admin.getShard(shardId(shard))).includes(toStoreId) ? shardId(shard) : null;
+      },
+    );
   });
 }
 

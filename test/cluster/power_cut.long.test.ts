@@ -6,10 +6,10 @@ import t from 'tap';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { KillLoad } from './kill_load.js';
 import { LoopDisk, NoLoopDiskError } from './loop_disk.js';
-import { clusterFor, eventually } from './support.js';
+import { clusterFor, eventually, readKnob } from './support.js';
 
 /** For more power cuts, run: CUTS=20 node dist/test/cluster/power_cut.long.test.js */
-const cuts = Number(process.env['CUTS'] ?? 2);
+const cuts = readKnob('CUTS', 2, 1);
 const diskBytes = 1024 * 1024 * 1024;
 const mib = 1024 * 1024;
 const storeFlags = ['--raft-segment-bytes', String(8 * mib), '--disk-reserve-bytes', String(16 * mib)];
@@ -48,7 +48,7 @@ async function powerCuts(t: Test, disk: LoopDisk): Promise<void> {
   });
   const cluster = await clusterFor(t, { dataDir, storeFlags });
   await cluster.createKeyspace('default', { shards: 16 });
-  const load = new KillLoad(cluster.placement, 64, 32);
+  const load = new KillLoad(cluster.connection, 64, 32);
   const witness = join(disk.path, 'not-synced');
   for (let cut = 1; cut <= cuts; cut++) {
     await load.start();

@@ -1,12 +1,16 @@
-import { execFile, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { setTimeout } from 'node:timers/promises';
 import t from 'tap';
 import { connect } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
+import { runHosted } from '../cli/support/run_hosted.js';
 import { assertMatch } from '../support/assertions.js';
+import { eventually } from './support.js';
+
+// The timeout only detects hangs. It is generous because the machine may be busy.
+t.setTimeout(480_000);
 
 const yearMs = 365 * 24 * 3_600_000;
 
@@ -42,16 +46,13 @@ function startStores(clockErrorMs: number) {
   return Promise.all(['a', 'b', 'c'].map(start));
 }
 
-function skerry(...args: string[]): Promise<{ failed: boolean; output: string }> {
-  return new Promise((resolve) => {
-    const words = [join(packageRoot, 'bin', 'skerry.js'), '--placement', placement, ...args];
-    execFile(process.execPath, words, (error, out, err) => resolve({ failed: error !== null, output: out + err }));
-  });
+async function skerry(...args: string[]): Promise<{ failed: boolean; output: string }> {
+  const { code, stdout, stderr } = await runHosted(['--placement', placement, ...args]);
+  return { failed: code !== 0, output: stdout.toString() + stderr };
 }
 
-async function until(holds: () => Promise<boolean>): Promise<void> {
-  while (!(await holds())) await setTimeout(300);
-}
+const until = (what: string, holds: () => Promise<boolean>): Promise<true> =>
+  eventually(what, async () => (await holds()) || null, 180_000);
 
 await t.test('the command line reports and repairs shards that were written with clocks one year ahead', async (t) => {
   const wrong = await startStores(yearMs);
@@ -61,17 +62,19 @@ await t.test('the command line reports and repairs shards that were written with
   await Promise.all(wrong.map(({ stop }) => stop()));
 
   await startStores(0);
-  await until(async () =>
+  await until('the health check names the repair', async () =>
     /ahead of the cluster time +skerry cluster repair-time/.test((await skerry('cluster', 'health')).output),
   );
-  await until(async () => /, 0 without a leader/.test((await skerry('cluster', 'status')).output));
+  await until('every shard has a leader', async () =>
+    /, 0 without a leader/.test((await skerry('cluster', 'status')).output),
+  );
   assertMatch(t, await skerry('cluster', 'repair-time'), { failed: false, output: /no shard is ahead/ });
-  await until(async () => !(await skerry('cluster', 'health')).failed);
+  await until('the cluster is healthy', async () => !(await skerry('cluster', 'health')).failed);
 
   await using kv = await connect({ placement: [placement], timeoutMs: 60_000 });
   const lifetimeMs = ((await kv.get('session')).expiresAt ?? 0) - Date.now();
   t.ok(lifetimeMs > 3_000_000 && lifetimeMs <= 3_601_000, `the entry has ${lifetimeMs} ms left`);
   t.ok((await kv.set('brief', 1, { expireIn: 200 })) > revision);
-  await until(async () => (await kv.get('brief')).value === null);
+  await until('the entry has expired', async () => (await kv.get('brief')).value === null);
   assertMatch(t, await skerry('cluster', 'version'), { failed: false, output: /cluster version [2-9]/ });
 });

@@ -21,6 +21,15 @@ export async function clusterFor(t: Owner, options: LocalClusterOptions = {}): P
 }
 
 /**
+ * Flags for a cluster whose shards keep their leaders on a busy machine: there is no balancer, and an
+ * election needs ten seconds without a heartbeat.
+ */
+export const stableLeaders = {
+  storeFlags: ['--raft-election-ticks', '100'],
+  placementFlags: ['--balance', 'false'],
+} as const;
+
+/**
  * Polls until the result is not null. The 60 s timeout only detects hangs, and is far above what any step
  * takes on a busy machine.
  */
@@ -38,36 +47,75 @@ export async function eventually<T>(
   }
 }
 
-/**
- * The errors of an operator when the balancer works on its shard or has changed it since the test read it, or
- * during an election.
- */
-const overtaken = ['OPERATOR_RUNNING', 'JOINT', 'NO_REPLICA', 'NOT_A_VOTER', 'HOST_TAKEN', 'NO_LEADER'];
+/** Reads an environment variable that scales a test. */
+export function readKnob(variable: string, fallback: number, min = 0): number {
+  const text = process.env[variable] ?? '';
+  if (text === '') return fallback;
+  if (!(Number(text) >= min)) throw new Error(`${variable} must be a number of at least ${min}, not "${text}"`);
+  return Number(text);
+}
+
+/** Returns the reason of a SkerryError, or its code if it has none. Returns null for any other error. */
+export function reasonOf(error: unknown): string | null {
+  // The client of a release has its own error class, so `instanceof` would not recognize its errors.
+  if (!(error instanceof Error) || error.name !== 'SkerryError') return null;
+  const { code, details } = error as Error & Pick<SkerryError, 'code' | 'details'>;
+  return typeof details['reason'] === 'string' ? details['reason'] : code;
+}
 
 /**
- * Retries an admin request that conflicts with the balancer, which may be working on the same shard. Each
- * attempt should read the shard's current state. Any other error fails the test, as does a lasting conflict.
+ * Retries an admin request while placement reports that its shard has another operator or is electing a
+ * leader. Any other error fails the test, as does a lasting conflict.
  */
 export function retryUntilDone<T>(what: string, attempt: () => Promise<T | null>): Promise<T> {
   return eventually(what, async () => {
     try {
       return await attempt();
     } catch (error) {
-      // The client of a release has its own error class, so `instanceof` would not recognize its errors.
-      if (!(error instanceof Error) || error.name !== 'SkerryError') throw error;
-      const { code, details } = error as Error & Pick<SkerryError, 'code' | 'details'>;
-      if (code === 'ALREADY_EXISTS' || overtaken.includes(String(details['reason']))) return null;
+      if (reasonOf(error) === 'OPERATOR_RUNNING' || reasonOf(error) === 'NO_LEADER') return null;
       throw error;
     }
   });
 }
 
+/** The rejections of a request that was planned for other replicas than the shard has. */
+const outdatedPlan = ['JOINT', 'NO_REPLICA', 'NOT_A_VOTER', 'HOST_TAKEN', 'ALREADY_EXISTS'];
+
 /**
- * Finds a shard that has a leader and exactly three replicas. A fourth one would mean that a move is in
- * progress.
+ * Applies `change` to the shard that `select` returns, once that shard is settled. The balancer may move a
+ * replica first. The change is then planned again, but only if the shard's epoch proves that move.
  */
-export function wholeOne(shards: readonly ShardStatus[]): ShardStatus | undefined {
-  return shards.find((shard) => storesOf(shard).length === 3 && shard.route?.leaderStoreId !== 0);
+export function changeShard<T>(
+  admin: AdminClient,
+  keyspace: string,
+  select: (shards: readonly ShardStatus[]) => ShardStatus | undefined,
+  change: (shard: ShardStatus) => Promise<T | null>,
+): Promise<T> {
+  return retryUntilDone(`a shard of ${keyspace} is changed`, async () => {
+    const shard = select(await shardsOf(admin, keyspace));
+    if (shard === undefined || !isSettled(shard)) return null;
+    try {
+      return await change(shard);
+    } catch (error) {
+      if (!outdatedPlan.includes(reasonOf(error) ?? '')) throw error;
+      if (confVerOf(await admin.getShard(shardId(shard))) === confVerOf(shard)) throw error;
+      return null;
+    }
+  });
+}
+
+/** Whether the shard has a leader and no operator. */
+export function isSettled(shard: ShardStatus): boolean {
+  return leaderOf(shard) !== 0 && shard.operator === undefined;
+}
+
+/** The id of the store that leads the shard, or 0. */
+export function leaderOf(shard: ShardStatus): number {
+  return shard.route?.leaderStoreId ?? 0;
+}
+
+export function confVerOf(shard: ShardStatus): number {
+  return shard.route?.shard?.epoch?.confVer ?? 0;
 }
 
 export async function shardsOf(admin: AdminClient, keyspace: string): Promise<ShardStatus[]> {

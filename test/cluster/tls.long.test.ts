@@ -150,10 +150,12 @@ t.test('revoking a key rejects that user and closes its open connections, withou
     t.ok(await client?.set('key/leaked', 'x'));
   }
   await appendFile(revokedPath(certificates), await readFile(certificatePaths(certificates, 'user-ada').cert));
-  await eventually('the open connection is rejected too', async () => {
-    const outcome = await thief?.get('key/leaked', { timeoutMs: 5_000 }).catch((error: unknown) => error);
-    return outcome instanceof SkerryError ? true : null;
+  // The client retries until its deadline. A read that is merely slow names no cause, and proves nothing.
+  const rejection = await eventually('the open connection is rejected too', async () => {
+    const outcome = await thief?.get('key/leaked', { timeoutMs: 3_000 }).catch((error: unknown) => error);
+    return outcome instanceof SkerryError && outcome.message.includes('certificate') ? outcome : null;
   });
+  assertMatch(t, rejection, { code: 'DEADLINE_EXCEEDED', message: /the key of this certificate was revoked/ });
   t.match(await rejectionOf(ada), /the key of this certificate was revoked/);
   t.equal((await other?.get('key/leaked'))?.toString(), 'x');
 });

@@ -1,15 +1,20 @@
 import { execFileSync } from 'node:child_process';
-import { statfsSync } from 'node:fs';
+import { rmSync, statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import type { Engine } from '../../src/engine/engine.js';
 import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
 import { LoopDisk, NoLoopDiskError } from '../cluster/loop_disk.js';
+import { readKnob } from '../cluster/support.js';
 import { exited, linesOf, start } from './child_support.js';
 import { testedBinding } from './tested_binding.js';
 
 const mib = 1024 * 1024;
+/** To repeat the power cuts, run: RUNS=200 node dist/test/engine/rocksdb_disk.long.test.js */
+const runs = readKnob('RUNS', 1, 1);
+const timeout = 180_000 + runs * 20_000;
+t.setTimeout(2 * timeout);
 
 function testOnDisk(title: string, diskBytes: number, body: (t: Test, disk: LoopDisk) => Promise<void>): void {
   let disk: LoopDisk;
@@ -20,7 +25,7 @@ function testOnDisk(title: string, diskBytes: number, body: (t: Test, disk: Loop
     void t.test(title, { skip: `NO TEST ON A REAL FILE SYSTEM: ${error.message}` }, () => undefined);
     return;
   }
-  void t.test(title, { timeout: 180_000 }, (t) => body(t, disk).finally(() => disk.destroy()));
+  void t.test(title, { timeout }, (t) => body(t, disk).finally(() => disk.destroy()));
 }
 
 function open(path: string): Promise<Engine> {
@@ -58,7 +63,7 @@ testOnDisk('after a full disk the engine stays failed although space is freed', 
 
 // A cluster would hide a sync that does nothing here, because it replays its Raft log.
 testOnDisk('a power cut keeps every synced batch, and batches with ranges whole', 512 * mib, async (t, disk) => {
-  for (const cutAfter of [6, 21, 45]) {
+  for (const cutAfter of Array.from({ length: runs }, () => [6, 21, 45]).flat()) {
     const path = join(disk.path, `engine${cutAfter}`);
     const child = start('write', path, 'exec 2>/dev/null');
     let synced = 0;
@@ -74,5 +79,6 @@ testOnDisk('a power cut keeps every synced batch, and batches with ranges whole'
     t.ok(first >= synced, `batch ${first} is there, ${synced} was synced`);
     t.strictSame([last, ...rows], [first, first - (first % 5), first - (first % 5)]);
     await engine.close();
+    rmSync(path, { recursive: true });
   }
 });

@@ -14,13 +14,14 @@ import {
 import { delimiter, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import t from 'tap';
+import { z } from 'zod';
 import { packageRoot } from '../../src/base/package_root.js';
 import { harperPackage } from '../../src/engine/rocksdb/harper_module.js';
 import { registryEnv } from './registry_env.js';
 
 /*
  * Runs test files a second time, on the harper binding. npm does not install that binding under Node.js 20,
- * so importing this module installs a newer Node.js and the locked dependencies in .build/harper, where later
+ * so importing this module installs a newer Node.js and that binding in .build/harper, where later
  * runs reuse them. Only the child processes of runFile() use them.
  */
 const nodeVersion = '24.24.0';
@@ -28,26 +29,36 @@ const run = promisify(execFile);
 
 t.setTimeout(600_000);
 
-const nodePath = 'node/node_modules/node/bin/node';
+/** The package `node` would start a second npm to install this one. */
+const nodePackage = `node-${process.platform === 'darwin' && process.arch === 'arm64' ? 'bin-' : ''}${process.platform}-${process.arch}`;
+const nodePath = `node/node_modules/${nodePackage}/bin/node`;
+
+async function npmInstall(cwd: string, dependencies: object, env: NodeJS.ProcessEnv): Promise<void> {
+  writeFileSync(join(cwd, 'package.json'), JSON.stringify({ private: true, dependencies }));
+  await run('npm', ['install', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'], { cwd, env });
+}
 
 async function installNode(directory: string): Promise<void> {
   const cwd = join(directory, 'node');
   mkdirSync(cwd);
-  const manifest = { private: true, dependencies: { node: nodeVersion }, allowScripts: { node: true } };
-  writeFileSync(join(cwd, 'package.json'), JSON.stringify(manifest));
-  await run('npm', ['install', '--no-audit', '--prefer-offline'], { cwd, env: registryEnv });
+  await npmInstall(cwd, { [nodePackage]: nodeVersion }, registryEnv);
 }
 
-/** npm runs under the `node` on its PATH, and selects the optional dependencies for that version. */
-async function installDependencies(directory: string): Promise<void> {
+/**
+ * Installs only the binding, in the versions of the lock file. npm runs under the `node` on its PATH, and
+ * selects the optional dependencies for that version.
+ */
+async function installBinding(directory: string): Promise<void> {
   const cwd = join(directory, 'dependencies');
   mkdirSync(cwd);
-  for (const name of ['package.json', 'package-lock.json']) copyFileSync(join(packageRoot, name), join(cwd, name));
+  copyFileSync(join(packageRoot, 'package-lock.json'), join(cwd, 'package-lock.json'));
+  const manifest = z.object({ optionalDependencies: z.record(z.string(), z.string()) });
+  const { optionalDependencies } = manifest.parse(JSON.parse(readFileSync(join(packageRoot, 'package.json'), 'utf8')));
   const path = `${dirname(join(directory, nodePath))}${delimiter}${process.env['PATH'] ?? ''}`;
-  const env = { ...registryEnv, PATH: path };
-  await run('npm', ['ci', '--omit=dev', '--ignore-scripts', '--no-audit', '--prefer-offline'], { cwd, env });
-  // npm does not fail if the download of an optional dependency does.
-  if (!existsSync(join(cwd, 'node_modules', harperPackage))) throw new Error(`npm did not install ${harperPackage}`);
+  await npmInstall(cwd, { [harperPackage]: optionalDependencies[harperPackage] }, { ...registryEnv, PATH: path });
+  // npm does not fail if the download of an optional dependency does, and the binary is one.
+  const check = ['--eval', `require('${harperPackage}')`];
+  await run(join(directory, nodePath), check, { cwd });
 }
 
 /** Returns the directory of the installation. */
@@ -61,7 +72,7 @@ async function install(): Promise<string> {
   const staging = mkdtempSync(join(cache, 'staging-'));
   try {
     await installNode(staging);
-    await installDependencies(staging);
+    await installBinding(staging);
     if (!existsSync(directory)) renameSync(staging, directory);
     return directory;
   } finally {

@@ -9,7 +9,7 @@ import { clientSettings, runWorkload } from './workload.js';
 
 /** An application of the client library. It catches only a SkerryError from a promise that it awaits. */
 
-const { name, seed, root, placement, storeProtocol, tls, replicas, movesReplicas = false } = clientSettings();
+const { name, seed, root, placement, storeProtocol, tls, movesReplicas = false } = clientSettings();
 const library = (await import(pathToFileURL(join(root, 'dist/src/client/index.js')).href)) as typeof Library;
 const random = new Prng(seed);
 const cluster = { placement, tls, timeoutMs: 5_000 };
@@ -36,7 +36,7 @@ async function ensureKeyspace(keyspace: string, shape: Library.CreateKeyspaceOpt
   if (!(await admin.listKeyspaces()).some((one) => one.name === keyspace)) await admin.createKeyspace(keyspace, shape);
 }
 
-await retry(() => ensureKeyspace(options.keyspace, { hash: true, shards: 4, replicas }));
+await retry(() => ensureKeyspace(options.keyspace, { hash: true, shards: 4 }));
 const kv = await retry(() => library.connect<number>(options));
 
 let counter = 0;

@@ -56,12 +56,12 @@ export class FaultCluster {
       : undefined;
   }
 
-  /** Starts the given numbers of placement members and stores. */
-  async start(memberCount: number, storeCount = 3): Promise<void> {
+  /** Starts the given number of placement members, and three stores. */
+  async start(memberCount: number): Promise<void> {
     const members: Server[] = [];
     const stores: Server[] = [];
     for (let id = 1; id <= memberCount; id++) members.push(await this.#reserveMember(id));
-    for (let id = 1; id <= storeCount; id++) stores.push(await this.#reserveStore(id));
+    for (let id = 1; id <= 3; id++) stores.push(await this.#reserveStore(id));
     this.placement.push(...members.map(({ main }) => main.dial));
     if (this.#hasTls) {
       const hosts = new Set([...members, ...stores].map(({ main }) => main.dial.replace(/:\d+$/, '')));
@@ -80,11 +80,9 @@ export class FaultCluster {
     given: Pick<ClientSettings, 'name' | 'seed' | 'storeProtocol' | 'movesReplicas'>,
   ): Promise<TestProcess> {
     const { launcher } = await this.#network.addHost(given.name, 'client');
-    const replicas = this.stores.length < 3 ? 1 : 3;
     const settings: ClientSettings = {
       ...given,
       root,
-      replicas,
       placement: this.placement,
       tls: this.tls,
       ports: this.#ports,

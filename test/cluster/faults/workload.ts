@@ -9,8 +9,6 @@ export interface ClientSettings {
   readonly root: string;
   readonly placement: readonly string[];
   readonly storeProtocol: 'tcp' | 'grpc';
-  /** The replication factor of the applications' keyspace. */
-  readonly replicas: number;
   /** Whether this application also moves replicas, which sends snapshots between the stores. */
   readonly movesReplicas?: boolean;
   /** The paths of PEM files. */

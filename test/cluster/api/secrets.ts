@@ -1,17 +1,17 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import t from 'tap';
-import { AdminClient, SkerryClient, SkerryError } from '../../src/client/index.js';
-import { clusterFor, eventually, retryUntilDone, shardId, shardsOf } from './support.js';
+import type { Test } from 'tap';
+import { AdminClient, SkerryClient, SkerryError } from '../../../src/client/index.js';
+import type { LocalCluster } from '../../../src/local_cluster/local_cluster.js';
+import { startSilentServer } from '../../support/silent_server.js';
+import { eventually, retryUntilDone, shardId, shardsOf } from '../support.js';
 
-t.setTimeout(300_000);
-
-t.test('keys, values and tokens appear in no log or error, even at the most verbose level', async (t) => {
-  const flags = ['--log-level', 'trace'];
-  const cluster = await clusterFor(t, { storeFlags: flags, placementFlags: flags });
-  await cluster.createKeyspace('default');
+/** Searches errors and the logs of all servers for keys, values and tokens. */
+export async function checkSecrets(t: Test, cluster: LocalCluster): Promise<void> {
   const admin = await AdminClient.connect(cluster.connection);
-  const client = await SkerryClient.connect(cluster.connection);
+  await admin.createKeyspace('secrets', { wait: true });
+  const connection = { ...cluster.connection, keyspace: 'secrets', timeoutMs: 60_000 };
+  const client = await SkerryClient.connect(connection);
   t.teardown(() => {
     client.close();
     admin.close();
@@ -28,18 +28,18 @@ t.test('keys, values and tokens appear in no log or error, even at the most verb
   for (let i = 0; i < 50; i++) await client.set(`hidden-key-${i}`, 'hidden-value');
   await fails(client.set('hidden-key-0', Buffer.alloc(9 * 1024 * 1024, 'hidden-value')));
   await fails(client.set('hidden-key-0'.repeat(1_000), 'hidden-value'));
-  const [shard] = await shardsOf(admin, 'default');
+  const [shard] = await shardsOf(admin, 'secrets');
   const splitKey = Buffer.from('hidden-key-3');
   await retryUntilDone('a split', () =>
     admin.splitShard({ shardId: shard === undefined ? 0 : shardId(shard), splitKey, wait: true }),
   );
-  await eventually('two shards', async () => ((await shardsOf(admin, 'default')).length === 2 ? true : null));
+  await eventually('two shards', async () => ((await shardsOf(admin, 'secrets')).length === 2 ? true : null));
   await admin.setUser('ada', ['admin']);
   const { token } = await admin.createToken('ada');
-  const known = await SkerryClient.connect({ ...cluster.connection, token });
+  const known = await SkerryClient.connect({ ...connection, token });
   t.ok(await known.get('hidden-key-5'));
   known.close();
-  await fails(SkerryClient.connect({ placement: ['127.0.0.1:1'], token, connectTimeoutMs: 100 }));
+  await fails(SkerryClient.connect({ placement: (await startSilentServer(t)).address, token, connectTimeoutMs: 100 }));
   const logs = [...cluster.placements, ...cluster.stores].map(({ name }) =>
     readFile(join(cluster.dataDir, `${name}.log`), 'utf8'),
   );
@@ -49,4 +49,4 @@ t.test('keys, values and tokens appear in no log or error, even at the most verb
       t.notOk(text.includes(secret), text.slice(0, 60));
     }
   }
-});
+}
