@@ -1,5 +1,6 @@
 import { Authenticator } from '../../src/access/authenticator.js';
 import { must } from '../../src/base/assert.js';
+import { markReached } from '../../src/base/coverage_marks.js';
 import type { Disk } from '../../src/base/disk.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
@@ -243,6 +244,7 @@ export class PlacementMember {
       this.#newerList = list;
     } else {
       if (list.version <= this.#firstMembersVersion) return;
+      markReached('stateless-member-learns-members');
       this.#firstMembersVersion = list.version;
       this.#firstMembers = list.members;
     }

@@ -1,3 +1,4 @@
+import { markReached } from '../../src/base/coverage_marks.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { type MemberAddress, type MemberList, MembersService } from '../../src/gen/skerry/v1/members.js';
@@ -68,6 +69,7 @@ export class MemberNotices {
     const { runtime, connections, clusterId, list, former } = this.#options;
     for (const { address, removedAtMs } of former()) {
       if (runtime.wallMs() - removedAtMs > formerMemberRetentionMs) continue;
+      markReached('former-member-notified');
       void callOnce(
         connections.dial(address),
         MembersService.tell,

@@ -1,3 +1,4 @@
+import { markReached } from '../../src/base/coverage_marks.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import type { Group, ProposalOutcome } from '../../src/multiraft/host.js';
@@ -95,6 +96,7 @@ export class Membership {
         logger.debug({ memberId, why: change.reason }, 'a placement membership change is blocked');
         return;
       case 'handOver':
+        markReached('leaving-member-hands-over');
         logger.info({ memberId }, 'transferring leadership before leaving the placement group');
         group.transferLeader(memberId);
         return;

@@ -1,3 +1,4 @@
+import { markReached } from '../../src/base/coverage_marks.js';
 import { version1Only, versionConflict } from '../../src/base/cluster_version.js';
 import {
   type MemberAddress,
@@ -41,6 +42,7 @@ export function membersService(member: PlacementMember): MembersServer {
       // A founding member may have lost power before it stored the cluster id. It needs the list to rejoin.
       const rejection = member.clusterId === 0 && isOwnGroup ? null : findClusterError(member.clusterId, clusterId);
       if (rejection !== null) throw new TypedFailure(rejection);
+      if (member.state.clusterId === 0) markReached('stateless-member-notified');
       if (list !== undefined) member.learnMembers(list);
       if (moved !== undefined && isOwnGroup && member.clusterId !== 0) await recordMove(member, moved);
       return {};

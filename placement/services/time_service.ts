@@ -1,3 +1,4 @@
+import { markReached } from '../../src/base/coverage_marks.js';
 import { shardTimeVersion } from '../../src/base/cluster_version.js';
 import type { RepairTimeResponse } from '../../src/gen/skerry/v1/admin.js';
 import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
@@ -22,6 +23,7 @@ export async function repairTime(ctx: LeaderContext, acceptClock: boolean): Prom
   const isLost = (storeId: number): boolean =>
     work.sessions.get(storeId) !== sessions.get(storeId) || !work.view.isConnected(storeId);
   await ctx.until(() => connected.every((storeId) => isFinished(storeId) || isLost(storeId)), timeRepairWaitMs);
+  if (connected.some(isLost)) markReached('time-repair-loses-store');
   const finished = connected.filter(isFinished);
   return {
     shardsAhead: finished.reduce((sum, storeId) => sum + (getReport(storeId)?.shardsAhead ?? 0), 0),

@@ -1,4 +1,5 @@
 import { type MethodDefinition, type sendUnaryData, type ServerUnaryCall, status } from '@grpc/grpc-js';
+import { markReached } from '../../src/base/coverage_marks.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
 import {
   clusterMismatch,
@@ -142,7 +143,10 @@ async function checkCluster(request: object, ctx: UnaryContext): Promise<void> {
   if (!('clusterId' in request) || typeof request.clusterId !== 'number') return;
   const { member } = ctx;
   // A member that has just been added has no state yet.
-  if (member.state.clusterId === 0) await catchUp(ctx);
+  if (member.state.clusterId === 0) {
+    markReached('stateless-member-gets-request');
+    await catchUp(ctx);
+  }
   const error = findClusterError(member.state.clusterId, request.clusterId);
   if (error !== null) throw new TypedFailure(error);
 }

@@ -1,4 +1,5 @@
 import { must } from '../base/assert.js';
+import { markReached } from '../base/coverage_marks.js';
 import { voterIds } from './confchange/conf_state.js';
 import { stepOk, type Core, type Handler } from './core.js';
 import { campaignTransfer, EntryType, MsgType, none } from './message.js';
@@ -82,6 +83,7 @@ export const handleVoteResponse: Handler = (core, m) => {
   const votes = must(core.votes, 'votes');
   if (!votes.has(m.from)) votes.set(m.from, !m.reject);
   const outcome = jointVotes(core.conf.voters, core.conf.votersOutgoing, votes);
+  if (outcome === 'lost') markReached('election-lost');
   if (outcome === 'lost') becomeFollower(core, core.term, none);
   else if (outcome === 'won' && core.role === 'preCandidate') campaign(core, false);
   else if (outcome === 'won') {

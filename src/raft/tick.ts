@@ -1,3 +1,4 @@
+import { markReached } from '../base/coverage_marks.js';
 import type { Core, Leadership } from './core.js';
 import { maybeCampaign } from './election.js';
 import { none } from './message.js';
@@ -35,6 +36,7 @@ function tickLeader(core: Core, leadership: Leadership): boolean {
     fired = true;
     core.electionElapsed = 0;
     if (checkQuorum && !leadership.peers.quorumActive()) {
+      markReached('leader-loses-quorum');
       // A leader steps down if no quorum has responded to it (thesis §6.2).
       becomeFollower(core, core.term, none);
       return true;

@@ -1,3 +1,4 @@
+import { markReached } from '../../src/base/coverage_marks.js';
 import { storeKey } from '../../src/engine/keys.js';
 import { MemberList } from '../../src/gen/skerry/v1/members.js';
 import { type Store, StoreState } from '../../src/gen/skerry/v1/meta.js';
@@ -45,6 +46,7 @@ export class KnownAddresses {
     const [members = null, stores = null] = await this.#options.engine.getMany([membersKey, storesKey]);
     if (members !== null) {
       const list = MemberList.decode(members);
+      markReached('store-loads-member-list');
       this.#options.members.learn(list);
       this.memberList = list;
       this.membersVersion = list.version;

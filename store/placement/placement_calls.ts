@@ -1,3 +1,4 @@
+import { markReached } from '../../src/base/coverage_marks.js';
 import { backoffMs } from '../../src/base/backoff.js';
 import { placementCallTimeoutMs } from '../../src/base/limits.js';
 import type { Logger } from '../../src/base/logger.js';
@@ -69,7 +70,10 @@ export class PlacementCalls extends MemberRotation {
       isKnown = response.route !== undefined;
       return response;
     } finally {
-      if (!isKnown) this.leave(address);
+      if (!isKnown) {
+        markReached('shard-lookup-changes-member');
+        this.leave(address);
+      }
     }
   }
 

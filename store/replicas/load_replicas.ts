@@ -1,3 +1,4 @@
+import { markReached } from '../../src/base/coverage_marks.js';
 import type { Engine, Row } from '../../src/engine/engine.js';
 import {
   ttlIndexRange,
@@ -130,6 +131,7 @@ async function startReplica(
   const applied = { index: appliedIndex, term: appliedTerm };
   let rows = tables;
   if (record.state === ReplicaState.INSTALLING) {
+    markReached('snapshot-installed-again');
     logger.info({ shardId, replicaId, stagedFile }, 'installing a staged snapshot again');
     try {
       const staged = await openStagedSnapshot(disk, `${stagingDirectory}/${stagedFile}`);

@@ -1,3 +1,4 @@
+import { markReached } from '../../src/base/coverage_marks.js';
 import { replicaOn } from '../../src/base/shard_rules.js';
 import type { AdminCommand } from '../../src/gen/skerry/v1/kv.js';
 import type { MergingInto } from '../../src/gen/skerry/v1/meta.js';
@@ -97,6 +98,7 @@ export class MergeDriver {
           { shardId: machine.shardId, into: into.shardId },
           'a merge was rolled back: its source shard is serving again',
         );
+        markReached('merge-rolled-back');
         this.#propose(source, group, { $case: 'rollbackMerge', value: { epoch: machine.shard.epoch } });
         return;
       case 'open':
@@ -125,9 +127,12 @@ export class MergeDriver {
       const storeId = target.findHost(targetGroup.leaderId());
       const replica = replicaOn(machine.shard, storeId);
       if (replica === undefined || storeId === replicas.storeId) return;
-      if (hasLastEntry(replica) && this.#mayLeadElsewhere(source))
+      if (hasLastEntry(replica) && this.#mayLeadElsewhere(source)) {
         this.#transferLeadership(source, group, replica.replicaId);
-      else this.#transferLeadership(source, targetGroup, target.replicaId);
+      } else {
+        markReached('merge-requests-target-leadership');
+        this.#transferLeadership(source, targetGroup, target.replicaId);
+      }
       return;
     }
     if (!sameEpoch(target.shard.epoch, into.epoch)) return;

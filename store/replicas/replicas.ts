@@ -1,4 +1,5 @@
 import pLimit from 'p-limit';
+import { markReached } from '../../src/base/coverage_marks.js';
 import { rangesOverlap } from '../../src/base/encoded_key.js';
 import { failedPrecondition, type TypedError } from '../../src/base/wire_errors.js';
 import { replicaOn } from '../../src/base/shard_rules.js';
@@ -247,6 +248,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   #setQuarantined(machine: ShardStateMachine, reason: string): void {
     const { shardId, replicaId } = machine;
     const { logger } = this.#options;
+    markReached('replica-quarantined');
     logger.error({ shardId, replicaId, reason }, 'a replica lost data; it is quarantined until it is replaced');
     this.#entries.set(shardId, { kind: 'quarantined', replicaId, machine });
     this.#options.changed(shardId);
@@ -311,6 +313,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     const machine = this.findLocalMachine(shardId, replicaId);
     // A snapshot installation would keep writing. The caller retries later.
     if (machine === undefined || machine.phase === 'removed' || machine.phase === 'installing') return false;
+    markReached('stale-replica-destroyed');
     this.#options.logger.info({ shardId, replicaId }, 'destroying a replica that is no longer a member');
     await this.end([machine]);
     return true;
@@ -468,6 +471,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     if (others.length === 0 && this.#claim(groupId, shard)) return true;
     const { logger } = this.#options;
     const overlaps = others.map((range) => range.shardId);
+    markReached('snapshot-overlaps-replica');
     logger.info({ shardId: groupId, overlaps }, 'a snapshot must wait: its range overlaps another replica');
     return false;
   }

@@ -1,4 +1,5 @@
 import { assert, must } from '../../src/base/assert.js';
+import { markReached } from '../../src/base/coverage_marks.js';
 import { appendCompact } from '../../src/base/short_list.js';
 import { type Finding as StoredFinding, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { MutationResult, WriteCommand } from '../../src/wire/kv_codec.js';
@@ -388,7 +389,10 @@ export function tableRecord(
 
 function deduplicateIn(session: Session, sequence: number, mayBeForgotten: boolean): WriteVerdict {
   if (sequence < session.ackedBelow) return 'expired';
-  if (has(session.applied, sequence)) return 'duplicate';
+  if (has(session.applied, sequence)) {
+    markReached('write-deduplicated');
+    return 'duplicate';
+  }
   if (has(session.refused, sequence)) return 'refused';
   return mayBeForgotten ? 'expired' : 'apply';
 }

@@ -1,4 +1,5 @@
 import { assert } from '../../src/base/assert.js';
+import { markReached } from '../../src/base/coverage_marks.js';
 import { describeVersionRange, supportedVersions } from '../../src/base/cluster_version.js';
 import { lockKey, replicaKey, sessionKey } from '../../src/engine/keys.js';
 import type { ChecksumCommand, CommitMergeCommand, SessionRecord, SplitCommand } from '../../src/gen/skerry/v1/kv.js';
@@ -441,6 +442,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     this.#writeSessions(ctx, [...removed.map(([sessionId]): SessionChange => [sessionId, null]), ...rows]);
     this.#sessionTable = SessionTable.load(rows);
     this.sessions.setHistory(history);
+    if (!source.locks.isEmpty) markReached('merge-inherits-locks');
     this.#lockTable.take(source.locks);
     tombstoneReplica(ctx.batch, source.shard, source.replicaId);
     ctx.after(() => this.#host.merges.done(this.shardId, source));
@@ -455,6 +457,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     const history = splitHistory(this.sessions.history, this);
     this.#setShard(left);
     const { right: locks, leftRows, boundaryRow } = this.#lockTable.splitAt(this.shardKeys.end);
+    if (!locks.isEmpty) markReached('split-inherits-locks');
     for (const { key, row } of leftRows)
       this.changes.apply({ kind: 'internal', key: lockKey(key), value: row }, ctx.batch);
     const own = right.replicas.find((r) => r.storeId === this.#host.storeId);

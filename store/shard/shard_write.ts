@@ -1,4 +1,5 @@
 import { must } from '../../src/base/assert.js';
+import { markReached } from '../../src/base/coverage_marks.js';
 import type { RowRange } from '../../src/engine/keys.js';
 import type { Command } from '../../src/wire/entry_codec.js';
 import type { Check, Mutation, WriteCommand } from '../../src/wire/kv_codec.js';
@@ -57,7 +58,10 @@ export class ShardWrite {
     for (let at = 0; at < this.mutations.length; at++) {
       const mutation = must(this.mutations[at], 'a mutation');
       const { key } = mutation;
-      if (!shard.contains(this.keyAt(at))) return { kind: 'keyNotInShard', key };
+      if (!shard.contains(this.keyAt(at))) {
+        markReached('write-outside-shard');
+        return { kind: 'keyNotInShard', key };
+      }
       if (mutation.kind !== 'deleteRange') continue;
       const range = shard.rangeWithin(key, mutation.end);
       if (range === null) return { kind: 'keyNotInShard', key };

@@ -1,3 +1,4 @@
+import { markReached } from '../../src/base/coverage_marks.js';
 import { interactiveTransactionVersion } from '../../src/base/cluster_version.js';
 import type { RowRange } from '../../src/engine/keys.js';
 import type { TransactionId } from '../../src/gen/skerry/v1/kv.js';
@@ -24,6 +25,7 @@ export function findWriteBlocker(
 ): WriteOutcome | null {
   const { step } = write;
   if (step?.content.$case === 'commit' && isPastDeadline(step.content.value.earliest, step.content.value, revision)) {
+    markReached('commit-after-deadline');
     return { kind: 'late', clock: revision };
   }
   if (locks.isEmpty) return null;

@@ -1,4 +1,5 @@
 import { must } from '../../src/base/assert.js';
+import { markReached } from '../../src/base/coverage_marks.js';
 import { decodeKey, encodeKey } from '../../src/base/encoded_key.js';
 import { placementCallTimeoutMs, transactionMsMax } from '../../src/base/limits.js';
 import {
@@ -92,6 +93,7 @@ export class LockResolver {
     const sinceMs = this.#firstSeenMs.get(name);
     if (sinceMs !== undefined) return runtime.nowMs() - sinceMs > limitMs;
     if (ageMs >= 0) return false;
+    markReached('lock-from-the-future');
     this.#firstSeenMs.set(name, runtime.nowMs());
     const [oldest] = this.#firstSeenMs.keys();
     if (this.#firstSeenMs.size > trackedLocksMax && oldest !== undefined) this.#firstSeenMs.delete(oldest);
@@ -120,6 +122,7 @@ export class LockResolver {
       await execute(encodeKey(partitioning, primaryKey), { $case: 'ask', value: statusQuery }),
     );
     if (status.kind === 'pending') return;
+    if (status.kind !== 'committed') markReached('orphan-rolled-back');
     const commitRevision = status.kind === 'committed' ? status.revision : 0;
     // A read lock may belong to a commit that needed no record, or whose record was deleted. Its shard's
     // revision is raised above the commit deadline, so that the next write of the key gets a higher revision
@@ -143,6 +146,7 @@ export class LockResolver {
     }
     for (const { key, lock } of locks) if (lock.range !== undefined) await release(toEncodedKey(key), lock.range);
     if (status.kind !== 'committed') return;
+    if (record !== undefined) markReached('orphaned-record-resolved');
     const span = record?.lock.range;
     // The record of a large transaction has a span instead of keys, which only its own shard knows.
     if (status.keys.length === 0 && span === undefined) return;

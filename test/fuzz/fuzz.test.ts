@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import type { SimMutant } from '../sim/mutants/mutants.js';
+import type { SimMutant } from '../sim/mutants/mutant.js';
 import { assertMatch } from '../support/assertions.js';
 import { allDecoders } from './decoders.js';
 import { isRead } from './fuzzer.js';

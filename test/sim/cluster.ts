@@ -19,6 +19,7 @@ import { supportedVersions } from '../../src/base/cluster_version.js';
 export class SimCluster extends MachineCluster {
   readonly #placementPrng = new Prng(this.prng.nextU32());
   #foreignStores = 0;
+  #outdatedSeeds: string[] | null = null;
   /** How often placement has been recovered. */
   placementRecoveries = 0;
 
@@ -34,6 +35,17 @@ export class SimCluster extends MachineCluster {
     machine.joinAddresses = () => this.placementSeeds().filter((address) => address !== name);
     this.placements.push(machine);
     return machine;
+  }
+
+  /** Starts a store whose configuration names these placement addresses instead of the current ones. */
+  bootWithSeeds(machine: StoreMachine, seeds: string[]): void {
+    this.#outdatedSeeds = seeds;
+    machine.boot();
+    this.#outdatedSeeds = null;
+  }
+
+  protected override placementSeeds(): string[] {
+    return this.#outdatedSeeds ?? super.placementSeeds();
   }
 
   /** Starts all machines and creates the keyspace. */

@@ -3,11 +3,17 @@ import { execFileSync, spawn } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
+import pLimit from 'p-limit';
 import { simCases } from '../placement/simulator/cases.js';
 import { printCases } from '../placement/simulator/print_cases.js';
+import { focusNames } from './focus.js';
+import { listMissedMarks, markNames } from './marks.js';
+import { detectAsRecorded, plant, searchSeeds } from './mutants/detect.js';
+import type { SimMutant } from './mutants/mutant.js';
 import { findMutant, simMutants } from './mutants/mutants.js';
-import type { PlanChange } from './plan.js';
-import type { Outcome } from './simulation.js';
+import { toArguments } from './run_arguments.js';
+import { scenarioNames } from './scenarios/scenarios.js';
+import type { Outcome, SimulationOptions } from './simulation.js';
 import { simulate } from './simulation.js';
 import { exitCodes } from './verdict.js';
 
@@ -16,8 +22,10 @@ import { exitCodes } from './verdict.js';
  *
  * - `npm run sim -- [--seed N | --seeds A..B] [--minutes M] [--jobs J] [--trace] [--first] [--mutant NAME]`
  *   runs seeds. --first stops at the first failure. --steps, --stores and --shards override the seed's
- *   choices. --placement-losses makes placement lose its majority that many times.
+ *   choices. --placement-losses makes placement lose its majority that many times. --focus narrows the
+ *   clients and faults (focus.ts), and --scenario chooses the scripted scenario at the end (scenarios/).
  * - `npm run sim -- --mutants [--seeds A..B]` injects each bug in mutants.ts and passes if all are detected.
+ *   It searches the seeds only for a bug that its recorded seed no longer detects.
  * - `npm run sim -- placement [CASE]` simulates only placement, with many stores and shards
  *   (test/placement/simulator).
  *
@@ -26,7 +34,7 @@ import { exitCodes } from './verdict.js';
  */
 const usage =
   'usage: npm run sim -- [--seed N | --seeds A..B] [--minutes M] [--jobs J] [--trace] [--first] [--mutant NAME]\n' +
-  '                       [--steps K] [--stores S] [--shards H] [--placement-losses L]\n' +
+  '                       [--steps K] [--stores S] [--shards H] [--placement-losses L] [--focus NAME] [--scenario NAME]\n' +
   '       npm run sim -- --mutants [--seeds A..B]\n' +
   '       npm run sim -- placement [CASE]';
 
@@ -43,6 +51,8 @@ const options = {
   stores: { type: 'string' },
   shards: { type: 'string' },
   'placement-losses': { type: 'string' },
+  focus: { type: 'string' },
+  scenario: { type: 'string' },
   jobs: { type: 'string' },
   trace: { type: 'boolean', default: false },
   every: { type: 'string', default: '1' },
@@ -66,6 +76,10 @@ function numberOf(value: unknown, name: string, least: number): number {
     : fail(`--${name} is a whole number from ${least} on`);
 }
 
+function choiceOf<Name extends string>(value: string, name: string, choices: readonly Name[]): Name {
+  return choices.find((choice) => choice === value) ?? fail(`--${name} is one of ${choices.join(', ')}`);
+}
+
 /** Runs the placement simulator and exits the process. */
 function runPlacement([name, ...rest]: readonly string[]): never {
   if (rest.length > 0) fail('placement takes one case');
@@ -87,18 +101,20 @@ const minutes = values.minutes === undefined ? Infinity : numberOf(values.minute
 const last = values.minutes !== undefined && values.seed === undefined ? Infinity : Number(range[2]);
 /** The overrides of the seed's plan. */
 const losses = values['placement-losses'];
-const change: PlanChange = {
+const change: SimulationOptions = {
   ...(losses === undefined ? {} : { placementLosses: numberOf(losses, 'placement-losses', 0) }),
   ...(values.steps === undefined ? {} : { steps: numberOf(values.steps, 'steps', 1) }),
   ...(values.stores === undefined ? {} : { stores: numberOf(values.stores, 'stores', 3) }),
   ...(values.shards === undefined ? {} : { shards: numberOf(values.shards, 'shards', 1) }),
+  ...(values.focus === undefined ? {} : { focus: choiceOf(values.focus, 'focus', focusNames) }),
+  ...(values.scenario === undefined ? {} : { scenario: choiceOf(values.scenario, 'scenario', scenarioNames) }),
 };
-const changeArguments = (['steps', 'stores', 'shards', 'placement-losses'] as const).flatMap((name) => {
-  const value = values[name];
-  return value === undefined ? [] : [`--${name}`, value];
-});
+const changeArguments = toArguments(change);
 const every = numberOf(values.every, 'every', 1);
 const jobs = values.jobs === undefined ? availableParallelism() : numberOf(values.jobs, 'jobs', 1);
+
+/** The coverage marks that the seeds of this process and of its children have reached. */
+const reached = new Set<string>();
 
 function commit(): string {
   try {
@@ -122,6 +138,7 @@ async function runHere(): Promise<number> {
     const realMs = performance.now() - startMs;
     if (values.trace) console.log(outcome.trace.join('\n'));
     console.log(lineOf(outcome, realMs));
+    noteMarks([...outcome.marks]);
     if (outcome.failure === null) continue;
     const { kind, problem } = outcome.failure;
     const again = [`--seed ${seed}`, ...changeArguments].join(' ');
@@ -132,10 +149,21 @@ async function runHere(): Promise<number> {
   return worst;
 }
 
-function lineOf({ seed, failure, counts, hash }: Outcome, realMs: number): string {
+function noteMarks(marks: readonly string[]): void {
+  for (const name of marks) reached.add(name);
+  process.send?.(marks);
+}
+
+function printMarks(): void {
+  const missed = listMissedMarks(reached);
+  console.log(`reached ${reached.size} of ${markNames.length} marks: ${[...reached].sort().join(', ')}`);
+  if (missed.length > 0) console.log(`not reached: ${missed.sort().join(', ')}`);
+}
+
+function lineOf({ seed, failure, counts, hash, marks }: Outcome, realMs: number): string {
   const { answered, open, refused, faults, shards, merged, compared, transactions, virtualMs } = counts;
   const speed = (virtualMs / realMs).toFixed(0);
-  return `seed ${seed} ${failure?.kind ?? 'ok'}: ${answered} answered, ${open} open, ${refused} refused, ${faults} faults, ${shards} shards, ${merged} merged, ${compared} comparisons, ${transactions} transactions, ${(virtualMs / 1000).toFixed(0)} s at ${speed} x real time, trace ${hash.slice(0, 12)}`;
+  return `seed ${seed} ${failure?.kind ?? 'ok'}: ${answered} answered, ${open} open, ${refused} refused, ${faults} faults, ${shards} shards, ${merged} merged, ${compared} comparisons, ${transactions} transactions, ${marks.size} marks, ${(virtualMs / 1000).toFixed(0)} s at ${speed} x real time, trace ${hash.slice(0, 12)}`;
 }
 
 /** Distributes the seeds among child processes. With --first, one failure stops the others. */
@@ -145,7 +173,8 @@ async function runInChildren(): Promise<number> {
   const ends = Array.from({ length: jobs }, async (_, job) => {
     const share = ['--seeds', `${first + job}..${last === Infinity ? first + job : last}`, '--every', String(jobs)];
     const rest = values.minutes === undefined ? changeArguments : [...changeArguments, '--minutes', values.minutes];
-    const child = startChild([...share, '--jobs', '1', ...rest, ...(values.first ? ['--first'] : [])], 'inherit');
+    const child = startChild([...share, '--jobs', '1', ...rest, ...(values.first ? ['--first'] : [])]);
+    child.on('message', (marks) => noteMarks(marks as string[]));
     children.push(child);
     const code = await endOf(child);
     if (code !== 0 && values.first) for (const other of children) if (other.exitCode === null) other.kill();
@@ -157,11 +186,10 @@ async function runInChildren(): Promise<number> {
   return worst;
 }
 
-function startChild(args: readonly string[], output: 'inherit' | 'pipe', mutant = values.mutant): ChildProcess {
-  const plant = mutant === undefined ? [] : ['--import', new URL('./mutants/plant_mutant.js', import.meta.url).href];
-  const env = mutant === undefined ? process.env : { ...process.env, SKERRY_SIM_MUTANT: mutant };
-  const command = [...process.execArgv, ...plant, fileURLToPath(import.meta.url), ...args];
-  return spawn(process.execPath, command, { stdio: ['ignore', output, output], env });
+function startChild(args: readonly string[]): ChildProcess {
+  const planted = values.mutant === undefined ? { args: [], env: process.env } : plant(values.mutant);
+  const command = [...process.execArgv, ...planted.args, fileURLToPath(import.meta.url), ...args];
+  return spawn(process.execPath, command, { stdio: ['ignore', 'inherit', 'inherit', 'ipc'], env: planted.env });
 }
 
 /** Resolves to the child's exit code, or to 0 if it was stopped deliberately. */
@@ -171,41 +199,36 @@ function endOf(child: ChildProcess): Promise<number> {
   );
 }
 
-/** Injects each mutant in turn. A mutant that no seed in the range detects is a failure. */
-async function huntMutants(): Promise<number> {
-  let missed = 0;
-  for (const { name, area, about } of simMutants) {
-    const child = startChild(
-      ['--seeds', `${first}..${last}`, '--jobs', String(jobs), '--first', '--mutant', name],
-      'pipe',
-      name,
-    );
-    let output = '';
-    child.stdout?.on('data', (chunk: Buffer) => (output += chunk.toString()));
-    child.stderr?.on('data', (chunk: Buffer) => (output += chunk.toString()));
-    const code = await endOf(child);
-    const found = /^seed (\d+) at commit \S+: (crash|safety|liveness|unknown)\n(.*)$/m.exec(output);
-    if (code === 0 || found === null) {
-      missed++;
-      console.log(`MISSED ${name} (${area}: ${about})${code === 0 ? '' : `\n${output}`}`);
-    } else {
-      console.log(
-        `found ${name} (${area}: ${about}) with seed ${found[1] ?? ''}: ${found[2] ?? ''}: ${(found[3] ?? '').slice(0, 160)}`,
-      );
-    }
+/** Returns whether the mutant was detected, by its recorded seed or else by another one in the range. */
+async function huntMutant(mutant: SimMutant): Promise<boolean> {
+  const { name, area, about, foundBy } = mutant;
+  let detection = await detectAsRecorded(mutant);
+  if (!detection.isFound && 'seed' in foundBy) {
+    console.log(`seed ${foundBy.seed} no longer detects ${name}; searching for a seed to record in its place`);
+    detection = await searchSeeds(name, foundBy, `${first}..${last}`);
   }
-  console.log(`${simMutants.length - missed} found, ${missed} missed`);
-  return missed === 0 ? 0 : 1;
+  if (detection.isFound) console.log(`found ${name} (${area}: ${about}): ${detection.evidence.slice(0, 180)}`);
+  else console.log(`MISSED ${name} (${area}: ${about})\n${detection.output}`);
+  return detection.isFound;
 }
 
-function run(): Promise<number> {
+async function huntMutants(): Promise<number> {
+  const found = (await pLimit(jobs).map(simMutants, huntMutant)).filter((isFound) => isFound).length;
+  console.log(`${found} found, ${simMutants.length - found} missed`);
+  return found === simMutants.length ? 0 : 1;
+}
+
+async function run(): Promise<number> {
   if (values.mutants) return huntMutants();
   if (values.mutant !== undefined && findMutant(values.mutant) === undefined) {
     fail(`no mutant is named ${values.mutant}; there are ${simMutants.map((m) => m.name).join(', ')}`);
   }
   // A mutant is injected at process startup, so it needs its own process.
   const planted = values.mutant === undefined || process.env['SKERRY_SIM_MUTANT'] === values.mutant;
-  return planted && (jobs === 1 || values.seed !== undefined) ? runHere() : runInChildren();
+  const code = await (planted && (jobs === 1 || values.seed !== undefined) ? runHere() : runInChildren());
+  // A child has sent its marks to its parent.
+  if (process.send === undefined) printMarks();
+  return code;
 }
 
 process.on('unhandledRejection', (error) => {

@@ -1,4 +1,5 @@
 import { Prng } from '../../src/base/prng.js';
+import { applyFocus, type FocusName } from './focus.js';
 
 /**
  * Everything that a seed decides before the run begins: the shape of the cluster, and how often each fault
@@ -158,9 +159,17 @@ export interface PlanChange {
   readonly stores?: number;
   readonly shards?: number;
   readonly placementLosses?: number;
+  readonly focus?: FocusName;
 }
 
 export function planOf(seed: number, change: PlanChange = {}): Plan {
+  const plan = drawPlan(seed, change);
+  if (change.focus === undefined) return plan;
+  const focused = applyFocus(plan, change.focus);
+  return { ...focused, stores: change.stores ?? focused.stores, shards: change.shards ?? focused.shards };
+}
+
+function drawPlan(seed: number, change: PlanChange): Plan {
   const prng = new Prng(seed * 2_654_435_761 + 17);
   const rates = { ...fullRates };
   for (const name of faultNames) {
@@ -186,7 +195,6 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
   rates.copyAddress = addresses.chance(0.6) ? 0 : fullRates.copyAddress;
   const sleeps = new Prng(seed * 214_013 + 7);
   rates.sleep = sleeps.chance(0.5) ? 0 : fullRates.sleep * (0.3 + 0.7 * sleeps.random());
-  // The constants are chosen so that the regression seeds (sim.test.ts) have none of these clients.
   const watchers = new Prng(seed * 16_807 + 102);
   const transactors = new Prng(seed * 48_271 + 34);
   const expiring = new Prng(seed * 69_621 + 63);

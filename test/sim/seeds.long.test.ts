@@ -1,41 +1,53 @@
 import t from 'tap';
-import { simulate } from './simulation.js';
+import { listMissedMarks } from './marks.js';
+import { regressions } from './mutants/regressions.js';
+import { scenarioNames } from './scenarios/scenarios.js';
+import { type Outcome, type Run, simulate } from './simulation.js';
 
 t.setTimeout(590_000);
 
-t.test(
-  'a fixed set of seeds passes: no lost or duplicated writes, no stale reads, and the cluster converges after faults',
-  async (t) => {
-    for (let seed = 1; seed <= 8; seed++) {
-      const { failure, counts } = await simulate(seed, { steps: 80 });
-      if (failure !== null) t.fail(`seed ${seed}: ${failure.kind}: ${failure.problem}`);
-      else t.ok(counts.answered > 10 && counts.faults > 0 && counts.compared > 0, `seed ${seed} did real work`);
-    }
-  },
-);
-
-/** Regression seeds, each of which exposed a bug in the product or in the simulator. */
-const bugSeeds = [
-  { seed: 152, bug: 'a member that restarts alone as a learner, and never applies what made it a voter' },
-  { seed: 105, bug: 'a merge whose target leads where the source can not' },
-  { seed: 14, bug: 'a commit whose record was gone before all of its locks were settled' },
-  {
-    seed: 45,
-    bug: 'a placement member that joins and was started again with members that all went before its first snapshot',
-  },
-  { seed: 57, bug: 'a new placement member that takes its cluster for one that is not bootstrapped' },
-  { seed: 262, bug: 'a lock that is kept for twice its time since a clock was set back' },
-  { seed: 831, bug: 'a store that ends in order and leaves locks of its Redis clients behind' },
-  { seed: 929, bug: 'a store that asks only a removed placement member whether its replica is wanted' },
-  { seed: 1206, bug: 'a placement member that missed its removal, and knows only members that are gone' },
-  { seed: 4271, bug: 'a joining placement member that is removed while it knows nobody' },
-  { seed: 127, bug: 'a time repair that waits for a store that has restarted' },
-  { seed: 770_248, bug: 'a store that starts again and knows only placement members that were removed' },
+/** These runs reach the marks that no scenario does. */
+const focusedRuns: readonly Run[] = [
+  { seed: 3, focus: 'disks', steps: 120 },
+  { seed: 1, focus: 'shards', steps: 120 },
+  { seed: 3, focus: 'shards', steps: 120 },
+  { seed: 1, focus: 'stores', steps: 120 },
+  { seed: 1, focus: 'transactions', steps: 120 },
 ];
 
-for (const { seed, bug } of bugSeeds) {
-  t.test(`seed ${seed}, which shows ${bug}, passes`, async (t) => {
-    const { failure } = await simulate(seed);
+const reached = new Set<string>();
+
+async function run({ seed, ...options }: Run): Promise<Outcome> {
+  const outcome = await simulate(seed, options);
+  for (const name of outcome.marks) reached.add(name);
+  return outcome;
+}
+
+t.test('seeds 1 to 8 lose and duplicate no write, read nothing stale, and converge after their faults', async (t) => {
+  for (let seed = 1; seed <= 8; seed++) {
+    const { failure, counts } = await run({ seed, steps: 80 });
+    t.equal(failure, null, `seed ${seed} passes`);
+    t.ok(counts.answered > 10 && counts.faults > 0 && counts.compared > 0, `seed ${seed} did real work`);
+  }
+});
+
+t.test('seeds with a focus pass', async (t) => {
+  for (const one of focusedRuns) t.equal((await run(one)).failure, null, JSON.stringify(one));
+});
+
+for (const scenario of scenarioNames) {
+  t.test(`the scenario ${scenario} passes, and reaches the fixes of its bugs`, async (t) => {
+    // A move needs a store without a replica.
+    const stores = scenario === 'moveToHungStore' ? 4 : 3;
+    const { failure, marks } = await run({ seed: 1, focus: 'calm', steps: 1, stores, scenario });
     t.equal(failure, null);
+    for (const { name, mark, foundBy } of regressions) {
+      if ('seed' in foundBy && foundBy.scenario === scenario) t.ok(marks.has(mark), `${name} is fixed at ${mark}`);
+    }
   });
 }
+
+void t.test('these runs together reach every coverage mark', (t) => {
+  t.strictSame(listMissedMarks(reached), []);
+  t.end();
+});

@@ -1,12 +1,13 @@
 import { createHash } from 'node:crypto';
 import { inspect } from 'node:util';
 import { must } from '../../src/base/assert.js';
+import { observeMarks } from '../../src/base/coverage_marks.js';
 import { Prng } from '../../src/base/prng.js';
 import { anonymous } from '../../src/base/identity.js';
 import { checkHistory } from '../linearizability/check_history.js';
 import type { Store } from '../../store/store.js';
 import { ClockFaults } from './clock_faults.js';
-import { runScriptedScenario } from './scripted_scenarios.js';
+import { chooseScenario, runScenario, type ScenarioName } from './scenarios/scenarios.js';
 import { SimCluster } from './cluster.js';
 import { Faults } from './faults.js';
 import { diskBytes, diskReserveBytes } from '../../src/testing/machines/machine.js';
@@ -32,10 +33,11 @@ import { keyspaceOf, Workload } from './workload.js';
  * everything, so every run can be reproduced exactly.
  *
  *   plan.ts               derives the cluster's shape and the mix of faults from the seed
+ *   focus.ts              narrows the clients and faults to one subject on request
  *   src/testing/machines  the network, and machines with a disk and a process
  *   faults.ts             injects faults and admin commands: moves, drains, splits, merges, transfers
  *   clock_faults.ts       skews wall clocks and checks that the cluster time stays correct
- *   data_loss_guard.ts         allows a disk failure only if every shard keeps a majority
+ *   data_loss_guard.ts    allows a disk failure only if every shard keeps a majority
  *   placement_changes.ts  adds and removes placement members, and kills the leader during an operator;
  *                         the members also get the same faults as other machines
  *   placement_loss.ts     loses and recovers placement on request, and checks that ids are unique
@@ -43,12 +45,13 @@ import { keyspaceOf, Workload } from './workload.js';
  *   watchers.ts           clients that watch for changes
  *   transactors.ts        clients that run cross-shard transactions
  *   expiring.ts           clients that write expiring entries while clocks jump
- *   history_readers.ts         clients that check snapshots and feeds against the change log
+ *   history_readers.ts    clients that check snapshots and feeds against the change log
  *   lockers.ts            clients that compete for a lock
- *   redis_frontends.ts       the stores' Redis frontends
- *   scripted_scenarios.ts        scripted combinations of faults at the end of a run
+ *   redis_frontends.ts    the stores' Redis frontends
+ *   scenarios/            scripted combinations of faults at the end of a run
  *   raft_oracle.ts, shard_oracle.ts
  *                         the invariants that must always hold
+ *   marks.ts              the rare branches of the product that a run reports if it reaches them
  *
  * A run has a safety phase, in which faults occur, and a liveness phase, in which the faults stop and every
  * machine runs. Within a bounded virtual time:
@@ -88,12 +91,21 @@ export interface Outcome {
   readonly counts: Counts;
   readonly faults: ReadonlyMap<FaultName, number>;
   readonly codes: ReadonlyMap<string, number>;
+  /** The coverage marks that the run reached. */
+  readonly marks: ReadonlySet<string>;
   /** The events, if tracing was requested. */
   readonly trace: readonly string[];
 }
 
 export interface SimulationOptions extends PlanChange {
+  /** The scenario at the end of the run. By default the seed chooses it, and a run with a focus has none. */
+  readonly scenario?: ScenarioName;
   readonly keepTrace?: boolean;
+}
+
+/** Everything that determines a run. */
+export interface Run extends Omit<SimulationOptions, 'keepTrace'> {
+  readonly seed: number;
 }
 
 /** The virtual time that the cluster has to converge after the faults. */
@@ -104,12 +116,15 @@ const shardCheckSteps = 10;
 export async function simulate(seed: number, options: SimulationOptions = {}): Promise<Outcome> {
   const simulation = new Simulation(seed, options);
   let failure: Outcome['failure'] = null;
+  const marks = new Set<string>();
+  observeMarks((name) => marks.add(name));
   try {
     await simulation.run();
   } catch (error) {
     failure = { kind: classifyFailure(error), problem: inspect(error) };
   }
-  return simulation.outcome(failure);
+  observeMarks(null);
+  return simulation.outcome(failure, marks);
 }
 
 class Simulation {
@@ -184,11 +199,12 @@ class Simulation {
     await this.#converge();
     await this.#verify();
     this.#clocks.observe();
-    await runScriptedScenario(this.#cluster, this.#seed);
+    const { focus, scenario = focus === undefined ? chooseScenario(this.#seed) : undefined } = this.#options;
+    if (scenario !== undefined) await runScenario(this.#cluster, scenario, this.#seed);
     this.#observe(true);
   }
 
-  outcome(failure: Outcome['failure']): Outcome {
+  outcome(failure: Outcome['failure'], marks: Outcome['marks']): Outcome {
     const { counts, codes } = this.#workload;
     let faults = 0;
     for (const count of this.#faults.counts.values()) faults += count;
@@ -208,6 +224,7 @@ class Simulation {
       },
       faults: this.#faults.counts,
       codes,
+      marks,
       trace: this.#trace,
     };
   }

@@ -1,3 +1,4 @@
+import { markReached } from '../../base/coverage_marks.js';
 import { sleep, within } from '../../base/runtime.js';
 import type { EncodedRange, Settlement, TransactionId } from '../../gen/skerry/v1/kv.js';
 import {
@@ -81,6 +82,7 @@ export class LockReleaser {
 
   /** Waits until this client's transactions have left no locks or records, for at most resolveWaitMs. */
   async waitUntilResolved(): Promise<void> {
+    if (this.#unfinished.size > 0) markReached('close-awaits-lock-resolution');
     const finish = async (): Promise<void> => {
       // A transaction that finishes can add cleanup work.
       while (this.#unfinished.size > 0) await Promise.allSettled(this.#unfinished);

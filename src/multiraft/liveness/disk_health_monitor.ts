@@ -1,3 +1,4 @@
+import { markReached } from '../../base/coverage_marks.js';
 import { randomInt } from '../../base/runtime.js';
 import type { HostContext } from '../host_context.js';
 import { chooseTransferTarget } from '../host.js';
@@ -59,6 +60,7 @@ export class DiskHealthMonitor {
       if (!host.diskStalled) {
         host.diskStalled = true;
         host.counters.diskStalls++;
+        markReached('disk-stalled');
         host.logger.warn({ syncAgeMs: host.syncAgeMs }, 'the disk has stalled; transferring leaderships');
       }
     } else if (host.diskStalled && host.tick - this.#lastStalledTick >= electionTicks) {

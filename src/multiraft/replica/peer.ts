@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.js';
+import { markReached } from '../../base/coverage_marks.js';
 import { isMember } from '../../raft/confchange/conf_state.js';
 import { decodeConfChange, type ConfChange } from '../../raft/confchange/conf_change.js';
 import {
@@ -105,7 +106,10 @@ export class Peer implements Group, Replica {
     this.hibernation = new Hibernation(this, parts);
     parts.awake.add(this);
     // The log may have committed entries that the engine lost, and no timer would make a learner apply them.
-    if (this.core.hasReady()) this.#markDirty();
+    if (this.core.hasReady()) {
+      markReached('replica-starts-with-unapplied-entries');
+      this.#markDirty();
+    }
   }
 
   // The Group interface.

@@ -1,3 +1,4 @@
+import { markReached } from '../../base/coverage_marks.js';
 import { isCorruptionError } from '../../engine/engine.js';
 import type { Message } from '../../raft/message.js';
 import { isRunning, type HostContext } from '../host_context.js';
@@ -71,6 +72,7 @@ export class SnapshotSender {
     try {
       ok = await this.#send(job);
     } catch (error) {
+      markReached('snapshot-not-delivered');
       // The stream failed or the receiver rejected the snapshot. The core will retry.
       this.#host.logger.info(
         { err: error, groupId: peer.groupId, to: message.to },

@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.js';
+import { markReached } from '../../base/coverage_marks.js';
 import { stepDropped, stepOk, type Core, type Handler } from '../core.js';
 import { maybeCampaign } from '../election.js';
 import { isMember, normalConfState } from '../confchange/conf_state.js';
@@ -30,12 +31,14 @@ export const handleAppend: Handler = (core, m) => {
   recordLeaderContact(core, m.from);
   const { log } = core;
   if (m.index < log.commit) {
+    markReached('append-below-commit-index');
     // Committed entries always match the leader's, so the leader can continue from the commit index.
     core.acknowledge(m.from, log.commit, m.context);
     return stepOk;
   }
   const last = log.appendFromLeader(m.index, m.logTerm, m.entries);
   if (last === null) {
+    markReached('append-rejected');
     rejectAppend(core, m);
     return stepOk;
   }
@@ -104,6 +107,7 @@ function restore(core: Core, snapshot: SnapshotMeta): boolean {
   }
   const conf = normalConfState(snapshot.confState);
   if (!isMember(conf, core.id)) return false;
+  markReached('snapshot-restored');
   log.restore(snapshot);
   core.supersededConf ??= core.conf;
   core.conf = conf;

@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.js';
+import { markReached } from '../../base/coverage_marks.js';
 import { stepDropped, stepOk, type Core, type Handler, type Leadership } from '../core.js';
 import { isVoter } from '../confchange/conf_state.js';
 import { onApplied } from '../confchange/apply_conf_change.js';
@@ -124,6 +125,7 @@ function sendTimeoutNow(core: Core, leadership: Leadership): void {
 
 /** Aborts a leadership transfer, so that this leader accepts proposals again. */
 export function abortTransfer(core: Core, leadership: Leadership): void {
+  markReached('transfer-aborted');
   leadership.transferee = none;
   // Retry leaving a joint configuration: the proposal may have been dropped during the transfer.
   onApplied(core);

@@ -1,3 +1,4 @@
+import { markReached } from '../../base/coverage_marks.js';
 import type { Disk } from '../../base/disk.js';
 import type { Logger } from '../../base/logger.js';
 import { randomInt, type Runtime } from '../../base/runtime.js';
@@ -128,6 +129,7 @@ async function repairTail(scan: SegmentScan, replay: Replay, logger: Logger): Pr
   }
   const cut = Math.min(Math.max(scan.tornBytes, frameHeaderBytes), tail.sizeBytes - scan.end);
   if (scan.tornBytes > 0) {
+    markReached('torn-write-truncated');
     logger.warn(
       { segment: tail.sequence, offset: scan.end, bytes: scan.tornBytes },
       'raft log: truncated a torn write at the tail',

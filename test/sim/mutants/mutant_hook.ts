@@ -1,5 +1,5 @@
 import { must } from '../../../src/base/assert.js';
-import type { SimMutant } from './mutants.js';
+import type { SimMutant } from './mutant.js';
 
 /*
  * A loader hook (node:module register) that changes one compiled file as it is loaded. The file on disk stays

@@ -1,0 +1,61 @@
+import type { FaultName, Plan } from './plan.js';
+
+/**
+ * Narrows a run to one subject. Only the named optional clients run, and the named faults are frequent, so a
+ * short run reaches branches that would take dozens of ordinary seeds.
+ */
+interface Focus {
+  readonly plan: Partial<Plan>;
+  /** The probability of each fault per step. The other faults do not occur. */
+  readonly rates: Partial<Plan['rates']>;
+}
+
+const partitions = { degradeNetwork: 0.1, isolate: 0.05, cutOneWay: 0.05, cutPair: 0.03, heal: 0.06 };
+const failovers = { kill: 0.03, transferLeader: 0.1 };
+const reshaping = { split: 0.1, merge: 0.15, moveReplica: 0.05 };
+
+const focuses = {
+  /** No faults, and no store to which placement could move a replica. It suits the scripted scenarios. */
+  calm: { plan: { stores: 3 }, rates: {} },
+  network: { plan: { stores: 3, clients: 3, concurrency: 3 }, rates: { ...partitions, ...failovers, pause: 0.04 } },
+  disks: {
+    plan: { clients: 3, concurrency: 3, syncMs: 8 },
+    rates: { powerCut: 0.06, outage: 0.03, slowSync: 0.1, failSync: 0.02, flipBit: 0.05, transferLeader: 0.05 },
+  },
+  shards: {
+    plan: { stores: 4, shards: 3 },
+    rates: { ...partitions, ...failovers, ...reshaping, cancelMerge: 0.4, moveReplica: 0.15, powerCut: 0.03 },
+  },
+  stores: {
+    plan: { stores: 5, shards: 4 },
+    rates: { isolate: 0.08, heal: 0.02, kill: 0.04, copyAddress: 0.1, moveReplica: 0.3, loseDisk: 0.02, drain: 0.02 },
+  },
+  watches: { plan: { watchers: 3, shards: 2 }, rates: { ...partitions, ...failovers, ...reshaping } },
+  transactions: {
+    plan: { transactors: 4, stores: 3, shards: 4, isOrdered: false },
+    rates: { ...failovers, ...reshaping, degradeNetwork: 0.05, pause: 0.02 },
+  },
+  history: { plan: { retainMs: 86_400_000, stores: 3, shards: 3 }, rates: { ...failovers, ...reshaping } },
+  expiry: {
+    plan: { expiring: 3, stores: 4, shards: 2 },
+    rates: { ...failovers, moveReplica: 0.1, stepClock: 0.1 },
+  },
+  clocks: {
+    plan: { expiring: 3, transactors: 2, stores: 3, shards: 2, clockFault: 'smallSteps' },
+    rates: { transferLeader: 0.3, stepClock: 0.3 },
+  },
+  locks: { plan: { lockers: 4, stores: 3, shards: 1, clockDrift: 0 }, rates: { heal: 0.02 } },
+} satisfies Record<string, Focus>;
+
+export type FocusName = keyof typeof focuses;
+export const focusNames = Object.keys(focuses) as FocusName[];
+
+const noOptionalClients = { watchers: 0, transactors: 0, expiring: 0, lockers: 0, redisFrontends: 0, retainMs: 0 };
+
+export function applyFocus(plan: Plan, name: FocusName): Plan {
+  const focus: Focus = focuses[name];
+  const rates = { ...plan.rates };
+  for (const fault of Object.keys(rates) as FaultName[]) rates[fault] = focus.rates[fault] ?? 0;
+  const clockFault = rates.stepClock === 0 ? 'none' : plan.clockFault;
+  return { ...plan, ...noOptionalClients, clockFault, ...focus.plan, rates };
+}

@@ -1,0 +1,52 @@
+/**
+ * The coverage marks of the product (src/base/coverage_marks.ts). marks.test.ts keeps this list equal to the
+ * code, and seeds.long.test.ts fails if the simulator no longer reaches one of them.
+ */
+export const markNames = [
+  // Raft
+  'append-below-commit-index',
+  'append-rejected',
+  'election-lost',
+  'leader-loses-quorum',
+  'transfer-aborted',
+  // Snapshots
+  'snapshot-installed-again',
+  'snapshot-not-delivered',
+  'snapshot-overlaps-replica',
+  'snapshot-restored',
+  // Disks and log recovery
+  'disk-stalled',
+  'replica-quarantined',
+  'replica-starts-with-unapplied-entries',
+  'torn-write-truncated',
+  // Splits, merges and moves
+  'merge-inherits-locks',
+  'merge-requests-target-leadership',
+  'merge-rolled-back',
+  'split-inherits-locks',
+  'stale-replica-destroyed',
+  // Sessions
+  'write-deduplicated',
+  'write-outside-shard',
+  // Lock resolution
+  'close-awaits-lock-resolution',
+  'commit-after-deadline',
+  'lock-from-the-future',
+  'orphan-rolled-back',
+  'orphaned-record-resolved',
+  // Placement
+  'former-member-notified',
+  'leaving-member-hands-over',
+  'shard-lookup-changes-member',
+  'stateless-member-gets-request',
+  'stateless-member-learns-members',
+  'stateless-member-notified',
+  'store-loads-member-list',
+  'time-repair-loses-store',
+] as const;
+
+export type MarkName = (typeof markNames)[number];
+
+export function listMissedMarks(reached: ReadonlySet<string>): MarkName[] {
+  return markNames.filter((name) => !reached.has(name));
+}

@@ -1,0 +1,57 @@
+import { spawn } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+import { toArguments } from '../run_arguments.js';
+import type { Run } from '../simulation.js';
+import type { SimMutant } from './mutant.js';
+
+/** Optimizing the code costs more than it saves in a run of a few seconds. */
+const shortRunFlags = ['--no-opt'];
+const main = fileURLToPath(new URL('../main.js', import.meta.url));
+
+/** `evidence` is the failure that the mutant caused, and `output` everything that the process printed. */
+export type Detection =
+  { readonly isFound: true; readonly evidence: string } | { readonly isFound: false; readonly output: string };
+
+/** The Node.js arguments and the environment of a process in which a mutant is planted. */
+export function plant(name: string): { args: string[]; env: NodeJS.ProcessEnv } {
+  const args = ['--import', new URL('./plant_mutant.js', import.meta.url).href];
+  return { args, env: { ...process.env, SKERRY_SIM_MUTANT: name } };
+}
+
+/** Plants the mutant and runs what is recorded to detect it. */
+export function detectAsRecorded({ name, foundBy }: SimMutant): Promise<Detection> {
+  if ('test' in foundBy) {
+    const file = fileURLToPath(new URL(`../../${foundBy.test}.test.js`, import.meta.url));
+    return detect(name, [file], /^ *not ok \d+ - .*/m);
+  }
+  return detectInSimulator(name, shortRunFlags, ['--seed', String(foundBy.seed), ...toArguments(foundBy)]);
+}
+
+/** Plants the mutant and runs other seeds with the recorded options, until one detects it. */
+export function searchSeeds(name: string, run: Run, seeds: string): Promise<Detection> {
+  const args = ['--seeds', seeds, '--jobs', '1', '--first', ...toArguments(run)];
+  return detectInSimulator(name, [], args);
+}
+
+/** A checker that gave up has detected nothing, so `unknown` does not count. */
+function detectInSimulator(name: string, flags: readonly string[], args: readonly string[]): Promise<Detection> {
+  return detect(name, [...flags, main, ...args], /^seed \d+ at commit \S+: (crash|safety|liveness)\n.*/m);
+}
+
+function detect(name: string, command: readonly string[], failure: RegExp): Promise<Detection> {
+  const { args, env } = plant(name);
+  const child = spawn(process.execPath, [...args, ...command], { stdio: ['ignore', 'pipe', 'pipe'], env });
+  let output = '';
+  for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => (output += chunk.toString()));
+  return new Promise((resolve, reject) => {
+    child.on('error', reject);
+    child.on('close', () => {
+      const evidence = failure
+        .exec(output)?.[0]
+        .replace(/ at commit \S+:/, ':')
+        .replace('\n', ': ')
+        .trim();
+      resolve(evidence === undefined ? { isFound: false, output } : { isFound: true, evidence });
+    });
+  });
+}

@@ -1,0 +1,34 @@
+import type { Run } from '../simulation.js';
+
+/**
+ * A bug that the simulator must detect. It is injected by patching one compiled file, so the product needs no
+ * switch for it.
+ */
+export interface SimMutant {
+  readonly name: string;
+  readonly area:
+    | 'core'
+    | 'durability'
+    | 'routing'
+    | 'sessions'
+    | 'reads'
+    | 'membership'
+    | 'merge'
+    | 'watches'
+    | 'transactions'
+    | 'history'
+    | 'expiry'
+    | 'locks'
+    | 'time';
+  /** The path relative to the directory of compiled files. */
+  readonly file: string;
+  /** The text to replace, which must occur exactly once in the file. */
+  readonly find: string;
+  readonly replace: string;
+  readonly about: string;
+  /**
+   * The run that detects it. If the simulator cannot, this names a test that does, as `store/faults` for
+   * test/store/faults.test.ts.
+   */
+  readonly foundBy: Run | { readonly test: string };
+}

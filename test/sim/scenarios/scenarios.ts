@@ -1,0 +1,63 @@
+import type { SimCluster } from '../cluster.js';
+import { leaderDiskStalls, memberIsDestroyed, writesAreTorn } from './disk_scenarios.js';
+import {
+  joinerIsCutOff,
+  joinerIsRemoved,
+  memberMissesRemoval,
+  soleMemberRestarts,
+  storeHasOldConfiguration,
+} from './member_scenarios.js';
+import { mergeWithLostSource, moveToHungStore, watcherMissesDelete, writesBehindSplit } from './shard_scenarios.js';
+import { createStage } from './stage.js';
+import { repairAfterWrongTime, restartDuringRepair } from './time_scenarios.js';
+import {
+  commitAcrossPartition,
+  coordinatorStalls,
+  frontendCloses,
+  locksFromTheFuture,
+  transactionsCross,
+} from './transaction_scenarios.js';
+
+/*
+ * In these scripted scenarios, faults must coincide within milliseconds or outlast a normal run, so random
+ * faults produce them too rarely. A scenario runs in a separate keyspace, on the cluster that the seed's random
+ * faults have left behind. Unlike a seed, it keeps reaching its branch when the product or the simulator changes.
+ */
+
+const scenarios = {
+  writesAreTorn,
+  memberIsDestroyed,
+  leaderDiskStalls,
+  writesBehindSplit,
+  repairAfterWrongTime,
+  moveToHungStore,
+  mergeWithLostSource,
+  commitAcrossPartition,
+  frontendCloses,
+  locksFromTheFuture,
+  coordinatorStalls,
+  transactionsCross,
+  watcherMissesDelete,
+  restartDuringRepair,
+  soleMemberRestarts,
+  joinerIsCutOff,
+  joinerIsRemoved,
+  memberMissesRemoval,
+  storeHasOldConfiguration,
+};
+
+export type ScenarioName = keyof typeof scenarios;
+export const scenarioNames = Object.keys(scenarios) as ScenarioName[];
+
+/** Half of the seeds end with one of these. The other scenarios run only on request. */
+const rotation: readonly ScenarioName[] = ['writesBehindSplit', 'repairAfterWrongTime', 'moveToHungStore'];
+
+export function chooseScenario(seed: number): ScenarioName | undefined {
+  return rotation[seed % (2 * rotation.length)];
+}
+
+/** @throws SafetyError, LivenessError */
+export async function runScenario(cluster: SimCluster, name: ScenarioName, seed: number): Promise<void> {
+  cluster.environment.log(`scripted scenario: ${name}`);
+  await scenarios[name](await createStage(cluster, seed));
+}

@@ -1,0 +1,92 @@
+import { must } from '../../../src/base/assert.js';
+import { toError } from '../../../src/base/thrown.js';
+import { SafetyError } from '../verdict.js';
+import { SimClient } from '../workload.js';
+import {
+  catchMoment,
+  connectRaw,
+  expectRecovery,
+  moveLeader,
+  orNull,
+  restartStores,
+  splitInTwo,
+  type Stage,
+} from './stage.js';
+
+/**
+ * Writes are appended to the log after a split, and their responses are lost. The client retries them on the
+ * new shard, which has no record of what the old shard did after the split (INV-45).
+ */
+export async function writesBehindSplit({ cluster, admin, client, kv, shard, leader }: Stage): Promise<void> {
+  const { clock, net } = cluster;
+  net.cut(leader.name, client.name);
+  const split = orNull(admin.splitShard({ shardId: shard.shardId, splitKey: Buffer.from('m'), wait: false }));
+  const isSplit = (): boolean => leader.store?.replicas.machine(shard.shardId)?.shard.endKey.length !== 0;
+  const counts: Promise<bigint | null>[] = [];
+  while (!isSplit() && counts.length < 200) {
+    counts.push(orNull(kv.increment(`n-${counts.length}`)));
+    await clock.advance(1);
+  }
+  await clock.advance(50);
+  leader.kill();
+  net.healAll();
+  leader.boot();
+  await clock.resolve(split);
+  const doubled = (await clock.resolve(Promise.all(counts))).findIndex((count) => count !== null && count !== 1n);
+  if (doubled >= 0) throw new SafetyError(`n-${doubled} was incremented once, and counts more`);
+}
+
+/** Moves a replica to a store that has just hung permanently. The move must not block its shard. */
+export async function moveToHungStore({ cluster, admin, shard, leader }: Stage): Promise<void> {
+  const { clock } = cluster;
+  const { shardId, replicas } = shard;
+  const target = cluster.stores.find(({ storeId }) => !replicas.some((r) => r.storeId === storeId));
+  if (target === undefined) return;
+  // Pause the store, because placement would notice a killed process immediately.
+  target.pause();
+  const move = { shardId, fromStoreId: leader.storeId, toStoreId: target.storeId, wait: false };
+  const operator = await clock.resolve(orNull(admin.moveReplica(move)));
+  const runs = (): boolean => {
+    const running = cluster.placementLeader()?.leading?.planner.table.running() ?? [];
+    return [...running].some(({ operatorId }) => operatorId === operator?.operatorId);
+  };
+  await expectRecovery(cluster, () => (runs() ? `a move to ${target.name}, which hangs, has not ended` : null));
+}
+
+/**
+ * During a merge, the target's leadership moves to a store that has lost its replica of the source. The
+ * source's leadership cannot follow, and the merge must still end (INV-46).
+ */
+export async function mergeWithLostSource(stage: Stage): Promise<void> {
+  const { cluster, admin, leader } = stage;
+  const { left: target, right: source, follower } = await splitInTwo(stage);
+  for (const shard of [target, source]) await moveLeader(cluster, shard, leader);
+  // The merge cannot be committed while a replica lacks the source's last entry.
+  follower.pause();
+  await cluster.clock.resolve(
+    admin.mergeShards({ shardId: source.shardId, targetShardId: target.shardId, wait: false }),
+  );
+  const isMerging = (): boolean => leader.store?.replicas.machine(source.shardId)?.isMerging === true;
+  await catchMoment(cluster, isMerging, 'the merge is prepared');
+  must(follower.store?.multi.group(source.shardId), 'a replica of the source').reportCorruption();
+  follower.resume();
+  await moveLeader(cluster, target, follower);
+  await expectRecovery(cluster, () => (isMerging() ? 'the source of a merge still serves nothing' : null));
+}
+
+/** An entry is deleted while its watcher is paused and has lost its connection. */
+export async function watcherMissesDelete({ cluster, client, kv }: Stage): Promise<void> {
+  const { clock, environment } = cluster;
+  const watcher = new SimClient('absent-watcher', client.number + 1, environment, client.prng.nextU32());
+  let lastChange = 'nothing';
+  const watch = async (): Promise<void> => {
+    for await (const changes of (await connectRaw(watcher)).watch({})) lastChange = changes.at(-1)?.type ?? lastChange;
+  };
+  watch().catch((error: unknown) => environment.unexpected(toError(error)));
+  await clock.until(() => lastChange === 'set', 'the watcher knows the entry');
+  watcher.runtime.pause();
+  restartStores(cluster, 0);
+  await clock.resolve(kv.delete('first'));
+  watcher.runtime.resume();
+  await expectRecovery(cluster, () => (lastChange === 'delete' ? null : 'a watcher has not learned of a delete'));
+}

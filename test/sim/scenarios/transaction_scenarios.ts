@@ -1,0 +1,128 @@
+import { transactionMsMax } from '../../../src/base/limits.js';
+import { silentLogger } from '../../../src/base/logger.js';
+import type { SkerryClient } from '../../../src/client/index.js';
+import { KeyspaceOpener } from '../../../src/client/open_keyspace.js';
+import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
+import type { LockConflict } from '../../../store/transactions/lock_table.js';
+import type { SimCluster } from '../cluster.js';
+import { appendToRangeList, readRangeList } from '../range_lists.js';
+import { SafetyError } from '../verdict.js';
+import { SimClient } from '../workload.js';
+import {
+  catchMoment,
+  connectRaw,
+  expectRecovery,
+  findLeader,
+  keyspace,
+  moveLeader,
+  orNull,
+  restartStores,
+  splitInTwo,
+  type Stage,
+} from './stage.js';
+
+/** One key in each half of the shard. */
+const keys = ['a', 'z'];
+const mutations = keys.map((key) => ({ type: 'set', key, value: 'written' }) as const);
+/** Random delays sometimes let one transaction finish before the other validates its reads. */
+const crossingRounds = 5;
+
+/**
+ * A coordinator crashes directly after its commit, and the leaders of its two shards cannot reach each other.
+ * The commit record must outlast the other lock, which would otherwise be rolled back (INV-49).
+ */
+export async function commitAcrossPartition(stage: Stage): Promise<void> {
+  const { cluster, leader } = stage;
+  const { clock, net } = cluster;
+  const { left, right, follower } = await splitInTwo(stage);
+  await moveLeader(cluster, left, leader);
+  await moveLeader(cluster, right, follower);
+  await crashAfterCommit(stage, [left, right]);
+  net.cut(leader.name, follower.name);
+  net.cut(follower.name, leader.name);
+  await clock.advance(2 * transactionMsMax);
+  net.healAll();
+  await expectRecovery(cluster, () => (listLocks(cluster, [left, right]).length > 0 ? 'locks remain' : null));
+  await expectCommitted(stage);
+}
+
+/** A coordinator stalls before its commit until its locks have been rolled back. It must start again (INV-49). */
+export async function coordinatorStalls(stage: Stage): Promise<void> {
+  const { cluster, client } = stage;
+  const { left, right } = await splitInTwo(stage);
+  const write = (await cluster.clock.resolve(connectRaw(client))).write({ mutations });
+  await catchMoment(cluster, () => listLocks(cluster, [left, right]).length > 0, 'a key is locked');
+  client.stall(2 * transactionMsMax);
+  await cluster.clock.resolve(write);
+  await expectCommitted(stage);
+}
+
+/** Two concurrent transactions each write if the key or range of the other is empty. Only one may (INV-49). */
+export async function transactionsCross(stage: Stage): Promise<void> {
+  const { cluster, client } = stage;
+  const { clock } = cluster;
+  await splitInTwo(stage);
+  const other = new SimClient('rival', client.number + 1, cluster.environment, client.prng.nextU32());
+  const [one, two] = await clock.resolve(Promise.all([connectRaw(client), connectRaw(other)]));
+  const byKey = async (skerry: SkerryClient, read: string, key: string): Promise<boolean> =>
+    (await skerry.write({ checks: [{ key: read, revision: 0 }], mutations: [{ type: 'set', key, value: '' }] })).ok;
+  const byRange = (skerry: SkerryClient, read: string, prefix: string): Promise<boolean> =>
+    skerry
+      .transaction(async (tx) => {
+        const isEmpty = (await readRangeList(tx, read)).length === 0;
+        if (isEmpty) appendToRangeList(tx, prefix, 0, 1);
+        return isEmpty;
+      })
+      .then(({ value }) => value);
+  for (let round = 0; round < crossingRounds; round++) {
+    for (const writeIfEmpty of [byKey, byRange]) {
+      const [left, right] = [`a-${writeIfEmpty.name}-${round}/`, `z-${writeIfEmpty.name}-${round}/`];
+      const wrote = await clock.resolve(Promise.all([writeIfEmpty(one, left, right), writeIfEmpty(two, right, left)]));
+      if (!wrote.includes(false)) throw new SafetyError(`write skew on ${left} and ${right}`);
+    }
+  }
+}
+
+/** All stores restart with their clocks set back while the locks of a crashed coordinator remain. */
+export async function locksFromTheFuture(stage: Stage): Promise<void> {
+  const { left, right } = await splitInTwo(stage);
+  await crashAfterCommit(stage, [left, right]);
+  restartStores(stage.cluster, -transactionMsMax);
+  await expectCommitted(stage);
+}
+
+/** A frontend shuts down directly after a cross-shard write. Its locks must not be left to the sweeper. */
+export async function frontendCloses(stage: Stage): Promise<void> {
+  const { cluster, client } = stage;
+  const { left, right } = await splitInTwo(stage);
+  const writeAndClose = client.open(async (options) => {
+    const opener = new KeyspaceOpener({ ...options, keyspace, runtime: client.runtime }, {}, silentLogger);
+    await (await opener.opened).write({ mutations });
+    await opener.close();
+  });
+  await cluster.clock.resolve(writeAndClose);
+  await cluster.clock.advance(transactionMsMax / 5);
+  if (listLocks(cluster, [left, right]).length > 0) throw new SafetyError('a graceful shutdown left locks behind');
+}
+
+/** Writes `keys` in a transaction, and kills its coordinator before it has resolved the locks. */
+async function crashAfterCommit({ cluster, client }: Stage, shards: readonly Shard[]): Promise<void> {
+  const coordinator = new SimClient('coordinator', client.number + 1, cluster.environment, client.prng.nextU32());
+  const skerry = await cluster.clock.resolve(connectRaw(coordinator));
+  void orNull(skerry.write({ mutations }));
+  const hasRecord = (): boolean => listLocks(cluster, shards).some(({ lock }) => lock.primaryKey.length === 0);
+  await catchMoment(cluster, hasRecord, 'the transaction is committed');
+  coordinator.kill();
+}
+
+async function expectCommitted({ cluster, client }: Stage): Promise<void> {
+  const values = await cluster.clock.resolve(connectRaw(client).then((skerry) => skerry.batchGet(keys)));
+  if (values.includes(null)) throw new SafetyError('a committed transaction was partly rolled back');
+}
+
+/** Returns the locks and commit records on the leaders of the shards. */
+function listLocks(cluster: SimCluster, shards: readonly Shard[]): LockConflict[] {
+  return shards.flatMap(({ shardId }) => [
+    ...(findLeader(cluster, shardId)?.store?.replicas.machine(shardId)?.locks.all() ?? []),
+  ]);
+}
