@@ -19,6 +19,8 @@ export interface RealTimers {
 const { setTimeout, setInterval, setImmediate, clearTimeout, clearInterval, clearImmediate } = timers;
 
 /** Fakes are anonymous or bound functions, and spies have a `mock` property. */
+const isReal = ([name, fn]: [string, { readonly name: string }]): boolean => fn.name === name && !('mock' in fn);
+
 const areTimersReal = Object.entries({
   setTimeout,
   setInterval,
@@ -26,7 +28,7 @@ const areTimersReal = Object.entries({
   clearTimeout,
   clearInterval,
   clearImmediate,
-}).every(([name, fn]) => fn.name === name && !('mock' in fn));
+}).every(isReal);
 
 const callbackTimers: RealTimers = {
   timeout: (delayMs, fn, keepsProcess = true) => {
@@ -77,6 +79,19 @@ const schedulerTimers: RealTimers = {
 };
 
 export const realTimers: RealTimers = areTimersReal ? callbackTimers : schedulerTimers;
+
+const nextTick = Reflect.get(process, 'nextTick');
+const afterMicrotasks: (fn: () => void) => unknown = isReal(['nextTick', nextTick])
+  ? nextTick
+  : (fn) => realTimers.immediate(fn);
+
+/**
+ * Resolves when all promise callbacks that need no I/O or timer have run. Call it from a promise callback. It
+ * does not wait for an iteration of the event loop, unless fake timers were installed first.
+ */
+export function drainMicrotasks(): Promise<void> {
+  return new Promise((resolve) => void afterMicrotasks(resolve));
+}
 
 /** A spy replaces now() on the instance, but not on its prototype. Bun defines it only on the instance. */
 const realPerformance = Object.getPrototypeOf(performance) as Partial<typeof performance>;

@@ -145,10 +145,10 @@ export function checkIsObject(value: unknown, expected: string): void {
   throw invalidArgument('options', 'WRONG_TYPE', `expected an object such as ${expected}, not ${String(actual)}`);
 }
 
-function toBytes(value: unknown, field: string): Buffer {
+/** Returns a copy, because a request is sent later and the caller may reuse its buffer. */
+export function toBytes(value: unknown, field: string): Buffer {
   if (typeof value === 'string') return Buffer.from(value, 'utf8');
-  if (Buffer.isBuffer(value)) return value;
-  if (value instanceof Uint8Array) return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
+  if (value instanceof Uint8Array) return Buffer.from(value);
   throw invalidArgument(field, 'WRONG_TYPE', `${field} must be a string or a Uint8Array`);
 }
 

@@ -1,6 +1,6 @@
 import { type MetadataEntry, MetadataService } from '../gen/skerry/v1/metadata.js';
 import type { RpcMethod } from '../rpc/channel.js';
-import type { ValueLike } from './arguments.js';
+import { toBytes, type ValueLike } from './arguments.js';
 import { invalidArgument } from './errors.js';
 import { metadataPageMax } from './limits.js';
 import { type ClusterOptions, connectToPlacement, type PlacementConnection } from './connections/cluster_options.js';
@@ -50,8 +50,7 @@ export class MetaClient {
 
   /** Writes a value, and resolves with its version once it is durable on a majority of the members. */
   async set(key: string, value: ValueLike, options: MetaWriteOptions = {}): Promise<number> {
-    const bytes = typeof value === 'string' ? Buffer.from(value, 'utf8') : value;
-    const request = { key, value: bytes, ifVersion: options.ifVersion };
+    const request = { key, value: toBytes(value, 'value'), ifVersion: options.ifVersion };
     return (await this.#call(MetadataService.set, request, false)).version;
   }
 

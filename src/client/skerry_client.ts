@@ -23,7 +23,7 @@ import type {
 } from './arguments.js';
 import * as check from './arguments.js';
 import { Signals } from './abort_signals.js';
-import { atomicWrite, type BatchContext, batchGet, type BatchItem, batchWrite, toBatchItem } from './router/batch.js';
+import { atomicWrite, type BatchContext, batchGet, batchWrite, toBatchItem } from './router/batch.js';
 import type { ClientCore, ClientStats, KnownShard } from './client_core.js';
 import { KeyspaceBinding } from './keyspace_binding.js';
 import { invalidArgument } from './errors.js';
@@ -102,10 +102,7 @@ export class SkerryClient {
     return this.#core.stats();
   }
 
-  /**
-   * Writes a value, and resolves with its revision once it is durable on a majority of the replicas. Do not
-   * modify the key and value buffers until then.
-   */
+  /** Writes a value, and resolves with its revision once it is durable on a majority of the replicas. */
   set(key: KeyLike, value: ValueLike, options: SetOptions = noOptions): Promise<number> {
     if (shouldTrace()) return trace(this.#core, 'set', [key], () => this.set(key, value, options));
     return new Promise((resolve, reject) => {
@@ -148,6 +145,7 @@ export class SkerryClient {
 
   // Called within a promise's executor, so that an exception becomes a rejection.
   #write(mutation: Mutation, options: OperationOptions, resolve: (result: WriteResult) => void, reject: Reject): void {
+    this.#runner?.checkWrite([mutation], keyOf);
     if (!this.#binding.isStale) this.#submitWrite(mutation, options, resolve, reject);
     else this.#afterRebind(() => this.#submitWrite(mutation, options, resolve, reject), reject);
   }
@@ -292,11 +290,13 @@ export class SkerryClient {
   ): Promise<{ applied: boolean }> {
     if (shouldTrace())
       return trace(this.#core, 'batchWrite', listKeys(mutations), () => this.batchWrite(mutations, options));
-    if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.batchWriteOptionNames);
     const atomic = options.atomic ?? false;
     checkBatchSize(mutations.length, 'mutations', atomic);
-    const all = mutations.map((mutation) => this.#batchItem(mutation, atomic));
+    const contents = mutations.map((mutation) => toBatchMutation(mutation, atomic));
+    this.#runner?.checkWrite(contents, keyOf);
+    if (this.#binding.isStale) await this.#binding.rebind();
+    const all = contents.map((content) => toBatchItem(this.#core, content.key, content, mutationBytes(content)));
     if (atomic) check.checkCommandBytes(all);
     const items = atomic ? all : [...new Map(all.map((item) => [toMapKey(item.encodedKey), item])).values()];
     if (items.length === 0) return { applied: true };
@@ -319,7 +319,6 @@ export class SkerryClient {
       return trace(this.#core, nameWrite(request.mutations), listKeys(request.mutations), () =>
         this.write(request, options),
       );
-    if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.writeOptionNames);
     const { report = false } = request;
     const after = check.validateRevision(request.after ?? 0);
@@ -331,6 +330,8 @@ export class SkerryClient {
     if (mutations.length + checks.length === 0) {
       throw invalidArgument('mutations', 'BATCH_EMPTY', 'a write needs a mutation or a check');
     }
+    this.#runner?.checkWrite(mutations, keyOf);
+    if (this.#binding.isStale) await this.#binding.rebind();
     const commit = { mutations, checks, report, after };
     const { applied, revision, findings, failedChecks } = await commitAtomically(this.#batchContext(options), commit);
     if (applied) return { ok: true, revision, findings };
@@ -362,14 +363,6 @@ export class SkerryClient {
       requestTimeoutMs: options.requestTimeoutMs,
       isIndependent: options.isIndependent,
     });
-  }
-
-  #batchItem(mutation: ClientMutation, atomic: boolean): BatchItem<Mutation> {
-    if (!atomic && readsValue(mutation)) {
-      throw invalidArgument('mutations', 'NEEDS_ATOMIC', `${mutation.type} in a batch needs { atomic: true }`);
-    }
-    const content = toWireMutation(mutation);
-    return toBatchItem(this.#core, content.key, content, mutationBytes(content));
   }
 
   #batchContext(options: ReadOptions): BatchContext {
@@ -496,8 +489,8 @@ export class SkerryClient {
    */
   async deleteRange(range: UserKeyRange, options: OperationOptions = noOptions): Promise<void> {
     if (shouldTrace()) return trace(this.#core, 'deleteRange', [], () => this.deleteRange(range, options));
-    if (this.#binding.isStale) await this.#binding.rebind();
     const bounds = check.parseDeletionBounds(range);
+    if (this.#binding.isStale) await this.#binding.rebind();
     check.checkOptionNames(options, check.writeOptionNames);
     await deleteRange(this.#batchContext(options), bounds);
   }
@@ -521,6 +514,17 @@ export class SkerryClient {
     this.#runner?.close();
     this.#binding.close();
   }
+}
+
+function keyOf({ key }: Mutation): Buffer {
+  return key;
+}
+
+function toBatchMutation(mutation: ClientMutation, atomic: boolean): Mutation {
+  if (!atomic && readsValue(mutation)) {
+    throw invalidArgument('mutations', 'NEEDS_ATOMIC', `${mutation.type} in a batch needs { atomic: true }`);
+  }
+  return toWireMutation(mutation);
 }
 
 function checkBatchSize(size: number, field: string, atomic = false): void {

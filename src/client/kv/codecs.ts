@@ -49,6 +49,12 @@ function rejectLossyJson(value: unknown): void {
     }
     if (types.isMap(value) || types.isSet(value))
       throw new TypeError('JSON cannot represent a Map or Set: use codecs.v8');
+    if ('then' in value && typeof value.then === 'function') {
+      throw new TypeError('the value contains a promise: await it, or use Promise.all() for an array of promises');
+    }
+    if (Symbol.asyncIterator in value || (Symbol.iterator in value && 'next' in value)) {
+      throw new TypeError('JSON cannot represent an iterator: collect its items in an array');
+    }
     if (types.isDate(value)) rejectLossyJson(value.getTime());
   }
   for (const item of Object.values(value)) rejectLossyJson(item);

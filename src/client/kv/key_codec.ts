@@ -234,6 +234,12 @@ function retagRoot(root: Buffer, tag: number): Buffer {
   return Buffer.concat([Buffer.of(tag), root.subarray(1)]);
 }
 
+/** Returns a key that stays the same if the caller reuses its array or its buffers for the next call. */
+export function copyKey(key: Key): Key {
+  const copyBytes = <T>(part: T): T | Buffer => (part instanceof Uint8Array ? Buffer.from(part) : part);
+  return Array.isArray(key) ? (key as readonly KeyPart[]).map(copyBytes) : copyBytes(key);
+}
+
 /** In a subspace every key is a tuple. */
 export function toParts(key: Key): readonly KeyPart[] {
   return typeof key === 'string' || key instanceof Uint8Array ? [key] : key;

@@ -10,7 +10,7 @@ import { Atomic, toLockCheck, type CounterExpiry, type Held } from './atomic.js'
 import { type Codec, codecs } from './codecs.js';
 import { explainCounterError } from './counter_errors.js';
 import { decodeMaybeEntry, type MaybeEntry, type Scope } from './entry.js';
-import { type Key, KeyCodec, type KeyPart, type KeyRange } from './key_codec.js';
+import { copyKey, type Key, KeyCodec, type KeyPart, type KeyRange } from './key_codec.js';
 import { List, type ListOptions } from './list.js';
 import type { Schema } from './value_codec.js';
 import type { Queue } from '../queue/queue.js';
@@ -185,12 +185,15 @@ export async function runTransaction<V, T>(
   let mutations: AttemptState['mutations'] = [];
   const leaseWrites: ((revision: number | null) => void)[] = [];
   const endLeaseWrites = (revision: number | null): void => leaseWrites.splice(0).forEach((end) => end(revision));
+  let hasFailed = false;
   const attempt = async (raw: RawTransaction): Promise<T> => {
     endLeaseWrites(null);
     const state: AttemptState = { client: scope.raw, raw, mutations: (mutations = []), leased: new Map() };
     const View = readOnly ? ReadOnlyTransaction : Transaction;
     // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- see Kv.transaction()
     const value = await body(new View<V>(scope, state) as Transaction<V>);
+    // A callback can return after its transaction has timed out.
+    if (hasFailed) return value;
     for (const [name, lease] of state.leased) leaseWrites.push(lease.begin([Buffer.from(name, 'latin1')]));
     return value;
   };
@@ -200,6 +203,7 @@ export async function runTransaction<V, T>(
     endLeaseWrites(committed.revision);
     return committed;
   } catch (error) {
+    hasFailed = true;
     endLeaseWrites(null);
     throw explainCounterError(error, KeyCodec.whole, mutations);
   }
@@ -208,10 +212,11 @@ export async function runTransaction<V, T>(
 /** Implements Kv.update(). */
 export async function update<T>(
   scope: Scope,
-  key: Key,
+  callersKey: Key,
   change: (old: T | null) => T | null | Promise<T | null>,
   { expireIn, lease, keepExpiry, ...call }: OperationOptions & CounterExpiry,
 ): Promise<MaybeEntry<T>> {
+  const key = copyKey(callersKey);
   const encoded = scope.keys.encode(key);
   const ttlMs = expireIn ?? lease?.ttl;
   const expiry = { expireIn, lease, keepExpiry };
@@ -227,8 +232,8 @@ export async function update<T>(
   };
   const report = ttlMs !== undefined || keepExpiry === true;
   const { value, revision, findings } = await runTransaction(scope, body, { ...call, keys: [encoded], report });
-  if (value === null) return decodeMaybeEntry(scope, key, null);
+  if (value === null) return decodeMaybeEntry(scope, callersKey, null);
   // Stores at cluster version 1 do not report the expiry, so it is derived from the revision.
   const derived = ttlMs === undefined || keepExpiry === true ? null : Math.floor(revision / 1000) + ttlMs;
-  return { key, value, revision: revisionText(revision), expiresAt: findings[0]?.expiresAtMs ?? derived };
+  return { key: callersKey, value, revision: revisionText(revision), expiresAt: findings[0]?.expiresAtMs ?? derived };
 }

@@ -23,7 +23,7 @@ interface StoredValue {
 }
 
 const builtIn: ReadonlyMap<number, Codec<unknown>> = new Map(Object.values(codecs).map((codec) => [codec.tag, codec]));
-/** The codecs whose results never refer to the stored bytes. */
+/** The codecs whose values and bytes never share memory. */
 const copyingCodecs = new Set<Codec<unknown>>([codecs.json, codecs.text, codecs.counter]);
 
 /**
@@ -57,7 +57,8 @@ export class ValueCodec {
     const checked = this.#check(value, 'INVALID_ARGUMENT');
     try {
       const bytes = this.#codec.encode(checked);
-      const stored = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+      // The bytes may be the caller's, or a buffer that the codec reuses.
+      const stored = copyingCodecs.has(this.#codec) ? (bytes as Buffer) : copyView(bytes);
       return { tag: this.#codec.tag, value: stored };
     } catch (cause) {
       const message = `the codec cannot encode the value: ${String(cause)}`;
@@ -101,6 +102,10 @@ export class ValueCodec {
     const message = `the value does not match the schema: ${issues.map(describeIssue).join('; ')}`;
     throw new SkerryError(code, message, { details: { field: 'value', reason: 'SCHEMA', issues } });
   }
+}
+
+function copyView({ buffer, byteOffset, byteLength }: ArrayBufferView): Buffer {
+  return Buffer.from(new Uint8Array(buffer, byteOffset, byteLength));
 }
 
 function describeIssue({ message, path = [] }: SchemaIssue): string {

@@ -7,7 +7,7 @@ import { abortedError, SkerryError } from '../errors.js';
 import { Atomic, type Held } from '../kv/atomic.js';
 import { codecs } from '../kv/codecs.js';
 import { noEntry, type Revision, type Scope } from '../kv/entry.js';
-import { KeyCodec, type Key } from '../kv/key_codec.js';
+import { copyKey, KeyCodec, type Key } from '../kv/key_codec.js';
 import { ValueCodec } from '../kv/value_codec.js';
 import { lockWaitersMax, lockTtlMsDefault, retryDelays } from '../limits.js';
 import { Lease, validateTtl } from './lease.js';
@@ -177,7 +177,7 @@ class Candidate {
         .toString(16)
         .slice(1),
     );
-    this.#name = name;
+    this.#name = copyKey(name);
     this.#locks = { ...scope, keys: keys.locks, values: lockRecords };
     this.#waitQueue = { ...scope, keys: keys.waitQueue(name), values: lockRecords };
     this.#ttlMs = ttlMs;

@@ -11,7 +11,7 @@ import {
 } from '../arguments.js';
 import { closedError, invalidArgument } from '../errors.js';
 import type { Scope } from '../kv/entry.js';
-import { type Key, type KeyPart, toParts } from '../kv/key_codec.js';
+import { copyKey, type Key, type KeyPart, toParts } from '../kv/key_codec.js';
 import * as limits from './limits.js';
 import { decodeMessage, encodeMessage, type StoredMessage } from './message_codec.js';
 import { QueueConsumer } from './queue_consumer.js';
@@ -54,7 +54,7 @@ export class Queue<T = unknown> {
   /** Use Kv.queue(). */
   constructor(scope: Scope, name: Key) {
     this.#prefix = scope.keys.queuePrefix(name);
-    this.name = [...toParts(name)];
+    this.name = toParts(copyKey(name));
     this.#scope = scope;
     this.#layout = new QueueLayout(
       Buffer.concat([this.#prefix, messagesTag]),

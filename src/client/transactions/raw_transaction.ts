@@ -69,9 +69,13 @@ export class TransactionAttempt {
   readonly reads: ReadSet;
   /** @internal */
   readonly requirements: Requirement[] = [];
+  /** @internal The calls that are reading. A scan counts only while it fetches its next entry. */
+  readsInFlight = 0;
+  /** @internal Called with each new value of `readsInFlight`. */
+  onReadsInFlight: ((count: number) => void) | null = null;
   readonly #context: BatchContext;
   readonly #writes = new WriteBuffer();
-  #hasEnded = false;
+  #state: 'open' | 'ended' | 'abandoned' = 'open';
 
   /** @internal */
   constructor(context: BatchContext) {
@@ -87,7 +91,21 @@ export class TransactionAttempt {
   /** Fetches keys in one round trip. They join the read set only when the transaction reads them. */
   async prefetch(keys: readonly KeyLike[]): Promise<void> {
     this.#checkOpen();
-    await this.reads.prefetch(keys.map((key) => check.validateKey(key)));
+    await this.#track(this.reads.prefetch(keys.map((key) => check.validateKey(key))));
+  }
+
+  async #track<T>(read: Promise<T>): Promise<T> {
+    this.#countReads(1);
+    try {
+      return await read;
+    } finally {
+      this.#countReads(-1);
+    }
+  }
+
+  #countReads(change: number): void {
+    this.readsInFlight += change;
+    this.onReadsInFlight?.(this.readsInFlight);
   }
 
   async getEntry(key: KeyLike, options?: TransactionReadOptions): Promise<DecodedRow | null> {
@@ -108,13 +126,14 @@ export class TransactionAttempt {
     const storedKeys = stored.map(({ key }) => key);
     let rows: readonly (DecodedRow | null)[] = [];
     if (validate) {
-      await this.reads.prefetch(storedKeys);
+      await this.#track(this.reads.prefetch(storedKeys));
       rows = stored.map(({ name }) => this.reads.use(name));
-    } else if (stored.length > 0) rows = await this.reads.fetch(storedKeys);
+    } else if (stored.length > 0) rows = await this.#track(this.reads.fetch(storedKeys));
     let next = 0;
     return requested.map(({ buffered }) => {
       const row = needsStoredRow(buffered) ? (rows[next++] ?? null) : null;
-      return buffered === undefined ? row : rowAfter(buffered, row, this.#context.core.runtime.wallMs());
+      const seen = buffered === undefined ? row : rowAfter(buffered, row, this.#context.core.runtime.wallMs());
+      return seen === null ? null : copyRow(seen);
     });
   }
 
@@ -135,7 +154,7 @@ export class TransactionAttempt {
       // The pages grow while the scan skips deleted rows, or each of them could cost a round trip.
       if (row === null && stored !== null) pages.pageSize = Math.min(pages.pageSize + 1, scanRowsMax);
       if (row === null) continue;
-      yield { ...row, key };
+      yield { ...(own === undefined ? row : copyRow(row)), key: Buffer.from(key) };
       if (--left === 0) return;
       this.#checkOpen();
     }
@@ -148,7 +167,10 @@ export class TransactionAttempt {
     options: Parameters<typeof readPages>[2],
     validate: boolean,
   ): AsyncGenerator<[key: Buffer, stored: DecodedRow | null, own: BufferedKey | undefined], void, undefined> {
-    for await (const page of readPages(this.#context, range.requested, options)) {
+    const pages = readPages(this.#context, range.requested, options);
+    for (;;) {
+      const { done, value: page } = await this.#track(pages.next());
+      if (done === true) break;
       this.reads.roundTrips++;
       // A page that is filtered by a prefix is read in several steps.
       this.reads.responses += range.requested.prefix.length > 0 ? Infinity : 1;
@@ -182,10 +204,9 @@ export class TransactionAttempt {
     const span = this.#toSpan(options);
     if (span === null) return 0;
     const buffered = this.#bufferedKeysInRange(span).filter(({ key }) => below.length === 0 || key.compare(below) < 0);
-    const [range] = await Promise.all([
-      this.reads.count(span, below),
-      this.reads.prefetch(buffered.map(({ key }) => key)),
-    ]);
+    const [range] = await this.#track(
+      Promise.all([this.reads.count(span, below), this.reads.prefetch(buffered.map(({ key }) => key))]),
+    );
     this.reads.addRange(range);
     this.reads.responses = Infinity;
     return buffered.reduce((count, own) => {
@@ -194,7 +215,7 @@ export class TransactionAttempt {
     }, range.entries);
   }
 
-  /** Buffers a mutation. Do not modify its buffers until the transaction has ended. */
+  /** Buffers a mutation. */
   add(mutation: ClientMutation): void {
     this.#checkOpen();
     const wire = toWireMutation(mutation);
@@ -242,7 +263,15 @@ export class TransactionAttempt {
 
   /** @internal Rejects further calls. A call that was not awaited would otherwise be lost silently. */
   end(): void {
-    this.#hasEnded = true;
+    if (this.#state === 'open') this.#state = 'ended';
+  }
+
+  /**
+   * @internal Marks an attempt that will not commit because functions that were not awaited still use it. Their
+   * calls stay allowed, because an exception in one of them would end the process.
+   */
+  abandon(): void {
+    this.#state = 'abandoned';
   }
 
   /** @internal Returns one mutation for each written key. */
@@ -286,8 +315,13 @@ export class TransactionAttempt {
   }
 
   #checkOpen(): void {
-    if (!this.#hasEnded) return;
+    if (this.#state !== 'ended') return;
     const message = 'the transaction has ended: await all of its calls before the callback returns';
     throw invalidArgument('transaction', 'TRANSACTION_ENDED', message);
   }
+}
+
+/** The caller may modify what it reads, and the attempt still needs the original. */
+function copyRow(row: DecodedRow): DecodedRow {
+  return { ...row, value: Buffer.from(row.value) };
 }

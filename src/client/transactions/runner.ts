@@ -15,6 +15,7 @@ import { contentionError, LocalQueue } from './local_queue.js';
 import { CountedRange } from './range_reads.js';
 import { type RawTransaction, TransactionAttempt } from './raw_transaction.js';
 import { Reservation } from './reservation.js';
+import { type CallbackHistory, RunningCallbacks } from './running_callbacks.js';
 import type { BufferedMutation } from './write_buffer.js';
 
 /** The result of a committed transaction. */
@@ -34,12 +35,15 @@ export interface TransactionRequest<T> extends Pick<CommitRequest, 'report' | 'a
   readonly context: BatchContext;
   /** If set, each read and each commit of ordinary size fails after this time, before the deadline. */
   readonly requestTimeoutMs?: number | undefined;
-  /** True if the callback never waits for another transaction, so its first turn need not expire. */
+  /**
+   * True if the callback is a frontend's and never waits for another transaction. Its first turn need not
+   * expire, and it is not checked for the mistakes of applications.
+   */
   readonly isIndependent?: boolean | undefined;
 }
 
 /** The state that a transaction keeps from one attempt to the next. */
-interface Progress {
+interface Progress extends CallbackHistory {
   /** What the earlier attempts read and wrote, or null if nothing is known yet. */
   footprint: Footprint | null;
   claim: Claim | null;
@@ -62,6 +66,7 @@ interface Progress {
 export class TransactionRunner {
   readonly core: ClientCore;
   readonly #local: LocalQueue;
+  readonly #callbacks: RunningCallbacks;
   /** Keys for which another client has competed, with the time until which they are reserved in advance. */
   readonly #contended = new Map<string, number>();
   /** Rows that a transaction has just committed. The next queued transaction uses them instead of reading. */
@@ -72,13 +77,22 @@ export class TransactionRunner {
   constructor(core: ClientCore) {
     this.core = core;
     this.#local = new LocalQueue(core.runtime);
+    this.#callbacks = new RunningCallbacks(core.runtime);
   }
 
   async run<T>(request: TransactionRequest<T>): Promise<Committed<T>> {
     const { runtime } = this.core;
     const names = new Set(request.keys.map((key) => this.core.encodedKey(key).toString('latin1')));
     const footprint = names.size === 0 ? null : { reads: names, ranges: [], writes: names };
-    const progress: Progress = { footprint, claim: null, reservation: null, remoteConflicts: 0, counts: [] };
+    const progress: Progress = {
+      footprint,
+      claim: null,
+      reservation: null,
+      remoteConflicts: 0,
+      counts: [],
+      selfConflict: null,
+    };
+    this.checkWrite(request.keys, (key) => key);
     try {
       for (;;) {
         await this.#waitForKeys(progress, request);
@@ -108,8 +122,15 @@ export class TransactionRunner {
     }
   }
 
+  /** See RunningCallbacks.checkWrite(). */
+  checkWrite<T>(writes: readonly T[], keyOf: (write: T) => Buffer): void {
+    if (!this.#callbacks.hasPaused) return;
+    this.#callbacks.checkWrite(writes.map((write) => this.core.encodedKey(keyOf(write)).toString('latin1')));
+  }
+
   close(): void {
     this.#local.close();
+    this.#callbacks.close();
   }
 
   async #waitForKeys<T>(progress: Progress, { context, isIndependent = false }: TransactionRequest<T>): Promise<void> {
@@ -138,7 +159,7 @@ export class TransactionRunner {
     progress: Progress,
     request: TransactionRequest<T>,
   ): Promise<Committed<T> | null> {
-    const { context, report, after, allowUnlockedRanges } = request;
+    const { body, context, report, after, allowUnlockedRanges } = request;
     const { reads, requirements } = transaction;
     const reservation = progress.reservation?.number;
     const commit = (more: Partial<CommitRequest>): ReturnType<typeof commitAtomically> => {
@@ -155,7 +176,9 @@ export class TransactionRunner {
     let value: T;
     let mutations: BufferedMutation[];
     try {
-      value = await request.body(transaction);
+      value = await (request.isIndependent === true
+        ? body(transaction)
+        : this.#callbacks.run(body, transaction, progress, context));
       transaction.end();
       mutations = await transaction.mutations();
     } catch (error) {
@@ -167,6 +190,7 @@ export class TransactionRunner {
     if (mutations.length + requirements.length === 0) {
       return (await validate()) ? { value, revision: 0, findings: [] } : null;
     }
+    this.checkWrite(mutations, ({ key }) => key);
     if (progress.footprint === null && !this.#mayCommitFirstAttempt(transaction, progress)) return null;
     const checks = [...requirements, ...reads.checks()];
     const { applied, revision, findings, failedChecks } = await commit({ mutations, checks, report, after });
@@ -317,7 +341,10 @@ function isSameKey(one?: { readonly key: Buffer }, other?: { readonly key: Buffe
   return one !== undefined && other?.key.equals(one.key) === true;
 }
 
-/** Whether an error of the client makes validation pointless, because it would fail in the same way. */
+/** Whether an error of the client makes validation pointless, because it or a retry would fail in the same way. */
 function isFatal(error: unknown): boolean {
-  return error instanceof SkerryError && ['DEADLINE_EXCEEDED', 'ABORTED', 'CLIENT_CLOSED'].includes(error.code);
+  if (!(error instanceof SkerryError)) return false;
+  const { reason } = error.details;
+  if (reason === 'MISSING_AWAIT' || reason === 'NESTED_WRITE') return true;
+  return ['DEADLINE_EXCEEDED', 'ABORTED', 'CLIENT_CLOSED'].includes(error.code);
 }
