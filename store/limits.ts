@@ -363,3 +363,13 @@ export const restartDelays = Object.freeze({ firstMs: 1_000, maxMs: 30_000 });
 export const childStopMsMax = 14_000;
 /** How long a supervisor waits for the stores of a killed predecessor, which stop within 15 s. */
 export const orphanWaitMsMax = 20_000;
+
+/**
+ * How far a write of each priority (kv/write_priority.ts) may run ahead of a rate limit. It is still counted,
+ * so other requests wait for it, and the average rate holds.
+ */
+export const rateCreditMs = { ordinary: 0, deletion: 1_000, upkeep: 10_000 } as const;
+/** The factor by which a write of each priority may exceed the limits on operations and bytes in flight. */
+export const admissionFactors = { ordinary: 1, deletion: 1.125, upkeep: 1.25 } as const;
+/** The writes in flight that each priority may add to the window that follows the write latency. */
+export const writeWindowExtraOps = { ordinary: 0, deletion: 64, upkeep: 4_096 } as const;

@@ -5,8 +5,24 @@ function isError(thrown: unknown): thrown is Error {
   return thrown instanceof Error || Object.prototype.toString.call(thrown) === '[object Error]';
 }
 
+/** Returns an error whose message is a string. It never throws, whatever the value is. */
 export function toError(thrown: unknown): Error {
-  return isError(thrown) ? thrown : new Error(String(thrown));
+  try {
+    if (isError(thrown) && typeof thrown.message === 'string') return thrown;
+    return new Error(describe(thrown));
+  } catch {
+    // A getter, a proxy or a cycle has made the value impossible to inspect.
+    return new Error('a value that cannot be shown as text');
+  }
+}
+
+function describe(value: unknown): string {
+  if (typeof value !== 'object' || value === null) return String(value);
+  const message: unknown = Reflect.get(value, 'message');
+  if (typeof message === 'string') return message;
+  if (!isError(value))
+    return JSON.stringify(value, (_, field: unknown) => (typeof field === 'bigint' ? String(field) : field));
+  return message === undefined || message === null ? value.name : describe(message);
 }
 
 export function errorMessage(thrown: unknown): string {

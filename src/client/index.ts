@@ -88,6 +88,7 @@ export type { Entry, MaybeEntry, NoEntry, Revision } from './kv/entry.js';
 export type { Key, KeyPart, KeyRange } from './kv/key_codec.js';
 export { connect, type IncrementOptions, type Kv, type KvOptions, type WriteOptions } from './kv/kv.js';
 export type { List, ListOptions } from './kv/list.js';
+export type { UnreadableOptions } from './kv/unreadable.js';
 export type { Schema } from './kv/value_codec.js';
 export type { Change, Changes, KeyList, KvWatchOptions } from './kv/watch.js';
 export type { ClientTls } from './connections/dialling.js';

@@ -47,7 +47,7 @@ import {
   type WriteRequest,
 } from './raw_types.js';
 import { listKeys, nameWrite, shouldTrace, trace } from './tracing.js';
-import { commitAtomically } from './transactions/commit.js';
+import { bypassQueues, commitAtomically } from './transactions/commit.js';
 import type { RawTransaction } from './transactions/raw_transaction.js';
 import { type Committed, TransactionRunner } from './transactions/runner.js';
 
@@ -314,10 +314,22 @@ export class SkerryClient {
    * @throws SkerryError FAILED_PRECONDITION NOT_A_COUNTER or COUNTER_OVERFLOW, in which case nothing was
    * applied
    */
-  async write(request: WriteRequest, options: OperationOptions = noOptions): Promise<WriteAnswer> {
+  write(request: WriteRequest, options: OperationOptions = noOptions): Promise<WriteAnswer> {
+    return this.#writeAtomically(request, options, false);
+  }
+
+  /**
+   * @internal Like write(), but the write does not wait in the queues of this client, where an overloaded
+   * application would lose its locks and claims. It can overtake earlier writes, so it must check its keys.
+   */
+  writeUrgently(request: WriteRequest, options: OperationOptions = noOptions): Promise<WriteAnswer> {
+    return this.#writeAtomically(request, options, true);
+  }
+
+  async #writeAtomically(request: WriteRequest, options: OperationOptions, isUrgent: boolean): Promise<WriteAnswer> {
     if (shouldTrace())
       return trace(this.#core, nameWrite(request.mutations), listKeys(request.mutations), () =>
-        this.write(request, options),
+        this.#writeAtomically(request, options, isUrgent),
       );
     check.checkOptionNames(options, check.writeOptionNames);
     const { report = false } = request;
@@ -333,7 +345,9 @@ export class SkerryClient {
     this.#runner?.checkWrite(mutations, keyOf);
     if (this.#binding.isStale) await this.#binding.rebind();
     const commit = { mutations, checks, report, after };
-    const { applied, revision, findings, failedChecks } = await commitAtomically(this.#batchContext(options), commit);
+    const context = this.#batchContext(options);
+    const core = isUrgent ? bypassQueues(context.core) : context.core;
+    const { applied, revision, findings, failedChecks } = await commitAtomically({ ...context, core }, commit);
     if (applied) return { ok: true, revision, findings };
     return { ok: false, conflicts: failedChecks.flatMap((at) => checks[at]?.key ?? []) };
   }

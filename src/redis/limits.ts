@@ -209,3 +209,7 @@ export const sweepIntervalMs = 10 * 60_000;
 export const sweepPauseFactor = 9;
 
 assert(argumentBytesMax <= requestBytesMax, 'the largest value fits a request');
+
+/** How long a store tries to put back an element that it popped for a client that has disconnected. */
+export const giveBackMsMax = 24 * 60 * 60 * 1000;
+export const giveBackDelays = { firstMs: 50, maxMs: 5_000 } as const;

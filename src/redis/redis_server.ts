@@ -103,7 +103,11 @@ export class RedisServer {
       connection.finish();
       return finished(socket, { readable: false });
     });
-    await within(runtime, closeGraceMs, Promise.allSettled(sent));
+    await within(
+      runtime,
+      closeGraceMs,
+      Promise.allSettled(sent).then(() => this.#waiters?.settled()),
+    );
     await within(runtime, lingerMs, closed);
     for (const end of this.#stopFunctions) end();
     this.#threads.close();

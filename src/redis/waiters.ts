@@ -1,6 +1,7 @@
+import { backoffMs } from '../base/backoff.js';
 import { toMapKey } from '../base/encoded_key.js';
 import type { Logger } from '../base/logger.js';
-import type { Runtime, TimerHandle } from '../base/runtime.js';
+import { type Runtime, sleep, type TimerHandle } from '../base/runtime.js';
 import type { SkerryClient } from '../client/index.js';
 import type { Waiting } from './commands/command.js';
 import type { RowTransaction } from './data/row_transaction.js';
@@ -8,7 +9,7 @@ import { decodeHead, type HeadContent, headTag } from './data/head.js';
 import type { Keys } from './data/keys.js';
 import { keyRow, distinctSlots } from './data/rows.js';
 import { decodeStreamState } from './data/stream_state.js';
-import { waitersMax, waitingMsMax } from './limits.js';
+import { giveBackDelays, giveBackMsMax, waitersMax, waitingMsMax } from './limits.js';
 import { RedisError, type Reply } from './protocol/reply.js';
 import type { Request } from './protocol/request_parser.js';
 import { toErrorReply, type SlotQueues } from './slot_queues.js';
@@ -61,6 +62,9 @@ export class BlockedClients {
   /** The number of blocked clients. */
   count = 0;
   #isClosed = false;
+  /** The attempts in progress, and the elements that are being put back. */
+  #unsettled = 0;
+  #onSettled: () => void = () => undefined;
 
   constructor(client: SkerryClient, queues: SlotQueues, runtime: Runtime, logger: Logger) {
     this.#client = client;
@@ -113,6 +117,15 @@ export class BlockedClients {
     for (const { waiters } of [...this.#awaitedKeys.values()]) for (const waiter of [...waiters]) this.#expire(waiter);
   }
 
+  /** Resolves when no element is on its way to a client or back to its key. */
+  settled(): Promise<void> {
+    return new Promise((resolve) => (this.#unsettled === 0 ? resolve() : (this.#onSettled = resolve)));
+  }
+
+  #settleOne(): void {
+    if (--this.#unsettled === 0) this.#onSettled();
+  }
+
   #expire(waiter: Waiter): void {
     waiter.isExpired = true;
     if (!waiter.isTrying) this.#end(waiter, waiter.waiting.nothing);
@@ -142,6 +155,7 @@ export class BlockedClients {
   #attempt(waiter: Waiter, isFirst: boolean): void {
     const { nothing } = waiter.waiting;
     waiter.isTrying = true;
+    this.#unsettled++;
     this.#queues.submit({
       keys: [],
       slots: waiter.slots,
@@ -150,10 +164,12 @@ export class BlockedClients {
       run: (keys) => (waiter.isOver ? nothing : this.#take(keys, waiter, isFirst)),
       settle: (reply) => {
         waiter.isTrying = false;
-        if (waiter.isOver) {
-          if (reply !== nothing && !(reply instanceof RedisError)) this.#giveBack(waiter, reply);
+        if (waiter.isOver && reply !== nothing && !(reply instanceof RedisError)) {
+          void this.#giveBack(waiter, reply).finally(() => this.#settleOne());
           return;
         }
+        this.#settleOne();
+        if (waiter.isOver) return;
         if (reply !== nothing || waiter.isExpired) this.#end(waiter, reply);
         else if (waiter.again) this.#retry(waiter);
         else for (const awaited of this.#findKeys(waiter)) if (awaited.watch === null) void this.#follow(awaited);
@@ -161,19 +177,29 @@ export class BlockedClients {
     });
   }
 
-  /** Puts an element back if the client disconnected while it was being taken. */
-  #giveBack({ waiting: { giveBack }, slots, database, args }: Waiter, reply: Reply): void {
+  /**
+   * Puts an element back if the client disconnected while it was being taken. After an unknown outcome it does
+   * so again, because a job queue copes with a duplicate better than with a loss.
+   */
+  async #giveBack({ waiting: { giveBack }, slots, database, args }: Waiter, reply: Reply): Promise<void> {
     if (giveBack === undefined) return;
     const run = async (keys: Keys): Promise<null> => {
       await giveBack(keys, reply, args);
       return null;
     };
-    const settle = (outcome: Reply): void => {
+    const endMs = this.#runtime.nowMs() + giveBackMsMax;
+    for (let failures = 0; ; failures++) {
+      const outcome = await new Promise<Reply>((settle) =>
+        this.#queues.submit({ keys: [], slots, database, run, settle }),
+      );
       if (!(outcome instanceof RedisError)) return;
-      const message = 'failed to put back an element that was popped for a disconnected client; it may be lost';
-      this.#logger.error({ err: outcome, database }, message);
-    };
-    this.#queues.submit({ keys: [], slots, database, run, settle });
+      if (!isTransient(outcome) || this.#isClosed || this.#runtime.nowMs() >= endMs) {
+        const message = 'failed to put back an element that was popped for a disconnected client; it may be lost';
+        this.#logger.error({ err: outcome, database }, message);
+        return;
+      }
+      await sleep(this.#runtime, backoffMs(failures, giveBackDelays, this.#runtime.random()));
+    }
   }
 
   async #take(keys: Keys, waiter: Waiter, isFirst: boolean): Promise<Reply> {
@@ -261,6 +287,11 @@ export class BlockedClients {
       for (const waiter of waiters) this.#end(waiter, toErrorReply(error));
     }
   }
+}
+
+/** Whether an error reply comes from the state of the cluster or its limits, and not from the command. */
+function isTransient({ message }: RedisError): boolean {
+  return /^(CLUSTERDOWN|TRYAGAIN|OOM|UNDETERMINED) /.test(message);
 }
 
 /** Counts the changes of a stream that can unblock a reader. Any other change of a key counts as infinite. */

@@ -69,6 +69,7 @@ import { KvReads } from './kv_reads.js';
 import { KvWrites } from './kv_writes.js';
 import { ReadBatcher } from './read_batcher.js';
 import { type Load, StoreAdmission } from './store_admission.js';
+import { findPriority, type Priority } from './write_priority.js';
 import { followingCommands } from './write_run.js';
 import { epochError, leaderError, needsLeader, routedByEpoch } from './wrong_replica.js';
 import type { ClusterClock } from '../clock/cluster_clock.js';
@@ -336,13 +337,14 @@ export class KvService {
     caller: Caller,
     permissions: Permissions | null,
   ): TypedError | null {
-    // This check comes first, because rejections must be cheap under overload.
-    const waitMs = this.admission.writeRetryDelayMs();
-    if (waitMs > 0) return serverIsBusy('write_delay', waitMs);
     if (op.body.length > writeBytesMax) return writeTooLarge();
     const write = new ShardWrite(decodeWriteCommand(op.body), machine.shardKeys);
+    const priority = findPriority(write);
+    // This check comes early, because rejections must be cheap under overload.
+    const waitMs = this.admission.writeRetryDelayMs(priority);
+    if (waitMs > 0) return serverIsBusy('write_delay', waitMs);
     const limiter = this.limiters.find(machine.shard.keyspaceId);
-    const rejection = this.#checkProposal(machine, write, permissions) ?? limiter?.admitWrite(write) ?? null;
+    const rejection = this.#checkProposal(machine, write, permissions) ?? limiter?.admitWrite(write, priority) ?? null;
     if (rejection !== null) return this.#auditRejection(caller, machine, write.mutations, rejection);
     const step = write.step?.content;
     if (step?.$case === 'reserve') {
@@ -358,11 +360,12 @@ export class KvService {
             (one) => this.#checkProposal(machine, one, permissions) === null && (limiter?.admitFollowing(one) ?? true),
           );
     if ('message' in following) return following;
-    return this.#admit(op, caller, machine, group, (call) => {
+    const start = (call: KvCall): void => {
       if (limiter?.isQuotaReached === true && mayGrow(write))
         this.#writes.startAtQuota(call, write, following, limiter);
       else this.#writes.start(call, write, following);
-    });
+    };
+    return this.#admit(op, caller, machine, group, start, priority);
   }
 
   #admit(
@@ -371,8 +374,9 @@ export class KvService {
     machine: ShardStateMachine,
     group: Group,
     start: (call: KvCall) => void,
+    priority?: Priority,
   ): TypedError | null {
-    const limit = this.admission.admit(caller.load, op.shardId, contentBytes(op));
+    const limit = this.admission.admit(caller.load, op.shardId, contentBytes(op), priority);
     if (limit !== null) return serverIsBusy(limit, busyRetryAfterMs);
     const call = new KvCall(this, op, caller, machine, group);
     this.deadlines.add(call, opTimeoutMs(op));

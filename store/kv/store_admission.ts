@@ -1,6 +1,7 @@
 import { DelayWindow } from '../../src/base/delay_window.js';
 import type { OverloadLimit } from '../../src/base/overload_limits.js';
 import {
+  admissionFactors,
   responseBytesMax,
   busyRetryAfterMs,
   busyRetryAfterMsMax,
@@ -13,9 +14,11 @@ import {
   streamOpsMax,
   writeDelayIntervalMs,
   writeDelayTargetMs,
+  writeWindowExtraOps,
   writeWindowGrowthOps,
   writeWindowOpsMin,
 } from '../limits.js';
+import type { Priority } from './write_priority.js';
 
 /** Counts the operations and bytes in flight. */
 export class Load {
@@ -34,8 +37,8 @@ export class Load {
     this.bytes -= bytes;
   }
 
-  hasCapacity(bytes: number, opsMax: number, bytesMax: number): boolean {
-    return this.ops < opsMax && this.bytes + bytes <= bytesMax;
+  hasCapacity(bytes: number, opsMax: number, bytesMax: number, factor: number): boolean {
+    return this.ops < opsMax * factor && this.bytes + bytes <= bytesMax * factor;
   }
 }
 
@@ -82,19 +85,21 @@ export class StoreAdmission {
   }
 
   /** Returns 0 to admit a write, or else a retry delay in milliseconds close to the current write latency. */
-  writeRetryDelayMs(): number {
-    if (this.writes.hasCapacity) return 0;
+  writeRetryDelayMs(priority: Priority = 'ordinary'): number {
+    if (this.writes.ops < this.writes.opsMax + writeWindowExtraOps[priority]) return 0;
     this.rejections.write_delay++;
     return Math.min(busyRetryAfterMsMax, Math.max(busyRetryAfterMs, Math.ceil(this.writes.delayMs)));
   }
 
   /** Admits an operation, or returns the limit that it hit. An idle shard always admits one operation. */
-  admit(stream: Load | null, shardId: number, bodyBytes: number): BusyLimit | null {
+  admit(stream: Load | null, shardId: number, bodyBytes: number, priority: Priority = 'ordinary'): BusyLimit | null {
+    const factor = admissionFactors[priority];
     const bytes = bodyBytes + opOverheadBytes;
-    if (stream?.hasCapacity(bytes, streamOpsMax, streamBytesMax) === false) return this.#reject('stream_in_flight');
-    if (!this.store.hasCapacity(bytes, storeOpsMax, storeBytesMax)) return this.#reject('store_in_flight');
+    if (stream?.hasCapacity(bytes, streamOpsMax, streamBytesMax, factor) === false)
+      return this.#reject('stream_in_flight');
+    if (!this.store.hasCapacity(bytes, storeOpsMax, storeBytesMax, factor)) return this.#reject('store_in_flight');
     let shard = this.#shards.get(shardId);
-    if (shard?.hasCapacity(bytes, shardOpsMax, shardBytesMax) === false) return this.#reject('shard_in_flight');
+    if (shard?.hasCapacity(bytes, shardOpsMax, shardBytesMax, factor) === false) return this.#reject('shard_in_flight');
     if (shard === undefined) this.#shards.set(shardId, (shard = new Load()));
     stream?.add(bytes);
     this.store.add(bytes);

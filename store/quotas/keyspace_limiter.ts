@@ -1,7 +1,8 @@
 import type { Runtime } from '../../src/base/runtime.js';
 import { quotaExceeded, rateLimited, type TypedError } from '../../src/base/wire_errors.js';
 import type { Allowances, KeyspaceAllowance, KeyspaceRate, RateReport } from '../../src/gen/skerry/v1/placement.js';
-import { rateSampleMsMin } from '../limits.js';
+import type { Priority } from '../kv/write_priority.js';
+import { rateCreditMs, rateSampleMsMin } from '../limits.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { RequestBucket } from './request_bucket.js';
 import { mayGrow } from './write_growth.js';
@@ -15,6 +16,8 @@ export class KeyspaceLimiter {
   readonly #runtime: Pick<Runtime, 'nowMs'>;
   #allowance: KeyspaceAllowance;
   #bucket: RequestBucket | null = null;
+  /** Admits upkeep at the rate of the whole keyspace, whatever debt other requests have left in `#bucket`. */
+  #upkeepBucket: RequestBucket | null = null;
   /** The numbers of keys in admitted and throttled requests since the last sample. */
   #admitted = 0;
   #throttled = 0;
@@ -37,10 +40,11 @@ export class KeyspaceLimiter {
     const wasRaised = allowance.storageBytes > this.#allowance.storageBytes;
     this.isQuotaReached = allowance.quotaReached ?? (this.isQuotaReached && !wasRaised);
     // A new limit starts without the debt of the old one.
-    if (allowance.requestsPerSecond !== this.#allowance.requestsPerSecond) this.#bucket = null;
+    if (allowance.requestsPerSecond !== this.#allowance.requestsPerSecond) this.#bucket = this.#upkeepBucket = null;
     this.#allowance = allowance;
     if (allowance.requestsPerSecond === 0) return;
     const nowMs = this.#runtime.nowMs();
+    this.#upkeepBucket ??= new RequestBucket(allowance.requestsPerSecond, nowMs);
     if (this.#bucket === null) this.#bucket = new RequestBucket(allowance.requestShare, nowMs);
     else this.#bucket.setRate(allowance.requestShare, nowMs);
   }
@@ -51,24 +55,27 @@ export class KeyspaceLimiter {
   }
 
   /** Counts a request that names `keys` keys, or returns the error if it exceeds the rate limit. */
-  admit(keys: number): TypedError | null {
+  admit(keys: number, priority: Priority = 'ordinary'): TypedError | null {
     const cost = Math.max(1, keys);
-    if (this.#bucket === null || this.hasCapacity) {
+    const creditMs = rateCreditMs[priority];
+    const bucket = priority === 'upkeep' ? this.#upkeepBucket : this.#bucket;
+    if (bucket === null || bucket.hasToken(this.#runtime.nowMs(), creditMs)) {
+      if (priority === 'upkeep') bucket?.take(cost);
       this.charge(cost);
       return null;
     }
     this.rejections.rate++;
     this.#throttled += cost;
     const { name, requestsPerSecond } = this.#allowance;
-    return rateLimited(name, requestsPerSecond, this.#bucket.scheduleRetry(cost, this.#runtime.nowMs()));
+    return rateLimited(name, requestsPerSecond, bucket.scheduleRetry(cost, this.#runtime.nowMs(), creditMs));
   }
 
   /**
    * Like admit(). Of the steps of a transaction, only a prepare can be rejected. Delaying the later ones
    * would keep the transaction's keys locked.
    */
-  admitWrite({ step, mutations }: ShardWrite): TypedError | null {
-    if (step === null || step.content.$case === 'prepare') return this.admit(mutations.length);
+  admitWrite({ step, mutations }: ShardWrite, priority: Priority): TypedError | null {
+    if (step === null || step.content.$case === 'prepare') return this.admit(mutations.length, priority);
     this.charge(mutations.length);
     return null;
   }

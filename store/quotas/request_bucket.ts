@@ -9,8 +9,8 @@ export class RequestBucket {
   #capacity = 1;
   #tokens: number;
   #refilledAtMs: number;
-  /** The retry time that was assigned to the last rejected request. */
-  #lastRetryAtMs = 0;
+  /** The retry time that was assigned to the last rejected request, by its credit. */
+  readonly #lastRetryAtMs = new Map<number, number>();
 
   constructor(perSecond: number, nowMs: number) {
     this.#tokens = 0;
@@ -25,9 +25,10 @@ export class RequestBucket {
     this.#capacity = Math.max(1, this.#perMs * rateBurstMs);
   }
 
-  hasToken(nowMs: number): boolean {
+  /** `creditMs` is the time whose tokens the request may use in advance. */
+  hasToken(nowMs: number, creditMs = 0): boolean {
     this.#refill(nowMs);
-    return this.#tokens >= 1;
+    return this.#tokens + creditMs * this.#perMs >= 1;
   }
 
   take(cost: number): void {
@@ -38,11 +39,12 @@ export class RequestBucket {
    * Returns the delay for a rejected request. Retries are scheduled in the order of rejection, so that
    * callers do not compete for every token.
    */
-  scheduleRetry(cost: number, nowMs: number): number {
-    const nextTokenAtMs = nowMs + (1 - this.#tokens) / this.#perMs;
-    const turnAtMs = Math.max(nextTokenAtMs, this.#lastRetryAtMs + cost / this.#perMs);
-    this.#lastRetryAtMs = Math.min(turnAtMs, nowMs + rateRetryQueueMsMax);
-    return Math.max(1, Math.ceil(this.#lastRetryAtMs - nowMs));
+  scheduleRetry(cost: number, nowMs: number, creditMs = 0): number {
+    const nextTokenAtMs = nowMs + (1 - this.#tokens) / this.#perMs - creditMs;
+    const turnAtMs = Math.max(nextTokenAtMs, (this.#lastRetryAtMs.get(creditMs) ?? 0) + cost / this.#perMs);
+    const retryAtMs = Math.min(turnAtMs, nowMs + rateRetryQueueMsMax);
+    this.#lastRetryAtMs.set(creditMs, retryAtMs);
+    return Math.max(1, Math.ceil(retryAtMs - nowMs));
   }
 
   #refill(nowMs: number): void {

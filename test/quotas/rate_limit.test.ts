@@ -1,6 +1,6 @@
 import t, { type Test } from 'tap';
 import { divideRate } from '../../placement/leader/rate_shares.js';
-import type { SkerryError } from '../../src/client/index.js';
+import { connect, type SkerryError } from '../../src/client/index.js';
 import { startWholeCluster } from '../placement/support/whole_cluster.js';
 import { assertMatch } from '../support/assertions.js';
 
@@ -23,6 +23,7 @@ const writeTwo = (client: Client, caller: number): Promise<unknown> =>
 const loads = [
   { name: 'writes to one key', count: 200, keys: 1, request: (client: Client) => client.set('hot', 'v') },
   { name: 'cached reads of one key', count: 200, keys: 1, request: (client: Client) => client.get('hot') },
+  { name: 'deletes', count: 30, keys: 1, request: (client: Client, caller: number) => client.delete(`${caller}`) },
   { name: 'atomic writes across shards', count: 30, keys: 2, request: writeTwo },
 ];
 
@@ -54,6 +55,35 @@ for (const { name, count, keys, request } of loads) {
     );
   });
 }
+
+t.test('locks, leases, claims and deletes go ahead of a client that uses up the limit', async (t) => {
+  const { client, clock, cluster, runtime, dial } = await clusterWithRateLimit(t);
+  const kv = await clock.resolve(
+    connect({ placement: cluster.environment.placementSeeds(), keyspace: 'tenant', runtime, dial }),
+  );
+  const locks = await clock.resolve(Promise.all([0, 1, 2, 3, 4].map((id) => kv.lock(['lock', id], { ttl: 2_000 }))));
+  const lease = await kv.lease({ ttl: 2_000 });
+  await clock.resolve(Promise.all([kv.set('leased', 1, { lease }), kv.enqueue('jobs', 1)]));
+  const claim = await clock.resolve(
+    new Promise<AbortSignal>((resolve) => {
+      kv.queue('jobs').consume(({ signal }) => new Promise(() => resolve(signal)), { visibilityTimeout: 2_000 });
+    }),
+  );
+  let isRunning = true;
+  const flood = Array.from({ length: 400 }, async (_, caller) => {
+    while (isRunning) await Promise.allSettled([client.set(`row${caller}`, 'v')]);
+  });
+  await clock.advance(6_000);
+  const beganMs = clock.nowMs;
+  await clock.resolve(Promise.all([0, 1, 2, 3, 4].map((id) => kv.delete(`row${id}x`))));
+  t.ok(clock.nowMs - beganMs < 100, 'the deletes did not wait');
+  t.strictSame(
+    [...locks, lease, { signal: claim }].filter(({ signal }) => signal.aborted),
+    [],
+  );
+  isRunning = false;
+  await clock.resolve(Promise.all([...flood, kv.close()]));
+});
 
 t.test('a request that cannot wait for its turn fails with a typed error', async (t) => {
   const { client, clock, cluster } = await clusterWithRateLimit(t);

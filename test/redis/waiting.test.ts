@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { Redis } from 'ioredis';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { type SkerryClient, SkerryError } from '../../src/client/index.js';
@@ -139,13 +139,15 @@ t.test('puts an element back if its client disconnects while it is being taken',
   }
 });
 
-t.test('logs an error if an element cannot be put back', async (t) => {
+/** Pops for a client that leaves during the pop. The next transactions fail with these errors. */
+async function leaveDuringPop(t: Test, failures: SkerryError[]) {
   let leave = (): void => undefined;
   let hasLeft = false;
   const errors: string[] = [];
   const failAfterLeaving = (client: SkerryClient): SkerryClient =>
     withTransaction(client, (body, options) => {
-      if (hasLeft) return Promise.reject(new SkerryError('STORE_UNAVAILABLE', 'no store responds'));
+      const failure = hasLeft ? failures.shift() : undefined;
+      if (failure !== undefined) return Promise.reject(failure);
       return client.transaction(async (attempt) => {
         const result = await body(attempt);
         leave();
@@ -154,17 +156,32 @@ t.test('logs an error if an element cannot be put back', async (t) => {
     });
   const logger = { ...silentLogger, error: (_: object, message: string) => void errors.push(message) };
   const { queues, waiters } = await queuesFor(t, failAfterLeaving, logger);
-  const fill = commandOf('RPUSH jobs one');
-  const run = (keys: Keys): Reply | Promise<Reply> => fill.command.run(keys, fill.args, { authorize: () => undefined });
-  await new Promise((settle) => queues.submit({ keys: [], slots: distinctSlots([Buffer.from('jobs')]), run, settle }));
+  const call = (line: string): Promise<Reply> => {
+    const { command, args } = commandOf(line);
+    const run = (keys: Keys): Reply | Promise<Reply> => command.run(keys, args, { authorize: () => undefined });
+    return new Promise((settle) => queues.submit({ keys: [], slots: distinctSlots(args.slice(0, 1)), run, settle }));
+  };
+  await call('RPUSH jobs one');
   const { command, args } = commandOf('BLPOP jobs 0');
   const cancel = waiters.wait(must(command.waiting, 'it waits'), args, extractKeys(command, args), () => undefined);
   leave = (): void => {
     hasLeft = true;
     cancel();
   };
-  await until('the error is logged', () => errors.length > 0);
-  assertMatch(t, errors, { length: 1, 0: /failed to put back an element/ });
+  await waiters.settled();
+  return { errors, length: await call('LLEN jobs') };
+}
+
+t.test('an element is put back after an outage, a full quota and an unknown outcome', async (t) => {
+  const codes = ['STORE_UNAVAILABLE', 'QUOTA_EXCEEDED', 'UNDETERMINED'] as const;
+  const failures = codes.map((code) => new SkerryError(code, 'it has failed'));
+  t.strictSame(await leaveDuringPop(t, failures), { errors: [], length: 1 });
+  t.strictSame(failures, []);
+});
+
+t.test('logs an error if an element can never be put back', async (t) => {
+  const outcome = await leaveDuringPop(t, [new SkerryError('INVALID_ARGUMENT', 'the command is invalid')]);
+  assertMatch(t, outcome, { errors: [/failed to put back an element/], length: 0 });
 });
 
 t.test('on shutdown, an attempt in progress gets its element and all other clients must reconnect', async (t) => {

@@ -45,7 +45,8 @@ export interface FeedBatch {
  *
  * A feed that is interrupted during its snapshot takes a new one of the remaining keys. Each span of keys
  * then continues from the revision of its own snapshot, so no change is skipped and no key goes back to an
- * older value.
+ * older value. An ordered feed first brings all spans to one revision, because a transaction between their
+ * revisions is in some of them and not in others.
  */
 export class ChangeFeed {
   readonly #core: ClientCore;
@@ -69,22 +70,17 @@ export class ChangeFeed {
   }
 
   async *batches(): AsyncGenerator<FeedBatch, void, undefined> {
-    const { selection, isOrdered, timeoutMs, signal } = this.#request;
     const { runtime } = this.#core;
     let position = this.#position;
-    if (position?.snapshotFrom !== null) {
-      position = position === null ? await this.#retry(() => this.#startNow()) : yield* this.#initialEntries(position);
-      yield { changes: [], cursor: this.#cursors.encode(position), isInitial: false };
+    let isStarting = position?.snapshotFrom !== null;
+    if (position === null) position = await this.#retry(() => this.#startNow());
+    else if (position.snapshotFrom !== null) position = yield* this.#initialEntries(position);
+    if (this.#request.isOrdered && new Set(position.spans.map(({ after }) => after)).size > 1) {
+      position = yield* this.#alignSpans(position);
+      isStarting = true;
     }
-    const options = {
-      positions: position.spans,
-      prefix: selection.prefix,
-      isOrdered,
-      upTo: Infinity,
-      timeoutMs,
-      signal,
-    };
-    const reader = new ChangeReader(this.#core, options);
+    if (isStarting) yield { changes: [], cursor: this.#cursors.encode(position), isInitial: false };
+    const reader = this.#openReader(position, Infinity);
     let yieldedAtMs = runtime.nowMs();
     for await (const { changes } of reader.batches()) {
       // A batch without changes keeps the consumer's cursor from expiring while its keys are not written.
@@ -97,6 +93,30 @@ export class ChangeFeed {
         isInitial: false,
       };
     }
+  }
+
+  #openReader({ spans }: FeedPosition, upTo: number): ChangeReader {
+    const { selection, isOrdered, timeoutMs, signal } = this.#request;
+    return new ChangeReader(this.#core, {
+      positions: spans,
+      prefix: selection.prefix,
+      isOrdered,
+      upTo,
+      timeoutMs,
+      signal,
+    });
+  }
+
+  /** Yields the changes that bring all spans to one revision, and returns that position. */
+  async *#alignSpans(start: FeedPosition): AsyncGenerator<FeedBatch, FeedPosition, undefined> {
+    // A cursor with many spans keeps only lower bounds of their revisions, so the shards are asked.
+    const upTo = Math.max(await this.#retry(() => this.#checkHistory()), ...start.spans.map(({ after }) => after));
+    const reader = this.#openReader(start, upTo);
+    const position = (): FeedPosition => ({ spans: reader.positions, snapshotFrom: null });
+    for await (const { changes } of reader.batches()) {
+      if (changes.length > 0) yield { changes, cursor: this.#cursors.encode(position()), isInitial: true };
+    }
+    return position();
   }
 
   /** Starts after every acknowledged write, and before every write that begins later. */

@@ -1,11 +1,11 @@
 import { decodeKey, encodeKey, inRange, partitioningHash, partitioningRange } from '../../base/encoded_key.js';
 import { decodeRow, revisionText } from '../../wire/row_codec.js';
 import { parseBounds, checkOptionNames, noOptions, validateTimeoutMs } from '../arguments.js';
-import { invalidArgument } from '../errors.js';
-import type { FeedBatch } from '../history/change_feed.js';
+import { invalidArgument, SkerryError } from '../errors.js';
 import type { LoggedChange } from '../history/change_reader.js';
 import { type Entry, decodeEntry, type Revision, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
+import { checkOnUnreadable, decodeReadable, explainHowToSkip, type UnreadableOptions } from './unreadable.js';
 
 /**
  * A committed change. `sortKey` is the key as the stores order it. Save it with a copy of the entry if you
@@ -40,7 +40,10 @@ export interface ChangeBatch<T> {
   readonly changes: readonly FeedChange<T>[];
   /** Pass it as `after` to continue after this batch. It is URL-safe. */
   readonly cursor: string;
-  /** True if the changes are existing entries, from the snapshot with which the feed starts. */
+  /**
+   * True if the changes are existing entries, from the snapshot with which the feed starts. If that was
+   * interrupted, a feed of transactions also delivers the changes of the meantime in such batches.
+   */
   readonly initial: boolean;
 }
 
@@ -49,7 +52,7 @@ export interface TransactionBatch<T> extends ChangeBatch<T> {
   readonly transactions: readonly { readonly revision: Revision; readonly changes: readonly FeedChange<T>[] }[];
 }
 
-export interface ChangesOptions {
+export interface ChangesOptions extends UnreadableOptions {
   /** The cursor of an earlier batch with the same range, or a revision. Without it, the feed starts now. */
   readonly after?: string | null | undefined;
   /**
@@ -66,7 +69,14 @@ export interface ChangesOptions {
 
 export type Feed<Batch> = AsyncIterableIterator<Batch, undefined, undefined>;
 
-const changesOptionNames: ReadonlySet<string> = new Set(['after', 'snapshot', 'transactions', 'timeoutMs', 'signal']);
+const changesOptionNames: ReadonlySet<string> = new Set([
+  'after',
+  'snapshot',
+  'transactions',
+  'timeoutMs',
+  'signal',
+  'onUnreadable',
+]);
 const finished = Object.freeze({ done: true, value: undefined });
 
 /** See Kv.changes. */
@@ -76,8 +86,9 @@ export function followChanges<T>(
   options: ChangesOptions = noOptions,
 ): Feed<ChangeBatch<T>> {
   checkOptionNames(options, changesOptionNames);
+  checkOnUnreadable(options);
   const { history } = scope.raw;
-  const { signal } = options;
+  const { signal, onUnreadable } = options;
   const bounds = parseBounds(scope.keys.encodeRange(range));
   const isOrdered = validateFlag(options.transactions, 'transactions');
   // An async generator would queue return() behind a next() that waits for changes.
@@ -96,10 +107,24 @@ export function followChanges<T>(
     await batches.return();
     return finished;
   };
+  let cursor = options.after ?? '';
+  /** The error for the unreadable changes of the last batch, whose other changes have been delivered. */
+  let failure: SkerryError | null = null;
   const next = async (): Promise<IteratorResult<ChangeBatch<T>, undefined>> => {
     try {
-      const result = await batches.next();
-      return result.done === true ? finished : { done: false, value: decodeBatch<T>(scope, result.value, isOrdered) };
+      if (failure !== null) throw failure;
+      const { done, value: batch } = await batches.next();
+      if (done === true) return finished;
+      const errors: SkerryError[] = [];
+      const decode = (change: LoggedChange): FeedChange<T> | null => decodeChange<T>(scope, change);
+      const changes = decodeReadable(batch.changes, decode, onUnreadable ?? ((error) => errors.push(error)));
+      const [first] = errors;
+      // The batch cannot be divided without tearing a transaction or repeating a change.
+      if (first !== undefined && isOrdered) throw explainHowToSkip(first);
+      if (first === undefined) ({ cursor } = batch);
+      else failure = explainHowToSkip(withAllKeys(first, errors), batch.cursor);
+      const decoded = { changes, cursor, initial: batch.isInitial };
+      return { done: false, value: isOrdered ? withTransactions(decoded) : decoded };
     } catch (error) {
       if (stop.signal.aborted) return finished;
       // `for await` does not call return() on an iterator that throws.
@@ -116,17 +141,20 @@ function validateFlag(value: unknown, field: string): boolean {
   throw invalidArgument(field, 'WRONG_TYPE', `${field} must be true or false`);
 }
 
-function decodeBatch<T>(scope: Scope, batch: FeedBatch, isGrouped: boolean): ChangeBatch<T> | TransactionBatch<T> {
-  const changes = batch.changes.flatMap((change) => decodeChange<T>(scope, change) ?? []);
-  const decoded = { changes, cursor: batch.cursor, initial: batch.isInitial };
-  if (!isGrouped) return decoded;
+/** Names every key whose change is lost by continuing after the error's cursor. */
+function withAllKeys({ code, message, cause, details }: SkerryError, errors: readonly SkerryError[]): SkerryError {
+  const keys = errors.map((error) => error.details['key']);
+  return new SkerryError(code, message, { cause, details: { ...details, keys } });
+}
+
+function withTransactions<T>(batch: ChangeBatch<T>): TransactionBatch<T> {
   const transactions: { revision: Revision; changes: FeedChange<T>[] }[] = [];
-  for (const change of batch.isInitial ? [] : changes) {
+  for (const change of batch.initial ? [] : batch.changes) {
     const last = transactions.at(-1);
     if (last?.revision === change.revision) last.changes.push(change);
     else transactions.push({ revision: change.revision, changes: [change] });
   }
-  return { ...decoded, transactions };
+  return { ...batch, transactions };
 }
 
 /** Returns null for the internal keys of locks. */

@@ -2,6 +2,7 @@ import { parseRevision, revisionText, type DecodedRow as StoredEntry } from '../
 import { invalidArgument } from '../errors.js';
 import type { LeaseHost } from '../locks/lease.js';
 import type { Key, KeyCodec } from './key_codec.js';
+import { isUnreadable, nameUnreadableKey } from './unreadable.js';
 import type { ValueCodec } from './value_codec.js';
 
 /**
@@ -39,10 +40,14 @@ export interface Scope extends LeaseHost {
 }
 
 /** Decodes an entry. The cast to T is unchecked unless there is a schema. See ValueCodec for `isBorrowed`. */
-export function decodeEntry<T>({ values }: Scope, key: Key, stored: StoredEntry, isBorrowed = false): Entry<T> {
+export function decodeEntry<T>({ keys, values }: Scope, key: Key, stored: StoredEntry, isBorrowed = false): Entry<T> {
   const { expiresAtMs, revision } = stored;
-  const value = values.decode(stored, isBorrowed) as T;
-  return { key, value, revision: revisionText(revision), expiresAt: expiresAtMs === 0 ? null : expiresAtMs };
+  try {
+    const value = values.decode(stored, isBorrowed) as T;
+    return { key, value, revision: revisionText(revision), expiresAt: expiresAtMs === 0 ? null : expiresAtMs };
+  } catch (error) {
+    throw isUnreadable(error) ? nameUnreadableKey(error, key, keys.encode(key)) : error;
+  }
 }
 
 export function decodeMaybeEntry<T>(scope: Scope, key: Key, stored: StoredEntry | null): MaybeEntry<T> {

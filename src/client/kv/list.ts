@@ -11,9 +11,10 @@ import { scanPageRowsDefault } from '../limits.js';
 import type { KeyEntry } from '../raw_types.js';
 import { decodeEntry, type Entry, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
+import { checkOnUnreadable, explainHowToSkip, isUnreadable, type UnreadableOptions } from './unreadable.js';
 
-export interface ListOptions extends ReadOptions {
-  /** The maximum number of entries. Default: all. */
+export interface ListOptions extends ReadOptions, UnreadableOptions {
+  /** The maximum number of entries, including those that `onUnreadable` skips. Default: all. */
   readonly limit?: number | undefined;
   readonly reverse?: boolean | undefined;
   /**
@@ -25,7 +26,7 @@ export interface ListOptions extends ReadOptions {
 /** A source of rows. It yields single rows or whole pages, which may be views of a larger buffer. */
 type Scan = (options: ScanOptions) => AsyncIterable<KeyEntry | readonly KeyEntry[]>;
 
-const listOptionNames: ReadonlySet<string> = new Set(['limit', 'reverse', 'after', ...readOptionNames]);
+const listOptionNames: ReadonlySet<string> = new Set(['limit', 'reverse', 'after', 'onUnreadable', ...readOptionNames]);
 
 /**
  * Iterates over entries in key order, one page at a time. Each page is a consistent snapshot, but the list as
@@ -74,7 +75,8 @@ export class List<T> implements AsyncIterable<Entry<T>> {
   /** Each row passes through only this one generator, because a generator costs several promises per item. */
   async *#iterate<Item>(keysOnly: boolean, decode: (row: KeyEntry) => Item): AsyncGenerator<Item, void, undefined> {
     checkOptionNames(this.#options, listOptionNames);
-    const { after, limit, ...options } = this.#options;
+    checkOnUnreadable(this.#options);
+    const { after, limit, onUnreadable, ...options } = this.#options;
     const { keys, raw } = this.#scope;
     const range = keys.encodeRange(this.#range);
     let left = limit === undefined ? Infinity : validatePositiveInteger(limit, 'limit');
@@ -93,7 +95,16 @@ export class List<T> implements AsyncIterable<Entry<T>> {
           if (!keys.has(row.key)) continue;
           if (left-- === 0) return;
           this.#cursor = row.key;
-          yield decode(row);
+          let item: Item;
+          try {
+            item = decode(row);
+          } catch (error) {
+            if (!isUnreadable(error)) throw error;
+            if (onUnreadable === undefined) throw explainHowToSkip(error, this.cursor);
+            onUnreadable(error);
+            continue;
+          }
+          yield item;
         }
       }
       this.#hasMore = false;

@@ -24,7 +24,7 @@ export interface SnapshotOptions extends OperationOptions {
 export type SnapshotListOptions = Omit<ListOptions, 'reverse' | 'consistency'>;
 
 const snapshotOptionNames: ReadonlySet<string> = new Set([...check.writeOptionNames, 'range']);
-const listOptionNames: ReadonlySet<string> = new Set([...check.writeOptionNames, 'limit', 'after']);
+const listOptionNames: ReadonlySet<string> = new Set([...check.writeOptionNames, 'limit', 'after', 'onUnreadable']);
 
 /** See Kv.snapshot. */
 export async function takeSnapshot<V>(scope: Scope, options: SnapshotOptions = check.noOptions): Promise<Snapshot<V>> {

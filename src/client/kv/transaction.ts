@@ -22,9 +22,9 @@ export interface TransactionOptions extends OperationOptions {
 }
 
 /** The options of a list in a transaction. Timeouts and the signal are those of the transaction. */
-export type TransactionListOptions = Pick<ListOptions, 'limit' | 'reverse' | 'after'>;
+export type TransactionListOptions = Pick<ListOptions, 'limit' | 'reverse' | 'after' | 'onUnreadable'>;
 
-const listOptionNames: ReadonlySet<string> = new Set(['limit', 'reverse', 'after']);
+const listOptionNames: ReadonlySet<string> = new Set(['limit', 'reverse', 'after', 'onUnreadable']);
 
 /** The state of one attempt, which all views of the transaction share. */
 interface AttemptState {

@@ -7,10 +7,11 @@ import {
   type UserKeyRange,
   type WatchOptions,
 } from '../arguments.js';
-import { invalidArgument } from '../errors.js';
+import { invalidArgument, type SkerryError } from '../errors.js';
 import type { KeyChange } from '../watch/watch_part.js';
 import { decodeEntry, revisionNumber, type Entry, type Revision, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
+import { checkOnUnreadable, decodeReadable, explainHowToSkip, type UnreadableOptions } from './unreadable.js';
 
 /** A watch event for one key. */
 export type Change<T> =
@@ -25,12 +26,12 @@ export interface KeyList {
   readonly keys: readonly Key[];
 }
 
-export interface KvWatchOptions extends Omit<WatchOptions, 'sinceRevision'> {
+export interface KvWatchOptions extends Omit<WatchOptions, 'sinceRevision'>, UnreadableOptions {
   /** Reports only changes newer than this revision, from an earlier read or write. Requires a single key. */
   readonly since?: Revision | undefined;
 }
 
-const watchOptionNames: ReadonlySet<string> = new Set(['since', 'timeoutMs', 'signal']);
+const watchOptionNames: ReadonlySet<string> = new Set(['since', 'timeoutMs', 'signal', 'onUnreadable']);
 const keyListNames: ReadonlySet<string> = new Set(['keys']);
 
 /** See Kv.watch. */
@@ -40,7 +41,8 @@ export function watch<T>(
   options: KvWatchOptions = noOptions,
 ): Changes<T> {
   checkOptionNames(options, watchOptionNames);
-  const { since, ...rest } = options;
+  checkOnUnreadable(options);
+  const { since, onUnreadable = fail, ...rest } = options;
   const sinceRevision = since === undefined ? undefined : revisionNumber(since);
   const changes = scope.raw.watch(parseSubject(scope, what), { ...rest, sinceRevision });
   const next = async (): Promise<IteratorResult<readonly Change<T>[], undefined>> => {
@@ -49,10 +51,10 @@ export function watch<T>(
       if (result.done === true) return result;
       // A watch on a whole keyspace also sees lock keys.
       const own = result.value.filter(({ key }) => scope.keys.has(key));
-      // An empty list marks the end of the initial state, so the filter must not produce one.
-      if (own.length === 0 && result.value.length > 0) continue;
       try {
-        return { done: false, value: own.map((change) => decodeChange<T>(scope, change)) };
+        const value = decodeReadable(own, (change) => decodeChange<T>(scope, change), onUnreadable);
+        // An empty list marks the end of the initial state, so skipping changes must not produce one.
+        if (value.length > 0 || result.value.length === 0) return { done: false, value };
       } catch (error) {
         // `for await` does not call return() on an iterator that throws.
         await changes.return?.();
@@ -66,6 +68,10 @@ export function watch<T>(
   };
   const iterator: Changes<T> = { next, return: end, [Symbol.asyncIterator]: () => iterator };
   return iterator;
+}
+
+function fail(error: SkerryError): never {
+  throw explainHowToSkip(error);
 }
 
 function parseSubject({ keys }: Scope, what: Key | KeyList | KeyRange): KeyLike | KeyLike[] | UserKeyRange {

@@ -248,7 +248,12 @@ export class Lease implements AsyncDisposable {
   async #write(entry: LeasedEntry, mutation: ClientMutation, leftMs: number): Promise<boolean | null> {
     const timeoutMs = Math.max(1, Math.ceil(leftMs));
     try {
-      return (await this.#host.raw.write({ checks: [entry], mutations: [mutation] }, { timeoutMs })).ok;
+      const { raw } = this.#host;
+      const request = { checks: [entry], mutations: [mutation] };
+      // A release must not overtake the writes that were made under the lock.
+      const written =
+        mutation.type === 'touch' ? raw.writeUrgently(request, { timeoutMs }) : raw.write(request, { timeoutMs });
+      return (await written).ok;
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;
       if (error.code === 'CLIENT_CLOSED') this.#finish('ended because its client was closed');

@@ -26,6 +26,12 @@ export const redeliveryDelays: DelayBounds = { firstMs: 1_000, maxMs: 5 * 60 * 1
 /** The attempts are stored in 32 bits. */
 export const attemptsMax = 2 ** 32 - 1;
 
+/**
+ * How long a stop() that a handler has called waits for that handler. The consumer cannot tell whether the
+ * handler is awaiting it or is still at work.
+ */
+export const ownHandlerWaitMs = 5_000;
+
 /** The interval at which a consumer polls its queue without a notification. */
 export const pollIntervalMs = 5_000;
 /** The backoff of a consumer that cannot reach its queue. */

@@ -45,7 +45,7 @@ export class MessageRow {
   async #replace(mutations: readonly ClientMutation[]): Promise<number | null> {
     if (this.#possibleKeys.length > 0) await this.#locate();
     const check = this.#current;
-    const response = await this.#client.write({
+    const response = await this.#client.writeUrgently({
       checks: [check],
       mutations: [{ type: 'delete', key: check.key }, ...mutations],
     });

@@ -1,4 +1,4 @@
-import { errorMessage } from '../../base/thrown.js';
+import { toError } from '../../base/thrown.js';
 import {
   checkOptionNames,
   noOptions,
@@ -9,9 +9,10 @@ import {
   validateWholeNumber,
   writeOptionNames,
 } from '../arguments.js';
-import { closedError, invalidArgument } from '../errors.js';
+import { closedError, invalidArgument, SkerryError } from '../errors.js';
 import type { Scope } from '../kv/entry.js';
 import { copyKey, type Key, type KeyPart, toParts } from '../kv/key_codec.js';
+import { isUnreadable } from '../kv/unreadable.js';
 import * as limits from './limits.js';
 import { decodeMessage, encodeMessage, type StoredMessage } from './message_codec.js';
 import { QueueConsumer } from './queue_consumer.js';
@@ -114,7 +115,10 @@ export class Queue<T = unknown> {
     const { visibilityTimeoutMsMin, visibilityTimeoutMsMax } = limits;
     const notify = (error: unknown, messageId?: string): void => {
       try {
-        onError(error, messageId);
+        // An asynchronous onError fails by rejecting.
+        Promise.resolve((onError as (...args: unknown[]) => unknown)(error, messageId)).catch((thrown: unknown) =>
+          consumer.fail(thrown),
+        );
       } catch (thrown) {
         consumer.fail(thrown);
       }
@@ -134,7 +138,7 @@ export class Queue<T = unknown> {
       renew,
       handle: async (stored, id, signal) => {
         try {
-          await handler({ ...this.#decode(stored, id), signal });
+          await handler({ ...toEnvelope(stored, id), value: this.#scope.values.decode(stored) as T, signal });
         } catch (error) {
           notify(error, id.toString('hex'));
           throw error;
@@ -147,7 +151,7 @@ export class Queue<T = unknown> {
     const done = consumer.run().finally(() => consumers.delete(consumer));
     const stop = (): Promise<void> => {
       consumer.stop();
-      return done;
+      return consumer.isCalledByHandler() ? Promise.race([done, consumer.waitForOtherHandlers()]) : done;
     };
     return { done, stop, [Symbol.asyncDispose]: stop };
   }
@@ -158,7 +162,10 @@ export class Queue<T = unknown> {
     return this.#scope.raw.count({ ...options, prefix: this.#layout.messagePrefix });
   }
 
-  /** Lists the messages in the order of their due times, without claiming them. */
+  /**
+   * Lists the messages in the order of their due times, without claiming them. A message whose value cannot be
+   * decoded is listed with an `error`, and reading its `value` throws that error.
+   */
   async *list(
     options: ReadOptions & { readonly limit?: number | undefined } = noOptions,
   ): AsyncGenerator<ListedMessage<T>, void, undefined> {
@@ -166,7 +173,8 @@ export class Queue<T = unknown> {
     const layout = this.#layout;
     for await (const { key, value } of this.#scope.raw.scan({ ...options, prefix: layout.messagePrefix })) {
       const { message, isLeased } = decodeMessage(value);
-      yield { ...this.#decode(message, layout.readId(key)), dueAt: layout.readDueMs(key), isLeased };
+      const listed = { ...toEnvelope(message, layout.readId(key)), dueAt: layout.readDueMs(key), isLeased };
+      yield this.#withValue(listed, message);
     }
   }
 
@@ -183,15 +191,29 @@ export class Queue<T = unknown> {
     throw invalidArgument('deadLetter', 'SAME_QUEUE', 'deadLetter must name another queue');
   }
 
-  #decode(stored: StoredMessage, id: Buffer): QueueMessage<T> {
-    return {
-      id: id.toString('hex'),
-      value: this.#scope.values.decode(stored) as T,
-      attempt: stored.failures + 1,
-      enqueuedAt: stored.enqueuedAtMs,
-      lastError: stored.lastError === '' ? null : stored.lastError,
-    };
+  #withValue(listed: Omit<ListedMessage<T>, 'value'>, stored: StoredMessage): ListedMessage<T> {
+    try {
+      return { ...listed, value: this.#scope.values.decode(stored) as T };
+    } catch (cause) {
+      if (!isUnreadable(cause)) throw cause;
+      const message = `cannot read the message ${listed.id}: ${cause.message}`;
+      const error = new SkerryError(cause.code, message, { cause, details: { ...cause.details, id: listed.id } });
+      // The property is not enumerable, so that the message can still be printed and serialized.
+      const get = (): never => {
+        throw error;
+      };
+      return Object.defineProperty({ ...listed, error }, 'value', { get }) as ListedMessage<T>;
+    }
   }
+}
+
+function toEnvelope(stored: StoredMessage, id: Buffer): Omit<QueueMessage<never>, 'value'> {
+  return {
+    id: id.toString('hex'),
+    attempt: stored.failures + 1,
+    enqueuedAt: stored.enqueuedAtMs,
+    lastError: stored.lastError === '' ? null : stored.lastError,
+  };
 }
 
 /** Returns the mutations that enqueue a message. A queue that is given by name belongs to `scope`. */
@@ -210,8 +232,6 @@ function warn(error: unknown, messageId?: string): void {
     messageId === undefined
       ? 'a queue consumer has failed and will retry'
       : `the handler of message ${messageId} has failed`;
-  process.emitWarning(
-    `${subject}: ${errorMessage(error)}`,
-    error instanceof Error ? { detail: error.stack ?? '' } : {},
-  );
+  const { message, stack = '' } = toError(error);
+  process.emitWarning(`${subject}: ${message}`, { detail: stack });
 }

@@ -1,11 +1,12 @@
 import { backoffMs } from '../../base/backoff.js';
 import { type Runtime, sleep, type TimerHandle } from '../../base/runtime.js';
 import type { DecodedRow } from '../../wire/row_codec.js';
+import { findCallerFrames, nameFrame } from '../caller_frames.js';
 import { closedError, SkerryError, type SkerryErrorCode } from '../errors.js';
 import type { ClientMutation } from '../mutations.js';
 import type { SkerryClient } from '../skerry_client.js';
 import { ClaimSpread } from './claim_spread.js';
-import { claimsMax, pollIntervalMs, pollRetryDelays } from './limits.js';
+import { claimsMax, ownHandlerWaitMs, pollIntervalMs, pollRetryDelays } from './limits.js';
 import { expiredError, MessageLease } from './message_lease.js';
 import { MessageRow } from './message_row.js';
 import type { QueueLayout } from './queue_layout.js';
@@ -54,7 +55,10 @@ const fatalCodes: ReadonlySet<SkerryErrorCode> = new Set([
  *
  * Each arrow is one atomic write. If a process dies while it holds a message, the message becomes due when
  * the lease expires. That counts as a failed attempt, so a message that crashes every consumer is eventually
- * dead-lettered. Due times are compared with the wall clocks of the clients.
+ * dead-lettered. A consumer handles only one such suspect at a time. The messages that were in flight beside
+ * the culprit therefore lose one attempt, instead of crashing with it again in every attempt.
+ *
+ * Due times are compared with the wall clocks of the clients.
  */
 export class QueueConsumer<M> {
   readonly #options: QueueConsumerOptions<M>;
@@ -65,6 +69,17 @@ export class QueueConsumer<M> {
   readonly #reported = new Set<SkerryErrorCode>();
   /** Aborted when the consumer stops claiming messages, for any reason. */
   readonly #stopped = new AbortController();
+  /** The delivery of a message whose earlier lease had expired, or `claiming` while one is being claimed. */
+  #suspect: MessageLease | 'claiming' | null = null;
+  /** The last key of a suspect that has to wait. Polls start after it, so that other messages are not held up. */
+  #lastDeferredKey: Buffer | undefined;
+  /** The functions that resolve the stop() of a handler, once only such handlers are left. */
+  readonly #stoppingHandlers: (() => void)[] = [];
+  /** Calls a handler from a frame that isCalledByHandler() recognizes. */
+  readonly #callHandler: QueueConsumerOptions<M>['handle'] = async (message, id, signal) => {
+    await this.#options.handle(message, id, signal);
+  };
+  readonly #handlerFrame = nameFrame(this.#callHandler);
   #failure: { readonly error: unknown } | null = null;
   #isAborted = false;
   /** True if there may be work that the last poll has not seen. */
@@ -97,10 +112,18 @@ export class QueueConsumer<M> {
         await this.#wait(backoffMs(failures++, pollRetryDelays, runtime.random()));
       }
     }
+    let release: TimerHandle | null = null;
     while (this.#deliveries.size > 0 && !this.#isAborted && this.#failure === null) {
       this.#isWoken = false;
+      if (this.#deliveries.size <= this.#stoppingHandlers.length) {
+        release ??= runtime.after(ownHandlerWaitMs, () => {
+          release = null;
+          for (const resolve of this.#stoppingHandlers.splice(0)) resolve();
+        });
+      }
       await this.#wait(pollIntervalMs);
     }
+    release?.cancel();
     if (this.#failure !== null) throw this.#failure.error;
   }
 
@@ -110,6 +133,15 @@ export class QueueConsumer<M> {
     this.#watchRetry?.cancel();
     this.#resumeNotifications();
     this.#wake();
+  }
+
+  isCalledByHandler(): boolean {
+    return findCallerFrames().includes(this.#handlerFrame);
+  }
+
+  /** For a handler that has called stop(), and would otherwise wait for itself. */
+  waitForOtherHandlers(): Promise<void> {
+    return new Promise((resolve) => void this.#stoppingHandlers.push(resolve));
   }
 
   /** Stops without waiting. The messages that are being handled are redelivered when their leases expire. */
@@ -183,17 +215,24 @@ export class QueueConsumer<M> {
     if (freeSlots === 0) return pollIntervalMs;
     const limit = this.#spread.candidates(freeSlots);
     const keys: Buffer[] = [];
-    const scan = { prefix: layout.messagePrefix, keysOnly: true, limit, pageSize: limit };
+    const after = this.#hasSuspect ? this.#lastDeferredKey : undefined;
+    const scan = { prefix: layout.messagePrefix, after, keysOnly: true, limit, pageSize: limit };
     for await (const { key } of client.scan(scan)) keys.push(key);
     const nowMs = runtime.wallMs();
     const due = keys.filter((key) => layout.readDueMs(key) <= nowMs);
     if (due.length > 0) await this.#claimAll(this.#spread.choose(due, freeSlots));
     else if (this.#deliveries.size === 0) this.#reported.clear();
+    if (after === undefined && !this.#hasSuspect) this.#lastDeferredKey = undefined;
     this.#isDrained = due.length <= freeSlots && due.length < limit;
     if (!this.#isDrained) return 0;
     this.#resumeNotifications();
     const next = keys[due.length];
     return next === undefined ? pollIntervalMs : Math.min(pollIntervalMs, layout.readDueMs(next) - runtime.wallMs());
+  }
+
+  get #hasSuspect(): boolean {
+    // A handler that hangs beyond its lease must not hold up the other suspects.
+    return this.#suspect === 'claiming' || this.#suspect?.signal.aborted === false;
   }
 
   async #claimAll(keys: readonly Buffer[]): Promise<void> {
@@ -212,32 +251,52 @@ export class QueueConsumer<M> {
   /** Returns false if another consumer was faster. */
   async #claim(key: Buffer, stored: DecodedRow | null): Promise<boolean> {
     if (stored === null) return false;
-    const { client, layout, format, runtime, visibilityTimeoutMs, renew } = this.#options;
+    const { client, layout, format } = this.#options;
     const row = new MessageRow(client, layout, key, stored.revision);
-    const found = format.decode(stored.value);
+    const { message, isLeased } = format.decode(stored.value);
+    if (!isLeased) return (await this.#lease(row, message)) !== null;
     // An expired lease is a failed attempt. The visibility timeout has served as its backoff.
-    const next = found.isLeased ? format.retry(found.message, expiredError()) : found;
-    if (next === null) return row.remove(format.deadLetter(found.message, expiredError(), row.id));
-    const value = format.encode(next.message, true);
+    const next = format.retry(message, expiredError());
+    if (next === null) return row.remove(format.deadLetter(message, expiredError(), row.id));
+    if (this.#hasSuspect) {
+      if (this.#lastDeferredKey?.compare(key) !== 1) this.#lastDeferredKey = key;
+      return true;
+    }
+    this.#suspect = 'claiming';
+    let lease: MessageLease | null = null;
+    try {
+      lease = await this.#lease(row, next.message);
+      // The suspects that were deferred for this one need not wait.
+      if (lease === null) this.#wake();
+      return lease !== null;
+    } finally {
+      this.#suspect = lease;
+    }
+  }
+
+  /** Hides a message and starts its handler. Returns null if another consumer was faster. */
+  async #lease(row: MessageRow, message: M): Promise<MessageLease | null> {
+    const { format, runtime, visibilityTimeoutMs, renew } = this.#options;
+    const value = format.encode(message, true);
     const dueMs = runtime.wallMs() + visibilityTimeoutMs;
-    if (!(await row.move(dueMs, value))) return false;
-    if (this.#isAborted) return true;
+    if (!(await row.move(dueMs, value)) || this.#isAborted) return null;
     const report = (error: unknown): void => this.#report(error);
     const lease = new MessageLease(row, value, dueMs, { runtime, visibilityTimeoutMs, renew, report });
     this.#deliveries.add(lease);
-    void this.#deliver(row, next.message, lease)
+    void this.#deliver(row, message, lease)
       .catch(report)
       .finally(() => {
         this.#deliveries.delete(lease);
+        if (this.#suspect === lease) this.#suspect = null;
         this.#wake();
       });
-    return true;
+    return lease;
   }
 
   /** If the outcome cannot be written, the message is redelivered when its lease expires. */
   async #deliver(row: MessageRow, message: M, lease: MessageLease): Promise<void> {
     const { format, runtime } = this.#options;
-    const [outcome] = await Promise.allSettled([this.#options.handle(message, row.id, lease.signal)]);
+    const [outcome] = await Promise.allSettled([this.#callHandler(message, row.id, lease.signal)]);
     await lease.end();
     if (this.#isAborted) return;
     if (outcome.status === 'fulfilled') {

@@ -37,7 +37,7 @@ export function withRetryPolicy(policy: RetryPolicy, runtime: Runtime): MessageF
 }
 
 function describe(error: unknown): string {
-  return errorMessage(error).slice(0, failureTextMax);
+  return errorMessage(error).slice(0, failureTextMax) || 'an error without a message';
 }
 
 /** @throws SkerryError INVALID_ARGUMENT */

@@ -1,3 +1,4 @@
+import type { SkerryError } from '../errors.js';
 import type { Key } from '../kv/key_codec.js';
 
 export interface EnqueueOptions {
@@ -29,6 +30,8 @@ export interface ListedMessage<T> extends QueueMessage<T> {
   readonly dueAt: number;
   /** Whether a consumer has claimed the message and has not yet recorded an outcome. */
   readonly isLeased: boolean;
+  /** Present if the codec or the schema rejects the value. Reading `value` then throws this error. */
+  readonly error?: SkerryError;
 }
 
 /** Returning acknowledges the message. Throwing or rejecting makes the attempt fail. */
@@ -70,6 +73,9 @@ export interface Consumer extends AsyncDisposable {
    * PERMISSION_DENIED or KEYSPACE_NOT_FOUND.
    */
   readonly done: Promise<void>;
-  /** Stops claiming messages, and waits for the running handlers. A handler must not await it. */
+  /**
+   * Stops claiming messages, and waits for the running handlers. If a handler calls it, it waits for the other
+   * handlers, and at most five more seconds for that one.
+   */
   stop(): Promise<void>;
 }

@@ -1,8 +1,9 @@
 import { drainMicrotasks } from '../../base/real_time.js';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import { Signals } from '../abort_signals.js';
+import { findCallerFrames, nameFrame } from '../caller_frames.js';
 import { abortedError, closedError, invalidArgument, SkerryError } from '../errors.js';
-import { callbackCheckMs, callbackFramesMax, callbackGraceMs, pausedCallbacksCheckedMax } from '../limits.js';
+import { callbackCheckMs, callbackGraceMs, pausedCallbacksCheckedMax } from '../limits.js';
 import type { BatchContext } from '../router/batch.js';
 import type { TransactionAttempt } from './raw_transaction.js';
 
@@ -22,11 +23,6 @@ interface Callback {
   detach: (() => void) | null;
 }
 
-const framePrefix = 'skerryTransaction';
-const frameNames = new RegExp(`\\b${framePrefix}\\d+\\b`, 'g');
-/** Shared by all clients, because their callbacks can be nested in each other. */
-let lastFrameNumber = 0;
-
 /**
  * Runs the transaction callbacks of an application, and keeps three mistakes from doing harm:
  *
@@ -36,8 +32,7 @@ let lastFrameNumber = 0;
  * - A callback that writes through the client instead of the transaction conflicts with itself. Once is
  *   harmless, as when it creates a missing entry. If a retry does so again, no attempt would ever commit.
  *
- * A write is attributed to a callback by its async stack trace. AsyncLocalStorage would slow down every
- * promise of the process, whereas a trace is needed only for a key that a paused callback has read.
+ * A write is attributed to a callback by a stack trace, which is taken only if a paused callback has read its key.
  */
 export class RunningCallbacks {
   readonly #runtime: Runtime;
@@ -65,7 +60,6 @@ export class RunningCallbacks {
   ): Promise<T> {
     if (this.#isClosed) throw closedError();
     if (signal?.aborted === true) throw abortedError(signal.reason);
-    const frameName = `${framePrefix}${++lastFrameNumber}`;
     const call = async (): Promise<T> => {
       const value = await body(attempt);
       // A function that was not awaited may be between two of its calls.
@@ -74,7 +68,7 @@ export class RunningCallbacks {
       attempt.abandon();
       throw missingAwaitError();
     };
-    Object.defineProperty(call, 'name', { value: frameName });
+    const frameName = nameFrame(call);
     try {
       return await new Promise<T>((resolve, reject) => {
         const callback: Callback = { frameName, attempt, history, deadlineMs, reject, detach: null };
@@ -98,7 +92,7 @@ export class RunningCallbacks {
   checkWrite(names: readonly string[]): void {
     const conflicts = ({ attempt }: Callback): boolean => attempt.reads.includesAny(names);
     if (this.#paused.size <= pausedCallbacksCheckedMax && ![...this.#paused].some(conflicts)) return;
-    for (const frameName of captureStack().match(frameNames) ?? []) {
+    for (const frameName of findCallerFrames()) {
       const callback = this.#running.get(frameName);
       if (callback === undefined || !conflicts(callback)) continue;
       callback.history.selfConflict ??= callback.attempt;
@@ -144,18 +138,6 @@ export class RunningCallbacks {
       if (nowMs >= deadlineMs + (attempt.readsInFlight > 0 ? callbackGraceMs : 0)) reject(callbackTimeoutError());
     }
   }
-}
-
-/** Returns the stack with the async callers, whatever the application has configured for its own traces. */
-function captureStack(): string {
-  const holder = { stack: '' };
-  const { stackTraceLimit } = Error;
-  // Reflect.set() does not throw if Error is frozen.
-  Reflect.set(Error, 'stackTraceLimit', callbackFramesMax);
-  Error.captureStackTrace(holder);
-  Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
-  const stack: unknown = holder.stack;
-  return String(stack);
 }
 
 function missingAwaitError(): SkerryError {

@@ -146,3 +146,12 @@ await world.test(t, 'a caller that aborts after unknowingly acquiring a lock rel
   t.ok(lock.token);
   t.ok(world.clock.nowMs - healedMs < 10_000);
 });
+
+await world.test(t, 'a lock is renewed while the queue of its own client is backed up', async (t) => {
+  await using kv = await connect({ ...world.options(), inFlightOps: 1 });
+  const lock = await kv.lock('busy', { ttl: 1_000 });
+  const beganMs = world.clock.nowMs;
+  await Promise.all(Array.from({ length: 600 }, (_, id) => kv.set(['backlog', id], 1)));
+  t.ok(world.clock.nowMs - beganMs > 1_000, 'the backlog outlasts the TTL');
+  t.equal(lock.signal.aborted, false);
+});

@@ -2,8 +2,14 @@ import t from 'tap';
 import { anonymous } from '../../../src/base/identity.js';
 import { must } from '../../../src/base/assert.js';
 import type { ServerIsBusy } from '../../../src/gen/skerry/v1/error.js';
-import type { WireOp } from '../../../src/wire/kv_codec.js';
-import { decodeErrorResult, encodeWriteCommand, OpKind, ResultKind } from '../../../src/wire/kv_codec.js';
+import type { WireOp, WriteCommand } from '../../../src/wire/kv_codec.js';
+import {
+  decodeErrorResult,
+  decodeWriteCommand,
+  encodeWriteCommand,
+  OpKind,
+  ResultKind,
+} from '../../../src/wire/kv_codec.js';
 import { healthyLink } from '../../../src/testing/simulated/memory_network/memory_network.js';
 import { Load } from '../../../store/kv/store_admission.js';
 import type { KvService } from '../../../store/kv/kv_service.js';
@@ -171,6 +177,33 @@ t.test(
     await world.close();
   },
 );
+
+t.test('deletes go ahead of other writes under overload, and renewals go ahead of both', async (t) => {
+  const parts = await oneShard();
+  const { admission } = parts.kv;
+  const key = Buffer.from('a');
+  const toOp = (content: Pick<WriteCommand, 'mutations' | 'checks'>): WireOp => ({
+    ...writeOp,
+    body: encodeWriteCommand({ ...decodeWriteCommand(writeOp.body), ...content }),
+  });
+  const deletion = toOp({ mutations: [{ kind: 'delete', key }] });
+  const renewal = toOp({ mutations: [{ kind: 'touch', key, expireInMs: 1_000 }], checks: [{ key, revision: 1 }] });
+  const served = async (): Promise<number[]> => {
+    const counts: number[] = [];
+    for (const one of [writeOp, deletion, renewal]) counts.push((await flood(parts, 1, 1, one)).served);
+    return counts;
+  };
+  while (admission.writes.hasCapacity) admission.writes.enter();
+  t.strictSame(await served(), [0, 1, 1], 'the window of writes is full');
+  while (admission.writeRetryDelayMs('deletion') === 0) admission.writes.enter();
+  t.strictSame(await served(), [0, 0, 1], 'deletes have filled their share of it');
+  while (admission.writes.ops > 0) admission.writes.leave();
+  while (admission.admit(null, 1, 10) === null);
+  t.strictSame(await served(), [0, 1, 1], 'the shard is at its limit');
+  while (admission.admit(null, 1, 10, 'deletion') === null);
+  t.strictSame(await served(), [0, 0, 1], 'deletes have filled their share of it');
+  await parts.world.close();
+});
 
 t.test('a timed-out write counts as in flight until its outcome is known', async (t) => {
   const { world, kv } = await oneShard();
