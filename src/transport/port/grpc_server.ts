@@ -23,6 +23,7 @@ import {
   serverKeepaliveTimeoutMs,
   serverSilentIntervalsMax,
 } from '../limits.js';
+import { ConnectionGuard } from './connection_guard.js';
 import { tuneSessions } from './http2_sessions.js';
 import { type FramesAcceptor, PortListener, type PortListenerOptions } from './port_listener.js';
 import { addReflection } from './reflection.js';
@@ -90,7 +91,7 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   health.addToServer(server);
   addReflection(server, [...serviceNames, 'grpc.health.v1.Health']);
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
-  if (!tuneSessions(server))
+  if (!tuneSessions(server, new ConnectionGuard(logger)))
     logger.warn({}, 'cannot configure the HTTP/2 servers of grpc-js; open calls are not limited');
   const listener =
     typeof address === 'string' ? await new PortListener({ runtime, logger, tls }).listen(address) : address;

@@ -4,18 +4,19 @@ import { constants, type IncomingHttpHeaders, type ServerHttp2Session, type Serv
 import { realTimers } from '../../base/real_time.js';
 import { FramingError, UnfinishedBytes } from '../frames/frame_format.js';
 import { flowControlWindowBytes, unfinishedBytesMax } from '../limits.js';
+import type { ConnectionGuard } from './connection_guard.js';
 import { markVersion1Call } from './version1_client.js';
 
 /**
- * Enlarges the receive windows of a gRPC server, limits the memory of incomplete messages, and rejects
- * compressed messages. grpc-js has no options for this (`grpc-node.flow_control_window` applies to clients),
- * and with the HTTP/2 default of 64 KiB a large frame would stall waiting for credit.
+ * Guards the sessions of a gRPC server, enlarges their receive windows, limits the memory of incomplete
+ * messages, and rejects compressed messages. grpc-js has no options for this (`grpc-node.flow_control_window`
+ * applies to clients), and with the HTTP/2 default of 64 KiB a large frame would stall waiting for credit.
  *
  * The HTTP/2 servers are private to grpc-js, so they are accessed defensively. Returns false if they are not
  * found, in which case the server runs without these settings. Call this after creating a connection
  * injector.
  */
-export function tuneSessions(server: Server): boolean {
+export function tuneSessions(server: Server, guard: ConnectionGuard): boolean {
   const unfinished = new UnfinishedBytes(unfinishedBytesMax);
   const inner: unknown = Reflect.get(server, 'http2Servers');
   if (!(inner instanceof Map) || inner.size === 0) return false;
@@ -27,6 +28,7 @@ export function tuneSessions(server: Server): boolean {
       markVersion1Call(headers, stream.session?.remoteSettings);
     });
     http2Server.on('session', (session: ServerHttp2Session) => {
+      guard.guardSession(session);
       session.settings({ initialWindowSize: flowControlWindowBytes });
       session.setLocalWindowSize(flowControlWindowBytes);
       boundCalls(session, unfinished);

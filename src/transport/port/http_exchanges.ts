@@ -12,6 +12,7 @@ import {
   httpSilentChecksMax,
   httpStreamsMax,
 } from '../limits.js';
+import { ConnectionGuard } from './connection_guard.js';
 import { peekFirstBytes, SocketServer, type SocketServerOptions } from './socket_server.js';
 import { httpOverSockets } from './http_server.js';
 
@@ -41,6 +42,7 @@ export function startHttpExchanges(
   handle: (exchange: HttpExchange) => void,
 ): Promise<SocketServer> {
   const runtime = libraryRuntime();
+  const guard = new ConnectionGuard(logger);
   const http1 = httpOverSockets((request, response) => {
     const { method = '', url = '', headers, socket } = request;
     handle({
@@ -49,24 +51,26 @@ export function startHttpExchanges(
       respond: (status, type) => response.writeHead(status, { 'content-type': type }),
       cut: () => void response.destroy(),
     });
-  });
+  }, guard);
   const http2 = createHttp2Server({
     settings: { maxConcurrentStreams: httpStreamsMax, initialWindowSize: flowControlWindowBytes },
   });
-  http2.on('session', (session) => session.setLocalWindowSize(flowControlWindowBytes));
+  http2.on('session', (session) => {
+    guard.guardSession(session);
+    session.setLocalWindowSize(flowControlWindowBytes);
+  });
   // The connection's 'close' event follows and does the cleanup.
   http2.on('sessionError', () => undefined);
   http2.on('stream', (stream, headers) => {
     const { ':method': method = '', ':path': url = '' } = headers;
     const { session } = stream;
-    stream.on('error', () => undefined);
     // The client's cancellation can arrive together with its request.
     if (session === undefined || session.destroyed || stream.closed) return;
     handle({
       ...{ method, url, headers, socket: session.socket, body: stream, closed: waitForClose(stream) },
       hasResponded: () => stream.headersSent,
       respond: (status, type) => {
-        if (!stream.closed) stream.respond({ ':status': status, 'content-type': type });
+        stream.respond({ ':status': status, 'content-type': type });
         return stream;
       },
       cut: () => void stream.destroy(),

@@ -1,6 +1,7 @@
 import { createServer, type RequestListener, type Server } from 'node:http';
 import { TLSSocket } from 'node:tls';
 import { httpRequestMsMax } from '../limits.js';
+import { ConnectionGuard } from './connection_guard.js';
 import { SocketServer, type SocketServerOptions } from './socket_server.js';
 import { checkPeerCertificate } from './tls_acceptor.js';
 
@@ -16,7 +17,7 @@ export interface HttpServerOptions extends Omit<SocketServerOptions, 'accept' | 
 /** Serves HTTP, or HTTPS if `tls` is set. @throws AddressInUseError, BindError */
 export function startHttpServer(options: HttpServerOptions): Promise<SocketServer> {
   const { tls, onRequest, verifiesCertificates = false } = options;
-  const http = httpOverSockets(onRequest);
+  const http = httpOverSockets(onRequest, new ConnectionGuard(options.logger));
   return SocketServer.start({
     ...options,
     protocols: ['http/1.1'],
@@ -30,14 +31,18 @@ export function startHttpServer(options: HttpServerOptions): Promise<SocketServe
 }
 
 /** Creates an HTTP/1.1 server for sockets that are accepted elsewhere. Emit 'connection' for each socket. */
-export function httpOverSockets(onRequest: RequestListener): Server {
+export function httpOverSockets(onRequest: RequestListener, guard: ConnectionGuard): Server {
   const server = createServer(
     {
       headersTimeout: httpRequestMsMax,
       requestTimeout: httpRequestMsMax,
       connectionsCheckingInterval: httpRequestMsMax / 5,
     },
-    onRequest,
+    (request, response) => {
+      const { socket } = request;
+      for (const emitter of [request, response]) guard.guardSocket(socket, emitter);
+      guard.run(socket, () => onRequest(request, response));
+    },
   );
   // Node.js enforces the request timeouts only after this event, and this server never calls listen().
   server.emit('listening');

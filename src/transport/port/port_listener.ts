@@ -7,6 +7,7 @@ import type { Runtime } from '../../base/runtime.js';
 import { isHostStream, preambleBytes, recognize, parseStreamKind } from '../frames/frame_format.js';
 import { TcpStream } from '../frames/tcp_stream.js';
 import { handshakeTimeoutMs, lingerMs, rejectionLogMs, unknownConnectionsMax } from '../limits.js';
+import { ConnectionGuard } from './connection_guard.js';
 import { descriptorBounds, getDescriptor, openFilesMax } from './descriptors.js';
 import { listenAt } from './host_port.js';
 import { peekFirstBytes } from './socket_server.js';
@@ -52,10 +53,12 @@ export class PortListener {
   readonly #bounds = descriptorBounds(openFilesMax());
   #rejectionLoggedMs = -Infinity;
   readonly #tls: TlsAcceptor | null;
+  readonly #guard: ConnectionGuard;
 
   constructor(options: PortListenerOptions) {
     this.#options = options;
-    const { tls = null, runtime } = options;
+    const { tls = null, runtime, logger } = options;
+    this.#guard = new ConnectionGuard(logger);
     this.#tls = tls === null ? null : new TlsAcceptor(tls, runtime);
     this.#server = createServer({ noDelay: true }, (socket) => this.#accept(socket));
   }
@@ -149,19 +152,25 @@ export class PortListener {
         this.#reject(socket);
         return;
       }
-      const preamble = firstBytes.subarray(0, preambleBytes);
-      const identity = getSocketIdentity(socket);
-      const reason = rejection() ?? (isHost ? this.#checkHost(identity) : null);
-      if (reason === null) {
-        if (protocol === 'frames') this.#acceptors?.acceptFrames(socket, preamble, identity);
+      const handOver = (): void => {
+        const identity = getSocketIdentity(socket);
+        const reason = rejection() ?? (isHost ? this.#checkHost(identity) : null);
+        const preamble = firstBytes.subarray(0, preambleBytes);
+        if (reason !== null) this.#rejectPeer(socket, protocol === 'frames' ? preamble : null, reason);
+        else if (protocol === 'frames') this.#acceptors?.acceptFrames(socket, preamble, identity);
         else this.#acceptors?.acceptOther(socket);
-        return;
-      }
-      const { runtime, logger } = this.#options;
-      logger.debug({ from: socket.remoteAddress, reason }, 'rejected a connection');
-      if (protocol === 'frames') new TcpStream(socket, parseStreamKind(preamble) ?? 'client', runtime).destroy(reason);
-      else rejectCalls(socket, reason, runtime);
+      };
+      if (!isHost) this.#guard.guardSocket(socket);
+      this.#guard.run(socket, handOver);
     });
+  }
+
+  /** Sends the reason in the peer's protocol. `preamble` is null for gRPC. */
+  #rejectPeer(socket: Socket, preamble: Buffer | null, reason: string): void {
+    const { runtime, logger } = this.#options;
+    logger.debug({ from: socket.remoteAddress, reason }, 'rejected a connection');
+    if (preamble === null) rejectCalls(socket, reason, runtime, this.#guard);
+    else new TcpStream(socket, parseStreamKind(preamble) ?? 'client', runtime).destroy(reason);
   }
 
   /** Returns why a peer may not connect as a host, or null if it may. Without TLS, any peer is accepted. */
@@ -180,12 +189,10 @@ const tlsHandshake = 0x16;
  * Fails every call on a gRPC connection with the rejection reason, so that clients in any language can
  * display it. The connection is closed after lingerMs.
  */
-function rejectCalls(socket: Socket, reason: string, runtime: Runtime): void {
+function rejectCalls(socket: Socket, reason: string, runtime: Runtime, guard: ConnectionGuard): void {
   const server = createHttp2Server();
+  server.on('session', (session) => guard.guardSession(session));
   server.on('stream', (stream) => {
-    stream.on('error', () => undefined);
-    // The client's cancellation can arrive together with its request.
-    if (stream.closed) return;
     const response = { 'grpc-status': String(status.UNAUTHENTICATED), 'grpc-message': encodeURI(reason) };
     stream.respond({ ':status': 200, 'content-type': 'application/grpc', ...response }, { endStream: true });
   });

@@ -1,6 +1,7 @@
 import { createServer, type AddressInfo, type Server, type Socket } from 'node:net';
 import type { Logger } from '../../base/logger.js';
 import { clientKeepaliveMs, httpRequestMsMax } from '../limits.js';
+import { ConnectionGuard } from './connection_guard.js';
 import { descriptorBounds, getDescriptor, openFilesMax } from './descriptors.js';
 import { listenAt, withPort } from './host_port.js';
 import { newTlsServer, type ServerTls } from './tls_acceptor.js';
@@ -27,7 +28,8 @@ export class SocketServer {
   address = '';
 
   private constructor(options: SocketServerOptions) {
-    const { tls, protocols, connectionsMax, accept } = options;
+    const { tls, protocols, connectionsMax, accept, logger } = options;
+    const guard = new ConnectionGuard(logger);
     const onConnection = (socket: Socket): void => {
       // The server has closed during the handshake.
       if (!this.#server.listening) {
@@ -36,7 +38,8 @@ export class SocketServer {
       }
       // The 'close' event follows and does the cleanup.
       socket.on('error', () => undefined);
-      accept(socket);
+      guard.guardSocket(socket);
+      guard.run(socket, () => accept(socket));
     };
     const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: clientKeepaliveMs };
     if (tls === null) this.#server = createServer(socketOptions, onConnection);
