@@ -2,6 +2,14 @@
 
 /** The operations that an import keeps in flight, which is enough to send full frames to every store. */
 export const transferInFlightMax = 2_048;
+/** The writes that an import keeps in flight at first. It adds one for each write that is fast. */
+export const importFirstWindow = 64;
+/** An import halves its writes in flight when one takes this long, which is well before their deadline. */
+export const importSlowWriteMs = 1_000;
+/** The delay before an import sends a rejected write again. */
+export const importRetryMs = 100;
+/** An import fails when the cluster has rejected all of its writes for this long. */
+export const importRejectedMsMax = 60_000;
 /** The value bytes that an import keeps in flight. The client rejects writes when 256 MiB are waiting. */
 export const importBytesInFlightMax = 32 * 1024 * 1024;
 /**
@@ -12,6 +20,8 @@ export const importKeyBytesTrackedMax = 64 * 1024 * 1024;
 export const importReportItemsMax = 10;
 /** The lines that may precede the header of a CSV file. */
 export const csvTitleLinesMax = 50;
+/** The cells in one row of a CSV file. A spreadsheet has at most 16,384 columns. */
+export const csvCellsMax = 65_536;
 /** The characters at the start of a CSV file in which its header is searched. */
 export const csvHeadCharactersMax = 256 * 1024;
 /** The longest line of an import: the largest key and value in base64, plus the field names. */
@@ -56,3 +66,5 @@ export const memberLagEntriesMax = 100;
 export const timeRepairAttemptsMax = 5;
 /** The pause before each repetition, in milliseconds. It allows for an election. */
 export const timeRepairPauseMs = 2_000;
+/** The characters that an export writes to its file in one system call. */
+export const exportChunkCharacters = 64 * 1024;

@@ -2,7 +2,7 @@ import { Command, CommanderError } from 'commander';
 import { redactSecrets } from '../base/redact.js';
 import { addCommonOptions, commonOptions } from './command_context.js';
 import { CommandError, describeError, errorJson, chooseExitCode, exitCodes } from './command_errors.js';
-import { message, printAs } from './output.js';
+import { escapeLines, message, printAs } from './output.js';
 import { packageVersion } from '../base/package_root.js';
 
 /**
@@ -56,7 +56,7 @@ export async function program(json: boolean, firstArgument = ''): Promise<Comman
 function throwInsteadOfExit(command: Command, json: boolean): void {
   command.exitOverride().showHelpAfterError('(use --help for usage)').showSuggestionAfterError();
   // Commander prints usage errors itself.
-  command.configureOutput({ outputError: (text, write) => write(redactSecrets(text)) });
+  command.configureOutput({ outputError: (text, write) => write(escapeLines(redactSecrets(text))) });
   if (json) command.configureOutput({ writeErr: () => undefined });
   for (const sub of command.commands) throwInsteadOfExit(sub, json);
 }

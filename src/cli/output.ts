@@ -1,4 +1,9 @@
-/** Data goes to standard output, and human-readable messages go to standard error. */
+import { escapeUnprintable } from '../base/text_form/literals.js';
+
+/**
+ * Data goes to standard output, and human-readable messages go to standard error. Both may contain users'
+ * text, so this file escapes the characters that a terminal would interpret.
+ */
 
 export type Format = 'table' | 'json';
 
@@ -18,20 +23,31 @@ export interface Column<Row> {
   readonly value: (row: Row) => string | number;
 }
 
-/** Writes to standard output, respecting backpressure from a slow reader. */
-export async function write(text: string | Buffer): Promise<void> {
+/** Escapes unprintable characters other than line feeds and tabs. JSON keeps its meaning. */
+export function escapeLines(text: string): string {
+  return text.replace(/[^\n\t]+/g, escapeUnprintable);
+}
+
+/** Writes to standard output without escaping, respecting backpressure from a slow reader. */
+export async function writeRaw(text: string | Buffer): Promise<void> {
   if (process.stdout.write(text)) return;
   await new Promise((resolve) => process.stdout.once('drain', resolve));
 }
 
-/** Writes the raw bytes of a value. On a terminal it adds a newline, so that the prompt does not hide it. */
-export async function writeValue(value: Buffer): Promise<void> {
-  await write(value);
-  if (process.stdout.isTTY && value.at(-1) !== 0x0a) await write('\n');
+export function write(text: string): Promise<void> {
+  return writeRaw(escapeLines(text));
+}
+
+/**
+ * Writes the raw bytes of a value. A terminal gets text and a newline, so that the prompt does not hide it.
+ */
+export function writeValue(value: Buffer): Promise<void> {
+  if (!process.stdout.isTTY) return writeRaw(value);
+  return write(`${value.toString().replaceAll('\r\n', '\n')}${value.at(-1) === 0x0a ? '' : '\n'}`);
 }
 
 export function message(text: string): void {
-  process.stderr.write(`${text}\n`);
+  process.stderr.write(`${escapeLines(text)}\n`);
 }
 
 export async function printJson(value: unknown): Promise<void> {
@@ -51,11 +67,16 @@ export function printRows<Row>(rows: readonly Row[], columns: readonly Column<Ro
 /** Prints one object as JSON, or as lines of name and value. */
 export function printOne<Row>(row: Row, columns: readonly Column<Row>[]): Promise<void> {
   const width = Math.max(...columns.map((c) => c.title.length));
-  return print(row, columns.map(({ title, value }) => `${title.padEnd(width)}  ${value(row)}\n`).join(''));
+  return print(row, columns.map(({ title, value }) => `${title.padEnd(width)}  ${formatCell(value(row))}\n`).join(''));
+}
+
+/** A line break in a cell would look like another row. */
+function formatCell(value: string | number): string {
+  return escapeUnprintable(String(value));
 }
 
 export function table<Row>(rows: readonly Row[], columns: readonly Column<Row>[]): string {
-  const cells = [columns.map((c) => c.title), ...rows.map((row) => columns.map((c) => String(c.value(row))))];
+  const cells = [columns.map((c) => c.title), ...rows.map((row) => columns.map((c) => formatCell(c.value(row))))];
   const widths = columns.map((_, i) => Math.max(...cells.map((line) => line[i]?.length ?? 0)));
   const lines = cells.map((line) =>
     line

@@ -1,10 +1,11 @@
 import { createPublicKey, generateKeyPair, randomBytes } from 'node:crypto';
-import { appendFile, mkdir, readFile, writeFile } from 'node:fs/promises';
+import { appendFile, mkdir, readFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { identityUri, type Identity } from '../base/identity.js';
 import { realWallMs } from '../base/real_time.js';
+import { replaceFile } from '../base/replace_file.js';
 import { hasCode } from '../base/thrown.js';
 import { normalizeHost } from './host_names.js';
 
@@ -67,7 +68,7 @@ export async function writeCertificates({ directory, hosts, users, days }: Certi
       { name: 'subjectAltName', altNames },
     ];
     const key = await loadOrCreateKey(directory, name);
-    await writeFile(
+    await replaceFile(
       certificatePaths(directory, name).cert,
       await issueCertificate({ name, days, extensions, key, ca }),
     );
@@ -99,7 +100,7 @@ async function loadOrCreateCa(directory: string): Promise<Pair> {
   ];
   const name = `Skerry development authority ${randomBytes(4).toString('hex')}`;
   const cert = await issueCertificate({ name, days: caValidityDays, extensions, key, ca: null });
-  await writeFile(file, cert);
+  await replaceFile(file, cert);
   return { cert, key };
 }
 
@@ -109,7 +110,7 @@ async function loadOrCreateKey(directory: string, name: string): Promise<string>
   if (known !== null) return known;
   const { privateKey } = await promisify(generateKeyPair)('rsa', { modulusLength: keyBits });
   const key = privateKey.export({ type: 'pkcs1', format: 'pem' }).toString();
-  await writeFile(file, key, { mode: 0o600 });
+  await replaceFile(file, key, { mode: 0o600 });
   return key;
 }
 

@@ -1,8 +1,9 @@
-import { mkdtemp, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, mkdir, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { realNowMs, realTimers } from '../base/real_time.js';
+import { replaceFile } from '../base/replace_file.js';
 import { hasCode } from '../base/thrown.js';
 import { AdminClient, type ConnectOptions } from '../client/index.js';
 import { certificatePaths, loopbackNames, revokedPath, writeCertificates } from './certificates.js';
@@ -294,7 +295,7 @@ export class LocalCluster {
 
   async #writeLayout(): Promise<void> {
     const content: Layout = { placementPorts: [...this.#placementPorts], stores: this.stores.length };
-    await writeFile(join(this.dataDir, 'playground.json'), JSON.stringify(content));
+    await replaceFile(join(this.dataDir, 'playground.json'), JSON.stringify(content));
   }
 
   /** Polls every 100 ms until the condition holds. */

@@ -194,3 +194,22 @@ t.test('reading stops within a record that is too long', async (t) => {
     t.ok(chunksRead < 50);
   }
 });
+
+t.test('a quoted column name may contain a line break', async (t) => {
+  const text = '"Unclosed title\n"Full\nname",id\nAnn,7\nBob\n';
+  const flags = { key: ['id'] };
+  await assertRejects(t, read(text, flags), { message: /^line 5: the row has 1 cell/ });
+  t.strictSame((await read(text.replace('Bob\n', ''), flags)).entries, [
+    '7 | json | {"Full\\nname":"Ann","id":"7"} | never',
+  ]);
+});
+
+t.test('a line of very many small parts is refused', async (t) => {
+  const inChunks = (text: string): Buffer[] => (text.match(/[^]{1,65536}/g) ?? []).map((chunk) => Buffer.from(chunk));
+  const cases = [
+    ['17,'.repeat(200_000), /has no CSV header .*"17", …: name the columns/],
+    [`key,value\na,b${','.repeat(100_000)}\n`, /^line 2: the row has more than 65536 cells/],
+    [`{"key":"a","value":[${'1,'.repeat(valueBytesMax / 2)}1]}`, /^line 1: the value has more than/],
+  ] as const;
+  for (const [text, message] of cases) await assertRejects(t, collect(inChunks(text)), { message });
+});

@@ -81,6 +81,16 @@ t.test('skerry kv', async (t) => {
     const out = (await readFile(join(directory, 'out'), 'utf8')).trimEnd().split('\n');
     const withoutRevision = (line: string): string => line.replace(/,"revision":"[0-9a-f]{20}"}$/, '}');
     t.strictSame(new Set(out.map(withoutRevision)), new Set(lines));
+    cluster.fault = () => 'ignore';
+    const failed = await kv(['export', join(directory, 'out'), '--timeout', '200']).finally(
+      () => (cluster.fault = () => null),
+    );
+    t.not(failed.code, exitCodes.ok);
+    t.strictSame(
+      (await readFile(join(directory, 'out'), 'utf8')).trimEnd().split('\n'),
+      out,
+      'a failed export changes nothing',
+    );
     const piped = await kvProcess(['export', '--prefix', 'import/1', '--base64']);
     const first = JSON.parse(piped.stdout.toString().split('\n')[0] ?? '') as { key: string };
     t.match(Buffer.from(first.key, 'base64').toString(), /^import\/1/);
@@ -139,6 +149,8 @@ t.test('skerry kv', async (t) => {
       await kv(['set', 'shown', 'hello']);
       const shown = await onTerminal(`${skerryInShell()} kv get shown`, '', env);
       t.equal(shown, 'hello\r\n');
+      await kv(['set', 'coloured', '\u001b[31mred\nline']);
+      t.equal(await onTerminal(`${skerryInShell()} kv get coloured`, '', env), '\\u001b[31mred\r\nline\r\n');
       const typed = await onTerminal(`${skerryInShell()} kv set typed`, 'by hand\n\u0004', env);
       t.match(typed, /reading the value from standard input; press Ctrl-D/);
       t.equal((await kv(['get', 'typed'])).stdout.toString(), 'by hand\n');

@@ -135,7 +135,12 @@ t.test('the entries of a shard are decoded', async (t) => {
     content: {
       stampMs: 1,
       commands: [
-        { kind: 'write', sessionId: 4242, sequence: 17, mutations: [{ key: 'name', expireInMs: 5_000 }, {}, swapped] },
+        {
+          kind: 'write',
+          sessionId: 4242,
+          sequence: 17,
+          mutations: [{ key: 'name', expireInMs: 5_000 }, Object, swapped],
+        },
       ],
     },
   });

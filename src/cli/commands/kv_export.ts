@@ -1,13 +1,14 @@
-import { createWriteStream } from 'node:fs';
 import { pipeline } from 'node:stream/promises';
 import type { Command } from 'commander';
+import { replaceFile } from '../../base/replace_file.js';
 import type { KeyEntry, SkerryClient } from '../../client/index.js';
 import { isLock } from '../../client/locks/is_lock.js';
 import { entryToJson } from '../byte_text.js';
 import { keysCommand } from '../command_context.js';
 import { parsePrefixArgument, type SyntaxFlags, withLiteralOption } from '../key_arguments.js';
-import { exportPageRows, importLineBytesMax } from '../limits.js';
+import { exportChunkCharacters, exportPageRows, importLineBytesMax } from '../limits.js';
 import { ProgressBar } from '../output.js';
+import { onStopSignal } from '../stop_signals.js';
 
 /**
  * `skerry kv export` writes one JSON object per line: {"key": ..., "value": ...}. A binary record has
@@ -41,8 +42,38 @@ async function exportTo(client: SkerryClient, file: string | undefined, flags: E
     }
   };
   if (file === undefined) await pipeline(lines, process.stdout, { end: false });
-  else await pipeline(lines, createWriteStream(file, { mode: 0o600 }));
+  else await writeExportFile(client, file, lines());
   progress.finish();
+}
+
+/** An export that fails or is interrupted leaves the previous file unchanged, and no temporary one. */
+async function writeExportFile(client: SkerryClient, file: string, lines: AsyncIterable<string>): Promise<void> {
+  const received: NodeJS.Signals[] = [];
+  const stopped = new AbortController();
+  const removeHandlers = onStopSignal((signal) => {
+    received.push(signal);
+    // A second signal ends the process at once, even if it is blocked on a pipe.
+    removeHandlers();
+    stopped.abort();
+    client.close();
+  });
+  try {
+    await replaceFile(file, joinLines(lines), { mode: 0o600, signal: stopped.signal });
+  } finally {
+    removeHandlers();
+    for (const signal of received) process.kill(process.pid, signal);
+  }
+}
+
+async function* joinLines(lines: AsyncIterable<string>): AsyncGenerator<string> {
+  let chunk = '';
+  for await (const line of lines) {
+    chunk += line;
+    if (chunk.length < exportChunkCharacters) continue;
+    yield chunk;
+    chunk = '';
+  }
+  yield chunk;
 }
 
 export function exportCommand(): Command {

@@ -5,11 +5,11 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { formatKey } from '../../base/text_form/keys.js';
 import type { SkerryClient } from '../../client/index.js';
 import { keyspaceOption, withClient } from '../command_context.js';
+import { EntryWriter } from '../import/entry_writer.js';
 import { ImportReport } from '../import/import_report.js';
 import { type ImportFlags, readEntries } from '../import/read_entries.js';
 import type { ImportedEntry } from '../import/record_mapping.js';
 import { withLiteralOption } from '../key_arguments.js';
-import { importBytesInFlightMax, transferInFlightMax } from '../limits.js';
 import { message, ProgressBar, write } from '../output.js';
 import { printInputPrompt } from '../standard_input.js';
 import { codecName, formatStoredValue, withCodecOptions } from '../value_codecs.js';
@@ -27,7 +27,7 @@ async function importFrom(client: SkerryClient | null, file: string | undefined,
     progress.add(1, fileBytes > 0 && 'bytesRead' in input ? input.bytesRead / fileBytes : undefined);
   try {
     const entries = readEntries(input, flags, report);
-    await (client === null ? printEntries(entries, count) : writeEntries(client, entries, report, count));
+    await (client === null ? printEntries(entries, count) : new EntryWriter(client, report, count).writeAll(entries));
   } finally {
     // An open pipe would keep the process alive after an error.
     input.destroy();
@@ -42,42 +42,6 @@ async function printEntries(entries: AsyncIterable<ImportedEntry>, count: () => 
     await write(`${[formatKey(entry.key), formatStoredValue(entry), codecName(entry.tag), ...expiry].join('\t')}\n`);
     count();
   }
-}
-
-/** Bounds both the writes and the bytes in flight. After an error it waits for the writes that were sent. */
-async function writeEntries(
-  client: SkerryClient,
-  entries: AsyncIterable<ImportedEntry>,
-  report: ImportReport,
-  count: () => void,
-): Promise<void> {
-  const inFlight = { writes: 0, bytes: 0 };
-  const failures: unknown[] = [];
-  let wake = (): void => undefined;
-  const nextCompletion = (): Promise<void> => new Promise((resolve) => (wake = resolve));
-  const send = async ({ line, key, value, tag, expiresAt }: ImportedEntry): Promise<void> => {
-    const expiry = expiresAt === undefined ? {} : { expireInMs: expiresAt - Date.now() };
-    if ((expiry.expireInMs ?? Infinity) <= 0) {
-      report.note('expired', line);
-      return;
-    }
-    inFlight.writes++;
-    inFlight.bytes += value.length;
-    await client.set(key, value, { tag, ...expiry }).then(count, (error: unknown) => failures.push(error));
-    inFlight.writes--;
-    inFlight.bytes -= value.length;
-    wake();
-  };
-  try {
-    for await (const entry of entries) {
-      void send(entry);
-      while (inFlight.writes >= transferInFlightMax || inFlight.bytes >= importBytesInFlightMax) await nextCompletion();
-      if (failures.length > 0) break;
-    }
-  } finally {
-    while (inFlight.writes > 0) await nextCompletion();
-  }
-  if (failures.length > 0) throw failures[0];
 }
 
 function parseEncoding(label: string): string {

@@ -1,10 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import { escapeUnprintable } from '../../base/text_form/literals.js';
 import { type AdminClient, SkerryError } from '../../client/index.js';
 import { ActivityOrder, RequestRates } from '../../gen/skerry/v1/activity.js';
 import { adminCommand, wholeNumber } from '../command_context.js';
 import { describeError } from '../command_errors.js';
-import { formatSize, type Column, formatRate, print, table, wantsJson, write } from '../output.js';
+import { formatSize, type Column, formatRate, print, table, wantsJson, writeRaw } from '../output.js';
 import { unlessAborted } from '../unless_aborted.js';
 import { addFilterOptions, type FilterFlags, formatMs, keyCell, keyView, toFilter } from './activity_text.js';
 
@@ -133,7 +134,7 @@ async function showLive(admin: AdminClient, flags: TopFlags): Promise<void> {
   };
   process.on('SIGINT', stop).on('SIGTERM', stop);
   if (stdin.isTTY) stdin.setRawMode(true).on('data', onKey);
-  await write(terminal.open);
+  await writeRaw(terminal.open);
   try {
     let status = `${clockTime()}, sorted by ${flags.sort}`;
     while (!quit.signal.aborted) {
@@ -143,8 +144,8 @@ async function showLive(admin: AdminClient, flags: TopFlags): Promise<void> {
         stdout.rows || 50,
         stdout.columns || 200,
       );
-      await write(
-        `${terminal.home}${lines.map((line) => terminal.clearLine + line).join('\r\n')}${terminal.clearBelow}`,
+      await writeRaw(
+        `${terminal.home}${lines.map((line) => terminal.clearLine + escapeUnprintable(line)).join('\r\n')}${terminal.clearBelow}`,
       );
       try {
         const view = await unlessAborted(refreshLater(admin, flags, quit.signal), quit.signal);
@@ -158,7 +159,7 @@ async function showLive(admin: AdminClient, flags: TopFlags): Promise<void> {
   } finally {
     process.off('SIGINT', stop).off('SIGTERM', stop);
     if (stdin.isTTY) stdin.setRawMode(false).off('data', onKey).pause();
-    await write(terminal.close);
+    await writeRaw(terminal.close);
   }
 }
 

@@ -19,6 +19,7 @@ export interface CsvHeader {
   readonly titleLines: readonly number[];
 }
 
+const namesShownMax = 30;
 const delimiters = [',', ';', '\t', '|'];
 
 /**
@@ -35,7 +36,12 @@ export function findHeader(
   const isText = (at: number): boolean => /[^\s,;|"]/.test(lines[at]?.[1] ?? '');
   const rows = lines.flatMap((match, at) =>
     (chosenDelimiter === undefined ? delimiters : [chosenDelimiter]).map((delimiter) => {
-      const cells = splitLine(match[1] ?? '', delimiter);
+      const cells =
+        splitRow(match[1] ?? '', delimiter, true) ??
+        // A quoted name may contain line breaks. The parser is strict here, because a title may have a stray
+        // quote.
+        splitRow(head.slice(match.index), delimiter, false) ??
+        [];
       const names = respell(cells, [...required, ...optional]);
       const isPadded = cells.length > 1 && cells.slice(1).every((cell) => cell.startsWith(' '));
       return { line: at + 1, offset: match.index, delimiter, names, isPadded };
@@ -54,7 +60,11 @@ export function findHeader(
     throw lineError(lines.findIndex((_, at) => isText(at)) + 1, `remove the text above the JSON in line ${jsonAt + 1}`);
   }
   const widest = rows.reduce((best, row) => (width(row) > width(best) ? row : best));
-  const list = (names: readonly string[]): string => names.map((name) => formatString(name.slice(0, 40))).join(', ');
+  const list = (names: readonly string[]): string =>
+    names
+      .slice(0, namesShownMax)
+      .map((name) => formatString(name.slice(0, 40)))
+      .join(', ') + (names.length > namesShownMax ? ', …' : '');
   const found = `line ${widest.line} has the columns ${list(widest.names)}`;
   const remedy = 'name the columns with --key and --value, or add a header';
   const problem = `the input is not JSON, and has no CSV header with ${list(required)}; ${found}: ${remedy}`;
@@ -66,15 +76,18 @@ export function respell(cells: readonly string[], known: readonly string[]): str
   const names = cells.map((cell) => cell.trim().replace(/^"(.*)"$/, '$1'));
   const isSame = (one: string, other: string): boolean =>
     one.normalize().toLowerCase() === other.normalize().toLowerCase();
-  return names.map((name) => known.find((one) => !names.includes(one) && isSame(one, name)) ?? name);
+  const missing = known.filter((one) => !names.includes(one));
+  return names.map((name) => missing.find((one) => isSame(one, name)) ?? name);
 }
 
-function splitLine(line: string, delimiter: string): string[] {
+/** Returns the cells of the first row, or null if the text does not begin with one. */
+function splitRow(text: string, delimiter: string, allowsStrayQuotes: boolean): string[] | null {
+  const options = { delimiter, record_delimiter: ['\r\n', '\n', '\r'], relax_quotes: allowsStrayQuotes, to: 1 };
   try {
-    return parse(line, { delimiter, relax_quotes: true })[0] ?? [];
+    return parse(text, options)[0] ?? [];
   } catch (error) {
     // A title can contain anything.
-    if (error instanceof CsvError) return [];
+    if (error instanceof CsvError) return null;
     throw error;
   }
 }

@@ -2,7 +2,7 @@ import { CsvError, parse } from 'csv-parse';
 import { plural } from '../../base/plural.js';
 import { countLineBreaks } from '../../base/text_encoding.js';
 import { formatString } from '../../base/text_form/literals.js';
-import { csvHeadCharactersMax, importLineBytesMax } from '../limits.js';
+import { csvCellsMax, csvHeadCharactersMax, importLineBytesMax } from '../limits.js';
 import { type CsvHeader, findHeader, respell } from './csv_header.js';
 import type { ImportReport } from './import_report.js';
 import { lookAhead } from './input_text.js';
@@ -32,7 +32,8 @@ export async function* readCsvRecords(
   const header = findHeader(head.join(''), options.requiredColumns, options.optionalColumns, options.delimiter);
   const { names } = header;
   for (const line of header.titleLines) report.note('title', line);
-  const repeated = names.find((name, at) => name !== '' && names.indexOf(name) < at);
+  const lastPositions = new Map(names.map((name, at) => [name, at]));
+  const repeated = names.find((name, at) => name !== '' && lastPositions.get(name) !== at);
   if (repeated !== undefined)
     throw lineError(header.line, `two columns are named ${formatString(repeated)}: rename one`);
   const columns = names.findLastIndex((name) => name !== '') + 1;
@@ -62,6 +63,8 @@ async function* readRows(input: AsyncIterable<string>, header: CsvHeader, trim: 
     delimiter: header.delimiter,
     record_delimiter: ['\r\n', '\n', '\r'],
     max_record_size: importLineBytesMax,
+    // Empty cells do not count towards that size, so the delimiters behind this many cells are read as text.
+    ignore_last_delimiters: csvCellsMax + 1,
     relax_column_count: true,
     // This allows a quote within a cell, as in 5" disk.
     relax_quotes: true,
@@ -69,6 +72,7 @@ async function* readRows(input: AsyncIterable<string>, header: CsvHeader, trim: 
     raw: true,
     on_record: (parsed: unknown) => {
       const { record: cells, raw } = parsed as { record: string[]; raw: string };
+      if (cells.length > csvCellsMax) throw lineError(line, `the row has more than ${csvCellsMax} cells`);
       // If a quote is not closed, the relaxed parser joins rows and returns the cell with its opening quote.
       if (cells.some((cell) => cell.startsWith('"') && !raw.includes(`"${cell.replaceAll('"', '""')}`))) {
         throw lineError(line, quoteProblem);

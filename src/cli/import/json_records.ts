@@ -92,40 +92,54 @@ function parseRecord(text: string, line: number): SourceRecord {
     format: 'json',
     fields: new Map(Object.entries(parsed)),
     // JSON.stringify() would write a 64-bit id rounded, and 1e999 as null.
-    toJson: (field) => (field === undefined ? joinTokens(text) : findField(text, field)),
+    toJson: (field) => (field === undefined ? removeSpaces(text) : findField(removeSpaces(text), field)),
   };
 }
 
-/** Yields the strings, punctuation and other literals of valid JSON. */
-function* readTokens(json: string): Generator<string> {
-  const next = /[{}[\],:"]|[^\s{}[\],:"]+/g;
-  for (let match = next.exec(json); match !== null; match = next.exec(json)) {
-    if (match[0] === '"') {
-      // A regular expression for a whole string overflows its stack on the largest values.
-      let end = next.lastIndex;
-      while (json[end] !== '"') end += json[end] === '\\' ? 2 : 1;
-      next.lastIndex = end + 1;
-    }
-    yield json.slice(match.index, next.lastIndex);
+/** Returns the position behind the string that begins at `start` in valid JSON. */
+function findStringEnd(json: string, start: number): number {
+  // A regular expression for a whole string overflows its stack on the largest values.
+  let at = start + 1;
+  while (json[at] !== '"') at += json[at] === '\\' ? 2 : 1;
+  return at + 1;
+}
+
+/**
+ * Removes the white space outside the strings of valid JSON. A list of millions of pieces would not fit the
+ * heap.
+ */
+function removeSpaces(json: string): string {
+  const bytes = Buffer.from(json);
+  const text = bytes.toString('latin1');
+  let length = 0;
+  for (let at = 0; at < text.length;) {
+    const end = text[at] === '"' ? findStringEnd(text, at) : at + 1;
+    if (text.charAt(at) <= ' ') at = end;
+    while (at < end) bytes[length++] = text.charCodeAt(at++);
   }
+  return bytes.toString('utf8', 0, length);
 }
 
-function joinTokens(json: string): string {
-  return [...readTokens(json)].join('');
-}
-
-/** Returns the text of an object's field. Of several fields with one name, the last one counts. */
+/**
+ * Returns the text of a field in an object without spaces. Of several fields with one name, the last counts.
+ */
 function findField(json: string, field: string): string {
   let found = '';
-  let depth = 0;
-  let member: string[] = [];
-  for (const token of readTokens(json)) {
-    if (depth === 1 && (token === ',' || token === '}')) {
-      if (member[0] !== undefined && JSON.parse(member[0]) === field) found = member.slice(2).join('');
-      member = [];
-    } else if (depth > 0) member.push(token);
-    if (token === '{' || token === '[') depth++;
-    else if (token === '}' || token === ']') depth--;
+  for (let at = 1; json[at] === '"'; at++) {
+    const nameEnd = findStringEnd(json, at);
+    const name: unknown = JSON.parse(json.slice(at, nameEnd));
+    at = findValueEnd(json, nameEnd + 1);
+    if (name === field) found = json.slice(nameEnd + 1, at);
   }
   return found;
+}
+
+function findValueEnd(json: string, start: number): number {
+  let depth = 0;
+  for (let at = start; ; at = json[at] === '"' ? findStringEnd(json, at) : at + 1) {
+    const character = json[at];
+    if (depth === 0 && (character === ',' || character === '}')) return at;
+    if (character === '{' || character === '[') depth++;
+    else if (character === '}' || character === ']') depth--;
+  }
 }
