@@ -66,7 +66,7 @@ export class Supervisor {
 
   /** The fields of the first store, for tools that expect a single one, and the list of all that started. */
   ready(): object {
-    return { ...this.#ready[0], pid: undefined, stores: this.#ready };
+    return { ...this.#ready[0], event: 'ready', pid: undefined, stores: this.#ready };
   }
 
   /**

@@ -59,7 +59,7 @@ t.test('a single store without a host label reports its machine', async (t) => {
 t.test('a supervisor adopts that store, restarts a killed one, and stops all on Ctrl-C', async (t) => {
   const supervisor = startStore(t, '--processes', '2', '--labels', 'zone=a');
   const ready = await supervisor.ready();
-  assertMatch(t, ready, { storeId: 2, stores: [{ storeId: 2 }, { storeId: 3 }] });
+  assertMatch(t, ready, { event: 'ready', storeId: 2, stores: [{ storeId: 2 }, { storeId: 3 }] });
   const labels = `host=${hostname()},zone=a`;
   await eventually('both have one host label', async () => (await listLabels())[1] === labels || null);
   t.equal((await listLabels())[2], labels);
