@@ -122,10 +122,16 @@ export class StoreServer {
     return (this.#closing ??= this.#closeAll());
   }
 
+  /** A close() that overtakes the start does not release what the start acquires afterwards. */
+  #checkOpen(): void {
+    if (this.#closing !== null) throw new Error('the store is stopping');
+  }
+
   async #startAll(): Promise<void> {
     const { config, logger, fatal } = this.#options;
     // Loading code blocks the event loop, so it must happen before any replica runs.
     const frontends = await loadFrontends(config);
+    this.#checkOpen();
     const directory = (this.#directory = StoreDirectory.open(config.dataDir));
     // Before registering, so that a store whose engine cannot run never joins the cluster.
     const binding = await selectBinding(config.engine, {
@@ -136,6 +142,8 @@ export class StoreServer {
     const runtime = this.#runtime;
     const port = new PortListener({ runtime, logger, tls: this.#tls?.accepting });
     this.#port = await port.listen(config.address);
+    if (this.#closing !== null) await port.close();
+    this.#checkOpen();
     this.address = withPort(config.advertiseAddress ?? config.address, port.port);
     if (directory.identity.storeId === 0) {
       const { clusterVersion, ...ids } = await this.#registration.waitForIds();

@@ -166,7 +166,7 @@ t.test(
     assertMatch(t, await call(client, KvService.get, { header, key }), { value: undefined });
     await call(client, KvService.set, { header, key, value: Buffer.from('3'), ...plain });
     assertMatch(t, await call(client, KvService.batchGet, { header, keys: [key, Buffer.from('a')] }), {
-      rows: [{}, {}],
+      rows: Array(2).fill({ key, value: Buffer.from('3') }),
     });
     assertMatch(t, await call(client, KvService.scan, { header, ...anyKeys }), {
       rows: [{ key, value: Buffer.from('3') }],
@@ -311,16 +311,17 @@ t.test('a server may listen on a wildcard address but not advertise it', async (
   t.strictSame(problemsOf({ address: '0.0.0.0:4100', advertise_address: 'store1:4100', insecure }), []);
 });
 
-t.test('a store that waits for placement can be stopped', async (t) => {
-  const dataDir = join(t.testdir(), 'store');
-  const values = { placement: ['127.0.0.1:1'], data_dir: dataDir };
-  const server = new StoreServer({
-    config: configOf(values),
-    logger: silentLogger,
-    fatal: (error) => t.fail(error.message),
-  });
-  const starting = server.start();
-  await new Promise<void>((resolve) => setImmediate(resolve));
-  await server.close();
-  await t.rejects(starting, /the store is stopping/);
+t.test('a store that is starting or waits for placement can be stopped, and releases its directory', async (t) => {
+  const values = { placement: ['127.0.0.1:1'], data_dir: join(t.testdir(), 'store') };
+  for (const delayMs of [null, 0, 200]) {
+    const server = new StoreServer({
+      config: configOf(values),
+      logger: silentLogger,
+      fatal: (error) => t.fail(error.message),
+    });
+    const starting = t.rejects(server.start(), /the store is stopping/);
+    if (delayMs !== null) await new Promise<void>((resolve) => setTimeout(resolve, delayMs));
+    await server.close();
+    await starting;
+  }
 });
