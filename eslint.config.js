@@ -113,7 +113,9 @@ const hashPrivate = {
   }),
 };
 
-/** Forbids the assertions of tap that accept a wrong value: another type, a longer string or a longer array. */
+/**
+ * Forbids the assertions of tap that accept a wrong value: another type, a longer string or a longer array.
+ */
 const tapCall = (names) => `CallExpression[callee.object.name=/^(t|test)$/][callee.property.name=/^(${names})$/]`;
 const looseAssertions = [
   { selector: tapCall('same|notSame'), message: 'Use t.strictSame() or t.strictNotSame().' },
@@ -247,7 +249,8 @@ export default tseslint.config(
   ),
   wall('src/local_cluster', [...native, ...up('raft', 'raftlog', 'engine', 'multiraft', 'cli', 'store', 'placement')]),
   wall('src/testing', [...native, ...up('cli')]),
-  // Browsers load the dashboard without bundling, so it may import only its own files, vendor/ and the text form.
+  // Browsers load the dashboard without bundling, so it may import only its own files, vendor/ and the text
+  // form.
   wall('src/dashboard', ['^[^.]', '^\\.\\.(?!/base/text_form/)'], ['src/dashboard/**/*.{ts,tsx}']),
   wall('src/base/text_form', ['^[^.]', '^\\.\\.']),
   {

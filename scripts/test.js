@@ -3,8 +3,8 @@
 //   node scripts/test.js --all      both tiers
 //   node scripts/test.js --long     only the long tier
 //   node scripts/test.js raft kv    the files of both tiers whose path contains one of the words
-// Files whose names end in .long.test.ts form the long tier. JOBS=N runs a fixed number of processes at a time,
-// and ISOLATE=1 gives each file a process of its own.
+// Files whose names end in .long.test.ts form the long tier. JOBS=N runs a fixed number of processes at a
+// time, and ISOLATE=1 gives each file a process of its own.
 import { existsSync, readdirSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { join } from 'node:path';
@@ -13,8 +13,8 @@ import { groupFiles, idleCoreMeter, isLong, runGroups } from './test_scheduler.j
 
 const root = 'dist/test';
 /**
- * The CPU time in seconds that a file of each tier should not exceed. The runner only names the files above it,
- * because machines differ in speed.
+ * The CPU time in seconds that a file of each tier should not exceed. The runner only names the files above
+ * it, because machines differ in speed.
  */
 const cpuSecondsBudget = { quick: 8, long: 90 };
 

@@ -1,6 +1,6 @@
-// Runs the test files that SKERRY_TEST_FILES lists, one after the other, so that they share the cost of loading
-// and optimizing the product's code. Each file gets its own top-level test as the default export of 'tap', and
-// writes the same output as in a process of its own.
+// Runs the test files that SKERRY_TEST_FILES lists, one after the other, so that they share the cost of
+// loading and optimizing the product's code. Each file gets its own top-level test as the default export of
+// 'tap', and writes the same output as in a process of its own.
 import { once } from 'node:events';
 import { register } from 'node:module';
 import { resolve } from 'node:path';
@@ -13,15 +13,25 @@ const timeout = root.options.timeout;
 root.setTimeout(0);
 register('./test_host_hooks.js', import.meta.url);
 
+/** The time that a file's sockets and timers may stay open after its last test. */
+const exitMsMax = 60_000;
+
+function reportLeak() {
+  console.error(`the tests have ended, but these are still open: ${process.getActiveResourcesInfo().join(', ')}`);
+  process.exit(1);
+}
+
 for (const file of files) {
   const test = new Test({ name: file, timeout, cb: () => import(pathToFileURL(file).href) });
   test.testdirName = resolve('.tap/fixtures', file.replaceAll('/', '-'));
   globalThis[Symbol.for('skerry.test')] = test;
   test.on('data', (chunk) => process.stdout.write(chunk));
-  test.runMain(() => undefined);
-  // A file ends when its own process would exit, so one that leaves a socket or timer open still hangs.
+  let leakTimer;
+  test.runMain(() => (leakTimer = setTimeout(reportLeak, exitMsMax).unref()));
+  // A file ends when its own process would exit, so one that leaves a socket or timer open fails.
   await once(process, 'beforeExit');
   if (!test.results) test.endAll();
+  clearTimeout(leakTimer);
   // The runner gives the remaining files a new process, because a failed test may have left anything behind.
   if (!test.results?.ok) process.exitCode = 1;
   if (!test.results?.ok || file === files.at(-1)) break;

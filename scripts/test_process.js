@@ -16,11 +16,17 @@ const killSecondsMax = fileSecondsMax + 30;
 /** The maximum number of lines shown of a failure's diagnostics or of a crashed file's output. */
 const linesShownMax = 40;
 
+/**
+ * Tests keep all cores busy and run most code only briefly, so helper threads and inlining do not pay off.
+ */
+const v8Flags = ['--single-threaded-gc', '--no-turbo-inlining', '--min-semi-space-size=16'];
+
 const script = (name) => fileURLToPath(new URL(name, import.meta.url));
 
 /**
- * Node.js parses all root certificates at startup if NODE_EXTRA_CA_CERTS is set, and the tests start thousands
- * of processes. Only package installs need the variable, so test/support/registry_env.ts restores it for them.
+ * Node.js parses all root certificates at startup if NODE_EXTRA_CA_CERTS is set, and the tests start
+ * thousands of processes. Only package installs need the variable, so test/support/registry_env.ts restores
+ * it for them.
  */
 const testEnv = {
   ...process.env,
@@ -104,7 +110,7 @@ export async function runInProcess(files, report) {
   const isShared = files.length > 1;
   const child = spawn(
     process.execPath,
-    ['--import', script('test_setup.js'), isShared ? script('test_host.js') : files[0]],
+    [...v8Flags, '--import', script('test_setup.js'), isShared ? script('test_host.js') : files[0]],
     { stdio: ['ignore', 'pipe', 'pipe'], env: { ...testEnv, SKERRY_TEST_FILES: files.join('\n') } },
   );
   const timer = setTimeout(() => child.kill('SIGKILL'), killSecondsMax * 1000);

@@ -27,8 +27,6 @@ const slowFiles = [
 
 /** Of the files that match one of these patterns, only one runs at a time. */
 const exclusiveFiles = [
-  // The first of these builds a release, and the others reuse it.
-  /\/test\/(compatibility\/.*\.long|cluster\/rolling_upgrade)/,
   // The first of these installs the binding, and the other reuses it.
   /\/harper_binding\./,
 ];
@@ -36,13 +34,16 @@ const exclusiveFiles = [
 /** The maximum number of files in one process. More would save little, and leave a core idle at the end. */
 const groupFilesMax = 32;
 /** These quick files get a process of their own, as all long files do. */
-const isolatedFiles = [];
+const isolatedFiles = [
+  // It checks which modules its process has loaded.
+  '/store/startup_modules.',
+];
 
 export const isLong = (file) => /\.long\.test\.[jt]s$/.test(file);
 
 /**
- * Divides the files into groups that each run in one process. The same files always give the same groups, so a
- * failure that depends on an earlier file can be repeated.
+ * Divides the files into groups that each run in one process. The same files always give the same groups, so
+ * a failure that depends on an earlier file can be repeated.
  */
 export function groupFiles(files) {
   const isIsolated = (file) => isLong(file) || isolatedFiles.some((part) => file.includes(part));

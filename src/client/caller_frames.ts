@@ -2,8 +2,8 @@ import { callerFramesMax } from './limits.js';
 
 /*
  * Finds out whether a call comes from inside a callback of the application, by looking for a frame with a
- * unique name in its async stack trace. AsyncLocalStorage would slow down every promise of the process, whereas
- * a trace costs only the calls that take one.
+ * unique name in its async stack trace. AsyncLocalStorage would slow down every promise of the process,
+ * whereas a trace costs only the calls that take one.
  */
 
 const prefix = 'skerryCallback';

@@ -178,8 +178,8 @@ export class BlockedClients {
   }
 
   /**
-   * Puts an element back if the client disconnected while it was being taken. After an unknown outcome it does
-   * so again, because a job queue copes with a duplicate better than with a loss.
+   * Puts an element back if the client disconnected while it was being taken. After an unknown outcome it
+   * does so again, because a job queue copes with a duplicate better than with a loss.
    */
   async #giveBack({ waiting: { giveBack }, slots, database, args }: Waiter, reply: Reply): Promise<void> {
     if (giveBack === undefined) return;

@@ -84,7 +84,9 @@ t.test('only one of two simultaneous backups runs', async (t) => {
   assertMatch(
     t,
     both,
-    both[0].status === 'fulfilled' ? [{}, { reason: { code: 'RUNNING' } }] : [{ reason: { code: 'RUNNING' } }, {}],
+    both[0].status === 'fulfilled'
+      ? [Object, { reason: { code: 'RUNNING' } }]
+      : [{ reason: { code: 'RUNNING' } }, Object],
   );
   t.strictSame([await backupNames(target), await backupNames(target, true)], [made, []]);
 });

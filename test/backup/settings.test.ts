@@ -50,7 +50,7 @@ t.test('users are restored with their roles and tokens, and existing users are u
     'a token of the original cluster is valid in the restored one',
   );
   assertMatch(t, await clock.resolve(restoreAccess(other, saved)), { users: 0, tokens: 0 }, 'it can be repeated');
-  t.strictSame((await clock.resolve(other.accessRules())).tokens[0]?.hash, none, 'only a backup asks for hashes');
+  t.equal((await clock.resolve(other.accessRules())).tokens[0]?.hash.length, 0, 'only a backup asks for hashes');
 });
 
 t.test('only missing entries of the metadata table are restored', async (t) => {

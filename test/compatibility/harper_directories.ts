@@ -7,8 +7,9 @@ import { ReleasedCluster } from './support/released_cluster.js';
 import { requiresRelease } from './support/releases.js';
 
 /*
- * The directories that 317fdd80 wrote with the second binding. harper_binding.long.test.ts runs this file. The
- * other kinds of data are rows like these to a binding, and the stored_data tests cover them with the first.
+ * The directories that 317fdd80 wrote with the second binding. harper_binding.long.test.ts runs this file.
+ * The other kinds of data are rows like these to a binding, and the stored_data tests cover them with the
+ * first.
  */
 
 t.setTimeout(570_000);

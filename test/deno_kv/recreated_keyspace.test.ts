@@ -11,7 +11,7 @@ t.test('a connected client continues in a keyspace that was dropped and created 
   t.teardown(() => admin.close());
   await kv.set(['old'], 1);
   await admin.dropKeyspace('deno');
-  await admin.createKeyspace('deno', { wait: true });
+  await admin.createKeyspace('deno', { wait: true, replicas: 1 });
   await kv.set(['new'], 2);
   t.strictSame([(await kv.get(['old'])).value, (await kv.get(['new'])).value], [null, 2]);
   t.equal((await (await connect()).get(['new'])).value, 2);

@@ -19,7 +19,9 @@ const skip = isClone ? await projects.skip() : 'this is not a git clone, or git 
 /** The development dependencies that scripts/build.js needs. */
 const buildTools = ['@types/node', '@typescript/native', 'esbuild'];
 
-/** npm would install all test tools in the clone too. `npm ci` has installed those from the same lock file. */
+/**
+ * npm would install all test tools in the clone too. `npm ci` has installed those from the same lock file.
+ */
 function removeTestTools(file: string): void {
   const manifest = JSON.parse(readFileSync(file, 'utf8')) as { devDependencies: Record<string, string> };
   const kept = Object.entries(manifest.devDependencies).filter(([name]) => buildTools.includes(name));

@@ -198,7 +198,7 @@ t.test('a leader that keeps rejecting the check leaves the shard unchecked, with
     }
     passMs(250);
   }
-  assertMatch(t, check.verdict, { outcome: 'unchecked', replicas: [{ reason: /its leader rejected/ }, {}, {}] });
+  assertMatch(t, check.verdict, { outcome: 'unchecked', replicas: Array(3).fill({ reason: /its leader rejected/ }) });
 });
 
 t.test('a replica that does not report in time is unchecked, and a removed replica is not waited for', async (t) => {
@@ -211,7 +211,10 @@ t.test('a replica that does not report in time is unchecked, and a removed repli
   const shard = must(state.shards.get(2), 'the shard');
   state.shards.put({ ...shard, replicas: shard.replicas.filter((r) => r.storeId !== 3) });
   passMs(500);
-  assertMatch(t, silent.verdict, { outcome: 'unchecked', replicas: [{}, {}, { reason: /did not arrive in time/ }] });
+  assertMatch(t, silent.verdict, {
+    outcome: 'unchecked',
+    replicas: [{ state: 'agrees' }, { state: 'agrees' }, { reason: /did not arrive in time/ }],
+  });
   assertMatch(t, moved.verdict, { outcome: 'consistent' });
   t.equal(moved.verdict?.replicas.length, 2);
 });
@@ -225,7 +228,10 @@ t.test('ignores a report for a replica of another store', async (t) => {
     scrubber.checksumReported(1, report);
   }
   passMs(scrubReplyMs + 250);
-  assertMatch(t, check.verdict, { outcome: 'unchecked', replicas: [{ state: 'agrees' }, {}, {}] });
+  assertMatch(t, check.verdict, {
+    outcome: 'unchecked',
+    replicas: [{ state: 'agrees' }, { state: 'unchecked' }, { state: 'unchecked' }],
+  });
 });
 
 t.test('an inconsistency is kept until the shard is found consistent or is deleted', async (t) => {

@@ -96,7 +96,7 @@ void t.test('records round-trip through their encoding', (t) => {
         const first = baseIndex + 1 + s.length;
         const lastIndex = baseIndex + s.length + s.entries.length;
         putRecordHeader(out, s, lastIndex, first, s.entries.length);
-        expected.push({ groupId, hardState, baseIndex, baseTerm, damaged, lastIndex });
+        expected.push({ groupId, hardState: hardState && { ...hardState }, baseIndex, baseTerm, damaged, lastIndex });
         for (const [i, data] of s.entries.entries()) {
           putEntry(out, groupId, { index: first + i, term: s.term, type: 0, data: Buffer.from(data) });
           expected.push([first + i, s.term, data.length]);

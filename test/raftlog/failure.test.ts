@@ -102,7 +102,10 @@ void t.test('a torn tail is truncated and the log accepts new writes', async (t)
     await log.write([append(1, entry(1, 1, 'kept'))]);
     disk.crashAfter = 1;
     // Written, never synced: 3 KiB over several sectors, any of which may be lost.
-    await t.rejects(log.write([append(1, entry(2, 1, 'x'.repeat(3000))), append(2, entry(1, 1, 'y'))]), /power/i);
+    await t.rejects(
+      log.write([append(1, entry(2, 1, 'x'.repeat(3000))), append(2, entry(1, 1, 'y'))]),
+      /the Raft log failed to write or sync/,
+    );
     disk.powerCut();
     const second = await openLog(disk.mount());
     const found = await readAll(second, 1);

@@ -161,7 +161,7 @@ t.test('XINFO and XPENDING report counters and times', async (t) => {
   assertMatch(t, await redis.xpending('s', 'g', 'IDLE', 1e12, '-', '+', 5), [['1-0', 'a', Number, 7]]);
   await redis.xgroup('CREATECONSUMER', 's', 'g', 'b');
   assertMatch(t, await redis.xinfo('CONSUMERS', 's', 'g'), [
-    [],
+    ['name', 'a', 'pending', 1, 'idle', Number, 'inactive', Number],
     ['name', 'b', 'pending', 0, 'idle', Number, 'inactive', -1],
   ]);
 });

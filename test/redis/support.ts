@@ -64,8 +64,8 @@ export async function queuesFor(
 }
 
 /**
- * Starts an in-process cluster whose stores serve Redis, and waits until they discover each other. The data is
- * replicated only with three stores.
+ * Starts an in-process cluster whose stores serve Redis, and waits until they discover each other. The data
+ * is replicated only with three stores.
  */
 export async function redisFor(t: Test, options: Partial<RedisServerOptions> = {}, stores = 1): Promise<RedisCluster> {
   const cluster = await startCluster({ stores });

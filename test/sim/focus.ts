@@ -1,4 +1,4 @@
-import type { FaultName, Plan } from './plan.js';
+import { type FaultName, type Plan, type PlanChange, planOf } from './plan.js';
 
 /**
  * Narrows a run to one subject. Only the named optional clients run, and the named faults are frequent, so a
@@ -52,8 +52,18 @@ export const focusNames = Object.keys(focuses) as FocusName[];
 
 const noOptionalClients = { watchers: 0, transactors: 0, expiring: 0, lockers: 0, redisFrontends: 0, retainMs: 0 };
 
-export function applyFocus(plan: Plan, name: FocusName): Plan {
-  const focus: Focus = focuses[name];
+export interface FocusedChange extends PlanChange {
+  readonly focus?: FocusName;
+}
+
+export function focusedPlanOf(seed: number, change: FocusedChange): Plan {
+  const plan = planOf(seed, change);
+  if (change.focus === undefined) return plan;
+  const focused = applyFocus(plan, focuses[change.focus]);
+  return { ...focused, stores: change.stores ?? focused.stores, shards: change.shards ?? focused.shards };
+}
+
+function applyFocus(plan: Plan, focus: Focus): Plan {
   const rates = { ...plan.rates };
   for (const fault of Object.keys(rates) as FaultName[]) rates[fault] = focus.rates[fault] ?? 0;
   const clockFault = rates.stepClock === 0 ? 'none' : plan.clockFault;

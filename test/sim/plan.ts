@@ -1,5 +1,4 @@
 import { Prng } from '../../src/base/prng.js';
-import { applyFocus, type FocusName } from './focus.js';
 
 /**
  * Everything that a seed decides before the run begins: the shape of the cluster, and how often each fault
@@ -159,17 +158,9 @@ export interface PlanChange {
   readonly stores?: number;
   readonly shards?: number;
   readonly placementLosses?: number;
-  readonly focus?: FocusName;
 }
 
 export function planOf(seed: number, change: PlanChange = {}): Plan {
-  const plan = drawPlan(seed, change);
-  if (change.focus === undefined) return plan;
-  const focused = applyFocus(plan, change.focus);
-  return { ...focused, stores: change.stores ?? focused.stores, shards: change.shards ?? focused.shards };
-}
-
-function drawPlan(seed: number, change: PlanChange): Plan {
   const prng = new Prng(seed * 2_654_435_761 + 17);
   const rates = { ...fullRates };
   for (const name of faultNames) {

@@ -9,11 +9,11 @@ import type { Store } from '../../store/store.js';
 import { ClockFaults } from './clock_faults.js';
 import { chooseScenario, runScenario, type ScenarioName } from './scenarios/scenarios.js';
 import { SimCluster } from './cluster.js';
+import { type FocusedChange, focusedPlanOf } from './focus.js';
 import { Faults } from './faults.js';
 import { diskBytes, diskReserveBytes } from '../../src/testing/machines/machine.js';
 import { PlacementLoss } from './placement_loss.js';
-import type { FaultName, PlanChange } from './plan.js';
-import { planOf } from './plan.js';
+import type { FaultName } from './plan.js';
 import { ExpiringKeys } from './expiring.js';
 import { RaftOracle } from './raft_oracle.js';
 import { SimClock } from './sim_clock.js';
@@ -97,7 +97,7 @@ export interface Outcome {
   readonly trace: readonly string[];
 }
 
-export interface SimulationOptions extends PlanChange {
+export interface SimulationOptions extends FocusedChange {
   /** The scenario at the end of the run. By default the seed chooses it, and a run with a focus has none. */
   readonly scenario?: ScenarioName;
   readonly keepTrace?: boolean;
@@ -156,7 +156,7 @@ class Simulation {
     this.#seed = seed;
     this.#options = options;
     this.#prng = new Prng(seed);
-    const plan = planOf(seed, options);
+    const plan = focusedPlanOf(seed, options);
     this.#steps = plan.steps;
     this.#cluster = new SimCluster(this.#clock, plan, this.#prng.nextU32(), {
       log: (event) => this.#note(event),
@@ -177,7 +177,7 @@ class Simulation {
 
   async run(): Promise<void> {
     this.#clocks.begin();
-    await this.#cluster.begin(keyspaceOf(planOf(this.#seed, this.#options)));
+    await this.#cluster.begin(keyspaceOf(focusedPlanOf(this.#seed, this.#options)));
     // The other seeds verify that nothing depends on authentication.
     if (this.#seed % 4 === 3) await this.#cluster.requireAccess();
     await this.#historyReaders.begin();

@@ -11,8 +11,8 @@ const lockWaitMsMax = 300_000;
 
 /**
  * Returns a directory below .build that `build` has filled, in this test file or in an earlier or concurrent
- * one. `recipe` lists everything that the content depends on. The directory is renamed when it is complete, so
- * an interrupted build is never used, and the lock only prevents duplicate work.
+ * one. `recipe` lists everything that the content depends on. The directory is renamed when it is complete,
+ * so an interrupted build is never used, and the lock only prevents duplicate work.
  */
 export async function buildOnce(
   name: string,

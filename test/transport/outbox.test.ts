@@ -50,6 +50,7 @@ t.test('queued heartbeats are merged, keeping all rows and the newer sequence nu
     responses: [row],
   });
   t.strictSame(take(outbox).beat, {
+    clock: undefined,
     sequence: 2,
     syncAgeMs: 20,
     diskFull: true,

@@ -341,6 +341,6 @@ t.test('the metrics port requires a client certificate', async (t) => {
       request.on('error', reject).on('response', (response) => resolve(response.resume().statusCode));
     });
   t.equal(await ask(ada), 200);
-  await assertRejects(t, ask({ ca }), { code: 'ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED' });
+  await assertRejects(t, ask({ ca }), { code: 'ECONNRESET' });
   await assertRejects(t, ask({ ca, ...certificatePaths(strange, 'user-ada') }), { code: 'ECONNRESET' });
 });

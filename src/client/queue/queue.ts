@@ -163,8 +163,8 @@ export class Queue<T = unknown> {
   }
 
   /**
-   * Lists the messages in the order of their due times, without claiming them. A message whose value cannot be
-   * decoded is listed with an `error`, and reading its `value` throws that error.
+   * Lists the messages in the order of their due times, without claiming them. A message whose value cannot
+   * be decoded is listed with an `error`, and reading its `value` throws that error.
    */
   async *list(
     options: ReadOptions & { readonly limit?: number | undefined } = noOptions,

@@ -74,8 +74,8 @@ export interface Consumer extends AsyncDisposable {
    */
   readonly done: Promise<void>;
   /**
-   * Stops claiming messages, and waits for the running handlers. If a handler calls it, it waits for the other
-   * handlers, and at most five more seconds for that one.
+   * Stops claiming messages, and waits for the running handlers. If a handler calls it, it waits for the
+   * other handlers, and at most five more seconds for that one.
    */
   stop(): Promise<void>;
 }

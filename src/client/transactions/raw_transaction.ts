@@ -267,8 +267,8 @@ export class TransactionAttempt {
   }
 
   /**
-   * @internal Marks an attempt that will not commit because functions that were not awaited still use it. Their
-   * calls stay allowed, because an exception in one of them would end the process.
+   * @internal Marks an attempt that will not commit because functions that were not awaited still use it.
+   * Their calls stay allowed, because an exception in one of them would end the process.
    */
   abandon(): void {
     this.#state = 'abandoned';

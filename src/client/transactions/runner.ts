@@ -341,7 +341,10 @@ function isSameKey(one?: { readonly key: Buffer }, other?: { readonly key: Buffe
   return one !== undefined && other?.key.equals(one.key) === true;
 }
 
-/** Whether an error of the client makes validation pointless, because it or a retry would fail in the same way. */
+/**
+ * Whether an error of the client makes validation pointless, because it or a retry would fail in the same
+ * way.
+ */
 function isFatal(error: unknown): boolean {
   if (!(error instanceof SkerryError)) return false;
   const { reason } = error.details;

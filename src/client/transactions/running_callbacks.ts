@@ -32,7 +32,8 @@ interface Callback {
  * - A callback that writes through the client instead of the transaction conflicts with itself. Once is
  *   harmless, as when it creates a missing entry. If a retry does so again, no attempt would ever commit.
  *
- * A write is attributed to a callback by a stack trace, which is taken only if a paused callback has read its key.
+ * A write is attributed to a callback by a stack trace, which is taken only if a paused callback has read its
+ * key.
  */
 export class RunningCallbacks {
   readonly #runtime: Runtime;
@@ -50,7 +51,8 @@ export class RunningCallbacks {
 
   /**
    * Resolves with the result of `body` if the attempt may commit.
-   * @throws whatever `body` throws, or SkerryError DEADLINE_EXCEEDED, ABORTED, CLIENT_CLOSED or INVALID_ARGUMENT
+   * @throws whatever `body` throws, or SkerryError DEADLINE_EXCEEDED, ABORTED, CLIENT_CLOSED or
+   * INVALID_ARGUMENT
    */
   async run<T>(
     body: (attempt: TransactionAttempt) => T | Promise<T>,

@@ -102,7 +102,7 @@ await world.test(t, 'keepExpiry sets the expiry only when it creates the counter
 await world.test(t, 'the error for a value that is not a counter names the key', async (t, kv) => {
   const stats = kv.at('stats');
   await stats.set(['views', 7], 3);
-  const expected = { code: 'FAILED_PRECONDITION', message: 'at ["stats", "views", 7]: the value is not a counter' };
+  const expected = { code: 'FAILED_PRECONDITION', message: /at \["stats", "views", 7\]: the value is not a counter/ };
   assertMatch(t, await errorOf(stats.increment(['views', 7])), { ...expected, details: { key: ['views', 7] } });
   const acrossShards = kv.atomic().sum('g', 1).sum(['stats', 'views', 7], 1).commit();
   assertMatch(t, await errorOf(acrossShards), { details: { key: ['stats', 'views', 7] } });

@@ -98,12 +98,15 @@ await world.test(t, 'concurrent updates from several clients are not lost', asyn
 });
 
 await world.test(t, 'an update that always conflicts times out', async (t, kv) => {
+  const other = await connect(world.options());
+  t.teardown(() => world.resolve(other.close()));
   let calls = 0;
   const contended = kv.update(
     'contended',
     async () => {
-      await kv.set('contended', 'theirs');
-      return `mine ${calls++}`;
+      calls++;
+      await other.set('contended', 'theirs');
+      return 'mine';
     },
     { timeoutMs: 300 },
   );

@@ -120,8 +120,8 @@ await world.test(t, 'a failed message is retried with backoff, and then dead-let
   assertMatch(t, attempts, [
     { attempt: 1, lastError: null },
     { attempt: 2, lastError: 'failure 1' },
-    {},
-    { attempt: 4 },
+    { attempt: 3, lastError: 'failure 2' },
+    { attempt: 4, lastError: 'failure 3' },
   ]);
   const gaps = attempts.slice(1).map(({ atMs }, at) => atMs - must(attempts[at], 'an attempt').atMs);
   t.strictSame(
@@ -215,7 +215,7 @@ await world.test(t, 'invalid arguments are rejected', async (t, kv) => {
     assertThrows(
       t,
       () => queue.consume(() => undefined, { [field]: value }),
-      { code: 'INVALID_ARGUMENT', message: field },
+      { code: 'INVALID_ARGUMENT', message: new RegExp(field) },
       field,
     );
   }

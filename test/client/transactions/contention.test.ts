@@ -1,7 +1,8 @@
 import t, { type Test } from 'tap';
 import { reservationMs } from '../../../src/base/limits.js';
 import { connect, type Kv } from '../../../src/client/index.js';
-import { assertRejects } from '../../support/assertions.js';
+import { assertMatch, assertRejects } from '../../support/assertions.js';
+import { errorOf } from '../support/set_up.js';
 import { SimWorld } from '../support/sim_world.js';
 import { collect, once, times } from './support.js';
 
@@ -184,24 +185,26 @@ test('an update inside an update of the same key does not deadlock', async (t) =
 test('a reservation delays writers while its client is running, and only briefly afterwards', async (t) => {
   const crashing = await newClient();
   let attempts = 0;
+  let ended: Promise<unknown> | undefined;
   await new Promise<void>((reserved) => {
     const change = async (): Promise<number> => {
       if (++attempts === 1) return other.set('a', 1).then(() => 2);
       reserved();
       return new Promise(() => undefined);
     };
-    void crashing.update('a', change);
+    ended = errorOf(crashing.update('a', change, { timeoutMs: 10 * reservationMs }));
   });
   await assertRejects(t, other.set('a', 3, { timeoutMs: 2 * reservationMs }), {
     code: /DEADLINE_EXCEEDED|UNDETERMINED/,
   });
   crashing.raw.close();
+  assertMatch(t, await ended, { code: 'CLIENT_CLOSED' });
   await t.resolves(other.set('a', 4, { timeoutMs: 2 * reservationMs }));
 });
 
 test('a waiting transaction ends at its deadline, on its signal and when the client closes', async (t) => {
   const client = await newClient();
-  void client.update('a', () => new Promise<number>(() => undefined));
+  const running = errorOf(client.update('a', () => new Promise<number>(() => undefined)));
   const controller = new AbortController();
   const aborted = client.update('a', () => 1, { signal: controller.signal });
   const closed = client.update('a', () => 1);
@@ -213,6 +216,7 @@ test('a waiting transaction ends at its deadline, on its signal and when the cli
     { code: 'DEADLINE_EXCEEDED' },
   );
   await Promise.all([client.close(), assertRejects(t, closed, { code: 'CLIENT_CLOSED' })]);
+  assertMatch(t, await running, { code: 'CLIENT_CLOSED' });
 });
 
 test('contended updates survive the loss of each store', async (t) => {

@@ -20,8 +20,9 @@ import {
 
 /*
  * In these scripted scenarios, faults must coincide within milliseconds or outlast a normal run, so random
- * faults produce them too rarely. A scenario runs in a separate keyspace, on the cluster that the seed's random
- * faults have left behind. Unlike a seed, it keeps reaching its branch when the product or the simulator changes.
+ * faults produce them too rarely. A scenario runs in a separate keyspace, on the cluster that the seed's
+ * random faults have left behind. Unlike a seed, it keeps reaching its branch when the product or the
+ * simulator changes.
  */
 
 const scenarios = {

@@ -43,7 +43,9 @@ export async function repairAfterWrongTime({ cluster, admin, client, kv, leader 
   if (await isThere('late')) throw new SafetyError('an entry that was written under the wrong time does not expire');
 }
 
-/** A store restarts before it has executed a time repair. The call must report that store instead of waiting. */
+/**
+ * A store restarts before it has executed a time repair. The call must report that store instead of waiting.
+ */
 export async function restartDuringRepair({ cluster, admin, leader }: Stage): Promise<void> {
   let unfinished: readonly number[] = [];
   leader.pause();

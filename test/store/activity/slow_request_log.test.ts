@@ -30,7 +30,7 @@ t.test('a flood keeps its slowest requests, and hides no other cause', async (t)
   const taken = log.take();
   t.equal(log.count, 10_001);
   t.equal(taken.length, 1 + slowRequestsPerPhaseMax);
-  assertMatch(t, taken, [{ phases: { lockWaitUs: 100_000 } }, { phases: { commitUs: 1_010_000 } }]);
+  assertMatch(t, taken.slice(0, 2), [{ phases: { lockWaitUs: 100_000 } }, { phases: { commitUs: 1_010_000 } }]);
 });
 
 t.test('the server log gets the slowest request every few seconds, without its key', async (t) => {

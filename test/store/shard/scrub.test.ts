@@ -92,7 +92,7 @@ t.test('a client session that differs between replicas is detected', async (t) =
   await world.write(leader, [set('a', '1')], { sessionId: 9, sequence: 1 });
   const { start } = sessionRange(shardId);
   const placement = new PlannerDriver(world, 3);
-  assertMatch(t, await placement.verify(shardId), { outcome: 'consistent', replicas: [{ rows: 3 }] });
+  assertMatch(t, await placement.verify(shardId), { outcome: 'consistent', replicas: Array(3).fill({ rows: 3 }) });
   const session = Buffer.concat([start, Buffer.from([0, 0, 0, 0, 0, 0, 0, 9])]);
   await alter(world, 3, session, null);
   t.strictSame(statesOf(await placement.verify(shardId)), ['1 agrees', '2 agrees', '3 odd']);

@@ -8,7 +8,8 @@ import { WireClient } from './wire_client.js';
 
 /**
  * Sends random commands with extreme arguments. Each must get a reply, the replies must stay in order, and
- * none may report an internal error. To use another seed: `SEED=7 node dist/test/redis/extremes.test.js`.
+ * none may report an internal error. To use another seed: `SEED=7 node
+ * dist/test/redis/extremes.long.test.js`.
  */
 const seed = Number(process.env['SEED'] ?? 1);
 const batches = 80;

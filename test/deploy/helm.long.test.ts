@@ -138,7 +138,12 @@ t.test('Prometheus has its own key and verifies the servers', { skip }, async (t
     assertMatch(
       t,
       endpoints,
-      ['placement', 'store'].map((regex) => ({ relabelings: [{ regex, action: 'keep' }] })),
+      ['placement', 'store'].map((regex) => ({
+        relabelings: [
+          { regex, action: 'keep' },
+          { targetLabel: 'job', replacement: `skerry-${regex}` },
+        ],
+      })),
     );
   }
   const issued = specsOf<CertificateSpec>('Certificate', 'tls.issuer.name=ca,serviceMonitor.enabled=true');

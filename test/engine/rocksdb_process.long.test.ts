@@ -306,7 +306,7 @@ void t.test('opening a database with a corrupt file fails with a corruption erro
     writeFileSync(join(path, table), content);
     const error = await openError(path);
     t.equal(error.code, 'corruption');
-    assertMatch(t, error.message, path);
+    t.ok(error.message.startsWith(`cannot open the engine at ${path}: Corruption`), error.message);
   });
 });
 
