@@ -11,6 +11,7 @@ import {
   type OperationOptions,
   type ReadOptions,
 } from '../arguments.js';
+import { rejectGenerator } from '../callbacks.js';
 import { invalidArgument } from '../errors.js';
 import { timeoutMsDefault } from '../limits.js';
 import { Lease, OpenLeases, validateTtl } from '../locks/lease.js';
@@ -195,6 +196,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
     checkOptionNames(options, transactionOptionNames);
     const isFunction: boolean = typeof body === 'function';
     if (!isFunction) throw invalidArgument('body', 'WRONG_TYPE', 'transaction() takes a function');
+    rejectGenerator(body, 'body');
     return (await runTransaction(this.#scope, body, options)).value;
   }
 

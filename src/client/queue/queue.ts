@@ -9,6 +9,7 @@ import {
   validateWholeNumber,
   writeOptionNames,
 } from '../arguments.js';
+import { rejectGenerator } from '../callbacks.js';
 import { closedError, invalidArgument, SkerryError } from '../errors.js';
 import type { Scope } from '../kv/entry.js';
 import { copyKey, type Key, type KeyPart, toParts } from '../kv/key_codec.js';
@@ -106,6 +107,7 @@ export class Queue<T = unknown> {
     const { maxAttempts = limits.attemptsDefault, backoff, onError = warn } = options;
     for (const [field, provided] of Object.entries({ handler, onError })) {
       if (typeof provided !== 'function') throw invalidArgument(field, 'WRONG_TYPE', `${field} must be a function`);
+      rejectGenerator(provided, field);
     }
     const policy = {
       maxAttempts: validatePositiveInteger(maxAttempts, 'maxAttempts', limits.attemptsMax),

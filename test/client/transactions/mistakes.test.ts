@@ -152,3 +152,24 @@ t.test('a value with a promise or an iterator is rejected instead of being store
   await untyped.set('bob', { then: 'later', next: 2 });
   t.strictSame(await balances(), [100, 0, { then: 'later', next: 2 }]);
 });
+
+t.test('a generator function is refused as a callback or a handler, because it would never run', async (t) => {
+  function* body(): Generator<number> {
+    yield 1;
+  }
+  const error = { code: 'INVALID_ARGUMENT', message: /must not be a generator function/ };
+  await assertRejects(t, kv.transaction(body), error);
+  assertThrows(t, () => kv.queue('jobs').consume(body), error);
+});
+
+t.test('when one branch of Promise.all() fails, the writes of the other are not applied', async (t) => {
+  let slow: Promise<unknown> = never();
+  const body = (tx: Transaction<number>): Promise<unknown> => {
+    slow = tx.get('ann').then(() => tx.set('ann', 30));
+    tx.set('payer', 70);
+    return Promise.all([slow, Promise.reject(new Error('declined'))]);
+  };
+  await t.rejects(kv.transaction(body), /declined/);
+  await t.rejects(slow, /the transaction has ended/);
+  t.strictSame(await balances(), [100, 0, 0]);
+});
