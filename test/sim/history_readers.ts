@@ -47,8 +47,9 @@ interface FeedCopy {
  * - An archiver reads the whole change log. It must contain exactly the writes that the writers here have
  *   committed, each complete and at its revision, and its replay must equal the final keyspace.
  * - A snapshot at revision T must equal the replay of the log up to T, and cover every acknowledged write.
- * - Feeds start with a snapshot, and are interrupted and resumed. They must miss no change, and their copies
- *   must equal the keyspace.
+ * - Feeds start with a snapshot, and are interrupted and resumed, also during that snapshot. They must miss
+ * no
+ *   change, and their copies must equal the keyspace. An ordered feed's copy never has half of a write.
  *
  * Rows with an expiry may be missing from any state, because expiry is not logged.
  */
@@ -60,6 +61,8 @@ export class HistoryReaders {
   readonly #writes: MarkerWrite[] = [];
   readonly #snapshots: { readonly revision: number; readonly rows: Rows }[] = [];
   readonly #copies: FeedCopy[] = [];
+  /** The markers that an ordered feed's copy had after each batch that was not initial. */
+  readonly #copiedMarkers: Rows[] = [];
   readonly #readers: SimClient[] = [];
   readonly #lanes = new Set<SimClient>();
   #archivedUpTo = 0;
@@ -130,6 +133,7 @@ export class HistoryReaders {
     for (const { revision, rows } of this.#snapshots) {
       expectSame(this.#replay(revision), rows, `the replay up to ${revision} and the snapshot at it`);
     }
+    for (const rows of this.#copiedMarkers) this.#checkWhole(rows);
     for (const copy of this.#copies) {
       if (!copy.isComplete) throw new LivenessError('a feed does not catch up');
       expectSame(copy.rows, stored, 'the copy from a feed and the keyspace');
@@ -152,6 +156,16 @@ export class HistoryReaders {
         throw new SafetyError(`${value} set ${count} keys at ${expected}, but the log has [${revisions.join()}]`);
       }
       if (count > 0 && expected <= above) throw new SafetyError(`${value} got ${expected} after ${above} was closed`);
+    }
+  }
+
+  /** A copy that has one key of a write must not have an older value of another. */
+  #checkWhole(markerRows: Rows): void {
+    const newest = Math.max(0, ...[...markerRows.values()].map((row) => decodeRow(row).revision));
+    for (const { key, revision } of this.#log) {
+      const row = markerRows.get(key.toString('latin1'));
+      if (row === undefined || revision > newest || revision <= decodeRow(row).revision) continue;
+      throw new SafetyError(`a feed's copy has revision ${newest}, but not that of ${key.toString()} at ${revision}`);
     }
   }
 
@@ -269,7 +283,10 @@ export class HistoryReaders {
             copy.received.set(name, [...(copy.received.get(name) ?? []), change.revision]);
           }
           copy.cursor = batch.cursor;
-          if (client.prng.chance(0.05)) break;
+          if (copy.isOrdered && !batch.isInitial) {
+            this.#copiedMarkers.push(new Map([...copy.rows].filter(([name]) => name.includes('marker'))));
+          }
+          if (client.prng.chance(batch.isInitial ? 0.5 : 0.05)) break;
         }
       } catch (error) {
         const mayExpire = this.#plan.retainMs < catchUpMs;

@@ -293,6 +293,15 @@ export const simMutants: readonly SimMutant[] = [
     about: 'the new shard of a split lacks the earlier changes of its keys (INV-71)',
     foundBy: { seed: 0 },
   },
+  {
+    name: 'resumed-snapshot-stays-torn',
+    area: 'history',
+    file: 'src/client/history/change_feed.js',
+    find: 'position = yield* this.#alignSpans(position);',
+    replace: '',
+    about: 'an ordered feed that is resumed during its initial entries leaves half a transaction in its copy',
+    foundBy: { seed: 0 },
+  },
   ...regressions,
 ];
 
