@@ -1,4 +1,5 @@
 import { CommandError, exitCodes } from './command_errors.js';
+import { ambiguousAbbreviations, zoneAbbreviations } from './zone_abbreviations.js';
 
 /** Parses and formats points in time on the command line. */
 
@@ -10,6 +11,7 @@ export interface ParsedTime {
 }
 
 const minuteMs = 60_000;
+const dayMs = 86_400_000;
 const examples = `'2027-01-05 10:41', 2027-01-05T09:41:00Z, 'yesterday 14:00' or '15 minutes ago'`;
 
 export function localZone(): string | number {
@@ -31,29 +33,73 @@ export async function parseTime(text: string, nowMs: number, defaultZone = local
     return { timeMs: /^\d{13}$/.test(unix) ? Number(unix) : Math.round(Number(unix) * 1000), zone: defaultZone };
   }
   if (/(?<![\d/.:-])\d{1,2}[/.-]\d{1,2}[/.-]\d{2}/.test(text)) throw invalid('has an ambiguous order of day and month');
-  const { rest, namedZone, fractionMs } = normalize(text);
+  const { rest, namedZone, abbreviation, fractionMs } = normalize(text);
   if (typeof namedZone === 'string' && !isTimeZone(namedZone)) throw invalid('names an unknown time zone');
-  const zone = namedZone ?? defaultZone;
-  const referenceOffset = offsetMinutes(zone, nowMs);
+  const meanings = namedZone === undefined ? zoneAbbreviations[abbreviation] : undefined;
+  const zone = namedZone ?? meanings?.[0]?.zone ?? defaultZone;
   const chrono = await import('chrono-node/en');
-  const [result] = chrono.parse(rest, { instant: new Date(nowMs), timezone: referenceOffset });
+  const [result] = chrono.parse(rest, { instant: new Date(nowMs), timezone: offsetMinutes(zone, nowMs) });
   // The parser searches prose, so it would read "2027-01-05 25:41" as a date and ignore the rest.
   if (result?.text !== rest || Boolean(result.end)) throw invalid('is not a valid time');
   const { start } = result;
-  if (rest === 'now' || result.tags().has('result/relativeDate')) return { timeMs: start.date().getTime(), zone };
+  const hasTimeOfDay = /\d:\d\d|\d ?[ap]m\b|\bat \d/i.test(rest);
+  if (!hasTimeOfDay && /morning|noon|midday|evening|night/i.test(rest)) throw invalid('names no exact time of day');
+  if (rest === 'now' || (result.tags().has('result/relativeDate') && !hasTimeOfDay))
+    return { timeMs: start.date().getTime(), zone };
+  // The parser has one fixed offset for each abbreviation, although many have several meanings.
+  if (
+    /(?<=\d|[ap]m) (?![ap]m\b)[a-z]{2,5}(?: \d{4})?$/i.test(rest) &&
+    start.isCertain('timezoneOffset') &&
+    !/ago$/i.test(rest)
+  ) {
+    throw invalid('names a time zone by an abbreviation that may be ambiguous');
+  }
   const [year, month, day] = [start.get('year') ?? 0, start.get('month') ?? 1, start.get('day') ?? 1];
   const timeOfDay = (['hour', 'minute', 'second'] as const).map((unit) =>
-    start.isCertain(unit) ? (start.get(unit) ?? 0) : 0,
+    start.isCertain(unit) && (unit !== 'second' || /:\d\d:\d\d/.test(rest)) ? (start.get(unit) ?? 0) : 0,
   );
   const wallClockMs = Date.UTC(year, month - 1, day, ...timeOfDay) + fractionMs;
-  const givenZone = start.isCertain('timezoneOffset') ? (start.get('timezoneOffset') ?? 0) : zone;
-  // The offset depends on the result, so the first step only finds a time close to it.
-  const nearMs = wallClockMs - offsetMinutes(givenZone, wallClockMs) * minuteMs;
-  return { timeMs: wallClockMs - offsetMinutes(givenZone, nearMs) * minuteMs, zone: givenZone };
+  const candidates =
+    meanings === undefined ? readInZone(wallClockMs, zone) : readAbbreviated(wallClockMs, abbreviation, defaultZone);
+  const [only] = candidates;
+  if (only !== undefined && candidates.length === 1) return only;
+  if (only === undefined) throw invalid('does not exist in that time zone, because of daylight saving time');
+  const choices = candidates.map(({ timeMs, zone: own }) => `'${formatTime(timeMs, own)}'`).join(' or ');
+  throw new CommandError(exitCodes.usage, `${JSON.stringify(text)} is ambiguous: write ${choices}`);
+}
+
+/** Returns the moments at which the zone's clocks show this time. Around a change, there are none or two. */
+function readInZone(wallClockMs: number, zone: string | number): ParsedTime[] {
+  const offsets = new Set([-dayMs, dayMs].map((shiftMs) => offsetMinutes(zone, wallClockMs + shiftMs)));
+  return [...offsets]
+    .map((offset) => ({ timeMs: wallClockMs - offset * minuteMs, zone }))
+    .filter(({ timeMs }) => timeMs + offsetMinutes(zone, timeMs) * minuteMs === wallClockMs);
+}
+
+/** An abbreviation means what it means in the local zone. Elsewhere, it must have one usual meaning. */
+function readAbbreviated(wallClockMs: number, abbreviation: string, localZoneName: string | number): ParsedTime[] {
+  const meanings = zoneAbbreviations[abbreviation] ?? [];
+  const read = (chosen: typeof meanings): ParsedTime[] =>
+    chosen.flatMap(({ zone, offset }) =>
+      readInZone(wallClockMs, zone).filter(({ timeMs }) => offset === null || offsetMinutes(zone, timeMs) === offset),
+    );
+  const own = meanings.filter(({ zone }) => zone === localZoneName);
+  if (own.length > 0) return read(own);
+  if (!ambiguousAbbreviations.has(abbreviation)) return read(meanings.slice(0, 1));
+  const all = read(meanings);
+  const local = all.filter(({ timeMs, zone }) => offsetMinutes(zone, timeMs) === offsetMinutes(localZoneName, timeMs));
+  if (local.length > 0) return local.slice(0, 1);
+  // A meaning that is out of season is still a candidate, because people write CST all year.
+  return meanings.map(({ offset }) => ({ timeMs: wallClockMs - (offset ?? 0) * minuteMs, zone: offset ?? 0 }));
 }
 
 /** Removes or rewrites the parts of common formats that the parser misreads. */
-function normalize(text: string): { rest: string; namedZone: string | number | undefined; fractionMs: number } {
+function normalize(text: string): {
+  rest: string;
+  namedZone: string | number | undefined;
+  abbreviation: string;
+  fractionMs: number;
+} {
   const zoneName = /[ []([A-Za-z]+(?:\/[A-Za-z][\w+-]*)+)\]?$/;
   const offset = /(?<=:\d\d) ?(?:GMT|UTC)?([+-])([01]?\d)(?::?([0-5]\d))?$/;
   const fraction = /(?<=:\d\d:\d\d)[.,](\d+)/;
@@ -68,7 +114,15 @@ function normalize(text: string): { rest: string; namedZone: string | number | u
   const fractionMs = Number((fraction.exec(spaced)?.[1] ?? '').padEnd(3, '0').slice(0, 3));
   const [, sign, hours, minutes = 0] = offset.exec(withOffset) ?? [];
   const fixedZone = sign === undefined ? undefined : (sign === '-' ? -1 : 1) * (Number(hours) * 60 + Number(minutes));
-  return { rest: withOffset.replace(offset, ''), namedZone: fixedZone ?? zoneName.exec(spaced)?.[1], fractionMs };
+  const words = withOffset.replace(offset, '').split(' ');
+  const abbreviation = words.find((word) => Object.hasOwn(zoneAbbreviations, word.toUpperCase())) ?? '';
+  const rest = words.filter((word) => word !== abbreviation).join(' ');
+  return {
+    rest,
+    namedZone: fixedZone ?? zoneName.exec(spaced)?.[1],
+    abbreviation: abbreviation.toUpperCase(),
+    fractionMs,
+  };
 }
 
 function isTimeZone(name: string): boolean {

@@ -54,3 +54,30 @@ t.test('a time is printed with its zone, in a form that can be parsed again', as
   );
   for (const zone of [0, -210, -300, 'Asia/Kolkata']) t.equal((await parse(formatTime(nowMs, zone))).timeMs, nowMs);
 });
+
+t.test('a time that has several meanings is rejected with them', async (t) => {
+  const cases = [
+    ['2026-10-25 02:30', /'2026-10-25 02:30:00.000 \+02:00' or '2026-10-25 02:30:00.000 \+01:00'/],
+    ['2026-03-29 02:30', /does not exist/],
+    ['2027-01-05 10:41 CST', /ambiguous: write .* -06:00' or .* \+08:00'/],
+    ['2026-07-05 10:41 PST', /does not exist/],
+    ['2027-01-05 10:41 GST', /abbreviation/],
+    ['yesterday evening', /no exact time of day/],
+    ['this morning', /no exact time of day/],
+  ] as const;
+  for (const [text, message] of cases) await assertRejects(t, parse(text), { exitCode: 2, message }, text);
+});
+
+t.test('abbreviations and relative days follow the local zone', async (t) => {
+  const cases = [
+    ['Mon Dec 21 10:41:00 CST 2026', 'Asia/Shanghai', '2026-12-21T02:41:00.000Z'],
+    ['Mon Dec 21 10:41:00 CST 2026', 'America/Winnipeg', '2026-12-21T16:41:00.000Z'],
+    ['2026-10-25 02:30 CEST', 'Europe/Berlin', '2026-10-25T00:30:00.000Z'],
+    ['2026-10-25 02:30 CET', 'Europe/Berlin', '2026-10-25T01:30:00.000Z'],
+    ['2 days ago 14:00', 'Europe/Berlin', '2027-03-26T13:00:00.000Z'],
+  ] as const;
+  for (const [text, zone, expected] of cases) {
+    const { timeMs } = await parseTime(text, Date.parse('2027-03-28T12:34:56Z'), zone);
+    t.equal(new Date(timeMs).toISOString(), expected, `${text} in ${zone}`);
+  }
+});
