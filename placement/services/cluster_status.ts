@@ -6,7 +6,7 @@ import type { PlacementMember } from '../group/placement_member.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { differenceLine } from '../scrub/verdict.js';
 import type { ShardRecord } from '../state/state_records.js';
-import { backupReports } from '../view/backup_reports.js';
+import { backupReports, isBeingRestored } from '../view/backup_reports.js';
 import { keyspaceToWire, storeToWire } from './convert.js';
 import { findLimitWarnings } from './limits_service.js';
 import { findMachineWarnings } from './machine_warnings.js';
@@ -124,6 +124,12 @@ function findHealthIssues(
   const add = (text: string, command: string): void => void found.push({ text, command });
   for (const keyspace of state.keyspaces.all()) {
     if (keyspace.phase === 'creating') add(`keyspace ${keyspace.name} is still being created`, 'skerry shard list');
+    if (isBeingRestored(state.metadata, keyspace)) {
+      add(
+        `keyspace ${keyspace.name} is being restored; if that was interrupted, run it again`,
+        'skerry backup restore',
+      );
+    }
   }
   for (const { destination, report } of backupReports(state.metadata)) {
     if (report.problem === null) continue;

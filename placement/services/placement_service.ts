@@ -1,8 +1,15 @@
 import type { ServerDuplexStream, ServerWritableStream } from '@grpc/grpc-js';
 import { sessionIdFor } from '../../src/access/session_owner.js';
 import { supportedVersions } from '../../src/base/cluster_version.js';
-import type { TypedError } from '../../src/base/wire_errors.js';
-import { keyspaceNotFound, placementUnavailable, serverIsBusy, shardNotFound } from '../../src/base/wire_errors.js';
+import { restoreMarkerPrefix } from '../../src/base/backup_report.js';
+import {
+  keyspaceNotFound,
+  placementUnavailable,
+  serverIsBusy,
+  shardNotFound,
+  failedPrecondition,
+  type TypedError,
+} from '../../src/base/wire_errors.js';
 import type { ShardRoute, Store } from '../../src/gen/skerry/v1/meta.js';
 import type {
   ListRoutesRequest,
@@ -23,6 +30,7 @@ import { redirect, closingFrame, type StoreSession } from '../leader/store_sessi
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import { keyspaceToWire, buildRoute, storeToWire } from './convert.js';
 import { identifyCaller, isForwarded, authorizeRequest } from './call_guard.js';
+import { isBeingRestored } from '../view/backup_reports.js';
 import {
   checkGeneration,
   checkOwner,
@@ -36,13 +44,25 @@ import {
 } from './store_checks.js';
 import { atLeader, catchUp, findClusterError, local, type UnaryContext } from './unary.js';
 
+function keyspaceRestoring(name: string): TypedError {
+  const remedy = `run \`skerry backup restore\` again, or give it up with \`skerry meta delete ${restoreMarkerPrefix}${name}\``;
+  return failedPrecondition(
+    'KEYSPACE_RESTORING',
+    `keyspace ${name} is being restored; if that was interrupted, ${remedy}`,
+  );
+}
+
 /** The service for stores and routing clients. */
 export function placementService(member: PlacementMember): PlacementServer {
   const methods = PlacementService;
-  const getKeyspace = local(member, methods.getKeyspace, async ({ name }, ctx) => {
+  const getKeyspace = local(member, methods.getKeyspace, async ({ name, isRestore = false }, ctx) => {
     const find = (): KeyspaceRecord | undefined => visible(member.state.keyspaces.named(name));
-    const keyspace = await findUpToDate(ctx, find);
-    if (keyspace === undefined) throw new TypedFailure(keyspaceNotFound(name, 0));
+    const keyspace = await findUpToDate(ctx, () => {
+      const found = find();
+      return found === undefined || isRestore || !isBeingRestored(member.state.metadata, found) ? found : undefined;
+    });
+    if (keyspace === undefined)
+      throw new TypedFailure(find() === undefined ? keyspaceNotFound(name, 0) : keyspaceRestoring(name));
     return { keyspace: keyspaceToWire(keyspace) };
   });
   const getDefaultKeyspace = atLeader(member, methods.getKeyspace, async (_request, ctx) => ({

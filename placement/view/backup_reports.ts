@@ -3,8 +3,10 @@ import {
   archiveReportPrefix,
   type BackupReport,
   backupReportPrefix,
+  marksIncompleteRestore,
   readArchiveReport,
   readBackupReport,
+  restoreMarkerPrefix,
 } from '../../src/base/backup_report.js';
 import type { MetadataTable } from '../state/metadata_table.js';
 
@@ -26,4 +28,13 @@ export function* archiveReports(
     const report = readArchiveReport(value);
     if (report !== null) yield { destination: key.slice(archiveReportPrefix.length), report };
   }
+}
+
+/** Returns whether a restore is filling the keyspace, or was interrupted while it did. */
+export function isBeingRestored(
+  metadata: MetadataTable,
+  { name, keyspaceId }: { name: string; keyspaceId: number },
+): boolean {
+  const marker = metadata.get(restoreMarkerPrefix + name);
+  return marker !== undefined && marksIncompleteRestore(marker.value, keyspaceId);
 }

@@ -4,15 +4,7 @@ import { revisionText } from '../wire/row_codec.js';
 import type { BackupTarget } from './backup_target.js';
 import { readCheckedJson, writeCheckedJson } from './checked_json.js';
 import { smallFilesInFlightMax } from './limits.js';
-import {
-  backupNames,
-  changeSetSchema,
-  type ChangeSet,
-  type Cut,
-  cutSchema,
-  type Manifest,
-  readManifest,
-} from './manifest.js';
+import { changeSetSchema, type ChangeSet, type Cut, cutSchema, type Manifest } from './manifest.js';
 
 /**
  * The archive of the change log, part of format 4. A segment holds all changes of one keyspace with revisions
@@ -20,6 +12,7 @@ import {
  *
  *     archive/CLUSTER-KEYSPACE/segments/REVISION-AFTER-TIME.json
  *     archive/CLUSTER-KEYSPACE/chunks/REVISION.SHA256
+ *     archive/CLUSTER-KEYSPACE/dropped/TIME     empty; the keyspace no longer existed at that time
  *
  * A chunk belongs to one segment, so pruning never removes a file that a newer segment is about to use.
  * Segments may overlap, for example if two archivers ran concurrently.
@@ -93,24 +86,40 @@ export function chainSegments(segments: readonly SegmentBounds[], revision: numb
   return chain;
 }
 
-/** Returns the newest backup of each of these keyspaces that has an archive, which is useless without it. */
-export async function findBaseBackups(target: BackupTarget, keyspaces: readonly ArchiveId[]): Promise<string[]> {
-  const withoutBase = new Set<string>();
-  for (const id of keyspaces) if ((await listSegments(target, id)).length > 0) withoutBase.add(folderName(id));
-  const bases: string[] = [];
-  for (const name of (await backupNames(target)).toReversed()) {
-    if (withoutBase.size === 0) break;
-    const { clusterId, keyspaces: saved } = await readManifest(target, name);
-    for (const { consistent } of saved) {
-      if (consistent === undefined) continue;
-      if (withoutBase.delete(folderName({ clusterId, keyspaceId: consistent.keyspaceId }))) bases.push(name);
-    }
-  }
-  return bases;
+/** Returns a time at which the keyspace is known to have been dropped, or Infinity. */
+export async function findDropTime(target: BackupTarget, id: ArchiveId): Promise<number> {
+  const names = await target.list(`${folderName(id)}/dropped`);
+  return Math.min(...names.flatMap((name) => /\/(\d+)$/.exec(name)?.[1] ?? []).map(Number));
 }
 
-/** Removes the segments that are not needed to roll any remaining backup forward. */
-export async function pruneArchive(target: BackupTarget, remaining: readonly Manifest[]): Promise<void> {
+/** Records that a keyspace no longer exists, so that a restore can tell that from an archive that lags. */
+export async function recordDrop(target: BackupTarget, id: ArchiveId, timeMs: number): Promise<void> {
+  if ((await findDropTime(target, id)) > timeMs)
+    await target.put(`${folderName(id)}/dropped/${Math.floor(timeMs)}`, Buffer.alloc(0));
+}
+
+/** Returns the ids of a cluster's keyspaces that have an archive. */
+export async function listArchives(target: BackupTarget, clusterId: number): Promise<Set<number>> {
+  const pattern = new RegExp(`^${archiveFolder}/${clusterId}-(\\d+)/segments/`);
+  return new Set((await target.list(archiveFolder)).flatMap((name) => pattern.exec(name)?.[1] ?? []).map(Number));
+}
+
+/** Matches the files of an archive, and captures their folder and their last revision. */
+const filePatterns = [
+  String.raw`segments/([0-9a-f]{20})-[0-9a-f]{20}-\d+\.json`,
+  String.raw`chunks/([0-9a-f]{20})\.[0-9a-f]{64}`,
+  String.raw`dropped/\d+`,
+].map((file) => new RegExp(String.raw`^(${archiveFolder}/\d+-\d+)/${file}$`));
+
+/**
+ * Removes the segments that are not needed to roll any remaining backup forward. With `withoutBase`, it also
+ * removes the archives of keyspaces that no remaining backup has.
+ */
+export async function pruneArchive(
+  target: BackupTarget,
+  remaining: readonly Manifest[],
+  { withoutBase }: { readonly withoutBase: boolean },
+): Promise<void> {
   const oldestRevisions = new Map<string, number>();
   for (const { clusterId, keyspaces } of remaining) {
     for (const { consistent } of keyspaces) {
@@ -121,11 +130,12 @@ export async function pruneArchive(target: BackupTarget, remaining: readonly Man
   }
   const files = await target.list(archiveFolder);
   // Remove the segments before their chunks, so that every listed segment is complete.
-  for (const kind of ['segments', 'chunks']) {
-    const pattern = new RegExp(`^(.+)/${kind}/([0-9a-f]{20})`);
+  for (const pattern of filePatterns) {
     const obsolete = files.filter((name) => {
-      const [, folder, revision = ''] = pattern.exec(name) ?? [];
-      return folder !== undefined && Number.parseInt(revision, 16) <= (oldestRevisions.get(folder) ?? Infinity);
+      const [, folder, revision] = pattern.exec(name) ?? [];
+      if (folder === undefined) return false;
+      const oldest = oldestRevisions.get(folder);
+      return oldest === undefined ? withoutBase : revision !== undefined && Number.parseInt(revision, 16) <= oldest;
     });
     await forEachBounded(obsolete, smallFilesInFlightMax, (name) => target.remove(name));
   }

@@ -2,10 +2,11 @@ import { once, setMaxListeners } from 'node:events';
 import { backoffMs } from '../base/backoff.js';
 import { errorMessage } from '../base/thrown.js';
 import { hasReason } from '../client/history/history_calls.js';
-import { type HistoryStatus, type SkerryClient, SkerryError } from '../client/index.js';
-import { listSegments } from './archive.js';
+import type { HistoryStatus, SkerryClient } from '../client/index.js';
+import { listArchives, listSegments, recordDrop } from './archive.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
+import { isDropped } from './copy_keyspace.js';
 import { selectKeyspaces } from './create_backup.js';
 import { archiveRetryMsMax, requestTimeoutMs } from './limits.js';
 import type { Cut, Manifest } from './manifest.js';
@@ -45,6 +46,8 @@ export class Archiver {
   readonly #keyspaces = new Map<number, ArchivedKeyspace>();
   /** The cuts of the newest backup, by keyspace id. */
   readonly #cuts = new Map<number, Cut>();
+  /** The names of archived keyspaces that were dropped. A restore may bring them back. */
+  readonly #dropped = new Set<string>();
   readonly #loops: Promise<void>[] = [];
   readonly #stopping = new AbortController();
   #runningBackup: Promise<void> | null = null;
@@ -66,6 +69,7 @@ export class Archiver {
     setMaxListeners(Infinity, this.#stopping.signal);
     try {
       await this.#addKeyspaces(true);
+      await this.#recordEarlierDrops();
       this.#loops.push(this.#keepReporting());
       await this.#createFirstBackup();
       await this.#report();
@@ -117,28 +121,60 @@ export class Archiver {
 
   async #addKeyspaces(isStarting: boolean): Promise<void> {
     const { keyspaces: names, log } = this.#options;
-    const added: ArchivedKeyspace[] = [];
+    const added: string[] = [];
     for (const { keyspaceId, name } of await selectKeyspaces(this.#cluster.admin, names)) {
       if (this.#keyspaces.has(keyspaceId)) continue;
-      const keyspace = await this.#open(name);
-      if (keyspace === null && isStarting && names.length > 0) throw historyIsOff(name);
-      if (keyspace === null) {
-        if (isStarting) log(`keyspace ${name} is backed up but not archived, because its history is off`);
-        continue;
-      }
-      this.#keyspaces.set(keyspace.client.keyspaceId, keyspace);
-      added.push(keyspace);
-      this.#loops.push(this.#keepArchiving(keyspace));
+      if (await this.#add(name)) added.push(name);
+      else if (isStarting && names.length > 0) throw historyIsOff(name);
+      else if (isStarting) log(`keyspace ${name} is backed up but not archived, because its history is off`);
     }
     if (isStarting && added.length === 0) {
       throw new BackupError('NO_HISTORY', `no keyspace has a change log to archive: ${historyRemedy('NAME')}`);
     }
-    if (added.length > 0) log(`archiving the changes of ${added.map(({ name }) => name).join(', ')}`);
+    if (added.length > 0) log(`archiving the changes of ${added.join(', ')}`);
   }
 
-  /** Returns null if the keyspace's history is off. */
+  /** Returns false if the keyspace cannot be archived yet. */
+  async #add(name: string): Promise<boolean> {
+    const keyspace = await this.#open(name);
+    if (keyspace === null) return false;
+    this.#dropped.delete(name);
+    // A scheduled backup and the search for restored keyspaces can find the same one.
+    if (this.#keyspaces.has(keyspace.client.keyspaceId) || this.#stopping.signal.aborted) keyspace.client.close();
+    else {
+      this.#keyspaces.set(keyspace.client.keyspaceId, keyspace);
+      this.#loops.push(this.#keepArchiving(keyspace));
+    }
+    return true;
+  }
+
+  async #addRestoredKeyspaces(): Promise<void> {
+    const { log } = this.#options;
+    for (const name of this.#dropped) {
+      try {
+        if (await this.#add(name)) log(`keyspace ${name} exists again, and is archived from its next backup on`);
+      } catch (error) {
+        log(`could not look for keyspace ${name}, and will try again: ${errorMessage(error)}`);
+      }
+    }
+  }
+
+  /** Records the keyspaces that were dropped while no archiver was running. */
+  async #recordEarlierDrops(): Promise<void> {
+    const { admin, runtime } = this.#cluster;
+    const archived = await listArchives(this.#target, admin.clusterId);
+    for (const { keyspaceId } of await admin.listKeyspaces()) archived.delete(keyspaceId);
+    for (const keyspaceId of archived)
+      await recordDrop(this.#target, { clusterId: admin.clusterId, keyspaceId }, runtime.wallMs());
+  }
+
+  /** Returns null if the keyspace does not exist, is being restored, or has its history off. */
   async #open(name: string): Promise<ArchivedKeyspace | null> {
-    const client = await this.#cluster.connect(name);
+    const client = await this.#cluster.connect(name).catch((error: unknown) => {
+      if (isDropped(error) || hasReason(error, 'KEYSPACE_RESTORING')) return null;
+      throw error;
+    });
+    if (client === null) return null;
     let keyspace: ArchivedKeyspace | null = null;
     try {
       if (!isRetained(await client.history.status({ timeoutMs: requestTimeoutMs }))) return null;
@@ -166,12 +202,7 @@ export class Archiver {
         if (failures > 0) log(`archiving keyspace ${keyspace.name} has resumed`);
         failures = 0;
       } catch (error) {
-        if (error instanceof SkerryError && error.code === 'KEYSPACE_NOT_FOUND') {
-          log(`keyspace ${keyspace.name} was dropped, so its archive ends`);
-          this.#keyspaces.delete(keyspace.client.keyspaceId);
-          keyspace.client.close();
-          return;
-        }
+        if (isDropped(error)) return this.#endArchive(keyspace);
         failures++;
         log(`archiving keyspace ${keyspace.name} failed and will be retried: ${errorMessage(error)}`);
       }
@@ -181,6 +212,20 @@ export class Archiver {
         failures === 0 ? intervalMs : backoffMs(failures, bounds, runtime.random()),
         this.#stopping.signal,
       )
+    );
+  }
+
+  async #endArchive({ name, client }: ArchivedKeyspace): Promise<void> {
+    const { log } = this.#options;
+    const { clusterId, keyspaceId } = client;
+    log(`keyspace ${name} was dropped, so its archive ends`);
+    this.#keyspaces.delete(keyspaceId);
+    this.#dropped.add(name);
+    client.close();
+    await recordDrop(this.#target, { clusterId, keyspaceId }, this.#cluster.runtime.wallMs()).catch(
+      (error: unknown) => {
+        log(`could not record that keyspace ${name} was dropped: ${errorMessage(error)}`);
+      },
     );
   }
 
@@ -206,7 +251,10 @@ export class Archiver {
   }
 
   async #keepReporting(): Promise<void> {
-    while (await pause(this.#cluster.runtime, this.#options.intervalMs, this.#stopping.signal)) await this.#report();
+    while (await pause(this.#cluster.runtime, this.#options.intervalMs, this.#stopping.signal)) {
+      await this.#addRestoredKeyspaces();
+      await this.#report();
+    }
   }
 
   async #report(): Promise<void> {

@@ -1,11 +1,11 @@
 import type { Runtime } from '../base/runtime.js';
-import type { AdminClient, MetaClient, SkerryClient } from '../client/index.js';
+import type { AdminClient, ConnectOptions, MetaClient, SkerryClient } from '../client/index.js';
 
 /** The cluster that is backed up or restored. */
 export interface BackupCluster {
   readonly admin: AdminClient;
-  readonly meta: Pick<MetaClient, 'get' | 'list' | 'set'>;
+  readonly meta: Pick<MetaClient, 'get' | 'list' | 'set' | 'delete'>;
   readonly runtime: Runtime;
   /** Connects with `pinKeyspace`, so that the client never continues in a recreated keyspace. */
-  connect(keyspace: string): Promise<SkerryClient>;
+  connect(keyspace: string, options?: Pick<ConnectOptions, 'isRestore'>): Promise<SkerryClient>;
 }

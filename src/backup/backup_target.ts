@@ -19,7 +19,7 @@ export interface BackupTarget {
  *     PLACE       the backup location is invalid or inaccessible
  *     NOT_FOUND   the backup or keyspace does not exist
  *     DAMAGED     files of the backup are missing or corrupt
- *     RUNNING     another backup is in progress at the same location
+ *     RUNNING     another backup is in progress at the same location, or another restore of the keyspace
  *     CLOCK       the cluster's clock is behind the backup
  *     KEY         the encryption key is missing, invalid or wrong
  *     NO_HISTORY  a continuous backup has no change log to archive

@@ -1,4 +1,3 @@
-import { BTree } from '../base/btree.js';
 import type { KeySpan } from '../base/encoded_key.js';
 import { type StoreChunk, packChunk, type SavedEntry } from './chunk.js';
 import { changeChunkBytesMax } from './limits.js';
@@ -95,33 +94,5 @@ class RecordWriter {
     this.#bytes = 0;
     await this.#storeChunk(chunk.sha256, content);
     this.chunks.push(chunk);
-  }
-}
-
-/** Finds the newest range deletion that covers a key. */
-export class DeletedRanges {
-  /** Maps each boundary to the revision of the newest deletion of the keys up to the next one, or to 0. */
-  readonly #boundaries = new BTree<Buffer, number>(undefined, (a, b) => a.compare(b));
-
-  constructor(deletions: readonly ArchivedRangeDeletion[]) {
-    const boundaries = this.#boundaries;
-    for (const { startKey, endKey, revision } of deletions.toSorted((a, b) => a.revision - b.revision)) {
-      if (endKey.length > 0) {
-        boundaries.set(endKey, this.#revisionAt(endKey));
-        boundaries.deleteRange(startKey, endKey, false);
-      } else {
-        boundaries.deleteRange(startKey, boundaries.maxKey() ?? startKey, true);
-      }
-      boundaries.set(startKey, revision);
-    }
-  }
-
-  /** Whether a range deletion has removed what was written to `key` at `revision`. */
-  covers(key: Buffer, revision: number): boolean {
-    return this.#boundaries.size > 0 && this.#revisionAt(key) > revision;
-  }
-
-  #revisionAt(key: Buffer): number {
-    return this.#boundaries.getPairOrNextLower(key)?.[1] ?? 0;
   }
 }

@@ -6,6 +6,8 @@ import { BackupError, type BackupTarget } from './backup_target.js';
 
 export type JsonFormat = 3 | 4;
 
+export class UnknownFormatError extends Error {}
+
 const fileSchema = z.object({
   format: z.int(),
   /** The checksum of the JSON of `manifest`. */
@@ -24,15 +26,13 @@ export async function readCheckedJson<T>(target: BackupTarget, name: string, sch
   if (bytes === null) return null;
   try {
     const { format, sha256, manifest } = fileSchema.parse(JSON.parse(bytes.toString('utf8')));
-    if (format !== 3 && format !== 4) throw new Error(`unknown format ${format}`);
+    if (format !== 3 && format !== 4) throw new UnknownFormatError(`unknown format ${format}`);
     if (hashJson(manifest) !== sha256) throw new Error('checksum mismatch');
     return schema.parse(manifest);
   } catch (error) {
-    throw new BackupError(
-      'DAMAGED',
-      `${name} is corrupt or was written by another version of Skerry: use another location for new backups`,
-      error,
-    );
+    const isNewer = error instanceof UnknownFormatError;
+    const problem = isNewer ? 'was written by another version of Skerry: use that version to read it' : 'is corrupt';
+    throw new BackupError('DAMAGED', `${name} ${problem}`, error);
   }
 }
 

@@ -53,31 +53,36 @@ export function packChunk(
   };
 }
 
+/** Reads a chunk's file, and verifies its checksum. @throws BackupError DAMAGED */
+export async function readChunkContent(target: BackupTarget, sha256: string, nameChunk = chunkName): Promise<Buffer> {
+  const name = nameChunk(sha256);
+  const file = await target.get(name);
+  if (file === null) throw new BackupError('DAMAGED', `${name} is missing`);
+  try {
+    const content = await promisify(brotliDecompress)(file);
+    const actual = createHash('sha256').update(content).digest('hex');
+    if (actual !== sha256) throw new Error(`its SHA-256 is ${actual}`);
+    return content;
+  } catch (error) {
+    throw new BackupError('DAMAGED', `${name} is corrupt: ${errorMessage(error)}`, error);
+  }
+}
+
 /** Reads a chunk, and verifies its checksum and entry count. @throws BackupError DAMAGED */
 export async function readChunk(
   target: BackupTarget,
   { sha256, entries }: Chunk,
   nameChunk = chunkName,
 ): Promise<SavedEntry[]> {
-  const name = nameChunk(sha256);
-  const file = await target.get(name);
-  if (file === null) throw new BackupError('DAMAGED', `${name} is missing`);
   const found: SavedEntry[] = [];
-  try {
-    const content = await promisify(brotliDecompress)(file);
-    const actual = createHash('sha256').update(content).digest('hex');
-    if (actual !== sha256) throw new Error(`its SHA-256 is ${actual}`);
-    const unpacker = new RowUnpacker((_tag, bytes, at, keyLength, valueLength) => {
-      const keyAt = at + rowHeadBytes;
-      const rowAt = keyAt + keyLength;
-      found.push({ key: bytes.subarray(keyAt, rowAt), row: bytes.subarray(rowAt, rowAt + valueLength) });
-    });
-    unpacker.push(content);
-    if (found.length !== entries) throw new Error(`it has ${found.length} entries, not ${entries}`);
-  } catch (error) {
-    throw new BackupError('DAMAGED', `${name} is corrupt: ${errorMessage(error)}`, error);
-  }
-  return found;
+  const unpacker = new RowUnpacker((_tag, bytes, at, keyLength, valueLength) => {
+    const keyAt = at + rowHeadBytes;
+    const rowAt = keyAt + keyLength;
+    found.push({ key: bytes.subarray(keyAt, rowAt), row: bytes.subarray(rowAt, rowAt + valueLength) });
+  });
+  unpacker.push(await readChunkContent(target, sha256, nameChunk));
+  if (found.length === entries) return found;
+  throw new BackupError('DAMAGED', `${nameChunk(sha256)} is corrupt: it has ${found.length} entries, not ${entries}`);
 }
 
 /** The tag with which stores pack entries. */

@@ -1,5 +1,6 @@
 import { errorMessage } from '../base/thrown.js';
 import { forEachBounded } from '../client/bounded.js';
+import { hasReason } from '../client/history/history_calls.js';
 import { type SkerryClient, SkerryError } from '../client/index.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { cutAt, LogHold, toRecords } from './change_log.js';
@@ -25,7 +26,8 @@ export interface KeyspaceCopyOptions extends Omit<CopyOptions, 'client' | 'isLog
  * Each copy contains all changes up to the hold and none above the closed revision, so applying the changes
  * between the two gives the state at that revision. Writers are never blocked.
  *
- * Returns false if the keyspace was dropped during the backup, even if it has since been recreated.
+ * Returns false if the keyspace is being restored, or was dropped during the backup, even if it has since
+ * been recreated.
  */
 export async function copyKeyspace(
   cluster: BackupCluster,
@@ -42,12 +44,18 @@ export async function copyKeyspace(
     hold = await LogHold.take(client.history, options.holdId, { runtime, warn });
     await copyEntries(client, keyspace.shards, options, hold !== null);
     if (hold === null) return true;
+    const { retainMs } = await client.history.status({ timeoutMs: requestTimeoutMs });
+    if (retainMs > 0) keyspace.retainMs = retainMs;
     const atLeast = keyspace.shards.reduce((highest, { revision }) => Math.max(highest, revision), hold.after);
     const cut = cutAt(await client.history.closeRevision({ atLeast, timeoutMs: requestTimeoutMs }), runtime);
     keyspace.consistent = { keyspaceId, cut, changes: await copyChanges(client, hold.after, cut.revision, options) };
     return true;
   } catch (error) {
     if (isDropped(error)) return false;
+    if (hasReason(error, 'KEYSPACE_RESTORING')) {
+      warn(`keyspace ${keyspace.name} is not backed up, because it is being restored`);
+      return false;
+    }
     throw error;
   } finally {
     await hold?.release().catch((error: unknown) => {
@@ -57,7 +65,7 @@ export async function copyKeyspace(
   }
 }
 
-function isDropped(error: unknown): boolean {
+export function isDropped(error: unknown): boolean {
   return error instanceof SkerryError && error.code === 'KEYSPACE_NOT_FOUND';
 }
 

@@ -12,7 +12,7 @@ export interface CopyOptions {
   readonly client: Pick<SkerryClient, 'copyPage'>;
   readonly known: KnownChunks;
   /** Whether the backup location already has this chunk, so that its content need not be transferred. */
-  readonly has: (sha256: string) => boolean;
+  readonly has: (sha256: string) => Promise<boolean>;
   /** Saves a chunk whose content was transferred. */
   readonly keep: StoreChunk;
   /** Reports what was read and applies the rate limit, waiting as long as this many bytes require. */
@@ -77,10 +77,15 @@ async function copyShard(options: CopyOptions, start: Buffer, end: Buffer): Prom
 /**
  * Reads a page that ends at an earlier backup's next chunk boundary, so that an unchanged chunk is reused.
  */
-function readPage({ client, known, has }: CopyOptions, from: Buffer, end: Buffer, view: number): Promise<CopyPage> {
+async function readPage(
+  { client, known, has }: CopyOptions,
+  from: Buffer,
+  end: Buffer,
+  view: number,
+): Promise<CopyPage> {
   const { chunk, next } = known.at(from);
   const isBefore = next.length > 0 && (end.length === 0 || next.compare(end) < 0);
-  const sha256 = chunk !== null && has(chunk.sha256) ? Buffer.from(chunk.sha256, 'hex') : noBytes;
+  const sha256 = chunk !== null && (await has(chunk.sha256)) ? Buffer.from(chunk.sha256, 'hex') : noBytes;
   return client.copyPage(
     { startKey: from, endKey: isBefore ? next : end, view, sha256 },
     { timeoutMs: requestTimeoutMs },

@@ -4,10 +4,10 @@ import { SkerryError, type AdminClient } from '../client/index.js';
 import { PlacementPolicy } from '../gen/skerry/v1/admin.js';
 import { Partitioning, type Keyspace } from '../gen/skerry/v1/meta.js';
 import { RateLimiter } from '../transport/snapshots/rate_limiter.js';
-import { findBaseBackups, pruneArchive } from './archive.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
-import { type StoreChunk, writeChunk } from './chunk.js';
+import { UnknownFormatError } from './checked_json.js';
+import type { StoreChunk } from './chunk.js';
 import { copyKeyspace } from './copy_keyspace.js';
 import { type CopyOptions, KnownChunks } from './copy_shards.js';
 import {
@@ -15,17 +15,20 @@ import {
   backupNames,
   chunkFolder,
   chunkName,
-  keepNewest,
+  isGeneratedName,
   newBackupName,
   readManifest,
   readManifests,
   removeManifest,
   writeManifest,
   type Manifest,
+  type NamedManifest,
   type SavedKeyspace,
 } from './manifest.js';
 import { pause } from './pause.js';
+import { applyRetention, planRetention, type RetentionJob, type RetentionPolicy } from './retention.js';
 import { saveAccess, saveMetadata } from './saved_settings.js';
+import { StoredChunks } from './stored_chunks.js';
 
 /**
  * How often a running backup saves its checkpoint, in milliseconds. The checkpoint is a partial manifest. It
@@ -37,7 +40,8 @@ const checkpointWaitMs = 1_000;
 /** A backup whose checkpoint has not been updated for this long counts as interrupted. */
 const checkpointTimeoutMs = 6 * checkpointIntervalMs;
 
-export interface CreateOptions {
+/** The retention policy is applied once the backup is complete. Without one, all backups are kept. */
+export interface CreateOptions extends RetentionPolicy {
   /** The keyspaces to back up. An empty list selects all. */
   readonly keyspaces: readonly string[];
   /** If true, chunks that have not changed since the last backup are not transferred or written again. */
@@ -46,8 +50,8 @@ export interface CreateOptions {
   readonly parallel: number;
   /** The limit on the combined read rate from all stores, or Infinity for no limit. */
   readonly bytesPerSecond: number;
-  /** The number of backups to keep once this one is complete. By default, all are kept. */
-  readonly keep?: number | undefined;
+  /** If false, existing chunks are reused without reading them. */
+  readonly verify?: boolean | undefined;
   /**
    * Reports the bytes read, and the estimated fraction of the backup that is done if there is an estimate.
    */
@@ -75,12 +79,12 @@ type Settings = Pick<Manifest, 'access' | 'metadata'>;
 export async function createBackup(cluster: BackupCluster, target: BackupTarget, options: CreateOptions) {
   const { runtime, admin } = cluster;
   const checkpoints = await interruptedBackups(target, runtime);
-  const earlier = options.incremental ? (await backupNames(target)).slice(-1) : [];
-  const known = [
-    ...(await Promise.all(earlier.map((name) => readManifest(target, name)))),
-    ...(await Promise.all(checkpoints.map((name) => readManifest(target, name, true)))),
-  ];
-  const existingChunks = new Set(known.length === 0 ? [] : await target.list(chunkFolder));
+  // Retention and `backup list` report damaged manifests. Here they only mean that less can be reused.
+  const earlier = options.incremental ? await readManifests(target, () => undefined) : [];
+  const resumed = (await Promise.all(checkpoints.map((name) => readCheckpoint(target, name)))).filter(
+    (one) => one !== null,
+  );
+  const chunks = new StoredChunks(target, { verify: options.verify ?? true, warn: options.warn });
   const now = (): string => new Date(runtime.wallMs()).toISOString();
   const selected = await Promise.all(
     (await selectKeyspaces(admin, options.keyspaces)).map(async (one) => ({
@@ -92,7 +96,7 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
   const settings: Settings = {};
   const started = { clusterId: admin.clusterId, startedAt: now() };
   const manifest = (): Manifest => ({ ...started, ...settings, keyspaces: saved, endedAt: now() });
-  const name = newBackupName(runtime.wallMs(), runtime.random(), (await backupNames(target)).at(-1));
+  const name = newBackupName(runtime.wallMs(), runtime.random(), (await backupNames(target)).findLast(isGeneratedName));
   const writeCheckpoint = (): Promise<void> => writeManifest(target, name, manifest(), true);
   await writeCheckpoint();
   await sleep(runtime, options.checkpointWaitMs ?? checkpointWaitMs);
@@ -102,16 +106,11 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
     throw backupInProgress(other);
   }
   const checkpoint = new CheckpointWriter(runtime, writeCheckpoint, options.warn);
-  // The uncompressed size of the chunks that were written.
-  let writtenBytes = 0;
   const limiter = new RateLimiter(runtime, options.bytesPerSecond);
-  const keep: StoreChunk = async (sha256, content) => {
-    if (existingChunks.has(chunkName(sha256))) return;
-    writtenBytes += content.length;
-    await writeChunk(target, sha256, content);
-    existingChunks.add(chunkName(sha256));
-  };
+  const { has, keep } = chunks;
   try {
+    // Until this backup had its checkpoint, another one could still remove chunks.
+    if (earlier.length + resumed.length > 0) await chunks.reuseExisting();
     const leftOut = await saveSettings(cluster, settings, keep);
     const expectedEntries = await estimateEntries(admin, saved);
     let readEntries = 0;
@@ -124,19 +123,25 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
       options.signal?.throwIfAborted();
     };
     for (const { keyspace, keyspaceId } of selected) {
-      const earlierCopies = known.flatMap(({ keyspaces }) => keyspaces.filter((one) => one.name === keyspace.name));
+      const copiesIn = ({ clusterId, keyspaces }: Manifest): SavedKeyspace[] =>
+        keyspaces.filter((one) => one.name === keyspace.name && clusterId === admin.clusterId);
+      const earlierCopies = [
+        ...earlier.flatMap((one) => copiesIn(one.manifest)).slice(-1),
+        ...resumed.flatMap(copiesIn),
+      ];
       const exists = await copyKeyspace(cluster, keyspace, {
         keyspaceId,
         holdId: `backup-${name}`,
         parallel: options.parallel,
         known: new KnownChunks(earlierCopies),
-        has: (sha256) => existingChunks.has(chunkName(sha256)),
+        has,
         keep,
         throttle,
         warn: options.warn,
       });
       if (exists) continue;
-      if (options.keyspaces.length > 0) throw new BackupError('NOT_FOUND', `keyspace ${keyspace.name} was dropped`);
+      if (options.keyspaces.length > 0)
+        throw new BackupError('NOT_FOUND', `keyspace ${keyspace.name} was dropped or is being restored`);
       saved = saved.filter((one) => one !== keyspace);
     }
     const finalManifest = manifest();
@@ -147,10 +152,10 @@ export async function createBackup(cluster: BackupCluster, target: BackupTarget,
     const isOnlyBackup = (await backupNames(target, true)).every((one) => one === name || checkpoints.includes(one));
     // Prune old backups before removing the checkpoint. While the checkpoint exists, no other backup can
     // start and come to depend on a chunk that is about to be deleted.
-    const removed = isOnlyBackup && options.keep !== undefined ? await pruneBackups(admin, target, options.keep) : [];
+    const removed = isOnlyBackup ? await pruneBackups(cluster, target, finalManifest, options) : [];
     await checkpoint.stop();
     for (const old of [...checkpoints, name]) await removeManifest(target, old, true);
-    return { name, manifest: finalManifest, writtenBytes, leftOut, removed };
+    return { name, manifest: finalManifest, writtenBytes: chunks.writtenBytes, leftOut, removed };
   } catch (error) {
     // Keep the checkpoint, so that the next backup can resume from it.
     await checkpoint.stop();
@@ -218,20 +223,61 @@ export async function selectKeyspaces(admin: AdminClient, names: readonly string
   return names.length === 0 ? all : all.filter(({ name }) => names.includes(name));
 }
 
-/** Keeps the newest `count` backups, and those that the archives of existing keyspaces start from. */
-async function pruneBackups(admin: AdminClient, target: BackupTarget, count: number): Promise<string[]> {
-  const existing = (await admin.listKeyspaces()).map(({ keyspaceId }) => ({ clusterId: admin.clusterId, keyspaceId }));
-  const removed = await keepNewest(target, count, await findBaseBackups(target, existing));
-  if (removed.length === 0) return removed;
-  const remaining = (await readManifests(target)).map(({ manifest }) => manifest);
-  await pruneArchive(target, remaining);
-  return removed;
+type JobOptions = Pick<CreateOptions, 'keyspaces' | 'keep' | 'keepWithinMs' | 'warn'>;
+
+/** Returns null if the options have no retention policy. `newest` is the job's newest backup. */
+async function describeJob(
+  { admin, runtime }: BackupCluster,
+  newest: Manifest,
+  options: JobOptions,
+): Promise<RetentionJob | null> {
+  const { keep, keepWithinMs, warn } = options;
+  if (keep === undefined && keepWithinMs === undefined) return null;
+  const keyspaces = (await admin.listKeyspaces()).map(({ keyspaceId, name }) => {
+    const saved = newest.keyspaces.find((one) => one.name === name);
+    return {
+      keyspaceId,
+      name,
+      isSaved: saved !== undefined && (saved.consistent?.keyspaceId ?? keyspaceId) === keyspaceId,
+    };
+  });
+  const coversCluster = options.keyspaces.length === 0;
+  return { keep, keepWithinMs, warn, keyspaces, coversCluster, clusterId: admin.clusterId, nowMs: runtime.wallMs() };
+}
+
+/** Returns the names of the removed backups. */
+async function pruneBackups(
+  cluster: BackupCluster,
+  target: BackupTarget,
+  newest: Manifest,
+  options: JobOptions,
+): Promise<string[]> {
+  const job = await describeJob(cluster, newest, options);
+  const plan = job === null ? null : await planRetention(target, job);
+  if (plan === null) return [];
+  await applyRetention(target, plan);
+  return plan.expired.map(({ name }) => name);
+}
+
+/** Returns the backups that createBackup() would remove now, and changes nothing. */
+export async function listExpiredBackups(
+  cluster: BackupCluster,
+  target: BackupTarget,
+  options: JobOptions,
+): Promise<readonly NamedManifest[]> {
+  const { admin, runtime } = cluster;
+  const now = new Date(runtime.wallMs()).toISOString();
+  const selected = await selectKeyspaces(admin, options.keyspaces);
+  const keyspaces = await Promise.all(selected.map((one) => readDefinition(admin, one)));
+  const manifest = { clusterId: admin.clusterId, startedAt: now, endedAt: now, keyspaces };
+  const job = await describeJob(cluster, manifest, options);
+  return job === null ? [] : ((await planRetention(target, job, [{ name: '', manifest }]))?.expired ?? []);
 }
 
 /** Returns the definition of a keyspace, without its entries. */
 async function readDefinition(
   admin: AdminClient,
-  { name, partitioning, replicaCount }: Keyspace,
+  { name, partitioning, replicaCount, limits }: Keyspace,
 ): Promise<SavedKeyspace> {
   const policy = PlacementPolicy.encode(await admin.getKeyspacePolicy(name)).finish();
   return {
@@ -239,6 +285,7 @@ async function readDefinition(
     isHash: partitioning === Partitioning.HASH,
     replicas: replicaCount,
     policy: Buffer.from(policy).toString('base64'),
+    ...(limits === undefined ? {} : { limits }),
     shards: [],
   };
 }
@@ -250,16 +297,28 @@ async function readDefinition(
 async function interruptedBackups(target: BackupTarget, runtime: Runtime): Promise<string[]> {
   const names = await backupNames(target, true);
   for (const name of names) {
-    const { endedAt } = await readManifest(target, name, true);
+    const endedAt = (await readCheckpoint(target, name))?.endedAt;
+    if (endedAt === undefined) continue;
     const silentMs = runtime.wallMs() - Date.parse(endedAt);
     if (silentMs > checkpointTimeoutMs) continue;
     if (silentMs > -checkpointTimeoutMs) throw backupInProgress(name);
     // The checkpoint's timestamp is in the future, so a clock is or was wrong. Wait and check whether the
     // checkpoint is still being updated.
     await sleep(runtime, checkpointTimeoutMs);
-    if ((await readManifest(target, name, true)).endedAt !== endedAt) throw backupInProgress(name);
+    if (((await readCheckpoint(target, name))?.endedAt ?? endedAt) !== endedAt) throw backupInProgress(name);
   }
   return names;
+}
+
+/** Returns null if the checkpoint is damaged, or if its backup has just finished. */
+async function readCheckpoint(target: BackupTarget, name: string): Promise<Manifest | null> {
+  try {
+    return await readManifest(target, name, true);
+  } catch (error) {
+    const isUnusable = error instanceof BackupError && (error.code === 'DAMAGED' || error.code === 'NOT_FOUND');
+    if (isUnusable && !(error.cause instanceof UnknownFormatError)) return null;
+    throw error;
+  }
 }
 
 function backupInProgress(name: string): BackupError {

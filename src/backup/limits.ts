@@ -48,3 +48,14 @@ export const archiveIntervalMsMin = 100;
 export const segmentBytesMax: number = 16 * 1024 * 1024;
 /** The longest pause after repeated failures of the archiver, in milliseconds. */
 export const archiveRetryMsMax = 60_000;
+
+/**
+ * The memory for the range deletions of a restore. With more of them, it restores the keys in several passes.
+ */
+export const deletedRangesBytesMax: number = 64 * 1024 * 1024;
+/** How often a restore renews its marker, in milliseconds. */
+export const restoreRenewalMs = 2_000;
+/** A restore starts no write if its last renewal is older than this, in milliseconds. */
+export const restoreLeaseMs = 6_000;
+/** A marker that has not been renewed for this long belongs to an interrupted restore, in milliseconds. */
+export const restoreSilenceMs = 10_000;

@@ -59,6 +59,10 @@ const keyspaceSchema = z.object({
   replicas: z.int().min(1),
   /** An encoded PlacementPolicy (admin.proto). */
   policy: base64,
+  /** This field and `retainMs` are absent if they are not set. Readers that do not know them ignore them. */
+  limits: z.object({ storageBytes: z.int().min(0), requestsPerSecond: z.int().min(0) }).optional(),
+  /** The retention of the keyspace's history. */
+  retainMs: z.int().min(1).optional(),
   /** The shards in key order. */
   shards: z.array(shardSchema),
   /**
@@ -132,7 +136,12 @@ export async function backupNames(target: BackupTarget, checkpoints = false): Pr
   const files = (await target.list(manifestFolder)).map((name) => name.slice(manifestFolder.length + 1));
   const end = checkpoints ? partialSuffix : completeSuffix;
   const matching = files.filter((name) => name.endsWith(end) && name.endsWith(partialSuffix) === checkpoints);
-  return matching.map((name) => name.slice(0, -end.length));
+  return matching.map((name) => name.slice(0, -end.length)).filter((name) => !checkpoints || isGeneratedName(name));
+}
+
+/** Another program's file in the folder has no such name. Neither has a manifest that a user has copied. */
+export function isGeneratedName(name: string): boolean {
+  return /^\d{8}T\d{6}Z-[0-9a-f]{4}/.test(name);
 }
 
 function manifestName(name: string, isCheckpoint: boolean): string {
@@ -146,12 +155,23 @@ export async function readManifest(target: BackupTarget, name: string, isCheckpo
   throw new BackupError('NOT_FOUND', `there is no backup ${name}; \`skerry backup list\` shows the available backups`);
 }
 
-/** Reads all complete backups, oldest first. It omits those that are pruned meanwhile. */
-export async function readManifests(target: BackupTarget): Promise<NamedManifest[]> {
+/**
+ * Reads all complete backups, oldest first. It omits those that are pruned meanwhile, and other programs'
+ * files. A damaged manifest is passed to `onDamaged`, so that it does not hide the others.
+ */
+export async function readManifests(
+  target: BackupTarget,
+  onDamaged: (name: string, error: BackupError) => void,
+): Promise<NamedManifest[]> {
   const backups: NamedManifest[] = [];
   await forEachBounded(await backupNames(target), smallFilesInFlightMax, async (name) => {
-    const manifest = await readCheckedJson(target, manifestName(name, false), manifestSchema);
-    if (manifest !== null) backups.push({ name, manifest });
+    try {
+      const manifest = await readCheckedJson(target, manifestName(name, false), manifestSchema);
+      if (manifest !== null) backups.push({ name, manifest });
+    } catch (error) {
+      if (!(error instanceof BackupError) || error.code !== 'DAMAGED') throw error;
+      if (isGeneratedName(name)) onDamaged(name, error);
+    }
   });
   return backups.sort((a, b) => (a.name < b.name ? -1 : 1));
 }
@@ -176,33 +196,14 @@ export function* entryChunks(manifest: Manifest): Generator<Chunk, void, undefin
   for (const { shards } of manifest.keyspaces) for (const { chunks } of shards) yield* chunks;
 }
 
-/** Yields all chunks that a backup refers to. */
-export function* allChunks(manifest: Manifest): Generator<Chunk, void, undefined> {
-  yield* entryChunks(manifest);
-  for (const { consistent } of manifest.keyspaces) {
-    if (consistent !== undefined) yield* [...consistent.changes.keys, ...consistent.changes.ranges];
-  }
+/** Yields the chunks with the entries and changes of a keyspace. */
+export function* keyspaceChunks({ shards, consistent }: SavedKeyspace): Generator<Chunk, void, undefined> {
+  for (const { chunks } of shards) yield* chunks;
+  if (consistent !== undefined) yield* [...consistent.changes.keys, ...consistent.changes.ranges];
 }
 
-/**
- * Removes all but the newest `count` backups and the `pinned` ones, and the chunks that no remaining backup
- * needs. No other backup may be running at this location, which the caller ensures with its checkpoint.
- * Returns the names of the removed backups.
- */
-export async function keepNewest(
-  target: BackupTarget,
-  count: number,
-  pinned: readonly string[] = [],
-): Promise<string[]> {
-  const names = await backupNames(target);
-  const old = names.slice(0, Math.max(0, names.length - count)).filter((name) => !pinned.includes(name));
-  if (old.length === 0) return [];
-  const needed = new Set<string>();
-  for (const name of names.filter((one) => !old.includes(one))) {
-    for (const { sha256 } of allChunks(await readManifest(target, name))) needed.add(chunkName(sha256));
-  }
-  // Remove the manifests before the chunks, so that every listed backup is complete.
-  for (const name of old) await removeManifest(target, name);
-  for (const name of await target.list(chunkFolder)) if (!needed.has(name)) await target.remove(name);
-  return old;
+/** Yields all chunks that a backup refers to. */
+export function* allChunks(manifest: Manifest): Generator<Chunk, void, undefined> {
+  if (manifest.metadata !== undefined) yield manifest.metadata;
+  for (const keyspace of manifest.keyspaces) yield* keyspaceChunks(keyspace);
 }

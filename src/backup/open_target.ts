@@ -35,26 +35,26 @@ export async function openLocation(
   const files = openTarget(location, environment, options);
   const { encryptionKeyFile: keyFile = '' } = options;
   const encrypted = keyFile === '' ? null : new EncryptedTarget(files, await readKeyFile(keyFile));
-  const sample = await readNewestManifest(files);
-  if (sample === null) return encrypted ?? files;
-  if (encrypted === null) {
-    if (!isEncrypted(sample)) return files;
-    throw new BackupError('KEY', `the backups at ${location} are encrypted: pass their key with --encryption-key-file`);
+  let mismatch: string | null = null;
+  // One manifest that fits is enough, because a damaged one must not hide the other backups.
+  for await (const sample of readManifestFiles(files)) {
+    if (isEncrypted(sample) ? encrypted?.matchesKey(sample) === true : encrypted === null) return encrypted ?? files;
+    if (encrypted === null) mismatch ??= 'are encrypted: pass their key with --encryption-key-file';
+    else if (isEncrypted(sample)) mismatch ??= `were encrypted with a different key than ${keyFile}`;
+    else mismatch ??= 'are not encrypted: omit the key file, or use another location for encrypted backups';
   }
-  if (!isEncrypted(sample)) {
-    const remedy = 'omit the key file, or use another location for encrypted backups';
-    throw new BackupError('KEY', `the backups at ${location} are not encrypted: ${remedy}`);
-  }
-  if (encrypted.matchesKey(sample)) return encrypted;
-  throw new BackupError('KEY', `the backups at ${location} were encrypted with a different key than ${keyFile}`);
+  if (mismatch === null) return encrypted ?? files;
+  throw new BackupError('KEY', `the backups at ${location} ${mismatch}`);
 }
 
-/** Returns the newest manifest or checkpoint that is recognizably plain or encrypted. */
-async function readNewestManifest(files: BackupTarget): Promise<Buffer | null> {
+/** Yields the manifests and checkpoints that are recognizably plain or encrypted, newest first. */
+async function* readManifestFiles(files: BackupTarget): AsyncGenerator<Buffer, void, undefined> {
   for (const name of (await files.list(manifestFolder)).reverse()) {
-    // A concurrent backup may have removed the file, and a damaged file must not hide the other backups.
+    // A concurrent backup may have removed the file.
     const file = name.endsWith('.json') ? await files.get(name) : null;
-    if (file !== null && (isEncrypted(file) || file.toString('latin1', 0, 1) === '{')) return file;
+    if (file !== null && (isEncrypted(file) || file.toString('latin1', 0, plainStart.length) === plainStart))
+      yield file;
   }
-  return null;
 }
+
+const plainStart = '{"format"';

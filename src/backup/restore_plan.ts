@@ -130,7 +130,7 @@ async function readSegments(target: BackupTarget, id: ArchiveId, all: readonly S
   return segments.length < all.length ? null : segments.sort((a, b) => a.cut.revision - b.cut.revision);
 }
 
-function contains({ first, last }: RestoreWindow, point: RestorePoint): boolean {
+export function contains({ first, last }: RestoreWindow, point: RestorePoint): boolean {
   if (point === 'latest') return true;
   if ('revision' in point) return first.revision <= point.revision && point.revision <= last.revision;
   return first.timeMs <= point.timeMs && point.timeMs <= last.timeMs;

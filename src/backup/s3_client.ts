@@ -11,7 +11,11 @@ export interface S3Settings {
   readonly region: string | undefined;
   readonly endpoint: string | undefined;
   readonly attempts: string | undefined;
+  /** `path` or `virtual`. */
+  readonly addressingStyle: string | undefined;
 }
+
+type Section = Record<string, string | undefined>;
 
 export interface LoadedS3 {
   readonly sdk: typeof S3;
@@ -28,20 +32,23 @@ export async function loadS3(settings: S3Settings): Promise<LoadedS3> {
   const readProfile = async (name: string): Promise<string | undefined> => {
     const selectors = {
       environmentVariableSelector: () => undefined,
-      configFileSelector: (section: Record<string, string | undefined>) => section[name],
+      // A profile can refer to a `services` section with the settings of each service.
+      configFileSelector: (section: Section, all?: Record<string, Section>) =>
+        all?.[`services.${section['services'] ?? ''}`]?.[`s3.${name}`] ?? section[`s3.${name}`] ?? section[name],
       default: '',
     };
     const value = await loadConfig(selectors, fromProfile)();
     return value === '' ? undefined : value;
   };
   const endpoint = settings.endpoint ?? (await readProfile('endpoint_url'));
+  const style = settings.addressingStyle ?? (await readProfile('addressing_style'));
   const attempts = Number(settings.attempts ?? (await readProfile('max_attempts')));
   const client = new sdk.S3Client({
     ...fromProfile,
     ...(credentials === undefined ? {} : { credentials }),
-    ...(settings.endpoint === undefined ? {} : { endpoint: settings.endpoint }),
+    ...(endpoint === undefined ? {} : { endpoint }),
     // S3-compatible services rarely have a DNS name for each bucket.
-    forcePathStyle: endpoint !== undefined,
+    forcePathStyle: style === 'path' || (endpoint !== undefined && style !== 'virtual'),
     // Without a region, the SDK would query the instance metadata service, and fail on other machines.
     region: settings.region ?? (await readProfile('region')) ?? 'us-east-1',
     followRegionRedirects: true,

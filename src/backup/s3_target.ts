@@ -158,7 +158,12 @@ function readSettings(environment: NodeJS.ProcessEnv): S3Settings {
   if (endpoint !== undefined && !(/^https?:\/\//i.test(endpoint) && URL.canParse(endpoint))) {
     throw new BackupError('PLACE', 'the S3 endpoint must be a URL that begins with https:// or http://');
   }
+  const addressingStyle = read('SKERRY_S3_ADDRESSING_STYLE');
+  if (![undefined, 'path', 'virtual'].includes(addressingStyle)) {
+    throw new BackupError('PLACE', 'SKERRY_S3_ADDRESSING_STYLE must be path or virtual');
+  }
   return {
+    addressingStyle,
     credentials:
       accessKeyId === undefined || secretAccessKey === undefined
         ? undefined

@@ -1,4 +1,4 @@
-import { archiveReportPrefix, backupReportPrefix } from '../base/backup_report.js';
+import { archiveReportPrefix, backupReportPrefix, restoreMarkerPrefix } from '../base/backup_report.js';
 import { versionHoldKey } from '../base/cluster_version.js';
 import { forEachBounded } from '../client/bounded.js';
 import { type AdminClient, type MetaClient, SkerryError } from '../client/index.js';
@@ -70,7 +70,9 @@ const writesAtOnce = 16;
 export async function saveMetadata(meta: Pick<MetaClient, 'list'>) {
   const entries: SavedEntry[] = [];
   for await (const { key, value } of meta.list()) {
-    const isReport = key.startsWith(backupReportPrefix) || key.startsWith(archiveReportPrefix);
+    const isReport = [backupReportPrefix, archiveReportPrefix, restoreMarkerPrefix].some((prefix) =>
+      key.startsWith(prefix),
+    );
     if (!isReport && key !== versionHoldKey) entries.push({ key: Buffer.from(key), row: value });
   }
   return packChunk(entries);

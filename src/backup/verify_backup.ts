@@ -3,7 +3,7 @@ import { listSegments, readSegment, segmentChunkNames, segmentName } from './arc
 import { BackupError, type BackupTarget } from './backup_target.js';
 import { readChunk } from './chunk.js';
 import { chunksInFlightMax } from './limits.js';
-import { allChunks, entryChunks, type Manifest, type NamedManifest, readManifest, backupNames } from './manifest.js';
+import { allChunks, entryChunks, type Manifest, type NamedManifest, readManifests } from './manifest.js';
 import { findWindows } from './restore_plan.js';
 
 /** Reads a whole backup and verifies its entry counts and checksums. */
@@ -44,11 +44,11 @@ export async function verifyArchive(target: BackupTarget, backup: NamedManifest)
 
 /** Whether a backup that is newer than `name` has a cut at this revision. */
 async function hasCutAt(target: BackupTarget, name: string, revision: number): Promise<boolean> {
-  for (const later of (await backupNames(target)).filter((one) => one > name)) {
-    const { keyspaces } = await readManifest(target, later);
-    if (keyspaces.some(({ consistent }) => consistent?.cut.revision === revision)) return true;
-  }
-  return false;
+  // A damaged backup cannot bridge a gap, and the caller reports that gap.
+  const later = (await readManifests(target, () => undefined)).filter((backup) => backup.name > name);
+  return later.some(({ manifest }) =>
+    manifest.keyspaces.some(({ consistent }) => consistent?.cut.revision === revision),
+  );
 }
 
 /** Resolves with null if the read finds damage, and adds that to `problems`. */

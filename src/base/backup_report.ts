@@ -21,6 +21,17 @@ export interface ArchiveReport {
 export const backupReportPrefix = 'skerry/backup/';
 export const archiveReportPrefix = 'skerry/archive/';
 
+/**
+ * The key prefix of the markers of restores (src/backup/restore_claim.ts). The keyspace's name follows it.
+ */
+export const restoreMarkerPrefix = 'skerry/restore/';
+
+/** Returns whether a marker belongs to an incomplete restore of the keyspace with this id. */
+export function marksIncompleteRestore(value: Buffer, id: number): boolean {
+  const { keyspaceId, isComplete } = parseFields(value);
+  return isComplete === false && (keyspaceId === 0 || keyspaceId === id);
+}
+
 /** Parses a report. Returns null if the value is not one. */
 export function readBackupReport(value: Buffer): BackupReport | null {
   const { endedAtMs, problem, succeededAtMs } = parseFields(value);

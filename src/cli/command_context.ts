@@ -161,8 +161,8 @@ function connectOptions(command: Command): ConnectOptions {
 
 /** For commands that work with several keyspaces, or with the whole cluster. */
 export async function withCluster<T>(command: Command, use: (cluster: BackupCluster) => Promise<T>): Promise<T> {
-  const connect = (keyspace: string): Promise<SkerryClient> =>
-    SkerryClient.connect({ ...connectOptions(command), keyspace, pinKeyspace: true, shedLoad: false });
+  const connect: BackupCluster['connect'] = (keyspace, options) =>
+    SkerryClient.connect({ ...connectOptions(command), ...options, keyspace, pinKeyspace: true, shedLoad: false });
   return withAdmin(command, (admin) =>
     withMeta(command, (meta) => use({ admin, meta, runtime: nodeRuntime(), connect })),
   );

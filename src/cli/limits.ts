@@ -68,3 +68,7 @@ export const timeRepairAttemptsMax = 5;
 export const timeRepairPauseMs = 2_000;
 /** The characters that an export writes to its file in one system call. */
 export const exportChunkCharacters = 64 * 1024;
+/**
+ * How long `kv delete --prefix` waits for the revision that it prints. It needs a response from every shard.
+ */
+export const undoLookupMs = 2_000;

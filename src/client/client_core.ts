@@ -28,6 +28,7 @@ export interface CoreOptions extends PlacementOptions {
   readonly limits: RouterLimits;
   readonly dialStore: StreamDial;
   readonly ownStore?: OwnStore | undefined;
+  readonly isRestore?: boolean | undefined;
 }
 
 /** A shard as recorded in the client's route cache, which may be slightly stale. */
@@ -89,7 +90,7 @@ export class ClientCore implements RouterPort, TransactionPort {
     const placement = await PlacementClient.connect(options, deadlineMs);
     try {
       await placement.checkWireVersion(deadlineMs);
-      const keyspace = await placement.keyspace(options.keyspace, deadlineMs);
+      const keyspace = await placement.keyspace(options.keyspace, deadlineMs, options.isRestore);
       const core = new ClientCore(options, placement, keyspace);
       await core.#ready(Math.min(readyWaitMs, deadlineMs - options.runtime.nowMs()));
       return core;

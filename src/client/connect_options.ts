@@ -13,6 +13,8 @@ export interface ConnectOptions extends ClusterOptions {
    * new one. With this option, it keeps failing with KEYSPACE_NOT_FOUND instead. Default: false.
    */
   readonly pinKeyspace?: boolean | undefined;
+  /** Opens a keyspace that is still being restored. Only a restore itself should set it. */
+  readonly isRestore?: boolean | undefined;
   /** The timeout of connect() in milliseconds. Default: 10 s. */
   readonly connectTimeoutMs?: number | undefined;
   /** The maximum number of operations in flight. Further operations are queued. Default: 4,096. */
@@ -49,6 +51,7 @@ export const connectOptionNames: ReadonlySet<string> = new Set([
   'placement',
   'keyspace',
   'pinKeyspace',
+  'isRestore',
   'timeoutMs',
   'connectTimeoutMs',
   'token',
@@ -87,5 +90,6 @@ export function toCoreOptions(options: ConnectOptions): CoreOptions {
     },
     dialStore: createStoreDial(options, checked.runtime),
     ownStore: options.ownStore,
+    isRestore: options.isRestore,
   };
 }

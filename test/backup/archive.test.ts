@@ -1,16 +1,24 @@
 import t, { type Test } from 'tap';
-import { listSegments, segmentName } from '../../src/backup/archive.js';
+import { findDropTime, listSegments, segmentName } from '../../src/backup/archive.js';
 import { Archiver, type ArchiverOptions } from '../../src/backup/archiver.js';
 import type { BackupTarget } from '../../src/backup/backup_target.js';
 import { createBackup } from '../../src/backup/create_backup.js';
-import { readManifests } from '../../src/backup/manifest.js';
 import { findWindows, mergeWindows, planPointInTime, type RestorePoint } from '../../src/backup/restore_plan.js';
+import { restoreKeyspace } from '../../src/backup/restore_backup.js';
 import { SegmentWriter } from '../../src/backup/segment_writer.js';
 import { verifyArchive } from '../../src/backup/verify_backup.js';
 import { must } from '../../src/base/assert.js';
 import { eventually } from '../cluster/support.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
-import { clusterFor, fullBackup, listEntries, memoryTarget, restoreAndList } from './support/backup_rig.js';
+import {
+  clusterFor,
+  fullBackup,
+  listEntries,
+  memoryTarget,
+  restoreAndList,
+  plainRestore,
+  readAllManifests,
+} from './support/backup_rig.js';
 
 const hourMs = 3_600_000;
 const iso = (timeMs: number): string => new Date(timeMs).toISOString();
@@ -22,7 +30,7 @@ async function setUp(t: Test, retainMs = hourMs) {
   const target = memoryTarget();
   const id = { clusterId: raw.clusterId, keyspaceId: raw.keyspaceId };
   const restore = async (point: RestorePoint, prefix?: Buffer): Promise<string[]> => {
-    const plan = await planPointInTime(target, await readManifests(target), 'default', point, iso);
+    const plan = await planPointInTime(target, await readAllManifests(target), 'default', point, iso);
     return restoreAndList(saved, target, plan, prefix);
   };
   const startWriter = async (): Promise<SegmentWriter> => {
@@ -54,7 +62,7 @@ async function setUp(t: Test, retainMs = hourMs) {
     return { running, messages, caughtUp, stop };
   };
   const countPeriods = async (): Promise<number> =>
-    mergeWindows(await findWindows(target, await readManifests(target))).length;
+    mergeWindows(await findWindows(target, await readAllManifests(target))).length;
   return { cluster, saved, raw, target, id, restore, startWriter, startArchiver, countPeriods };
 }
 
@@ -121,7 +129,7 @@ t.test('an idle keyspace adds no files, verify finds corruption, and pruning fol
   }
   const segments = await listSegments(target, id);
   t.equal(segments.length, 4);
-  const backup = must((await readManifests(target))[0], 'a backup');
+  const backup = must((await readAllManifests(target))[0], 'a backup');
   t.strictSame(await verifyArchive(target, backup), { segments: 4, problems: [] });
   await target.put(must((await target.list('archive'))[0], 'a chunk'), Buffer.from('damaged'));
   await assertRejects(t, restore('latest'), { code: 'DAMAGED' });
@@ -136,7 +144,7 @@ t.test('an idle keyspace adds no files, verify finds corruption, and pruning fol
   t.strictSame(await restore('latest'), await listEntries(raw));
 });
 
-t.test('pruning keeps the last backup of an archived keyspace until the keyspace is dropped', async (t) => {
+t.test('pruning keeps the last backup of an archived keyspace, even after the keyspace is dropped', async (t) => {
   const { saved, raw, target, restore, startWriter } = await setUp(t);
   await raw.set('a', 'in the backup');
   const writer = await startWriter();
@@ -147,10 +155,11 @@ t.test('pruning keeps the last backup of an archived keyspace until the keyspace
     (await createBackup(saved, target, { ...fullBackup, keyspaces: ['other'], keep: 1 })).removed.length;
   t.strictSame([await backUpOther(), await backUpOther()], [0, 1]);
   t.strictSame(await restore('latest'), await listEntries(raw));
+  const entries = await listEntries(raw);
   await saved.admin.dropKeyspace('default');
-  await backUpOther();
-  t.equal((await readManifests(target)).length, 1);
-  t.strictSame(await target.list('archive'), []);
+  await createBackup(saved, target, { ...fullBackup, keep: 1 });
+  t.equal((await readAllManifests(target)).length, 2);
+  t.strictSame(await restore('latest'), entries);
 });
 
 t.test('the archiver survives failures and restarts without a gap, and archives last writes', async (t) => {
@@ -195,7 +204,7 @@ t.test('after a gap in the change log the archiver starts from a new backup', as
   t.strictSame(await restore('latest'), await listEntries(raw));
   await assertRejects(t, restore({ timeMs }), { code: 'NOT_FOUND', message: /available .*, and from/ });
   t.equal(await countPeriods(), 2);
-  t.strictSame((await verifyArchive(target, must((await readManifests(target))[0], 'a backup'))).problems, []);
+  t.strictSame((await verifyArchive(target, must((await readAllManifests(target))[0], 'a backup'))).problems, []);
 });
 
 t.test('the archiver waits for an interrupted backup to expire', async (t) => {
@@ -209,7 +218,7 @@ t.test('the archiver waits for an interrupted backup to expire', async (t) => {
   await cluster.advance(62_000);
   await archiver.caughtUp(0);
   await archiver.stop();
-  t.equal((await readManifests(target)).length, 1);
+  t.equal((await readAllManifests(target)).length, 1);
 });
 
 t.test('a continuous backup needs a keyspace with history', async (t) => {
@@ -221,4 +230,19 @@ t.test('a continuous backup needs a keyspace with history', async (t) => {
     });
   }
   await assertRejects(t, startArchiver({ keyspaces: ['typo'] }).running, { code: 'NOT_FOUND' });
+});
+
+t.test('a keyspace that is dropped and restored under its name is archived again', async (t) => {
+  const { cluster, saved, raw, target, id, restore, startArchiver } = await setUp(t);
+  await raw.set('a', 'before');
+  const archiver = startArchiver();
+  await archiver.caughtUp();
+  await saved.admin.dropKeyspace('default');
+  await eventually('the drop is recorded', async () => (await findDropTime(target, id)) < Infinity || null);
+  const plan = await planPointInTime(target, await readAllManifests(target), 'default', 'latest', iso);
+  await restoreKeyspace(saved, target, plan, { ...plainRestore, name: 'default' });
+  await archiver.caughtUp();
+  await (await cluster.connect()).raw.set('b', 'after');
+  await archiver.stop();
+  t.strictSame(await restore('latest'), ['a=before 0 0', 'b=after 0 0']);
 });

@@ -5,7 +5,7 @@ import { openKv } from '../../src/adapters/deno_kv.js';
 import type { BackupCluster } from '../../src/backup/backup_cluster.js';
 import type { BackupTarget } from '../../src/backup/backup_target.js';
 import { toRecords } from '../../src/backup/change_log.js';
-import { DeletedRanges } from '../../src/backup/change_set.js';
+import { DeletedRanges } from '../../src/backup/deleted_ranges.js';
 import { createBackup } from '../../src/backup/create_backup.js';
 import { backupNames } from '../../src/backup/manifest.js';
 import { restoreKeyspace } from '../../src/backup/restore_backup.js';
@@ -15,7 +15,14 @@ import { inRange } from '../../src/base/encoded_key.js';
 import { type SkerryClient, SkerryError } from '../../src/client/index.js';
 import { serveRedis } from '../redis/support.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
-import { clusterFor, fullBackup, listEntries, memoryTarget, restoreAndList } from './support/backup_rig.js';
+import {
+  clusterFor,
+  fullBackup,
+  listEntries,
+  memoryTarget,
+  restoreAndList,
+  plainRestore,
+} from './support/backup_rig.js';
 
 /**
  * Runs `write` after each page that a backup reads. No write follows the last page, so a consistent backup
@@ -126,7 +133,7 @@ t.test('the backup of Redis and Deno KV data is a consistent snapshot', async (t
   const target = memoryTarget();
   const backup = await createBackup(busy, target, { ...fullBackup, keyspaces: ['redis', 'deno'] });
   for (const name of ['redis', 'deno']) {
-    const options = { name: `${name}-copy`, policies: false, progress: () => undefined };
+    const options = { name: `${name}-copy`, ...plainRestore };
     await restoreKeyspace(saved, target, planBackup(backup, name), options);
   }
   const redisCopy = await openRedis('redis-copy');
@@ -156,15 +163,28 @@ t.test('a cluster without a change log is backed up in format 3, without a cut',
   t.strictSame(await restoreAndList(saved, target, planBackup(backup, 'default')), ['a=1 0 0']);
 });
 
-t.test('a key counts as deleted if any later range deletion covers it', async () => {
+t.test('a key counts as deleted if any later range deletion covers it, whatever the memory limit', async () => {
   const key = fc.uint8Array({ maxLength: 2, max: 3 }).map((bytes) => Buffer.from(bytes));
   const deletion = fc
     .record({ startKey: key, endKey: key, revision: fc.nat(9) })
     .filter(({ startKey, endKey }) => endKey.length === 0 || startKey.compare(endKey) < 0);
-  const property = fc.property(fc.array(deletion), key, fc.nat(9), (deletions, one, revision) => {
-    const expected = deletions.some((range) => range.revision > revision && inRange(one, range.startKey, range.endKey));
-    return new DeletedRanges(deletions).covers(one, revision) === expected;
-  });
+  const property = fc.property(
+    fc.array(deletion),
+    key,
+    fc.nat(9),
+    fc.nat(3_000),
+    (deletions, one, revision, bytesMax) => {
+      const expected = deletions.some(
+        (range) => range.revision > revision && inRange(one, range.startKey, range.endKey),
+      );
+      for (let start: Buffer = Buffer.alloc(0); ;) {
+        const deleted = new DeletedRanges(start, bytesMax);
+        for (const range of deletions) deleted.add(range);
+        if (inRange(one, start, deleted.endKey)) return deleted.covers(one, revision) === expected;
+        start = deleted.endKey;
+      }
+    },
+  );
   fc.assert(property, { numRuns: 1_000 });
 });
 

@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { writeCheckedJson } from '../../src/backup/checked_json.js';
 import { readKeyFile } from '../../src/backup/encrypted_target.js';
 import { chunkName } from '../../src/backup/manifest.js';
 import { openLocation, openTarget } from '../../src/backup/open_target.js';
@@ -54,7 +55,7 @@ t.test('a missing, wrong or unnecessary key is reported as such', async (t) => {
   const root = t.testdir();
   const [encrypted, plain] = [join(root, 'encrypted'), join(root, 'plain')];
   await (await openLocation(encrypted, {}, withKey('hex'))).put('backups/1.json', secret);
-  await (await openLocation(plain, {})).put('backups/1.json', secret);
+  await writeCheckedJson(await openLocation(plain, {}), 'backups/1.json', 4, {});
   t.strictSame(await (await openLocation(encrypted, {}, withKey('base64'))).get('backups/1.json'), secret);
   await assertRejects(t, openLocation(encrypted, {}), {
     code: 'KEY',

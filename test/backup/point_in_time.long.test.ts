@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import type { BackupTarget } from '../../src/backup/backup_target.js';
 import { createBackup } from '../../src/backup/create_backup.js';
-import { type NamedManifest, readManifests } from '../../src/backup/manifest.js';
+import type { NamedManifest } from '../../src/backup/manifest.js';
 import { openLocation, openTarget } from '../../src/backup/open_target.js';
 import { restoreKeyspace } from '../../src/backup/restore_backup.js';
 import { findWindows, planBackup, planPointInTime, type RestorePlan } from '../../src/backup/restore_plan.js';
@@ -28,7 +28,7 @@ import {
   storesOf,
 } from '../cluster/support.js';
 import { assertMatch } from '../support/assertions.js';
-import { connectBackupCluster, fullBackup } from './support/backup_rig.js';
+import { connectBackupCluster, fullBackup, plainRestore, readAllManifests } from './support/backup_rig.js';
 
 /*
  * Runs transfers between accounts on real processes, while shards split and move and a store is killed.
@@ -155,7 +155,7 @@ function readSnapshot(): Promise<{ revision: string; balances: number[] }> {
 let restores = 0;
 async function checkRestore(t: Test, target: BackupTarget, plan: RestorePlan, what: string): Promise<void> {
   const name = `restored${++restores}`;
-  await restoreKeyspace(saved, target, plan, { name, policies: false, progress: () => undefined });
+  await restoreKeyspace(saved, target, plan, { name, ...plainRestore });
   const balances = await readBalances(name);
   t.equal(sum(balances), total, what);
   t.strictSame(balances, balancesAt(plan.revision), 'every balance is that of the revision');
@@ -249,7 +249,7 @@ t.test('every backup restores to one revision', async (t) => {
 const times: number[] = [];
 t.test('random points in time restore to their revisions', async (t) => {
   const target = await openLocation(archive, {}, { encryptionKeyFile });
-  const bases = await readManifests(target);
+  const bases = await readAllManifests(target);
   const { first, last } = must((await findWindows(target, bases))[0], 'a window');
   while (times.length < cuts) times.push(randomInt(first.timeMs + 1, last.timeMs));
   await forEachBounded(times, 2, async (timeMs) => {

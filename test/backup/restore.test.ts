@@ -7,7 +7,7 @@ import { planBackup } from '../../src/backup/restore_plan.js';
 import { readLines } from '../../src/cli/commands/kv_export.js';
 import type { KeyEntry, SkerryClient } from '../../src/client/index.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
-import { clusterFor, fullBackup, memoryTarget } from './support/backup_rig.js';
+import { clusterFor, fullBackup, memoryTarget, plainRestore } from './support/backup_rig.js';
 
 async function entriesOf(client: SkerryClient): Promise<KeyEntry[]> {
   const entries: KeyEntry[] = [];
@@ -33,7 +33,7 @@ t.test('all keys are restored except locks and their wait queues', async (t) => 
   while ((await entriesOf(kv.raw)).length < before.length + 3);
   const target = memoryTarget();
   const plan = planBackup(await createBackup(saved, target, fullBackup), 'default');
-  t.equal(await restoreKeyspace(saved, target, plan, { name: 'copy', policies: false, progress: () => undefined }), 9);
+  t.equal(await restoreKeyspace(saved, target, plan, { name: 'copy', ...plainRestore }), 9);
   const copy = await saved.connect('copy');
   const plain = ({ key, value, tag, expiresAtMs }: KeyEntry): object => ({ key, value, tag, expiresAtMs });
   t.strictSame((await entriesOf(copy)).map(plain), before.map(plain));
@@ -59,14 +59,10 @@ t.test('a restore into an existing keyspace changes nothing and names the remedy
   const target = memoryTarget();
   const plan = planBackup(await createBackup(saved, target, fullBackup), 'default');
   await kv.set('a', 'current');
-  await assertRejects(
-    t,
-    restoreKeyspace(saved, target, plan, { name: 'default', policies: false, progress: () => undefined }),
-    {
-      code: 'ALREADY_EXISTS',
-      message: /"default" already exists.* --keyspace default --as NAME/,
-    },
-  );
+  await assertRejects(t, restoreKeyspace(saved, target, plan, { name: 'default', ...plainRestore }), {
+    code: 'ALREADY_EXISTS',
+    message: /"default" already exists.* --keyspace default --as NAME/,
+  });
   t.equal((await kv.get('a')).value, 'current');
 });
 

@@ -1,47 +1,16 @@
-import { spawn, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { openTarget } from '../../src/backup/open_target.js';
-import { freePorts } from '../../src/local_cluster/free_ports.js';
-import { eventually } from '../cluster/support.js';
 import { assertRejects } from '../support/assertions.js';
 import { isolateAws } from './support/aws_environment.js';
+import { noS3Server, startS3Server } from './support/s3_server.js';
 
 isolateAws(t);
 
-/** `rclone serve s3` (rclone 1.65 or later) is an S3 server that keeps objects as files. */
-const help = spawnSync('rclone', ['serve', 's3', '--help'], { encoding: 'utf8' });
-const hasServer = help.status === 0 && help.stdout.includes('--auth-key');
-const skip = hasServer ? false : 'there is no rclone 1.65 or later on the PATH, so backups to S3 are not tested';
-
-function accepts(port: number): Promise<true | null> {
-  return new Promise((resolve) => {
-    const socket = connect(port, '127.0.0.1');
-    socket.once('connect', () => {
-      socket.destroy();
-      resolve(true);
-    });
-    socket.once('error', () => resolve(null));
-  });
-}
-
-t.test('an S3 target stores whole files by name', { skip }, async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'skerry-s3-'));
-  mkdirSync(join(directory, 'bucket'));
-  const [port = 0] = await freePorts(1);
-  const flags = ['--addr', `127.0.0.1:${port}`, '--auth-key', 'user,secret'];
-  const child = spawn('rclone', ['serve', 's3', ...flags, directory], { stdio: 'ignore' });
-  t.teardown(() => {
-    child.kill();
-    rmSync(directory, { recursive: true, force: true });
-  });
-  await eventually('the server accepts connections', () => accepts(port));
-  const keys = { AWS_ACCESS_KEY_ID: 'user', AWS_SECRET_ACCESS_KEY: 'secret', AWS_EC2_METADATA_DISABLED: 'true' };
-  const environment = { ...keys, AWS_ENDPOINT_URL: `http://127.0.0.1:${port}/` };
+t.test('an S3 target stores whole files by name', { skip: noS3Server }, async (t) => {
+  const { directory, environment } = await startS3Server(t);
   const target = openTarget('s3://bucket/some/folder', environment);
   t.strictSame(await target.list('chunks'), []);
   t.equal(await target.get('chunks/ab/none'), null);

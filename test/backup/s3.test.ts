@@ -3,9 +3,11 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
 import { inspect } from 'node:util';
 import t from 'tap';
 import { openTarget } from '../../src/backup/open_target.js';
+import { loadS3 } from '../../src/backup/s3_client.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { isolateAws } from './support/aws_environment.js';
 
@@ -138,4 +140,19 @@ t.test('the command loads the AWS SDK only when it uses S3', async (t) => {
     await import('@aws-sdk/client-s3');
     console.log(before, isLoaded());`;
   t.equal(execFileSync(process.execPath, ['--input-type=module', '-e', program], { encoding: 'utf8' }), 'false true\n');
+});
+
+t.test('the addressing style can be chosen, and a profile can name its endpoint in a services section', async (t) => {
+  const port = address.split(':')[1] ?? '';
+  const { AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY } = environment;
+  const section = `[profile own]\nservices = local\n[services local]\ns3 =\n  endpoint_url = http://localhost:${port}\n`;
+  const config = join(t.testdir({ config: section }), 'config');
+  t.intercept(process, 'env', { value: { ...process.env, AWS_CONFIG_FILE: config, AWS_ENDPOINT_URL: undefined } });
+  const resolve = async (style?: string): Promise<string> => {
+    const credentials = { accessKeyId: AWS_ACCESS_KEY_ID, secretAccessKey: AWS_SECRET_ACCESS_KEY };
+    const unset = { region: undefined, endpoint: undefined, attempts: undefined };
+    const { client } = await loadS3({ ...unset, credentials, profile: 'own', addressingStyle: style });
+    return `${(await client.config.endpoint?.())?.hostname ?? ''} ${String(client.config.forcePathStyle)}`;
+  };
+  t.strictSame([await resolve(), await resolve('virtual')], ['localhost true', 'localhost false']);
 });

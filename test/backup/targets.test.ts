@@ -4,15 +4,10 @@ import { join } from 'node:path';
 import t from 'tap';
 import { BackupError } from '../../src/backup/backup_target.js';
 import { KnownChunks } from '../../src/backup/copy_shards.js';
-import {
-  backupNames,
-  chunkName,
-  keepNewest,
-  type Manifest,
-  readManifest,
-  writeManifest,
-} from '../../src/backup/manifest.js';
+import { backupNames, chunkName, type Manifest, readManifest, writeManifest } from '../../src/backup/manifest.js';
 import { openTarget } from '../../src/backup/open_target.js';
+import { applyRetention, planRetention } from '../../src/backup/retention.js';
+import { must } from '../../src/base/assert.js';
 import { assertMatch, assertRejects, assertThrows } from '../support/assertions.js';
 
 const hash = (letter: string): string => letter.repeat(64);
@@ -63,11 +58,19 @@ t.test('pruning removes old backups and the chunks that only they use', async (t
   for (const letter of ['a', 'b', 'c']) await target.put(chunkName(hash(letter)), Buffer.from(letter));
   await writeManifest(target, '1', manifestWith(hash('a'), hash('b')));
   await writeManifest(target, '2', manifestWith(hash('b'), hash('c')));
-  await writeManifest(target, '3', manifestWith(hash('c')), true);
+  await writeManifest(target, '20270105T104107Z-0003', manifestWith(hash('c')), true);
   t.strictSame(await backupNames(target), ['1', '2']);
-  t.strictSame(await backupNames(target, true), ['3']);
-  t.strictSame(await keepNewest(target, 2), []);
-  t.strictSame(await keepNewest(target, 1), ['1']);
+  t.strictSame(await backupNames(target, true), ['20270105T104107Z-0003']);
+  const keepNewest = async (keep: number): Promise<string[]> => {
+    const { clusterId, keyspaces: saved } = manifestWith();
+    const keyspaces = saved.map(({ name }) => ({ name, keyspaceId: 1, isSaved: true }));
+    const job = { keep, clusterId, keyspaces, coversCluster: true, nowMs: 0, warn: (text: string) => t.fail(text) };
+    const plan = must(await planRetention(target, job), 'a plan');
+    await applyRetention(target, plan);
+    return plan.expired.map(({ name }) => name);
+  };
+  t.strictSame(await keepNewest(2), []);
+  t.strictSame(await keepNewest(1), ['1']);
   t.strictSame(await target.list('chunks'), [chunkName(hash('b')), chunkName(hash('c'))]);
   await assertRejects(t, readManifest(target, '1'), { code: 'NOT_FOUND' });
   const file = join(place, 'backups/2.json');

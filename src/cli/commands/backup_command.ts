@@ -1,6 +1,5 @@
 import type { Command } from 'commander';
 import { plural } from '../../base/plural.js';
-import { readManifests } from '../../backup/manifest.js';
 import { openLocation } from '../../backup/open_target.js';
 import { findWindows, mergeWindows, type RestoreWindow } from '../../backup/restore_plan.js';
 import { verifyArchive, verifyBackup } from '../../backup/verify_backup.js';
@@ -9,7 +8,7 @@ import { CommandError, exitCodes } from '../command_errors.js';
 import { message, printJson, printRows, ProgressBar, wantsJson } from '../output.js';
 import { formatTime } from '../time_text.js';
 import { createCommand } from './backup_create.js';
-import { locationCommand, readBackup, type SourceFlags } from './backup_location.js';
+import { locationCommand, readBackup, readBackups, type SourceFlags } from './backup_location.js';
 import { restoreCommand } from './backup_restore.js';
 import { backupColumns, describeBackup } from './backup_view.js';
 
@@ -29,11 +28,12 @@ function listCommand(): Command {
     .description('list the backups at a location, and the times that its archive covers')
     .action(async (flags: SourceFlags) => {
       const target = await openLocation(flags.from, process.env, flags);
-      const backups = await readManifests(target);
+      const backups = await readBackups(target);
       const windows = await findWindows(target, backups);
+      const isShared = new Set(backups.map(({ manifest }) => manifest.clusterId)).size > 1;
       await printRows(
         backups.map((backup) => describeBackup(backup, windows)),
-        backupColumns,
+        isShared ? [...backupColumns, { title: 'CLUSTER', value: ({ clusterId }) => clusterId }] : backupColumns,
       );
       if (!wantsJson()) printArchivedPeriods(windows);
     });

@@ -4,7 +4,7 @@ import type { ScheduledTask } from 'node-cron';
 import { cronProblem, scheduleCron } from '../../../placement/clock/cron.js';
 import { Archiver } from '../../backup/archiver.js';
 import type { BackupCluster } from '../../backup/backup_cluster.js';
-import { createBackup } from '../../backup/create_backup.js';
+import { createBackup, listExpiredBackups } from '../../backup/create_backup.js';
 import { archiveIntervalMsDefault, archiveIntervalMsMin } from '../../backup/limits.js';
 import type { NamedManifest } from '../../backup/manifest.js';
 import { type LocationOptions, openLocation } from '../../backup/open_target.js';
@@ -16,13 +16,15 @@ import {
   backupReportPrefix,
   readBackupReport,
 } from '../../base/backup_report.js';
+import { plural } from '../../base/plural.js';
 import { wholeNumber, withCluster, withMeta } from '../command_context.js';
 import { CommandError, describeError, exitCodes } from '../command_errors.js';
 import { backupParallelDefault } from '../limits.js';
 import { formatSize, message, printRows, ProgressBar } from '../output.js';
 import { onStopSignal } from '../stop_signals.js';
-import { locationCommand } from './backup_location.js';
+import { addName, locationCommand } from './backup_location.js';
 import { backupColumns, describeBackup } from './backup_view.js';
+import { parseRetention } from './history_command.js';
 
 /** `skerry backup create` takes one backup, scheduled backups, or a continuous backup. */
 
@@ -33,6 +35,9 @@ interface CreateFlags extends LocationOptions {
   readonly parallel: number;
   readonly bytesPerSecond?: number;
   readonly keep?: number;
+  readonly keepWithin?: number;
+  readonly verify: boolean;
+  readonly dryRun?: boolean;
   readonly schedule?: string;
   readonly continuous?: boolean;
   readonly archiveInterval?: number;
@@ -41,11 +46,28 @@ interface CreateFlags extends LocationOptions {
 /** How late a scheduled run may start. */
 const missedRunMs = 3_600_000;
 
+function toJobOptions({ keyspace: keyspaces, keep, keepWithin: keepWithinMs }: CreateFlags) {
+  return { keyspaces, keep, keepWithinMs, warn: message };
+}
+
+async function printExpired(cluster: BackupCluster, flags: CreateFlags): Promise<void> {
+  const expired = await listExpiredBackups(
+    cluster,
+    await openLocation(flags.to, process.env, flags),
+    toJobOptions(flags),
+  );
+  await printRows(
+    expired.map((backup) => describeBackup(backup)),
+    backupColumns,
+  );
+  message(`the next backup would remove ${plural(expired.length, 'backup')}; nothing was written or removed`);
+}
+
 async function create(cluster: BackupCluster, flags: CreateFlags, signal?: AbortSignal): Promise<NamedManifest> {
   const target = await openLocation(flags.to, process.env, flags);
   const progress = new ProgressBar('bytes read', 0);
-  const { bytesPerSecond = Infinity, incremental = false, keyspace: keyspaces, parallel, keep } = flags;
-  const options = { keyspaces, incremental, parallel, bytesPerSecond, keep, signal, warn: message };
+  const { bytesPerSecond = Infinity, incremental = false, parallel, verify } = flags;
+  const options = { ...toJobOptions(flags), incremental, parallel, bytesPerSecond, verify, signal };
   const { name, manifest, writtenBytes, leftOut, removed } = await createBackup(cluster, target, {
     ...options,
     progress: (bytes, share) => progress.add(bytes, share),
@@ -134,16 +156,22 @@ function parseCron(text: string): string {
 }
 
 export function createCommand(): Command {
-  const addName = (name: string, before: readonly string[]): readonly string[] => [...before, name];
   return locationCommand('create', '--to')
     .description('back up a running cluster: all entries, users, policies and the metadata table')
     .option('--keyspace <name>', 'only this keyspace; may be repeated', addName, [])
     .option('--incremental', 'skip data that has not changed since the last backup at this location')
     .option(
       '--keep <count>',
-      'number of backups to keep; older ones are removed once this one is complete',
+      'number of backups to keep of each keyspace; older ones are removed once this one is complete',
       wholeNumber(1),
     )
+    .option(
+      '--keep-within <time>',
+      'keep the backups of this period, such as 14d, in addition to --keep',
+      parseRetention,
+    )
+    .option('--dry-run', 'only list the backups that --keep and --keep-within would remove')
+    .option('--no-verify', 'reuse the files of earlier backups without reading them')
     .option('--parallel <count>', 'number of shards to read concurrently', wholeNumber(1), backupParallelDefault)
     .option('--bytes-per-second <bytes>', 'limit the read rate (default: unlimited)', wholeNumber(1))
     .option('--schedule <cron>', 'keep running and back up on this cron schedule, for example "0 3 * * *"', parseCron)
@@ -156,7 +184,8 @@ export function createCommand(): Command {
     .addOption(new Option('--sse <algorithm>', 'server-side encryption in S3').choices(serverSideEncryptions))
     .option('--sse-kms-key-id <key>', 'KMS key for server-side encryption; implies --sse aws:kms')
     .action(async (flags: CreateFlags, command: Command) => {
-      if (flags.continuous === true) await backUpContinuously(command, flags);
+      if (flags.dryRun === true) await withCluster(command, (cluster) => printExpired(cluster, flags));
+      else if (flags.continuous === true) await backUpContinuously(command, flags);
       else if (flags.archiveInterval !== undefined) {
         throw new CommandError(exitCodes.usage, '--archive-interval needs --continuous');
       } else if (flags.schedule !== undefined) scheduleBackups(flags.schedule, () => createAndReport(command, flags));

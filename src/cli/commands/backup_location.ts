@@ -1,8 +1,9 @@
 import { Command, Option } from 'commander';
-import type { BackupTarget } from '../../backup/backup_target.js';
-import { backupNames, type NamedManifest, readManifest } from '../../backup/manifest.js';
+import { BackupError, type BackupTarget } from '../../backup/backup_target.js';
+import { type NamedManifest, readManifest, readManifests } from '../../backup/manifest.js';
 import type { LocationOptions } from '../../backup/open_target.js';
 import { CommandError, exitCodes } from '../command_errors.js';
+import { message } from '../output.js';
 
 /** The options with which the `skerry backup` commands select a location and a backup. */
 
@@ -17,13 +18,40 @@ export function locationCommand(name: string, flag: '--from' | '--to'): Command 
     .addOption(keyFile.env('SKERRY_BACKUP_KEY_FILE'));
 }
 
-export function noBackup(): CommandError {
-  return new CommandError(exitCodes.notFound, 'there is no backup at this location');
+export function noBackup(what = ''): CommandError {
+  return new CommandError(exitCodes.notFound, `there is no backup${what} at this location`);
 }
 
-/** Reads the named backup, or the latest one. */
-export async function readBackup(target: BackupTarget, name: string | undefined): Promise<NamedManifest> {
-  const chosen = name ?? (await backupNames(target)).at(-1);
-  if (chosen === undefined) throw noBackup();
-  return { name: chosen, manifest: await readManifest(target, chosen) };
+/** Reads all intact backups, oldest first, and warns about the others. */
+export function readBackups(target: BackupTarget): Promise<NamedManifest[]> {
+  return readManifests(target, (name, error) => message(`warning: backup ${name} cannot be used: ${error.message}`));
+}
+
+interface BackupFilter {
+  readonly accepts: (backup: NamedManifest) => boolean;
+  /** Describes the accepted backups, as in ` of keyspace orders`. */
+  readonly what: string;
+}
+
+/** Reads the named backup, or the latest one. An older one never silently replaces a damaged latest one. */
+export async function readBackup(
+  target: BackupTarget,
+  name: string | undefined,
+  filter?: BackupFilter,
+): Promise<NamedManifest> {
+  if (name !== undefined) return { name, manifest: await readManifest(target, name) };
+  const damaged = new Map<string, BackupError>();
+  const backups = await readManifests(target, (one, error) => damaged.set(one, error));
+  const latest = backups.findLast((backup) => filter?.accepts(backup) ?? true);
+  const newer = [...damaged].find(([one]) => one > (latest?.name ?? ''))?.[1];
+  if (newer !== undefined) {
+    const remedy = latest === undefined ? '' : `; to use the newest intact backup, pass its name: ${latest.name}`;
+    throw new BackupError('DAMAGED', `${newer.message}${remedy}`, newer);
+  }
+  if (latest === undefined) throw noBackup(filter?.what);
+  return latest;
+}
+
+export function addName(name: string, before: readonly string[]): readonly string[] {
+  return [...before, name];
 }

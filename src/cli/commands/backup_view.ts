@@ -8,7 +8,7 @@ export type BackupView = ReturnType<typeof describeBackup>;
 
 /** Describes a backup for output. Its time and revision are those of the keyspace that was read last. */
 export function describeBackup(backup: NamedManifest, windows: readonly RestoreWindow[] = []) {
-  const { startedAt, endedAt, keyspaces } = backup.manifest;
+  const { clusterId, startedAt, endedAt, keyspaces } = backup.manifest;
   const cuts = keyspaces.flatMap((keyspace) => {
     if (keyspace.consistent === undefined) return [];
     const { cut } = keyspace.consistent;
@@ -18,6 +18,7 @@ export function describeBackup(backup: NamedManifest, windows: readonly RestoreW
   });
   return {
     name: backup.name,
+    clusterId,
     startedAt,
     seconds: (Date.parse(endedAt) - Date.parse(startedAt)) / 1000,
     keyspaces: keyspaces.map(({ name }) => name),

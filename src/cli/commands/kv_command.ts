@@ -3,14 +3,17 @@ import { plural } from '../../base/plural.js';
 import { must } from '../../base/assert.js';
 import { formatKey } from '../../base/text_form/keys.js';
 import { forEachBounded } from '../../client/bounded.js';
+import { hasReason } from '../../client/history/history_calls.js';
 import {
   codecs,
   type ConsistencyName,
   type KeyChange,
   type UserKeyRange,
   type SkerryClient,
+  SkerryError,
 } from '../../client/index.js';
 import { KeyCodec } from '../../client/kv/key_codec.js';
+import { revisionText } from '../../wire/row_codec.js';
 import { bytesToJson, entryToJson } from '../byte_text.js';
 import { type ClientCommand, keysCommand, noun, wholeNumber, withClient } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
@@ -26,7 +29,7 @@ import {
   type SyntaxFlags,
   withLiteralOption,
 } from '../key_arguments.js';
-import { transferInFlightMax } from '../limits.js';
+import { transferInFlightMax, undoLookupMs } from '../limits.js';
 import { message, print, printJson, wantsJson, write, writeValue } from '../output.js';
 import { standardInputLines } from '../standard_input.js';
 import { formatStoredValue, type TaggedValue, withCodecOptions } from '../value_codecs.js';
@@ -201,6 +204,23 @@ async function deleteListed(client: SkerryClient, flags: DeleteFlags): Promise<v
   message(`${plural(keys, 'key')} deleted`);
 }
 
+/**
+ * Prints the revision to restore before it deletes, because a deletion that fails may have removed some keys.
+ */
+async function deletePrefix(client: SkerryClient, range: UserKeyRange): Promise<void> {
+  const options = { timeoutMs: undoLookupMs };
+  try {
+    if ((await client.history.status(options)).retainMs > 0) {
+      const revision = revisionText(await client.history.closeRevision(options));
+      message(`to undo this from a continuous backup, restore the prefix with --at ${revision}`);
+    }
+  } catch (error) {
+    if (!(error instanceof SkerryError)) throw error;
+    if (!hasReason(error, 'VERSION_TOO_LOW')) message(`the revision for an undo is unknown: ${error.message}`);
+  }
+  await client.deleteRange(range);
+}
+
 async function countDeletions(client: SkerryClient, range: UserKeyRange): Promise<void> {
   // A dry run fails wherever the deletion would.
   const rows = client.scan({ ...range, fullScan: range.fullScan ?? false, keysOnly: true });
@@ -276,7 +296,7 @@ export function kvCommand(): Command {
           await writeIf(client, { type: 'delete', key: await resolveKey(client, key, flags) }, flags);
         else if (stdin) await deleteListed(client, flags);
         else if (flags.dryRun === true) await countDeletions(client, range);
-        else await client.deleteRange(range);
+        else await deletePrefix(client, range);
       });
     });
   const exists = verb('exists', `check whether a key has a value; exit code ${exitCodes.notFound} if it has none`)

@@ -95,10 +95,10 @@ export class PlacementClient {
     return this.#activeVersion;
   }
 
-  async keyspace(name: string, deadlineMs: number): Promise<Keyspace> {
+  async keyspace(name: string, deadlineMs: number, isRestore?: boolean): Promise<Keyspace> {
     const { keyspace } = await this.members.call(
       PlacementService.getKeyspace,
-      { clusterId: this.clusterId, name },
+      { clusterId: this.clusterId, name, isRestore },
       { deadlineMs, repeatable: true },
     );
     if (keyspace === undefined) throw new SkerryError('INTERNAL', 'the placement service returned no keyspace');

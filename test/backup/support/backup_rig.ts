@@ -2,6 +2,7 @@ import type { Test } from 'tap';
 import type { BackupCluster } from '../../../src/backup/backup_cluster.js';
 import type { BackupTarget } from '../../../src/backup/backup_target.js';
 import type { CreateOptions } from '../../../src/backup/create_backup.js';
+import { type NamedManifest, readManifests } from '../../../src/backup/manifest.js';
 import { restoreKeyspace } from '../../../src/backup/restore_backup.js';
 import type { RestorePlan } from '../../../src/backup/restore_plan.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
@@ -27,8 +28,8 @@ export async function connectBackupCluster(t: Test, connection: ConnectOptions):
     admin.close();
     meta.close();
   });
-  const connect = (keyspace: string): Promise<SkerryClient> =>
-    SkerryClient.connect({ ...connection, keyspace, pinKeyspace: true });
+  const connect: BackupCluster['connect'] = (keyspace, options) =>
+    SkerryClient.connect({ ...connection, ...options, keyspace, pinKeyspace: true });
   return { admin, meta, runtime: connection.runtime ?? nodeRuntime(), connect };
 }
 
@@ -53,6 +54,15 @@ export const fullBackup: CreateOptions = {
   warn: () => undefined,
 };
 
+export const plainRestore = { policies: false, progress: (): void => undefined, log: (): void => undefined };
+
+/** Reads all backups. A damaged manifest fails the test. */
+export function readAllManifests(target: BackupTarget): Promise<NamedManifest[]> {
+  return readManifests(target, (_name, error) => {
+    throw error;
+  });
+}
+
 /** Returns a line with the key, value, tag and expiry of each entry. */
 export async function listEntries(client: SkerryClient): Promise<string[]> {
   const lines: string[] = [];
@@ -70,12 +80,7 @@ export async function restoreAndList(
   prefix?: Buffer,
 ): Promise<string[]> {
   const name = `restored-${++restores}`;
-  const count = await restoreKeyspace(cluster, target, plan, {
-    name,
-    prefix,
-    policies: false,
-    progress: () => undefined,
-  });
+  const count = await restoreKeyspace(cluster, target, plan, { ...plainRestore, name, prefix });
   const client = await cluster.connect(name);
   const entries = await listEntries(client).finally(() => client.close());
   await cluster.admin.dropKeyspace(name);

@@ -153,9 +153,13 @@ export interface KeyspaceRate {
 
 /** ClockReport describes the clock of a store and the time of the shards that it leads. */
 export interface ClockReport {
-  /** How far the wall clock has jumped without the store following it, in milliseconds. Negative if backward. */
+  /**
+   * How far the wall clock has jumped without the store following it, in milliseconds. Negative if backward.
+   */
   jumpMs: number;
-  /** True if the store could not confirm the time with the other stores. It then rejects writes with a TTL. */
+  /**
+   * True if the store could not confirm the time with the other stores. It then rejects writes with a TTL.
+   */
   unverified: boolean;
   /** The number of shards whose time is ahead of the cluster time, and the largest lead in milliseconds. */
   shardsAhead: number;
@@ -214,7 +218,9 @@ export interface StoreSessionRequest {
   clusterId: number;
   storeId: number;
   store: StoreReport | undefined;
-  /** The changed reports of shards that this store leads. The first frames of a session include all of them. */
+  /**
+   * The changed reports of shards that this store leads. The first frames of a session include all of them.
+   */
   shards: ShardReport[];
   /** Shards that this store has stopped leading since the last report. */
   noLongerLed: number[];
@@ -259,7 +265,9 @@ export interface SurveyedReplica {
   lastTerm: number;
   commitIndex: number;
   appliedIndex: number;
-  /** True if the replica is corrupt or awaits its first snapshot, so that nothing can be recovered from it. */
+  /**
+   * True if the replica is corrupt or awaits its first snapshot, so that nothing can be recovered from it.
+   */
   unusable: boolean;
 }
 
@@ -403,8 +411,8 @@ export interface VerifyShard {
 }
 
 /**
- * RepairTime tells a store to set back the shards that it leads and whose time is ahead. The store then sends a
- * report with the repair_id.
+ * RepairTime tells a store to set back the shards that it leads and whose time is ahead. The store then sends
+ * a report with the repair_id.
  */
 export interface RepairTime {
   repairId: number;
@@ -435,7 +443,10 @@ export interface StoreCommand {
 export interface StoreSessionResponse {
   error: Error | undefined;
   commands: StoreCommand[];
-  /** Changed store addresses, all of them in the first frame. A removed store is a tombstone without an address. */
+  /**
+   * Changed store addresses, all of them in the first frame. A removed store is a tombstone without an
+   * address.
+   */
   stores: Store[];
   /** If not empty, this member is not the leader, and the store should connect to this address. */
   leaderAddress: string;
@@ -519,6 +530,8 @@ export interface AllocateIdsResponse {
 export interface GetKeyspaceRequest {
   clusterId: number;
   name: string;
+  /** Set by a restore. Other callers get FAILED_PRECONDITION KEYSPACE_RESTORING until it is complete. */
+  isRestore?: boolean | undefined;
 }
 
 /** GetKeyspaceResponse contains the keyspace. */
@@ -5069,7 +5082,7 @@ export const AllocateIdsResponse: MessageFns<AllocateIdsResponse> = {
 };
 
 function createBaseGetKeyspaceRequest(): GetKeyspaceRequest {
-  return { clusterId: 0, name: '' };
+  return { clusterId: 0, name: '', isRestore: undefined };
 }
 
 export const GetKeyspaceRequest: MessageFns<GetKeyspaceRequest> = {
@@ -5079,6 +5092,9 @@ export const GetKeyspaceRequest: MessageFns<GetKeyspaceRequest> = {
     }
     if (message.name !== '') {
       writer.uint32(18).string(message.name);
+    }
+    if (message.isRestore !== undefined) {
+      writer.uint32(24).bool(message.isRestore);
     }
     return writer;
   },
@@ -5112,6 +5128,14 @@ export const GetKeyspaceRequest: MessageFns<GetKeyspaceRequest> = {
             message.name = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isRestore = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5131,6 +5155,7 @@ export const GetKeyspaceRequest: MessageFns<GetKeyspaceRequest> = {
     const message = createBaseGetKeyspaceRequest();
     message.clusterId = object.clusterId ?? 0;
     message.name = object.name ?? '';
+    message.isRestore = object.isRestore ?? undefined;
     return message;
   },
 };
@@ -6028,7 +6053,9 @@ export const ListStoreAddressesResponse: MessageFns<ListStoreAddressesResponse> 
  */
 export type PlacementService = typeof PlacementService;
 export const PlacementService = {
-  /** GetClusterInfo names the cluster, the members and their leader. It is the only call without a cluster id. */
+  /**
+   * GetClusterInfo names the cluster, the members and their leader. It is the only call without a cluster id.
+   */
   getClusterInfo: {
     path: '/skerry.v1.Placement/GetClusterInfo' as const,
     requestStream: false as const,
@@ -6155,7 +6182,9 @@ export const PlacementService = {
 } as const;
 
 export interface PlacementServer extends UntypedServiceImplementation {
-  /** GetClusterInfo names the cluster, the members and their leader. It is the only call without a cluster id. */
+  /**
+   * GetClusterInfo names the cluster, the members and their leader. It is the only call without a cluster id.
+   */
   getClusterInfo: handleUnaryCall<GetClusterInfoRequest, GetClusterInfoResponse>;
   /** Bootstrap creates the cluster's id if there is none yet. Idempotent. */
   bootstrap: handleUnaryCall<BootstrapRequest, BootstrapResponse>;
