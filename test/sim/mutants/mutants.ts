@@ -9,7 +9,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'const granted = free && core.log.isUpToDate(m.index, m.logTerm);',
     replace: 'const granted = free;',
     about: 'a vote goes to a candidate whose log lacks committed entries (Raft §5.4.1)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 2, focus: 'network', steps: 120 },
   },
   {
     name: 'minority-commits',
@@ -18,7 +18,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'leadership.peers.quorumMatch()',
     replace: 'core.log.lastIndex()',
     about: 'a leader commits entries that only it has (Raft §5.3)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'network', steps: 120 },
   },
   {
     name: 'acknowledge-before-sync',
@@ -27,7 +27,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'if (this.#host.log.pendingSinceMs === null)',
     replace: 'if (true)',
     about: 'votes and entries count before they are on disk (INV-20)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'writesAreTorn' },
   },
   {
     name: 'address-stays-lost',
@@ -36,7 +36,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'if (address !== this.address)',
     replace: 'if (false)',
     about: 'a store does not reclaim an address that was reassigned while it was disconnected',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 3, focus: 'stores', steps: 120 },
   },
   {
     name: 'forget-applied-sequences',
@@ -45,7 +45,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'if (has(session.applied, sequence))',
     replace: 'if (false)',
     about: 'a retried write is applied again (INV-44)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'writesBehindSplit' },
   },
   {
     name: 'writes-without-turns',
@@ -55,7 +55,7 @@ export const simMutants: readonly SimMutant[] = [
     replace: '(this.#keyQueues, false)',
     about:
       'a write overtakes an earlier one of its client to the same key, which is backing off or is in a broken connection',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'network', steps: 120 },
   },
   {
     name: 'write-outside-the-shard',
@@ -64,7 +64,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'if (!shard.contains(this.keyAt(at)))',
     replace: 'if (false)',
     about: 'a write that was proposed before a split is applied by the shard that lost its key (INV-45)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'writesBehindSplit' },
   },
   {
     name: 'read-without-asking',
@@ -73,7 +73,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'group.readIndex((failure) => {',
     replace: 'void Promise.resolve(null).then((failure) => {',
     about: 'a replica serves a linearizable read from its local state (thesis §6.4)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'network', steps: 120 },
   },
   {
     name: 'merge-without-the-rows-of-the-source',
@@ -83,7 +83,7 @@ export const simMutants: readonly SimMutant[] = [
     replace:
       'ctx.batch.deleteRange(source.shardKeys.start, source.shardKeys.end); tombstoneReplica(ctx.batch, source.shard, source.replicaId);',
     about: 'destroying a merged source deletes rows that now belong to its target (INV-46)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'shards', steps: 120 },
   },
   {
     name: 'watch-that-outlives-its-shard',
@@ -92,7 +92,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'this.kv.watches.shardChanged(shardId);',
     replace: '',
     about: 'a watcher waits for changes at a store that no longer leads their shard',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 2, focus: 'watches', steps: 120 },
   },
   {
     name: 'forget-who-is-gone',
@@ -101,7 +101,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'const unseen = new Set(this.#known.keys());',
     replace: 'const unseen = new Set();',
     about: 'a watcher never learns of entries that were deleted while it was disconnected',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'watcherMissesDelete' },
   },
   {
     name: 'commit-at-any-time',
@@ -110,7 +110,7 @@ export const simMutants: readonly SimMutant[] = [
     find: "if (step?.content.$case === 'commit' && isPastDeadline(step.content.value.earliest, step.content.value, revision))",
     replace: 'if (false)',
     about: 'a transaction is committed although others have rolled back its locks (INV-49)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'coordinatorStalls' },
   },
   {
     name: 'check-without-a-lock',
@@ -119,7 +119,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'for (const key of write.checkKeys)\n        writes.set(',
     replace: 'for (const key of [])\n        writes.set(',
     about: 'a key that a transaction has checked changes before it is committed: write skew (INV-49)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'transactionsCross' },
   },
   {
     name: 'range-without-a-lock',
@@ -128,7 +128,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'for (const range of step.ranges)',
     replace: 'for (const range of [])',
     about: 'a key is inserted into a range between its validation and the commit: a phantom (INV-49)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'transactionsCross' },
   },
   {
     name: 'split-without-its-locks',
@@ -138,7 +138,7 @@ export const simMutants: readonly SimMutant[] = [
     replace:
       'this.#lockTable.splitAt(this.shardKeys.end); const locks = new LockTable(), leftRows = [], boundaryRow = null;',
     about: 'the new shard of a split does not inherit its locks (INV-49)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 2, focus: 'transactions', steps: 120 },
   },
   {
     name: 'read-past-a-lock',
@@ -147,7 +147,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'const conflict = locks.findReadConflict(key);',
     replace: 'const conflict = null;',
     about: 'a read returns a value that a committed transaction has replaced (INV-49)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 3, focus: 'transactions', steps: 120 },
   },
   {
     name: 'expire-by-the-leaders-own-clock',
@@ -156,7 +156,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'this.isClockBehind = true;',
     replace: 'return true;',
     about: 'an entry that one leader found expired reappears under another one (INV-48)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'leaderClockLags' },
   },
   {
     name: 'clock-that-goes-back',
@@ -165,7 +165,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'Math.max(1, this.timeMs, stamp.timeMs, countedMs)',
     replace: 'Math.max(1, stamp.timeMs)',
     about: 'a leader whose clock is behind sets the time of the shard back (INV-48)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'leaderClockLags' },
   },
   {
     name: 'revision-advances-time',
@@ -174,7 +174,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'Math.max(1, this.timeMs, stamp.timeMs, countedMs)',
     replace: 'Math.max(1, Math.floor(this.revision / 1000), stamp.timeMs, countedMs)',
     about: 'the cleanup of a transaction makes entries expire early (INV-48)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'revisionRunsAhead' },
   },
   {
     name: 'own-clock-is-cluster-time',
@@ -183,7 +183,7 @@ export const simMutants: readonly SimMutant[] = [
     find: '(this.#offsetMs ?? this.trusted.offsetMs)',
     replace: 'this.trusted.offsetMs',
     about: 'a store that starts with a wrong clock is not outvoted (INV-48)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 2, focus: 'expiry', steps: 120 },
   },
   {
     name: 'jump-is-trusted',
@@ -192,7 +192,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'Math.abs(deviationMs) > slewDistanceMsMax',
     replace: '(this.offsetMs += deviationMs)',
     about: 'a jump of all wall clocks becomes the cluster time (INV-48)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'expiry', steps: 120 },
   },
   {
     name: 'remove-what-was-renewed',
@@ -201,7 +201,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'row !== null && isExpired(row, machine.timeUs)',
     replace: 'row !== null',
     about: 'an entry is removed because of a TTL index row from before its renewal (INV-50)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'expiry', steps: 120 },
   },
   {
     name: 'no-hint-after-renewal',
@@ -210,7 +210,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'replicas.ttlIndex.add(batch, key, expiresAtMs);',
     replace: '{ }',
     about: 'an entry that was renewed is never found when it expires (INV-50)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 3, focus: 'expiry', steps: 120 },
   },
   {
     name: 'snapshot-without-hints',
@@ -219,7 +219,7 @@ export const simMutants: readonly SimMutant[] = [
     find: '?.mayExpire === true',
     replace: '?.mayExpire === null',
     about: 'a replica that began with a snapshot never removes expired entries (INV-50)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 2, focus: 'expiry', steps: 120 },
   },
   {
     name: 'lock-without-end',
@@ -228,7 +228,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'return this.ttl * leaseHeldShare - this.#since(this.#oldest);',
     replace: 'return this.ttl * 10 - this.#since(this.#oldest);',
     about: 'a holder that was partitioned or paused continues as if it held its lock',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 2, focus: 'locks', steps: 120 },
   },
   {
     name: 'lock-that-waits-for-its-timer',
@@ -237,7 +237,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'aborted: { get: checkDeadline },',
     replace: 'aborted: { get: () => this.#hasEnded },',
     about: 'a holder continues after a stall until a timer reports that its lock is lost',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 2, focus: 'locks', steps: 120 },
   },
   {
     name: 'holding-nothing',
@@ -246,7 +246,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'this.#checks.push({ ...toLockCheck(held), named: held.name });',
     replace: '',
     about: 'a holder writes after a later one',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 9, focus: 'locks', steps: 400 },
   },
   {
     name: 'wait-for-a-store-that-is-down',
@@ -255,7 +255,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'return checkStoresPresent([storeId], view) ?? wait(reason);',
     replace: 'return wait(reason);',
     about: 'a move to a store that died holds its shard for a quarter of an hour',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'moveToHungStore', stores: 4 },
   },
   {
     name: 'silent-tombstone',
@@ -264,7 +264,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'this.#addressed.set(groupId, { replicaId: existing.replicaId, atMs: this.#options.runtime.nowMs() });',
     replace: '',
     about: 'placement never learns that a member of a shard was destroyed because of an outdated configuration',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'memberIsDestroyed' },
   },
   {
     name: 'late-commit',
@@ -273,7 +273,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'resolved = lock.revision;',
     replace: '{ }',
     about: 'a revision counts as resolved although a transaction may still commit below it (INV-70)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'history', steps: 120 },
   },
   {
     name: 'snapshot-keeps-later-changes',
@@ -282,7 +282,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'change.revision > revision',
     replace: 'false',
     about: 'a snapshot contains changes above its revision',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'history', steps: 120 },
   },
   {
     name: 'split-forgets-the-log',
@@ -291,7 +291,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'inherited: listStreams(history, parent)',
     replace: 'inherited: []',
     about: 'the new shard of a split lacks the earlier changes of its keys (INV-71)',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 1, focus: 'history', steps: 120 },
   },
   {
     name: 'resumed-snapshot-stays-torn',
@@ -300,7 +300,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'position = yield* this.#alignSpans(position);',
     replace: '',
     about: 'an ordered feed that is resumed during its initial entries leaves half a transaction in its copy',
-    foundBy: { seed: 0 },
+    foundBy: { seed: 3, focus: 'history', steps: 120 },
   },
   ...regressions,
 ];

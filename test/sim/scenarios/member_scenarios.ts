@@ -94,6 +94,8 @@ async function addMember(cluster: SimCluster): Promise<PlacementMachine> {
   const machine = await startJoining(cluster);
   const isVoter = (): boolean => machine.member?.groupStatus().confState.voters.includes(machine.memberId) === true;
   await expectRecovery(cluster, () => (isVoter() ? null : `${machine.name} does not vote`));
+  // No member can be removed until the stores have reported that they know the new one.
+  await cluster.clock.advance(5_000);
   return machine;
 }
 

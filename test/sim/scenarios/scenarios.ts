@@ -9,7 +9,7 @@ import {
 } from './member_scenarios.js';
 import { mergeWithLostSource, moveToHungStore, watcherMissesDelete, writesBehindSplit } from './shard_scenarios.js';
 import { createStage } from './stage.js';
-import { repairAfterWrongTime, restartDuringRepair } from './time_scenarios.js';
+import { leaderClockLags, repairAfterWrongTime, restartDuringRepair, revisionRunsAhead } from './time_scenarios.js';
 import {
   commitAcrossPartition,
   coordinatorStalls,
@@ -40,6 +40,8 @@ const scenarios = {
   transactionsCross,
   watcherMissesDelete,
   restartDuringRepair,
+  leaderClockLags,
+  revisionRunsAhead,
   soleMemberRestarts,
   joinerIsCutOff,
   joinerIsRemoved,
