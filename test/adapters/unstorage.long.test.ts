@@ -95,6 +95,9 @@ t.test('a failed watch ends with a warning, and the application continues', asyn
   const warned = once(process, 'warning');
   await entries.typed({ tag: 99, encode: () => Buffer.alloc(0), decode: () => 'x' }).set('a', 'x');
   assertMatch(t, await warned, [
-    { code: 'UNREADABLE', message: /will report no more changes: the value has the unknown codec tag 99/ },
+    {
+      code: 'UNREADABLE',
+      message: /will report no more changes: cannot read the entry .*: the value has the unknown codec tag 99/,
+    },
   ]);
 });

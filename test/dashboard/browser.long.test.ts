@@ -8,7 +8,6 @@ import { AdminClient, SkerryClient } from '../../src/client/index.js';
 import { parseKey } from '../../src/base/text_form/keys.js';
 import { runSkerry } from '../cli/support/run_skerry.js';
 import { clusterFor } from '../cluster/support.js';
-import { assertMatch } from '../support/assertions.js';
 import { findBrowser, startBrowser } from './support/browser.js';
 
 // The timeout only guards against hangs. It is generous because the machine may be busy.
@@ -60,7 +59,7 @@ t.test('the dashboard shows the state of a cluster in a browser', { skip }, asyn
       .getByRole('row')
       .nth(1)
       .allInnerTexts();
-    assertMatch(t, hottest, markup, 'a key of a user is text');
+    t.equal(hottest?.split('\t')[1], markup, 'a key of a user is text');
     await page.getByRole('application').press('ArrowDown');
     await page.getByRole('application').press('ArrowDown');
     t.match(await page.locator('output').innerText(), /in shard \d+ from/);

@@ -70,7 +70,7 @@ t.test('a hot key and a slow disk are found on real processes', async (t) => {
   await t.test('skerry top names both, and skerry kv accepts the key', async (t) => {
     const report = await skerry('top');
     assertMatch(t, report, slowDisk);
-    assertMatch(t, report, isHot);
+    t.ok(report.includes(isHot), report);
     const { keys, stores } = JSON.parse(await skerry('top', '--output', 'json', '--sort', 'reads')) as {
       keys: { key: string }[];
       stores: { storeId: number; syncMs: number; residentBytes: number }[];
@@ -105,7 +105,7 @@ t.test('a hot key and a slow disk are found on real processes', async (t) => {
       'a write that waited for the disk',
     );
     t.ok(request.commitMs >= 390 && request.syncMs >= 390);
-    assertMatch(t, await skerry('slow'), cause);
+    t.match(await skerry('slow'), new RegExp(cause));
     const line = await eventually('a log line', () =>
       /.*"slow request".*/.exec(readFileSync(slowStore.logFile, 'utf8')),
     );

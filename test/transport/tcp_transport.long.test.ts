@@ -71,7 +71,7 @@ t.test('every kind of item arrives unchanged in both directions', async (t) => {
     await to.recorder.until('gone');
     const id = from.hostId;
     t.strictSame(to.recorder.events.slice(1), [
-      { type: 'beat', from: id, beat },
+      { type: 'beat', from: id, beat: { ...beat, clock: undefined } },
       { type: 'message', from: id, groupId: 77, message: appendMessage(5, Buffer.from('data')) },
       { type: 'forward', from: id, id: 1, payload: Buffer.from('request') },
       { type: 'forwardResponse', from: id, id: 2, payload: Buffer.from('response') },

@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
@@ -24,6 +25,7 @@ export const shardCount = readKnob('SHARDS', 32, 32);
 export const changeMsMax = hangMs + shardCount * 600;
 /** How many shards are described when such a wait fails. */
 const shardsShownMax = 8;
+const logCharactersShown = 2_000;
 
 /**
  * What the phases share: a cluster with TLS that starts with three placement members and three stores,
@@ -116,7 +118,7 @@ export const idOf = (store: ServerProcess): number => must(store.ready.storeId, 
 
 /** Waits until the shards of a keyspace meet a condition, and returns them. '' selects all shards. */
 export function untilShards(
-  { admin }: Scenario,
+  { admin, cluster }: Scenario,
   what: string,
   keyspace: string,
   holds: (shards: readonly ShardStatus[]) => boolean,
@@ -131,8 +133,16 @@ export function untilShards(
       const why = JSON.stringify(await admin.whyShard(shardId(shard)));
       return `shard ${shardId(shard)} on ${storesOf(shard).join()}: ${JSON.stringify(shard.progress)} ${why}`;
     });
-    throw new Error(`${String(error)}\n${(await Promise.all(lines)).join('\n')}`, { cause: error });
+    throw new Error([String(error), ...describeStopped(cluster), ...(await Promise.all(lines))].join('\n'), {
+      cause: error,
+    });
   });
+}
+
+/** Returns the last log lines of the servers that are not running. */
+function describeStopped({ stores, placements }: LocalCluster): string[] {
+  const stopped = [...stores, ...placements].filter(({ running }) => !running);
+  return stopped.map(({ name, logFile }) => `${name}: ${readFileSync(logFile, 'utf8').slice(-logCharactersShown)}`);
 }
 
 /** Whether the shard is settled, and has this many replicas, which have all caught up. */

@@ -68,10 +68,12 @@ export class SkerryCommand {
 
   /** Throws if replicas differ. A replica that is being moved cannot be compared, so that is waited out. */
   async verifyAllShards(): Promise<void> {
+    let report = '';
     const { code, stdout, stderr } = await pollCommand('every replica was compared', async () => {
       const run = await this.run('shard verify --all');
+      report = `${run.stdout.toString()}${run.stderr}`;
       return run.code === exitCodes.unavailable ? null : run;
-    });
+    }).catch((cause: unknown) => Promise.reject(new Error(`some replicas were not compared: ${report}`, { cause })));
     if (code !== 0) throw new Error(`skerry shard verify exited with ${String(code)}: ${stderr}${stdout.toString()}`);
   }
 
