@@ -378,6 +378,8 @@ export class LeaderWork {
       const shard = state.shards.get(shardId);
       if (shard === undefined || epoch === undefined || epochIsNewer(epoch, shard.epoch)) continue;
       if (shard.replicas.some((r) => r.replicaId === replicaId)) continue;
+      // A new learner has no epoch until its snapshot arrives, and the shard may not have reported it yet.
+      if (epoch.confVer === 0 && replicaId > highestId(shard)) continue;
       this.#options.logger.info({ storeId, shardId, replicaId }, 'a store has a replica that was removed');
       this.#directCommands.send(storeId, {
         $case: 'destroyReplica',

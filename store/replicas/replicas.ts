@@ -463,7 +463,9 @@ export class Replicas implements ShardHost<ShardStateMachine> {
 
   /** Rejects a snapshot that overlaps another local replica, which must first be split or removed. */
   acceptSnapshot(groupId: number, head: SnapshotHeadInfo): boolean {
-    if (this.machine(groupId) === undefined || this.merges.awaitsTarget(groupId)) return false;
+    const phase = this.machine(groupId)?.phase;
+    // A removed replica still receives messages until its tombstone is durable.
+    if (phase === undefined || phase === 'removed' || this.merges.awaitsTarget(groupId)) return false;
     const shard = Shard.decode(head.descriptor);
     const others = this.ranges
       .overlapping(shard.keyspaceId, shard.startKey, shard.endKey, 2 + mergedShardsMax)

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { assert, must } from '../../src/base/assert.js';
-import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import { ReplicaRole, Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { SnapshotHeadInfo } from '../../src/transport/transport.js';
 import { assertMatch } from '../support/assertions.js';
 import { set } from './support/machine_driver.js';
 import { PlannerDriver } from './support/planner_driver.js';
@@ -215,5 +216,18 @@ t.test('a removed replica is destroyed only when no power failure can make its v
   for (const storeId of [1, 2, 3]) await world.crashStore(storeId);
   for (const storeId of [1, 2, 3]) await world.startStore(storeId);
   assertMatch(t, await write(world, 'b', '2'), { applied: true }, 'the two that are left elect a leader');
+  await world.close();
+});
+
+t.test('a replica that is being destroyed refuses a snapshot', async (t) => {
+  const world = await StoreWorld.withShard(3);
+  const { replicas } = world.store(3).store;
+  const { shard, replicaId } = must(replicas.machine(shardId), 'a replica');
+  const head = { descriptor: Buffer.from(Shard.encode(shard).finish()) } as SnapshotHeadInfo;
+  t.equal(replicas.acceptSnapshot(shardId, head), true);
+  const destroyed = replicas.destroy(shardId, replicaId);
+  t.equal(replicas.acceptSnapshot(shardId, head), false);
+  await world.clock.advance(100);
+  t.equal(await destroyed, true);
   await world.close();
 });

@@ -242,3 +242,26 @@ t.test('a store that holds a removed replica is told to destroy it', async (t) =
   await cluster.until('the store gets the command', () => received() !== undefined);
   assertMatch(t, received()?.value, { shardId, replicaId: victim.replicaId });
 });
+
+t.test('a new learner that the shard has not reported yet is not destroyed', async (t) => {
+  const cluster = await ScriptedCluster.start(4, withoutBalance);
+  await cluster.createKeyspace('young', { shards: 2 });
+  const [first, second] = (await cluster.shards('young')).map((status) => must(status.route?.shard, 'a shard'));
+  const young = must(first, 'the first shard');
+  const old = must(second, 'the second shard');
+  const free = must(
+    cluster.stores.find(({ storeId }) => young.replicas.every((r) => r.storeId !== storeId)),
+    'a store without a replica',
+  );
+  const ids = (shard: typeof young) => shard.replicas.map((r) => r.replicaId);
+  const uninitialized = { epoch: { confVer: 0, version: 0 }, keyspaceId: 0 };
+  const store = cluster.store(free.storeId);
+  store.connect(cluster.channel(), [
+    { ...uninitialized, shardId: young.shardId, replicaId: Math.max(...ids(young)) + 1 },
+    { ...uninitialized, shardId: old.shardId, replicaId: Math.min(...ids(old)) - 1 },
+  ]);
+  const destroyed = () =>
+    store.commands.flatMap(({ command }) => (command?.$case === 'destroyReplica' ? [command] : []));
+  await cluster.until('the store gets a command', () => destroyed().length > 0);
+  t.strictSame([...new Set(destroyed().map(({ value }) => value.shardId))], [old.shardId]);
+});
