@@ -95,6 +95,10 @@ export const stepTimeoutMsTransfer = 15_000;
 export const stepTimeoutMsCopy = 15 * 60_000;
 /** The cooldown of a shard after a scheduler has moved one of its replicas, in milliseconds. */
 export const moveCooldownMs = 5 * 60_000;
+/**
+ * How long the balancers respect an administrator's change of a shard's replicas or leader, in milliseconds.
+ */
+export const manualCooldownMs = 60 * 60_000;
 /** The cooldown of a shard after a scheduler has transferred its leadership, in milliseconds. */
 export const transferCooldownMs = 10_000;
 /** Maximum changed shards that one tick checks. Keeps a tick far below 50 ms. */

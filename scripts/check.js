@@ -36,6 +36,8 @@ async function checkGeneratedCode() {
     ['npx', 'buf', 'generate', '--output', directory],
     ['npx', 'prettier', '--write', '--log-level', 'warn', '--config', '.prettierrc.json', generated],
     ['diff', '-r', 'src/gen', generated],
+    ['npx', 'buf', 'build', '--exclude-source-info', '--as-file-descriptor-set', '-o', join(directory, 'set.binpb')],
+    ['cmp', 'proto/descriptors.binpb', join(directory, 'set.binpb')],
   );
   rmSync(directory, { recursive: true });
 }

@@ -1,6 +1,12 @@
 import { assert } from '../../src/base/assert.js';
 import type { BlockingReason } from '../planning/blocking_reason.js';
-import { splitMergeRetryMs, moveCooldownMs, operatorHistoryMax, transferCooldownMs } from '../limits.js';
+import {
+  splitMergeRetryMs,
+  manualCooldownMs,
+  moveCooldownMs,
+  operatorHistoryMax,
+  transferCooldownMs,
+} from '../limits.js';
 import { growingCooldownMs, shardSizesDefault } from '../planning/planning_settings.js';
 import { computePlanEffect, isFinished, type Operator, lockedShards } from './operator.js';
 
@@ -12,6 +18,9 @@ export class OperatorTable {
   /** When the cooldown ends for shards whose replica or leader a scheduler has just moved. */
   readonly #moveCooldowns = new Map<number, number>();
   readonly #transferCooldowns = new Map<number, number>();
+  /** Until when the balancers leave the replicas, or the leader, where an administrator has put them. */
+  readonly #manualReplicas = new Map<number, number>();
+  readonly #manualLeaders = new Map<number, number>();
   /** When the cooldown ends for shards that were split or merged, manually or automatically. */
   readonly #reshapeCooldowns = new Map<number, number>();
   /** When the shorter cooldown ends after which such a shard may be split because it has grown. */
@@ -62,6 +71,8 @@ export class OperatorTable {
     this.#finished.push(operator);
     if (this.#finished.length > operatorHistoryMax) this.#finished.shift();
     if (operator.plan.source === 'scheduler') this.#startCooldown(operator, endedAtMs);
+    if (operator.plan.source === 'admin' && operator.state === 'success')
+      this.#startManualCooldown(operator, endedAtMs);
     this.#startReshapeCooldown(operator, endedAtMs);
   }
 
@@ -70,9 +81,14 @@ export class OperatorTable {
     return this.#blocker(shardId, this.#moveCooldowns, nowMs);
   }
 
+  /** Like moveBlocker(), for a move that only improves the balance. */
+  balanceBlocker(shardId: number, nowMs: number): BlockingReason | null {
+    return this.#blocker(shardId, this.#manualReplicas, nowMs) ?? this.moveBlocker(shardId, nowMs);
+  }
+
   /** Returns why a scheduler may not transfer the shard's leadership now, or null if it may. */
   transferBlocker(shardId: number, nowMs: number): BlockingReason | null {
-    return this.#blocker(shardId, this.#transferCooldowns, nowMs);
+    return this.#blocker(shardId, this.#manualLeaders, nowMs) ?? this.#blocker(shardId, this.#transferCooldowns, nowMs);
   }
 
   /** Returns why the shard may not be split or merged automatically now, or null if it may. */
@@ -94,7 +110,8 @@ export class OperatorTable {
 
   /** Removes expired cooldowns. */
   prune(nowMs: number): void {
-    for (const cooldowns of [this.#moveCooldowns, this.#transferCooldowns, this.#growthCooldowns]) {
+    const manual = [this.#manualReplicas, this.#manualLeaders];
+    for (const cooldowns of [...manual, this.#moveCooldowns, this.#transferCooldowns, this.#growthCooldowns]) {
       // The map is in order of expiry, because all cooldowns of one kind have the same length.
       for (const [shardId, untilMs] of cooldowns) {
         if (untilMs > nowMs) break;
@@ -112,6 +129,17 @@ export class OperatorTable {
     const cooldowns = moved ? this.#moveCooldowns : this.#transferCooldowns;
     cooldowns.delete(shardId);
     cooldowns.set(shardId, nowMs + (moved ? moveCooldownMs : transferCooldownMs));
+  }
+
+  #startManualCooldown({ plan }: Operator, nowMs: number): void {
+    const { adds, removes, leaderTo } = computePlanEffect(plan);
+    const isTransfer = adds.length + removes.length === 0;
+    if (isTransfer && leaderTo === 0) return;
+    // Moving the leader's replica would also undo a transfer.
+    for (const cooldowns of isTransfer ? [this.#manualReplicas, this.#manualLeaders] : [this.#manualReplicas]) {
+      cooldowns.delete(plan.shardId);
+      cooldowns.set(plan.shardId, nowMs + manualCooldownMs);
+    }
   }
 
   /** Starts the cooldown of both shards of a split or merge. It is shorter if the operator failed. */

@@ -3,6 +3,7 @@ import { type Replica, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import type { ShardRecord } from '../state/state_records.js';
+import { findQuorumLoss, type VoterChange } from './quorum_check.js';
 
 /**
  * One step of an operator. A step describes a desired state of the shard rather than a command, and is
@@ -127,13 +128,20 @@ function checkStoresPresent(storeIds: readonly number[], view: ClusterView): Ste
     : broken(`store ${storeId} is not connected`);
 }
 
+function checkQuorum(shard: ShardRecord, view: ClusterView, change: VoterChange): StepState | null {
+  const loss = findQuorumLoss(view, shard, change);
+  return loss === null ? null : wait(loss.reason);
+}
+
 function promoteLearner({ storeId }: StepOf<'promoteLearner'>, shard: ShardRecord, view: ClusterView): StepState {
   const existing = replicaOn(shard, storeId);
   if (existing === undefined) return broken(`no replica on store ${storeId}`);
   if (existing.role === ReplicaRole.VOTER) return done;
   if (existing.role !== ReplicaRole.LEARNER) return broken('the shard is in a joint configuration');
   return (
-    checkStoresPresent([storeId], view) ?? changeReplicas(shard, [{ ...existing, role: ReplicaRole.VOTER }], false)
+    checkStoresPresent([storeId], view) ??
+    checkQuorum(shard, view, { promote: [storeId], remove: [] }) ??
+    changeReplicas(shard, [{ ...existing, role: ReplicaRole.VOTER }], false)
   );
 }
 
@@ -155,7 +163,10 @@ function enterJoint({ promote, remove }: StepOf<'enterJoint'>, shard: ShardRecor
     changes.push({ ...replica, role: ReplicaRole.UNSPECIFIED });
   }
   return (
-    checkStoresPresent(promote, view) ?? transferFirst(remove, shard, view) ?? changeReplicas(shard, changes, true)
+    checkStoresPresent(promote, view) ??
+    checkQuorum(shard, view, { promote, remove }) ??
+    transferFirst(remove, shard, view) ??
+    changeReplicas(shard, changes, true)
   );
 }
 
@@ -164,7 +175,11 @@ function removePeer({ storeId, replicaId }: StepOf<'removePeer'>, shard: ShardRe
   if (existing === undefined || existing.replicaId !== replicaId) return done;
   if (isJointShard(shard)) return broken('the shard is in a joint configuration');
   const removed = { ...existing, role: ReplicaRole.UNSPECIFIED };
-  return transferFirst([storeId], shard, view) ?? changeReplicas(shard, [removed], false);
+  return (
+    checkQuorum(shard, view, { promote: [], remove: [storeId] }) ??
+    transferFirst([storeId], shard, view) ??
+    changeReplicas(shard, [removed], false)
+  );
 }
 
 /** Transfers leadership away from a replica that is about to be removed. It may have just been elected. */

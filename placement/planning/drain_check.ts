@@ -4,27 +4,34 @@ import type { ClusterView } from '../view/cluster_view.js';
 import { describeRejections, type Rejection } from './blocking_reason.js';
 import { distinctHosts } from './isolation.js';
 import type { LabelRule } from '../../src/gen/skerry/v1/admin.js';
-import { hasLabels, labelsText } from './rules/placement_rules.js';
-import type { KeyspaceRecord } from '../state/state_records.js';
+import { hasLabels, labelsText, type PlacementRules } from './rules/placement_rules.js';
 import type { StoreLoads } from '../view/store_loads.js';
 
 /**
  * Returns an error if the remaining stores could not accept all replicas of this store, and otherwise null.
  */
 export function findDrainError(view: ClusterView, loads: StoreLoads, storeId: number): TypedError | null {
+  const demands = new Map<string, PlacementRules>();
   for (const keyspace of view.state.keyspaces.all()) {
     if (view.state.shards.countReplicas(keyspace.keyspaceId, storeId) === 0) continue;
-    const problem = findProblem(view, loads, keyspace, storeId);
-    if (problem !== null) {
-      return failedPrecondition('TOO_FEW_STORES', `store ${storeId} cannot be drained: ${problem}`);
-    }
+    demands.set(`keyspace ${keyspace.name}`, view.keyspaceRules(keyspace));
+  }
+  // An administrator may have given a shard more voters than its keyspace has.
+  for (const shardId of view.state.shards.idsOn(storeId)) {
+    if (view.state.targets.get(shardId) === undefined) continue;
+    demands.set(`shard ${shardId}`, view.effectiveRules(view.state.shards.find(shardId)));
+  }
+  for (const [what, rules] of demands) {
+    const problem = findProblem(view, loads, rules, storeId);
+    if (problem !== null)
+      return failedPrecondition('TOO_FEW_STORES', `store ${storeId} cannot be drained: ${what} ${problem}`);
   }
   return null;
 }
 
 /** Each kind of replica needs enough hosts with its labels, and all replicas together need one host each. */
-function findProblem(view: ClusterView, loads: StoreLoads, keyspace: KeyspaceRecord, storeId: number): string | null {
-  const { voters, votersOn, learners } = view.keyspaceRules(keyspace);
+function findProblem(view: ClusterView, loads: StoreLoads, rules: PlacementRules, storeId: number): string | null {
+  const { voters, votersOn, learners } = rules;
   const needs: { count: number; on: readonly LabelRule[] }[] = [{ count: voters, on: votersOn }, ...learners];
   needs.push({ count: needs.reduce((sum, need) => sum + need.count, 0), on: [] });
   const others = [...loads.values()].filter(({ store }) => store.storeId !== storeId);
@@ -38,10 +45,7 @@ function findProblem(view: ClusterView, loads: StoreLoads, keyspace: KeyspaceRec
     });
     const labels = on.length === 0 ? '' : ` with ${labelsText(on)}`;
     const reason = rejected.length === 0 ? '' : ` (${describeRejections(rejected)})`;
-    return (
-      `keyspace ${keyspace.name} needs ${count} hosts${labels} for its replicas, ` +
-      `but only ${hosts} would be left${reason}`
-    );
+    return `needs ${count} hosts${labels} for its replicas, ` + `but only ${hosts} would be left${reason}`;
   }
   return null;
 }

@@ -3,21 +3,23 @@ import { keyBytesMax } from '../../src/base/limits.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
 import { alreadyExists, failedPrecondition, keyNotInShard, operatorNotFound } from '../../src/base/wire_errors.js';
 import { isJointShard, replicaOn } from '../../src/base/shard_rules.js';
-import type { Operator as WireOperator } from '../../src/gen/skerry/v1/admin.js';
+import type { Operator as WireOperator, PlanReplicaChangeRequest } from '../../src/gen/skerry/v1/admin.js';
 import { Partitioning, type Replica, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
 import { holders } from '../planning/choose_target.js';
 import { isOnSeparateHost } from '../planning/isolation.js';
 import { operatorWaitMs, replicaCountMax } from '../limits.js';
-import { isFinished, type Operator, type OperatorPlan } from '../operators/operator.js';
+import { computePlanEffect, isFinished, type Operator, type OperatorPlan } from '../operators/operator.js';
 import { toRecord } from '../operators/operator_record.js';
 import { addSteps, moveSteps, removeSteps } from '../operators/plans.js';
-import { mergeBlocker, type Step } from '../operators/step.js';
+import { findQuorumLoss, type QuorumLoss, type VoterChange } from '../operators/quorum_check.js';
+import { describeStep, mergeBlocker, type Step } from '../operators/step.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import type { ShardRecord, DesiredReplicas } from '../state/state_records.js';
 import { storeLoads } from '../view/store_loads.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
 import { operatorToWire } from './convert.js';
 import type { LeaderContext } from './unary.js';
+import { dependsOnOneZone, findSpreadLabel, voterStores } from './zone_warnings.js';
 
 /**
  * Operators that administrators request.
@@ -44,20 +46,83 @@ export async function runOperator(
   shardId: number,
   wait: boolean,
   changeFor: ChangeFor,
-  partnerShardId = shardId,
+  { partnerShardId = shardId, voters }: { readonly partnerShardId?: number; readonly voters?: VoterChange } = {},
 ): Promise<{ operator: WireOperator; error: TypedError | undefined }> {
-  const { member, work } = ctx;
+  const { member } = ctx;
   member.state.shards.find(shardId);
+  if (voters !== undefined) await waitForFollowers(ctx, shardId, voters);
   await waitUntilFree(ctx, shardId);
   if (partnerShardId !== shardId) await waitUntilFree(ctx, partnerShardId);
   // Read the shard after waiting, because the previous operator may have changed it.
   const shard = member.state.shards.find(shardId);
-  if (work.view.findLiveLeader(shardId) === undefined) {
+  return awaitOutcome(ctx, await begin(ctx, shard, checkChange(ctx, shard, changeFor)), wait, 'success');
+}
+
+/** Gives connected followers time to catch up. They are behind for a moment after an election. */
+async function waitForFollowers({ work, until }: LeaderContext, shardId: number, voters: VoterChange): Promise<void> {
+  const { view } = work;
+  const isDecided = (): boolean => {
+    const shard = view.state.shards.get(shardId);
+    const loss = shard === undefined ? null : findQuorumLoss(view, shard, voters);
+    return loss === null || !loss.storeIds.some((storeId) => view.isConnected(storeId));
+  };
+  if (!isDecided()) await until(isDecided, operatorWaitMs);
+}
+
+/** @throws TypedFailure if the change is impossible or would do harm */
+function checkChange({ work: { view } }: LeaderContext, shard: ShardRecord, changeFor: ChangeFor): RequestedChange {
+  const { shardId } = shard;
+  if (view.findLiveLeader(shardId) === undefined) {
     rejectPrecondition('NO_LEADER', `no reachable store leads shard ${shardId}`);
   }
   if (isJointShard(shard)) rejectPrecondition('JOINT', `shard ${shardId} is in a joint configuration`);
   const change = changeFor(shard);
-  return awaitOutcome(ctx, await begin(ctx, shard, change), wait, 'success');
+  const loss = findQuorumLoss(view, shard, toVoterChange(change.plan));
+  if (loss !== null) throw quorumAtRisk(shardId, loss);
+  return change;
+}
+
+function quorumAtRisk(shardId: number, { reason, storeIds }: QuorumLoss): TypedFailure {
+  const message = `shard ${shardId} would stop serving: ${reason}; start or replace those first`;
+  return new TypedFailure(failedPrecondition('QUORUM_AT_RISK', message, storeIds));
+}
+
+function toVoterChange({ steps }: OperatorPlan): VoterChange {
+  const promote = steps.flatMap((step) => {
+    if (step.kind === 'enterJoint') return step.promote;
+    return step.kind === 'promoteLearner' ? [step.storeId] : [];
+  });
+  return { promote, remove: computePlanEffect({ steps }).removes };
+}
+
+/** Returns the steps and the risks of a change, or rejects it as the change itself would be rejected. */
+export async function planReplicaChange(
+  ctx: LeaderContext,
+  { shardId, addStoreId, removeStoreId, learner }: PlanReplicaChangeRequest,
+): Promise<{ steps: string[]; warnings: string[] }> {
+  const { view } = ctx.work;
+  const added = addStoreId === 0 || learner ? [] : [addStoreId];
+  await waitForFollowers(ctx, shardId, { promote: added, remove: [removeStoreId] });
+  const shard = view.state.shards.find(shardId);
+  if (addStoreId === 0 && removeStoreId === 0)
+    rejectArgument('add_store_id', 'STORE_MISSING', 'name a store to add or to remove');
+  let changeFor = moveReplica(ctx, removeStoreId, addStoreId);
+  if (removeStoreId === 0) changeFor = addReplica(ctx, addStoreId, learner);
+  else if (addStoreId === 0) changeFor = removeReplica(ctx, removeStoreId);
+  const { plan } = checkChange(ctx, shard, changeFor);
+  const { promote, remove } = toVoterChange(plan);
+  const before = voterStores(view, shard);
+  const after = [
+    ...before.filter(({ storeId }) => !remove.includes(storeId)),
+    ...promote.map((id) => view.state.stores.find(id)),
+  ];
+  const label = findSpreadLabel(view, view.effectiveRules(shard));
+  const warnings: string[] = [];
+  if (label !== null && dependsOnOneZone(after, label))
+    warnings.push(`the shard would lose its quorum with one ${label}`);
+  if (after.length < before.length && after.length < 3)
+    warnings.push('the shard would lose its quorum with any one store');
+  return { steps: plan.steps.map((step) => describeStep(step)), warnings };
 }
 
 async function awaitOutcome(

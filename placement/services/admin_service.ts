@@ -18,6 +18,7 @@ import {
   addReplica,
   cancelOperator,
   moveReplica,
+  planReplicaChange,
   promoteLearner,
   removeReplica,
   runOperator,
@@ -31,7 +32,7 @@ import { clusterStatus } from './cluster_status.js';
 import { keyspaceToWire, operatorToWire, shardStatusToWire, storeToWire } from './convert.js';
 import { atLeader, type LeaderContext, local } from './unary.js';
 import { getLimits, setLimits } from './limits_service.js';
-import { checkPolicy, getPolicy, setPolicy } from './policy_service.js';
+import { checkPolicy, checkSpreadLabel, getPolicy, setPolicy } from './policy_service.js';
 import { decisionsToWire, drainStatus, verifyShard } from './admin_responses.js';
 import { explainShard, explainStore } from '../planning/explain.js';
 import { repairTime } from './time_service.js';
@@ -60,24 +61,29 @@ export function adminService(member: PlacementMember): AdminServer {
       ),
     })),
     mergeShards: atLeader(member, methods.mergeShards, ({ shardId, targetShardId, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, mergeShards(ctx, targetShardId), targetShardId),
+      runOperator(ctx, shardId, wait, mergeShards(ctx, targetShardId), { partnerShardId: targetShardId }),
     ),
     splitShard: atLeader(member, methods.splitShard, ({ shardId, splitKey, wait }, ctx) =>
       runOperator(ctx, shardId, wait, splitShard(Buffer.from(splitKey))),
     ),
     addReplica: atLeader(member, methods.addReplica, async ({ shardId, storeId, learner, wait }, ctx) => {
       await waitForHeartbeat(ctx, storeId);
-      return runOperator(ctx, shardId, wait, addReplica(ctx, storeId, learner));
+      return runOperator(ctx, shardId, wait, addReplica(ctx, storeId, learner), {
+        voters: { promote: learner ? [] : [storeId], remove: [] },
+      });
     }),
     moveReplica: atLeader(member, methods.moveReplica, async ({ shardId, fromStoreId, toStoreId, wait }, ctx) => {
       await waitForHeartbeat(ctx, toStoreId);
-      return runOperator(ctx, shardId, wait, moveReplica(ctx, fromStoreId, toStoreId));
+      return runOperator(ctx, shardId, wait, moveReplica(ctx, fromStoreId, toStoreId), {
+        voters: { promote: [toStoreId], remove: [fromStoreId] },
+      });
     }),
     removeReplica: atLeader(member, methods.removeReplica, ({ shardId, storeId, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, removeReplica(ctx, storeId)),
+      runOperator(ctx, shardId, wait, removeReplica(ctx, storeId), { voters: { promote: [], remove: [storeId] } }),
     ),
+    planReplicaChange: atLeader(member, methods.planReplicaChange, (request, ctx) => planReplicaChange(ctx, request)),
     promoteLearner: atLeader(member, methods.promoteLearner, ({ shardId, storeId, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, promoteLearner(ctx, storeId)),
+      runOperator(ctx, shardId, wait, promoteLearner(ctx, storeId), { voters: { promote: [storeId], remove: [] } }),
     ),
     transferLeader: atLeader(member, methods.transferLeader, ({ shardId, storeId, wait }, ctx) =>
       runOperator(ctx, shardId, wait, transferLeader(ctx, storeId)),
@@ -146,6 +152,7 @@ async function makeKeyspace(
 ): Promise<{ keyspace: Keyspace | undefined; changes: string[] }> {
   const { member, until } = ctx;
   const spec = checkKeyspaceRequest(request, request.policy === undefined ? null : checkPolicy(request.policy));
+  checkSpreadLabel(member, spec.rules);
   if (request.plan) return { keyspace: undefined, changes: describePlan(await planKeyspace(ctx, spec)) };
   const keyspaceId = await createKeyspace(ctx, spec);
   if (request.wait) await until(() => member.state.keyspaces.get(keyspaceId)?.phase === 'ready');

@@ -11,6 +11,7 @@ import { keyspaceToWire, storeToWire } from './convert.js';
 import { findLimitWarnings } from './limits_service.js';
 import { findMachineWarnings } from './machine_warnings.js';
 import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
+import { findZoneWarnings } from './zone_warnings.js';
 
 /** Maximum issues of one kind that are listed. The others are only counted. */
 const listedIssuesMax = 5;
@@ -58,7 +59,10 @@ export function clusterStatus(
 
 /** Finds the risks that do not make the cluster unhealthy. */
 export function findWarnings({ state }: PlacementMember, work: LeaderWork | null): HealthWarning[] {
-  return [...findMachineWarnings(state), ...(work === null ? [] : findLimitWarnings(work))];
+  return [
+    ...findMachineWarnings(state),
+    ...(work === null ? [] : [...findZoneWarnings(work.view), ...findLimitWarnings(work)]),
+  ];
 }
 
 /** Checks every shard and every store for health issues. */
@@ -221,7 +225,11 @@ function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): H
       const age = view.heartbeatAgeMs(storeId);
       const since = age < 0 ? 'not reported yet' : `not reported for ${Math.round(age / 1_000)} s`;
       const down = view.isDown(storeId) ? ', and is being replaced' : '';
-      add(`at ${address} has ${since}${down}: start it again`, 'skerry-store --config store.yaml');
+      // A store loses its address when one with another data directory registers there.
+      if (address === '') {
+        const remedy = 'if its data is lost, drain it to rebuild its replicas now';
+        add(`has ${since}${down}, and another store has its address: ${remedy}`, `skerry store drain ${storeId}`);
+      } else add(`at ${address} has ${since}${down}: start it again`, 'skerry-store --config store.yaml');
     }
     const report = view.report(storeId);
     if (report === undefined) continue;

@@ -1,9 +1,10 @@
+import { hostLabelKey } from '../../src/base/store_labels.js';
 import type { LabelRule, PlacementPolicy, SetKeyspacePolicyRequest } from '../../src/gen/skerry/v1/admin.js';
 import { labelBytesMax, labelsPerStoreMax, replicaCountMax } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { type PlacementRules, plainRules, spreadDefault } from '../planning/rules/placement_rules.js';
 import { planPolicy } from '../planning/rules/policy_plan.js';
-import { rejectArgument } from '../typed_failure.js';
+import { rejectArgument, rejectPrecondition } from '../typed_failure.js';
 import type { LeaderContext } from './unary.js';
 
 /** Lists the changes that a policy causes, and sets the policy unless this is a dry run. */
@@ -13,6 +14,7 @@ export async function setPolicy(
 ): Promise<{ changes: string[] }> {
   const keyspace = member.state.keyspaces.findNamed(name);
   const rules = checkPolicy(policy);
+  checkSpreadLabel(member, rules);
   const changes = planPolicy(work.planner.context(), keyspace.keyspaceId, rules);
   if (!plan) await member.proposer.propose({ kind: 'setKeyspaceRules', keyspaceId: keyspace.keyspaceId, rules });
   return { changes };
@@ -42,6 +44,17 @@ export function checkPolicy(policy: PlacementPolicy | undefined): PlacementRules
   }
   for (const rules of [votersOn, leaderOn, ...learners.map((l) => l.on)]) checkLabels(rules);
   return { voters, votersOn, spread: spread === '' ? spreadDefault : spread, spreadOver, leaderOn, learners };
+}
+
+/**
+ * A mistyped label would silently turn the spreading off. The other rules of a policy report by themselves
+ * that no store fits them.
+ */
+export function checkSpreadLabel({ state }: PlacementMember, { spread }: PlacementRules): void {
+  const known = new Set([...state.stores.all()].flatMap(({ labels }) => labels.map(({ key }) => key)));
+  if (spread === spreadDefault || spread === hostLabelKey || known.has(spread)) return;
+  const labels = known.size === 0 ? 'they have no labels' : `their labels are ${[...known].sort().join(', ')}`;
+  rejectPrecondition('UNKNOWN_LABEL', `no store has the label ${spread} to spread over: ${labels}`);
 }
 
 function checkLabels(rules: readonly LabelRule[]): void {

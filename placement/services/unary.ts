@@ -77,7 +77,7 @@ export function local<Q extends object, A extends UnaryReply>(
   handle: (request: Q, ctx: UnaryContext) => Promise<ResponseBody<A>> | ResponseBody<A>,
 ): UnaryHandler<Q, A> {
   return serve(member, method, async (request, ctx) => {
-    await checkCluster(request, ctx);
+    await checkCluster(method.path, request, ctx);
     return handle(request, ctx);
   });
 }
@@ -97,7 +97,7 @@ export function atLeader<Q extends object, A extends UnaryReply>(
     await member.waiters.wait(known, Math.min(leaderWaitMs, ctx.remainingMs()));
     const work = member.leading;
     if (work !== null) {
-      await checkCluster(request, ctx);
+      await checkCluster(method.path, request, ctx);
       const until: LeaderContext['until'] = async (holds, timeoutMs = Infinity) => {
         const isFinished = (): boolean => holds() || member.leading !== work;
         await member.waiters.wait(isFinished, Math.min(timeoutMs, ctx.remainingMs()));
@@ -138,8 +138,11 @@ async function forward<Q, A extends UnaryReply>(
   }
 }
 
+/** People call these services with generic tools, and may omit the cluster id. */
+const administrativeCalls = /^\/skerry\.v1\.(Admin\/|Access\/|Recover\/|Members\/(List|Add|Remove)$)/;
+
 /** Rejects requests for another cluster. Requests without a cluster id (GetClusterInfo) are allowed. */
-async function checkCluster(request: object, ctx: UnaryContext): Promise<void> {
+async function checkCluster(path: string, request: object, ctx: UnaryContext): Promise<void> {
   if (!('clusterId' in request) || typeof request.clusterId !== 'number') return;
   const { member } = ctx;
   // A member that has just been added has no state yet.
@@ -147,7 +150,8 @@ async function checkCluster(request: object, ctx: UnaryContext): Promise<void> {
     markReached('stateless-member-gets-request');
     await catchUp(ctx);
   }
-  const error = findClusterError(member.state.clusterId, request.clusterId);
+  const isOmitted = request.clusterId === 0 && administrativeCalls.test(path);
+  const error = findClusterError(member.state.clusterId, isOmitted ? member.state.clusterId : request.clusterId);
   if (error !== null) throw new TypedFailure(error);
 }
 

@@ -34,7 +34,7 @@ const services: Readonly<Record<string, Readonly<Partial<Record<AccessRequiremen
   Access: { admin: 'Get Change' },
   Admin: {
     'cluster-read':
-      'ListKeyspaces ListShards GetShard WhyShard ListStores ' +
+      'ListKeyspaces ListShards GetShard WhyShard PlanReplicaChange ListStores ' +
       'GetDrain WhyStore ListSchedules ListOperators GetClusterStatus GetActivity ListSlowRequests',
     cluster:
       'SplitShard MergeShards VerifyShard AddReplica MoveReplica RemoveReplica PromoteLearner TransferLeader ' +

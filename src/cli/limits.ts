@@ -72,3 +72,5 @@ export const exportChunkCharacters = 64 * 1024;
  * How long `kv delete --prefix` waits for the revision that it prints. It needs a response from every shard.
  */
 export const undoLookupMs = 2_000;
+/** How often `store drain --wait` reports its progress, in milliseconds. */
+export const drainReportMs = 3_000;

@@ -1,5 +1,6 @@
 import { must } from '../base/assert.js';
 import { hashToken, newToken } from '../access/token.js';
+import { errorMessage } from '../base/thrown.js';
 import type { RpcMethod } from '../rpc/channel.js';
 import {
   AdminService,
@@ -24,7 +25,7 @@ import { MembersService, type MemberStatus } from '../gen/skerry/v1/members.js';
 import type { RecoverApplyResponse, RecoverPlanResponse, ShardRecoveryStatus } from '../gen/skerry/v1/recover.js';
 import { RecoverService } from '../gen/skerry/v1/recover.js';
 import { type Keyspace, Partitioning, type Store } from '../gen/skerry/v1/meta.js';
-import { checkOptionNames, type KeyLike, validateTimeoutMs, validateWholeNumber } from './arguments.js';
+import { checkIsObject, checkOptionNames, type KeyLike, validateTimeoutMs, validateWholeNumber } from './arguments.js';
 import { createKeyspace, type KeyspaceCalls } from './create_keyspace.js';
 import { invalidArgument } from './errors.js';
 import { adminWaitMsMax, shardsPageMax } from './limits.js';
@@ -65,6 +66,13 @@ export interface KeyspaceLimitsOptions {
   readonly requestsPerSecond?: number | undefined;
 }
 
+export interface DrainOptions {
+  readonly cancel?: boolean | undefined;
+  readonly leadersOnly?: boolean | undefined;
+}
+
+const drainOptionNames: ReadonlySet<string> = new Set(['cancel', 'leadersOnly']);
+const replicaChangeNames: ReadonlySet<string> = new Set(['shardId', 'addStoreId', 'removeStoreId', 'learner']);
 const limitNames: ReadonlySet<string> = new Set(['storageBytes', 'requestsPerSecond']);
 
 /**
@@ -107,7 +115,14 @@ export class AdminClient {
     limits: CallLimits,
   ): Promise<Reply> {
     const { clusterId, members } = this.#connection.placement;
-    return members.call(method, { ...request, clusterId }, limits);
+    const complete = { ...request, clusterId };
+    try {
+      method.requestSerialize(complete);
+    } catch (error) {
+      const message = `the arguments do not have the fields and types of ${method.path}: ${errorMessage(error)}`;
+      return Promise.reject(invalidArgument('request', 'WRONG_TYPE', message));
+    }
+    return members.call(method, complete, limits);
   }
 
   #read<Request, Reply extends TypedReply>(
@@ -128,7 +143,10 @@ export class AdminClient {
   async #operator<Request extends { wait: boolean }, Reply extends TypedReply & { operator?: Operator | undefined }>(
     method: RpcMethod<Request & { clusterId: number }, Reply>,
     request: Request,
+    ids: readonly (keyof Request & string)[],
   ): Promise<Operator> {
+    checkIsObject(request, `{ ${ids.join(', ')} }`);
+    for (const id of ids) validateWholeNumber(Number(request[id]), id, 0, Number.MAX_SAFE_INTEGER);
     return must((await this.#change(method, request, request.wait)).operator, 'an operator in the reply');
   }
 
@@ -197,31 +215,48 @@ export class AdminClient {
   }
 
   mergeShards(request: { shardId: number; targetShardId: number; wait: boolean }): Promise<Operator> {
-    return this.#operator(AdminService.mergeShards, request);
+    return this.#operator(AdminService.mergeShards, request, ['shardId', 'targetShardId']);
   }
 
-  splitShard(request: { shardId: number; splitKey: Buffer; wait: boolean }): Promise<Operator> {
-    return this.#operator(AdminService.splitShard, request);
+  splitShard(request: { shardId: number; splitKey: Buffer | string; wait: boolean }): Promise<Operator> {
+    const splitKey = typeof request.splitKey === 'string' ? Buffer.from(request.splitKey) : request.splitKey;
+    return this.#operator(AdminService.splitShard, { ...request, splitKey }, ['shardId']);
   }
 
   addReplica(request: { shardId: number; storeId: number; learner: boolean; wait: boolean }): Promise<Operator> {
-    return this.#operator(AdminService.addReplica, request);
+    return this.#operator(AdminService.addReplica, request, ['shardId', 'storeId']);
   }
 
   moveReplica(request: { shardId: number; fromStoreId: number; toStoreId: number; wait: boolean }): Promise<Operator> {
-    return this.#operator(AdminService.moveReplica, request);
+    return this.#operator(AdminService.moveReplica, request, ['shardId', 'fromStoreId', 'toStoreId']);
   }
 
   removeReplica(request: { shardId: number; storeId: number; wait: boolean }): Promise<Operator> {
-    return this.#operator(AdminService.removeReplica, request);
+    return this.#operator(AdminService.removeReplica, request, ['shardId', 'storeId']);
+  }
+
+  /**
+   * A dry run of addReplica(), of removeReplica() or, with both stores, of moveReplica().
+   * @throws SkerryError the error with which the change would be rejected
+   */
+  async planReplicaChange(change: {
+    shardId: number;
+    addStoreId?: number;
+    removeStoreId?: number;
+    learner?: boolean;
+  }): Promise<{ steps: string[]; warnings: string[] }> {
+    checkOptionNames(change, replicaChangeNames);
+    const defaults = { addStoreId: 0, removeStoreId: 0, learner: false };
+    const { steps, warnings } = await this.#read(AdminService.planReplicaChange, { ...defaults, ...change });
+    return { steps, warnings };
   }
 
   promoteLearner(request: { shardId: number; storeId: number; wait: boolean }): Promise<Operator> {
-    return this.#operator(AdminService.promoteLearner, request);
+    return this.#operator(AdminService.promoteLearner, request, ['shardId', 'storeId']);
   }
 
   transferLeader(request: { shardId: number; storeId: number; wait: boolean }): Promise<Operator> {
-    return this.#operator(AdminService.transferLeader, request);
+    return this.#operator(AdminService.transferLeader, request, ['shardId', 'storeId']);
   }
 
   /**
@@ -250,8 +285,11 @@ export class AdminClient {
    * moves the leaders away but keeps the replicas. A full drain in progress then continues, even if `cancel`
    * is true.
    */
-  async drainStore(storeId: number, cancel = false, leadersOnly = false): Promise<Store> {
-    const { store } = await this.#change(AdminService.drainStore, { storeId, cancel, leadersOnly });
+  async drainStore(storeId: number, cancel: boolean | DrainOptions = false, leadersOnly = false): Promise<Store> {
+    const options = cancel instanceof Object ? cancel : { cancel, leadersOnly };
+    checkOptionNames(options, drainOptionNames);
+    const request = { storeId, cancel: options.cancel ?? false, leadersOnly: options.leadersOnly ?? false };
+    const { store } = await this.#change(AdminService.drainStore, request);
     return must(store, 'a store in the reply');
   }
 
@@ -289,7 +327,7 @@ export class AdminClient {
    * finished, or OPERATOR_TIMEOUT if the merge target has not decided yet.
    */
   async cancelOperator(operatorId: number, wait = false): Promise<Operator> {
-    return this.#operator(AdminService.cancelOperator, { operatorId, wait });
+    return this.#operator(AdminService.cancelOperator, { operatorId, wait }, ['operatorId']);
   }
 
   /** Explains what the placement service plans to do with a shard, and what is blocking it. */

@@ -53,6 +53,7 @@ export {
   AdminClient,
   type AdminOptions,
   type CreateKeyspaceOptions,
+  type DrainOptions,
   type KeyspaceLimitsOptions,
 } from './admin_client.js';
 export type {

@@ -111,14 +111,20 @@ export function loadServerTls(
   }
 }
 
-/** Checks that the certificate is valid for the address that clients and peers dial. @throws ConfigError */
+/**
+ * Checks that the certificate is valid for the address that clients and peers dial, now and at each reload.
+ * @throws ConfigError
+ */
 export function requireName(tls: ServerTlsSetup | null, address: string): void {
-  const cert = tls?.accepting.files.current().options.cert;
+  const files = tls?.accepting.files;
+  const cert = files?.current().options.cert;
   const host = parseHostPort(address)?.host;
-  if (typeof cert !== 'string' || host === undefined) return;
-  if (checkServerIdentity(host, new X509Certificate(cert).toLegacyObject()) === undefined) return;
-  throw new ConfigError([
-    `tls.cert: the certificate does not name ${host}, so clients and peers would reject it; ` +
-      `create one that lists this host with skerry cert --hosts`,
-  ]);
+  if (files === undefined || typeof cert !== 'string' || host === undefined) return;
+  files.findCertificateProblem = (text) =>
+    checkServerIdentity(host, new X509Certificate(text).toLegacyObject()) === undefined
+      ? null
+      : `the certificate does not name ${host}, so clients and peers would reject it; ` +
+        `create one that lists this host with skerry cert --hosts`;
+  const problem = files.findCertificateProblem(cert);
+  if (problem !== null) throw new ConfigError([`tls.cert: ${problem}`]);
 }

@@ -1,4 +1,4 @@
-import { createPublicKey, generateKeyPair, randomBytes } from 'node:crypto';
+import { createPublicKey, generateKeyPair, randomBytes, X509Certificate } from 'node:crypto';
 import { appendFile, mkdir, readFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
@@ -76,6 +76,13 @@ export async function writeCertificates({ directory, hosts, users, days }: Certi
   // Creates the file if it is missing, and otherwise leaves it unchanged.
   await appendFile(revokedPath(directory), '');
   return ['ca', ...subjects.map(({ name }) => name)].map((name) => certificatePaths(directory, name).cert);
+}
+
+/** Returns the hosts that the directory's server certificate names, if it has one. */
+export async function readCertificateHosts(directory: string): Promise<string[]> {
+  const cert = await readIfExists(certificatePaths(directory, 'store').cert);
+  const names = cert === null ? '' : (new X509Certificate(cert).subjectAltName ?? '');
+  return [...names.matchAll(/(?:DNS|IP Address):([^,]+)/g)].flatMap(([, host = '']) => normalizeHost(host) ?? []);
 }
 
 interface Subject {

@@ -68,6 +68,8 @@ const reloadIntervalMs = 1_000;
  */
 export class TlsFiles {
   readonly revoked: RevokedKeys;
+  /** Returns why a changed certificate must not replace the current one, or null if it may. */
+  findCertificateProblem: (cert: string) => string | null = () => null;
   #revokedText = '';
   readonly #sources: TlsSources;
   readonly #runtime: Pick<Runtime, 'nowMs' | 'wallMs'>;
@@ -118,7 +120,11 @@ export class TlsFiles {
   #reloadMaterial(): void {
     const options = read(this.#sources);
     const { ca, cert, key } = this.#material.options;
-    if (options.ca !== ca || options.cert !== cert || options.key !== key) this.#material = loadMaterial(options);
+    if (options.ca === ca && options.cert === cert && options.key === key) return;
+    const material = loadMaterial(options);
+    const problem = typeof options.cert === 'string' ? this.findCertificateProblem(options.cert) : null;
+    if (problem !== null) throw new TlsFilesError(problem);
+    this.#material = material;
   }
 
   #readRevoked(): void {

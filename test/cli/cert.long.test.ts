@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
@@ -25,5 +26,10 @@ t.test('skerry cert creates missing certificates, and renews only the named ones
     after.map((text, i) => text === before[i]),
     [true, true, false, true],
   );
+  const names = async (): Promise<string> => new X509Certificate(await read('store.pem')).subjectAltName ?? '';
+  assertMatch(t, await cert('--hosts', '10.0.0.4'), { code: 0, output: /also keep .*127\.0\.0\.1/ });
+  t.match(await names(), /^(?=.*10\.0\.0\.4)(?=.*127\.0\.0\.1)/, 'a new host is added');
+  await cert('--hosts', '10.0.0.4', '--replace-hosts');
+  t.notMatch(await names(), /127\.0\.0\.1/);
   assertMatch(t, await cert('--users', 'a/b'), { code: exitCodes.usage, output: /"a\/b" is not a valid user name/ });
 });

@@ -227,6 +227,8 @@ t.test('a directory in use, an address in use and a rejection by placement give 
   const { server, fatals } = await startStore(placement, dataDir);
   await assertRejects(t, startStore(placement, dataDir), StoreDirectoryError);
   const other = join(root, 'other');
+  // The running store reports its address in the background.
+  while (placement.registrations.length < 2) await new Promise<void>((resolve) => setImmediate(resolve));
   const registered = placement.registrations.length;
   await assertRejects(t, startStore(placement, other, { address: server.address }), AddressInUseError);
   t.equal(placement.registrations.length, registered, 'a store that can not listen takes no address on record');

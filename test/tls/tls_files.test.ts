@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { connect, createServer } from 'node:tls';
 import t from 'tap';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
+import { requireName, type ServerTlsSetup } from '../../src/config/tls_settings.js';
 import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
 import { TlsFiles, TlsFilesError } from '../../src/tls/tls_files.js';
 import { assertMatch, assertThrows } from '../support/assertions.js';
@@ -50,6 +51,16 @@ t.test('changed files are loaded once the certificate and the key match', async 
   t.not(after, before);
   world.nowMs += 1_000;
   t.equal(world.files.current(), after, 'nothing has changed since');
+});
+
+t.test('a server keeps its certificate if the new one does not name it', async (t) => {
+  const world = await changing('renamed');
+  requireName({ accepting: { files: world.files } } as ServerTlsSetup, 'localhost:4100');
+  const before = world.files.current();
+  await writeCertificates({ directory: world.at, ...subjects, hosts: ['10.0.0.4'] });
+  world.nowMs += 1_000;
+  t.equal(world.files.current(), before);
+  assertMatch(t, world.problems, [/does not name localhost/]);
 });
 
 t.test('a revocation takes effect while the own certificate cannot be loaded', async (t) => {

@@ -145,7 +145,7 @@ export function moveBlocker(
   { view, operators }: Pick<PlanningContext, 'view' | 'operators'>,
   shard: ShardRecord,
 ): BlockingReason | null {
-  const blocker = operators.moveBlocker(shard.shardId, view.nowMs);
+  const blocker = operators.balanceBlocker(shard.shardId, view.nowMs);
   if (blocker !== null) return blocker;
   // Requested learners are not moved. Any other learner is about to be promoted or removed.
   if (!view.isHealthy(shard) || shard.replicas.some((r) => r.role !== ReplicaRole.VOTER)) return { kind: 'unhealthy' };

@@ -27,7 +27,7 @@ export interface SelectionFlags {
   readonly entries: boolean;
 }
 
-export interface Selection {
+export interface BackupSelection {
   /** The backup that supplies the users and the metadata table. */
   readonly backup: NamedManifest;
   readonly plans: readonly RestorePlan[];
@@ -37,7 +37,7 @@ export function selectRestore(
   target: BackupTarget,
   name: string | undefined,
   flags: SelectionFlags,
-): Promise<Selection> {
+): Promise<BackupSelection> {
   return flags.at === undefined ? selectBackup(target, name, flags) : selectPoint(target, name, flags.at, flags);
 }
 
@@ -77,7 +77,11 @@ function describeCandidates({ keyspace, sourceCluster }: SelectionFlags): string
   return sourceCluster === undefined ? ofKeyspace : `${ofKeyspace} of cluster ${sourceCluster}`;
 }
 
-async function selectBackup(target: BackupTarget, name: string | undefined, flags: SelectionFlags): Promise<Selection> {
+async function selectBackup(
+  target: BackupTarget,
+  name: string | undefined,
+  flags: SelectionFlags,
+): Promise<BackupSelection> {
   const backup = await readBackup(target, name, {
     accepts: (one) => isCandidate(one, flags),
     what: describeCandidates(flags),
@@ -131,7 +135,7 @@ async function selectPoint(
   name: string | undefined,
   at: string,
   flags: SelectionFlags,
-): Promise<Selection> {
+): Promise<BackupSelection> {
   const { point, zone } = await parsePoint(at);
   const listed = name === undefined ? await readBackups(target) : [await readBackup(target, name)];
   const candidates = listed.filter((backup) => isCandidate(backup, flags));

@@ -2,16 +2,22 @@ import { existsSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { splitList } from '../../base/config_schema.js';
 import { userNamePattern } from '../../base/identity.js';
-import { certificatePaths, loopbackNames, writeCertificates } from '../../local_cluster/certificates.js';
+import {
+  certificatePaths,
+  loopbackNames,
+  readCertificateHosts,
+  writeCertificates,
+} from '../../local_cluster/certificates.js';
 import { normalizeHost } from '../../local_cluster/host_names.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { wholeNumber } from '../command_context.js';
 import { certificateDaysMax } from '../limits.js';
-import { print } from '../output.js';
+import { message, print } from '../output.js';
 
 interface CertFlags {
   readonly dir: string;
   readonly hosts?: string[];
+  readonly replaceHosts?: boolean;
   readonly users?: string[];
   readonly days: number;
 }
@@ -25,6 +31,7 @@ export function certCommand(): Command {
       'create the server certificates for these host names and addresses (default on the first run: this machine)',
       parseHosts,
     )
+    .option('--replace-hosts', 'with --hosts: drop the hosts that the existing certificates name')
     .addOption(
       new Option('--users <names>', 'create certificates for these users (default on the first run: admin)').argParser(
         (text) => {
@@ -38,7 +45,7 @@ export function certCommand(): Command {
       ),
     )
     .option('--days <count>', 'validity period in days', wholeNumber(1), 365)
-    .action(async ({ dir, hosts, users, days }: CertFlags) => {
+    .action(async ({ dir, hosts, replaceHosts = false, users, days }: CertFlags) => {
       if (days > certificateDaysMax) {
         throw new CommandError(exitCodes.usage, `--days must be at most ${certificateDaysMax}`);
       }
@@ -47,9 +54,13 @@ export function certCommand(): Command {
         const remedy = 'pass --hosts or --users to renew them';
         throw new CommandError(exitCodes.usage, `${dir} already contains certificates: ${remedy}`);
       }
+      // Running servers reload the certificates, so a new host must not displace theirs.
+      const earlier = hosts === undefined || replaceHosts ? [] : await readCertificateHosts(dir);
+      const kept = earlier.filter((host) => hosts?.some((one) => normalizeHost(one) === host) !== true);
+      if (kept.length > 0) message(`the certificates also keep ${kept.join(', ')}; --replace-hosts drops them`);
       const files = await writeCertificates({
         directory: dir,
-        hosts: hosts ?? (first ? loopbackNames : []),
+        hosts: first ? loopbackNames : [...(hosts ?? []), ...kept],
         users: users ?? (first ? ['admin'] : []),
         days,
       });

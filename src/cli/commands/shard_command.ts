@@ -6,7 +6,7 @@ import { parseKeyArgument } from '../key_arguments.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { operatorColumns, operatorView } from './operator_command.js';
-import { message, printOne, printRows } from '../output.js';
+import { message, print, printOne, printRows } from '../output.js';
 import { shardVerifyCommand } from './shard_verify.js';
 import { shardColumns, shardDetailColumns, shardView } from './shard_view.js';
 import { whyCommand } from './why_command.js';
@@ -21,6 +21,7 @@ interface ChangeFlags {
   readonly to: number;
   readonly into: number;
   readonly learner?: boolean;
+  readonly dryRun?: boolean;
   readonly at?: string;
   readonly atHex?: string;
 }
@@ -33,12 +34,21 @@ function operatorCommand(
   name: string,
   description: string,
   change: (admin: AdminClient, shard: number, flags: ChangeFlags) => Promise<Operator>,
+  toDryRun?: (flags: ChangeFlags) => { addStoreId?: number; removeStoreId?: number; learner?: boolean },
 ): Command {
-  return adminCommand(name)
+  const command = adminCommand(name);
+  if (toDryRun !== undefined) command.option('--dry-run', 'only check the change, and print its steps and risks');
+  return command
     .description(description)
     .argument(...shardId)
     .option('--no-wait', 'return as soon as the change is planned')
     .run(async (admin, shard: number, flags: ChangeFlags) => {
+      if (flags.dryRun === true && toDryRun !== undefined) {
+        const plan = await admin.planReplicaChange({ shardId: shard, ...toDryRun(flags) });
+        await print(plan, `${[...plan.steps, ...plan.warnings.map((text) => `warning: ${text}`)].join('\n')}\n`);
+        message('nothing was changed');
+        return;
+      }
       const operator = operatorView(await change(admin, shard, flags));
       await printRows([operator], operatorColumns);
       if (flags.wait && operator.state !== 'success') {
@@ -92,8 +102,12 @@ export function shardCommand(): Command {
   const merge = operatorCommand('merge', 'merge a shard into its neighbour', (admin, shard, { into, wait }) =>
     admin.mergeShards({ shardId: shard, targetShardId: into, wait }),
   ).requiredOption('--into <shard>', 'the neighbour; its replicas must be on the same stores', wholeNumber(1));
-  const add = operatorCommand('add-replica', 'add a replica on a store', (admin, shard, { store, learner, wait }) =>
-    admin.addReplica({ shardId: shard, storeId: store, learner: learner ?? false, wait }),
+  const add = operatorCommand(
+    'add-replica',
+    'add a replica on a store',
+    (admin, shard, { store, learner, wait }) =>
+      admin.addReplica({ shardId: shard, storeId: store, learner: learner ?? false, wait }),
+    ({ store, learner = false }) => ({ addStoreId: store, learner }),
   )
     .requiredOption('--store <id>', 'the store that gets the replica', wholeNumber(1))
     .option('--learner', 'add a learner, which does not vote');
@@ -101,11 +115,15 @@ export function shardCommand(): Command {
     'move-replica',
     'move a replica from one store to another',
     (admin, shard, { from, to, wait }) => admin.moveReplica({ shardId: shard, fromStoreId: from, toStoreId: to, wait }),
+    ({ from, to }) => ({ addStoreId: to, removeStoreId: from }),
   )
     .requiredOption('--from <id>', 'the store that has the replica', wholeNumber(1))
     .requiredOption('--to <id>', 'the store that gets the replica', wholeNumber(1));
-  const remove = operatorCommand('remove-replica', 'remove the replica on a store', (admin, shard, { store, wait }) =>
-    admin.removeReplica({ shardId: shard, storeId: store, wait }),
+  const remove = operatorCommand(
+    'remove-replica',
+    'remove the replica on a store',
+    (admin, shard, { store, wait }) => admin.removeReplica({ shardId: shard, storeId: store, wait }),
+    ({ store }) => ({ removeStoreId: store }),
   ).requiredOption('--store <id>', 'the store that has the replica', wholeNumber(1));
   const promote = operatorCommand(
     'promote-learner',

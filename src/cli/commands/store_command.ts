@@ -5,7 +5,8 @@ import type { GetDrainResponse } from '../../gen/skerry/v1/admin.js';
 import { type Store, StoreState } from '../../gen/skerry/v1/meta.js';
 import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
-import { drainCheckMs } from '../limits.js';
+import { plural } from '../../base/plural.js';
+import { drainCheckMs, drainReportMs } from '../limits.js';
 import { formatSize, type Column, message, enumName, printRows } from '../output.js';
 import { storeInspectCommand } from './store_inspect.js';
 import { storeSalvageCommand } from './store_salvage.js';
@@ -84,9 +85,19 @@ async function resolveStoreId(admin: AdminClient, provided: string): Promise<num
   return store.storeId;
 }
 
-async function isDrained(admin: AdminClient, storeId: number, leadersOnly: boolean): Promise<boolean> {
-  const { leaders, replicas } = await admin.getDrain(storeId);
-  return leaders === 0 && (leadersOnly || replicas === 0);
+/** Reports what is left from time to time, and what holds the drain back if nothing has moved. */
+async function waitUntilDrained(admin: AdminClient, storeId: number, leadersOnly: boolean): Promise<void> {
+  let reported = { left: '', atMs: performance.now() };
+  for (; ; await setTimeout(drainCheckMs)) {
+    const { leaders, replicas } = await admin.getDrain(storeId);
+    if (leaders === 0 && (leadersOnly || replicas === 0)) return;
+    if (performance.now() - reported.atMs < drainReportMs) continue;
+    const left = `${plural(leaders, 'leader')}${leadersOnly ? '' : ` and ${plural(replicas, 'replica')}`} left`;
+    const decisions = left === reported.left ? await admin.whyStore(storeId) : [];
+    const reasons = decisions.filter(({ wants, heldBy }) => wants !== '' && heldBy !== '').map(({ detail }) => detail);
+    message([left, ...new Set(reasons)].join('; '));
+    reported = { left, atMs: performance.now() };
+  }
 }
 
 /** Describes the next step after a completed drain. */
@@ -119,7 +130,7 @@ export function storeCommand(): Command {
       }
       const store = storeView(await admin.drainStore(storeId, flags.cancel ?? false, flags.leadersOnly ?? false));
       if (flags.wait === true && flags.cancel !== true) {
-        while (!(await isDrained(admin, storeId, flags.leadersOnly ?? false))) await setTimeout(drainCheckMs);
+        await waitUntilDrained(admin, storeId, flags.leadersOnly ?? false);
         message(describeNextStep(storeId, flags.leadersOnly ?? false));
         return;
       }

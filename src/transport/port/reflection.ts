@@ -1,6 +1,7 @@
-import { readdirSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
+import { BinaryReader } from '@bufbuild/protobuf/wire';
 import type { MethodDefinition, Server, ServerDuplexStream } from '@grpc/grpc-js';
 import { loadSync, type PackageDefinition } from '@grpc/proto-loader';
 import type * as Reflection from '@grpc/reflection';
@@ -46,15 +47,22 @@ function loadMethods(services: readonly string[]): Map<string, ReflectionMethod>
   return methods;
 }
 
-/** The generated code has no descriptors, so they are loaded from the .proto files. */
+/**
+ * `npm run gen` builds Skerry's descriptors with buf. Those that proto-loader derives from the .proto files
+ * are invalid for maps and optional fields, and tools such as grpcurl reject them.
+ */
 function loadDescriptors(): PackageDefinition {
-  const protoFolder = join(packageRoot, 'proto');
-  const files = readdirSync(join(protoFolder, 'skerry', 'v1')).filter((name) => name.endsWith('.proto'));
-  const types = loadSync([...files.map((name) => `skerry/v1/${name}`), healthProtoPath], {
-    includeDirs: [protoFolder],
-  });
-  // Every message type carries the descriptors of all files, and reflection decodes them again for each type
-  // that it receives, so one type is sufficient.
-  const message = Object.entries(types).find(([, type]) => 'fileDescriptorProtos' in type);
-  return Object.fromEntries(message === undefined ? [] : [message]);
+  const set = new BinaryReader(readFileSync(join(packageRoot, 'proto', 'descriptors.binpb')));
+  const fileDescriptorProtos: Buffer[] = [];
+  // The only field of a FileDescriptorSet is the list of files.
+  while (set.pos < set.len) {
+    set.tag();
+    fileDescriptorProtos.push(Buffer.from(set.bytes()));
+  }
+  const health = loadSync(healthProtoPath);
+  const message = must(
+    Object.values(health).find((type) => 'fileDescriptorProtos' in type),
+    'a health message',
+  );
+  return { ...health, skerry: { ...message, fileDescriptorProtos } as typeof message };
 }

@@ -73,7 +73,7 @@ t.test('rejects invalid keyspace requests with typed errors', async (t) => {
     reasonOf((await cluster.createKeyspace('x', part)).error);
   const range = { partitioning: Partitioning.RANGE, shards: 0 };
   const refused: [Partial<CreateKeyspaceRequest>, string][] = [
-    [{ clusterId: 0 }, 'clusterMismatch'],
+    [{ clusterId: 0, name: '' }, 'invalidArgument NAME_EMPTY'],
     [{ clusterId: cluster.clusterId + 1 }, 'clusterMismatch'],
     [{ name: '' }, 'invalidArgument NAME_EMPTY'],
     [{ name: 'x'.repeat(129) }, 'invalidArgument NAME_TOO_LONG'],

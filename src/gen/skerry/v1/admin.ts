@@ -283,6 +283,24 @@ export interface RemoveReplicaResponse {
   operator: Operator | undefined;
 }
 
+/** PlanReplicaChangeRequest names a store to add, one to remove, or both for a move. */
+export interface PlanReplicaChangeRequest {
+  clusterId: number;
+  shardId: number;
+  addStoreId: number;
+  removeStoreId: number;
+  /** Whether the added replica is a learner. */
+  learner: boolean;
+}
+
+/** PlanReplicaChangeResponse has the error with which the change would be rejected, or its steps. */
+export interface PlanReplicaChangeResponse {
+  error: Error | undefined;
+  steps: string[];
+  /** The failures that the shard would not survive afterwards. */
+  warnings: string[];
+}
+
 /** PromoteLearnerRequest promotes the learner on a store. */
 export interface PromoteLearnerRequest {
   clusterId: number;
@@ -402,7 +420,9 @@ export interface ListSchedulesResponse {
   schedules: Schedule[];
 }
 
-/** ListOperatorsRequest lists operators. `history` includes finished ones, and shard_id 0 means all shards. */
+/**
+ * ListOperatorsRequest lists operators. `history` includes finished ones, and shard_id 0 means all shards.
+ */
 export interface ListOperatorsRequest {
   clusterId: number;
   history: boolean;
@@ -465,7 +485,9 @@ export interface Decision {
   by: string;
   /** The intended action, or empty if there is none. */
   wants: string;
-  /** The blocking reason, such as limit, noCandidate, label, tolerance or windowClosed. Empty if not blocked. */
+  /**
+   * The blocking reason, such as limit, noCandidate, label, tolerance or windowClosed. Empty if not blocked.
+   */
   heldBy: string;
   /** A human-readable form of the blocking reason. */
   detail: string;
@@ -606,7 +628,9 @@ export interface GetClusterStatusResponse {
   operatorsRunning: number;
   /** One line per health issue. The cluster is healthy if there are none and stores_unheard is false. */
   findings: string[];
-  /** The placement leader is new, and not all stores have reported to it: findings may be wrong or missing. */
+  /**
+   * The placement leader is new, and not all stores have reported to it: findings may be wrong or missing.
+   */
   storesUnheard: boolean;
   /** True if other machines can connect without TLS, as allowed by `insecure: true` in the configuration. */
   insecure: boolean;
@@ -629,7 +653,10 @@ export interface HealthWarning {
   command: string;
 }
 
-/** GetActivityRequest selects the shards and keys to rank. An empty keyspace or an id of 0 disables that filter. */
+/**
+ * GetActivityRequest selects the shards and keys to rank. An empty keyspace or an id of 0 disables that
+ * filter.
+ */
 export interface GetActivityRequest {
   clusterId: number;
   keyspace: string;
@@ -2643,6 +2670,188 @@ export const RemoveReplicaResponse: MessageFns<RemoveReplicaResponse> = {
     message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
     message.operator =
       object.operator !== undefined && object.operator !== null ? Operator.fromPartial(object.operator) : undefined;
+    return message;
+  },
+};
+
+function createBasePlanReplicaChangeRequest(): PlanReplicaChangeRequest {
+  return { clusterId: 0, shardId: 0, addStoreId: 0, removeStoreId: 0, learner: false };
+}
+
+export const PlanReplicaChangeRequest: MessageFns<PlanReplicaChangeRequest> = {
+  encode(message: PlanReplicaChangeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.shardId !== 0) {
+      writer.uint32(16).uint64(message.shardId);
+    }
+    if (message.addStoreId !== 0) {
+      writer.uint32(24).uint64(message.addStoreId);
+    }
+    if (message.removeStoreId !== 0) {
+      writer.uint32(32).uint64(message.removeStoreId);
+    }
+    if (message.learner !== false) {
+      writer.uint32(40).bool(message.learner);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PlanReplicaChangeRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePlanReplicaChangeRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.shardId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.addStoreId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.removeStoreId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.learner = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PlanReplicaChangeRequest>): PlanReplicaChangeRequest {
+    return PlanReplicaChangeRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PlanReplicaChangeRequest>): PlanReplicaChangeRequest {
+    const message = createBasePlanReplicaChangeRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.shardId = object.shardId ?? 0;
+    message.addStoreId = object.addStoreId ?? 0;
+    message.removeStoreId = object.removeStoreId ?? 0;
+    message.learner = object.learner ?? false;
+    return message;
+  },
+};
+
+function createBasePlanReplicaChangeResponse(): PlanReplicaChangeResponse {
+  return { error: undefined, steps: [], warnings: [] };
+}
+
+export const PlanReplicaChangeResponse: MessageFns<PlanReplicaChangeResponse> = {
+  encode(message: PlanReplicaChangeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.steps) {
+      writer.uint32(18).string(v!);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(26).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PlanReplicaChangeResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePlanReplicaChangeResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.steps.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PlanReplicaChangeResponse>): PlanReplicaChangeResponse {
+    return PlanReplicaChangeResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PlanReplicaChangeResponse>): PlanReplicaChangeResponse {
+    const message = createBasePlanReplicaChangeResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.steps = object.steps?.map((e) => e) || [];
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };
@@ -6847,6 +7056,21 @@ export const AdminService = {
       Buffer.from(RemoveReplicaResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RemoveReplicaResponse => RemoveReplicaResponse.decode(value),
   },
+  /**
+   * PlanReplicaChange is a dry run of AddReplica, MoveReplica or RemoveReplica. It is a call of its own,
+   * because an older server would ignore a flag and make the change.
+   */
+  planReplicaChange: {
+    path: '/skerry.v1.Admin/PlanReplicaChange' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: PlanReplicaChangeRequest): Buffer =>
+      Buffer.from(PlanReplicaChangeRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): PlanReplicaChangeRequest => PlanReplicaChangeRequest.decode(value),
+    responseSerialize: (value: PlanReplicaChangeResponse): Buffer =>
+      Buffer.from(PlanReplicaChangeResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): PlanReplicaChangeResponse => PlanReplicaChangeResponse.decode(value),
+  },
   /** PromoteLearner makes a learner a voter. */
   promoteLearner: {
     path: '/skerry.v1.Admin/PromoteLearner' as const,
@@ -7039,7 +7263,9 @@ export const AdminService = {
       Buffer.from(GetClusterStatusResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetClusterStatusResponse => GetClusterStatusResponse.decode(value),
   },
-  /** GetActivity reports the load of the stores, and the hottest shards and keys, over the last few seconds. */
+  /**
+   * GetActivity reports the load of the stores, and the hottest shards and keys, over the last few seconds.
+   */
   getActivity: {
     path: '/skerry.v1.Admin/GetActivity' as const,
     requestStream: false as const,
@@ -7094,6 +7320,11 @@ export interface AdminServer extends UntypedServiceImplementation {
   moveReplica: handleUnaryCall<MoveReplicaRequest, MoveReplicaResponse>;
   /** RemoveReplica removes the replica on a store. */
   removeReplica: handleUnaryCall<RemoveReplicaRequest, RemoveReplicaResponse>;
+  /**
+   * PlanReplicaChange is a dry run of AddReplica, MoveReplica or RemoveReplica. It is a call of its own,
+   * because an older server would ignore a flag and make the change.
+   */
+  planReplicaChange: handleUnaryCall<PlanReplicaChangeRequest, PlanReplicaChangeResponse>;
   /** PromoteLearner makes a learner a voter. */
   promoteLearner: handleUnaryCall<PromoteLearnerRequest, PromoteLearnerResponse>;
   /** TransferLeader hands the shard's leadership to the replica on a store. */
@@ -7132,7 +7363,9 @@ export interface AdminServer extends UntypedServiceImplementation {
   getKeyspaceLimits: handleUnaryCall<GetKeyspaceLimitsRequest, GetKeyspaceLimitsResponse>;
   /** GetClusterStatus summarizes the cluster. */
   getClusterStatus: handleUnaryCall<GetClusterStatusRequest, GetClusterStatusResponse>;
-  /** GetActivity reports the load of the stores, and the hottest shards and keys, over the last few seconds. */
+  /**
+   * GetActivity reports the load of the stores, and the hottest shards and keys, over the last few seconds.
+   */
   getActivity: handleUnaryCall<GetActivityRequest, GetActivityResponse>;
   /** ListSlowRequests lists the recent slow requests that the stores have recorded. */
   listSlowRequests: handleUnaryCall<ListSlowRequestsRequest, ListSlowRequestsResponse>;
