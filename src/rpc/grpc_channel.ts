@@ -7,6 +7,7 @@ import { describeError, type TlsDialler } from '../tls/tls_dialler.js';
 import type { Dial, Headers, RpcChannel, RpcMethod, RpcStream, StreamHandlers, UnaryOptions } from './channel.js';
 import { RpcError } from './channel.js';
 import { frameMessage, MessageParser, parseStatus, type GrpcStatus } from './grpc_format.js';
+import { retainSession } from './http2_handle.js';
 import {
   closeGraceMs,
   connectAttemptMs,
@@ -177,6 +178,7 @@ class Connection {
       createConnection: () => this.#socket,
       settings: { enablePush: false, initialWindowSize: receiveWindowBytes },
     });
+    retainSession(this.#session);
     this.#schedule(connectAttemptMs, () => this.#destroy(`${connectAttemptMs} ms without a response`));
     this.#session.on('error', (error: Error) => this.#destroy(describeError(error)));
     this.#session.once('connect', () => {
@@ -190,7 +192,7 @@ class Connection {
 
   /** True if new calls need a new connection. */
   get isExhausted(): boolean {
-    return this.#state === 'draining' || this.#session.closed || this.#session.destroyed;
+    return this.#state === 'draining' || this.#state === 'destroyed' || this.#session.closed || this.#session.destroyed;
   }
 
   /** Closes the connection. Calls in flight have closeGraceMs to finish. */
@@ -292,10 +294,11 @@ class Connection {
     this.#state = 'destroyed';
     this.#reason ??= reason;
     this.#timer?.cancel();
-    this.#session.destroy();
     this.#resolveReady(`no connection to ${this.#address}: ${this.#reason}`);
-    // This may be a callback of the session's native code, which still uses the socket.
+    // This may be a callback of the session's native code, which still uses the session and the socket. In
+    // Node.js 20, a malformed frame later in the same packet would then abort the process.
     this.#runtime.nextTurn(() => {
+      this.#session.destroy();
       this.#socket.destroy();
       for (const end of this.#calls) end();
     });

@@ -100,6 +100,8 @@ function interleave(prng: Prng, streams: Buffer[][]): Buffer[] {
     frames.push(...(streams[index]?.splice(0, prng.int(1, 3)) ?? []));
     if (prng.chance(0.08)) frames.push(controlFrame(prng));
   }
+  // The nghttp2 of Node.js 20 aborts on a frame of the wrong size, if a callback has just ended the session.
+  if (prng.chance(0.25)) frames.push(frame(types.ping, 0, 0, words(1)));
   return frames;
 }
 
