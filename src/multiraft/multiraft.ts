@@ -131,6 +131,10 @@ export class MultiRaft {
     return peer;
   }
 
+  get isClosed(): boolean {
+    return this.#host.closed;
+  }
+
   group(groupId: number): Group | undefined {
     return this.#peers.get(groupId);
   }

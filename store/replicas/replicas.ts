@@ -205,6 +205,8 @@ export class Replicas implements ShardHost<ShardStateMachine> {
 
   /** Starts the peer of a replica whose record is in the engine. */
   async start(machine: ShardStateMachine, extra: Pick<GroupSpec, 'bootstrap' | 'campaign'> = {}): Promise<void> {
+    // The store may have begun to stop while the record was written. Its next start loads the replica.
+    if (this.#multi.isClosed) return;
     const { shardId, replicaId } = machine;
     this.#entries.set(shardId, {
       kind: 'running',
