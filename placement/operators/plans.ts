@@ -23,10 +23,15 @@ export function moveSteps(
   loads: StoreLoads,
   replicaId = newReplica,
 ): Step[] {
+  // The only voter has no successor until the joint configuration. Without a transfer, the shard would wait
+  // for an election.
+  const isOnlyVoter = shard.replicas.filter(({ role }) => role === ReplicaRole.VOTER).length === 1;
+  const handOver: Step[] = isOnlyVoter ? [{ kind: 'transferLeader', storeId: toStoreId }] : [];
   return [
     { kind: 'addLearner', storeId: toStoreId, replicaId },
     ...transferLeaderSteps(view, shard, fromStoreId, loads),
     { kind: 'enterJoint', promote: [toStoreId], remove: [fromStoreId] },
+    ...handOver,
     { kind: 'leaveJoint' },
   ];
 }

@@ -49,11 +49,13 @@ export function placeInitially(options: InitialPlacement): number[][] | null {
     bins.set(load.store.storeId, { store: load.store, load, cap: caps[i] ?? 0, replicas: 0, leaders: 0 }),
   );
   const ring = buildRing(loads);
+  const zoneOf = ({ store }: Bin): string => store.labels.find(({ key }) => key === rules.spread)?.value ?? '';
+  const onePerZone = [...new Map([...bins.values()].map((bin) => [zoneOf(bin), bin])).values()];
   const placed: Bin[][] = [];
   for (let i = 0; i < shards; i++) {
     const names = ring.range(`${options.seed}/${i}`, Math.min(loads.length, ringStoresMax));
     const preferred = names.map((name) => must(bins.get(parseNodeName(name)), 'a store of the ring'));
-    const chosen = chooseStores([...new Set([...preferred, ...bins.values()])], rules);
+    const chosen = chooseStores([...new Set([...preferred, ...bins.values()])], rules, onePerZone);
     for (const bin of chosen) bin.replicas++;
     placed.push(chosen);
   }
@@ -107,22 +109,26 @@ function fairCaps(loads: readonly StoreLoad[], shards: number, replicaCount: num
  * that no zone has a majority, on different machines, and below their cap where possible. The hosts are
  * always distinct.
  */
-function chooseStores(order: readonly Bin[], rules: PlacementRules): Bin[] {
+function chooseStores(order: readonly Bin[], rules: PlacementRules, onePerZone: readonly Bin[]): Bin[] {
   const { voters: count, spread, leaderOn } = rules;
   const chosen: Bin[] = [];
-  const take = (allowed: (bin: Bin) => boolean): void => {
+  const take = (inZone: (bin: Bin) => boolean, allowed: (bin: Bin) => boolean): void => {
+    // If no zone qualifies, the search would examine every store in vain.
+    if (!onePerZone.some(inZone)) return;
     for (const bin of order) {
       if (chosen.length === count) return;
-      if (chosen.includes(bin) || !allowed(bin)) continue;
-      if (isOnSeparateHost(bin.store, toStores(chosen))) chosen.push(bin);
+      if (chosen.includes(bin) || !inZone(bin) || !allowed(bin) || !isOnSeparateHost(bin.store, toStores(chosen)))
+        continue;
+      chosen.push(bin);
+      if (!onePerZone.some(inZone)) return;
     }
   };
   /** Fills the machines evenly, and on each of them prefers stores below their cap. */
-  const takeByMachine = (allowed: (bin: Bin) => boolean): void => {
+  const takeByMachine = (inZone: (bin: Bin) => boolean): void => {
     for (let sharing = 0; sharing < count; sharing++) {
-      const fits = (bin: Bin): boolean => allowed(bin) && countOnSameMachine(bin.store, toStores(chosen)) <= sharing;
-      take((bin) => belowCap(bin) && fits(bin));
-      take(fits);
+      const fits = (bin: Bin): boolean => countOnSameMachine(bin.store, toStores(chosen)) <= sharing;
+      take(inZone, (bin) => belowCap(bin) && fits(bin));
+      take(inZone, fits);
     }
   };
   const addsZone = (bin: Bin): boolean => {
