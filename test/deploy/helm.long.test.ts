@@ -250,7 +250,7 @@ t.test('the backup job writes to a persistent destination as its own user', { sk
 });
 
 t.test(
-  'a pod with a new template is ready once the cluster is, and a restarted pod immediately',
+  'a pod with a new template is ready once the cluster is, and a restarted pod once its own replicas are',
   { skip },
   async (t) => {
     const folder = t.testdir();
@@ -264,11 +264,12 @@ t.test(
     const [program = '', ...args] = command.map((word) =>
       word === '9100' ? port : word.replaceAll('/data/', `${folder}/`),
     );
-    const isReady = (revision: string, isHealthy: boolean): boolean => {
+    const isReady = (revision: string, isHealthy: boolean, failure = '4'): boolean => {
       const env = {
         PATH: `${folder}:${process.env['PATH']}`,
         POD_REVISION: revision,
-        WAIT_CODE: isHealthy ? '0' : '4',
+        SKERRY_STORE_ADVERTISE_ADDRESS: 'db-store-0:4100',
+        WAIT_CODE: isHealthy ? '0' : failure,
       };
       return spawnSync(program, args, { env }).status === 0;
     };
@@ -276,12 +277,20 @@ t.test(
       [isReady('a', false), isReady('a', true), isReady('a', false), isReady('b', false)],
       [false, true, true, false],
     );
+    const restart = (): void => writeFileSync(join(folder, 'ready_start'), 'an earlier container');
+    restart();
+    t.strictSame([isReady('a', false, '1'), isReady('a', true), isReady('a', false, '1')], [false, true, true]);
+    restart();
+    t.ok(isReady('a', false), 'a restarted pod does not wait for an unavailable placement');
     await once(server.close(), 'close');
     t.notOk(isReady('a', true), 'the server must be listening');
     const unchecked = specsOf('StatefulSet', 'tls.insecure=true,waitForHealth=false').get('db-store');
     assertMatch(t, unchecked, {
-      minReadySeconds: 30,
-      template: { spec: { containers: [{ readinessProbe: { tcpSocket: { port: 9100 } } }] } },
+      template: {
+        spec: {
+          containers: [{ readinessProbe: { periodSeconds: 5, successThreshold: 7, tcpSocket: { port: 9100 } } }],
+        },
+      },
     });
   },
 );

@@ -115,6 +115,8 @@ tolerations: {{ toJson . }}
 readinessProbe:
   periodSeconds: 5
   {{- if eq (toString .root.Values.waitForHealth) "false" }}
+  # The replicas get 30 seconds to catch up. A parallel StatefulSet ignores minReadySeconds in a rollout.
+  successThreshold: 7
   tcpSocket: { port: {{ last .ports }} }
   {{- else }}
   timeoutSeconds: 60

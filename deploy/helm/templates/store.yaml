@@ -10,10 +10,6 @@ spec:
   serviceName: {{ .Release.Name }}-store
   replicas: {{ .Values.store.replicas }}
   podManagementPolicy: Parallel
-  {{- if eq (toString .Values.waitForHealth) "false" }}
-  # Without the health check, the shards of one store get a fixed time to catch up before the next one stops.
-  minReadySeconds: 30
-  {{- end }}
   selector: { matchLabels: { app.kubernetes.io/instance: {{ .Release.Name }}, app.kubernetes.io/component: store } }
   template:
     metadata:
