@@ -7,6 +7,7 @@ const boundaryFiles = [
   'src/base/node_runtime.ts',
   'src/base/package_root.ts',
   'src/base/real_time.ts',
+  'src/base/replace_file.ts',
   'src/dashboard/vendor/*.d.ts',
 ];
 

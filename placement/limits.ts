@@ -255,6 +255,22 @@ export const joinAttemptMs = 2_000;
 export const joinAttemptsMax = 5;
 export const joinPauseMs = 1_000;
 
+/** The event log is a ring of this many pages, which together hold about 5,000 events. */
+export const eventPagesMax = 128;
+export const eventPageBytesMax: number = 8 * 1024;
+/** The characters of an event's text. */
+export const eventTextMax = 500;
+/** The pages that may wait for the placement log. */
+export const eventBacklogMax = 32;
+/** The load history of a time range is saved each time that it has this many new samples. */
+export const samplesPerSave = 12;
+/** How often a change of settings is repeated after concurrent changes. */
+export const settingsAttemptsMax = 256;
+/** A lower limit would keep a repair from ever finishing. */
+export const snapshotBytesPerSecondMin: number = 64 * 1024;
+/** A store whose connection broke is reported after this time, unless it has reconnected. */
+export const reconnectGraceMs = 1_000;
+
 /** The metadata table is kept in memory on every member. Larger data belongs in a keyspace. */
 export const metadataKeyBytesMax = 512;
 export const metadataValueBytesMax: number = 64 * 1024;

@@ -8,7 +8,7 @@ import { scrubBytesPerSecondDefault } from './limits.js';
 import { scrubBytesPerSecondMin } from '../src/base/limits.js';
 import { type BalanceWindow, windowProblem } from './clock/schedules.js';
 import type { MemberAddress } from '../src/gen/skerry/v1/members.js';
-import { mergedShareMax, moveLimits, shardSizes } from './planning/planning_settings.js';
+import { findSizeProblems, moveLimits, shardSizes } from './planning/planning_settings.js';
 
 /**
  * Configuration of a placement server; src/base/config_schema.ts says how keys are spelled. Members may be a
@@ -145,14 +145,7 @@ export function placementConfigProblems(config: PlacementConfig): string[] {
   if (config.storeDownMs < config.storeDisconnectMs) {
     problems.push('store_down_ms: must not be below store_disconnect_ms');
   }
-  const { splitBytes, splitKeys, mergeBytes, mergeKeys } = config.shards;
-  // Merging two shards at the merge threshold must not produce a shard that is split again.
-  if (splitBytes > 0 && 2 * mergeBytes > splitBytes * mergedShareMax) {
-    problems.push(`shards.merge_bytes: must be at most ${mergedShareMax / 2} of shards.split_bytes`);
-  }
-  if (splitKeys > 0 && 2 * mergeKeys > splitKeys * mergedShareMax) {
-    problems.push(`shards.merge_keys: must be at most ${mergedShareMax / 2} of shards.split_keys`);
-  }
+  problems.push(...findSizeProblems(config.shards));
   if (config.members.length > 1) {
     for (const { memberId: id, address } of config.members) {
       if (address.endsWith(':0'))

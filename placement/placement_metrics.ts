@@ -6,7 +6,7 @@ import { ReplicaRole } from '../src/gen/skerry/v1/meta.js';
 import { type AddMetric, type LabelledValues, type Meter, createMeter } from '../src/transport/port/metrics.js';
 import type { PlacementMember } from './group/placement_member.js';
 import type { LeaderWork } from './leader/leader_work.js';
-import { countUnhealthyShards } from './services/cluster_status.js';
+import { countUnhealthyShards } from './view/shard_health.js';
 import { archiveReports, backupReports } from './view/backup_reports.js';
 import { type KeyspaceSize, measureKeyspace } from './view/keyspace_sizes.js';
 
@@ -31,10 +31,10 @@ export function placementRegistry(member: PlacementMember): Registry {
   leaderGauge('shards_blocked', 'Shards whose repair is blocked', ({ planner }) => planner.blocked.size);
   // A new leader has no store reports yet, so it cannot tell which shards are unhealthy.
   leaderGauge('shards_without_leader', 'Shards that have no reachable leader', (work) =>
-    work.view.isWarmedUp() ? countUnhealthyShards(member, work).withoutLeader : 0,
+    work.view.isWarmedUp() ? countUnhealthyShards(work.view).withoutLeader : 0,
   );
   leaderGauge('shards_under_replicated', 'Shards with fewer healthy voters than required', (work) =>
-    work.view.isWarmedUp() ? countUnhealthyShards(member, work).underReplicated : 0,
+    work.view.isWarmedUp() ? countUnhealthyShards(work.view).underReplicated : 0,
   );
   leaderGauge('quarantined_replicas', 'Corrupt replicas that are waiting to be replaced', ({ view }) =>
     [...view.state.stores.all()].reduce((sum, { storeId }) => sum + (view.report(storeId)?.quarantinedCount ?? 0), 0),
@@ -49,9 +49,17 @@ export function placementRegistry(member: PlacementMember): Registry {
   gauge('backups_failed', 'Backup destinations whose most recent backup failed.', () => {
     return backups().filter(({ problem }) => problem !== null).length;
   });
-  gauge('last_backup_seconds', 'Unix time at which the last successful backup finished, or 0 if there is none.', () => {
-    return Math.max(0, ...backups().map(({ succeededAtMs }) => succeededAtMs / 1000));
-  });
+  const lastBackupS = (): number => Math.max(0, ...backups().map(({ succeededAtMs }) => succeededAtMs / 1000));
+  gauge('last_backup_seconds', 'Deprecated: the highest value of backup_timestamp_seconds, or 0.', lastBackupS);
+  gauge(
+    'backup_timestamp_seconds',
+    'Unix time at which the last successful backup finished, by destination.',
+    () =>
+      [...backupReports(member.state.metadata)].flatMap(({ destination, report: { succeededAtMs } }) =>
+        succeededAtMs === 0 ? [] : [[{ destination }, succeededAtMs / 1000] as const],
+      ),
+    ['destination'],
+  );
   const age = (destination: string, timeMs: number): LabelledValues =>
     timeMs === 0 ? [] : [[{ destination }, Math.max(0, member.options.runtime.wallMs() - timeMs) / 1000]];
   gauge(
@@ -84,7 +92,12 @@ export function placementRegistry(member: PlacementMember): Registry {
     () => Object.entries(member.leading?.scrubber.counts ?? {}).map(([outcome, count]) => [{ outcome }, count]),
     ['outcome'],
   );
-  gauge('store_replicas', 'Replicas by store and role.', () => replicasByStore(member), ['store', 'role']);
+  gauge(
+    'store_replicas',
+    'Replicas by store and role. A leader also counts as a voter.',
+    () => replicasByStore(member),
+    ['store', 'role'],
+  );
   keyspaceMetrics(createMeter(registry, 'skerry_placement'), member);
   limitMetrics(createMeter(registry, 'skerry_placement'), member);
   return registry;

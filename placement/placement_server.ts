@@ -47,6 +47,9 @@ import { storesReportNewerGeneration } from './members/generation_check.js';
 import { MemberConnections } from './members/member_connections.js';
 import type { SocketServer } from '../src/transport/port/socket_server.js';
 import { startMetricsServer } from '../src/transport/port/metrics.js';
+import { DebugService } from '../src/gen/skerry/v1/debug.js';
+import { inspectProcess } from '../src/transport/port/inspect_process.js';
+import { local } from './services/unary.js';
 import { placementRegistry } from './placement_metrics.js';
 import { listenAddress, ownAddress, type PlacementConfig, placementConfigProblems } from './placement_config.js';
 import { PlacementMember } from './group/placement_member.js';
@@ -184,6 +187,8 @@ export class PlacementServer {
       await directories.markSuperseded();
       throw supersededError(config.dataDir);
     }
+    const registry = placementRegistry(member);
+    const inspect = local(member, DebugService.inspect, (request) => inspectProcess(registry, request));
     const handlers = dashboardService(member, member.options.dialStore);
     this.#grpc = await startGrpcServer({
       address: listenAddress(config),
@@ -193,6 +198,7 @@ export class PlacementServer {
         { definition: AccessService, implementation: accessService(member) },
         { definition: AdminService, implementation: adminService(member) },
         { definition: DashboardService, implementation: handlers },
+        { definition: DebugService, implementation: { inspect } },
         { definition: MembersService, implementation: membersService(member) },
         { definition: RecoverService, implementation: recoverService(member) },
         { definition: MetadataService, implementation: metadataService(member) },
@@ -205,7 +211,6 @@ export class PlacementServer {
     this.#boundAddress = withPort(ownAddress(config), this.#grpc.port);
     member.ownAddress = this.#boundAddress;
     if (config.metricsAddress !== '') {
-      const registry = placementRegistry(member);
       this.#metrics = await startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
     }
     this.#dashboard = await this.#startDashboard(member, handlers);

@@ -373,3 +373,6 @@ export const rateCreditMs = { ordinary: 0, deletion: 1_000, upkeep: 10_000 } as 
 export const admissionFactors = { ordinary: 1, deletion: 1.125, upkeep: 1.25 } as const;
 /** The writes in flight that each priority may add to the window that follows the write latency. */
 export const writeWindowExtraOps = { ordinary: 0, deletion: 64, upkeep: 4_096 } as const;
+
+/** The event loop delay in the metrics is measured in windows of at least this length. */
+export const lagWindowMs = 60_000;

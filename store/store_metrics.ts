@@ -11,6 +11,7 @@ import {
 } from '../src/transport/port/metrics.js';
 import type { StreamTransport } from '../src/transport/stream_transport.js';
 import { EventLoopLag } from './event_loop_lag.js';
+import { lagWindowMs } from './limits.js';
 import type { Store } from './store.js';
 
 /**
@@ -230,14 +231,23 @@ function requestMetrics({ counter, histogram }: Meter, { kv: { meter }, activity
   );
 }
 
-function eventLoopLag({ gauge }: Meter): void {
+/** A scrape covers the current window and the previous one, so that every Prometheus server sees a pause. */
+function eventLoopLag({ quantiles }: Meter): void {
   const lag = new EventLoopLag();
+  const percentiles = [50, 99, 100];
+  let previous = { endMs: performance.now(), values: [0, 0, 0] };
   const read = (): LabelledValues => {
-    const found = [50, 99, 100].map((of) => [{ quantile: `${of / 100}` }, lag.percentileUs(of) / 1e6] as const);
-    lag.reset();
+    const values = percentiles.map((of) => lag.percentileUs(of) / 1e6);
+    const found = percentiles.map(
+      (of, i) => [{ quantile: `${of / 100}` }, Math.max(values[i] ?? 0, previous.values[i] ?? 0)] as const,
+    );
+    if (performance.now() - previous.endMs >= lagWindowMs) {
+      previous = { endMs: performance.now(), values };
+      lag.reset();
+    }
     return found;
   };
-  gauge('event_loop_lag_seconds', 'Event loop delay since the last scrape.', read, ['quantile']);
+  quantiles('event_loop_lag_seconds', 'Event loop delay during the last one or two minutes.', read, ['quantile']);
 }
 
 function peerMetrics({ counter, gauge }: Meter, transport: StreamTransport): void {

@@ -1,4 +1,5 @@
 import { uptime } from 'node:os';
+import type { Registry } from 'prom-client';
 import type { AuthResult, Credentials } from '../src/access/authenticator.js';
 import { initialClusterVersion } from '../src/base/cluster_version.js';
 import { ConfigError } from '../src/base/config_schema.js';
@@ -23,6 +24,7 @@ import { StoreDirectory } from './store_directory.js';
 import { kvGrpcService } from './kv/kv_grpc.js';
 import type { SocketServer } from '../src/transport/port/socket_server.js';
 import { startMetricsServer } from '../src/transport/port/metrics.js';
+import { debugService } from './debug_service.js';
 import { storeMetrics } from './store_metrics.js';
 import type { DenoKvServer } from '../src/deno_kv/index.js';
 import type { RedisServer } from '../src/redis/index.js';
@@ -204,13 +206,19 @@ export class StoreServer {
       description: () => this.#asRegistered(),
       serversAreAuthenticated: this.#tls !== null,
     };
-    const services = [kvGrpcService(store.kv), placementRecoveryService(recovery)];
-    this.#grpc = await startGrpcServer({ address: port, services, acceptFrames, runtime, logger });
+    let registry: Registry | null = null;
+    const services = [
+      kvGrpcService(store.kv),
+      placementRecoveryService(recovery),
+      debugService(store.access, () => registry),
+    ];
+    this.#grpc = await startGrpcServer({ address: port, services, acceptFrames, runtime, logger, isServing: false });
     await store.start();
+    this.#grpc.setServing(true);
     this.#registration.reportAddress();
     await this.#startFrontends(store, frontends);
     // This port opens last, so readiness probes use it. The main port is already open during recovery.
-    const registry = storeMetrics(store, this.#raftLog, transport);
+    registry = storeMetrics(store, this.#raftLog, transport);
     this.#metrics = await startMetricsServer(config.metricsAddress, registry, logger, this.#tls?.accepting);
     logger.info({ storeId, clusterId, address: this.address, replicas: store.multi.groupCount }, 'store is serving');
   }

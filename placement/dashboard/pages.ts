@@ -43,6 +43,7 @@ const pages: { readonly [P in ViewPage]: (context: PageContext, query: PageQuery
   slow: buildSlowList,
   shard: buildShardDetail,
   moves: buildMovesPage,
+  events: buildEventList,
   backups: buildBackupList,
 };
 
@@ -69,7 +70,7 @@ function buildOverview(context: PageContext, query: PageQuery): Overview {
     findings: findSlowCauses(context).slice(0, problemsShownMax),
     drains: listDrains(context).slice(0, drainsShownMax),
     insecure: member.options.insecure ?? false,
-    storesUp: stores.filter(({ storeId }) => view.isConnected(storeId)).length,
+    storesUp: stores.filter(({ storeId }) => view.isReachable(storeId)).length,
     stores: stores.length,
     shards: member.state.shards.size,
     operatorsRunning: planner.table.size,
@@ -96,7 +97,7 @@ function buildStoreList({ member, work }: PageContext, { find = '' }: PageQuery)
 function buildStoreRow({ view, activity }: PageContext['work'], store: StoreRecord): StoreRow {
   const { storeId, address, labels } = store;
   const report = view.report(storeId);
-  const isConnected = view.isConnected(storeId);
+  const isConnected = view.isReachable(storeId);
   const summary = activity.summarize(storeId);
   return {
     storeId,
@@ -226,6 +227,11 @@ function listDrains({ member, work: { drains } }: PageContext): Drain[] {
     if (progress === null) return [];
     return [{ storeId: store.storeId, state: store.state, ...progress.left, remainingMs: progress.remainingMs }];
   });
+}
+
+function buildEventList({ work }: PageContext): PageResponses['events'] {
+  const { events, more } = work.events.list({ limit: rowsShownMax });
+  return { events: events.reverse(), more };
 }
 
 function buildMovesPage(context: PageContext): PageResponses['moves'] {

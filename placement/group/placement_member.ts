@@ -487,6 +487,9 @@ export class PlacementMember {
       memberList: () => this.memberList(),
     });
     const { members, memberId, transport } = this.options;
+    const { generation = 0 } = this.state.metaRecord;
+    const recovered = generation === 0 ? '' : `, in the recovered generation ${generation}`;
+    this.#work.events.add('placement', `placement member ${memberId} leads${recovered}`);
     this.#membership = new Membership({
       ...this.options,
       isConnected: (id) => transport.isConnected(id),

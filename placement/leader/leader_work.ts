@@ -20,7 +20,10 @@ import {
   shardsPerCommandMax,
 } from '../limits.js';
 import { CatalogFeed, type LogPosition } from './catalog_feed.js';
+import { ClusterSettings, settingsKey } from './cluster_settings.js';
 import { DrainWatch } from './drain_watch.js';
+import { EventLog } from './event_log.js';
+import { EventWatch } from './event_watch.js';
 import { KeyspaceAllowances } from './keyspace_allowances.js';
 import { KeyspaceProgress } from './keyspace_progress.js';
 import { LogQueue } from './log_queue.js';
@@ -88,6 +91,8 @@ export interface LeaderWorkOptions {
  */
 export class LeaderWork {
   readonly view: ClusterView;
+  readonly settings: ClusterSettings;
+  readonly events: EventLog;
   readonly planner: Planner;
   readonly sessions: StoreSessions;
   readonly allowances: KeyspaceAllowances;
@@ -106,6 +111,7 @@ export class LeaderWork {
   /** Reported descriptors that are newer than the state. */
   readonly #descriptors: LogQueue<Shard>;
   readonly #ids: IdPool;
+  readonly #eventWatch: EventWatch;
   readonly #journal: OperatorJournal;
   readonly #scrubResults: LogQueue<ScrubResult>;
   readonly #timers: TimerHandle[] = [];
@@ -115,6 +121,8 @@ export class LeaderWork {
     const { runtime, settings, state, leaders, logger, proposer } = options;
     this.#options = options;
     this.view = new ClusterView({ state, leaders, times: settings.times, sinceMs: runtime.nowMs() });
+    const wallMs = (): number => runtime.wallMs();
+    this.settings = new ClusterSettings(state, wallMs, settings);
     this.drains = new DrainWatch(this.view);
     this.activity = new RecentActivity(this.view);
     this.slowRequests = new SlowRequests(this.view, this.activity);
@@ -124,6 +132,7 @@ export class LeaderWork {
     this.allowances = new KeyspaceAllowances(this.view);
     const feeds = { catalog, allowances: this.allowances };
     const onSessionClosed = (storeId: number): void => {
+      this.view.setTime(runtime.nowMs());
       this.view.sessionEnded(storeId);
       this.activity.forgetStore(storeId);
     };
@@ -133,6 +142,8 @@ export class LeaderWork {
       propose: (command: PlacementCommand) => proposer.tryPropose(command),
       failed: (error: unknown) => this.#onFailure(error, 'could not write to the placement log; retrying'),
     };
+    this.events = new EventLog(state().metadata, wallMs, toLog);
+    this.#eventWatch = new EventWatch(this.view, this.events);
     this.#descriptors = new LogQueue({
       ...toLog,
       toCommand: (shards) => ({ kind: 'updateShards', shards }),
@@ -154,7 +165,8 @@ export class LeaderWork {
       ids: this.#ids,
       logger,
       send,
-      balanceBlocker: () => settings.balanceBlocker() ?? (this.#keyspaces.isMoving ? { kind: 'creating' } : null),
+      isPaused: (activity) => this.settings.isPaused(activity),
+      balanceBlocker: () => this.#balanceBlocker(),
       progressed: (operator) => this.#journal.append(operator),
       finished: (operator) => this.#operatorFinished(operator),
     });
@@ -177,12 +189,13 @@ export class LeaderWork {
       send: (storeId, command) => this.#directCommands.send(storeId, command),
       complete: (keyspaceId) => this.#background({ kind: 'markKeyspaceReady', keyspaceId }),
     });
+    this.#applySettings();
     this.#resumeOperators();
     this.#timers.push(
       runtime.every(settings.patrolIntervalMs, () => this.#tick()),
       runtime.every(settings.scheduleIntervalMs, () => this.#schedule()),
       runtime.every(allowanceIntervalMs, () => this.#updateAllowances()),
-      runtime.every(loadSampleMs, () => this.history.sample(runtime.wallMs())),
+      runtime.every(loadSampleMs, () => this.#sampleLoad()),
     );
   }
 
@@ -287,6 +300,8 @@ export class LeaderWork {
         this.planner.shardChanged(shardId);
       }
     }
+    if (changes.metadata.has(settingsKey)) this.#applySettings();
+    this.#eventWatch.stateChanged(changes);
     if (changes.access) this.sessions.accessChanged();
     if (changes.clusterVersion) this.sessions.versionChanged();
     for (const shardId of changes.targets) this.planner.shardChanged(shardId);
@@ -302,6 +317,23 @@ export class LeaderWork {
       const removed = [...changes.shards].filter((shardId) => state.shards.get(shardId) === undefined);
       for (const { storeId } of state.stores.all()) this.#announceDrop(storeId, keyspaceId, removed);
     }
+  }
+
+  #applySettings(): void {
+    this.settings.reload();
+    const { limits, shards, storeDownMs, snapshotBytesPerSecond } = this.settings.values;
+    this.planner.configure({ limits, sizes: shards });
+    this.view.times = { storeDisconnectMs: this.view.times.storeDisconnectMs, storeDownMs };
+    this.sessions.setSnapshotRate(snapshotBytesPerSecond);
+  }
+
+  #balanceBlocker(): BlockingReason | null {
+    if (this.settings.isPaused('balancing')) return { kind: 'paused' };
+    return this.#options.settings.balanceBlocker() ?? (this.#keyspaces.isMoving ? { kind: 'creating' } : null);
+  }
+
+  #sampleLoad(): void {
+    for (const command of this.history.sample(this.#options.runtime.wallMs())) this.#background(command);
   }
 
   #forgetActivity(storeId: number): void {
@@ -326,7 +358,7 @@ export class LeaderWork {
   close(leaderAddress: string): void {
     this.#closed = true;
     for (const timer of this.#timers) timer.cancel();
-    for (const queue of [this.#descriptors, this.#journal, this.#scrubResults]) queue.close();
+    for (const queue of [this.#descriptors, this.#journal, this.#scrubResults, this.events]) queue.close();
     this.sessions.endAll(leaderAddress);
   }
 
@@ -339,7 +371,8 @@ export class LeaderWork {
     this.scrubber.tick();
     this.drains.tick();
     this.recovery.tick();
-    for (const queue of [this.#descriptors, this.#journal, this.#scrubResults]) queue.flush();
+    this.#eventWatch.checkStores();
+    for (const queue of [this.#descriptors, this.#journal, this.#scrubResults, this.events]) queue.flush();
     this.#tombstoneDrainedStores();
     if (this.#options.settings.openAccess === true && this.view.state.access.rules.required) this.#openAccess();
   }
@@ -424,6 +457,7 @@ export class LeaderWork {
     const { operatorId, state, reason } = operator;
     this.#options.logger.info({ operatorId, shardId, kind, state, reason }, 'operator finished');
     this.#journal.append(operator);
+    this.#eventWatch.operatorFinished(operator);
     this.#options.notifyWaiters();
   }
 

@@ -35,6 +35,8 @@ interface SessionState extends StoreSession {
   versionDue: boolean;
   /** True until the store has been sent its current allowances. */
   allowancesDue: boolean;
+  /** True until the store has been sent the current limit on snapshots. */
+  snapshotRateDue: boolean;
   /** The keys of the catalog rows that the store has not been sent yet. */
   catalogDue: Set<string> | 'all';
   /** The sequence of the last range delete that was audited, until the store has been sent it. */
@@ -48,6 +50,7 @@ export class StoreSessions {
   dropped = 0;
   readonly #byStore = new Map<number, SessionState>();
   #flushPending = false;
+  #snapshotRate = 0;
   readonly #runtime: Runtime;
   readonly #state: () => ClusterState;
   readonly #memberList: () => MemberList;
@@ -100,6 +103,7 @@ export class StoreSessions {
       accessDue: true,
       versionDue: true,
       allowancesDue: true,
+      snapshotRateDue: true,
       catalogDue: 'all',
       auditedDue: undefined,
       blocked: false,
@@ -164,6 +168,12 @@ export class StoreSessions {
     this.#scheduleFlush();
   }
 
+  setSnapshotRate(bytesPerSecond: number): void {
+    this.#snapshotRate = bytesPerSecond;
+    for (const session of this.#byStore.values()) session.snapshotRateDue = true;
+    this.#scheduleFlush();
+  }
+
   /** Passes the changes of the catalog on to the stores. */
   rowsWritten(written: AppliedRows): void {
     const keys = this.#catalog.applied(written);
@@ -200,6 +210,7 @@ export class StoreSessions {
       session.accessDue ||
       session.versionDue ||
       session.allowancesDue ||
+      session.snapshotRateDue ||
       session.auditedDue !== undefined ||
       this.#isCatalogDue(session);
     while (!session.blocked && hasPendingUpdates()) {
@@ -225,6 +236,8 @@ export class StoreSessions {
     session.versionDue = false;
     const allowances = session.allowancesDue ? this.#allowances.forStore(session.storeId) : undefined;
     session.allowancesDue = false;
+    const snapshotBytesPerSecond = session.snapshotRateDue ? this.#snapshotRate : undefined;
+    session.snapshotRateDue = false;
     const catalog = this.#isCatalogDue(session) ? this.#catalog.update(session.catalogDue) : undefined;
     if (catalog !== undefined) session.catalogDue = new Set();
     const auditedThrough = session.auditedDue;
@@ -235,7 +248,7 @@ export class StoreSessions {
     }
     const commands = session.queue.splice(0, count);
     const updates = { stores, memberList, access, clusterVersion, catalog, allowances, auditedThrough };
-    return { error: undefined, leaderAddress: '', commands, ...updates };
+    return { error: undefined, leaderAddress: '', commands, snapshotBytesPerSecond, ...updates };
   }
 }
 

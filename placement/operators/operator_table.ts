@@ -10,6 +10,9 @@ import {
 import { growingCooldownMs, shardSizesDefault } from '../planning/planning_settings.js';
 import { computePlanEffect, isFinished, type Operator, lockedShards } from './operator.js';
 
+/** An operator of this kind has no steps. Its record ends the manual placement, for later leaders too. */
+export const releaseKind = 'release-shard';
+
 /** The running operators, at most one per shard, and the most recently finished ones. */
 export class OperatorTable {
   readonly #byShard = new Map<number, Operator>();
@@ -25,11 +28,11 @@ export class OperatorTable {
   readonly #reshapeCooldowns = new Map<number, number>();
   /** When the shorter cooldown ends after which such a shard may be split because it has grown. */
   readonly #growthCooldowns = new Map<number, number>();
-  readonly #reshapeCooldownMs: number;
+  /** The cooldown of a shard after a split or merge. */
+  reshapeCooldownMs: number;
 
-  /** `reshapeCooldownMs` is the cooldown of a shard after a split or merge. */
   constructor(reshapeCooldownMs = shardSizesDefault.restMs) {
-    this.#reshapeCooldownMs = reshapeCooldownMs;
+    this.reshapeCooldownMs = reshapeCooldownMs;
   }
 
   get size(): number {
@@ -132,6 +135,11 @@ export class OperatorTable {
   }
 
   #startManualCooldown({ plan }: Operator, nowMs: number): void {
+    if (plan.kind === releaseKind) {
+      this.#manualReplicas.delete(plan.shardId);
+      this.#manualLeaders.delete(plan.shardId);
+      return;
+    }
     const { adds, removes, leaderTo } = computePlanEffect(plan);
     const isTransfer = adds.length + removes.length === 0;
     if (isTransfer && leaderTo === 0) return;
@@ -145,7 +153,7 @@ export class OperatorTable {
   /** Starts the cooldown of both shards of a split or merge. It is shorter if the operator failed. */
   #startReshapeCooldown({ plan, state }: Operator, nowMs: number): void {
     const untilMs =
-      nowMs + (state === 'success' ? this.#reshapeCooldownMs : Math.min(splitMergeRetryMs, this.#reshapeCooldownMs));
+      nowMs + (state === 'success' ? this.reshapeCooldownMs : Math.min(splitMergeRetryMs, this.reshapeCooldownMs));
     const shardIds = plan.steps.flatMap((step) => {
       if (step.kind === 'mergeShards') return lockedShards(plan);
       return step.kind === 'splitShard' ? [plan.shardId, step.newShardId] : [];

@@ -1,3 +1,4 @@
+import { markReached } from '../../src/base/coverage_marks.js';
 import { type Replica, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { ShardRecord } from '../state/state_records.js';
 import type { ClusterView } from '../view/cluster_view.js';
@@ -38,6 +39,7 @@ export function findQuorumLoss(
   const storeIds = remaining.filter((voter) => !isLive(voter)).map(({ storeId }) => storeId);
   const count = remaining.length + promote.length;
   if (2 * (count - storeIds.length) > count) return null;
+  markReached('change-would-lose-quorum');
   const cause = `the voters on store ${storeIds.join(', ')} are down or behind`;
   return {
     storeIds,

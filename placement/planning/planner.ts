@@ -43,7 +43,7 @@ export class Planner {
   readonly controller: OperatorController;
   /** The shards whose repair is currently blocked. */
   readonly blocked = new Map<number, Blocked>();
-  readonly #options: PlannerOptions;
+  #options: PlannerOptions;
   readonly #toCheck = new Set<number>();
   #patrol: IterableIterator<{ readonly shardId: number }> | null = null;
   /** The shards whose repair is throttled by a concurrency limit. */
@@ -62,6 +62,12 @@ export class Planner {
         options.finished(operator);
       },
     });
+  }
+
+  /** Applies changed settings to future decisions. Running operators continue. */
+  configure({ limits, sizes }: PlanningSettings): void {
+    this.#options = { ...this.#options, limits, sizes };
+    this.table.reshapeCooldownMs = sizes.restMs;
   }
 
   /** Creates a planning context from the current view. */

@@ -14,6 +14,7 @@ export class PlanningContext {
   readonly operators: OperatorTable;
   readonly limits: MoveLimits;
   readonly sizes: ShardSizes;
+  readonly isPaused: (activity: 'splits' | 'merges') => boolean;
   /** The store loads, including changes in flight. Code that plans a change must add it here. */
   readonly loads: Map<number, StoreLoad>;
   /** The positions at which the previous round stopped. */
@@ -24,13 +25,14 @@ export class PlanningContext {
   constructor(
     view: ClusterView,
     operators: OperatorTable,
-    { limits, sizes }: PlanningSettings,
+    { limits, sizes, isPaused = () => false }: PlanningSettings,
     cursors = new SchedulerCursors(),
   ) {
     this.view = view;
     this.operators = operators;
     this.limits = limits;
     this.sizes = sizes;
+    this.isPaused = isPaused;
     this.loads = storeLoads(view, operators);
     this.cursors = cursors;
   }

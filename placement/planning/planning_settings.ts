@@ -44,6 +44,8 @@ export const shardSizesDefault: ShardSizes = shardSizes.parse({});
 export interface PlanningSettings {
   readonly limits: MoveLimits;
   readonly sizes: ShardSizes;
+  /** Whether an administrator has paused automatic splits or merges. */
+  readonly isPaused?: (activity: 'splits' | 'merges') => boolean;
 }
 
 /** Early splits stop at this many shards per keyspace, regardless of the number of stores. */
@@ -56,3 +58,16 @@ export const growingCooldownMs = 10_000;
 
 /** A merged shard is at most this fraction of the split thresholds, so that it is not split again soon. */
 export const mergedShareMax = 0.5;
+
+/** Checks the relations between the thresholds, and returns the violations. */
+export function findSizeProblems({ splitBytes, splitKeys, mergeBytes, mergeKeys }: ShardSizes): string[] {
+  const problems: string[] = [];
+  // Merging two shards at the merge threshold must not produce a shard that is split again.
+  if (splitBytes > 0 && 2 * mergeBytes > splitBytes * mergedShareMax) {
+    problems.push(`shards.merge_bytes: must be at most ${mergedShareMax / 2} of shards.split_bytes`);
+  }
+  if (splitKeys > 0 && 2 * mergeKeys > splitKeys * mergedShareMax) {
+    problems.push(`shards.merge_keys: must be at most ${mergedShareMax / 2} of shards.split_keys`);
+  }
+  return problems;
+}

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { Runtime } from '../../src/base/runtime.js';
 import type { Dial } from '../../src/rpc/channel.js';
+import { clusterRecordPrefix } from '../state/cluster_records.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { Survivor } from './member_storage.js';
 import { type RebuildInput, rebuildState, type RebuiltState } from './rebuilt_state.js';
@@ -176,7 +177,7 @@ function describePlan({ survivor, survey, member }: RebuildInput, rebuilt: Rebui
     stores,
     keyspaces,
     access: { required, users: users.length, roles: roles.length, tokens: tokens.length },
-    metadataEntries: state.metadata.size,
+    metadataEntries: state.metadata.size - [...state.metadata.list(clusterRecordPrefix, '')].length,
     warnings: listWarnings(survivor !== null, rebuilt, keyspaces),
   };
 }

@@ -10,6 +10,7 @@ import { isOnSeparateHost } from '../planning/isolation.js';
 import { operatorWaitMs, replicaCountMax } from '../limits.js';
 import { computePlanEffect, isFinished, type Operator, type OperatorPlan } from '../operators/operator.js';
 import { toRecord } from '../operators/operator_record.js';
+import { releaseKind } from '../operators/operator_table.js';
 import { addSteps, moveSteps, removeSteps } from '../operators/plans.js';
 import { findQuorumLoss, type QuorumLoss, type VoterChange } from '../operators/quorum_check.js';
 import { describeStep, mergeBlocker, type Step } from '../operators/step.js';
@@ -342,6 +343,10 @@ export function transferLeader(ctx: LeaderContext, storeId: number): ChangeFor {
       rejectPrecondition('NOT_A_VOTER', `the replica on store ${storeId} is a learner`);
     return { plan: buildAdminPlan(shard, 'transfer-leader', [{ kind: 'transferLeader', storeId }]) };
   };
+}
+
+export function releaseShard(shard: ShardRecord): RequestedChange {
+  return { plan: buildAdminPlan(shard, releaseKind, []) };
 }
 
 export function mergeShards(ctx: LeaderContext, targetShardId: number): ChangeFor {

@@ -20,6 +20,7 @@ import {
   moveReplica,
   planReplicaChange,
   promoteLearner,
+  releaseShard,
   removeReplica,
   runOperator,
   mergeShards,
@@ -35,6 +36,7 @@ import { getLimits, setLimits } from './limits_service.js';
 import { checkPolicy, checkSpreadLabel, getPolicy, setPolicy } from './policy_service.js';
 import { decisionsToWire, drainStatus, verifyShard } from './admin_responses.js';
 import { explainShard, explainStore } from '../planning/explain.js';
+import { setSettings } from './settings_service.js';
 import { repairTime } from './time_service.js';
 
 /**
@@ -88,6 +90,9 @@ export function adminService(member: PlacementMember): AdminServer {
     transferLeader: atLeader(member, methods.transferLeader, ({ shardId, storeId, wait }, ctx) =>
       runOperator(ctx, shardId, wait, transferLeader(ctx, storeId)),
     ),
+    releaseShard: atLeader(member, methods.releaseShard, ({ shardId, wait }, ctx) =>
+      runOperator(ctx, shardId, wait, releaseShard),
+    ),
     listStores: atLeader(member, methods.listStores, (_request, { work }) => ({
       stores: [...member.state.stores.all()].map((store) => storeToWire(store, member.state, work.view)),
     })),
@@ -125,6 +130,9 @@ export function adminService(member: PlacementMember): AdminServer {
     getKeyspacePolicy: atLeader(member, methods.getKeyspacePolicy, ({ keyspace }) => getPolicy(member, keyspace)),
     setKeyspaceLimits: atLeader(member, methods.setKeyspaceLimits, (request, ctx) => setLimits(ctx, request)),
     getKeyspaceLimits: atLeader(member, methods.getKeyspaceLimits, ({ keyspace }, ctx) => getLimits(ctx, keyspace)),
+    getSettings: atLeader(member, methods.getSettings, (_request, { work }) => ({ settings: work.settings.list() })),
+    setSettings: atLeader(member, methods.setSettings, (request, ctx) => setSettings(ctx, request)),
+    listEvents: atLeader(member, methods.listEvents, (request, { work }) => work.events.list(request)),
     getClusterStatus: getClusterStatus(member),
     getActivity: atLeader(member, methods.getActivity, (request, ctx) => getActivity(ctx, request)),
     listSlowRequests: atLeader(member, methods.listSlowRequests, (request, ctx) => listSlowRequests(ctx, request)),

@@ -1,16 +1,16 @@
 import { plural } from '../../src/base/plural.js';
-import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { GetClusterStatusResponse, HealthWarning } from '../../src/gen/skerry/v1/admin.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { differenceLine } from '../scrub/verdict.js';
-import type { ShardRecord } from '../state/state_records.js';
 import { backupReports, isBeingRestored } from '../view/backup_reports.js';
+import { countUnhealthyShards, type UnhealthyShards } from '../view/shard_health.js';
 import { keyspaceToWire, storeToWire } from './convert.js';
 import { findLimitWarnings } from './limits_service.js';
 import { findMachineWarnings } from './machine_warnings.js';
 import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
+import { findPauseWarnings } from './settings_service.js';
 import { findZoneWarnings } from './zone_warnings.js';
 
 /** Maximum issues of one kind that are listed. The others are only counted. */
@@ -21,11 +21,6 @@ export interface HealthIssue {
   readonly text: string;
   /** A command that fixes the problem or shows more details. */
   readonly command: string;
-}
-
-interface ShardCounts {
-  withoutLeader: number;
-  underReplicated: number;
 }
 
 /** Builds the cluster's status summary. Without `work`, it uses only the replicated state. */
@@ -61,7 +56,7 @@ export function clusterStatus(
 export function findWarnings({ state }: PlacementMember, work: LeaderWork | null): HealthWarning[] {
   return [
     ...findMachineWarnings(state),
-    ...(work === null ? [] : [...findZoneWarnings(work.view), ...findLimitWarnings(work)]),
+    ...(work === null ? [] : [...findPauseWarnings(work), ...findZoneWarnings(work.view), ...findLimitWarnings(work)]),
   ];
 }
 
@@ -69,8 +64,8 @@ export function findWarnings({ state }: PlacementMember, work: LeaderWork | null
 export function examineCluster(
   member: PlacementMember,
   work: LeaderWork | null,
-): ShardCounts & { readonly issues: readonly HealthIssue[] } {
-  const counts = countUnhealthyShards(member, work);
+): UnhealthyShards & { readonly issues: readonly HealthIssue[] } {
+  const counts = work === null ? countLeaderless(member) : countUnhealthyShards(work.view);
   const blocked: HealthIssue[] = [];
   for (const shard of member.state.shards.all()) {
     if (work === null) break;
@@ -83,40 +78,18 @@ export function examineCluster(
   return { ...counts, issues: findHealthIssues(member, work, counts, blocked) };
 }
 
-/** Without `work`, it counts only the shards for which this member knows no leader. */
-export function countUnhealthyShards(member: PlacementMember, work: LeaderWork | null): ShardCounts {
-  const counts: ShardCounts = { withoutLeader: 0, underReplicated: 0 };
-  for (const shard of member.state.shards.all()) {
-    const hasLeader =
-      work === null ? (member.leaders.get(shard.shardId)?.leaderReplicaId ?? 0) !== 0 : hasLiveLeader(work, shard);
-    if (!hasLeader) counts.withoutLeader++;
-    if (work !== null && isUnderReplicated(work, shard)) counts.underReplicated++;
-  }
-  return counts;
-}
-
-function hasLiveLeader(work: LeaderWork, shard: ShardRecord): boolean {
-  return work.view.findLiveLeader(shard.shardId) !== undefined;
-}
-
-function isUnderReplicated(work: LeaderWork, shard: ShardRecord): boolean {
-  const { view } = work;
-  const voters = shard.replicas.filter((r) => r.role === ReplicaRole.VOTER || r.role === ReplicaRole.INCOMING_VOTER);
-  const required = view.state.targetVoters(shard);
-  if (voters.length < required) return true;
-  const unhealthy = voters.filter(
-    (r) =>
-      !view.isConnected(r.storeId) ||
-      view.isQuarantined(r.replicaId) ||
-      view.findProgress(shard.shardId, r.replicaId)?.down === true,
+/** A member that does not lead can only count the shards for which it knows no leader. */
+function countLeaderless({ state, leaders }: PlacementMember): UnhealthyShards {
+  const leaderless = [...state.shards.all()].filter(
+    ({ shardId }) => (leaders.get(shardId)?.leaderReplicaId ?? 0) === 0,
   );
-  return voters.length - unhealthy.length < required;
+  return { withoutLeader: leaderless.length, underReplicated: 0 };
 }
 
 function findHealthIssues(
   member: PlacementMember,
   work: LeaderWork | null,
-  counts: ShardCounts,
+  counts: UnhealthyShards,
   blocked: readonly HealthIssue[],
 ): HealthIssue[] {
   const { state } = member;
@@ -221,7 +194,7 @@ function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): H
     const add = (text: string, command: string): void => void found.push({ text: `store ${storeId} ${text}`, command });
     // A disconnected store is not an issue if it holds no replicas and is being drained or is down.
     const isEmptyAndLeaving = state.shards.idsOn(storeId).size === 0 && (phase === 'draining' || view.isDown(storeId));
-    if (!isEmptyAndLeaving && view.isWarmedUp() && !view.isConnected(storeId)) {
+    if (!isEmptyAndLeaving && view.isWarmedUp() && !view.isReachable(storeId)) {
       const age = view.heartbeatAgeMs(storeId);
       const since = age < 0 ? 'not reported yet' : `not reported for ${Math.round(age / 1_000)} s`;
       const down = view.isDown(storeId) ? ', and is being replaced' : '';

@@ -12,6 +12,7 @@ import {
   metadataValueBytesMax,
 } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
+import { clusterRecordPrefix } from '../state/cluster_records.js';
 import type { MetadataEntry, MetadataTable } from '../state/metadata_table.js';
 import { rejectArgument } from '../typed_failure.js';
 import { atLeader, catchUp, local, type UnaryContext } from './unary.js';
@@ -65,6 +66,7 @@ function page(table: MetadataTable, request: MetadataListRequest): { entries: Wi
   const entries: WireEntry[] = [];
   let bytes = 0;
   for (const entry of table.list(prefix, after)) {
+    if (entry.key.startsWith(clusterRecordPrefix)) continue;
     if (entries.length === entriesMax || bytes >= metadataPageBytesMax) return { entries, more: true };
     entries.push(entryToWire(entry, keysOnly));
     bytes += keysOnly ? 0 : entry.value.length;
@@ -78,6 +80,9 @@ function entryToWire({ key, value, version }: MetadataEntry, keysOnly: boolean):
 
 function checkKey(key: string): void {
   if (key === '') rejectArgument('key', 'KEY_EMPTY');
+  if (key.startsWith(clusterRecordPrefix)) {
+    rejectArgument('key', 'KEY_RESERVED', `keys that begin with ${clusterRecordPrefix} belong to placement`);
+  }
   if (Buffer.byteLength(key, 'utf8') <= metadataKeyBytesMax) return;
   rejectArgument('key', 'KEY_TOO_LARGE', `a key must not exceed ${metadataKeyBytesMax} bytes`);
 }

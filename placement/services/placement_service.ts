@@ -55,19 +55,6 @@ function keyspaceRestoring(name: string): TypedError {
 /** The service for stores and routing clients. */
 export function placementService(member: PlacementMember): PlacementServer {
   const methods = PlacementService;
-  const getKeyspace = local(member, methods.getKeyspace, async ({ name, isRestore = false }, ctx) => {
-    const find = (): KeyspaceRecord | undefined => visible(member.state.keyspaces.named(name));
-    const keyspace = await findUpToDate(ctx, () => {
-      const found = find();
-      return found === undefined || isRestore || !isBeingRestored(member.state.metadata, found) ? found : undefined;
-    });
-    if (keyspace === undefined)
-      throw new TypedFailure(find() === undefined ? keyspaceNotFound(name, 0) : keyspaceRestoring(name));
-    return { keyspace: keyspaceToWire(keyspace) };
-  });
-  const getDefaultKeyspace = atLeader(member, methods.getKeyspace, async (_request, ctx) => ({
-    keyspace: keyspaceToWire(await makeDefaultKeyspace(ctx)),
-  }));
   return {
     getClusterInfo: local(member, methods.getClusterInfo, (_request, ctx) => ({
       clusterId: clusterIdFor(ctx),
@@ -116,10 +103,7 @@ export function placementService(member: PlacementMember): PlacementServer {
       const firstId = await member.proposer.propose({ kind: 'allocateIds', count });
       return { firstId: session ? sessionIdFor(firstId, caller.userNumber) : firstId, count };
     }),
-    getKeyspace: (call, callback) => {
-      const isFirstUse = call.request.name === defaultKeyspaceName && !member.state.metaRecord.hadDefaultKeyspace;
-      (isFirstUse ? getDefaultKeyspace : getKeyspace)(call, callback);
-    },
+    getKeyspace: getKeyspaceHandler(member),
     lookupRoute: local(member, methods.lookupRoute, async ({ keyspaceId, encodedKey }, ctx) => {
       await requireKeyspace(ctx, keyspaceId);
       const shard = member.state.shards.at(keyspaceId, encodedKey);
@@ -153,6 +137,27 @@ export function placementService(member: PlacementMember): PlacementServer {
     })),
     watchRoutes: (call) => watchRoutes(member, call),
     storeSession: (call) => storeSession(member, call),
+  };
+}
+
+/** The first lookup of the default keyspace creates it. */
+function getKeyspaceHandler(member: PlacementMember): PlacementServer['getKeyspace'] {
+  const getKeyspace = local(member, PlacementService.getKeyspace, async ({ name, isRestore = false }, ctx) => {
+    const find = (): KeyspaceRecord | undefined => visible(member.state.keyspaces.named(name));
+    const keyspace = await findUpToDate(ctx, () => {
+      const found = find();
+      return found === undefined || isRestore || !isBeingRestored(member.state.metadata, found) ? found : undefined;
+    });
+    if (keyspace === undefined)
+      throw new TypedFailure(find() === undefined ? keyspaceNotFound(name, 0) : keyspaceRestoring(name));
+    return { keyspace: keyspaceToWire(keyspace) };
+  });
+  const getDefaultKeyspace = atLeader(member, PlacementService.getKeyspace, async (_request, ctx) => ({
+    keyspace: keyspaceToWire(await makeDefaultKeyspace(ctx)),
+  }));
+  return (call, callback) => {
+    const isFirstUse = call.request.name === defaultKeyspaceName && !member.state.metaRecord.hadDefaultKeyspace;
+    (isFirstUse ? getDefaultKeyspace : getKeyspace)(call, callback);
   };
 }
 

@@ -1,7 +1,7 @@
 import { StoreState } from '../../src/gen/skerry/v1/meta.js';
 import type { ReplicaProgress, ShardReport, StoreReport } from '../../src/gen/skerry/v1/placement.js';
 import type { LeaderTable, ShardLeader } from './leader_table.js';
-import { formerLeaderLoadMs, hotShardShare, hotShardOpsMin } from '../limits.js';
+import { formerLeaderLoadMs, hotShardShare, hotShardOpsMin, reconnectGraceMs } from '../limits.js';
 import { type PlacementRules, plainRules } from '../planning/rules/placement_rules.js';
 import { SlowStores } from './slow_stores.js';
 import { WallClocks } from './wall_clocks.js';
@@ -43,8 +43,8 @@ interface HeldLoad {
 interface StoreObservation {
   readonly report: StoreReport;
   readonly atMs: number;
-  /** True if the session that sent this report has closed, and no newer report has arrived. */
-  sessionEnded: boolean;
+  /** When the session that sent this report closed, or null while it is open. */
+  sessionEndedAtMs: number | null;
 }
 
 /** Maps the administrative state of a store to its protobuf value. */
@@ -66,7 +66,7 @@ const missedReportsMax = 2;
 export class ClusterView {
   readonly #getState: () => ClusterState;
   readonly leaders: LeaderTable;
-  readonly times: StoreTimes;
+  times: StoreTimes;
   readonly #sinceMs: number;
   #now: number;
   readonly #observations = new Map<number, StoreObservation>();
@@ -126,7 +126,7 @@ export class ClusterView {
   storeHeartbeat(storeId: number, report: StoreReport): number[] {
     if (this.#observations.has(storeId) && !this.isConnected(storeId))
       this.#flapping.recordReconnect(storeId, this.#now);
-    this.#observations.set(storeId, { report, atMs: this.#now, sessionEnded: false });
+    this.#observations.set(storeId, { report, atMs: this.#now, sessionEndedAtMs: null });
     this.#slow.record(storeId, report.fsyncP99Us, this.#now);
     this.#disks.recordReport(storeId, report, this.#use.on(storeId).bytes, this.#now);
     if (report.wallMs !== 0) this.#clocks.record(storeId, report.wallMs, this.#now);
@@ -148,7 +148,7 @@ export class ClusterView {
   /** Called when a store's session closes. The store may reconnect shortly. */
   sessionEnded(storeId: number): void {
     const observation = this.#observations.get(storeId);
-    if (observation !== undefined) observation.sessionEnded = true;
+    if (observation !== undefined) observation.sessionEndedAtMs ??= this.#now;
   }
 
   /** Whether the replica lost data. It then neither votes nor serves requests, and must be replaced. */
@@ -343,8 +343,17 @@ export class ClusterView {
    */
   isPresent(storeId: number): boolean {
     const observation = this.#observations.get(storeId);
-    if (observation === undefined || observation.sessionEnded || !this.isConnected(storeId)) return false;
+    if (observation?.sessionEndedAtMs !== null || !this.isConnected(storeId)) return false;
     return this.#now - observation.atMs <= missedReportsMax * observation.report.reportIntervalMs;
+  }
+
+  /** Whether to show the store as connected. Unlike isConnected(), it notices a broken connection quickly. */
+  isReachable(storeId: number): boolean {
+    return this.isConnected(storeId) && !this.#isCutOff(storeId);
+  }
+
+  #isCutOff(storeId: number): boolean {
+    return this.#now - (this.#observations.get(storeId)?.sessionEndedAtMs ?? Infinity) > reconnectGraceMs;
   }
 
   /** Whether the store is a tombstone, or has not reported for so long that its replicas must be rebuilt. */
@@ -406,7 +415,8 @@ export class ClusterView {
     if (store.state !== 'up') return storeStates[store.state];
     if (this.isDown(store.storeId)) return StoreState.DOWN;
     // A store that has never reported counts as disconnected only after it has had time to report.
-    return this.#silenceMs(store.storeId) > this.times.storeDisconnectMs ? StoreState.DISCONNECTED : StoreState.UP;
+    const isSilent = this.#silenceMs(store.storeId) > this.times.storeDisconnectMs;
+    return isSilent || this.#isCutOff(store.storeId) ? StoreState.DISCONNECTED : StoreState.UP;
   }
 
   /** Whether every store has had time to report. Only then does a missing report indicate a failure. */

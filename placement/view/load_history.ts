@@ -1,11 +1,20 @@
+import { z } from 'zod';
 import { addDelays } from '../../src/base/delay_buckets.js';
 import { samplesPerColumn } from '../limits.js';
+import { clusterRecordPrefix, parseRecord, setRecord } from '../state/cluster_records.js';
+import type { PlacementCommand } from '../state/commands.js';
 import type { ClusterView } from './cluster_view.js';
 import { KeyColumns } from './key_columns.js';
 import { type LoadPoint, LoadSeries } from './load_series.js';
 import type { RecentActivity, StoreSummary } from './recent_activity.js';
+import { countUnhealthyShards } from './shard_health.js';
 
-/** The past load of the cluster, its stores and its key ranges. It restarts with each placement leader. */
+const savedSchema = z.record(z.string(), z.array(z.number().nullable()));
+
+/**
+ * The past load of the cluster, its stores and its key ranges. The cluster's is saved for later placement
+ * leaders.
+ */
 export class LoadHistory {
   readonly keys = new KeyColumns();
   readonly cluster = new LoadSeries();
@@ -17,10 +26,12 @@ export class LoadHistory {
   constructor(view: ClusterView, activity: RecentActivity) {
     this.#view = view;
     this.#activity = activity;
+    const { metadata } = view.state;
+    this.cluster.restore((range) => parseRecord(metadata.get(`${clusterRecordPrefix}load/${range}`), savedSchema));
   }
 
-  /** Takes a sample. Call it every loadSampleMs. */
-  sample(atWallMs: number): void {
+  /** Takes a sample, and returns the commands that save the history. Call it every loadSampleMs. */
+  sample(atWallMs: number): PlacementCommand[] {
     const view = this.#view;
     const points: LoadPoint[] = [];
     for (const { storeId, state } of view.state.stores.all()) {
@@ -32,14 +43,31 @@ export class LoadHistory {
       series.add(point, atWallMs);
       if (point !== null) points.push(point);
     }
-    this.cluster.add(sumPoints(points), atWallMs);
+    this.cluster.add({ ...sumPoints(points), ...countShards(view) }, atWallMs);
     if (this.#taken++ % samplesPerColumn === 0) this.keys.add(view, atWallMs);
+    return this.cluster.takeUnsaved().map(([range, samples]) => setRecord(`load/${range}`, samples));
   }
+}
+
+type ShardCounts = Pick<LoadPoint, 'unavailableShards' | 'underReplicatedShards'>;
+const noShardCounts: ShardCounts = { unavailableShards: null, underReplicatedShards: null };
+
+function countShards(view: ClusterView): ShardCounts {
+  if (!view.isWarmedUp()) return noShardCounts;
+  const { withoutLeader, underReplicated } = countUnhealthyShards(view);
+  return { unavailableShards: withoutLeader, underReplicatedShards: underReplicated };
 }
 
 function toPoint({ perSecond, ...summary }: StoreSummary): LoadPoint {
   const { reads, writes, conflicts, lockWaits } = perSecond;
-  return { ...summary, readsPerS: reads, writesPerS: writes, conflictsPerS: conflicts, lockWaitsPerS: lockWaits };
+  return {
+    ...summary,
+    ...noShardCounts,
+    readsPerS: reads,
+    writesPerS: writes,
+    conflictsPerS: conflicts,
+    lockWaitsPerS: lockWaits,
+  };
 }
 
 /** Adds up the rates of the stores. The cluster's sync latency and lag are those of its slowest store. */
@@ -54,6 +82,7 @@ function sumPoints(points: readonly LoadPoint[]): LoadPoint {
     addDelays(writeBuckets, point.writeBuckets);
   }
   return {
+    ...noShardCounts,
     readsPerS: sum(({ readsPerS }) => readsPerS),
     writesPerS: sum(({ writesPerS }) => writesPerS),
     errorsPerS: sum(({ errorsPerS }) => errorsPerS),

@@ -1,5 +1,5 @@
 import { addDelays, delayAtQuantile } from '../../src/base/delay_buckets.js';
-import { loadSampleMs, loadSamplesMax } from '../limits.js';
+import { loadSampleMs, loadSamplesMax, samplesPerSave } from '../limits.js';
 
 /** The time ranges of the charts in minutes. Each has loadSamplesMax samples. */
 export const rangeMinutes = [15, 60, 360, 1_440] as const;
@@ -15,6 +15,8 @@ const averagedNames = [
   'lagMs',
   'cpuCores',
   'residentBytes',
+  'unavailableShards',
+  'underReplicatedShards',
 ] as const;
 type Averages = Readonly<Record<(typeof averagedNames)[number], number | null>>;
 
@@ -33,10 +35,17 @@ export interface LoadSample extends Averages {
   readonly writeP99Ms: number | null;
 }
 
+const sampleNames = ['atWallMs', 'readP50Ms', 'readP99Ms', 'writeP50Ms', 'writeP99Ms', ...averagedNames] as const;
+
+/** The saved samples of a time range, by column. A later release may add columns. */
+export type SavedSamples = Readonly<Record<string, readonly (number | null)[]>>;
+
 /** The samples of one time range, and the points of its next sample. */
 class Resolution {
   /** Oldest first. */
   readonly samples: LoadSample[] = [];
+  /** The number of samples since the last save. */
+  unsaved = 0;
   readonly #pointsPerSample: number;
   #points = 0;
   #sums = new Map<string, { readonly sum: number; readonly count: number }>();
@@ -72,6 +81,7 @@ class Resolution {
       writeP99Ms: delayAtQuantile(this.#writeBuckets, 0.99),
     });
     if (this.samples.length > loadSamplesMax) this.samples.shift();
+    this.unsaved++;
     this.#points = 0;
     this.#sums = new Map();
     this.#readBuckets = [];
@@ -86,6 +96,31 @@ export class LoadSeries {
   /** Call it every loadSampleMs. A null point leaves a gap. */
   add(point: LoadPoint | null, atWallMs: number): void {
     for (const { resolution } of this.#resolutions) resolution.add(point, atWallMs);
+  }
+
+  /** Returns the ranges that have enough new samples to be saved. */
+  takeUnsaved(): [RangeMinutes, SavedSamples][] {
+    const due = this.#resolutions.filter(({ resolution }) => resolution.unsaved >= samplesPerSave);
+    return due.map(({ minutes, resolution }) => {
+      resolution.unsaved = 0;
+      const columns = sampleNames.map((name) => [name, resolution.samples.map((sample) => sample[name])] as const);
+      return [minutes, Object.fromEntries(columns)];
+    });
+  }
+
+  /** Continues from saved samples, after a gap. */
+  restore(findSaved: (range: RangeMinutes) => SavedSamples | undefined): void {
+    for (const { minutes, resolution } of this.#resolutions) {
+      const saved = findSaved(minutes) ?? {};
+      const toSample = (atWallMs: number, at: number): LoadSample => {
+        const values = Object.fromEntries(sampleNames.map((name) => [name, saved[name]?.[at] ?? null]));
+        return { ...(values as Omit<LoadSample, 'atWallMs'>), atWallMs };
+      };
+      const samples = (saved['atWallMs'] ?? []).map((atWallMs, at) => toSample(atWallMs ?? 0, at));
+      const last = samples.at(-1);
+      if (last !== undefined) samples.push(toSample(last.atWallMs + 1_000, -1));
+      resolution.samples.push(...samples.slice(-loadSamplesMax));
+    }
   }
 
   /** Returns the samples of a range. A finer resolution is used as long as it still has the whole history. */

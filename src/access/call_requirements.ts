@@ -35,14 +35,16 @@ const services: Readonly<Record<string, Readonly<Partial<Record<AccessRequiremen
   Admin: {
     'cluster-read':
       'ListKeyspaces ListShards GetShard WhyShard PlanReplicaChange ListStores ' +
-      'GetDrain WhyStore ListSchedules ListOperators GetClusterStatus GetActivity ListSlowRequests',
+      'GetDrain WhyStore ListSchedules ListOperators GetClusterStatus GetActivity ListSlowRequests ' +
+      'GetSettings ListEvents',
     cluster:
       'SplitShard MergeShards VerifyShard AddReplica MoveReplica RemoveReplica PromoteLearner TransferLeader ' +
-      'DrainStore RemoveStore CancelOperator RepairTime SetKeyspaceLimits',
+      'DrainStore RemoveStore CancelOperator RepairTime SetKeyspaceLimits ReleaseShard SetSettings',
     keyspace: 'GetKeyspacePolicy GetKeyspaceLimits',
     keyspaceAdmin: 'CreateKeyspace DropKeyspace SetKeyspacePolicy',
   },
   Dashboard: { 'cluster-read': 'Look' },
+  Debug: { cluster: 'Inspect' },
   Kv: { keys: 'Set Get Delete Exists Scan BatchGet BatchWrite CompareAndSwap Batch' },
   Members: { 'cluster-read': 'List', cluster: 'Add Remove', server: 'Tell Meet' },
   Metadata: { 'metadata-read': 'Get Exists List', metadata: 'Set Delete' },

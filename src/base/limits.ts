@@ -84,3 +84,6 @@ assert((wheelSlots & (wheelSlots - 1)) === 0, 'the wheel has a power of two of s
 
 /** A client marks a retry as recent for at most this long after the first attempt, in milliseconds. */
 export const recentRetryMsMax = 3 * 60_000;
+
+/** The longest CPU profile that a server records. */
+export const profileMsMax = 60_000;

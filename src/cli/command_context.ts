@@ -1,4 +1,5 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { parseDuration } from '../base/duration_text.js';
 import type { BackupCluster } from '../backup/backup_cluster.js';
 import { nodeRuntime } from '../base/node_runtime.js';
 import {
@@ -40,6 +41,13 @@ export function wholeNumber(min: number, max = Infinity): (text: string) => numb
     if (value > max) throw new InvalidArgumentError(`It must be at most ${max}.`);
     return value;
   };
+}
+
+/** Parses a duration such as 90d into milliseconds. */
+export function duration(text: string): number {
+  const durationMs = parseDuration(text);
+  if (durationMs === null) throw new InvalidArgumentError('It must be a number followed by m, h or d, such as 90d.');
+  return durationMs;
 }
 
 export function addCommonOptions(program: Command): Command {

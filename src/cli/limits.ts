@@ -74,3 +74,6 @@ export const exportChunkCharacters = 64 * 1024;
 export const undoLookupMs = 2_000;
 /** How often `store drain --wait` reports its progress, in milliseconds. */
 export const drainReportMs = 3_000;
+
+/** The servers that `skerry debug bundle` inspects concurrently. */
+export const inspectionsAtOnceMax = 64;

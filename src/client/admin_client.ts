@@ -1,15 +1,19 @@
 import { must } from '../base/assert.js';
 import { hashToken, newToken } from '../access/token.js';
+import { profileMsMax } from '../base/limits.js';
 import { errorMessage } from '../base/thrown.js';
 import type { RpcMethod } from '../rpc/channel.js';
 import {
   AdminService,
+  type ClusterEvent,
+  type ClusterSetting,
   type Decision,
   type GetActivityRequest,
   type GetActivityResponse,
   type GetClusterStatusResponse,
   type GetDrainResponse,
   type KeyspaceLimitsStatus,
+  type ListEventsRequest,
   type ListSlowRequestsRequest,
   type ListSlowRequestsResponse,
   type Operator,
@@ -21,6 +25,7 @@ import {
 } from '../gen/skerry/v1/admin.js';
 import type { AccessChange, AccessChangeResponse, AccessRules } from '../gen/skerry/v1/access.js';
 import { AccessService } from '../gen/skerry/v1/access.js';
+import { DebugService } from '../gen/skerry/v1/debug.js';
 import { MembersService, type MemberStatus } from '../gen/skerry/v1/members.js';
 import type { RecoverApplyResponse, RecoverPlanResponse, ShardRecoveryStatus } from '../gen/skerry/v1/recover.js';
 import { RecoverService } from '../gen/skerry/v1/recover.js';
@@ -73,6 +78,7 @@ export interface DrainOptions {
 
 const drainOptionNames: ReadonlySet<string> = new Set(['cancel', 'leadersOnly']);
 const replicaChangeNames: ReadonlySet<string> = new Set(['shardId', 'addStoreId', 'removeStoreId', 'learner']);
+const eventFilterNames: ReadonlySet<string> = new Set(['sinceMs', 'kind', 'storeId', 'shardId', 'limit']);
 const limitNames: ReadonlySet<string> = new Set(['storageBytes', 'requestsPerSecond']);
 
 /**
@@ -259,6 +265,39 @@ export class AdminClient {
     return this.#operator(AdminService.transferLeader, request, ['shardId', 'storeId']);
   }
 
+  /** Lets the balancer move a shard again whose replicas or leader were placed manually. */
+  releaseShard(request: { shardId: number; wait: boolean }): Promise<Operator> {
+    return this.#operator(AdminService.releaseShard, request, ['shardId']);
+  }
+
+  /** Lists the settings that can change while the cluster runs. */
+  async getSettings(): Promise<ClusterSetting[]> {
+    return (await this.#read(AdminService.getSettings, {})).settings;
+  }
+
+  /**
+   * Changes settings persistently, all or none, and returns all settings. Null returns a setting to its
+   * configured value. The call is safe to retry.
+   * @throws SkerryError INVALID_ARGUMENT UNKNOWN_SETTING, INVALID_SETTING
+   */
+  async setSettings(changes: Readonly<Record<string, string | number | boolean | null>>): Promise<ClusterSetting[]> {
+    checkIsObject(changes, "{ 'pause.balancing': '30m' }");
+    const values = Object.fromEntries(
+      Object.entries(changes).map(([name, to]) => [name, to === null ? '' : String(to)]),
+    );
+    return (await this.#call(AdminService.setSettings, { values }, this.#limits(true, false))).settings;
+  }
+
+  /** Lists the events that match, oldest first. `more` is true if `limit` has left out older ones. */
+  async listEvents(
+    filter: Partial<Omit<ListEventsRequest, 'clusterId'>> = {},
+  ): Promise<{ events: ClusterEvent[]; more: boolean }> {
+    checkOptionNames(filter, eventFilterNames);
+    const defaults = { sinceMs: 0, kind: '', storeId: 0, shardId: 0, limit: 0 };
+    const { events, more } = await this.#read(AdminService.listEvents, { ...defaults, ...filter });
+    return { events, more };
+  }
+
   /**
    * Returns the load of the stores, and the hottest shards and keys, over the last few seconds. A key is
    * hidden unless the user may read it.
@@ -365,6 +404,22 @@ export class AdminClient {
   /** Returns the limits of a keyspace, where 0 means unlimited, and how much of them it uses. */
   async getKeyspaceLimits(keyspace: string): Promise<KeyspaceLimitsStatus> {
     return must((await this.#read(AdminService.getKeyspaceLimits, { keyspace })).status, 'a status in the reply');
+  }
+
+  /**
+   * Returns the metrics of the store or placement member at an address. With `profileMs`, it also records a
+   * CPU profile, which is a .cpuprofile file compressed with gzip.
+   */
+  async inspectServer(address: string, profileMs = 0): Promise<{ metrics: string; cpuProfile: Uint8Array }> {
+    validateWholeNumber(profileMs, 'profileMs', 0, profileMsMax);
+    const { placement, timeoutMs } = this.#connection;
+    const { metrics, cpuProfile } = await placement.members.callServer(
+      address,
+      DebugService.inspect,
+      { profileMs },
+      timeoutMs + profileMs,
+    );
+    return { metrics, cpuProfile };
   }
 
   clusterStatus(): Promise<GetClusterStatusResponse> {

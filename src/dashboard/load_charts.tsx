@@ -48,6 +48,11 @@ const charts = {
     format: (percent) => `${Math.round(percent)}%`,
     lines: { CPU: (s) => (s.cpuCores === null ? null : 100 * s.cpuCores) },
   },
+  shards: {
+    title: 'Unhealthy shards',
+    format: rate,
+    lines: { Unavailable: (s) => s.unavailableShards, 'Under-replicated': (s) => s.underReplicatedShards },
+  },
   memory: { title: 'Memory', format: bytes, lines: { Resident: (s) => s.residentBytes } },
 } satisfies Record<string, ChartSpec>;
 

@@ -1,6 +1,7 @@
 import type { PageResponses, Page } from './responses.js';
 import { backups } from './backups.js';
 import { data } from './data.js';
+import { events } from './events.js';
 import { timeOfDay } from './format.js';
 import { hot } from './hot.js';
 import { keys } from './keys.js';
@@ -33,9 +34,21 @@ const views: { readonly [P in Page]: View<P> } = {
   shard,
   data,
   moves,
+  events,
   backups,
 };
-const listed: readonly Page[] = ['overview', 'stores', 'keyspaces', 'keys', 'hot', 'slow', 'data', 'moves', 'backups'];
+const listed: readonly Page[] = [
+  'overview',
+  'stores',
+  'keyspaces',
+  'keys',
+  'hot',
+  'slow',
+  'data',
+  'moves',
+  'events',
+  'backups',
+];
 /** The navigation entry that each detail page belongs to. */
 const parents: Partial<Record<Page, Page>> = { store: 'stores', keyspace: 'keyspaces', shard: 'keys' };
 const tokenKey = 'skerry-token';

@@ -19,7 +19,7 @@ export const overview: View<'overview'> = {
         page="overview"
         params={params}
         samples={cluster.samples}
-        names={['requests', 'reads', 'writes', 'errors', 'contention', 'slowest']}
+        names={['requests', 'reads', 'writes', 'errors', 'contention', 'slowest', 'shards']}
       />
     </>
   ),

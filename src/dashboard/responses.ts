@@ -14,7 +14,15 @@ export interface PageResponses {
   readonly backups: BackupList;
   readonly shard: ShardDetail;
   readonly moves: Moves;
+  readonly events: EventList;
   readonly data: Data;
+}
+
+export interface EventList {
+  /** Newest first. */
+  readonly events: readonly { readonly timeMs: number; readonly kind: string; readonly text: string }[];
+  /** True if the log has older events. */
+  readonly more: boolean;
 }
 
 export type Page = keyof PageResponses;
@@ -74,6 +82,9 @@ export interface Sample {
   readonly lagMs: number | null;
   readonly cpuCores: number | null;
   readonly residentBytes: number | null;
+  /** Null in the samples of a store. */
+  readonly unavailableShards: number | null;
+  readonly underReplicatedShards: number | null;
 }
 
 export interface StoreList {

@@ -32,6 +32,7 @@ export class StreamTransport {
   readonly #handshaking = new Set<FrameStream>();
   readonly #context: RemoteHostContext;
   readonly #snapshots: Snapshots;
+  readonly #ownSnapshotRate: number;
   readonly #deferred: (() => void)[] = [];
   #handlers: TransportHandlers | null = null;
   #closed = false;
@@ -46,7 +47,13 @@ export class StreamTransport {
       open,
       deliver: (event, isLocal) => this.#deliver(event, isLocal),
     };
-    this.#snapshots = new Snapshots(this.#context, options.snapshotBytesPerSecond ?? snapshotBytesPerSecondDefault);
+    this.#ownSnapshotRate = options.snapshotBytesPerSecond ?? snapshotBytesPerSecondDefault;
+    this.#snapshots = new Snapshots(this.#context, this.#ownSnapshotRate);
+  }
+
+  /** Overrides the rate limit for outgoing snapshots. 0 restores the configured one. */
+  setSnapshotRate(bytesPerSecond: number): void {
+    this.#snapshots.setRate(bytesPerSecond === 0 ? this.#ownSnapshotRate : bytesPerSecond);
   }
 
   /** Starts accepting connections and dialling peers. Handlers may be called from then on. */

@@ -35,6 +35,7 @@ interface PlacementSessionOptions extends Pick<
   readonly registration: Pick<StoreParts['registration'], 'recorded'>;
   readonly catalog: Pick<StoredCatalog, 'update'>;
   readonly limiters: Pick<KeyspaceLimiters, 'update'>;
+  readonly transport: Pick<StoreParts['transport'], 'setSnapshotRate'>;
   /** Called if the store has failed. */
   readonly fatal: (error: unknown) => void;
 }
@@ -183,6 +184,8 @@ export class PlacementSession {
     if (response.memberList !== undefined) this.#reportWhenDurable(addresses.updateMembers(response.memberList));
     if (response.access !== undefined) this.#reportWhenDurable(access.update(response.access));
     if (response.allowances !== undefined) this.#options.limiters.update(response.allowances);
+    if (response.snapshotBytesPerSecond !== undefined)
+      this.#options.transport.setSnapshotRate(response.snapshotBytesPerSecond);
     if (response.stores.length > 0) addresses.updateStores(response.stores).catch(fatal);
     if (response.auditedThrough !== undefined) this.#options.audit.acknowledge(response.auditedThrough);
     for (const command of response.commands) this.#run(command);

@@ -23,6 +23,8 @@ t.test('metrics show the age of the last successful backup and the lag of the ar
   t.strictSame(
     samples.map(([, name, destination, seconds]) => [name, destination, Math.round(Number(seconds) / 100) * 100]),
     [
+      ['backup_timestamp_seconds', '/failing', Math.round(nowMs / 100_000) * 100 - 500],
+      ['backup_timestamp_seconds', '/old-release', Math.round(nowMs / 100_000) * 100 - 900],
       ['backup_age_seconds', '/failing', 600],
       ['backup_age_seconds', '/old-release', 1000],
       ['archive_lag_seconds', 's3://bucket', 200],

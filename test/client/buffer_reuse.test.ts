@@ -39,7 +39,11 @@ check(
       reuse();
       return write.commit();
     },
-    transaction: (key, value, reuse) => kv.transaction((tx) => void (tx.set(key, value), reuse())),
+    transaction: (key, value, reuse) =>
+      kv.transaction((tx) => {
+        tx.set(key, value);
+        reuse();
+      }),
     'a custom codec': (key, value, reuse) => {
       const write = kv
         .typed({ ...codecs.bytes, encode: () => value })
@@ -61,7 +65,11 @@ check(
     'raw compareAndSwap': (key, value) => raw.compareAndSwap(key, null, value),
     'raw batchWrite': (key, value) => raw.batchWrite([{ type: 'set', key, value }]),
     'raw write': (key, value) => raw.write({ mutations: [{ type: 'set', key, value }] }),
-    'raw transaction': (key, value, reuse) => raw.transaction((tx) => (tx.add({ type: 'set', key, value }), reuse())),
+    'raw transaction': (key, value, reuse) =>
+      raw.transaction((tx) => {
+        tx.add({ type: 'set', key, value });
+        reuse();
+      }),
   },
   (key) => raw.get(key),
 );

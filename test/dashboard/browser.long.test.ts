@@ -125,6 +125,7 @@ t.test('the dashboard shows the state of a cluster in a browser', { skip }, asyn
       'Slow requests',
       'Data',
       'Moves',
+      'Events',
       'Backups',
     ]) {
       await open(name);

@@ -63,7 +63,7 @@ const publishedPictures: Partial<Record<Scene, readonly Picture[]>> = {
   ],
 };
 const pictures: readonly Picture[] = [
-  ...['overview', 'stores', 'keyspaces', 'keys', 'hot', 'slow', 'moves', 'backups'].map((page) => ({
+  ...['overview', 'stores', 'keyspaces', 'keys', 'hot', 'slow', 'moves', 'events', 'backups'].map((page) => ({
     name: page,
     page,
   })),

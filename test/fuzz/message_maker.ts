@@ -70,7 +70,11 @@ export class MessageMaker {
   #write(writer: BinaryWriter, { name, number, type, typeName }: Field, depth: number): void {
     const known = this.#known[name];
     const tag = number << 3;
-    if (type === 'TYPE_MESSAGE') {
+    if (type === 'TYPE_MESSAGE' && !(`skerry.v1.${typeName.split('.').at(-1)}` in types)) {
+      // An entry of a map of strings.
+      const entry = new BinaryWriter().uint32(10).bytes(this.key()).uint32(18).bytes(this.key());
+      writer.uint32(tag | 2).bytes(entry.finish());
+    } else if (type === 'TYPE_MESSAGE') {
       const nested = this.message(must(typeName.split('.').at(-1), 'a type'), depth + 1);
       writer.uint32(tag | 2).bytes(nested);
     } else if (type === 'TYPE_BYTES' || type === 'TYPE_STRING') {

@@ -2,9 +2,13 @@ import t, { type Test } from 'tap';
 import { parsePolicy } from '../../src/config/placement_policy.js';
 import { must } from '../../src/base/assert.js';
 import { AdminClient } from '../../src/client/index.js';
+import { supportedVersions } from '../../src/base/cluster_version.js';
+import { AdminService } from '../../src/gen/skerry/v1/admin.js';
+import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
 import { startCluster } from '../../src/testing/index.js';
 import { shardId as idOf, shardsOf, storesOf } from '../cluster/support.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
+import { ScriptedCluster, withoutBalance } from './support/scripted_cluster.js';
 
 async function setUp(t: Test, stores: number) {
   const cluster = await startCluster({ stores, seed: 1 });
@@ -55,4 +59,48 @@ t.test('mistyped labels and arguments are rejected', async (t) => {
   await assertRejects(t, admin.setKeyspacePolicy('default', { voters: 3 } as never), invalid);
   const { state } = await admin.drainStore(spare);
   t.equal((await admin.drainStore(spare, { leadersOnly: true })).state, state, 'the drain continues');
+});
+
+t.test('the only replica of a shard moves without an election timeout', async (t) => {
+  const { cluster, admin } = await setUp(t, 3);
+  await admin.createKeyspace('single', { replicas: 1, wait: true });
+  const shard = must((await shardsOf(admin, 'single'))[0], 'a shard');
+  const [fromStoreId = 0] = storesOf(shard);
+  const kv = await cluster.connect({ keyspace: 'single' });
+  await admin.moveReplica({ shardId: idOf(shard), fromStoreId, toStoreId: (fromStoreId % 3) + 1, wait: false });
+  const waitsMs: number[] = [];
+  while (storesOf(await admin.getShard(idOf(shard))).includes(fromStoreId)) {
+    const beginMs = cluster.now();
+    await kv.set('a', 1);
+    waitsMs.push(cluster.now() - beginMs);
+    await cluster.advance(20);
+  }
+  t.ok(Math.max(...waitsMs) < 500, `the longest write took ${Math.max(...waitsMs)} ms of simulated time`);
+});
+
+t.test('health names the command for a store that came back empty, and warns of a quorum in one zone', async (t) => {
+  const cluster = await ScriptedCluster.start(0, withoutBalance);
+  for (const [name, zone] of Object.entries({ a: 'x', b: 'y', c: 'z', d: 'x' })) {
+    await cluster.addStore(name, [{ key: 'zone', value: zone }]);
+  }
+  await cluster.createKeyspace('app', { shards: 1 });
+  const { shardId, replicas } = must((await cluster.shards('app'))[0]?.route?.shard, 'a shard');
+  const addStoreId = replicas.some(({ storeId }) => storeId === 1) ? 4 : 1;
+  const change = { shardId, addStoreId, removeStoreId: 2 };
+  assertMatch(t, await cluster.call(AdminService.planReplicaChange, change), { warnings: [/quorum with one zone/] });
+  await cluster.call(AdminService.addReplica, { shardId, storeId: addStoreId, wait: true });
+  const status = () => cluster.call(AdminService.getClusterStatus, {});
+  t.ok((await status()).warnings.some(({ problem }) => problem.includes('would lose the quorum with one zone')));
+
+  const { address } = must(
+    (await status()).stores.find(({ storeId }) => storeId === 3),
+    'store 3',
+  );
+  cluster.store(3).disconnect();
+  await cluster.until('health reports the store', async () =>
+    (await status()).findings.some((text) => text.startsWith('store 3 ')),
+  );
+  await cluster.call(PlacementService.registerStore, { address, directoryId: 'empty', supportedVersions });
+  await cluster.until('placement has heard all stores', async () => !(await status()).storesUnheard);
+  t.equal((await status()).cures[0], 'skerry store drain 3');
 });

@@ -9,6 +9,8 @@ export const markNames = [
   'election-lost',
   'leader-loses-quorum',
   'transfer-aborted',
+  // Administration
+  'change-would-lose-quorum',
   // Snapshots
   'snapshot-installed-again',
   'snapshot-not-delivered',

@@ -38,7 +38,7 @@ t.test('seeds with a focus pass', async (t) => {
 for (const scenario of scenarioNames) {
   t.test(`the scenario ${scenario} passes, and reaches the fixes of its bugs`, async (t) => {
     // A move needs a store without a replica.
-    const stores = scenario === 'moveToHungStore' ? 4 : 3;
+    const stores = scenario === 'moveToHungStore' || scenario === 'randomAdminRequests' ? 4 : 3;
     const { failure, marks } = await run({ seed: 1, focus: 'calm', steps: 1, stores, scenario });
     t.equal(failure, null);
     for (const { name, mark, foundBy } of regressions) {

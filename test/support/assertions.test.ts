@@ -30,7 +30,7 @@ t.test('a call fails its assertion if it succeeds or has another error', async (
   const fail = (): boolean => verdicts.push(false) < 0;
   const recorder = { pass, fail, currentAssert: undefined, waitOn: t.waitOn.bind(t) };
   for (const text of ['{', '1', 'null']) {
-    const run = (): string => (JSON.parse(text) as object).toString();
+    const run = (): string => (JSON.parse(text) as number).toString();
     assertThrows(recorder, run, SyntaxError);
     await assertRejects(recorder, async () => run(), SyntaxError);
   }

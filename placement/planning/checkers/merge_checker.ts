@@ -27,6 +27,7 @@ export function checkMerge(context: PlanningContext, shard: ShardRecord): CheckR
   if (!isSmall(context, shard) || !hasSpareShards(context, shard)) return healthy;
   const reason = `less than ${sizes.mergeBytes} bytes and ${sizes.mergeKeys} keys`;
   const desired = { kind, reason };
+  if (context.isPaused('merges')) return { kind: 'deferred', desired, blocker: { kind: 'paused' } };
   if (view.ageMs < sizes.restMs) {
     const untilMs = view.nowMs - view.ageMs + sizes.restMs;
     return { kind: 'deferred', desired, blocker: { kind: 'resting', untilMs } };

@@ -29,6 +29,7 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
   const reason = excessSize ?? describeExcessLoad(status, sizes, share);
   if (reason === null || maxParts(shard) < 2) return healthy;
   const desired = { kind, reason };
+  if (context.isPaused('splits')) return { kind: 'deferred', desired, blocker: { kind: 'paused' } };
   const blocker =
     excessSize !== null || share < 1
       ? operators.growthBlocker(shard.shardId, view.nowMs)

@@ -1,5 +1,5 @@
-import { type Command, InvalidArgumentError } from 'commander';
-import { adminCommand, noun, wholeNumber } from '../command_context.js';
+import { type Command } from 'commander';
+import { adminCommand, duration, noun, wholeNumber } from '../command_context.js';
 import { grantsOf, formatGrant } from '../grant_text.js';
 import { message, print, printRows } from '../output.js';
 
@@ -108,16 +108,6 @@ export function userCommand(): Command {
       reportChange(admin.changeAccess({ $case: 'deleteUser', value: name }), `user ${name} is deleted`),
     );
   return noun('user', 'manage users', [list, set, remove]);
-}
-
-const unitsMs: Readonly<Record<string, number>> = { m: 60_000, h: 3_600_000, d: 86_400_000 };
-
-/** Parses a duration such as 90d into milliseconds. */
-function duration(text: string): number {
-  const [, count = '', unit = ''] = /^([1-9]\d{0,5})([mhd])$/.exec(text) ?? [];
-  const unitMs = unitsMs[unit];
-  if (unitMs === undefined) throw new InvalidArgumentError('It must be a number followed by m, h or d, such as 90d.');
-  return Number(count) * unitMs;
 }
 
 /** `skerry token` manages the tokens with which programs authenticate. */

@@ -8,6 +8,7 @@ import { storeColumns, storeView } from './store_command.js';
 import { versionCommand, versionSummary, versionView } from './version_command.js';
 import { waitCommand } from './cluster_wait.js';
 import { repairTimeCommand } from './repair_time_command.js';
+import { settingsCommand } from './settings_command.js';
 import { plural } from '../../base/plural.js';
 
 export type ClusterReport = ReturnType<typeof clusterView>;
@@ -124,11 +125,9 @@ export function clusterCommand(): Command {
         message('not all stores have reported to the placement leader yet: try again in a few seconds');
       process.exitCode = healthCodes[health];
     });
-  return noun('cluster', 'show the status, health and version of the cluster, and repair its time', [
-    status,
-    health,
-    waitCommand(),
-    versionCommand(),
-    repairTimeCommand(),
-  ]);
+  return noun(
+    'cluster',
+    'show the status, health and version of the cluster, change its settings, and repair its time',
+    [status, health, waitCommand(), settingsCommand(), versionCommand(), repairTimeCommand()],
+  );
 }

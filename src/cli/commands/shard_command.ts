@@ -135,8 +135,13 @@ export function shardCommand(): Command {
     'transfer leadership to the replica on a store',
     (admin, shard, { store, wait }) => admin.transferLeader({ shardId: shard, storeId: store, wait }),
   ).requiredOption('--store <id>', 'the store that should lead', wholeNumber(1));
+  const release = operatorCommand(
+    'release',
+    'let the balancer move a shard again after a manual change',
+    (admin, shard, { wait }) => admin.releaseShard({ shardId: shard, wait }),
+  );
   const why = whyCommand('shard', (admin, id) => admin.whyShard(id));
   const readCommands = [listCommand(), showCommand(), why, shardVerifyCommand()];
-  const changes = [split, merge, add, move, remove, promote, transfer];
+  const changes = [split, merge, add, move, remove, promote, transfer, release];
   return noun('shard', 'list, show and change shards', [...readCommands, ...changes]);
 }

@@ -88,7 +88,8 @@ async function resolveStoreId(admin: AdminClient, provided: string): Promise<num
 /** Reports what is left from time to time, and what holds the drain back if nothing has moved. */
 async function waitUntilDrained(admin: AdminClient, storeId: number, leadersOnly: boolean): Promise<void> {
   let reported = { left: '', atMs: performance.now() };
-  for (; ; await setTimeout(drainCheckMs)) {
+  for (let polls = 0; ; polls++) {
+    if (polls > 0) await setTimeout(drainCheckMs);
     const { leaders, replicas } = await admin.getDrain(storeId);
     if (leaders === 0 && (leadersOnly || replicas === 0)) return;
     if (performance.now() - reported.atMs < drainReportMs) continue;

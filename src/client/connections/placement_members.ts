@@ -66,6 +66,25 @@ export class PlacementMembers {
     }
   }
 
+  /** Makes one call to a given server, which may be a store. @throws SkerryError, RpcError */
+  async callServer<Request, Reply extends TypedReply>(
+    address: string,
+    method: RpcMethod<Request, Reply>,
+    request: Request,
+    timeoutMs: number,
+  ): Promise<Reply> {
+    const channel = this.#dial(address);
+    try {
+      const problem = await channel.connected(timeoutMs);
+      if (problem !== null) throw new RpcError('failed', problem);
+      const reply = await channel.unary(method, request, { timeoutMs, headers: this.#headers });
+      if (reply.error !== undefined) throw toSkerryError(reply.error);
+      return reply;
+    } finally {
+      channel.close();
+    }
+  }
+
   /**
    * Makes one call, trying the members in turn until one responds.
    * @throws SkerryError the error in the reply, PLACEMENT_UNAVAILABLE at the deadline, or UNDETERMINED if a

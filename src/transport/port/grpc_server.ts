@@ -37,6 +37,8 @@ export interface GrpcService {
 
 /** `runtime` defaults to the real clock. The listener applies `tls` only if `address` is a string. */
 export interface GrpcServerOptions extends Partial<PortListenerOptions> {
+  /** The initial health status. Default: true. */
+  readonly isServing?: boolean;
   /** Either host:port, where port 0 selects a free port, or a listener that is already bound. */
   readonly address: string | PortListener;
   readonly services: readonly GrpcService[];
@@ -53,7 +55,7 @@ export interface GrpcServerOptions extends Partial<PortListenerOptions> {
 export interface GrpcServer {
   readonly port: number;
   readonly server: Server;
-  /** Sets the health status of the server ('') and of each of its services. The initial status is SERVING. */
+  /** Sets the health status of the server ('') and of each of its services. */
   setServing(serving: boolean): void;
   /** Rejects new calls immediately and aborts the remaining ones after the grace period. It is idempotent. */
   close(): Promise<void>;
@@ -87,7 +89,7 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   const setServing = (serving: boolean): void => {
     for (const name of healthNames) health.setStatus(name, serving ? 'SERVING' : 'NOT_SERVING');
   };
-  setServing(true);
+  setServing(options.isServing ?? true);
   health.addToServer(server);
   addReflection(server, [...serviceNames, 'grpc.health.v1.Health']);
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure());

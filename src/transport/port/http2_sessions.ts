@@ -22,9 +22,8 @@ export function tuneSessions(server: Server, guard: ConnectionGuard): boolean {
   if (!(inner instanceof Map) || inner.size === 0) return false;
   for (const http2Server of inner.keys() as Iterable<unknown>) {
     if (!(http2Server instanceof EventEmitter)) return false;
-    // grpc-js rejects unknown encodings. With compression, a few bytes could expand to megabytes.
     http2Server.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
-      if (headers['grpc-encoding'] !== undefined) headers['grpc-encoding'] = 'any';
+      refuseCompression(stream, headers);
       markVersion1Call(headers, stream.session?.remoteSettings);
     });
     http2Server.on('session', (session: ServerHttp2Session) => {
@@ -88,4 +87,14 @@ class MessageBytes {
   #messageBytes(): number {
     return headerBytes + this.#header.readUInt32BE(1);
   }
+}
+
+/**
+ * With compression, a few bytes could expand to megabytes. grpc-js rejects an encoding that it does not know,
+ * and must not advertise the ones that it does.
+ */
+function refuseCompression(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+  if (headers['grpc-encoding'] !== undefined) headers['grpc-encoding'] = 'compression; send requests uncompressed';
+  const respond = stream.respond.bind(stream);
+  stream.respond = (sent, options) => respond({ ...sent, 'grpc-accept-encoding': 'identity' }, options);
 }

@@ -39,7 +39,7 @@ function loadMethods(services: readonly string[]): Map<string, ReflectionMethod>
   const methods = new Map<string, ReflectionMethod>();
   new ReflectionService(loadDescriptors(), { services: [...services] }).addToServer({
     addService: (service, implementation) => {
-      for (const [name, definition] of Object.entries(service)) {
+      for (const [name, definition] of Object.entries<ReflectionMethod['definition']>(service)) {
         methods.set(definition.path, { definition, handle: implementation[name] as ReflectionMethod['handle'] });
       }
     },

@@ -7,12 +7,16 @@ import { snapshotBurstMs } from '../limits.js';
  */
 export class RateLimiter {
   readonly #runtime: Runtime;
-  readonly #bytesPerMs: number;
+  #bytesPerMs: number;
   /** The time at which the debt for all bytes taken so far is repaid. */
   #paidAtMs = -Infinity;
 
   constructor(runtime: Runtime, bytesPerSecond: number) {
     this.#runtime = runtime;
+    this.#bytesPerMs = bytesPerSecond / 1000;
+  }
+
+  setRate(bytesPerSecond: number): void {
     this.#bytesPerMs = bytesPerSecond / 1000;
   }
 

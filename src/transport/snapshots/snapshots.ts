@@ -46,6 +46,10 @@ export class Snapshots {
     this.#limiter = new RateLimiter(context.runtime, bytesPerSecond);
   }
 
+  setRate(bytesPerSecond: number): void {
+    this.#limiter.setRate(bytesPerSecond);
+  }
+
   /** Sends a snapshot to `peer`, which is null if the host is unknown. @throws SnapshotError */
   send(peer: RemoteHost | null, source: SnapshotSource): Promise<void> {
     const sent = this.#sendResuming(peer, new OutgoingSnapshot(++this.#lastSnapshotId, source, this.#limiter));

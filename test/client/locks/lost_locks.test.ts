@@ -151,7 +151,7 @@ await world.test(t, 'a lock is renewed while the queue of its own client is back
   await using kv = await connect({ ...world.options(), inFlightOps: 1 });
   const lock = await kv.lock('busy', { ttl: 1_000 });
   const beganMs = world.clock.nowMs;
-  await Promise.all(Array.from({ length: 600 }, (_, id) => kv.set(['backlog', id], 1)));
+  await Promise.all(Array.from({ length: 1_200 }, (_, id) => kv.set(['backlog', id], 1)));
   t.ok(world.clock.nowMs - beganMs > 1_000, 'the backlog outlasts the TTL');
   t.equal(lock.signal.aborted, false);
 });

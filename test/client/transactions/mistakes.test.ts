@@ -84,7 +84,11 @@ t.test('writes that are not nested, or not in conflict, are never taken for that
   const transfer = kv.transaction(async (tx) => {
     const payer = await balanceOf(tx, 'payer');
     await kv.set('bob', ++attempts);
-    if (attempts <= 2) await new Promise<void>((resolve) => ((resume = resolve), onPause()));
+    if (attempts <= 2)
+      await new Promise<void>((resolve) => {
+        resume = resolve;
+        onPause();
+      });
     tx.set('ann', payer);
   });
   for (const payer of [80, 60]) {

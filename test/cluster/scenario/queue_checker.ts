@@ -37,7 +37,9 @@ export class QueueChecker implements Checker {
 
   #consume(handle: (id: string) => Promise<unknown>): { stop(): Promise<void> } {
     const options = { concurrency: 8, onError: (error: unknown) => void this.#errors.push(String(error)) };
-    return this.#service.kv.queue('emails').consume(async ({ id }) => void (await handle(id)), options);
+    return this.#service.kv.queue('emails').consume(async ({ id }) => {
+      await handle(id);
+    }, options);
   }
 
   #untilEmpty(): Promise<true> {

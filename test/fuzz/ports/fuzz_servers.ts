@@ -44,7 +44,8 @@ async function readIds(cluster: LocalCluster): Promise<ClusterIds> {
     ['fuzz', 'deno'].map((keyspace) => SkerryClient.connect({ ...cluster.connection, keyspace })),
   );
   const { clusterId, keyspaceId } = must(deno, 'a client');
-  await Promise.all([fuzz?.close(), deno?.close()]);
+  fuzz?.close();
+  deno?.close();
   const hex = createHash('sha256').update(`${clusterId}/${keyspaceId}`).digest('hex');
   const denoDatabaseId = hex.replace(/^(.{8})(.{4})(.{4})(.{4})(.{12}).*/, '$1-$2-$3-$4-$5');
   const { value: status } = await cluster.withAdmin((admin) => admin.listShards('fuzz').next());
@@ -119,7 +120,7 @@ export async function fuzzServers({ tls, seed, goesOn }: FuzzOptions, root?: str
     const round = `the round from seed ${seed + connections - connectionsPerRound}, TLS ${tls ? 'on' : 'off'}`;
     throw new Error([`${String(cause)} in ${round}`, ...readFailures()].join('\n'), { cause });
   } finally {
-    await client?.close();
+    client?.close();
     await cluster.stop();
   }
 }

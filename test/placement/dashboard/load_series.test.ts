@@ -4,7 +4,14 @@ import { type LoadPoint, LoadSeries, rangeMinutes } from '../../../placement/vie
 import { assertMatch } from '../../support/assertions.js';
 
 function point(readsPerS: number, readBuckets: readonly number[]): LoadPoint {
-  const unknown = { syncMs: null, lagMs: null, cpuCores: null, residentBytes: null };
+  const unknown = {
+    syncMs: null,
+    lagMs: null,
+    cpuCores: null,
+    residentBytes: null,
+    unavailableShards: null,
+    underReplicatedShards: null,
+  };
   return {
     readsPerS,
     writesPerS: 0,

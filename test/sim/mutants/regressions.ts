@@ -130,4 +130,14 @@ export const regressions: readonly Regression[] = [
     mark: 'store-loads-member-list',
     foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'storeHasOldConfiguration' },
   },
+  {
+    name: 'no-quorum-check',
+    area: 'membership',
+    file: 'placement/operators/quorum_check.js',
+    find: '2 * (count - storeIds.length) > count',
+    replace: 'true',
+    about: 'placement removes a live voter while another one is down',
+    mark: 'change-would-lose-quorum',
+    foundBy: { seed: 1, focus: 'calm', steps: 1, stores: 4, scenario: 'randomAdminRequests' },
+  },
 ];

@@ -1,4 +1,5 @@
 import type { SimCluster } from '../cluster.js';
+import { randomAdminRequests } from './admin_scenarios.js';
 import { leaderDiskStalls, memberIsDestroyed, writesAreTorn } from './disk_scenarios.js';
 import {
   joinerIsCutOff,
@@ -47,6 +48,7 @@ const scenarios = {
   joinerIsRemoved,
   memberMissesRemoval,
   storeHasOldConfiguration,
+  randomAdminRequests,
 };
 
 export type ScenarioName = keyof typeof scenarios;

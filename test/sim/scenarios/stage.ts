@@ -17,6 +17,7 @@ const momentMs = 0.04;
 
 /** What a scenario starts with. */
 export interface Stage {
+  readonly seed: number;
   readonly cluster: SimCluster;
   readonly admin: AdminClient;
   readonly client: SimClient;
@@ -35,7 +36,7 @@ export async function createStage(cluster: SimCluster, seed: number): Promise<St
   await clock.resolve(kv.set('first', 0));
   const shard = must(cluster.shards().at(-1), 'the shard of the latest keyspace');
   await clock.until(() => findLeader(cluster, shard.shardId) !== undefined, 'the shard has a leader');
-  return { cluster, admin, client, kv, shard, leader: must(findLeader(cluster, shard.shardId), 'its leader') };
+  return { seed, cluster, admin, client, kv, shard, leader: must(findLeader(cluster, shard.shardId), 'its leader') };
 }
 
 export function findLeader(cluster: SimCluster, shardId: number): StoreMachine | undefined {

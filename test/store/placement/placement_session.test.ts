@@ -58,6 +58,7 @@ function sessionOf(
   });
   const none = { machines: () => [].values(), quarantined: () => [].values() } as unknown as Replicas;
   return new PlacementSession({
+    transport: { setSnapshotRate: () => undefined },
     ...noActivity,
     clusterVersion: new RecordedVersion(initialClusterVersion, () => undefined),
     clusterId: 1,

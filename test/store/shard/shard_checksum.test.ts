@@ -177,6 +177,7 @@ t.test('unsent checksums are queued up to a limit, and the oldest are dropped', 
   const sent: number[] = [];
   let opened = false;
   const session = new PlacementSession({
+    transport: { setSnapshotRate: () => undefined },
     ...noActivity,
     catalog: { update: () => Promise.resolve() },
     limiters: { update: () => undefined },

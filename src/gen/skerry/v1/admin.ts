@@ -420,9 +420,7 @@ export interface ListSchedulesResponse {
   schedules: Schedule[];
 }
 
-/**
- * ListOperatorsRequest lists operators. `history` includes finished ones, and shard_id 0 means all shards.
- */
+/** ListOperatorsRequest lists operators. `history` includes finished ones, and shard_id 0 means all shards. */
 export interface ListOperatorsRequest {
   clusterId: number;
   history: boolean;
@@ -485,9 +483,7 @@ export interface Decision {
   by: string;
   /** The intended action, or empty if there is none. */
   wants: string;
-  /**
-   * The blocking reason, such as limit, noCandidate, label, tolerance or windowClosed. Empty if not blocked.
-   */
+  /** The blocking reason, such as limit, noCandidate, label, tolerance or windowClosed. Empty if not blocked. */
   heldBy: string;
   /** A human-readable form of the blocking reason. */
   detail: string;
@@ -628,9 +624,7 @@ export interface GetClusterStatusResponse {
   operatorsRunning: number;
   /** One line per health issue. The cluster is healthy if there are none and stores_unheard is false. */
   findings: string[];
-  /**
-   * The placement leader is new, and not all stores have reported to it: findings may be wrong or missing.
-   */
+  /** The placement leader is new, and not all stores have reported to it: findings may be wrong or missing. */
   storesUnheard: boolean;
   /** True if other machines can connect without TLS, as allowed by `insecure: true` in the configuration. */
   insecure: boolean;
@@ -653,10 +647,7 @@ export interface HealthWarning {
   command: string;
 }
 
-/**
- * GetActivityRequest selects the shards and keys to rank. An empty keyspace or an id of 0 disables that
- * filter.
- */
+/** GetActivityRequest selects the shards and keys to rank. An empty keyspace or an id of 0 disables that filter. */
 export interface GetActivityRequest {
   clusterId: number;
   keyspace: string;
@@ -713,6 +704,95 @@ export interface RepairTimeResponse {
   unfinishedStoreIds: number[];
   /** Stores that have not verified their clock and so could not repair their shards. */
   unverifiedStoreIds: number[];
+}
+
+/** ReleaseShardRequest names a shard. */
+export interface ReleaseShardRequest {
+  clusterId: number;
+  shardId: number;
+  wait: boolean;
+}
+
+/** ReleaseShardResponse has the operator that records the release. */
+export interface ReleaseShardResponse {
+  error: Error | undefined;
+  operator: Operator | undefined;
+}
+
+/** ClusterSetting is a setting that can change while the cluster runs. */
+export interface ClusterSetting {
+  /** For example: pause.balancing, limits.moves_per_store. */
+  name: string;
+  /** A number or, for a pause, "false", "true" or "until TIME". */
+  value: string;
+  /** The value in the configuration of the placement leader. */
+  configured: string;
+  /** True if SetSettings has overridden the configured value. */
+  changed: boolean;
+  description: string;
+}
+
+/** GetSettingsRequest asks for all settings. */
+export interface GetSettingsRequest {
+  clusterId: number;
+}
+
+/** GetSettingsResponse lists all settings. */
+export interface GetSettingsResponse {
+  error: Error | undefined;
+  settings: ClusterSetting[];
+}
+
+/** SetSettingsRequest changes the settings that it names. */
+export interface SetSettingsRequest {
+  clusterId: number;
+  /**
+   * The new values by name. A pause takes "true", "false" or a duration such as "30m". An empty value returns
+   * a setting to its configured value.
+   */
+  values: { [key: string]: string };
+}
+
+export interface SetSettingsRequest_ValuesEntry {
+  key: string;
+  value: string;
+}
+
+/** SetSettingsResponse lists all settings after the change. */
+export interface SetSettingsResponse {
+  error: Error | undefined;
+  settings: ClusterSetting[];
+}
+
+/** ClusterEvent is an entry of the event log. */
+export interface ClusterEvent {
+  /** The wall time of the placement leader, in milliseconds since 1970. */
+  timeMs: number;
+  /** One of store, shard, keyspace, settings, placement, upgrade and recovery. */
+  kind: string;
+  text: string;
+  /** The stores and the shard that the event is about, if any. */
+  storeIds: number[];
+  shardId: number;
+}
+
+/** ListEventsRequest selects events. A field that is empty or 0 selects all. */
+export interface ListEventsRequest {
+  clusterId: number;
+  sinceMs: number;
+  kind: string;
+  storeId: number;
+  shardId: number;
+  /** The number of events, counted from the newest. */
+  limit: number;
+}
+
+/** ListEventsResponse lists events, oldest first. */
+export interface ListEventsResponse {
+  error: Error | undefined;
+  events: ClusterEvent[];
+  /** True if the limit has left out older events. */
+  more: boolean;
 }
 
 function createBaseOperator(): Operator {
@@ -6948,6 +7028,901 @@ export const RepairTimeResponse: MessageFns<RepairTimeResponse> = {
   },
 };
 
+function createBaseReleaseShardRequest(): ReleaseShardRequest {
+  return { clusterId: 0, shardId: 0, wait: false };
+}
+
+export const ReleaseShardRequest: MessageFns<ReleaseShardRequest> = {
+  encode(message: ReleaseShardRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.shardId !== 0) {
+      writer.uint32(16).uint64(message.shardId);
+    }
+    if (message.wait !== false) {
+      writer.uint32(24).bool(message.wait);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReleaseShardRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReleaseShardRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.shardId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.wait = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReleaseShardRequest>): ReleaseShardRequest {
+    return ReleaseShardRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReleaseShardRequest>): ReleaseShardRequest {
+    const message = createBaseReleaseShardRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.shardId = object.shardId ?? 0;
+    message.wait = object.wait ?? false;
+    return message;
+  },
+};
+
+function createBaseReleaseShardResponse(): ReleaseShardResponse {
+  return { error: undefined, operator: undefined };
+}
+
+export const ReleaseShardResponse: MessageFns<ReleaseShardResponse> = {
+  encode(message: ReleaseShardResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    if (message.operator !== undefined) {
+      Operator.encode(message.operator, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReleaseShardResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReleaseShardResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.operator = Operator.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReleaseShardResponse>): ReleaseShardResponse {
+    return ReleaseShardResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReleaseShardResponse>): ReleaseShardResponse {
+    const message = createBaseReleaseShardResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.operator =
+      object.operator !== undefined && object.operator !== null ? Operator.fromPartial(object.operator) : undefined;
+    return message;
+  },
+};
+
+function createBaseClusterSetting(): ClusterSetting {
+  return { name: '', value: '', configured: '', changed: false, description: '' };
+}
+
+export const ClusterSetting: MessageFns<ClusterSetting> = {
+  encode(message: ClusterSetting, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== '') {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.value !== '') {
+      writer.uint32(18).string(message.value);
+    }
+    if (message.configured !== '') {
+      writer.uint32(26).string(message.configured);
+    }
+    if (message.changed !== false) {
+      writer.uint32(32).bool(message.changed);
+    }
+    if (message.description !== '') {
+      writer.uint32(42).string(message.description);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ClusterSetting {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseClusterSetting();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.configured = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.changed = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.description = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ClusterSetting>): ClusterSetting {
+    return ClusterSetting.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ClusterSetting>): ClusterSetting {
+    const message = createBaseClusterSetting();
+    message.name = object.name ?? '';
+    message.value = object.value ?? '';
+    message.configured = object.configured ?? '';
+    message.changed = object.changed ?? false;
+    message.description = object.description ?? '';
+    return message;
+  },
+};
+
+function createBaseGetSettingsRequest(): GetSettingsRequest {
+  return { clusterId: 0 };
+}
+
+export const GetSettingsRequest: MessageFns<GetSettingsRequest> = {
+  encode(message: GetSettingsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetSettingsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetSettingsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetSettingsRequest>): GetSettingsRequest {
+    return GetSettingsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetSettingsRequest>): GetSettingsRequest {
+    const message = createBaseGetSettingsRequest();
+    message.clusterId = object.clusterId ?? 0;
+    return message;
+  },
+};
+
+function createBaseGetSettingsResponse(): GetSettingsResponse {
+  return { error: undefined, settings: [] };
+}
+
+export const GetSettingsResponse: MessageFns<GetSettingsResponse> = {
+  encode(message: GetSettingsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.settings) {
+      ClusterSetting.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetSettingsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetSettingsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.settings.push(ClusterSetting.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<GetSettingsResponse>): GetSettingsResponse {
+    return GetSettingsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetSettingsResponse>): GetSettingsResponse {
+    const message = createBaseGetSettingsResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.settings = object.settings?.map((e) => ClusterSetting.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseSetSettingsRequest(): SetSettingsRequest {
+  return { clusterId: 0, values: {} };
+}
+
+export const SetSettingsRequest: MessageFns<SetSettingsRequest> = {
+  encode(message: SetSettingsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    globalThis.Object.entries(message.values).forEach(([key, value]: [string, string]) => {
+      SetSettingsRequest_ValuesEntry.encode({ key: key as any, value }, writer.uint32(18).fork()).join();
+    });
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SetSettingsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSetSettingsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            const entry2 = SetSettingsRequest_ValuesEntry.decode(reader, reader.uint32());
+            if (entry2.value !== undefined) {
+              message.values[entry2.key] = entry2.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SetSettingsRequest>): SetSettingsRequest {
+    return SetSettingsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SetSettingsRequest>): SetSettingsRequest {
+    const message = createBaseSetSettingsRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.values = (globalThis.Object.entries(object.values ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseSetSettingsRequest_ValuesEntry(): SetSettingsRequest_ValuesEntry {
+  return { key: '', value: '' };
+}
+
+export const SetSettingsRequest_ValuesEntry: MessageFns<SetSettingsRequest_ValuesEntry> = {
+  encode(message: SetSettingsRequest_ValuesEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== '') {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== '') {
+      writer.uint32(18).string(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SetSettingsRequest_ValuesEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSetSettingsRequest_ValuesEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SetSettingsRequest_ValuesEntry>): SetSettingsRequest_ValuesEntry {
+    return SetSettingsRequest_ValuesEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SetSettingsRequest_ValuesEntry>): SetSettingsRequest_ValuesEntry {
+    const message = createBaseSetSettingsRequest_ValuesEntry();
+    message.key = object.key ?? '';
+    message.value = object.value ?? '';
+    return message;
+  },
+};
+
+function createBaseSetSettingsResponse(): SetSettingsResponse {
+  return { error: undefined, settings: [] };
+}
+
+export const SetSettingsResponse: MessageFns<SetSettingsResponse> = {
+  encode(message: SetSettingsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.settings) {
+      ClusterSetting.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SetSettingsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSetSettingsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.settings.push(ClusterSetting.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SetSettingsResponse>): SetSettingsResponse {
+    return SetSettingsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SetSettingsResponse>): SetSettingsResponse {
+    const message = createBaseSetSettingsResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.settings = object.settings?.map((e) => ClusterSetting.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseClusterEvent(): ClusterEvent {
+  return { timeMs: 0, kind: '', text: '', storeIds: [], shardId: 0 };
+}
+
+export const ClusterEvent: MessageFns<ClusterEvent> = {
+  encode(message: ClusterEvent, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.timeMs !== 0) {
+      writer.uint32(8).uint64(message.timeMs);
+    }
+    if (message.kind !== '') {
+      writer.uint32(18).string(message.kind);
+    }
+    if (message.text !== '') {
+      writer.uint32(26).string(message.text);
+    }
+    if (message.storeIds.length !== 0) {
+      writer.uint32(34).fork();
+      for (const v of message.storeIds) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    if (message.shardId !== 0) {
+      writer.uint32(40).uint64(message.shardId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ClusterEvent {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseClusterEvent();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.timeMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.kind = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.text = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag === 32) {
+              message.storeIds.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 34) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.storeIds.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.shardId = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ClusterEvent>): ClusterEvent {
+    return ClusterEvent.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ClusterEvent>): ClusterEvent {
+    const message = createBaseClusterEvent();
+    message.timeMs = object.timeMs ?? 0;
+    message.kind = object.kind ?? '';
+    message.text = object.text ?? '';
+    message.storeIds = object.storeIds?.map((e) => e) || [];
+    message.shardId = object.shardId ?? 0;
+    return message;
+  },
+};
+
+function createBaseListEventsRequest(): ListEventsRequest {
+  return { clusterId: 0, sinceMs: 0, kind: '', storeId: 0, shardId: 0, limit: 0 };
+}
+
+export const ListEventsRequest: MessageFns<ListEventsRequest> = {
+  encode(message: ListEventsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.sinceMs !== 0) {
+      writer.uint32(16).uint64(message.sinceMs);
+    }
+    if (message.kind !== '') {
+      writer.uint32(26).string(message.kind);
+    }
+    if (message.storeId !== 0) {
+      writer.uint32(32).uint64(message.storeId);
+    }
+    if (message.shardId !== 0) {
+      writer.uint32(40).uint64(message.shardId);
+    }
+    if (message.limit !== 0) {
+      writer.uint32(48).uint32(message.limit);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListEventsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListEventsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.sinceMs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.kind = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.storeId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.shardId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.limit = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListEventsRequest>): ListEventsRequest {
+    return ListEventsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListEventsRequest>): ListEventsRequest {
+    const message = createBaseListEventsRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.sinceMs = object.sinceMs ?? 0;
+    message.kind = object.kind ?? '';
+    message.storeId = object.storeId ?? 0;
+    message.shardId = object.shardId ?? 0;
+    message.limit = object.limit ?? 0;
+    return message;
+  },
+};
+
+function createBaseListEventsResponse(): ListEventsResponse {
+  return { error: undefined, events: [], more: false };
+}
+
+export const ListEventsResponse: MessageFns<ListEventsResponse> = {
+  encode(message: ListEventsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.events) {
+      ClusterEvent.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.more !== false) {
+      writer.uint32(24).bool(message.more);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListEventsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListEventsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.events.push(ClusterEvent.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.more = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListEventsResponse>): ListEventsResponse {
+    return ListEventsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListEventsResponse>): ListEventsResponse {
+    const message = createBaseListEventsResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.events = object.events?.map((e) => ClusterEvent.fromPartial(e)) || [];
+    message.more = object.more ?? false;
+    return message;
+  },
+};
+
 /** Admin is the administration API. Every placement member serves it. */
 export type AdminService = typeof AdminService;
 export const AdminService = {
@@ -7057,8 +8032,8 @@ export const AdminService = {
     responseDeserialize: (value: Buffer): RemoveReplicaResponse => RemoveReplicaResponse.decode(value),
   },
   /**
-   * PlanReplicaChange is a dry run of AddReplica, MoveReplica or RemoveReplica. It is a call of its own,
-   * because an older server would ignore a flag and make the change.
+   * PlanReplicaChange is a dry run of AddReplica, MoveReplica or RemoveReplica. It is a call of its own, because
+   * an older server would ignore a flag and make the change.
    */
   planReplicaChange: {
     path: '/skerry.v1.Admin/PlanReplicaChange' as const,
@@ -7094,6 +8069,17 @@ export const AdminService = {
     responseSerialize: (value: TransferLeaderResponse): Buffer =>
       Buffer.from(TransferLeaderResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): TransferLeaderResponse => TransferLeaderResponse.decode(value),
+  },
+  /** ReleaseShard lets the balancer move a shard again that an administrator has placed. */
+  releaseShard: {
+    path: '/skerry.v1.Admin/ReleaseShard' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ReleaseShardRequest): Buffer => Buffer.from(ReleaseShardRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ReleaseShardRequest => ReleaseShardRequest.decode(value),
+    responseSerialize: (value: ReleaseShardResponse): Buffer =>
+      Buffer.from(ReleaseShardResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ReleaseShardResponse => ReleaseShardResponse.decode(value),
   },
   /** ListStores lists every store. */
   listStores: {
@@ -7251,6 +8237,36 @@ export const AdminService = {
       Buffer.from(GetKeyspaceLimitsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetKeyspaceLimitsResponse => GetKeyspaceLimitsResponse.decode(value),
   },
+  /** GetSettings lists the settings that can change while the cluster runs. */
+  getSettings: {
+    path: '/skerry.v1.Admin/GetSettings' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetSettingsRequest): Buffer => Buffer.from(GetSettingsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetSettingsRequest => GetSettingsRequest.decode(value),
+    responseSerialize: (value: GetSettingsResponse): Buffer => Buffer.from(GetSettingsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetSettingsResponse => GetSettingsResponse.decode(value),
+  },
+  /** SetSettings changes settings persistently, all or none. */
+  setSettings: {
+    path: '/skerry.v1.Admin/SetSettings' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: SetSettingsRequest): Buffer => Buffer.from(SetSettingsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): SetSettingsRequest => SetSettingsRequest.decode(value),
+    responseSerialize: (value: SetSettingsResponse): Buffer => Buffer.from(SetSettingsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): SetSettingsResponse => SetSettingsResponse.decode(value),
+  },
+  /** ListEvents lists the newest events of the cluster's event log. */
+  listEvents: {
+    path: '/skerry.v1.Admin/ListEvents' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ListEventsRequest): Buffer => Buffer.from(ListEventsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ListEventsRequest => ListEventsRequest.decode(value),
+    responseSerialize: (value: ListEventsResponse): Buffer => Buffer.from(ListEventsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ListEventsResponse => ListEventsResponse.decode(value),
+  },
   /** GetClusterStatus summarizes the cluster. */
   getClusterStatus: {
     path: '/skerry.v1.Admin/GetClusterStatus' as const,
@@ -7263,9 +8279,7 @@ export const AdminService = {
       Buffer.from(GetClusterStatusResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetClusterStatusResponse => GetClusterStatusResponse.decode(value),
   },
-  /**
-   * GetActivity reports the load of the stores, and the hottest shards and keys, over the last few seconds.
-   */
+  /** GetActivity reports the load of the stores, and the hottest shards and keys, over the last few seconds. */
   getActivity: {
     path: '/skerry.v1.Admin/GetActivity' as const,
     requestStream: false as const,
@@ -7321,14 +8335,16 @@ export interface AdminServer extends UntypedServiceImplementation {
   /** RemoveReplica removes the replica on a store. */
   removeReplica: handleUnaryCall<RemoveReplicaRequest, RemoveReplicaResponse>;
   /**
-   * PlanReplicaChange is a dry run of AddReplica, MoveReplica or RemoveReplica. It is a call of its own,
-   * because an older server would ignore a flag and make the change.
+   * PlanReplicaChange is a dry run of AddReplica, MoveReplica or RemoveReplica. It is a call of its own, because
+   * an older server would ignore a flag and make the change.
    */
   planReplicaChange: handleUnaryCall<PlanReplicaChangeRequest, PlanReplicaChangeResponse>;
   /** PromoteLearner makes a learner a voter. */
   promoteLearner: handleUnaryCall<PromoteLearnerRequest, PromoteLearnerResponse>;
   /** TransferLeader hands the shard's leadership to the replica on a store. */
   transferLeader: handleUnaryCall<TransferLeaderRequest, TransferLeaderResponse>;
+  /** ReleaseShard lets the balancer move a shard again that an administrator has placed. */
+  releaseShard: handleUnaryCall<ReleaseShardRequest, ReleaseShardResponse>;
   /** ListStores lists every store. */
   listStores: handleUnaryCall<ListStoresRequest, ListStoresResponse>;
   /** DrainStore moves all replicas off a store, or cancels the drain. */
@@ -7361,11 +8377,15 @@ export interface AdminServer extends UntypedServiceImplementation {
   setKeyspaceLimits: handleUnaryCall<SetKeyspaceLimitsRequest, SetKeyspaceLimitsResponse>;
   /** GetKeyspaceLimits shows a keyspace's limits and its use of them. */
   getKeyspaceLimits: handleUnaryCall<GetKeyspaceLimitsRequest, GetKeyspaceLimitsResponse>;
+  /** GetSettings lists the settings that can change while the cluster runs. */
+  getSettings: handleUnaryCall<GetSettingsRequest, GetSettingsResponse>;
+  /** SetSettings changes settings persistently, all or none. */
+  setSettings: handleUnaryCall<SetSettingsRequest, SetSettingsResponse>;
+  /** ListEvents lists the newest events of the cluster's event log. */
+  listEvents: handleUnaryCall<ListEventsRequest, ListEventsResponse>;
   /** GetClusterStatus summarizes the cluster. */
   getClusterStatus: handleUnaryCall<GetClusterStatusRequest, GetClusterStatusResponse>;
-  /**
-   * GetActivity reports the load of the stores, and the hottest shards and keys, over the last few seconds.
-   */
+  /** GetActivity reports the load of the stores, and the hottest shards and keys, over the last few seconds. */
   getActivity: handleUnaryCall<GetActivityRequest, GetActivityResponse>;
   /** ListSlowRequests lists the recent slow requests that the stores have recorded. */
   listSlowRequests: handleUnaryCall<ListSlowRequestsRequest, ListSlowRequestsResponse>;

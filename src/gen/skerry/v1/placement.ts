@@ -153,13 +153,9 @@ export interface KeyspaceRate {
 
 /** ClockReport describes the clock of a store and the time of the shards that it leads. */
 export interface ClockReport {
-  /**
-   * How far the wall clock has jumped without the store following it, in milliseconds. Negative if backward.
-   */
+  /** How far the wall clock has jumped without the store following it, in milliseconds. Negative if backward. */
   jumpMs: number;
-  /**
-   * True if the store could not confirm the time with the other stores. It then rejects writes with a TTL.
-   */
+  /** True if the store could not confirm the time with the other stores. It then rejects writes with a TTL. */
   unverified: boolean;
   /** The number of shards whose time is ahead of the cluster time, and the largest lead in milliseconds. */
   shardsAhead: number;
@@ -218,9 +214,7 @@ export interface StoreSessionRequest {
   clusterId: number;
   storeId: number;
   store: StoreReport | undefined;
-  /**
-   * The changed reports of shards that this store leads. The first frames of a session include all of them.
-   */
+  /** The changed reports of shards that this store leads. The first frames of a session include all of them. */
   shards: ShardReport[];
   /** Shards that this store has stopped leading since the last report. */
   noLongerLed: number[];
@@ -265,9 +259,7 @@ export interface SurveyedReplica {
   lastTerm: number;
   commitIndex: number;
   appliedIndex: number;
-  /**
-   * True if the replica is corrupt or awaits its first snapshot, so that nothing can be recovered from it.
-   */
+  /** True if the replica is corrupt or awaits its first snapshot, so that nothing can be recovered from it. */
   unusable: boolean;
 }
 
@@ -411,8 +403,8 @@ export interface VerifyShard {
 }
 
 /**
- * RepairTime tells a store to set back the shards that it leads and whose time is ahead. The store then sends
- * a report with the repair_id.
+ * RepairTime tells a store to set back the shards that it leads and whose time is ahead. The store then sends a
+ * report with the repair_id.
  */
 export interface RepairTime {
   repairId: number;
@@ -443,10 +435,7 @@ export interface StoreCommand {
 export interface StoreSessionResponse {
   error: Error | undefined;
   commands: StoreCommand[];
-  /**
-   * Changed store addresses, all of them in the first frame. A removed store is a tombstone without an
-   * address.
-   */
+  /** Changed store addresses, all of them in the first frame. A removed store is a tombstone without an address. */
   stores: Store[];
   /** If not empty, this member is not the leader, and the store should connect to this address. */
   leaderAddress: string;
@@ -462,6 +451,11 @@ export interface StoreSessionResponse {
   allowances?: Allowances | undefined;
   /** The sequence of the last range delete that the leader has handled. The store need not send it again. */
   auditedThrough?: number | undefined;
+  /**
+   * The cluster's limit on the rate of snapshots, or 0 for the store's own. Sent in the first frame and after
+   * each change.
+   */
+  snapshotBytesPerSecond?: number | undefined;
 }
 
 /** Allowances lists all keyspaces with limits. It replaces the previous list. */
@@ -4398,6 +4392,7 @@ function createBaseStoreSessionResponse(): StoreSessionResponse {
     catalog: undefined,
     allowances: undefined,
     auditedThrough: undefined,
+    snapshotBytesPerSecond: undefined,
   };
 }
 
@@ -4432,6 +4427,9 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
     }
     if (message.auditedThrough !== undefined) {
       writer.uint32(80).uint64(message.auditedThrough);
+    }
+    if (message.snapshotBytesPerSecond !== undefined) {
+      writer.uint32(88).uint64(message.snapshotBytesPerSecond);
     }
     return writer;
   },
@@ -4529,6 +4527,14 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
             message.auditedThrough = longToNumber(reader.uint64());
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.snapshotBytesPerSecond = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4567,6 +4573,7 @@ export const StoreSessionResponse: MessageFns<StoreSessionResponse> = {
         ? Allowances.fromPartial(object.allowances)
         : undefined;
     message.auditedThrough = object.auditedThrough ?? undefined;
+    message.snapshotBytesPerSecond = object.snapshotBytesPerSecond ?? undefined;
     return message;
   },
 };
@@ -6053,9 +6060,7 @@ export const ListStoreAddressesResponse: MessageFns<ListStoreAddressesResponse> 
  */
 export type PlacementService = typeof PlacementService;
 export const PlacementService = {
-  /**
-   * GetClusterInfo names the cluster, the members and their leader. It is the only call without a cluster id.
-   */
+  /** GetClusterInfo names the cluster, the members and their leader. It is the only call without a cluster id. */
   getClusterInfo: {
     path: '/skerry.v1.Placement/GetClusterInfo' as const,
     requestStream: false as const,
@@ -6182,9 +6187,7 @@ export const PlacementService = {
 } as const;
 
 export interface PlacementServer extends UntypedServiceImplementation {
-  /**
-   * GetClusterInfo names the cluster, the members and their leader. It is the only call without a cluster id.
-   */
+  /** GetClusterInfo names the cluster, the members and their leader. It is the only call without a cluster id. */
   getClusterInfo: handleUnaryCall<GetClusterInfoRequest, GetClusterInfoResponse>;
   /** Bootstrap creates the cluster's id if there is none yet. Idempotent. */
   bootstrap: handleUnaryCall<BootstrapRequest, BootstrapResponse>;

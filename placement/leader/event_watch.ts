@@ -1,0 +1,109 @@
+import { StoreState } from '../../src/gen/skerry/v1/meta.js';
+import { computePlanEffect, type Operator } from '../operators/operator.js';
+import type { StateChanges } from '../state/state_changes.js';
+import type { StoreRecord } from '../state/state_records.js';
+import type { ClusterView } from '../view/cluster_view.js';
+import type { EventLog } from './event_log.js';
+
+const stateTexts: Readonly<Partial<Record<StoreState, string>>> = {
+  [StoreState.UP]: 'is up',
+  [StoreState.DISCONNECTED]: 'is disconnected',
+  [StoreState.DOWN]: 'is down, and its replicas are rebuilt elsewhere',
+  [StoreState.MAINTENANCE]: 'is in maintenance',
+  [StoreState.DRAINING]: 'is being drained',
+  [StoreState.TOMBSTONE]: 'has left the cluster',
+};
+
+/** Turns the changes that the leader observes into events. */
+export class EventWatch {
+  readonly #view: ClusterView;
+  readonly #log: EventLog;
+  readonly #stores = new Map<number, { readonly state: StoreState; readonly version: string }>();
+  readonly #keyspaces = new Map<number, string>();
+  #activeVersion: number;
+
+  constructor(view: ClusterView, log: EventLog) {
+    this.#view = view;
+    this.#log = log;
+    const { stores, keyspaces, clusterVersion } = view.state;
+    for (const store of stores.all()) this.#remember(store);
+    for (const { keyspaceId, name, phase } of keyspaces.all())
+      if (phase !== 'planning') this.#keyspaces.set(keyspaceId, name);
+    this.#activeVersion = clusterVersion.active;
+  }
+
+  /** Call it periodically, because a store's state also changes as time passes. */
+  checkStores(): void {
+    for (const store of this.#view.state.stores.all()) this.#checkStore(store);
+  }
+
+  stateChanged(changes: StateChanges): void {
+    const { stores, keyspaces, recoveries, members, clusterVersion } = this.#view.state;
+    for (const storeId of changes.stores) {
+      const store = stores.get(storeId);
+      if (store !== undefined) this.#checkStore(store);
+      else if (this.#stores.delete(storeId))
+        this.#log.add('store', `store ${storeId} was removed`, { storeIds: [storeId] });
+    }
+    for (const keyspaceId of changes.keyspaces) {
+      const keyspace = keyspaces.get(keyspaceId);
+      const known = this.#keyspaces.get(keyspaceId);
+      if (keyspace === undefined && known !== undefined) {
+        this.#keyspaces.delete(keyspaceId);
+        this.#log.add('keyspace', `keyspace ${known} was dropped`);
+      } else if (keyspace !== undefined && keyspace.phase !== 'planning' && known === undefined) {
+        this.#keyspaces.set(keyspaceId, keyspace.name);
+        this.#log.add('keyspace', `keyspace ${keyspace.name} was created`);
+      }
+    }
+    for (const shardId of changes.recoveries) {
+      const storeId = recoveries.get(shardId)?.storeId;
+      if (storeId === undefined) this.#log.add('recovery', `the recovery of shard ${shardId} has ended`, { shardId });
+      else
+        this.#log.add('recovery', `shard ${shardId} is recovered from store ${storeId}`, {
+          shardId,
+          storeIds: [storeId],
+        });
+    }
+    for (const memberId of changes.members) {
+      const member = members.get(memberId);
+      const text =
+        member === undefined ? 'was removed' : `at ${member.address} is ${member.leaving ? 'leaving' : 'a member'}`;
+      this.#log.add('placement', `placement member ${memberId} ${text}`);
+    }
+    if (clusterVersion.active === this.#activeVersion) return;
+    this.#activeVersion = clusterVersion.active;
+    this.#log.add('upgrade', `the cluster version is ${clusterVersion.active}`);
+  }
+
+  operatorFinished({ plan, state, reason }: Operator): void {
+    const { adds, removes, leaderTo } = computePlanEffect(plan);
+    const { shardId, kind, source } = plan;
+    // Automatic leader transfers are so frequent that they would displace the other events.
+    if (source !== 'admin' && plan.steps.every((step) => step.kind === 'transferLeader')) return;
+    const targets = adds.length + removes.length === 0 && leaderTo !== 0 ? [leaderTo] : adds;
+    const from = removes.length === 0 ? '' : ` from store ${removes.join(', ')}`;
+    const to = targets.length === 0 ? '' : ` to store ${targets.join(', ')}`;
+    const outcome = state === 'success' ? '' : `; it ended as ${state}: ${reason}`;
+    const text = `shard ${shardId}: ${kind}${from}${to} (${plan.reason})${outcome}`;
+    this.#log.add('shard', text, { shardId, storeIds: [...removes, ...targets] });
+  }
+
+  #checkStore(store: StoreRecord): void {
+    const { storeId, address, version } = store;
+    const before = this.#stores.get(storeId);
+    const state = this.#view.storeState(store);
+    if (before?.state === state && before.version === version) return;
+    this.#remember(store);
+    const add = (kind: 'store' | 'upgrade', text: string): void =>
+      this.#log.add(kind, `store ${storeId} ${text}`, { storeIds: [storeId] });
+    if (before === undefined) add('store', `has joined at ${address}`);
+    else if (before.state !== state) add('store', stateTexts[state] ?? 'has an unknown state');
+    if (before !== undefined && before.version !== version)
+      add('upgrade', `runs ${version} instead of ${before.version}`);
+  }
+
+  #remember(store: StoreRecord): void {
+    this.#stores.set(store.storeId, { state: this.#view.storeState(store), version: store.version });
+  }
+}

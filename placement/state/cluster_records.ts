@@ -1,0 +1,24 @@
+import type { z } from 'zod';
+import type { PlacementCommand } from './commands.js';
+import type { MetadataEntry } from './metadata_table.js';
+
+/**
+ * Placement keeps its settings, events and load history as JSON in the metadata table, under this prefix. The
+ * Metadata service hides them. Members of earlier releases replicate them like any other entry.
+ */
+export const clusterRecordPrefix = 'skerry/placement-records/';
+
+export function setRecord(name: string, value: unknown, ifVersion?: number): PlacementCommand {
+  const key = clusterRecordPrefix + name;
+  return { kind: 'setMetadata', key, value: Buffer.from(JSON.stringify(value)), ifVersion };
+}
+
+/** Returns undefined for a missing entry, and for one that a user wrote before the prefix was reserved. */
+export function parseRecord<T>(entry: MetadataEntry | undefined, schema: z.ZodType<T>): T | undefined {
+  try {
+    return entry === undefined ? undefined : schema.safeParse(JSON.parse(entry.value.toString())).data;
+  } catch (error) {
+    if (error instanceof SyntaxError) return undefined;
+    throw error;
+  }
+}

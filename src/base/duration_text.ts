@@ -1,0 +1,8 @@
+const unitsMs: Readonly<Record<string, number>> = { m: 60_000, h: 3_600_000, d: 86_400_000 };
+
+/** Parses a duration such as 30m, 2h or 90d into milliseconds. Returns null for any other text. */
+export function parseDuration(text: string): number | null {
+  const [, count = '', unit = ''] = /^([1-9]\d{0,5})([mhd])$/.exec(text) ?? [];
+  const unitMs = unitsMs[unit];
+  return unitMs === undefined ? null : Number(count) * unitMs;
+}
