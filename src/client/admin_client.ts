@@ -224,7 +224,8 @@ export class AdminClient {
     return this.#operator(AdminService.mergeShards, request, ['shardId', 'targetShardId']);
   }
 
-  splitShard(request: { shardId: number; splitKey: Buffer | string; wait: boolean }): Promise<Operator> {
+  async splitShard(request: { shardId: number; splitKey: Buffer | string; wait: boolean }): Promise<Operator> {
+    checkIsObject(request, '{ shardId, splitKey }');
     const splitKey = typeof request.splitKey === 'string' ? Buffer.from(request.splitKey) : request.splitKey;
     return this.#operator(AdminService.splitShard, { ...request, splitKey }, ['shardId']);
   }
