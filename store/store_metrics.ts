@@ -1,5 +1,6 @@
 import { Registry } from 'prom-client';
 import type { BucketCounts } from '../src/base/bucket_counts.js';
+import { realNowMs } from '../src/base/real_time.js';
 import type { CacheStats } from '../src/engine/engine.js';
 import type { RaftLog } from '../src/raftlog/raft_log.js';
 import {
@@ -235,14 +236,14 @@ function requestMetrics({ counter, histogram }: Meter, { kv: { meter }, activity
 function eventLoopLag({ quantiles }: Meter): void {
   const lag = new EventLoopLag();
   const percentiles = [50, 99, 100];
-  let previous = { endMs: performance.now(), values: [0, 0, 0] };
+  let previous = { endMs: realNowMs(), values: [0, 0, 0] };
   const read = (): LabelledValues => {
     const values = percentiles.map((of) => lag.percentileUs(of) / 1e6);
     const found = percentiles.map(
       (of, i) => [{ quantile: `${of / 100}` }, Math.max(values[i] ?? 0, previous.values[i] ?? 0)] as const,
     );
-    if (performance.now() - previous.endMs >= lagWindowMs) {
-      previous = { endMs: performance.now(), values };
+    if (realNowMs() - previous.endMs >= lagWindowMs) {
+      previous = { endMs: realNowMs(), values };
       lag.reset();
     }
     return found;

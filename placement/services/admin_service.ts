@@ -1,3 +1,4 @@
+import { plural } from '../../src/base/plural.js';
 import { keyspaceNotFound } from '../../src/base/wire_errors.js';
 import type {
   AdminServer,
@@ -11,6 +12,7 @@ import { findDrainError } from '../planning/drain_check.js';
 import { createKeyspace, checkKeyspaceRequest, describePlan, planKeyspace } from '../leader/keyspace_creation.js';
 import { shardsPerPageDefault, shardsPerPageMax } from '../limits.js';
 import { lockedShards } from '../operators/operator.js';
+import { findQuorumLoss } from '../operators/quorum_check.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { storeLoads } from '../view/store_loads.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
@@ -38,6 +40,7 @@ import { decisionsToWire, drainStatus, verifyShard } from './admin_responses.js'
 import { explainShard, explainStore } from '../planning/explain.js';
 import { setSettings } from './settings_service.js';
 import { repairTime } from './time_service.js';
+import { findDrainWarnings } from './zone_warnings.js';
 
 /**
  * The service for administrators and tools. The leader serves most calls, because only it has store reports.
@@ -62,37 +65,7 @@ export function adminService(member: PlacementMember): AdminServer {
         ctx.work.planner.table.onShard(shardId),
       ),
     })),
-    mergeShards: atLeader(member, methods.mergeShards, ({ shardId, targetShardId, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, mergeShards(ctx, targetShardId), { partnerShardId: targetShardId }),
-    ),
-    splitShard: atLeader(member, methods.splitShard, ({ shardId, splitKey, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, splitShard(Buffer.from(splitKey))),
-    ),
-    addReplica: atLeader(member, methods.addReplica, async ({ shardId, storeId, learner, wait }, ctx) => {
-      await waitForHeartbeat(ctx, storeId);
-      return runOperator(ctx, shardId, wait, addReplica(ctx, storeId, learner), {
-        voters: { promote: learner ? [] : [storeId], remove: [] },
-      });
-    }),
-    moveReplica: atLeader(member, methods.moveReplica, async ({ shardId, fromStoreId, toStoreId, wait }, ctx) => {
-      await waitForHeartbeat(ctx, toStoreId);
-      return runOperator(ctx, shardId, wait, moveReplica(ctx, fromStoreId, toStoreId), {
-        voters: { promote: [toStoreId], remove: [fromStoreId] },
-      });
-    }),
-    removeReplica: atLeader(member, methods.removeReplica, ({ shardId, storeId, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, removeReplica(ctx, storeId), { voters: { promote: [], remove: [storeId] } }),
-    ),
-    planReplicaChange: atLeader(member, methods.planReplicaChange, (request, ctx) => planReplicaChange(ctx, request)),
-    promoteLearner: atLeader(member, methods.promoteLearner, ({ shardId, storeId, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, promoteLearner(ctx, storeId), { voters: { promote: [storeId], remove: [] } }),
-    ),
-    transferLeader: atLeader(member, methods.transferLeader, ({ shardId, storeId, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, transferLeader(ctx, storeId)),
-    ),
-    releaseShard: atLeader(member, methods.releaseShard, ({ shardId, wait }, ctx) =>
-      runOperator(ctx, shardId, wait, releaseShard),
-    ),
+    ...operatorCalls(member),
     listStores: atLeader(member, methods.listStores, (_request, { work }) => ({
       stores: [...member.state.stores.all()].map((store) => storeToWire(store, member.state, work.view)),
     })),
@@ -104,6 +77,7 @@ export function adminService(member: PlacementMember): AdminServer {
       if (!keepsDraining) await member.proposer.propose({ kind: 'setStoreState', storeId, state });
       return { store: storeToWire(member.state.stores.find(storeId), member.state, ctx.work.view) };
     }),
+    planDrain: atLeader(member, methods.planDrain, ({ storeId }, ctx) => planDrain(ctx, storeId)),
     removeStore: atLeader(member, methods.removeStore, ({ storeId }, ctx) => removeStore(ctx, storeId)),
     getDrain: atLeader(member, methods.getDrain, ({ storeId }, ctx) => drainStatus(ctx, storeId)),
     listSchedules: atLeader(member, methods.listSchedules, () => {
@@ -137,6 +111,55 @@ export function adminService(member: PlacementMember): AdminServer {
     getActivity: atLeader(member, methods.getActivity, (request, ctx) => getActivity(ctx, request)),
     listSlowRequests: atLeader(member, methods.listSlowRequests, (request, ctx) => listSlowRequests(ctx, request)),
     repairTime: atLeader(member, methods.repairTime, ({ acceptClocks }, ctx) => repairTime(ctx, acceptClocks)),
+  };
+}
+
+type OperatorCall =
+  | 'mergeShards'
+  | 'splitShard'
+  | 'addReplica'
+  | 'moveReplica'
+  | 'removeReplica'
+  | 'planReplicaChange'
+  | 'promoteLearner'
+  | 'transferLeader'
+  | 'releaseShard';
+
+/** The calls that change one shard with an operator. */
+function operatorCalls(member: PlacementMember): Pick<AdminServer, OperatorCall> {
+  const methods = AdminService;
+  return {
+    mergeShards: atLeader(member, methods.mergeShards, ({ shardId, targetShardId, wait }, ctx) =>
+      runOperator(ctx, shardId, wait, mergeShards(ctx, targetShardId), { partnerShardId: targetShardId }),
+    ),
+    splitShard: atLeader(member, methods.splitShard, ({ shardId, splitKey, wait }, ctx) =>
+      runOperator(ctx, shardId, wait, splitShard(Buffer.from(splitKey))),
+    ),
+    addReplica: atLeader(member, methods.addReplica, async ({ shardId, storeId, learner, wait }, ctx) => {
+      await waitForHeartbeat(ctx, storeId);
+      return runOperator(ctx, shardId, wait, addReplica(ctx, storeId, learner), {
+        voters: { promote: learner ? [] : [storeId], remove: [] },
+      });
+    }),
+    moveReplica: atLeader(member, methods.moveReplica, async ({ shardId, fromStoreId, toStoreId, wait }, ctx) => {
+      await waitForHeartbeat(ctx, toStoreId);
+      return runOperator(ctx, shardId, wait, moveReplica(ctx, fromStoreId, toStoreId), {
+        voters: { promote: [toStoreId], remove: [fromStoreId] },
+      });
+    }),
+    removeReplica: atLeader(member, methods.removeReplica, ({ shardId, storeId, wait }, ctx) =>
+      runOperator(ctx, shardId, wait, removeReplica(ctx, storeId), { voters: { promote: [], remove: [storeId] } }),
+    ),
+    planReplicaChange: atLeader(member, methods.planReplicaChange, (request, ctx) => planReplicaChange(ctx, request)),
+    promoteLearner: atLeader(member, methods.promoteLearner, ({ shardId, storeId, wait }, ctx) =>
+      runOperator(ctx, shardId, wait, promoteLearner(ctx, storeId), { voters: { promote: [storeId], remove: [] } }),
+    ),
+    transferLeader: atLeader(member, methods.transferLeader, ({ shardId, storeId, wait }, ctx) =>
+      runOperator(ctx, shardId, wait, transferLeader(ctx, storeId)),
+    ),
+    releaseShard: atLeader(member, methods.releaseShard, ({ shardId, wait }, ctx) =>
+      runOperator(ctx, shardId, wait, releaseShard),
+    ),
   };
 }
 
@@ -197,6 +220,19 @@ function checkDrain({ member, work }: LeaderContext, storeId: number): void {
   member.state.stores.find(storeId);
   const rejection = findDrainError(work.view, storeLoads(work.view, work.planner.table), storeId);
   if (rejection !== null) throw new TypedFailure(rejection);
+}
+
+/** Returns what a drain would move and its risks, or rejects it as the drain itself would be rejected. */
+function planDrain(ctx: LeaderContext, storeId: number): { replicas: number; warnings: string[] } {
+  checkDrain(ctx, storeId);
+  const { view } = ctx.work;
+  const shards = [...view.state.shards.idsOn(storeId)].map((shardId) => view.state.shards.find(shardId));
+  const warnings = findDrainWarnings(view, storeId);
+  // The replacement is not chosen yet, so 0 stands for its store.
+  const waiting = shards.filter((shard) => findQuorumLoss(view, shard, { promote: [0], remove: [storeId] }) !== null);
+  if (waiting.length > 0)
+    warnings.push(`${plural(waiting.length, 'shard')} would wait for voters that are down or behind`);
+  return { replicas: shards.length, warnings };
 }
 
 /** Removes a stopped store. The state machine checks that it holds no replicas. */

@@ -44,3 +44,16 @@ export function findZoneWarnings(view: ClusterView): HealthWarning[] {
   }
   return warnings.slice(0, listedKeyspacesMax);
 }
+
+/** Warns of keyspaces that would have too few zones without a store. */
+export function findDrainWarnings(view: ClusterView, storeId: number): string[] {
+  const others = [...view.state.stores.all()].filter((store) => store.state === 'up' && store.storeId !== storeId);
+  const warnings = [...view.state.keyspaces.all()].flatMap((keyspace) => {
+    const rules = view.keyspaceRules(keyspace);
+    const label = rules.voters < zonesMin ? null : findSpreadLabel(view, rules);
+    const eligible = others.filter((store) => hasLabels(store, rules.votersOn));
+    if (label === null || distinctValues(eligible, label) >= zonesMin) return [];
+    return [`keyspace ${keyspace.name} would lose its quorum with one ${label}`];
+  });
+  return warnings.slice(0, listedKeyspacesMax);
+}

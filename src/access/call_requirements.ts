@@ -36,7 +36,7 @@ const services: Readonly<Record<string, Readonly<Partial<Record<AccessRequiremen
     'cluster-read':
       'ListKeyspaces ListShards GetShard WhyShard PlanReplicaChange ListStores ' +
       'GetDrain WhyStore ListSchedules ListOperators GetClusterStatus GetActivity ListSlowRequests ' +
-      'GetSettings ListEvents',
+      'GetSettings ListEvents PlanDrain',
     cluster:
       'SplitShard MergeShards VerifyShard AddReplica MoveReplica RemoveReplica PromoteLearner TransferLeader ' +
       'DrainStore RemoveStore CancelOperator RepairTime SetKeyspaceLimits ReleaseShard SetSettings',

@@ -334,6 +334,15 @@ export class AdminClient {
   }
 
   /**
+   * A dry run of drainStore().
+   * @throws SkerryError the error with which the drain would be rejected
+   */
+  async planDrain(storeId: number): Promise<{ replicas: number; warnings: string[] }> {
+    const { replicas, warnings } = await this.#read(AdminService.planDrain, { storeId });
+    return { replicas, warnings };
+  }
+
+  /**
    * Removes a store that has no replicas and is not connected.
    * @throws SkerryError FAILED_PRECONDITION (STORE_NOT_EMPTY, STORE_CONNECTED, NOT_KNOWN_YET),
    * STORE_NOT_FOUND

@@ -73,6 +73,7 @@ const calls: Readonly<Record<string, string>> = {
   'Admin.GetKeyspaceLimits': 'U++D+D++',
   'Admin.PlanReplicaChange': 'UDDDD+++',
   'Admin.ReleaseShard': 'UDDDD+++',
+  'Admin.PlanDrain': 'UDDDD+++',
   'Admin.GetSettings': 'UDDDD+++',
   'Admin.SetSettings': 'UDDDD+++',
   'Admin.ListEvents': 'UDDDD+++',

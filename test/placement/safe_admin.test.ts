@@ -88,6 +88,7 @@ t.test('health names the command for a store that came back empty, and warns of 
   const addStoreId = replicas.some(({ storeId }) => storeId === 1) ? 4 : 1;
   const change = { shardId, addStoreId, removeStoreId: 2 };
   assertMatch(t, await cluster.call(AdminService.planReplicaChange, change), { warnings: [/quorum with one zone/] });
+  assertMatch(t, await cluster.call(AdminService.planDrain, { storeId: 2 }), { replicas: 1, warnings: [/one zone/] });
   await cluster.call(AdminService.addReplica, { shardId, storeId: addStoreId, wait: true });
   const status = () => cluster.call(AdminService.getClusterStatus, {});
   t.ok((await status()).warnings.some(({ problem }) => problem.includes('would lose the quorum with one zone')));

@@ -102,6 +102,7 @@ export function debugCommand(): Command {
       if (errors.length > 0) await bundle.write('errors.txt', `${errors.join('\n')}\n`);
       for (const error of errors) message(`not collected: ${error}`);
       await print({ directory, files: files.sort(), errors }, `${plural(files.length, 'file')} in ${directory}\n`);
+      if (!files.includes('status.json')) process.exitCode = exitCodes.failure;
     });
   return noun('debug', 'collect information for a bug report', [bundleCommand]);
 }

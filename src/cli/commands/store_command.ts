@@ -1,5 +1,5 @@
 import { setTimeout } from 'node:timers/promises';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import type { AdminClient } from '../../client/index.js';
 import type { GetDrainResponse } from '../../gen/skerry/v1/admin.js';
 import { type Store, StoreState } from '../../gen/skerry/v1/meta.js';
@@ -7,7 +7,7 @@ import { adminCommand, noun, wholeNumber } from '../command_context.js';
 import { CommandError, exitCodes } from '../command_errors.js';
 import { plural } from '../../base/plural.js';
 import { drainCheckMs, drainReportMs } from '../limits.js';
-import { formatSize, type Column, message, enumName, printRows } from '../output.js';
+import { formatSize, type Column, message, enumName, print, printRows } from '../output.js';
 import { storeInspectCommand } from './store_inspect.js';
 import { storeSalvageCommand } from './store_salvage.js';
 import { whyCommand } from './why_command.js';
@@ -69,6 +69,7 @@ const drainColumns: readonly Column<ReturnType<typeof drainView>>[] = [
 ];
 
 interface DrainFlags {
+  readonly dryRun?: boolean;
   readonly cancel?: boolean;
   readonly leadersOnly?: boolean;
   readonly status?: boolean;
@@ -120,6 +121,13 @@ export function storeCommand(): Command {
     )
     .option('--wait', 'wait until the replicas or leaders have moved')
     .option('--cancel', 'cancel the drain and return the store to service')
+    .addOption(
+      new Option('--dry-run', 'only check the drain, and print its risks').conflicts([
+        'leadersOnly',
+        'cancel',
+        'status',
+      ]),
+    )
     .option('--status', 'show what is left on the store, and how long the rest may take')
     .run(async (admin, provided: string, flags: DrainFlags) => {
       const storeId = await resolveStoreId(admin, provided);
@@ -127,6 +135,15 @@ export function storeCommand(): Command {
         const drain = drainView(await admin.getDrain(storeId));
         await printRows([drain], drainColumns);
         if (drain.state === 'draining' && drain.replicas === 0) message(describeNextStep(storeId, false));
+        return;
+      }
+      if (flags.dryRun === true) {
+        const plan = await admin.planDrain(storeId);
+        const lines = [
+          `${plural(plan.replicas, 'replica')} would move`,
+          ...plan.warnings.map((text) => `warning: ${text}`),
+        ];
+        await print(plan, `${lines.join('\n')}\n`);
         return;
       }
       const store = storeView(await admin.drainStore(storeId, flags.cancel ?? false, flags.leadersOnly ?? false));

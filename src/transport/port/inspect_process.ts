@@ -1,8 +1,8 @@
-import { setTimeout } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
 import type { Registry } from 'prom-client';
 import { profileMsMax } from '../../base/limits.js';
+import { realTimers } from '../../base/real_time.js';
 import { errorMessage } from '../../base/thrown.js';
 import { failedPrecondition, type TypedError } from '../../base/wire_errors.js';
 import { type InspectRequest, InspectResponse } from '../../gen/skerry/v1/debug.js';
@@ -36,7 +36,7 @@ async function recordProfile(durationMs: number): Promise<Buffer> {
     try {
       await session.post('Profiler.enable');
       await session.post('Profiler.start');
-      await setTimeout(durationMs, undefined, { ref: false });
+      await new Promise<void>((resolve) => realTimers.timeout(durationMs, resolve, false));
       return await promisify(gzip)(JSON.stringify((await session.post('Profiler.stop')).profile));
     } finally {
       session.disconnect();

@@ -17,7 +17,7 @@ cases:
     shards:
       - { replicas: '1', times: 2 }
     plans:
-      - '1: add learner on store 2; enter joint: promote store 2, remove store 1; leave joint'
+      - '1: add learner on store 2; enter joint: promote store 2, remove store 1; transfer leader to store 2; leave joint'
   - name: a shard with a learner or a lagging replica is not moved
     stores: [up, up, up, up]
     shards:
@@ -49,13 +49,13 @@ cases:
       - { replicas: '1', bytes: 32 MiB, times: 2 }
       - { replicas: '2', bytes: 16 MiB, times: 3 }
     plans:
-      - '2: add learner on store 2; enter joint: promote store 2, remove store 1; leave joint'
-      - '3: add learner on store 2; enter joint: promote store 2, remove store 1; leave joint'
+      - '2: add learner on store 2; enter joint: promote store 2, remove store 1; transfer leader to store 2; leave joint'
+      - '3: add learner on store 2; enter joint: promote store 2, remove store 1; transfer leader to store 2; leave joint'
   - name: a hot shard moves if no other shard can
     stores: [up, up]
     shards: [{ replicas: '1', reads: 5000, times: 2 }]
     plans:
-      - '1: add learner on store 2; enter joint: promote store 2, remove store 1; leave joint'
+      - '1: add learner on store 2; enter joint: promote store 2, remove store 1; transfer leader to store 2; leave joint'
   - name: a shard that is not hot moves first, even its leader before a hot follower
     stores: [up, up, up]
     shards:
@@ -102,4 +102,4 @@ cases:
     rules: { voters: 1 }
     limits: { movesInCluster: 1 }
     shards: [{ replicas: '1', leader: 1, times: 6 }]
-    plans: ['1: add learner on store 2; enter joint: promote store 2, remove store 1; leave joint']
+    plans: ['1: add learner on store 2; enter joint: promote store 2, remove store 1; transfer leader to store 2; leave joint']

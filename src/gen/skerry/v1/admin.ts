@@ -795,6 +795,21 @@ export interface ListEventsResponse {
   more: boolean;
 }
 
+/** PlanDrainRequest names a store. */
+export interface PlanDrainRequest {
+  clusterId: number;
+  storeId: number;
+}
+
+/** PlanDrainResponse has the error with which the drain would be rejected, or its effect. */
+export interface PlanDrainResponse {
+  error: Error | undefined;
+  /** The number of replicas that would move. */
+  replicas: number;
+  /** For example, the loss of zone safety. */
+  warnings: string[];
+}
+
 function createBaseOperator(): Operator {
   return {
     operatorId: 0,
@@ -7923,6 +7938,152 @@ export const ListEventsResponse: MessageFns<ListEventsResponse> = {
   },
 };
 
+function createBasePlanDrainRequest(): PlanDrainRequest {
+  return { clusterId: 0, storeId: 0 };
+}
+
+export const PlanDrainRequest: MessageFns<PlanDrainRequest> = {
+  encode(message: PlanDrainRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clusterId !== 0) {
+      writer.uint32(8).uint64(message.clusterId);
+    }
+    if (message.storeId !== 0) {
+      writer.uint32(16).uint64(message.storeId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PlanDrainRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePlanDrainRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clusterId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.storeId = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PlanDrainRequest>): PlanDrainRequest {
+    return PlanDrainRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PlanDrainRequest>): PlanDrainRequest {
+    const message = createBasePlanDrainRequest();
+    message.clusterId = object.clusterId ?? 0;
+    message.storeId = object.storeId ?? 0;
+    return message;
+  },
+};
+
+function createBasePlanDrainResponse(): PlanDrainResponse {
+  return { error: undefined, replicas: 0, warnings: [] };
+}
+
+export const PlanDrainResponse: MessageFns<PlanDrainResponse> = {
+  encode(message: PlanDrainResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.error !== undefined) {
+      Error.encode(message.error, writer.uint32(10).fork()).join();
+    }
+    if (message.replicas !== 0) {
+      writer.uint32(16).uint32(message.replicas);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(26).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PlanDrainResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePlanDrainResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.error = Error.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.replicas = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PlanDrainResponse>): PlanDrainResponse {
+    return PlanDrainResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PlanDrainResponse>): PlanDrainResponse {
+    const message = createBasePlanDrainResponse();
+    message.error = object.error !== undefined && object.error !== null ? Error.fromPartial(object.error) : undefined;
+    message.replicas = object.replicas ?? 0;
+    message.warnings = object.warnings?.map((e) => e) || [];
+    return message;
+  },
+};
+
 /** Admin is the administration API. Every placement member serves it. */
 export type AdminService = typeof AdminService;
 export const AdminService = {
@@ -8100,6 +8261,16 @@ export const AdminService = {
     requestDeserialize: (value: Buffer): DrainStoreRequest => DrainStoreRequest.decode(value),
     responseSerialize: (value: DrainStoreResponse): Buffer => Buffer.from(DrainStoreResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): DrainStoreResponse => DrainStoreResponse.decode(value),
+  },
+  /** PlanDrain is a dry run of DrainStore. */
+  planDrain: {
+    path: '/skerry.v1.Admin/PlanDrain' as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: PlanDrainRequest): Buffer => Buffer.from(PlanDrainRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): PlanDrainRequest => PlanDrainRequest.decode(value),
+    responseSerialize: (value: PlanDrainResponse): Buffer => Buffer.from(PlanDrainResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): PlanDrainResponse => PlanDrainResponse.decode(value),
   },
   /**
    * RemoveStore removes a store that has no replicas and is not connected. Otherwise it fails with
@@ -8349,6 +8520,8 @@ export interface AdminServer extends UntypedServiceImplementation {
   listStores: handleUnaryCall<ListStoresRequest, ListStoresResponse>;
   /** DrainStore moves all replicas off a store, or cancels the drain. */
   drainStore: handleUnaryCall<DrainStoreRequest, DrainStoreResponse>;
+  /** PlanDrain is a dry run of DrainStore. */
+  planDrain: handleUnaryCall<PlanDrainRequest, PlanDrainResponse>;
   /**
    * RemoveStore removes a store that has no replicas and is not connected. Otherwise it fails with
    * FailedPrecondition STORE_NOT_EMPTY or STORE_CONNECTED. The store's data directory cannot rejoin
