@@ -17,6 +17,10 @@ if (!(minutes > 0) || !Number.isSafeInteger(seed)) {
   process.exit(2);
 }
 
+// V8 lets garbage grow to several times the live heap, which looks like a leak in a long run. With a small
+// heap, the servers collect it earlier, and a real leak ends them.
+process.env['NODE_OPTIONS'] = `${process.env['NODE_OPTIONS'] ?? ''} --max-old-space-size=128`;
+
 console.log(`the first seed is ${seed}`);
 for (const tls of [false, true]) {
   const endMs = performance.now() + (minutes * 60_000) / 2;
