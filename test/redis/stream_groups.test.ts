@@ -39,11 +39,20 @@ t.test('blocked consumers on two stores receive each entry once, and every group
   const reads = range(6).map((name, at) =>
     readIds(connect(ports[at % 2]), name, 'COUNT', 1, 'BLOCK', 0, 'STREAMS', 's', '>'),
   );
-  const second = connect().call('XREADGROUP', 'GROUP', 'second', 'c', 'BLOCK', 0, 'STREAMS', 's', '>');
+  const second = connect().call('XREADGROUP', 'GROUP', 'second', 'c', 'COUNT', 1, 'BLOCK', 0, 'STREAMS', 's', '>');
   await untilConsumers(6);
   for (const id of range(6)) await other.xadd('s', id, 'a', 'b');
   t.strictSame((await Promise.all(reads)).flat().sort(), range(6));
   assertMatch(t, await second, [['s', [['1-0', ['a', 'b']]]]]);
+  const rest = await redis.call('XREADGROUP', 'GROUP', 'second', 'c', 'STREAMS', 's', '>');
+  assertMatch(t, rest, [
+    [
+      's',
+      range(6)
+        .slice(1)
+        .map((id) => [id, ['a', 'b']]),
+    ],
+  ]);
   t.strictSame(await pendingIds('s'), range(6));
 });
 

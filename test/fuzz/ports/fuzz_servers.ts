@@ -55,7 +55,7 @@ async function readIds(cluster: LocalCluster): Promise<ClusterIds> {
 
 /** With TLS, some connections present no certificate, and some do not use TLS at all. */
 function openSocket(prng: Prng, cluster: LocalCluster, address: string): Promise<Socket> {
-  const target = must(parseHostPort(address), 'an address');
+  const target = must(parseHostPort(address), `a port in "${address}"`);
   const { tls } = cluster.connection;
   let socket: Socket;
   if (typeof tls !== 'object' || prng.chance(0.1)) socket = connect({ ...target, noDelay: true });
