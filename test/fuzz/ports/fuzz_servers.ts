@@ -118,7 +118,11 @@ export async function fuzzServers({ tls, seed, goesOn }: FuzzOptions, root?: str
     return connections;
   } catch (cause) {
     const round = `the round from seed ${seed + connections - connectionsPerRound}, TLS ${tls ? 'on' : 'off'}`;
-    throw new Error([`${String(cause)} in ${round}`, ...readFailures()].join('\n'), { cause });
+    // An abort in native code leaves only plain text in the log.
+    const lastWords = servers.flatMap(({ running, logFile }) =>
+      running ? [] : readFileSync(logFile, 'utf8').slice(-3_000),
+    );
+    throw new Error([`${String(cause)} in ${round}`, ...readFailures(), ...lastWords].join('\n'), { cause });
   } finally {
     client?.close();
     await cluster.stop();
