@@ -7,7 +7,7 @@ import { describeError, type TlsDialler } from '../tls/tls_dialler.js';
 import type { Dial, Headers, RpcChannel, RpcMethod, RpcStream, StreamHandlers, UnaryOptions } from './channel.js';
 import { RpcError } from './channel.js';
 import { frameMessage, MessageParser, parseStatus, type GrpcStatus } from './grpc_format.js';
-import { retainSession } from './http2_handle.js';
+import { protectSession } from './http2_workarounds.js';
 import {
   closeGraceMs,
   connectAttemptMs,
@@ -178,7 +178,7 @@ class Connection {
       createConnection: () => this.#socket,
       settings: { enablePush: false, initialWindowSize: receiveWindowBytes },
     });
-    retainSession(this.#session);
+    protectSession(this.#session);
     this.#schedule(connectAttemptMs, () => this.#destroy(`${connectAttemptMs} ms without a response`));
     this.#session.on('error', (error: Error) => this.#destroy(describeError(error)));
     this.#session.once('connect', () => {
@@ -294,11 +294,10 @@ class Connection {
     this.#state = 'destroyed';
     this.#reason ??= reason;
     this.#timer?.cancel();
+    this.#session.destroy();
     this.#resolveReady(`no connection to ${this.#address}: ${this.#reason}`);
-    // This may be a callback of the session's native code, which still uses the session and the socket. In
-    // Node.js 20, a malformed frame later in the same packet would then abort the process.
+    // This may be a callback of the session's native code, which still uses the socket.
     this.#runtime.nextTurn(() => {
-      this.#session.destroy();
       this.#socket.destroy();
       for (const end of this.#calls) end();
     });

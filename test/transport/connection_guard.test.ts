@@ -89,3 +89,21 @@ void t.test('a failed assertion is not contained', (t) => {
   assertThrows(t, () => socket.emit('data'), { name: 'AssertionError', message: 'the state is wrong' });
   t.end();
 });
+
+t.test('a frame of the wrong size after a GOAWAY does not abort the process', async (t) => {
+  const frames = [
+    '000000 04 00 00000000', // SETTINGS
+    '000008 07 00 00000000 0000000000000000', // GOAWAY
+    '000006 01 04 00000003 838684010178', // HEADERS: POST http://x/
+    '000005 00 00 00000003 0000000000', // DATA
+    '000002 05 56 00000000 9c9c', // PUSH_PROMISE, too short
+  ];
+  const preface = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
+  const packet = Buffer.concat([preface, Buffer.from(frames.join('').replaceAll(' ', ''), 'hex')]);
+  const { logger, errors } = recordErrors();
+  const grpc = await startGrpcServer({ address, services: [], logger });
+  const http = await startHttpExchanges({ address, tls: null, logger }, fail);
+  t.teardown(() => Promise.all([grpc.close(), http.close()]));
+  for (const { port } of [grpc, http]) await sendUntilClosed(port, packet);
+  t.strictSame(errors, []);
+});

@@ -4,7 +4,7 @@ import type { Socket } from 'node:net';
 import { AssertionError } from '../../base/assert.js';
 import type { Logger } from '../../base/logger.js';
 import { realNowMs, realTimers } from '../../base/real_time.js';
-import { retainSession } from '../../rpc/http2_handle.js';
+import { protectSession } from '../../rpc/http2_workarounds.js';
 import { rejectionLogMs } from '../limits.js';
 
 /**
@@ -40,7 +40,7 @@ export class ConnectionGuard {
     // Deferred, because Node 20 may hang if a session is closed during a read (nodejs/node#52952).
     const close = (): void => void realTimers.immediate(() => session.destroy());
     this.#guardEvents(session, close);
-    retainSession(session);
+    protectSession(session);
     session.prependListener('stream', (stream: ServerHttp2Stream) => {
       this.#guardEvents(stream, close);
       tolerateReset(stream);

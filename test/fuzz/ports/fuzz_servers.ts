@@ -94,7 +94,7 @@ export async function fuzzServers({ tls, seed, goesOn }: FuzzOptions, root?: str
   let client: SkerryClient | undefined;
   let connections = 0;
   try {
-    for (const keyspace of ['default', 'fuzz', 'deno']) await cluster.createKeyspace(keyspace);
+    for (const keyspace of ['default', 'fuzz', 'deno', 'redis']) await cluster.createKeyspace(keyspace);
     const [ports, ids] = [listPorts(cluster), await readIds(cluster)];
     const misbehave = async (prng: Prng): Promise<void> => {
       const [intended, address] = pick(prng, ports);
