@@ -83,7 +83,7 @@ export const simMutants: readonly SimMutant[] = [
     replace:
       'ctx.batch.deleteRange(source.shardKeys.start, source.shardKeys.end); tombstoneReplica(ctx.batch, source.shard, source.replicaId);',
     about: 'destroying a merged source deletes rows that now belong to its target (INV-46)',
-    foundBy: { seed: 1, focus: 'shards', steps: 120 },
+    foundBy: { seed: 5, focus: 'shards', steps: 120 },
   },
   {
     name: 'watch-that-outlives-its-shard',
@@ -92,7 +92,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'this.kv.watches.shardChanged(shardId);',
     replace: '',
     about: 'a watcher waits for changes at a store that no longer leads their shard',
-    foundBy: { seed: 2, focus: 'watches', steps: 120 },
+    foundBy: { seed: 4, focus: 'watches', steps: 120 },
   },
   {
     name: 'forget-who-is-gone',
@@ -138,7 +138,7 @@ export const simMutants: readonly SimMutant[] = [
     replace:
       'this.#lockTable.splitAt(this.shardKeys.end); const locks = new LockTable(), leftRows = [], boundaryRow = null;',
     about: 'the new shard of a split does not inherit its locks (INV-49)',
-    foundBy: { seed: 2, focus: 'transactions', steps: 120 },
+    foundBy: { seed: 1, focus: 'transactions', steps: 120 },
   },
   {
     name: 'read-past-a-lock',
@@ -147,7 +147,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'const conflict = locks.findReadConflict(key);',
     replace: 'const conflict = null;',
     about: 'a read returns a value that a committed transaction has replaced (INV-49)',
-    foundBy: { seed: 3, focus: 'transactions', steps: 120 },
+    foundBy: { seed: 7, focus: 'transactions', steps: 120 },
   },
   {
     name: 'expire-by-the-leaders-own-clock',
@@ -219,7 +219,7 @@ export const simMutants: readonly SimMutant[] = [
     find: '?.mayExpire === true',
     replace: '?.mayExpire === null',
     about: 'a replica that began with a snapshot never removes expired entries (INV-50)',
-    foundBy: { seed: 2, focus: 'expiry', steps: 120 },
+    foundBy: { seed: 29, focus: 'expiry', steps: 120 },
   },
   {
     name: 'lock-without-end',
@@ -246,7 +246,7 @@ export const simMutants: readonly SimMutant[] = [
     find: 'this.#checks.push({ ...toLockCheck(held), named: held.name });',
     replace: '',
     about: 'a holder writes after a later one',
-    foundBy: { seed: 9, focus: 'locks', steps: 400 },
+    foundBy: { seed: 5, focus: 'locks', steps: 400 },
   },
   {
     name: 'wait-for-a-store-that-is-down',
