@@ -1,3 +1,4 @@
+import { clusterRecordPrefix } from '../../placement/state/cluster_records.js';
 import type { ClusterState } from '../../placement/state/cluster_state.js';
 import { accessRulesKey } from '../../store/access/store_access.js';
 import type { BackupTarget } from '../backup/backup_target.js';
@@ -35,7 +36,8 @@ export async function saveSettings(
     warn('the metadata table is not included, because no placement member was read');
     return { access };
   }
-  const { chunk, content } = await saveMetadata({ list: () => toAsync(placement.metadata.list('', '')) });
+  const entries = [...placement.metadata.list('', '')].filter(({ key }) => !key.startsWith(clusterRecordPrefix));
+  const { chunk, content } = await saveMetadata({ list: () => toAsync(entries) });
   await writeChunk(target, chunk.sha256, content);
   return { access, metadata: chunk };
 }
