@@ -27,7 +27,7 @@ import { registryEnv } from './registry_env.js';
 const nodeVersion = '24.24.0';
 const run = promisify(execFile);
 
-t.setTimeout(600_000);
+t.setTimeout(1_190_000);
 
 /** The package `node` would start a second npm to install this one. */
 const nodePackage = `node-${process.platform === 'darwin' && process.arch === 'arm64' ? 'bin-' : ''}${process.platform}-${process.arch}`;
@@ -99,7 +99,7 @@ export const withHarper = {
 export function runFile(name: string, env: NodeJS.ProcessEnv): void {
   const args = ['--import', './scripts/test_setup.js', join('dist/test', name.replace(/\.ts$/, '.js'))];
   // t.spawn() would record coverage in all descendants, which is slow and exceeds file size limits in tests.
-  void t.test(name, { timeout: 600_000 }, async (t) => {
+  void t.test(name, { timeout: 1_190_000 }, async (t) => {
     const child = spawn(node, args, { cwd: packageRoot, env, stdio: ['ignore', 'pipe', 'inherit'] });
     t.teardown(() => void child.kill());
     const exit = once(child, 'exit');

@@ -102,4 +102,7 @@ cases:
     rules: { voters: 1 }
     limits: { movesInCluster: 1 }
     shards: [{ replicas: '1', leader: 1, times: 6 }]
-    plans: ['1: add learner on store 2; enter joint: promote store 2, remove store 1; transfer leader to store 2; leave joint']
+    plans:
+      [
+        '1: add learner on store 2; enter joint: promote store 2, remove store 1; transfer leader to store 2; leave joint',
+      ]
