@@ -47,6 +47,7 @@ import { storesReportNewerGeneration } from './members/generation_check.js';
 import { MemberConnections } from './members/member_connections.js';
 import type { SocketServer } from '../src/transport/port/socket_server.js';
 import { startMetricsServer } from '../src/transport/port/metrics.js';
+import { labelCall } from '../src/compat/connections.js';
 import { DebugService } from '../src/gen/skerry/v1/debug.js';
 import { inspectProcess } from '../src/transport/port/inspect_process.js';
 import { local } from './services/unary.js';
@@ -204,6 +205,7 @@ export class PlacementServer {
         { definition: MetadataService, implementation: metadataService(member) },
       ],
       serverOnlyMethods,
+      labelCall,
       acceptFrames: transport.acceptor(),
       runtime,
       logger,

@@ -16,7 +16,7 @@ import {
   supportedVersions,
   versionConflict,
 } from '../src/base/cluster_version.js';
-import { describeMigrationNeeded } from '../src/base/needs_migration.js';
+import { describeMigrationNeeded, needsMigration } from '../src/compat/directories.js';
 import { hasCode, errorMessage } from '../src/base/thrown.js';
 import { type BindingName, bindingNames } from '../src/engine/rocksdb/load_binding.js';
 import { StoreDirectoryError, StoreDirectoryInUseError } from './directory_errors.js';
@@ -165,7 +165,7 @@ function readIdentity(path: string): StoreIdentity | null {
       `${join(path, 'identity')} is corrupt: restore it, or start with an empty data directory`,
     );
   }
-  if (identity.formatVersion === 1) throw new StoreDirectoryError(describeMigrationNeeded(path));
+  if (needsMigration('store', identity)) throw new StoreDirectoryError(describeMigrationNeeded(path));
   const conflict = versionConflict('this store', supportedVersions, identity.clusterVersion ?? initialClusterVersion);
   if (conflict !== null) throw new StoreDirectoryError(`cannot open data directory ${path}: ${conflict}`);
   const expectedVersion = requiredFormatVersion(identity);

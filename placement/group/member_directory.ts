@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { mkdir, open, readFile, readdir, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { describeMigrationNeeded } from '../../src/base/needs_migration.js';
+import { describeMigrationNeeded, needsMigration } from '../../src/compat/directories.js';
 import { hasCode } from '../../src/base/thrown.js';
 import { type BindingName, bindingNames } from '../../src/engine/rocksdb/load_binding.js';
 
@@ -46,9 +46,6 @@ const identitySchema = z.object({
   firstDirectories: z.array(firstDirectorySchema),
 });
 export type MemberIdentity = z.output<typeof identitySchema>;
-
-/** The identity files of cluster version 0 have no directory id. */
-const version0IdentitySchema = z.object({ format: z.literal(1), memberId: z.int(), directoryId: z.never().optional() });
 
 export function withBinding(identity: MemberIdentity, engineBinding: BindingName): MemberIdentity {
   return {
@@ -147,8 +144,7 @@ export async function loadIdentity(directory: string): Promise<MemberIdentity | 
   }
   const parsed = identitySchema.safeParse(parseJson(text));
   if (parsed.success) return parsed.data;
-  if (version0IdentitySchema.safeParse(parseJson(text)).success)
-    throw new MemberDirectoryError(describeMigrationNeeded(directory));
+  if (needsMigration('placement', parseJson(text))) throw new MemberDirectoryError(describeMigrationNeeded(directory));
   throw new MemberDirectoryError(`${path} is not a placement member identity file that this version can read`);
 }
 

@@ -20,7 +20,7 @@ import type {
   WatchRoutesResponse,
 } from '../../src/gen/skerry/v1/placement.js';
 import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
-import { isVersion1Alias, version1Alias } from '../../src/wire/wire_version.js';
+import { clusterIdFor, isUnflaggedSessionRequest } from '../../src/compat/connections.js';
 import { firstVersionWaitMs, idsPerCallMax, routesPerPageDefault, routesPerPageMax } from '../limits.js';
 import { makeDefaultKeyspace } from '../leader/keyspace_creation.js';
 import type { PlacementMember } from '../group/placement_member.js';
@@ -57,7 +57,7 @@ export function placementService(member: PlacementMember): PlacementServer {
   const methods = PlacementService;
   return {
     getClusterInfo: local(member, methods.getClusterInfo, (_request, ctx) => ({
-      clusterId: clusterIdFor(ctx),
+      clusterId: reportedClusterId(ctx),
       members: [...member.members()],
       leaderId: member.leaderId(),
       memberId: member.options.memberId,
@@ -96,9 +96,8 @@ export function placementService(member: PlacementMember): PlacementServer {
       return { storeId: id, clusterId: member.state.clusterId };
     }),
     allocateIds: atLeader(member, methods.allocateIds, async (request, { caller }) => {
-      const { clusterId, count } = request;
-      // A version 1 client does not set the flag. A plain id could equal the session id of another client.
-      const session = request.session || (isVersion1Alias(clusterId) && count === 1);
+      const { count } = request;
+      const session = request.session || isUnflaggedSessionRequest(request);
       if (count < 1 || count > (session ? 1 : idsPerCallMax)) rejectArgument('count', 'COUNT_OUT_OF_RANGE');
       const firstId = await member.proposer.propose({ kind: 'allocateIds', count });
       return { firstId: session ? sessionIdFor(firstId, caller.userNumber) : firstId, count };
@@ -161,10 +160,10 @@ function getKeyspaceHandler(member: PlacementMember): PlacementServer['getKeyspa
   };
 }
 
-/** A version 1 client gets an alias, by which the stores recognize it (src/wire/wire_version.ts). */
-function clusterIdFor({ member, isVersion1Client }: UnaryContext): number {
-  const { clusterId } = member.state;
-  return isVersion1Client && clusterId !== 0 ? version1Alias(clusterId) : clusterId;
+function reportedClusterId({ member, metadata }: UnaryContext): number {
+  const result = clusterIdFor(metadata, member.state.clusterId);
+  if (typeof result !== 'number') throw new TypedFailure(result);
+  return result;
 }
 
 /** Hides a keyspace that is still being planned. */

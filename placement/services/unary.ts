@@ -1,4 +1,4 @@
-import { type MethodDefinition, type sendUnaryData, type ServerUnaryCall, status } from '@grpc/grpc-js';
+import { type Metadata, type MethodDefinition, type sendUnaryData, type ServerUnaryCall, status } from '@grpc/grpc-js';
 import { markReached } from '../../src/base/coverage_marks.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
 import {
@@ -11,8 +11,7 @@ import {
 import { toError } from '../../src/base/thrown.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { type Headers, RpcError } from '../../src/rpc/channel.js';
-import { isVersion1Call } from '../../src/transport/port/version1_client.js';
-import { resolveClusterId } from '../../src/wire/wire_version.js';
+import { resolveClusterId } from '../../src/compat/connections.js';
 import { leaderWaitMs, requestTimeoutMsDefault, requestTimeoutMsMax } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { TypedFailure } from '../typed_failure.js';
@@ -29,8 +28,7 @@ import {
 export interface UnaryContext {
   readonly member: PlacementMember;
   readonly caller: KnownCaller;
-  /** True if the caller is a client of wire version 1. */
-  readonly isVersion1Client: boolean;
+  readonly metadata: Metadata;
   /** The headers that identify the caller when the call is forwarded to the leader. */
   readonly headers: () => Headers;
   /** Milliseconds until the caller's deadline; never negative. */
@@ -202,7 +200,7 @@ function createContext(member: PlacementMember, call: UnaryCall<unknown>): Unary
   return {
     member,
     caller: identifyCaller(member, call),
-    isVersion1Client: isVersion1Call(call),
+    metadata: call.metadata,
     headers: () => headersFor(call),
     remainingMs: () => Math.max(0, untilMs - runtime.nowMs()),
   };

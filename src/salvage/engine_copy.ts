@@ -5,7 +5,6 @@ import { silentLogger } from '../base/logger.js';
 import { type Engine, EngineError } from '../engine/engine.js';
 import { openEngine, selectBinding } from '../engine/open_engine.js';
 import { type LostRows, readLostRows } from '../engine/rocksdb/rebuild.js';
-import { convertRedoRecord } from './format1/redo_record.js';
 import { engineCacheBytes } from './limits.js';
 import type { SourceDirectory } from './source_directory.js';
 
@@ -40,7 +39,7 @@ export async function openEngineCopy(source: SourceDirectory, workPath: string):
   }
   const directory = { enginePath: path, recorded: source.binding, record: () => undefined };
   const binding = await selectBinding({ kind: 'any', binding: 'auto' }, directory);
-  if (source.isFormat1) await convertRedoRecord(path);
+  await source.format.prepareEngine?.(path, engineCacheBytes);
   // After a fatal error every call rejects with it, which is how the caller learns of it.
   const settings = { binding, path, cacheBytes: engineCacheBytes, onFatal: () => undefined };
   return { engine: await openEngine(settings, silentLogger), lostRows: readLostRows(path) };

@@ -10,7 +10,7 @@
  *     resolve the locks of unfinished transactions  resolve_transactions.ts
  *     write the entries and settings                read_range.ts, save_keyspace.ts, save_settings.ts
  *
- * format1/ reads what differs in directory format 1, which the release 45cd09f wrote. No server imports it.
+ * directory_format.ts has what depends on a directory's format. src/compat implements it for old releases.
  *
  * Limitation: all directories must be readable on one machine.
  */

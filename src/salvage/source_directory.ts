@@ -5,7 +5,10 @@ import { storagePaths } from '../../placement/group/member_directory.js';
 import { findDirectoryHolder } from '../../store/directory_lock.js';
 import { supportedVersions } from '../base/cluster_version.js';
 import { hasCode } from '../base/thrown.js';
+import { needsMigration } from '../compat/directories.js';
+import { format1 } from '../compat/migration.js';
 import { type BindingName, bindingNames } from '../engine/rocksdb/load_binding.js';
+import { currentFormat, type DirectoryFormat } from './directory_format.js';
 import { SalvageError } from './salvage_error.js';
 
 /** The data directory of a stopped store or placement member. */
@@ -16,8 +19,7 @@ export interface SourceDirectory {
   readonly id: number;
   /** The cluster id of a store. A member has it in its engine, so this is 0. */
   readonly clusterId: number;
-  /** True for directory format 1, which the release 45cd09f wrote. */
-  readonly isFormat1: boolean;
+  readonly format: DirectoryFormat;
   readonly binding: BindingName | undefined;
   readonly enginePath: string;
   readonly logPath: string;
@@ -68,9 +70,9 @@ export function checkOutside(output: string, sources: readonly SourceDirectory[]
 function readIdentity(path: string): Omit<SourceDirectory, 'path' | 'fingerprint'> {
   if (existsSync(join(path, 'identity.json'))) {
     const member = parseFile(join(path, 'identity.json'), memberIdentity);
-    const { memberId, directoryId, engineBinding: binding } = member;
-    const isFormat1 = directoryId === undefined;
-    return { kind: 'placement', id: memberId, clusterId: 0, isFormat1, binding, ...storagePaths(path, member) };
+    const { memberId, engineBinding: binding } = member;
+    const format = needsMigration('placement', member) ? format1 : currentFormat;
+    return { kind: 'placement', id: memberId, clusterId: 0, format, binding, ...storagePaths(path, member) };
   }
   if (!existsSync(join(path, 'identity'))) {
     const message = `${path} is not the data directory of a store or placement member: it has no identity file`;
@@ -81,12 +83,12 @@ function readIdentity(path: string): Omit<SourceDirectory, 'path' | 'fingerprint
   if (version > supportedVersions.max) {
     throw new SalvageError('UNREADABLE', `${path} has cluster version ${version}: use the release that wrote it`);
   }
-  const { storeId: id, clusterId, formatVersion, engineBinding: binding } = identity;
+  const { storeId: id, clusterId, engineBinding: binding } = identity;
   return {
     kind: 'store',
     id,
     clusterId,
-    isFormat1: formatVersion === 1,
+    format: needsMigration('store', identity) ? format1 : currentFormat,
     binding,
     enginePath: join(path, 'engine'),
     logPath: join(path, 'raftlog'),

@@ -2,15 +2,9 @@ import { join } from 'node:path';
 import { must } from '../base/assert.js';
 import { silentLogger } from '../base/logger.js';
 import { errorMessage } from '../base/thrown.js';
+import { format1 } from '../compat/migration.js';
 import type { LogEntry } from '../raft/message.js';
-import {
-  decodeSegmentHeader,
-  formatVersion,
-  headerCopyOffset,
-  parseSegmentName,
-  segmentHeaderBytes,
-  segmentSeed,
-} from '../raftlog/format.js';
+import { decodeSegmentHeader, headerCopyOffset, parseSegmentName, segmentHeaderBytes } from '../raftlog/format.js';
 import { NodeDisk, openReadOnly } from '../raftlog/node_disk.js';
 import { scanLog, describeMissing } from '../raftlog/opening/log_scan.js';
 import {
@@ -21,7 +15,7 @@ import {
   type EntryLocation,
 } from '../raftlog/segmented_group.js';
 import { Segment } from '../raftlog/segments/segment.js';
-import { format1LogVersion, format1SegmentSeed } from './format1/codec.js';
+import { currentFormat } from './directory_format.js';
 import { replayPageEntries } from './limits.js';
 
 /** The position of a log entry. */
@@ -120,15 +114,14 @@ export class StoppedLog {
     const file = await openReadOnly(join(directory, name));
     const bytes = await file.read(0, headerCopyOffset + segmentHeaderBytes);
     const found = decodeSegmentHeader(bytes) ?? decodeSegmentHeader(bytes.subarray(headerCopyOffset));
-    const isKnown = found?.version === formatVersion || found?.version === format1LogVersion;
-    if (found === null || !isKnown || (await file.size()) !== found.header.sizeBytes) {
+    const format = [currentFormat, format1].find(({ logVersion }) => logVersion === found?.version);
+    if (found === null || format === undefined || (await file.size()) !== found.header.sizeBytes) {
       this.problems.push(`segment ${name} of the Raft log is corrupt or truncated`);
       await file.close();
       return;
     }
     const { logId, sequence, base, sizeBytes } = found.header;
-    const seed = (found.version === format1LogVersion ? format1SegmentSeed : segmentSeed)(logId, sequence);
-    const segment = new Segment(sequence, base, sizeBytes, seed);
+    const segment = new Segment(sequence, base, sizeBytes, format.segmentSeed(logId, sequence));
     segment.file = file;
     this.#segments.push(segment);
   }

@@ -1,13 +1,9 @@
 import { PlacementStateMachine } from '../../placement/group/placement_state_machine.js';
 import type { ClusterState } from '../../placement/state/cluster_state.js';
-import { decodeCommand } from '../../placement/state/command_codec.js';
-import type { PlacementCommand } from '../../placement/state/commands.js';
 import { errorMessage } from '../base/thrown.js';
 import { type ConfState, EntryType } from '../raft/message.js';
-import { decodeEntryPayload } from '../wire/entry_codec.js';
 import { findCommitPoint } from './commit_point.js';
 import { closeEngineCopy, openEngineCopy } from './engine_copy.js';
-import { decodeFormat1PlacementEntry } from './format1/placement_commands.js';
 import { SalvageError } from './salvage_error.js';
 import type { SourceDirectory } from './source_directory.js';
 import { type StoppedLogPosition, type ReplicaLog, StoppedLog } from './stopped_log.js';
@@ -93,7 +89,6 @@ async function replayMembers(all: readonly StoppedMember[], warn: (text: string)
   const { source, state, applied, log } = members.reduce((a, b) =>
     point.indexIn(a.log) >= point.indexIn(b.log) ? a : b,
   );
-  const decode = source.isFormat1 ? decodeFormat1PlacementEntry : decodePlacementEntry;
   let lastIndex = point.indexIn(log);
   let appliedIndex = applied.index;
   try {
@@ -101,7 +96,7 @@ async function replayMembers(all: readonly StoppedMember[], warn: (text: string)
       if (index > lastIndex) break;
       // Entries after a membership change had a different quorum, so any of them may be committed.
       if (type !== EntryType.EntryNormal) lastIndex = log.last.index;
-      else for (const command of decode(data)) state.apply(command);
+      else for (const command of source.format.decodePlacementEntry(data)) state.apply(command);
       appliedIndex = index;
     }
   } catch (error) {
@@ -117,8 +112,4 @@ async function replayMembers(all: readonly StoppedMember[], warn: (text: string)
 
 export function getGeneration(state: ClusterState): number {
   return state.metaRecord.generation ?? 0;
-}
-
-function decodePlacementEntry(data: Buffer): PlacementCommand[] {
-  return decodeEntryPayload(data).map(({ bytes }) => decodeCommand(bytes));
 }

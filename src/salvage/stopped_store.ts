@@ -19,13 +19,12 @@ import { confStateAfter } from '../raft/confchange/apply_conf_change.js';
 import { decodeConfChange } from '../raft/confchange/conf_change.js';
 import { type LogEntry, EntryType } from '../raft/message.js';
 import type { Command } from '../wire/entry_codec.js';
+import type { DecodedPayload, StoreFormat } from './directory_format.js';
 import { closeEngineCopy, type EngineCopy, openEngineCopy } from './engine_copy.js';
-import { Format1Store } from './format1/store_format.js';
 import { replayBacklogBytes } from './limits.js';
 import { ReplayHost } from './replay_host.js';
 import type { SourceDirectory } from './source_directory.js';
 import { emptyLog, type ReplicaLog, StoppedLog } from './stopped_log.js';
-import { currentFormat, type DecodedPayload, type StoreFormat } from './store_format.js';
 
 /** A replica in a stopped store. */
 export interface StoppedReplica {
@@ -72,7 +71,7 @@ export class StoppedStore {
     this.source = source;
     this.engine = engine;
     this.log = log;
-    this.format = source.isFormat1 ? new Format1Store() : currentFormat;
+    this.format = source.format.createStoreFormat();
     this.#runtime = runtime;
     this.#lostRows = lostRows;
     this.host = new ReplayHost(source.id, engine, runtime, (machine) => this.#add(machine, null));

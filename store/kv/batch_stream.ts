@@ -13,15 +13,20 @@ import {
   WireError,
 } from '../../src/wire/kv_codec.js';
 import { emptyBytes } from '../../src/wire/reader.js';
-import { negotiateWireVersion, resolveClusterId, valuesWireVersion } from '../../src/wire/wire_version.js';
+import {
+  findTranslator,
+  negotiateWireVersion,
+  resolveClusterId,
+  type WireTranslator,
+} from '../../src/compat/connections.js';
 import { invalidArgument } from '../../src/base/wire_errors.js';
 import type { Requester } from '../access/store_access.js';
 import { Load } from './store_admission.js';
 import type { Caller, OpenWatch } from './kv_call.js';
 import { type DeadlineEntry, notInWheel } from './deadline_wheel.js';
 import type { KvService } from './kv_service.js';
-import { checkVersion1Op, toVersion1Result } from './version1_results.js';
 import {
+  fetchBytesMax,
   opTimeoutMaxMs,
   replyBytesMax,
   replyCopyBytesMax,
@@ -93,6 +98,8 @@ export class BatchStream implements Caller {
   #wireVersion = 0;
   /** The version that response frames name. It stays 0 for a client that announced none. */
   #confirmedVersion = 0;
+  /** Null unless the client reads an earlier wire version. */
+  #translator: WireTranslator | null = null;
 
   constructor(service: BatchTarget, stream: ClientLink) {
     this.#service = service;
@@ -118,6 +125,7 @@ export class BatchStream implements Caller {
     }
     if (this.#wireVersion === 0) {
       this.#wireVersion = negotiateWireVersion(request.wireVersion, request.clusterId);
+      this.#translator = findTranslator(this.#wireVersion, fetchBytesMax);
       if (request.wireVersion !== 0) this.#confirmedVersion = this.#wireVersion;
     }
     const rejection = this.#service.checkTarget(resolveClusterId(request.clusterId), request.storeId, this);
@@ -135,7 +143,7 @@ export class BatchStream implements Caller {
   }
 
   #execute(op: WireOp): void {
-    const unsupported = this.#wireVersion === valuesWireVersion ? checkVersion1Op(op.kind) : null;
+    const unsupported = this.#translator?.checkOp(op.kind) ?? null;
     const error = op.shardId === 0 ? invalidArgument('shard_id', 'MISSING') : unsupported;
     if (error === null) this.#service.execute(op, this);
     else this.respond(op, ResultKind.error, encodeErrorResult(error));
@@ -169,9 +177,9 @@ export class BatchStream implements Caller {
     if (this.#closed) return;
     const { id } = op;
     const result =
-      this.#wireVersion === valuesWireVersion
-        ? { id, ...toVersion1Result(op.kind, kind, body), tail }
-        : toQueuedResult(id, kind, body, tail);
+      this.#translator === null
+        ? toQueuedResult(id, kind, body, tail)
+        : { id, ...this.#translator.translateResult(op.kind, kind, body), tail };
     this.#results.push(result);
     const bytes = resultSize(result);
     this.#resultBytes += bytes;

@@ -7,9 +7,10 @@ import { dataKey, redoKey } from '../../src/engine/keys.js';
 import { loadBinding } from '../../src/engine/rocksdb/load_binding.js';
 import { callAsync, openDatabase } from '../../src/engine/rocksdb/rocksdb_binding.js';
 import { openEngineCopy } from '../../src/salvage/engine_copy.js';
-import { decodeFormat1Session } from '../../src/salvage/format1/codec.js';
-import { Format1Sessions } from '../../src/salvage/format1/sessions.js';
-import { format1StagedSnapshot } from '../../src/salvage/format1/staged_snapshot.js';
+import { decodeFormat1Session } from '../../src/compat/format1/codec.js';
+import { format1 } from '../../src/compat/migration.js';
+import { Format1Sessions } from '../../src/compat/format1/sessions.js';
+import { format1StagedSnapshot } from '../../src/compat/format1/staged_snapshot.js';
 import { collect } from './support/command.js';
 import { buildRelease, requiresRelease } from './support/releases.js';
 
@@ -131,7 +132,7 @@ t.test('a range delete that a crash interrupted is completed', async (t) => {
     logPath: '',
     fingerprint: '',
   } as const;
-  const { engine } = await openEngineCopy({ ...source, isFormat1: true }, path);
+  const { engine } = await openEngineCopy({ ...source, format: format1 }, path);
   const values = await engine.getMany(['a', 'b', 'c', 'd'].map((key) => Buffer.from(key)));
   t.strictSame(
     values.map((value) => value?.toString() ?? null),

@@ -24,7 +24,7 @@ import {
   serverSilentIntervalsMax,
 } from '../limits.js';
 import { ConnectionGuard } from './connection_guard.js';
-import { tuneSessions } from './http2_sessions.js';
+import { type CallLabeler, tuneSessions } from './http2_sessions.js';
 import { type FramesAcceptor, PortListener, type PortListenerOptions } from './port_listener.js';
 import { addReflection } from './reflection.js';
 import { limitHealthAndReflection, limitOpenCalls, limitRequests } from './request_bounds.js';
@@ -48,6 +48,8 @@ export interface GrpcServerOptions extends Partial<PortListenerOptions> {
   readonly serverOnlyMethods?: readonly string[];
   /** Handles frame protocol connections on the same port. By default they are closed. */
   readonly acceptFrames?: FramesAcceptor;
+  /** It is not called if the internals of grpc-js have changed, so a missing label must be safe. */
+  readonly labelCall?: CallLabeler;
   /** The time in milliseconds that close() allows for calls in progress. */
   readonly closeGraceMs?: number;
 }
@@ -93,7 +95,7 @@ export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcS
   health.addToServer(server);
   addReflection(server, [...serviceNames, 'grpc.health.v1.Health']);
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
-  if (!tuneSessions(server, new ConnectionGuard(logger)))
+  if (!tuneSessions(server, new ConnectionGuard(logger), options.labelCall))
     logger.warn({}, 'cannot configure the HTTP/2 servers of grpc-js; open calls are not limited');
   const listener =
     typeof address === 'string' ? await new PortListener({ runtime, logger, tls }).listen(address) : address;

@@ -1,11 +1,19 @@
 import type { Server } from '@grpc/grpc-js';
 import { EventEmitter } from 'node:events';
-import { constants, type IncomingHttpHeaders, type ServerHttp2Session, type ServerHttp2Stream } from 'node:http2';
+import {
+  constants,
+  type IncomingHttpHeaders,
+  type ServerHttp2Session,
+  type ServerHttp2Stream,
+  type Settings,
+} from 'node:http2';
 import { realTimers } from '../../base/real_time.js';
 import { FramingError, UnfinishedBytes } from '../frames/frame_format.js';
 import { flowControlWindowBytes, unfinishedBytesMax } from '../limits.js';
 import type { ConnectionGuard } from './connection_guard.js';
-import { markVersion1Call } from './version1_client.js';
+
+/** May add headers to a call before gRPC reads them. `settings` are those of the client's connection. */
+export type CallLabeler = (headers: IncomingHttpHeaders, settings: Settings | undefined) => void;
 
 /**
  * Guards the sessions of a gRPC server, enlarges their receive windows, limits the memory of incomplete
@@ -16,7 +24,7 @@ import { markVersion1Call } from './version1_client.js';
  * found, in which case the server runs without these settings. Call this after creating a connection
  * injector.
  */
-export function tuneSessions(server: Server, guard: ConnectionGuard): boolean {
+export function tuneSessions(server: Server, guard: ConnectionGuard, labelCall?: CallLabeler): boolean {
   const unfinished = new UnfinishedBytes(unfinishedBytesMax);
   const inner: unknown = Reflect.get(server, 'http2Servers');
   if (!(inner instanceof Map) || inner.size === 0) return false;
@@ -24,7 +32,7 @@ export function tuneSessions(server: Server, guard: ConnectionGuard): boolean {
     if (!(http2Server instanceof EventEmitter)) return false;
     http2Server.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
       refuseCompression(stream, headers);
-      markVersion1Call(headers, stream.session?.remoteSettings);
+      labelCall?.(headers, stream.session?.remoteSettings);
     });
     http2Server.on('session', (session: ServerHttp2Session) => {
       guard.guardSession(session);

@@ -6,7 +6,7 @@ import { BatchOp, BatchRequest, BatchResponse, type BatchResult } from '../../..
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import * as wire from '../../../src/wire/kv_codec.js';
 import { encodeRowHeader } from '../../../src/wire/row_codec.js';
-import { currentWireVersion, version1Alias } from '../../../src/wire/wire_version.js';
+import { currentWireVersion } from '../../../src/wire/wire_version.js';
 import { BatchStream } from '../../../store/kv/batch_stream.js';
 import { DeadlineWheel } from '../../../store/kv/deadline_wheel.js';
 import { assertMatch, assertThrows } from '../../support/assertions.js';
@@ -18,6 +18,8 @@ const row = Buffer.concat([encodeRowHeader(1, 5, 0), value]);
 const expiringRow = Buffer.concat([encodeRowHeader(1, 5, 9), value]);
 const span = { startKey: key, endKey: key, limit: 0, reverse: false, keysOnly: false, prefix: key };
 const get = { $case: 'get', value: key } as const;
+/** The alias that placement gives to a version 1 client (docs/protocol.md). */
+const version1Alias = (id: number): number => id + 2 ** 52;
 const version1 = { clusterId: version1Alias(clusterId) };
 
 /** Sends one operation to a stream whose service returns the given result. */

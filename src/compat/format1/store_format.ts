@@ -11,7 +11,7 @@ import type { ApplyContext, StagedSnapshot } from '../../multiraft/host.js';
 import type { LogEntry } from '../../raft/message.js';
 import { type Command, noStamp } from '../../wire/entry_codec.js';
 import { encodeRowHeader } from '../../wire/row_codec.js';
-import type { DecodedPayload, StoreFormat } from '../store_format.js';
+import type { DecodedPayload, StoreFormat } from '../../salvage/directory_format.js';
 import { decodeFormat1Entry, decodeFormat1Session, decodeFormat1Write, type Format1Write } from './codec.js';
 import { Format1Sessions } from './sessions.js';
 import { format1StagedSnapshot } from './staged_snapshot.js';

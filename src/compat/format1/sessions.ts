@@ -1,4 +1,4 @@
-import { format1PartEntries, format1SequencesMax, format1SessionsMax } from '../limits.js';
+import { format1PartEntries, format1SequencesMax, format1SessionsMax } from './limits.js';
 import { emptyFormat1Session, type Format1Session, type Format1SessionPart, type Format1Write } from './codec.js';
 
 /** The row whose `ackedBelow` is the highest evicted session id. */

@@ -3,7 +3,6 @@ import { redoKey } from '../../engine/keys.js';
 import { loadBinding } from '../../engine/rocksdb/load_binding.js';
 import { callAsync, toErrorCode, openDatabase } from '../../engine/rocksdb/rocksdb_binding.js';
 import { errorMessage } from '../../base/thrown.js';
-import { engineCacheBytes } from '../limits.js';
 
 /** In format 1, the operations of a redo record follow their count, a u32. */
 const countBytes = 4;
@@ -13,10 +12,10 @@ const countBytes = 4;
  * can complete the batch when it opens it (src/engine/rocksdb/batch_applier.ts).
  * @throws EngineError
  */
-export async function convertRedoRecord(path: string): Promise<void> {
+export async function convertRedoRecord(path: string, cacheBytes: number): Promise<void> {
   const { binding } = await loadBinding(['nxtedition']);
   try {
-    const db = await openDatabase(binding, { path, cacheBytes: engineCacheBytes });
+    const db = await openDatabase(binding, { path, cacheBytes });
     try {
       const [record] = binding.db_get_many_sync(db, [redoKey], null);
       if (record === undefined || record === null) return;

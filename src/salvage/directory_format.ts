@@ -1,3 +1,5 @@
+import { decodeCommand } from '../../placement/state/command_codec.js';
+import type { PlacementCommand } from '../../placement/state/commands.js';
 import { SessionTable } from '../../store/shard/session_table.js';
 import type { ShardStateMachine } from '../../store/shard/shard_state_machine.js';
 import { loadSessions } from '../../store/snapshots/shard_snapshot.js';
@@ -6,8 +8,21 @@ import { sessionRange } from '../engine/keys.js';
 import type { ApplyContext, StagedSnapshot } from '../multiraft/host.js';
 import { openStagedSnapshot } from '../multiraft/snapshots/staging.js';
 import type { LogEntry } from '../raft/message.js';
+import { formatVersion, segmentSeed } from '../raftlog/format.js';
 import { NodeDisk, openReadOnly } from '../raftlog/node_disk.js';
 import { type Command, decodeEntryPayload, decodeEntryStamp, type EntryStamp } from '../wire/entry_codec.js';
+
+/** The parts of reading a data directory that depend on its format. */
+export interface DirectoryFormat {
+  /** The version in the segment headers of its Raft log. */
+  readonly logVersion: number;
+  segmentSeed(logId: Buffer, sequence: number): number;
+  /** Converts a copy of the database so that the current engine can open it. */
+  prepareEngine?(path: string, cacheBytes: number): Promise<void>;
+  decodePlacementEntry(data: Buffer): PlacementCommand[];
+  /** Called once for each store, because the result may keep state. */
+  createStoreFormat(): StoreFormat;
+}
 
 export interface DecodedPayload {
   readonly commands: readonly Command[];
@@ -31,8 +46,7 @@ class ReadOnlyDisk extends NodeDisk {
   override open = openReadOnly;
 }
 
-/** Directory formats 2 and later, which the store's own code reads. */
-export const currentFormat: StoreFormat = {
+const currentStoreFormat: StoreFormat = {
   loadSessions: async (engine, shardId) =>
     SessionTable.load((await loadSessions(engine, sessionRange(shardId))).get(shardId) ?? []),
   openStaged: (path) => openStagedSnapshot(new ReadOnlyDisk(), path),
@@ -40,4 +54,12 @@ export const currentFormat: StoreFormat = {
   keysToRead: (machine, commands, isWhole) => machine.keysToRead(commands, isWhole) ?? [],
   apply: (machine, { index, term }, commands, ctx) => void machine.apply(index, term, commands, ctx),
   toRow: (value) => value,
+};
+
+/** Directory formats 2 and later, which the servers' own code reads. */
+export const currentFormat: DirectoryFormat = {
+  logVersion: formatVersion,
+  segmentSeed,
+  decodePlacementEntry: (data) => decodeEntryPayload(data).map(({ bytes }) => decodeCommand(bytes)),
+  createStoreFormat: () => currentStoreFormat,
 };
