@@ -91,8 +91,13 @@ export const mergeTimeoutMs = stepTimeoutMsShort / 2;
 export const rollbackTimeoutMs = stepTimeoutMsShort - mergeTimeoutMs;
 /** The timeout of a leader transfer, in milliseconds. It expires if the successor lags or is unreachable. */
 export const stepTimeoutMsTransfer = 15_000;
-/** The timeout of a step that copies a shard's data, in milliseconds. */
+/** The timeout of a step that copies a shard's data, in milliseconds, before its size is added. */
 export const stepTimeoutMsCopy = 15 * 60_000;
+/**
+ * The additional milliseconds of that step for each MiB of the shard. The allowance is far below the default
+ * rate of snapshots, because concurrent copies share that rate and the disks.
+ */
+export const stepCopyMsPerMib = 1_000;
 /** The cooldown of a shard after a scheduler has moved one of its replicas, in milliseconds. */
 export const moveCooldownMs = 5 * 60_000;
 /**

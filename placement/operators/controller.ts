@@ -2,19 +2,23 @@ import { assert, must } from '../../src/base/assert.js';
 import type { TypedError } from '../../src/base/wire_errors.js';
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
-import {
-  mergeTimeoutMs,
-  stepResendMs,
-  stepTimeoutMsCopy,
-  stepTimeoutMsShort,
-  stepTimeoutMsTransfer,
-  rollbackTimeoutMs,
-} from '../limits.js';
+import { rollbackTimeoutMs, stepResendMs } from '../limits.js';
 import type { IdPool } from './id_pool.js';
 import type { Operator, OperatorPlan, OperatorState, MergeRollback } from './operator.js';
 import { isFinished, newOperator, lockedShards, transition } from './operator.js';
 import type { OperatorTable } from './operator_table.js';
-import { describeStep, evaluateStep, evaluateRollback, highestId, type Step, type StepOf } from './step.js';
+import {
+  assignStepIds,
+  describeStep,
+  evaluateStep,
+  evaluateRollback,
+  highestId,
+  isFinalError,
+  namesOldReplica,
+  type Step,
+  type StepOf,
+  stepTimeoutMs,
+} from './step.js';
 
 export type OperatorAdmission =
   | { readonly ok: true; readonly operator: Operator }
@@ -52,11 +56,13 @@ export class OperatorController {
     const { table, ids, view } = this.#options;
     const busy = lockedShards(plan).some((shardId) => table.onShard(shardId) !== undefined);
     if (busy) return { ok: false, reason: 'OPERATOR_RUNNING' };
-    const idsNeeded = plan.steps.reduce((sum, step) => sum + idsFor(step), 0);
-    const allocatedIds = ids.take(1 + idsNeeded, highestId(view.state.shards.get(plan.shardId)));
+    const allocatedIds = ids.take(1 + countIds(plan.steps), highestId(view.state.shards.get(plan.shardId)));
     if (allocatedIds === null) return { ok: false, reason: 'NO_IDS' };
-    const fullPlan = { ...plan, steps: withIds(plan.steps, allocatedIds.slice(1)) };
-    const operator: Operator = { ...newOperator(must(allocatedIds[0], 'an operator id'), fullPlan, view.nowMs), hold };
+    let used = 0;
+    const nextId = (): number => must(allocatedIds[used++], 'an allocated id');
+    const operatorId = nextId();
+    const fullPlan = { ...plan, steps: plan.steps.map((step) => assignStepIds(step, nextId)) };
+    const operator: Operator = { ...newOperator(operatorId, fullPlan, view.nowMs), hold };
     table.add(operator);
     if (hold === null) this.#options.progressed?.(operator);
     this.#drive(operator);
@@ -105,7 +111,7 @@ export class OperatorController {
     if (operator === undefined || operator.commandId !== commandId || isFinished(operator)) return;
     // A merge rollback ignores errors and continues until the descriptor shows the result.
     if (error === undefined || operator.rollback !== null) return;
-    if (isFinal(error, operator.plan.steps[operator.currentStep]))
+    if (isFinalError(operator.plan.steps[operator.currentStep], error))
       this.#finish(operator, 'canceled', `rejected by store ${operator.sentToStoreId}: ${error.message}`);
   }
 
@@ -187,6 +193,7 @@ export class OperatorController {
         case 'done':
           operator.currentStep++;
           operator.stepStartedAtMs = view.nowMs;
+          operator.stepShardBytes = null;
           operator.sentAtMs = -Infinity;
           this.#options.progressed?.(operator);
           break;
@@ -197,7 +204,7 @@ export class OperatorController {
           this.#checkTime(operator, step, at.reason);
           return;
         case 'send':
-          if (namesOldReplica(operator, step)) {
+          if (namesOldReplica(step, operator.operatorId)) {
             this.#finish(operator, 'replaced', 'the learner that the operator was going to use has been removed');
             return;
           }
@@ -218,8 +225,11 @@ export class OperatorController {
   }
 
   #checkTime(operator: Operator, step: Step, reason: string): void {
-    const timeoutMs = stepTimeoutMs(step);
-    if (this.#options.view.nowMs - operator.stepStartedAtMs <= timeoutMs) return;
+    const { view } = this.#options;
+    const status = view.status(operator.plan.shardId);
+    if (status?.sizeKnown === true) operator.stepShardBytes ??= status.approximateBytes;
+    const timeoutMs = stepTimeoutMs(step, operator.stepShardBytes ?? 0);
+    if (view.nowMs - operator.stepStartedAtMs <= timeoutMs) return;
     const late = `${describeStep(step)} took more than ${timeoutMs} ms: ${reason}`;
     if (this.#mayHaveStartedMerge(operator)) this.#rollBack(operator, { to: 'timeout', why: late });
     else this.#finish(operator, 'timeout', late);
@@ -256,42 +266,9 @@ export class OperatorController {
   }
 }
 
-function stepTimeoutMs(step: Step): number {
-  if (step.kind === 'addLearner') return stepTimeoutMsCopy;
-  if (step.kind === 'mergeShards') return mergeTimeoutMs;
-  return step.kind === 'transferLeader' ? stepTimeoutMsTransfer : stepTimeoutMsShort;
-}
-
-/** Whether an error is permanent. Commands that must wait or were not committed are retried. */
-function isFinal({ detail }: TypedError, step: Step | undefined): boolean {
-  if (detail?.$case === 'invalidArgument') return true;
-  if (detail?.$case !== 'failedPrecondition') return false;
-  if (step?.kind !== 'splitShard' && step?.kind !== 'mergeShards') return false;
-  const { reason } = detail.value;
-  return !reason.startsWith('PROPOSAL_') && reason !== 'MERGE_REPLICA_BEHIND' && reason !== 'MERGE_NO_TARGET';
-}
-
-/**
- * Whether the replica that a step would add is older than the operator, which means that it existed and has
- * been removed. Its id must not be reused, because a removed replica cannot rejoin its group (INV-43).
- */
-function namesOldReplica({ operatorId }: Operator, step: Step): boolean {
-  return step.kind === 'addLearner' && step.replicaId < operatorId;
-}
-
-/** Number of ids that a planned step needs. */
-function idsFor(step: Step): number {
-  if (step.kind === 'addLearner') return step.replicaId === 0 ? 1 : 0;
-  return step.kind === 'splitShard' && step.newShardId === 0 ? 1 + step.newReplicaIds.length : 0;
-}
-
-function withIds(steps: readonly Step[], ids: readonly number[]): Step[] {
-  let used = 0;
-  const next = (): number => must(ids[used++], 'an id for a step');
-  return steps.map((step) => {
-    if (idsFor(step) === 0) return step;
-    if (step.kind === 'addLearner') return { ...step, replicaId: next() };
-    assert(step.kind === 'splitShard', 'only learners and splits need ids');
-    return { ...step, newShardId: next(), newReplicaIds: step.newReplicaIds.map(next) };
-  });
+/** The number of ids that planned steps need. */
+function countIds(steps: readonly Step[]): number {
+  let count = 0;
+  for (const step of steps) assignStepIds(step, () => ++count);
+  return count;
 }

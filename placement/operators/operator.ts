@@ -1,5 +1,5 @@
 import { assert } from '../../src/base/assert.js';
-import type { Step } from './step.js';
+import { type Step, stepEffect } from './step.js';
 
 /** The origin of an operator. Administrators have priority over repairs, and repairs over balancing. */
 export type OperatorSource = 'admin' | 'checker' | 'scheduler';
@@ -64,6 +64,11 @@ export interface Operator {
   /** The index of the current step, or the number of steps when all are complete. */
   currentStep: number;
   stepStartedAtMs: number;
+  /**
+   * The first known size of the shard during the current step, which determines the step's timeout. With the
+   * latest size, a stuck step of a growing shard might never time out.
+   */
+  stepShardBytes: number | null;
   /** When the current step's command was last sent (-Infinity if never), and to which store. */
   sentAtMs: number;
   sentToStoreId: number;
@@ -88,6 +93,7 @@ export function newOperator(operatorId: number, plan: OperatorPlan, nowMs: numbe
     state: 'created',
     currentStep: 0,
     stepStartedAtMs: nowMs,
+    stepShardBytes: null,
     sentAtMs: -Infinity,
     sentToStoreId: 0,
     commandId: 0,
@@ -135,10 +141,10 @@ export function computePlanEffect({ steps }: Pick<OperatorPlan, 'steps'>): PlanE
   const removes: number[] = [];
   let leaderTo = 0;
   for (const step of steps) {
-    if (step.kind === 'addLearner') adds.push(step.storeId);
-    else if (step.kind === 'removePeer') removes.push(step.storeId);
-    else if (step.kind === 'enterJoint') removes.push(...step.remove);
-    else if (step.kind === 'transferLeader') leaderTo = step.storeId;
+    const effect = stepEffect(step);
+    adds.push(...(effect.adds ?? []));
+    removes.push(...(effect.removes ?? []));
+    leaderTo = effect.leaderTo ?? leaderTo;
   }
   return { adds, removes, leaderTo };
 }

@@ -1,6 +1,14 @@
 import { isJointShard, replicaOn, unmetMergePrecondition } from '../../src/base/shard_rules.js';
+import type { TypedError } from '../../src/base/wire_errors.js';
 import { type Replica, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
 import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
+import {
+  mergeTimeoutMs,
+  stepCopyMsPerMib,
+  stepTimeoutMsCopy,
+  stepTimeoutMsShort,
+  stepTimeoutMsTransfer,
+} from '../limits.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import type { ShardRecord } from '../state/state_records.js';
 import { findQuorumLoss, type VoterChange } from './quorum_check.js';
@@ -53,25 +61,132 @@ const send = (command: NonNullable<StoreCommand['command']>): StepState => ({ st
 type StepKind = Step['kind'];
 export type StepOf<K extends StepKind> = { [P in K]: Extract<Step, { kind: P }> }[K];
 
-const texts: { readonly [K in StepKind]: (step: StepOf<K>) => string } = {
-  addLearner: ({ storeId }) => `add learner on store ${storeId}`,
-  promoteLearner: ({ storeId }) => `promote learner on store ${storeId}`,
-  enterJoint: ({ promote, remove }) => `enter joint: promote ${storeList(promote)}, remove ${storeList(remove)}`,
-  leaveJoint: () => 'leave joint',
-  removePeer: ({ storeId }) => `remove replica on store ${storeId}`,
-  transferLeader: ({ storeId }) => `transfer leader to store ${storeId}`,
-  splitShard: ({ splitKey }) => (splitKey.length === 0 ? 'split near the middle' : 'split at the given key'),
-  mergeShards: ({ targetShardId }) => `merge into shard ${targetShardId}`,
-};
-
-/** Returns a human-readable description of a step. */
-export function describeStep<K extends StepKind>(step: StepOf<K>): string {
-  return texts[step.kind](step);
+/** The changes that a step makes to the stores of its shard, by store id. */
+export interface StepEffect {
+  readonly adds?: readonly number[];
+  readonly promotes?: readonly number[];
+  readonly removes?: readonly number[];
+  readonly leaderTo?: number;
 }
+
+/** Everything that depends on the kind of a step. */
+interface StepRules<K extends StepKind> {
+  readonly describe: (step: StepOf<K>) => string;
+  readonly evaluate: (step: StepOf<K>, shard: ShardRecord, view: ClusterView) => StepState;
+  /** The timeout for an empty shard. */
+  readonly timeoutMs: number;
+  /** The additional time for each MiB of the shard, if the step's work grows with it. */
+  readonly timeoutMsPerMib?: number;
+  readonly effect?: (step: StepOf<K>) => StepEffect;
+  /** Fills in the ids that the plan left open. */
+  readonly assignIds?: (step: StepOf<K>, nextId: () => number) => StepOf<K>;
+  /** The id of the replica that the step adds to its shard. */
+  readonly addedReplicaId?: (step: StepOf<K>) => number;
+  /** Whether a store's FailedPrecondition ends the operator. By default, the command is resent. */
+  readonly isFinalReason?: (reason: string) => boolean;
+}
+
+const stepRules: { readonly [K in StepKind]: StepRules<K> } = {
+  addLearner: {
+    describe: ({ storeId }) => `add learner on store ${storeId}`,
+    evaluate: addLearner,
+    timeoutMs: stepTimeoutMsCopy,
+    timeoutMsPerMib: stepCopyMsPerMib,
+    effect: ({ storeId }) => ({ adds: [storeId] }),
+    assignIds: (step, nextId) => (step.replicaId === 0 ? { ...step, replicaId: nextId() } : step),
+    addedReplicaId: ({ replicaId }) => replicaId,
+  },
+  promoteLearner: {
+    describe: ({ storeId }) => `promote learner on store ${storeId}`,
+    evaluate: promoteLearner,
+    timeoutMs: stepTimeoutMsShort,
+    effect: ({ storeId }) => ({ promotes: [storeId] }),
+  },
+  enterJoint: {
+    describe: ({ promote, remove }) => `enter joint: promote ${storeList(promote)}, remove ${storeList(remove)}`,
+    evaluate: enterJoint,
+    timeoutMs: stepTimeoutMsShort,
+    effect: ({ promote, remove }) => ({ promotes: promote, removes: remove }),
+  },
+  leaveJoint: {
+    describe: () => 'leave joint',
+    evaluate: (_step, shard) => (isJointShard(shard) ? changeReplicas(shard, [], true) : done),
+    timeoutMs: stepTimeoutMsShort,
+  },
+  removePeer: {
+    describe: ({ storeId }) => `remove replica on store ${storeId}`,
+    evaluate: removePeer,
+    timeoutMs: stepTimeoutMsShort,
+    effect: ({ storeId }) => ({ removes: [storeId] }),
+  },
+  transferLeader: {
+    describe: ({ storeId }) => `transfer leader to store ${storeId}`,
+    evaluate: transferLeader,
+    timeoutMs: stepTimeoutMsTransfer,
+    effect: ({ storeId }) => ({ leaderTo: storeId }),
+  },
+  splitShard: {
+    describe: ({ splitKey }) => (splitKey.length === 0 ? 'split near the middle' : 'split at the given key'),
+    evaluate: splitShard,
+    timeoutMs: stepTimeoutMsShort,
+    assignIds: (step, nextId) =>
+      step.newShardId === 0 ? { ...step, newShardId: nextId(), newReplicaIds: step.newReplicaIds.map(nextId) } : step,
+    isFinalReason: isFinalForSplitOrMerge,
+  },
+  mergeShards: {
+    describe: ({ targetShardId }) => `merge into shard ${targetShardId}`,
+    evaluate: mergeShards,
+    timeoutMs: mergeTimeoutMs,
+    isFinalReason: isFinalForSplitOrMerge,
+  },
+};
 
 /** Returns false for a kind of step that a later version added. */
 export function isKnownStep({ kind }: Pick<Step, 'kind'>): boolean {
-  return Object.hasOwn(texts, kind);
+  return Object.hasOwn(stepRules, kind);
+}
+
+/** Returns a human-readable description of a step. */
+export function describeStep<K extends StepKind>(step: StepOf<K>): string {
+  return stepRules[step.kind].describe(step);
+}
+
+/** Evaluates a step against the shard's current state. */
+export function evaluateStep<K extends StepKind>(step: StepOf<K>, shard: ShardRecord, view: ClusterView): StepState {
+  return stepRules[step.kind].evaluate(step, shard, view);
+}
+
+export function stepTimeoutMs({ kind }: Step, shardBytes: number): number {
+  const { timeoutMs, timeoutMsPerMib = 0 } = stepRules[kind];
+  return timeoutMs + Math.floor(shardBytes / 2 ** 20) * timeoutMsPerMib;
+}
+
+export function stepEffect<K extends StepKind>(step: StepOf<K>): StepEffect {
+  return stepRules[step.kind].effect?.(step) ?? {};
+}
+
+/** Returns the step with an id from `nextId` in each place that its plan left open. */
+export function assignStepIds<K extends StepKind>(step: StepOf<K>, nextId: () => number): StepOf<K> {
+  return stepRules[step.kind].assignIds?.(step, nextId) ?? step;
+}
+
+/**
+ * Whether the replica that a step would add is older than the operator, which means that it existed and has
+ * been removed. Its id must not be reused, because a removed replica cannot rejoin its group (INV-43).
+ */
+export function namesOldReplica<K extends StepKind>(step: StepOf<K>, operatorId: number): boolean {
+  return (stepRules[step.kind].addedReplicaId?.(step) ?? Infinity) < operatorId;
+}
+
+/** Whether a store's error is permanent. Commands that must wait or were not committed are retried. */
+export function isFinalError(step: Step | undefined, { detail }: TypedError): boolean {
+  if (detail?.$case === 'invalidArgument') return true;
+  if (detail?.$case !== 'failedPrecondition' || step === undefined) return false;
+  return stepRules[step.kind].isFinalReason?.(detail.value.reason) ?? false;
+}
+
+function isFinalForSplitOrMerge(reason: string): boolean {
+  return !reason.startsWith('PROPOSAL_') && reason !== 'MERGE_REPLICA_BEHIND' && reason !== 'MERGE_NO_TARGET';
 }
 
 function storeList(storeIds: readonly number[]): string {
@@ -81,24 +196,6 @@ function storeList(storeIds: readonly number[]): string {
 /** Returns the shard's highest replica id, or 0 without a shard. Later replicas have higher ids (INV-43). */
 export function highestId(shard: ShardRecord | undefined): number {
   return Math.max(0, ...(shard?.replicas.map((r) => r.replicaId) ?? []));
-}
-
-type Evaluate<K extends StepKind> = (step: StepOf<K>, shard: ShardRecord, view: ClusterView) => StepState;
-
-const evaluators: { readonly [K in StepKind]: Evaluate<K> } = {
-  addLearner,
-  promoteLearner,
-  enterJoint,
-  leaveJoint: (_step, shard) => (isJointShard(shard) ? changeReplicas(shard, [], true) : done),
-  removePeer,
-  transferLeader,
-  splitShard,
-  mergeShards,
-};
-
-/** Evaluates a step against the shard's current state. */
-export function evaluateStep<K extends StepKind>(step: StepOf<K>, shard: ShardRecord, view: ClusterView): StepState {
-  return evaluators[step.kind](step, shard, view);
 }
 
 function addLearner({ storeId, replicaId }: StepOf<'addLearner'>, shard: ShardRecord, view: ClusterView): StepState {

@@ -13,7 +13,7 @@ import { toRecord } from '../operators/operator_record.js';
 import { releaseKind } from '../operators/operator_table.js';
 import { addSteps, moveSteps, removeSteps } from '../operators/plans.js';
 import { findQuorumLoss, type QuorumLoss, type VoterChange } from '../operators/quorum_check.js';
-import { describeStep, mergeBlocker, type Step } from '../operators/step.js';
+import { describeStep, mergeBlocker, type Step, stepEffect } from '../operators/step.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import type { ShardRecord, DesiredReplicas } from '../state/state_records.js';
 import { storeLoads } from '../view/store_loads.js';
@@ -89,10 +89,7 @@ function quorumAtRisk(shardId: number, { reason, storeIds }: QuorumLoss): TypedF
 }
 
 function toVoterChange({ steps }: OperatorPlan): VoterChange {
-  const promote = steps.flatMap((step) => {
-    if (step.kind === 'enterJoint') return step.promote;
-    return step.kind === 'promoteLearner' ? [step.storeId] : [];
-  });
+  const promote = steps.flatMap((step) => stepEffect(step).promotes ?? []);
   return { promote, remove: computePlanEffect({ steps }).removes };
 }
 

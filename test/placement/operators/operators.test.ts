@@ -4,6 +4,7 @@ import type { StoreCommand } from '../../../src/gen/skerry/v1/placement.js';
 import {
   operatorHistoryMax,
   stepResendMs,
+  stepCopyMsPerMib,
   stepTimeoutMsCopy,
   stepTimeoutMsShort,
   stepTimeoutMsTransfer,
@@ -293,6 +294,27 @@ t.test('a step that times out ends the operator, and a copy step has a longer ti
     t.equal(operator.state, 'running', step.kind);
     heard(timeoutMs + 1);
     t.equal(operator.state, 'timeout', step.kind);
+  }
+});
+
+t.test('the timeout of a copy grows with the size that the shard had when the step began', async (t) => {
+  const mib = 1024 * 1024;
+  const limits: [Step, number][] = [
+    [newLearner, stepTimeoutMsCopy + 4_096 * stepCopyMsPerMib],
+    [{ kind: 'transferLeader', storeId: 3 }, stepTimeoutMsTransfer],
+  ];
+  for (const [step, timeoutMs] of limits) {
+    const cluster = driven({ replicas: { 1: 'v', 2: 'v', 3: 'v' }, bytes: 4_096 * mib });
+    const { view, controller } = cluster;
+    const operator = admit(cluster, [step]);
+    Object.assign(must(view.status(operator.plan.shardId)), { approximateBytes: 8_192 * mib });
+    const stateAfter = (ms: number): string => {
+      view.setTime(operator.stepStartedAtMs + ms);
+      for (const id of [1, 2, 3, 4]) view.storeHeartbeat(id, must(view.report(id)));
+      controller.tick();
+      return operator.state;
+    };
+    t.strictSame([stateAfter(timeoutMs), stateAfter(timeoutMs + 1)], ['running', 'timeout'], step.kind);
   }
 });
 
