@@ -2,7 +2,8 @@ import { once, setMaxListeners } from 'node:events';
 import { backoffMs } from '../base/backoff.js';
 import { errorMessage } from '../base/thrown.js';
 import { hasReason } from '../client/history/history_calls.js';
-import type { HistoryStatus, SkerryClient } from '../client/index.js';
+import type { KeyspaceClient } from '../client/core/keyspace_client.js';
+import type { HistoryStatus } from '../client/index.js';
 import { listArchives, listSegments, recordDrop } from './archive.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
@@ -28,7 +29,7 @@ export interface ArchiverOptions {
 
 interface ArchivedKeyspace {
   readonly name: string;
-  readonly client: SkerryClient;
+  readonly client: KeyspaceClient;
   /** Null until there is a backup or an earlier archive to continue from. */
   writer: SegmentWriter | null;
 }
@@ -187,7 +188,7 @@ export class Archiver {
     }
   }
 
-  #createWriter({ clusterId, keyspaceId }: SkerryClient, position: Cut): SegmentWriter {
+  #createWriter({ clusterId, keyspaceId }: KeyspaceClient, position: Cut): SegmentWriter {
     return new SegmentWriter(this.#target, { clusterId, keyspaceId }, this.#cluster.runtime, position);
   }
 

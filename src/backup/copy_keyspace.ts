@@ -1,7 +1,8 @@
 import { errorMessage } from '../base/thrown.js';
 import { forEachBounded } from '../client/bounded.js';
 import { hasReason } from '../client/history/history_calls.js';
-import { type SkerryClient, SkerryError } from '../client/index.js';
+import type { KeyspaceClient } from '../client/core/keyspace_client.js';
+import { SkerryError } from '../client/index.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { cutAt, LogHold, toRecords } from './change_log.js';
 import { ChangeSetWriter } from './change_set.js';
@@ -36,7 +37,7 @@ export async function copyKeyspace(
 ): Promise<boolean> {
   const { runtime } = cluster;
   const { keyspaceId, warn } = options;
-  let client: SkerryClient | null = null;
+  let client: KeyspaceClient | null = null;
   let hold: LogHold | null = null;
   try {
     client = await cluster.connect(keyspace.name);
@@ -69,7 +70,12 @@ export function isDropped(error: unknown): boolean {
   return error instanceof SkerryError && error.code === 'KEYSPACE_NOT_FOUND';
 }
 
-async function copyEntries(client: SkerryClient, saved: SavedShard[], options: KeyspaceCopyOptions, isLogged: boolean) {
+async function copyEntries(
+  client: KeyspaceClient,
+  saved: SavedShard[],
+  options: KeyspaceCopyOptions,
+  isLogged: boolean,
+) {
   const starts = [
     Buffer.alloc(0),
     ...client.shards().flatMap(({ startKey }) => (startKey.length > 0 ? [startKey] : [])),
@@ -82,7 +88,12 @@ async function copyEntries(client: SkerryClient, saved: SavedShard[], options: K
   saved.sort((a, b) => startKey(a).compare(startKey(b)));
 }
 
-async function copyChanges(client: SkerryClient, after: number, upTo: number, { keep, throttle }: KeyspaceCopyOptions) {
+async function copyChanges(
+  client: KeyspaceClient,
+  after: number,
+  upTo: number,
+  { keep, throttle }: KeyspaceCopyOptions,
+) {
   const writer = new ChangeSetWriter(async (sha256, content) => {
     await keep(sha256, content);
     await throttle({ bytes: content.length, entries: 0 });

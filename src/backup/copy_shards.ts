@@ -1,6 +1,6 @@
 import { firstIndex } from '../base/first_index.js';
 import { hasReason } from '../client/history/history_calls.js';
-import type { SkerryClient } from '../client/index.js';
+import type { KeyspaceClient } from '../client/core/keyspace_client.js';
 import type { CopyPage } from '../wire/copy_codec.js';
 import type { StoreChunk } from './chunk.js';
 import { copyAttemptsMax, requestTimeoutMs } from './limits.js';
@@ -9,7 +9,7 @@ import type { Chunk, SavedKeyspace, SavedShard } from './manifest.js';
 const noBytes: Buffer = Buffer.alloc(0);
 
 export interface CopyOptions {
-  readonly client: Pick<SkerryClient, 'copyPage'>;
+  readonly client: Pick<KeyspaceClient, 'copyPage'>;
   readonly known: KnownChunks;
   /** Whether the backup location already has this chunk, so that its content need not be transferred. */
   readonly has: (sha256: string) => Promise<boolean>;

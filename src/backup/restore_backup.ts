@@ -1,7 +1,8 @@
 import { endOfPrefix, inRange } from '../base/encoded_key.js';
 import { forEachBounded } from '../client/bounded.js';
 import { hasReason } from '../client/history/history_calls.js';
-import { type CreateKeyspaceOptions, type SkerryClient, SkerryError } from '../client/index.js';
+import type { KeyspaceClient } from '../client/core/keyspace_client.js';
+import { type CreateKeyspaceOptions, SkerryError } from '../client/index.js';
 import { PlacementPolicy } from '../gen/skerry/v1/admin.js';
 import type { BackupCluster } from './backup_cluster.js';
 import { BackupError, type BackupTarget } from './backup_target.js';
@@ -214,7 +215,7 @@ async function createKeyspace(
 /** These come last, because limits would throttle the restore, and a history would store it twice. */
 async function restoreSettings(
   { admin }: BackupCluster,
-  client: SkerryClient,
+  client: KeyspaceClient,
   saved: SavedKeyspace,
   { name, limits = true, log }: RestoreOptions,
 ): Promise<void> {

@@ -1,7 +1,8 @@
 import { decodeKey, endOfPrefix, hasPrefix, inRange, rangesOverlap } from '../base/encoded_key.js';
 import type { Runtime } from '../base/runtime.js';
 import { forEachBounded } from '../client/bounded.js';
-import type { ClientMutation, SkerryClient } from '../client/index.js';
+import type { KeyspaceClient } from '../client/core/keyspace_client.js';
+import type { ClientMutation } from '../client/index.js';
 import { isLock } from '../client/locks/is_lock.js';
 import { Partitioning } from '../gen/skerry/v1/meta.js';
 import { decodeRow, readRevision } from '../wire/row_codec.js';
@@ -27,7 +28,7 @@ export interface EntryOptions {
 
 interface RestoreContext extends EntryOptions {
   readonly runtime: Runtime;
-  readonly client: SkerryClient;
+  readonly client: KeyspaceClient;
   readonly target: BackupTarget;
   readonly plan: RestorePlan;
   readonly claim: RestoreClaim;

@@ -2,6 +2,7 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { parseDuration } from '../base/duration_text.js';
 import type { BackupCluster } from '../backup/backup_cluster.js';
 import { nodeRuntime } from '../base/node_runtime.js';
+import { KeyspaceClient } from '../client/core/keyspace_client.js';
 import {
   AdminClient,
   connect,
@@ -170,7 +171,7 @@ function connectOptions(command: Command): ConnectOptions {
 /** For commands that work with several keyspaces, or with the whole cluster. */
 export async function withCluster<T>(command: Command, use: (cluster: BackupCluster) => Promise<T>): Promise<T> {
   const connect: BackupCluster['connect'] = (keyspace, options) =>
-    SkerryClient.connect({ ...connectOptions(command), ...options, keyspace, pinKeyspace: true, shedLoad: false });
+    KeyspaceClient.connect({ ...connectOptions(command), ...options, keyspace, pinKeyspace: true, shedLoad: false });
   return withAdmin(command, (admin) =>
     withMeta(command, (meta) => use({ admin, meta, runtime: nodeRuntime(), connect })),
   );

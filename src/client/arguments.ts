@@ -221,6 +221,10 @@ export function validateNullableValue(value: ValueLike | null, field: string): B
   return value === null ? null : validateValue(value, field);
 }
 
+export function checkBatchSize(size: number, field: string, max: number): void {
+  if (size > max) throw invalidArgument(field, 'BATCH_TOO_LARGE', `${size} ${field}; at most ${max} are allowed`);
+}
+
 /** Checks that the items of an atomic batch fit into one command. */
 export function checkCommandBytes(
   items: readonly { readonly bytes: number; readonly content: Mutation | null }[],

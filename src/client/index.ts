@@ -10,12 +10,14 @@
  * The client sends each operation directly to the store that leads the key's shard. It keeps a route cache,
  * which is updated by changes that the placement service pushes and by the stores' error responses.
  *
- *     caller ─▶ Kv ─▶ SkerryClient (checks arguments) ─▶ Router ─▶ StoreConnection ─▶ store
- *               keys, values, entries                     ▲   └ back off, retry, look up  one per store,
- *                          PlacementClient ── routes ─────┘                               batched per tick
+ *     Kv ─────────────────┐
+ *     SkerryClient ───────┼─▶ KeyspaceClient ─▶ commit ─▶ Router ─▶ StoreConnection ─▶ store
+ *     frontends, backups ─┘                                 ▲       one per store, batched per tick
+ *                             PlacementClient ── routes ────┘
  *
  * Modules:
- * - kv/: the typed API, which encodes keys and values on top of the byte-level client.
+ * - kv/: the typed API, which encodes keys and values. skerry_client.ts is the public byte-level API.
+ * - core/: KeyspaceClient, the internal interface below both. It checks, traces and starts each call.
  * - router/: routing, retries and deadlines. It is a state machine without I/O, timers or promises.
  * - connections/: framed TCP connections to stores, and gRPC connections to the placement service.
  * - watch/: watches that span any number of shards.

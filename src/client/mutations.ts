@@ -50,18 +50,8 @@ export function readsValue(mutation: ClientMutation): boolean {
 export function toWireMutation(mutation: ClientMutation): Mutation {
   const key = check.validateKey(mutation.key);
   switch (mutation.type) {
-    case 'set': {
-      const { tag = 0, expireInMs = 0, expiresAtMs = 0 } = mutation;
-      return {
-        kind: 'set',
-        key,
-        value: check.validateValue(mutation.value),
-        tag: check.validateWholeNumber(tag, 'tag', 0, 0xff),
-        expireInMs: check.validateExpireIn(expireInMs),
-        expiresAtMs: check.validateExpiryTime(expiresAtMs),
-        keepExpiry: mutation.keepExpiry === true,
-      };
-    }
+    case 'set':
+      return toSetMutation(key, mutation.value, mutation);
     case 'delete':
       return { kind: 'delete', key };
     case 'compareAndSwap': {
@@ -90,6 +80,27 @@ export function toWireMutation(mutation: ClientMutation): Mutation {
       throw invalidArgument('mutations', 'UNKNOWN_VALUE', message);
     }
   }
+}
+
+interface SetFields {
+  readonly tag?: number | undefined;
+  readonly expireInMs?: number | undefined;
+  readonly expiresAtMs?: number | undefined;
+  readonly keepExpiry?: boolean | undefined;
+}
+
+/** Validates the rest of a set whose key is valid. @throws SkerryError INVALID_ARGUMENT */
+export function toSetMutation(key: Buffer, value: ValueLike, fields: SetFields): Mutation {
+  const { tag = 0, expireInMs = 0, expiresAtMs = 0 } = fields;
+  return {
+    kind: 'set',
+    key,
+    value: check.validateValue(value),
+    tag: check.validateWholeNumber(tag, 'tag', 0, 0xff),
+    expireInMs: check.validateExpireIn(expireInMs),
+    expiresAtMs: check.validateExpiryTime(expiresAtMs),
+    keepExpiry: fields.keepExpiry === true,
+  };
 }
 
 /** Returns the size of the mutation's keys and values, which counts towards the byte limits. */

@@ -5,16 +5,19 @@ import { AdminClient, type CreateKeyspaceOptions } from './admin_client.js';
 import { SkerryError, type SkerryErrorCode } from './errors.js';
 import { openDelays } from './limits.js';
 import type { ConnectOptions } from './connect_options.js';
-import { SkerryClient } from './skerry_client.js';
+import { KeyspaceClient } from './core/keyspace_client.js';
 
 export interface KeyspaceOptions extends ConnectOptions {
   readonly keyspace: string;
 }
 
 /** Connects to a keyspace, and creates it if it is missing, which requires permission. @throws SkerryError */
-export async function openKeyspace(options: KeyspaceOptions, shape: CreateKeyspaceOptions = {}): Promise<SkerryClient> {
+export async function openKeyspace(
+  options: KeyspaceOptions,
+  shape: CreateKeyspaceOptions = {},
+): Promise<KeyspaceClient> {
   try {
-    return await SkerryClient.connect(options);
+    return await KeyspaceClient.connect(options);
   } catch (error) {
     if (!isError(error, 'KEYSPACE_NOT_FOUND')) throw error;
   }
@@ -28,7 +31,7 @@ export async function openKeyspace(options: KeyspaceOptions, shape: CreateKeyspa
   } finally {
     admin.close();
   }
-  return SkerryClient.connect(options);
+  return KeyspaceClient.connect(options);
 }
 
 function isError(error: unknown, code: SkerryErrorCode): boolean {
@@ -38,9 +41,9 @@ function isError(error: unknown, code: SkerryErrorCode): boolean {
 /** Opens a keyspace for a server that may start before its cluster is ready. It retries until it succeeds. */
 export class KeyspaceOpener {
   /** Never settles if close() is called before the keyspace is open. */
-  readonly opened: Promise<SkerryClient>;
+  readonly opened: Promise<KeyspaceClient>;
   #isClosed = false;
-  #client: SkerryClient | null = null;
+  #client: KeyspaceClient | null = null;
 
   constructor(options: KeyspaceOptions & { readonly runtime: Runtime }, shape: CreateKeyspaceOptions, logger: Logger) {
     this.opened = new Promise((resolve) => {
@@ -65,7 +68,7 @@ export class KeyspaceOpener {
     options: KeyspaceOptions & { readonly runtime: Runtime },
     shape: CreateKeyspaceOptions,
     logger: Logger,
-  ): Promise<SkerryClient | null> {
+  ): Promise<KeyspaceClient | null> {
     const { runtime, keyspace } = options;
     for (let attempt = 0; !this.#isClosed; attempt++) {
       try {

@@ -1,6 +1,6 @@
 import type { MutationResult } from '../wire/kv_codec.js';
 import type { DecodedRow } from '../wire/row_codec.js';
-import { type KeyLike, type OperationOptions, writeOptionNames } from './arguments.js';
+import type { KeyLike, OperationOptions } from './arguments.js';
 import type { ClientMutation } from './mutations.js';
 
 /** The requests and results of the byte-level client. Its common options are in arguments.ts. */
@@ -25,7 +25,7 @@ export interface WriteRequest {
   readonly after?: number;
 }
 
-export interface RawTransactionOptions extends OperationOptions {
+export interface BaseTransactionOptions extends OperationOptions {
   /**
    * Keys that the transaction will read and write. It queues for them before its first attempt.
    */
@@ -33,23 +33,16 @@ export interface RawTransactionOptions extends OperationOptions {
   /** See WriteRequest. */
   readonly report?: boolean | undefined;
   readonly after?: number | undefined;
-  /** @internal See CommitRequest. */
-  readonly allowUnlockedRanges?: boolean | undefined;
-  /** @internal See TransactionRequest. */
-  readonly requestTimeoutMs?: number | undefined;
-  /** @internal See TransactionRequest. */
-  readonly isIndependent?: boolean | undefined;
 }
 
-export const transactionOptionNames: ReadonlySet<string> = new Set([
-  ...writeOptionNames,
-  'keys',
-  'requestTimeoutMs',
-  'isIndependent',
-  'report',
-  'after',
-  'allowUnlockedRanges',
-]);
+export interface RawTransactionOptions extends BaseTransactionOptions {
+  /** @deprecated Only Skerry's own frontends need this option. */
+  readonly allowUnlockedRanges?: boolean | undefined;
+  /** @deprecated Only Skerry's own frontends need this option. */
+  readonly requestTimeoutMs?: number | undefined;
+  /** @deprecated Only Skerry's own frontends need this option. */
+  readonly isIndependent?: boolean | undefined;
+}
 
 /** The result of write(). */
 export type WriteAnswer =

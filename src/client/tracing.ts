@@ -35,6 +35,8 @@ export interface TracedOperation {
   readonly error?: unknown;
 }
 
+export type TraceSubject = Pick<TracedOperation, 'operation' | 'keys'>;
+
 /** The client on whose behalf an operation is traced. */
 interface TraceSource {
   readonly keyspace: { readonly name: string };
@@ -44,21 +46,11 @@ interface TraceSource {
 const channel = tracingChannel<unknown, TracedOperation>(tracingChannelName);
 const { start, end, asyncStart, asyncEnd, error } = channel;
 
-/** True from the moment that trace() calls a method until that method has asked shouldTrace(). */
-let isReentering = false;
-
 /**
- * A traced method begins with `if (shouldTrace()) return trace(..., () => this.method(...))`. Without
- * subscribers, this check is its whole cost. In the repeated call, the check returns false once.
+ * Without subscribers, this check is the whole cost of tracing. Not every runtime has
+ * TracingChannel.hasSubscribers.
  */
-export function shouldTrace(): boolean {
-  if (!isReentering) return hasSubscribers();
-  isReentering = false;
-  return false;
-}
-
-/** Not every runtime has TracingChannel.hasSubscribers. */
-function hasSubscribers(): boolean {
+export function isTracing(): boolean {
   return (
     start.hasSubscribers ||
     end.hasSubscribers ||
@@ -68,18 +60,13 @@ function hasSubscribers(): boolean {
   );
 }
 
-/** Publishes the events of an operation. `repeat` must call shouldTrace() before anything else. */
+/** Runs an operation and publishes its events. */
 export function trace<T>(
   { keyspace, address }: TraceSource,
-  operation: TracedOperationName,
-  keys: readonly KeyLike[],
-  repeat: () => Promise<T>,
+  { operation, keys }: TraceSubject,
+  run: () => Promise<T>,
 ): Promise<T> {
-  const reenter = (): Promise<T> => {
-    isReentering = true;
-    return repeat();
-  };
-  return channel.tracePromise(reenter, { operation, keyspace: keyspace.name, address, keys });
+  return channel.tracePromise(run, { operation, keyspace: keyspace.name, address, keys });
 }
 
 /**

@@ -2,7 +2,7 @@
  * Deno KV on a Skerry cluster: a store's listener for the KV Connect protocol, and the same API for Node.js.
  *
  *     Deno, @deno/kv ─ HTTP ─▶ deno_kv_server ─▶ deno_kv_calls ─┐
- *                               (one per store) (messages)      ├─▶ data/ ─▶ SkerryClient ─▶ all shards
+ *                               (one per store) (messages)      ├─▶ data/ ─▶ KeyspaceClient ─▶ all shards
  *     Node.js ───── openKv() ─▶ kv/ ────────────────────────────┘
  *
  * A database is an ordered keyspace. Keys use Deno's own encoding, versionstamps are revisions, and values

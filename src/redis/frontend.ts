@@ -3,7 +3,7 @@ import type { KeyspacePermissions, Permissions } from '../access/permissions.js'
 import type { Identity } from '../base/identity.js';
 import type { Logger } from '../base/logger.js';
 import type { Runtime } from '../base/runtime.js';
-import type { SkerryClient } from '../client/index.js';
+import type { KeyspaceClient } from '../client/core/keyspace_client.js';
 import { audiences, type Channels } from './channels.js';
 import type { RedisCaller, RedisCommand, Commands } from './commands/command.js';
 import type { Cursors } from './cursors.js';
@@ -27,7 +27,7 @@ export interface Frontend {
   readonly runtime: Runtime;
   readonly logger: Logger;
   /** A client of the keyspace that holds the Redis data. */
-  readonly client: SkerryClient;
+  readonly client: KeyspaceClient;
   /** The commands on keys, by name. */
   readonly commands: Commands;
   readonly scripts: Scripts;

@@ -2,7 +2,7 @@ import { backoffMs, type DelayBounds } from '../base/backoff.js';
 import { endOfPrefix } from '../base/encoded_key.js';
 import type { Logger } from '../base/logger.js';
 import { type Runtime, sleep, type TimerHandle } from '../base/runtime.js';
-import type { SkerryClient } from '../client/index.js';
+import type { KeyspaceClient } from '../client/core/keyspace_client.js';
 import { decodeHead, headTag } from './data/head.js';
 import {
   allDatabaseRows,
@@ -24,7 +24,7 @@ const retryDelays: DelayBounds = { firstMs: 100, maxMs: 10_000 };
  * stores runs finds the orphaned elements.
  */
 export class Garbage {
-  readonly #client: SkerryClient;
+  readonly #client: KeyspaceClient;
   readonly #runtime: Runtime;
   readonly #logger: Logger;
   #waiting: Buffer[] = [];
@@ -33,7 +33,7 @@ export class Garbage {
   #timer: TimerHandle | null = null;
   #isStopped = false;
 
-  constructor(client: SkerryClient, runtime: Runtime, logger: Logger) {
+  constructor(client: KeyspaceClient, runtime: Runtime, logger: Logger) {
     this.#client = client;
     this.#runtime = runtime;
     this.#logger = logger;
@@ -108,7 +108,7 @@ const { end } = allDatabaseRows;
  * Returns the row at which to continue, or null if the sweep is complete.
  */
 export async function sweepStep(
-  client: SkerryClient,
+  client: KeyspaceClient,
   start: Buffer,
   remove: (elements: Buffer) => void,
 ): Promise<Buffer | null> {
@@ -130,7 +130,7 @@ export async function sweepStep(
 }
 
 async function collectionsFrom(
-  client: SkerryClient,
+  client: KeyspaceClient,
   start: Buffer,
 ): Promise<{ readonly found: readonly Found[]; readonly next: Buffer | null }> {
   const found: Found[] = [];

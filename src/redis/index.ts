@@ -2,7 +2,7 @@
  * The Redis frontend, which serves the Redis protocol on a port of every store. Writes are as durable as all
  * other writes in the cluster, and reads are linearizable.
  *
- *     socket ─▶ Connection ─▶ SlotQueues ─▶ command ─▶ Keys ─▶ RowTransaction ─▶ SkerryClient
+ *     socket ─▶ Connection ─▶ SlotQueues ─▶ command ─▶ Keys ─▶ RowTransaction ─▶ KeyspaceClient
  *               protocol/     one queue     commands/  types   one attempt of    sends to the
  *               order of      for each slot                    a transaction     shard leaders
  *               the replies

@@ -1,6 +1,7 @@
 import type { Logger } from '../base/logger.js';
 import type { Runtime, TimerHandle } from '../base/runtime.js';
-import { SkerryError, type SkerryClient } from '../client/index.js';
+import type { KeyspaceClient } from '../client/core/keyspace_client.js';
+import { SkerryError } from '../client/index.js';
 import { nodeRow, nodeRows, storeOfNodeRow } from './data/rows.js';
 import { nodeTtlMs, nodeRenewalMs } from './limits.js';
 
@@ -16,7 +17,7 @@ export interface Node {
  */
 export class Nodes {
   readonly own: Node;
-  readonly #client: SkerryClient;
+  readonly #client: KeyspaceClient;
   readonly #runtime: Runtime;
   readonly #logger: Logger;
   readonly #addresses = new Map<number, string>();
@@ -24,7 +25,7 @@ export class Nodes {
   #renewal: TimerHandle | null = null;
   #isFollowing = false;
 
-  constructor(own: Node, client: SkerryClient, runtime: Runtime, logger: Logger) {
+  constructor(own: Node, client: KeyspaceClient, runtime: Runtime, logger: Logger) {
     this.own = own;
     this.#client = client;
     this.#runtime = runtime;

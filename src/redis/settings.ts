@@ -1,6 +1,7 @@
 import type { Logger } from '../base/logger.js';
 import type { Runtime, TimerHandle } from '../base/runtime.js';
-import type { ClientMutation, SkerryClient } from '../client/index.js';
+import type { KeyspaceClient } from '../client/core/keyspace_client.js';
+import type { ClientMutation } from '../client/index.js';
 import { settingRows } from './data/rows.js';
 import { settingsPollMs, slowLogEntriesMax } from './limits.js';
 import { normalizeEventFlags } from './notifications/event_flags.js';
@@ -43,7 +44,7 @@ export function isChangeableSetting(name: string): name is SettingName {
  * survive restarts. CONFIG SET makes the reachable stores load them, and the others find them by polling.
  */
 export class Settings {
-  readonly #client: SkerryClient;
+  readonly #client: KeyspaceClient;
   readonly #logger: Logger;
   #stored = new Map<string, string>();
   /** The number of loads that have begun, and the number of the latest one that has finished. */
@@ -57,7 +58,7 @@ export class Settings {
   /** Called after each load. */
   onLoad: () => void = () => undefined;
 
-  constructor(client: SkerryClient, logger: Logger) {
+  constructor(client: KeyspaceClient, logger: Logger) {
     this.#client = client;
     this.#logger = logger;
     this.#apply(this.#stored);

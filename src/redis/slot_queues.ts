@@ -2,7 +2,8 @@ import { toMapKey } from '../base/encoded_key.js';
 import type { Runtime } from '../base/runtime.js';
 import { must } from '../base/assert.js';
 import { keyspaceRateLimit } from '../base/wire_errors.js';
-import { type SkerryClient, SkerryError, type SkerryErrorCode } from '../client/index.js';
+import type { KeyspaceClient } from '../client/core/keyspace_client.js';
+import { SkerryError, type SkerryErrorCode } from '../client/index.js';
 import type { RedisCommand } from './commands/command.js';
 import { type BatchedCommand, RowTransaction, type RowTransactionOptions } from './data/row_transaction.js';
 import { Keys } from './data/keys.js';
@@ -56,7 +57,7 @@ export interface Task extends BatchedCommand {
 }
 
 export interface SlotQueuesOptions extends Pick<RowTransactionOptions, 'discard' | 'buildIndex'> {
-  readonly client: SkerryClient;
+  readonly client: KeyspaceClient;
   readonly runtime: Runtime;
   /** Returns the active cluster version. */
   readonly clusterVersion: () => number;

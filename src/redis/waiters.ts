@@ -2,7 +2,7 @@ import { backoffMs } from '../base/backoff.js';
 import { toMapKey } from '../base/encoded_key.js';
 import type { Logger } from '../base/logger.js';
 import { type Runtime, sleep, type TimerHandle } from '../base/runtime.js';
-import type { SkerryClient } from '../client/index.js';
+import type { KeyspaceClient } from '../client/core/keyspace_client.js';
 import type { Waiting } from './commands/command.js';
 import type { RowTransaction } from './data/row_transaction.js';
 import { decodeHead, type HeadContent, headTag } from './data/head.js';
@@ -53,7 +53,7 @@ interface AwaitedKey {
  * served in arrival order. There is no order between the clients of different stores.
  */
 export class BlockedClients {
-  readonly #client: SkerryClient;
+  readonly #client: KeyspaceClient;
   readonly #queues: SlotQueues;
   readonly #runtime: Runtime;
   readonly #logger: Logger;
@@ -66,7 +66,7 @@ export class BlockedClients {
   #unsettled = 0;
   #onSettled: () => void = () => undefined;
 
-  constructor(client: SkerryClient, queues: SlotQueues, runtime: Runtime, logger: Logger) {
+  constructor(client: KeyspaceClient, queues: SlotQueues, runtime: Runtime, logger: Logger) {
     this.#client = client;
     this.#queues = queues;
     this.#runtime = runtime;

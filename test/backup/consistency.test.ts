@@ -12,7 +12,8 @@ import { restoreKeyspace } from '../../src/backup/restore_backup.js';
 import { planBackup } from '../../src/backup/restore_plan.js';
 import { verifyBackup } from '../../src/backup/verify_backup.js';
 import { inRange } from '../../src/base/encoded_key.js';
-import { type SkerryClient, SkerryError } from '../../src/client/index.js';
+import type { KeyspaceClient } from '../../src/client/core/keyspace_client.js';
+import { SkerryError } from '../../src/client/index.js';
 import { serveRedis } from '../redis/support.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import {
@@ -29,7 +30,7 @@ import {
  * equals the final state of the keyspace.
  */
 function writingBetweenPages(cluster: BackupCluster, write: (keyspace: string) => Promise<unknown>): BackupCluster {
-  const connect = async (keyspace: string): Promise<SkerryClient> => {
+  const connect = async (keyspace: string): Promise<KeyspaceClient> => {
     const client = await cluster.connect(keyspace);
     const copyPage = client.copyPage.bind(client);
     client.copyPage = async (...args) => {
@@ -150,7 +151,7 @@ t.test('a cluster without a change log is backed up in format 3, without a cut',
   const { cluster, saved } = await clusterFor(t);
   const { raw } = await cluster.connect();
   await raw.set('a', '1');
-  const connect = async (keyspace: string): Promise<SkerryClient> => {
+  const connect = async (keyspace: string): Promise<KeyspaceClient> => {
     const client = await saved.connect(keyspace);
     const tooLow = new SkerryError('FAILED_PRECONDITION', 'too low', { details: { reason: 'VERSION_TOO_LOW' } });
     client.history.hold = () => Promise.reject(tooLow);

@@ -12,7 +12,7 @@ import { isChunkIntact } from '../../src/backup/stored_chunks.js';
 import { verifyArchive, verifyBackup } from '../../src/backup/verify_backup.js';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
-import type { SkerryClient } from '../../src/client/index.js';
+import type { KeyspaceClient } from '../../src/client/core/keyspace_client.js';
 import type { TestCluster } from '../../src/testing/index.js';
 import { readKnob } from '../cluster/support.js';
 import { isolateAws } from './support/aws_environment.js';
@@ -39,7 +39,7 @@ const killed = new Error('killed');
 
 interface ModelKeyspace {
   readonly name: string;
-  readonly client: SkerryClient;
+  readonly client: KeyspaceClient;
   writer: SegmentWriter | null;
 }
 

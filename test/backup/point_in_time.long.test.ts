@@ -116,6 +116,7 @@ function move(): Promise<unknown> {
 
 /** Kills the leader of the first account's shard. */
 function killStore(): Promise<void> {
+  // eslint-disable-next-line @typescript-eslint/no-deprecated -- it reads this client's route cache
   const leader = kv.raw.leaderOf(KeyCodec.whole.encode(accountKey(0)));
   return must(cluster.stores.find(({ ready }) => ready.storeId === leader) ?? cluster.stores[0], 'a store').kill();
 }

@@ -5,11 +5,12 @@ import { backupNames, chunkFolder, writeManifest } from '../../src/backup/manife
 import { restoreKeyspace } from '../../src/backup/restore_backup.js';
 import { planBackup } from '../../src/backup/restore_plan.js';
 import { readLines } from '../../src/cli/commands/kv_export.js';
-import type { KeyEntry, SkerryClient } from '../../src/client/index.js';
+import type { KeyspaceClient } from '../../src/client/core/keyspace_client.js';
+import type { KeyEntry } from '../../src/client/index.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 import { clusterFor, fullBackup, memoryTarget, plainRestore } from './support/backup_rig.js';
 
-async function entriesOf(client: SkerryClient): Promise<KeyEntry[]> {
+async function entriesOf(client: Pick<KeyspaceClient, 'scan'>): Promise<KeyEntry[]> {
   const entries: KeyEntry[] = [];
   for await (const entry of client.scan()) entries.push(entry);
   return entries;
@@ -153,7 +154,7 @@ t.test('a backup prunes nothing if another one started while it was paused', asy
   const { saved } = await clusterFor(t);
   const target = memoryTarget();
   const first = await createBackup(saved, target, fullBackup);
-  const connect = async (keyspace: string): Promise<SkerryClient> => {
+  const connect = async (keyspace: string): Promise<KeyspaceClient> => {
     await writeManifest(target, `${first.name}-other`, first.manifest, true);
     return saved.connect(keyspace);
   };
@@ -165,7 +166,7 @@ t.test('a backup prunes nothing if another one started while it was paused', asy
 t.test('a keyspace that is dropped during a backup is skipped, even if it is recreated', async (t) => {
   const { saved } = await clusterFor(t);
   for (const name of ['gone', 'other']) await saved.admin.createKeyspace(name, { replicas: 1, wait: true });
-  const connect = async (keyspace: string): Promise<SkerryClient> => {
+  const connect = async (keyspace: string): Promise<KeyspaceClient> => {
     if (keyspace !== 'default') {
       await saved.admin.dropKeyspace(keyspace);
       if (keyspace === 'other') await saved.admin.createKeyspace(keyspace, { hash: true, replicas: 1, wait: true });

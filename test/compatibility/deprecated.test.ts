@@ -45,3 +45,21 @@ t.test('scan() finds a prefix in a hash keyspace without fullScan, and list() st
     details: { reason: 'NEEDS_FULL_SCAN' },
   });
 });
+
+t.test('the methods that SkerryClient had for the frontends still work', async (t) => {
+  const { raw } = await cluster.connect();
+  const keys = Array.from({ length: 16 }, (_, at) => `old/${at}`);
+  await raw.track(raw.batchWrite(keys.map((key) => ({ type: 'set', key, value: key }))));
+  t.ok(new Set(keys.map((key) => raw.shardOf(key))).size > 1);
+  t.ok(keys.every((key) => raw.leaderOf(key) > 0));
+  t.strictSame(
+    (await raw.getLocked(keys)).map((entry) => entry?.value.toString()),
+    keys,
+  );
+  t.equal(raw.getEntryNow(Buffer.from('old/0')), undefined, 'there is no local store');
+  let rows = 0;
+  for await (const page of raw.scanPages({ prefix: 'old/' })) rows += page.length;
+  t.equal(rows, keys.length);
+  const options = { allowUnlockedRanges: true, requestTimeoutMs: 10_000, isIndependent: true };
+  t.equal((await raw.transaction(() => 'done', options)).value, 'done');
+});

@@ -1,6 +1,6 @@
 import t, { type Test } from 'tap';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { SkerryClient } from '../../src/client/index.js';
+import { KeyspaceClient } from '../../src/client/core/keyspace_client.js';
 import { Dictionary, noValue } from '../../src/redis/data/dictionary.js';
 import { RowTransaction } from '../../src/redis/data/row_transaction.js';
 import { Keys } from '../../src/redis/data/keys.js';
@@ -13,13 +13,13 @@ import { assertRejects } from '../support/assertions.js';
 import { redisFor } from './support.js';
 
 /** Connects to the keyspace that holds the Redis data. */
-async function clientOf(t: Test, cluster: TestCluster): Promise<SkerryClient> {
-  const client = await SkerryClient.connect({ ...cluster.connection, keyspace: 'redis' });
+async function clientOf(t: Test, cluster: TestCluster): Promise<KeyspaceClient> {
+  const client = await KeyspaceClient.connect({ ...cluster.connection, keyspace: 'redis' });
   t.teardown(() => client.close());
   return client;
 }
 
-async function countElements(client: SkerryClient): Promise<number> {
+async function countElements(client: KeyspaceClient): Promise<number> {
   let count = 0;
   const range = { ...allDatabaseRows, keysOnly: true };
   for await (const { key } of client.scan(range)) if (keyOfRow(key) === null) count++;

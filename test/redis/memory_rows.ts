@@ -1,7 +1,8 @@
 import { must } from '../../src/base/assert.js';
 import { BTree } from '../../src/base/btree.js';
 import { endOfPrefix, toMapKey } from '../../src/base/encoded_key.js';
-import type { ClientMutation, KeyEntry, RawTransaction, SkerryClient } from '../../src/client/index.js';
+import type { KeyspaceClient } from '../../src/client/core/keyspace_client.js';
+import type { ClientMutation, KeyEntry, RawTransaction } from '../../src/client/index.js';
 import type { RedisRowRange } from '../../src/redis/data/row_transaction.js';
 
 /** The rows of a keyspace with one client, for tests that need thousands of transactions or count reads. */
@@ -60,13 +61,13 @@ export class MemoryRows {
   }
 
   /** Returns the part of a client that writes ahead of a commit. */
-  client(): SkerryClient {
+  client(): KeyspaceClient {
     const batchWrite = async (mutations: readonly ClientMutation[]): Promise<object> => {
       for (const mutation of mutations) this.#apply(mutation);
       return { ok: true, revision: 1 };
     };
     const write = ({ mutations }: { readonly mutations: ClientMutation[] }): Promise<object> => batchWrite(mutations);
-    return { write, batchWrite } as unknown as SkerryClient;
+    return { write, batchWrite } as unknown as KeyspaceClient;
   }
 
   async *#countedScan(range: RedisRowRange): AsyncGenerator<KeyEntry, void, undefined> {

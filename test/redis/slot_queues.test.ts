@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { SkerryClient } from '../../src/client/index.js';
+import type { KeyspaceClient } from '../../src/client/core/keyspace_client.js';
 import type { Keys } from '../../src/redis/data/keys.js';
 import { keyRow, distinctSlots } from '../../src/redis/data/rows.js';
 import { argumentBytesMax, redisKeyBytesMax } from '../../src/redis/limits.js';
@@ -64,7 +64,7 @@ t.test('commands that arrive while a batch waits for its turn join it, and do no
   const late: Promise<Reply>[] = [];
   let writeElsewhere: (() => Promise<void>) | null = null;
   const { queues } = await queuesFor(t, (client) => {
-    const transaction: SkerryClient['transaction'] = (body, options) =>
+    const transaction: KeyspaceClient['transaction'] = (body, options) =>
       client.transaction(async (attempt) => {
         // This stands for the rows that the client reads before it runs the callback.
         await attempt.prefetch([keyRow(key, 0)]);
@@ -76,7 +76,7 @@ t.test('commands that arrive while a batch waits for its turn join it, and do no
       await client.set(keyRow(key, 0), 'new');
       late.push(read(), read());
     };
-    return { transaction } as unknown as SkerryClient;
+    return { transaction } as unknown as KeyspaceClient;
   });
   const run: Task['run'] = async (keys) => {
     attempts.add(keys.tx);

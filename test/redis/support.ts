@@ -5,7 +5,7 @@ import { unrestricted } from '../../src/access/authenticator.js';
 import { supportedVersions } from '../../src/base/cluster_version.js';
 import { silentLogger } from '../../src/base/logger.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { SkerryClient } from '../../src/client/index.js';
+import { KeyspaceClient } from '../../src/client/core/keyspace_client.js';
 import { evenSplitKeys } from '../../src/redis/data/rows.js';
 import { RedisServer, type RedisServerOptions } from '../../src/redis/index.js';
 import { shardsFirst } from '../../src/redis/limits.js';
@@ -49,12 +49,12 @@ export function serveRedis(
 /** Creates the command queues on an in-process cluster. `seen` can wrap the client that they use. */
 export async function queuesFor(
   t: Test,
-  seen = (client: SkerryClient): SkerryClient => client,
+  seen = (client: KeyspaceClient): KeyspaceClient => client,
   logger = silentLogger,
-): Promise<{ readonly queues: SlotQueues; readonly waiters: BlockedClients; readonly client: SkerryClient }> {
+): Promise<{ readonly queues: SlotQueues; readonly waiters: BlockedClients; readonly client: KeyspaceClient }> {
   const cluster = await startCluster({ stores: 1 });
   const runtime = nodeRuntime();
-  const client = await SkerryClient.connect({ ...cluster.connection, runtime });
+  const client = await KeyspaceClient.connect({ ...cluster.connection, runtime });
   t.teardown(async () => {
     client.close();
     await cluster.stop();

@@ -3,7 +3,8 @@ import type { Redis } from 'ioredis';
 import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { silentLogger } from '../../src/base/logger.js';
-import { type SkerryClient, SkerryError } from '../../src/client/index.js';
+import type { KeyspaceClient } from '../../src/client/core/keyspace_client.js';
+import { SkerryError } from '../../src/client/index.js';
 import { commands } from '../../src/redis/commands/index.js';
 import { type RedisCommand, extractKeys } from '../../src/redis/commands/command.js';
 import type { Keys } from '../../src/redis/data/keys.js';
@@ -22,7 +23,7 @@ function commandOf(line: string): { readonly command: RedisCommand; readonly arg
   return { command: must(commands[name], name), args: words.map((word) => Buffer.from(word)) };
 }
 
-function withTransaction(client: SkerryClient, transaction: SkerryClient['transaction']): SkerryClient {
+function withTransaction(client: KeyspaceClient, transaction: KeyspaceClient['transaction']): KeyspaceClient {
   return new Proxy(client, {
     get: (target, name) => {
       const found: unknown = name === 'transaction' ? transaction : Reflect.get(target, name, target);
@@ -108,7 +109,7 @@ t.test('puts an element back if its client disconnects while it is being taken',
   let leave = (): void => undefined;
   // The blocked client disconnects just as a write is sent.
   const { queues, waiters } = await queuesFor(t, (client) => {
-    const transaction: SkerryClient['transaction'] = (body, options) =>
+    const transaction: KeyspaceClient['transaction'] = (body, options) =>
       client.transaction(async (attempt) => {
         const result = await body(attempt);
         leave();
@@ -144,7 +145,7 @@ async function leaveDuringPop(t: Test, failures: SkerryError[]) {
   let leave = (): void => undefined;
   let hasLeft = false;
   const errors: string[] = [];
-  const failAfterLeaving = (client: SkerryClient): SkerryClient =>
+  const failAfterLeaving = (client: KeyspaceClient): KeyspaceClient =>
     withTransaction(client, (body, options) => {
       const failure = hasLeft ? failures.shift() : undefined;
       if (failure !== undefined) return Promise.reject(failure);

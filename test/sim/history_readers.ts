@@ -338,6 +338,7 @@ async function readAll(skerry: SkerryClient): Promise<Rows> {
   const rows: Rows = new Map();
   let startKey = noKey;
   do {
+    // eslint-disable-next-line @typescript-eslint/no-deprecated -- it reads a shard as a backup does
     const page = await skerry.copyPage({ startKey, endKey: noKey, view: 0, sha256: noKey }, { timeoutMs: 60_000 });
     const content = page.content ?? noKey;
     for (let at = 0; at < content.length;) {

@@ -194,7 +194,7 @@ export class Atomic<V = unknown> {
     let revision: number | null = null;
     try {
       for (const [lease, keys] of this.#leased) started.push(lease.begin(keys));
-      const response = await this.#scope.raw.write(
+      const response = await this.#scope.client.write(
         { checks: this.#checks, mutations: this.#mutations, report },
         options,
       );

@@ -87,7 +87,7 @@ export function followChanges<T>(
 ): Feed<ChangeBatch<T>> {
   checkOptionNames(options, changesOptionNames);
   checkOnUnreadable(options);
-  const { history } = scope.raw;
+  const { history } = scope.client;
   const { signal, onUnreadable } = options;
   const bounds = parseBounds(scope.keys.encodeRange(range));
   const isOrdered = validateFlag(options.transactions, 'transactions');
@@ -159,8 +159,8 @@ function withTransactions<T>(batch: ChangeBatch<T>): TransactionBatch<T> {
 
 /** Returns null for the internal keys of locks. */
 function decodeChange<T>(scope: Scope, change: LoggedChange): FeedChange<T> | null {
-  const { keys, raw } = scope;
-  const partitioning = raw.isOrdered ? partitioningRange : partitioningHash;
+  const { keys, client } = scope;
+  const partitioning = client.isOrdered ? partitioningRange : partitioningHash;
   const revision = revisionText(change.revision);
   const sortKey = change.key;
   const userKey = decodeKey(partitioning, sortKey);

@@ -1,6 +1,7 @@
 import { parseRevision, revisionText, type DecodedRow as StoredEntry } from '../../wire/row_codec.js';
 import { invalidArgument } from '../errors.js';
 import type { LeaseHost } from '../locks/lease.js';
+import type { SkerryClient } from '../skerry_client.js';
 import type { Key, KeyCodec } from './key_codec.js';
 import { isUnreadable, nameUnreadableKey } from './unreadable.js';
 import type { ValueCodec } from './value_codec.js';
@@ -31,6 +32,8 @@ export interface NoEntry {
 
 /** The context that a Kv shares with the objects that it creates. */
 export interface Scope extends LeaseHost {
+  /** The public form of `client`, which `kv.raw` returns. */
+  readonly raw: SkerryClient;
   readonly keys: KeyCodec;
   readonly values: ValueCodec;
   /** The default timeout of a call. */

@@ -1,5 +1,4 @@
 import { assert, must } from '../../base/assert.js';
-import { libraryRuntime } from '../../base/node_runtime.js';
 import type { Runtime } from '../../base/runtime.js';
 import { revisionText } from '../../wire/row_codec.js';
 import {
@@ -12,8 +11,8 @@ import {
   type ReadOptions,
 } from '../arguments.js';
 import { rejectGenerator } from '../callbacks.js';
+import { KeyspaceClient } from '../core/keyspace_client.js';
 import { invalidArgument } from '../errors.js';
-import { timeoutMsDefault } from '../limits.js';
 import { Lease, OpenLeases, validateTtl } from '../locks/lease.js';
 import {
   type Lock,
@@ -79,16 +78,20 @@ export async function connect<T = unknown>(kvOptions: KvOptions<T>): Promise<Kv<
   checkOptionNames(kvOptions, kvOptionNames);
   const { codec, ...options } = kvOptions;
   const values = new ValueCodec(codec ?? codecs.json, null);
-  const { runtime = libraryRuntime(), timeoutMs = timeoutMsDefault } = options;
-  const raw = await SkerryClient.connect({ ...options, runtime });
+  return createKv(await KeyspaceClient.connect(options), values);
+}
+
+/** Returns the typed view of a client's whole keyspace. Closing it closes the client. */
+export function createKv<T>(client: KeyspaceClient, values = new ValueCodec(codecs.json, null)): Kv<T> {
   return new Kv({
-    raw,
+    client,
+    raw: new SkerryClient(client),
     keys: KeyCodec.whole,
     values,
-    runtime,
+    runtime: client.runtime,
     leases: new OpenLeases(),
     consumers: new Set(),
-    timeoutMs,
+    timeoutMs: client.timeoutMs,
   });
 }
 
@@ -119,8 +122,8 @@ export class Kv<V = unknown> implements AsyncDisposable {
 
   /** Reads an entry. If the key does not exist, `value`, `revision` and `expiresAt` are null. */
   async get<T extends V = V>(key: Key, options?: ReadOptions): Promise<MaybeEntry<T>> {
-    const { raw, keys } = this.#scope;
-    return decodeMaybeEntry(this.#scope, key, await raw.getEntry(keys.encode(key), options));
+    const { client, keys } = this.#scope;
+    return decodeMaybeEntry(this.#scope, key, await client.getEntry(keys.encode(key), options));
   }
 
   /**
@@ -130,9 +133,9 @@ export class Kv<V = unknown> implements AsyncDisposable {
   async getMany<T extends V = V>(keyList: readonly Key[], options?: ReadOptions): Promise<MaybeEntry<T>[]> {
     const isList: boolean = Array.isArray(keyList);
     if (!isList) throw invalidArgument('keys', 'WRONG_TYPE', 'getMany() takes an array of keys');
-    const { raw, keys } = this.#scope;
+    const { client, keys } = this.#scope;
     const encoded = keyList.map((key) => keys.encode(key));
-    const found = await raw.getEntries(encoded, options);
+    const found = await client.getEntries(encoded, options);
     return keyList.map((key, i) => decodeMaybeEntry(this.#scope, key, found[i] ?? null));
   }
 
@@ -142,7 +145,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
    */
   async set(key: Key, value: V, options: WriteOptions = noOptions): Promise<Revision> {
     const { expireIn, lease, timeoutMs, deadline, signal } = entryOptions(options);
-    const { raw, keys, values } = this.#scope;
+    const { client, keys, values } = this.#scope;
     if (lease !== undefined) {
       const write = this.atomic().set(key, value, { expireIn, lease });
       const { revision } = await this.#write(write, { timeoutMs, deadline, signal });
@@ -151,7 +154,7 @@ export class Kv<V = unknown> implements AsyncDisposable {
     const { tag, value: bytes } = values.encode(value);
     const encoded = keys.encode(key);
     const { expireInMs } = toExpiryOptions(expireIn);
-    const revision = await raw.set(encoded, bytes, { timeoutMs, deadline, signal, tag, expireInMs });
+    const revision = await client.set(encoded, bytes, { timeoutMs, deadline, signal, tag, expireInMs });
     this.#scope.leases.replaced(encoded, revision);
     return revisionText(revision);
   }
@@ -247,12 +250,12 @@ export class Kv<V = unknown> implements AsyncDisposable {
    * not ordered with other writes, so await earlier writes first.
    */
   async deleteRange(range: KeyRange, options?: OperationOptions): Promise<void> {
-    const { raw, keys, leases } = this.#scope;
+    const { client, keys, leases } = this.#scope;
     const encoded = keys.encodeRange(range);
     // encodeRange() adds an end that protects the locks. That end does not count as a bound from the caller.
     if (encoded.prefix.length === 0 && encoded.start?.length === 0 && range.end === undefined) throw unboundedError();
     const deleted = leases.beginDeletion((key) => isInRange(key, encoded));
-    await raw.deleteRange(encoded, options);
+    await client.deleteRange(encoded, options);
     deleted();
   }
 
@@ -267,9 +270,9 @@ export class Kv<V = unknown> implements AsyncDisposable {
    */
   async count(range: KeyRange, options: ReadOptions = noOptions): Promise<number> {
     checkOptionNames(options, readOptionNames);
-    const { raw, keys } = this.#scope;
+    const { client, keys } = this.#scope;
     const encoded = keys.encodeRange(range);
-    return raw.count({ ...options, ...encoded, fullScan: encoded.fullScan ?? false, below: keys.ownKeysEnd });
+    return client.count({ ...options, ...encoded, fullScan: encoded.fullScan ?? false, below: keys.ownKeysEnd });
   }
 
   /**
@@ -381,12 +384,12 @@ export class Kv<V = unknown> implements AsyncDisposable {
    * aborted, so stop them first if their handlers should finish.
    */
   async close(): Promise<void> {
-    const { leases, raw, consumers } = this.#scope;
+    const { leases, client, consumers } = this.#scope;
     leases.isClosed = true;
     for (const consumer of consumers) consumer.abort();
     await Promise.all([...leases].map((lease) => lease.release()));
-    await Promise.all([raw.settled(), raw.history.closeSnapshots()]);
-    raw.close();
+    await Promise.all([client.settled(), client.history.closeSnapshots()]);
+    client.close();
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -77,12 +77,12 @@ export class List<T> implements AsyncIterable<Entry<T>> {
     checkOptionNames(this.#options, listOptionNames);
     checkOnUnreadable(this.#options);
     const { after, limit, onUnreadable, ...options } = this.#options;
-    const { keys, raw } = this.#scope;
+    const { keys, client } = this.#scope;
     const range = keys.encodeRange(this.#range);
     let left = limit === undefined ? Infinity : validatePositiveInteger(limit, 'limit');
     // One entry beyond the limit shows whether another page exists.
     const rowsMax = Math.min(left + 1, Number.MAX_SAFE_INTEGER);
-    const end = range.end ?? (raw.isOrdered && range.prefix.length === 0 ? keys.ownKeysEnd : undefined);
+    const end = range.end ?? (client.isOrdered && range.prefix.length === 0 ? keys.ownKeysEnd : undefined);
     // An unbounded scan also returns internal keys, which must not count towards the limit.
     const isBounded = range.prefix.length > 0 || end !== undefined;
     const most = isBounded ? { limit: rowsMax } : { pageSize: Math.min(rowsMax, scanPageRowsDefault) };
@@ -116,9 +116,9 @@ export class List<T> implements AsyncIterable<Entry<T>> {
 }
 
 /** Returns a source that reads the current entries page by page. */
-function scanCurrent({ raw }: Scope): Scan {
+function scanCurrent({ client }: Scope): Scan {
   return async function* (options) {
-    for await (const rows of raw.scanPages(options)) {
+    for await (const rows of client.scanPages(options)) {
       yield rows.map(({ key, row }) => {
         const { tag, revision, expiresAtMs, value } = decodeRow(row);
         return { key, tag, revision, expiresAtMs, value };

@@ -30,7 +30,7 @@ const listOptionNames: ReadonlySet<string> = new Set([...check.writeOptionNames,
 export async function takeSnapshot<V>(scope: Scope, options: SnapshotOptions = check.noOptions): Promise<Snapshot<V>> {
   check.checkOptionNames(options, snapshotOptionNames);
   const { range = {}, ...call } = options;
-  const { history } = scope.raw;
+  const { history } = scope.client;
   const span = history.spanFor({ ...check.parseBounds(scope.keys.encodeRange(range)), fullScan: true });
   return new Snapshot(scope, await history.openSnapshot(span, call));
 }
@@ -56,7 +56,7 @@ export class Snapshot<V = unknown> implements AsyncDisposable {
     this.revision = revisionText(source.revision);
     this.#scope = scope;
     this.#source = source;
-    this.#partitioning = scope.raw.isOrdered ? partitioningRange : partitioningHash;
+    this.#partitioning = scope.client.isOrdered ? partitioningRange : partitioningHash;
   }
 
   /** Reads an entry. If the key did not exist, `value`, `revision` and `expiresAt` are null. */

@@ -3,7 +3,7 @@ import { checkOptionNames, noOptions, type OperationOptions } from '../arguments
 import { invalidArgument, SkerryError } from '../errors.js';
 import type { Lease } from '../locks/lease.js';
 import type { ClientMutation } from '../mutations.js';
-import type { RawTransactionOptions } from '../raw_types.js';
+import type { BaseTransactionOptions } from '../raw_types.js';
 import type { RawTransaction } from '../transactions/raw_transaction.js';
 import type { Committed } from '../transactions/runner.js';
 import { Atomic, toLockCheck, type CounterExpiry, type Held } from './atomic.js';
@@ -28,7 +28,7 @@ const listOptionNames: ReadonlySet<string> = new Set(['limit', 'reverse', 'after
 
 /** The state of one attempt, which all views of the transaction share. */
 interface AttemptState {
-  readonly client: Scope['raw'];
+  readonly client: Scope['client'];
   readonly raw: RawTransaction;
   readonly mutations: (ClientMutation & { readonly key: Buffer })[];
   /** The keys whose last write attaches them to a lease, by their bytes as a latin1 string. */
@@ -95,7 +95,7 @@ export class ReadOnlyTransaction<V = unknown> {
 
   /** @internal Returns the same transaction with other keys and values. */
   view(scope: Scope): this {
-    if (scope.raw !== this.state.client) {
+    if (scope.client !== this.state.client) {
       throw invalidArgument('transaction', 'OTHER_CLIENT', 'a transaction can use only views of its own connection');
     }
     return new (this.constructor as new (scope: Scope, state: AttemptState) => this)(scope, this.state);
@@ -180,7 +180,7 @@ export class Transaction<V = unknown> extends ReadOnlyTransaction<V> {
 export async function runTransaction<V, T>(
   scope: Scope,
   body: (transaction: Transaction<V>) => T | Promise<T>,
-  { readOnly = false, ...options }: TransactionOptions & RawTransactionOptions = noOptions,
+  { readOnly = false, ...options }: TransactionOptions & BaseTransactionOptions = noOptions,
 ): Promise<Committed<T>> {
   let mutations: AttemptState['mutations'] = [];
   const leaseWrites: ((revision: number | null) => void)[] = [];
@@ -188,7 +188,7 @@ export async function runTransaction<V, T>(
   let hasFailed = false;
   const attempt = async (raw: RawTransaction): Promise<T> => {
     endLeaseWrites(null);
-    const state: AttemptState = { client: scope.raw, raw, mutations: (mutations = []), leased: new Map() };
+    const state: AttemptState = { client: scope.client, raw, mutations: (mutations = []), leased: new Map() };
     const View = readOnly ? ReadOnlyTransaction : Transaction;
     // eslint-disable-next-line @typescript-eslint/no-unsafe-class-instance-assignment -- see Kv.transaction()
     const value = await body(new View<V>(scope, state) as Transaction<V>);
@@ -198,7 +198,7 @@ export async function runTransaction<V, T>(
     return value;
   };
   try {
-    const committed = await scope.raw.transaction(attempt, options);
+    const committed = await scope.client.transaction(attempt, options);
     for (const { type, key } of mutations) if (type !== 'touch') scope.leases.replaced(key, committed.revision);
     endLeaseWrites(committed.revision);
     return committed;

@@ -44,7 +44,7 @@ export function watch<T>(
   checkOnUnreadable(options);
   const { since, onUnreadable = fail, ...rest } = options;
   const sinceRevision = since === undefined ? undefined : revisionNumber(since);
-  const changes = scope.raw.watch(parseSubject(scope, what), { ...rest, sinceRevision });
+  const changes = scope.client.watch(parseSubject(scope, what), { ...rest, sinceRevision });
   const next = async (): Promise<IteratorResult<readonly Change<T>[], undefined>> => {
     for (;;) {
       const result = await changes.next();

@@ -11,7 +11,7 @@ import {
   leaseTtlMsMin,
   releaseTimeoutMs,
 } from '../limits.js';
-import type { SkerryClient } from '../skerry_client.js';
+import type { KeyspaceClient } from '../core/keyspace_client.js';
 import type { ClientMutation } from '../mutations.js';
 
 /** A reading of both clocks. The monotonic clock stops during a suspend, and the wall clock can be set. */
@@ -51,7 +51,7 @@ export class OpenLeases extends Set<Lease> {
 
 /** The dependencies of a lease. */
 export interface LeaseHost {
-  readonly raw: SkerryClient;
+  readonly client: KeyspaceClient;
   readonly runtime: Runtime;
   readonly leases: OpenLeases;
 }
@@ -153,7 +153,7 @@ export class Lease implements AsyncDisposable {
     for (const name of names) this.#countWrite(name, 1);
     const sent = this.#readClocks();
     let end = (): void => undefined;
-    void this.#host.raw.track(new Promise<void>((resolve) => (end = resolve)));
+    void this.#host.client.track(new Promise<void>((resolve) => (end = resolve)));
     return (revision) => {
       if (revision !== null) for (const key of keys) this.#retain({ key, revision, sent });
       for (const name of names) this.#countWrite(name, -1);
@@ -206,7 +206,7 @@ export class Lease implements AsyncDisposable {
   }
 
   #delete(entry: LeasedEntry): Promise<unknown> {
-    return this.#host.raw.track(this.#write(entry, { type: 'delete', key: entry.key }, releaseTimeoutMs));
+    return this.#host.client.track(this.#write(entry, { type: 'delete', key: entry.key }, releaseTimeoutMs));
   }
 
   #retain(entry: LeasedEntry): void {
@@ -248,11 +248,11 @@ export class Lease implements AsyncDisposable {
   async #write(entry: LeasedEntry, mutation: ClientMutation, leftMs: number): Promise<boolean | null> {
     const timeoutMs = Math.max(1, Math.ceil(leftMs));
     try {
-      const { raw } = this.#host;
+      const { client } = this.#host;
       const request = { checks: [entry], mutations: [mutation] };
       // A release must not overtake the writes that were made under the lock.
       const written =
-        mutation.type === 'touch' ? raw.writeUrgently(request, { timeoutMs }) : raw.write(request, { timeoutMs });
+        mutation.type === 'touch' ? client.writeUrgently(request, { timeoutMs }) : client.write(request, { timeoutMs });
       return (await written).ok;
     } catch (error) {
       if (!(error instanceof SkerryError)) throw error;

@@ -111,7 +111,7 @@ export async function takeLock(scope: Scope, name: Key, options: LockOptions = n
       candidate.leave();
     }
   };
-  return scope.raw.track(run());
+  return scope.client.track(run());
 }
 
 /** Campaigns repeatedly, and yields each term that it wins. */
@@ -217,15 +217,15 @@ class Candidate {
   leave(): void {
     this.detach?.();
     void this.#position?.release();
-    if (this.#isUndetermined) this.#locks.raw.track(this.#undo()).catch(leftToExpire);
+    if (this.#isUndetermined) this.#locks.client.track(this.#undo()).catch(leftToExpire);
   }
 
   /** Returns this call's predecessor, or the last waiter if it is not queued, or null if there is none. */
   async #findPredecessor(): Promise<QueuePosition | null> {
-    const { raw, keys } = this.#waitQueue;
+    const { client, keys } = this.#waitQueue;
     const own = keys.encode(this.#record.owner);
     const waitQueue: QueuePosition[] = [];
-    const waiters = raw.scan({ ...keys.encodeRange({}), keysOnly: true, signal: this.#abortController.signal });
+    const waiters = client.scan({ ...keys.encodeRange({}), keysOnly: true, signal: this.#abortController.signal });
     for await (const { key, revision } of waiters) waitQueue.push({ key, revision });
     waitQueue.sort((a, b) => a.revision - b.revision || a.key.compare(b.key));
     const at = waitQueue.findIndex(({ key }) => key.equals(own));
@@ -253,8 +253,8 @@ class Candidate {
     } catch (error) {
       void lease.release();
       // The entry may have been written anyway, and would block other waiters until it expires.
-      const { raw, keys } = this.#waitQueue;
-      raw.track(raw.delete(keys.encode(owner))).catch(leftToExpire);
+      const { client, keys } = this.#waitQueue;
+      client.track(client.delete(keys.encode(owner))).catch(leftToExpire);
       throw error;
     }
   }
@@ -264,10 +264,10 @@ class Candidate {
    * In the last case, the call rejoins at the end of the queue.
    */
   async #wait(predecessor: QueuePosition | null): Promise<void> {
-    const { raw, keys } = this.#locks;
+    const { client, keys } = this.#locks;
     const [key, sinceRevision] =
       predecessor === null ? [keys.encode(this.#name)] : [predecessor.key, predecessor.revision];
-    const watch = raw.watch(key, { signal: this.#abortController.signal, sinceRevision });
+    const watch = client.watch(key, { signal: this.#abortController.signal, sinceRevision });
     this.#watch = watch;
     for await (const changes of watch) if (predecessor !== null || changes.some(({ type }) => type !== 'set')) return;
   }
@@ -291,8 +291,8 @@ class Candidate {
 
   /** Releases a lock that this call may have acquired. The owner id in the record identifies it. */
   async #undo(options: OperationOptions = noOptions): Promise<void> {
-    const { raw, keys, values } = this.#locks;
-    await raw.compareAndSwap(keys.encode(this.#name), values.encode(this.#record).value, null, options);
+    const { client, keys, values } = this.#locks;
+    await client.compareAndSwap(keys.encode(this.#name), values.encode(this.#record).value, null, options);
     this.#isUndetermined = false;
   }
 }

@@ -1,6 +1,6 @@
 import { SkerryError } from '../errors.js';
 import type { ClientMutation } from '../mutations.js';
-import type { SkerryClient } from '../skerry_client.js';
+import type { KeyspaceClient } from '../core/keyspace_client.js';
 import type { QueueLayout } from './queue_layout.js';
 
 /**
@@ -9,13 +9,13 @@ import type { QueueLayout } from './queue_layout.js';
  */
 export class MessageRow {
   readonly id: Buffer;
-  readonly #client: SkerryClient;
+  readonly #client: KeyspaceClient;
   readonly #layout: QueueLayout;
   #current: { readonly key: Buffer; readonly revision: number };
   /** The destinations of moves with an unknown outcome. The row may be at one of these keys. */
   #possibleKeys: Buffer[] = [];
 
-  constructor(client: SkerryClient, layout: QueueLayout, key: Buffer, revision: number) {
+  constructor(client: KeyspaceClient, layout: QueueLayout, key: Buffer, revision: number) {
     this.id = layout.readId(key);
     this.#client = client;
     this.#layout = layout;

@@ -75,7 +75,7 @@ export class Queue<T = unknown> {
     checkOptionNames(options, enqueueOptionNames);
     const { delay, ...call } = options;
     const id = newMessageId();
-    await this.#scope.raw.write({ mutations: this.toMutations(value, { delay }, id) }, call);
+    await this.#scope.client.write({ mutations: this.toMutations(value, { delay }, id) }, call);
     return id.toString('hex');
   }
 
@@ -102,7 +102,7 @@ export class Queue<T = unknown> {
    */
   consume(handler: MessageHandler<T>, options: ConsumeOptions = noOptions): Consumer {
     checkOptionNames(options, consumeOptionNames);
-    const { raw, runtime, consumers } = this.#scope;
+    const { client, runtime, consumers } = this.#scope;
     const { concurrency = 1, visibilityTimeout = limits.visibilityTimeoutMsDefault, renew = true } = options;
     const { maxAttempts = limits.attemptsDefault, backoff, onError = warn } = options;
     for (const [field, provided] of Object.entries({ handler, onError })) {
@@ -126,7 +126,7 @@ export class Queue<T = unknown> {
       }
     };
     const consumer = new QueueConsumer<StoredMessage>({
-      client: raw,
+      client,
       runtime,
       layout: this.#layout,
       format: withRetryPolicy(policy, runtime),
@@ -161,7 +161,7 @@ export class Queue<T = unknown> {
   /** Counts the messages, including those that are delayed or being handled. It is not a snapshot. */
   async count(options: ReadOptions = noOptions): Promise<number> {
     checkOptionNames(options, readOptionNames);
-    return this.#scope.raw.count({ ...options, prefix: this.#layout.messagePrefix });
+    return this.#scope.client.count({ ...options, prefix: this.#layout.messagePrefix });
   }
 
   /**
@@ -173,7 +173,7 @@ export class Queue<T = unknown> {
   ): AsyncGenerator<ListedMessage<T>, void, undefined> {
     checkOptionNames(options, listOptionNames);
     const layout = this.#layout;
-    for await (const { key, value } of this.#scope.raw.scan({ ...options, prefix: layout.messagePrefix })) {
+    for await (const { key, value } of this.#scope.client.scan({ ...options, prefix: layout.messagePrefix })) {
       const { message, isLeased } = decodeMessage(value);
       const listed = { ...toEnvelope(message, layout.readId(key)), dueAt: layout.readDueMs(key), isLeased };
       yield this.#withValue(listed, message);
@@ -183,7 +183,7 @@ export class Queue<T = unknown> {
   /** Deletes all messages and everything else that the queue stores, except for its dead letters. */
   async clear(options?: OperationOptions): Promise<void> {
     const { messagePrefix, notificationPrefix } = this.#layout;
-    for (const prefix of [messagePrefix, notificationPrefix]) await this.#scope.raw.deleteRange({ prefix }, options);
+    for (const prefix of [messagePrefix, notificationPrefix]) await this.#scope.client.deleteRange({ prefix }, options);
   }
 
   #deadLetterLayout(name: Key | null | undefined): QueueLayout | null {

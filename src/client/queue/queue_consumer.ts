@@ -4,7 +4,7 @@ import type { DecodedRow } from '../../wire/row_codec.js';
 import { findCallerFrames, nameFrame } from '../caller_frames.js';
 import { closedError, SkerryError, type SkerryErrorCode } from '../errors.js';
 import type { ClientMutation } from '../mutations.js';
-import type { SkerryClient } from '../skerry_client.js';
+import type { KeyspaceClient } from '../core/keyspace_client.js';
 import { ClaimSpread } from './claim_spread.js';
 import { claimsMax, ownHandlerWaitMs, pollIntervalMs, pollRetryDelays } from './limits.js';
 import { expiredError, MessageLease } from './message_lease.js';
@@ -22,7 +22,7 @@ export interface MessageFormat<M> {
 }
 
 export interface QueueConsumerOptions<M> {
-  readonly client: SkerryClient;
+  readonly client: KeyspaceClient;
   readonly runtime: Runtime;
   readonly layout: QueueLayout;
   readonly format: MessageFormat<M>;

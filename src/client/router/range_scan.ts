@@ -4,7 +4,7 @@ import type { KeyRow } from '../../wire/kv_codec.js';
 import { computeDeadlineMs, type KeyBounds, type TimeLimits } from '../arguments.js';
 import type { OperationSink } from '../client_core.js';
 import { invalidArgument } from '../errors.js';
-import { shouldTrace, trace } from '../tracing.js';
+import { isTracing, trace } from '../tracing.js';
 import { ScanOperation, type ScanPage } from './repeatable_operations.js';
 
 const noKey: Buffer = Buffer.alloc(0);
@@ -109,8 +109,8 @@ function fetchTracedPage(
   range: KeySpan,
   remaining: number,
 ): Promise<ScanPage> {
-  if (shouldTrace()) return trace(core, 'scan', [], () => fetchTracedPage(core, request, range, remaining));
-  return fetchPage(core, request, range, remaining);
+  if (!isTracing()) return fetchPage(core, request, range, remaining);
+  return trace(core, { operation: 'scan', keys: [] }, () => fetchPage(core, request, range, remaining));
 }
 
 export function fetchPage(

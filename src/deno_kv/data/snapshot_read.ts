@@ -1,6 +1,7 @@
 import { keyAfter } from '../../base/encoded_key.js';
 import type { Runtime } from '../../base/runtime.js';
-import type { KeyEntry, RawTransaction, ReadOptions, SkerryClient } from '../../client/index.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import type { KeyEntry, RawTransaction, ReadOptions } from '../../client/index.js';
 import { entriesEnd } from './queue_rows.js';
 
 /**
@@ -8,7 +9,7 @@ import { entriesEnd } from './queue_rows.js';
  * increasing, every write passes the highest revision that this process has observed and gets a higher one.
  */
 export interface Source {
-  readonly client: SkerryClient;
+  readonly client: KeyspaceClient;
   readonly runtime: Runtime;
   /** The highest revision observed so far. */
   latest: number;

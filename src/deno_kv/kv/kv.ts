@@ -1,6 +1,7 @@
 import { libraryRuntime } from '../../base/node_runtime.js';
 import type { Runtime } from '../../base/runtime.js';
-import type { ConnectOptions, KeyEntry, SkerryClient } from '../../client/index.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import type { ConnectOptions, KeyEntry } from '../../client/index.js';
 import { openKeyspace } from '../../client/open_keyspace.js';
 import { atomicWrite } from '../data/atomic_write.js';
 import { checkRanges, checkWatchedKeys, checkWrite } from '../data/request_limits.js';
@@ -49,7 +50,7 @@ export class Kv implements Disposable {
   #queue: { abort(): void } | null = null;
 
   /** Use openKv(). */
-  constructor(client: SkerryClient, runtime: Runtime) {
+  constructor(client: KeyspaceClient, runtime: Runtime) {
     this.#source = { client, runtime, latest: 0 };
   }
 

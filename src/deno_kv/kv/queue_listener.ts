@@ -1,6 +1,7 @@
 import type { Runtime } from '../../base/runtime.js';
 import { toError } from '../../base/thrown.js';
-import { codecs, type SkerryClient } from '../../client/index.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import { codecs } from '../../client/index.js';
 import { QueueConsumer } from '../../client/queue/queue_consumer.js';
 import type { Enqueue } from '../../gen/skerry/deno/v1/kv_connect.js';
 import { denoMessageFormat, denoQueueLayout } from '../data/queue_rows.js';
@@ -8,7 +9,7 @@ import { handledMessagesMax, messageLeaseMs } from '../limits.js';
 
 /** Creates a consumer of the database's queue with the behaviour of Deno's listenQueue(). */
 export function createQueueListener(
-  client: SkerryClient,
+  client: KeyspaceClient,
   runtime: Runtime,
   handler: (value: unknown) => Promise<void> | void,
 ): QueueConsumer<Enqueue> {

@@ -1,4 +1,4 @@
-import type { SkerryClient } from '../../client/index.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { scannedRowsMax } from '../limits.js';
 import { allDatabaseRows, areaStart, databaseOfRow, keyOfRow, slotOfRow } from './rows.js';
 
@@ -9,7 +9,7 @@ export interface KeyRowPage {
 }
 
 /** Reads one page of the key rows of all databases. It skips the elements of large collections. */
-export async function readKeyRows(client: SkerryClient, start: Buffer): Promise<KeyRowPage> {
+export async function readKeyRows(client: KeyspaceClient, start: Buffer): Promise<KeyRowPage> {
   const range = { start, end: allDatabaseRows.end, keysOnly: true, limit: scannedRowsMax, pageSize: scannedRowsMax };
   const found: KeyRowPage['rows'][number][] = [];
   for await (const { key, expiresAtMs } of client.scan(range)) found.push({ key, expiresAtMs });

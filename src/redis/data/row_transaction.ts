@@ -1,7 +1,8 @@
 import { initialClusterVersion, redisLayoutVersion } from '../../base/cluster_version.js';
 import { endOfPrefix, toMapKey } from '../../base/encoded_key.js';
 import { keyBytesMax } from '../../base/limits.js';
-import type { ClientMutation, RawTransaction, SkerryClient } from '../../client/index.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import type { ClientMutation, RawTransaction } from '../../client/index.js';
 import {
   argumentOverheadBytes,
   cachedRangeRowsMax,
@@ -45,7 +46,7 @@ export interface RowTransactionOptions {
    * Set for a command whose transaction was too large. The elements of new collections are then written
    * through this client, ahead of the commit.
    */
-  readonly writeAheadClient?: SkerryClient | undefined;
+  readonly writeAheadClient?: KeyspaceClient | undefined;
 }
 
 /** Writes to a collection that are collected over several commands. */

@@ -1,7 +1,8 @@
 import { BTree } from '../../base/btree.js';
 import { toMapKey } from '../../base/encoded_key.js';
 import { forEachBounded } from '../../client/bounded.js';
-import { type ClientMutation, type RawTransaction, type SkerryClient, SkerryError } from '../../client/index.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import { type ClientMutation, type RawTransaction, SkerryError } from '../../client/index.js';
 import { argumentOverheadBytes, rowsInPlaceMax, writeAheadCollectionsMax, writeAheadMsMax } from '../limits.js';
 import type { NamedRange } from './empty_ranges.js';
 import { elementsOfRow } from './rows.js';
@@ -28,12 +29,12 @@ const markerRows = 2;
 export class WriteAhead {
   /** The memory of the staged rows. */
   bytes = 0;
-  readonly #client: SkerryClient;
+  readonly #client: KeyspaceClient;
   readonly #transaction: RawTransaction;
   /** The rows of the new collections, by element prefix. */
   readonly #staged = new Map<string, BTree<string, StagedRow>>();
 
-  constructor(client: SkerryClient, transaction: RawTransaction) {
+  constructor(client: KeyspaceClient, transaction: RawTransaction) {
     this.#client = client;
     this.#transaction = transaction;
   }

@@ -1,6 +1,6 @@
 import type { Logger } from '../../base/logger.js';
 import { type Runtime, within } from '../../base/runtime.js';
-import type { SkerryClient } from '../../client/index.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { readKeyRows } from '../data/key_rows.js';
 import { allDatabaseRows, databaseOfRow } from '../data/rows.js';
 import { censusFirstWaitMs, censusRestFactor, censusRestMsMin, censusWaitMs } from '../limits.js';
@@ -25,7 +25,7 @@ export interface KeyCounts {
  * demand, but so rarely that counting takes a small share of the time.
  */
 export class KeyCensus {
-  readonly #client: SkerryClient;
+  readonly #client: KeyspaceClient;
   readonly #runtime: Runtime;
   readonly #logger: Logger;
   /** null until a count has finished. */
@@ -35,7 +35,7 @@ export class KeyCensus {
   #waitUntilMs = 0;
   #isStopped = false;
 
-  constructor(client: SkerryClient, runtime: Runtime, logger: Logger) {
+  constructor(client: KeyspaceClient, runtime: Runtime, logger: Logger) {
     this.#client = client;
     this.#runtime = runtime;
     this.#logger = logger;

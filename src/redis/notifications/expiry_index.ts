@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
-import type { ClientMutation, RawTransaction, SkerryClient } from '../../client/index.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import type { ClientMutation, RawTransaction } from '../../client/index.js';
 import { stringTag } from '../data/head.js';
 import { readKeyRows } from '../data/key_rows.js';
 import type { RowTransaction } from '../data/row_transaction.js';
@@ -51,7 +52,7 @@ export function updateExpiryIndex(tx: RowTransaction, keyRow: Buffer, beforeMs: 
  * Removes some of the due rows of a database from the index, and returns the key rows that have expired. No
  * two callers get the same one.
  */
-export async function takeExpiredKeys(client: SkerryClient, database: number, nowMs: number): Promise<Buffer[]> {
+export async function takeExpiredKeys(client: KeyspaceClient, database: number, nowMs: number): Promise<Buffer[]> {
   const due: { readonly key: Buffer; readonly value: Buffer }[] = [];
   const range = { prefix: expiryIndexPrefix(database), end: indexBound(database, nowMs) };
   for await (const row of client.scan({ ...range, limit: expiredKeysPerStepMax })) due.push(row);
@@ -78,7 +79,7 @@ export async function takeExpiredKeys(client: SkerryClient, database: number, no
  * Adds one page of the keys that were given their expiry before the index existed. Returns false if none
  * remain.
  */
-export async function backfillStep(client: SkerryClient): Promise<boolean> {
+export async function backfillStep(client: KeyspaceClient): Promise<boolean> {
   const { value } = await client.transaction(async (transaction) => {
     const position = await transaction.getEntry(backfillRow);
     if (position === null) return false;

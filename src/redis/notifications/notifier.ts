@@ -1,7 +1,7 @@
 import { toMapKey } from '../../base/encoded_key.js';
 import type { Logger } from '../../base/logger.js';
 import { type Runtime, sleep } from '../../base/runtime.js';
-import type { SkerryClient } from '../../client/index.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import { type Commands, extractKeys, type RedisCommand } from '../commands/command.js';
 import type { Keys } from '../data/keys.js';
 import { databaseOfRow, databases, keyOfRow } from '../data/rows.js';
@@ -14,7 +14,7 @@ import { hasChannel, isNotified } from './event_flags.js';
 import { backfillStep, takeExpiredKeys, updateExpiryIndex } from './expiry_index.js';
 
 export interface NotifierOptions {
-  readonly client: SkerryClient;
+  readonly client: KeyspaceClient;
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly settings: Pick<Settings, 'eventFlags'>;

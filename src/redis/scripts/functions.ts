@@ -1,4 +1,5 @@
-import type { RawTransaction, SkerryClient } from '../../client/index.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import type { RawTransaction } from '../../client/index.js';
 import { functionRow, functionRows, libraryRow, libraryRows } from '../data/rows.js';
 import { libraryFunctionsMax } from '../limits.js';
 import { RedisError } from '../protocol/reply.js';
@@ -45,10 +46,10 @@ const noCalls: ScriptHost = {
  * a function names its library, so a function call takes two more reads than a script.
  */
 export class Functions {
-  readonly #client: SkerryClient;
+  readonly #client: KeyspaceClient;
   readonly #threads: ScriptThreads;
 
-  constructor(client: SkerryClient, threads: ScriptThreads) {
+  constructor(client: KeyspaceClient, threads: ScriptThreads) {
     this.#client = client;
     this.#threads = threads;
   }
@@ -139,7 +140,7 @@ export class Functions {
   }
 }
 
-async function readLibraries(rows: SkerryClient | RawTransaction): Promise<FunctionLibrary[]> {
+async function readLibraries(rows: KeyspaceClient | RawTransaction): Promise<FunctionLibrary[]> {
   const found: FunctionLibrary[] = [];
   for await (const { value } of rows.scan({ prefix: libraryRows })) found.push(decodeLibrary(value));
   return found;

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { toMapKey } from '../../base/encoded_key.js';
 import type { Logger } from '../../base/logger.js';
 import type { Runtime } from '../../base/runtime.js';
-import type { SkerryClient } from '../../client/index.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
 import {
   type RedisCaller,
   checkArity,
@@ -49,7 +49,7 @@ export const plainCommands = {
  * stores.
  */
 export class Scripts {
-  readonly #client: SkerryClient;
+  readonly #client: KeyspaceClient;
   readonly #runner: ScriptRunner;
   readonly #logger: Logger;
   readonly #callable: Commands;
@@ -58,7 +58,7 @@ export class Scripts {
   #knownBytes = 0;
 
   /** `known` has the commands that scripts may call. */
-  constructor(client: SkerryClient, threads: ScriptThreads, runtime: Runtime, logger: Logger, known: Commands) {
+  constructor(client: KeyspaceClient, threads: ScriptThreads, runtime: Runtime, logger: Logger, known: Commands) {
     this.#callable = known;
     this.#client = client;
     this.#runner = new ScriptRunner(runtime, threads);

@@ -6,7 +6,8 @@ import { type NamedManifest, readManifests } from '../../../src/backup/manifest.
 import { restoreKeyspace } from '../../../src/backup/restore_backup.js';
 import type { RestorePlan } from '../../../src/backup/restore_plan.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
-import { AdminClient, type ConnectOptions, MetaClient, SkerryClient } from '../../../src/client/index.js';
+import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
+import { AdminClient, type ConnectOptions, MetaClient } from '../../../src/client/index.js';
 import { startCluster, type TestCluster, type TestClusterOptions } from '../../../src/testing/index.js';
 
 /** An in-memory backup target. */
@@ -29,7 +30,7 @@ export async function connectBackupCluster(t: Test, connection: ConnectOptions):
     meta.close();
   });
   const connect: BackupCluster['connect'] = (keyspace, options) =>
-    SkerryClient.connect({ ...connection, ...options, keyspace, pinKeyspace: true });
+    KeyspaceClient.connect({ ...connection, ...options, keyspace, pinKeyspace: true });
   return { admin, meta, runtime: connection.runtime ?? nodeRuntime(), connect };
 }
 
@@ -64,7 +65,7 @@ export function readAllManifests(target: BackupTarget): Promise<NamedManifest[]>
 }
 
 /** Returns a line with the key, value, tag and expiry of each entry. */
-export async function listEntries(client: SkerryClient): Promise<string[]> {
+export async function listEntries(client: Pick<KeyspaceClient, 'scan'>): Promise<string[]> {
   const lines: string[] = [];
   for await (const { key, value, tag, expiresAtMs } of client.scan()) {
     lines.push(`${key.toString('latin1')}=${value.toString('latin1')} ${tag} ${expiresAtMs}`);

@@ -33,6 +33,7 @@ await world.test(t, 'a hold logs changes without a retention, until it is releas
   t.ok(isEmpty(world), 'nothing is logged while history is off');
   const after = await history.hold({ id: 'backup', ttlMs: 10_000 });
   await kv.atomic().set('a', 1).set('z', 1).commit();
+  // eslint-disable-next-line @typescript-eslint/no-deprecated -- it reads a shard as a backup does
   const page = await kv.raw.copyPage({
     startKey: Buffer.alloc(0),
     endKey: Buffer.alloc(0),

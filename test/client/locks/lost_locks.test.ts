@@ -1,4 +1,6 @@
 import t from 'tap';
+import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
+import { createKv } from '../../../src/client/kv/kv.js';
 import { connect, type Kv } from '../../../src/client/kv/kv.js';
 import type { Lock } from '../../../src/client/locks/lock.js';
 import { assertMatch, assertThrows } from '../../support/assertions.js';
@@ -65,15 +67,16 @@ for (const rate of [0.95, 1.05]) {
 }
 
 /** Connects a client whose responses can be dropped with cutAtNextWrite(). */
-function connectAs(name: string): Promise<Kv> {
-  return connect({ ...world.options(world.newProcess(), name), timeoutMs: 1_500 });
+async function connectAs(name: string): Promise<{ readonly kv: Kv; readonly client: KeyspaceClient }> {
+  const client = await KeyspaceClient.connect({ ...world.options(world.newProcess(), name), timeoutMs: 1_500 });
+  return { kv: createKv(client), client };
 }
 
 /** Drops the response to the next write. */
-function cutAtNextWrite(kv: Kv, name: string): void {
-  const write = kv.raw.write.bind(kv.raw);
-  kv.raw.write = (...call) => {
-    kv.raw.write = write;
+function cutAtNextWrite(client: KeyspaceClient, name: string): void {
+  const write = client.write.bind(client);
+  client.write = (...call) => {
+    client.write = write;
     world.dropResponses(name);
     return write(...call);
   };
@@ -81,8 +84,8 @@ function cutAtNextWrite(kv: Kv, name: string): void {
 
 /** Acquires a lock, but drops the response to the acquiring write. */
 async function takeWithoutAnswer(name: string, timeoutMs: number | undefined): Promise<Lock> {
-  const kv = await connectAs(name);
-  cutAtNextWrite(kv, name);
+  const { kv, client } = await connectAs(name);
+  cutAtNextWrite(client, name);
   return kv.lock([name], { ttl: 30_000, timeoutMs });
 }
 
@@ -101,10 +104,10 @@ await world.test(t, 'a caller recovers after the response to its acquiring write
 
 await world.test(t, 'a waiter whose acquiring write got no response does not wait for itself', async (t, other) => {
   const held = await other.lock(['waited']);
-  const kv = await connectAs('waited');
+  const { kv, client } = await connectAs('waited');
   const waiting = kv.lock(['waited'], { ttl: 30_000 });
   await world.pass(1_000);
-  cutAtNextWrite(kv, 'waited');
+  cutAtNextWrite(client, 'waited');
   await held.release();
   await world.pass(1_000);
   t.ok((await other.locks.get(['waited'])).revision, 'the lock was acquired');
@@ -119,11 +122,11 @@ await world.test(t, 'a waiter whose acquiring write got no response does not wai
 
 await world.test(t, 'a caller that aborts while joining the wait queue does not block others', async (t, other) => {
   const held = await other.lock(['given up']);
-  const kv = await connectAs('given up');
-  const write = kv.raw.write.bind(kv.raw);
+  const { kv, client } = await connectAs('given up');
+  const write = client.write.bind(client);
   const end = new AbortController();
   let writes = 0;
-  kv.raw.write = (...call) => {
+  client.write = (...call) => {
     const answer = write(...call);
     // The first write tries to acquire the lock.
     if (++writes === 2) void world.pass(1).then(() => end.abort());

@@ -1,4 +1,6 @@
 import t from 'tap';
+import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
+import { createKv } from '../../../src/client/kv/kv.js';
 import { must } from '../../../src/base/assert.js';
 import { codecs, connect, type Delivery, type Kv, type Queue, SkerryError } from '../../../src/client/index.js';
 import { assertMatch, assertThrows } from '../../support/assertions.js';
@@ -51,10 +53,12 @@ for (const [name, where] of Object.entries({ ordered: world, hashed })) {
   });
 }
 
-await world.test(t, 'a consumer whose watch fails opens another one', async (t, kv) => {
-  const watch = kv.raw.watch.bind(kv.raw);
+await world.test(t, 'a consumer whose watch fails opens another one', async (t) => {
+  const client = await KeyspaceClient.connect(world.options());
+  await using kv = createKv(client);
+  const watch = client.watch.bind(client);
   let watches = 0;
-  kv.raw.watch = (what, options) => {
+  client.watch = (what, options) => {
     if (++watches <= 2) throw new SkerryError('INTERNAL', 'the watch failed');
     return watch(what, options);
   };

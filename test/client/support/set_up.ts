@@ -18,6 +18,7 @@ export async function setUp(
     cluster.stop();
   });
   // On a busy machine, connect() can return before the routes arrive, and tests count the lookups.
+  // eslint-disable-next-line @typescript-eslint/no-deprecated -- it reads this client's route cache
   await eventually('the client has its routes', () => client.leaderOf('key') !== 0 || null);
   return { cluster, client };
 }

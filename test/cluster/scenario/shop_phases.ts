@@ -24,6 +24,7 @@ export async function killDuringRush(t: Test, scenario: Scenario): Promise<void>
     await eventually('some orders are placed', () => orders.orderCount > before + 20 || null, hangMs);
     await orders.checkReport(t);
     const leader = await eventually('the client knows the leader of the stock', () => {
+      // eslint-disable-next-line @typescript-eslint/no-deprecated -- it reads this client's route cache
       const leaderId = orders.kv.raw.leaderOf(KeyCodec.whole.encode(stockKey));
       return cluster.stores.find(({ ready }) => ready.storeId === leaderId) ?? null;
     });

@@ -142,6 +142,7 @@ t.test('a client whose session has expired still retries a write through a failo
   for (const runtime of runtimes) runtime.resume();
   await clock.advance(2 * sessionSweepMs);
   await clock.resolve(client.get('a'));
+  // eslint-disable-next-line @typescript-eslint/no-deprecated -- it reads this client's route cache
   const leader = cluster.running().find(({ machine }) => machine.storeId === client.leaderOf('a'));
   t.strictSame(
     [...(leader?.store.replicas.machines() ?? [])].map(({ sessions }) => sessionsIn(sessions)),

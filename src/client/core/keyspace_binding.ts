@@ -1,5 +1,5 @@
-import { ClientCore, type CoreOptions } from './client_core.js';
-import { SkerryError } from './errors.js';
+import { ClientCore, type CoreOptions } from '../client_core.js';
+import { SkerryError } from '../errors.js';
 
 /**
  * Binds a client to the keyspace of a name. When that keyspace is dropped and another one with the same name

@@ -1,0 +1,69 @@
+import type { Mutation } from '../../wire/kv_codec.js';
+import {
+  computeDeadlineMs,
+  type OperationOptions,
+  parseConsistency,
+  type ReadOptions,
+  resolveTimeLimits,
+  type TimeLimits,
+} from '../arguments.js';
+import type { ClientCore } from '../client_core.js';
+import type { BatchContext } from '../router/batch.js';
+import type { OperationInit } from '../router/operation.js';
+import type { TraceSubject } from '../tracing.js';
+import type { TransactionRunner } from '../transactions/runner.js';
+
+/** The keyspace on which a call runs. */
+export interface CallTarget {
+  readonly core: ClientCore;
+  readonly transactions: TransactionRunner;
+}
+
+/**
+ * Declares a kind of call, which invoker.ts runs. The declarations are constants, so that the common steps
+ * need no closure per call.
+ */
+export interface Call<Input, Options, Request, Result> {
+  readonly optionNames: ReadonlySet<string>;
+  /** Names the call in traces. It must not throw on invalid input. A call without it is not traced. */
+  readonly describe?: (input: Input) => TraceSubject;
+  /**
+   * Validates and copies the arguments. It runs before the caller regains control and can reuse its buffers.
+   * @throws SkerryError INVALID_ARGUMENT
+   */
+  readonly parse: (input: Input, options: Options) => Request;
+  /** Returns what the request writes, which may conflict with a transaction that surrounds the call. */
+  readonly listMutations?: (request: Request) => readonly Mutation[];
+  /** Starts the call. A write must be submitted before this returns, or a later write could overtake it. */
+  readonly run: (target: CallTarget, request: Request, options: Options) => Result;
+}
+
+export function toTimeLimits(core: ClientCore, options: OperationOptions): TimeLimits {
+  return resolveTimeLimits(options, core.timeoutMs, core.runtime);
+}
+
+/** `key` is the encoded key by which the operation is routed. */
+export function toOperationInit(
+  core: ClientCore,
+  key: Buffer,
+  bytes: number,
+  options: ReadOptions,
+  reject: OperationInit['reject'],
+): OperationInit {
+  return {
+    key,
+    consistency: parseConsistency(options.consistency),
+    deadlineMs: computeDeadlineMs(toTimeLimits(core, options), core.runtime),
+    bytes,
+    reject,
+  };
+}
+
+export function toBatchContext(core: ClientCore, options: ReadOptions): BatchContext {
+  return {
+    core,
+    consistency: parseConsistency(options.consistency),
+    deadlineMs: computeDeadlineMs(toTimeLimits(core, options), core.runtime),
+    signal: options.signal,
+  };
+}

@@ -1,0 +1,90 @@
+import { toError } from '../../base/thrown.js';
+import type { Mutation } from '../../wire/kv_codec.js';
+import { checkOptionNames } from '../arguments.js';
+import type { ClientCore } from '../client_core.js';
+import { isTracing, trace, type TraceSubject } from '../tracing.js';
+import { TransactionRunner } from '../transactions/runner.js';
+import type { Call, CallTarget } from './call.js';
+import type { KeyspaceBinding } from './keyspace_binding.js';
+
+/**
+ * Runs calls, with the steps that they all share:
+ *
+ *     trace ─▶ check the options ─▶ parse ─▶ detect a nested write ─▶ follow a recreated keyspace ─▶ run
+ *
+ * Tracing and rebinding are rare and need closures. They have their own methods, because V8 allocates the
+ * variables that a closure captures whenever the enclosing function is entered.
+ */
+export class Invoker implements CallTarget {
+  readonly #binding: KeyspaceBinding;
+  /** Created for the first transaction, and again after the keyspace was replaced. */
+  #runner: TransactionRunner | null = null;
+
+  constructor(binding: KeyspaceBinding) {
+    this.#binding = binding;
+  }
+
+  get core(): ClientCore {
+    return this.#binding.core;
+  }
+
+  get transactions(): TransactionRunner {
+    if (this.#runner?.core !== this.core) this.#runner = new TransactionRunner(this.core);
+    return this.#runner;
+  }
+
+  /** Runs a call. It reports every failure through the promise. */
+  invoke<I, O extends object, R, T>(call: Call<I, O, R, Promise<T>>, input: I, options: O): Promise<T> {
+    if (call.describe === undefined || !isTracing()) return this.#start(call, input, options);
+    return this.#startTraced(call.describe(input), call, input, options);
+  }
+
+  /** Runs a call that yields its results. Nothing happens before the first next(). */
+  async *iterate<I, O extends object, R, T>(
+    call: Call<I, O, R, AsyncIterable<T>>,
+    input: I,
+    options: O,
+  ): AsyncGenerator<T, void, undefined> {
+    const request = this.#check(call, input, options);
+    if (this.#binding.isStale) await this.#binding.rebind();
+    yield* call.run(this, request, options);
+  }
+
+  close(): void {
+    this.#runner?.close();
+    this.#binding.close();
+  }
+
+  #startTraced<I, O extends object, R, T>(
+    subject: TraceSubject,
+    call: Call<I, O, R, Promise<T>>,
+    input: I,
+    options: O,
+  ): Promise<T> {
+    return trace(this.core, subject, () => this.#start(call, input, options));
+  }
+
+  #start<I, O extends object, R, T>(call: Call<I, O, R, Promise<T>>, input: I, options: O): Promise<T> {
+    try {
+      const request = this.#check(call, input, options);
+      return this.#binding.isStale ? this.#runAfterRebind(call, request, options) : call.run(this, request, options);
+    } catch (error) {
+      return Promise.reject(toError(error));
+    }
+  }
+
+  #check<I, O extends object, R>(call: Call<I, O, R, unknown>, input: I, options: O): R {
+    checkOptionNames(options, call.optionNames);
+    const request = call.parse(input, options);
+    if (call.listMutations !== undefined) this.#runner?.checkWrite(call.listMutations(request), keyOf);
+    return request;
+  }
+
+  #runAfterRebind<I, O, R, T>(call: Call<I, O, R, Promise<T>>, request: R, options: O): Promise<T> {
+    return this.#binding.rebind().then(() => call.run(this, request, options));
+  }
+}
+
+function keyOf({ key }: Mutation): Buffer {
+  return key;
+}

@@ -1,0 +1,238 @@
+import { partitioningHash } from '../../base/encoded_key.js';
+import type { Runtime } from '../../base/runtime.js';
+import type { CopyOp, CopyPage, KeyRow } from '../../wire/kv_codec.js';
+import { decodeRow, type DecodedRow } from '../../wire/row_codec.js';
+import { Signals } from '../abort_signals.js';
+import type {
+  BatchWriteOptions,
+  CountOptions,
+  KeyLike,
+  OperationOptions,
+  ReadOptions,
+  ScanOptions,
+  SetOptions,
+  UserKeyRange,
+  ValueLike,
+  WatchOptions,
+} from '../arguments.js';
+import * as check from '../arguments.js';
+import type { ClientCore, ClientStats, KnownShard } from '../client_core.js';
+import { type ConnectOptions, toCoreOptions } from '../connect_options.js';
+import { KeyspaceHistory } from '../history/keyspace_history.js';
+import type { ClientMutation } from '../mutations.js';
+import type { KeyEntry, SwapResult, WriteAnswer, WriteRequest } from '../raw_types.js';
+import type { RawTransaction } from '../transactions/raw_transaction.js';
+import type { Committed } from '../transactions/runner.js';
+import { parseSubject, Watch } from '../watch/watch.js';
+import type { KeyChange } from '../watch/watch_part.js';
+import { Invoker } from './invoker.js';
+import { KeyspaceBinding } from './keyspace_binding.js';
+import * as reads from './read_calls.js';
+import { transactionCall, type TransactionCallOptions } from './transaction_call.js';
+import * as writes from './write_calls.js';
+
+const { noOptions } = check;
+
+/**
+ * The internal byte-level interface to a keyspace, which Kv, the frontends and backups use. It is not
+ * exported from the package, so it can change with their needs. SkerryClient publishes a part of it, and
+ * documents those methods.
+ *
+ * A method names its kind of call (call.ts), and the invoker does the rest.
+ */
+export class KeyspaceClient {
+  readonly history: KeyspaceHistory;
+  readonly #calls: Invoker;
+  readonly #watches = new Signals<Watch>((watch, reason) => watch.abort(reason));
+
+  private constructor(calls: Invoker) {
+    this.#calls = calls;
+    this.history = new KeyspaceHistory(calls);
+  }
+
+  static async connect(options: ConnectOptions): Promise<KeyspaceClient> {
+    const binding = await KeyspaceBinding.connect(toCoreOptions(options), options.pinKeyspace === true);
+    return new KeyspaceClient(new Invoker(binding));
+  }
+
+  get #core(): ClientCore {
+    return this.#calls.core;
+  }
+
+  get runtime(): Runtime {
+    return this.#core.runtime;
+  }
+
+  /** The default timeout of a call. */
+  get timeoutMs(): number {
+    return this.#core.timeoutMs;
+  }
+
+  get clusterId(): number {
+    return this.#core.clusterId;
+  }
+
+  get keyspaceId(): number {
+    return this.#core.keyspace.keyspaceId;
+  }
+
+  get isOrdered(): boolean {
+    return this.#core.keyspace.partitioning !== partitioningHash;
+  }
+
+  stats(): ClientStats {
+    return this.#core.stats();
+  }
+
+  get(key: KeyLike, options: ReadOptions = noOptions): Promise<Buffer | null> {
+    return this.#calls.invoke(reads.getCall, key, options);
+  }
+
+  getEntry(key: KeyLike, options: ReadOptions = noOptions): Promise<DecodedRow | null> {
+    return this.#calls.invoke(reads.getEntryCall, key, options);
+  }
+
+  /**
+   * Reads synchronously from the local store (`ownStore`). Returns undefined if that store cannot serve the
+   * read immediately. The result is valid only until other work runs, so use or copy it right away.
+   */
+  getEntryNow(key: Buffer): DecodedRow | null | undefined {
+    const row = this.#core.getNow(key);
+    return row === null || row === undefined ? row : decodeRow(row);
+  }
+
+  exists(key: KeyLike, options: ReadOptions = noOptions): Promise<boolean> {
+    return this.#calls.invoke(reads.existsCall, key, options);
+  }
+
+  getEntries(keys: readonly KeyLike[], options: ReadOptions = noOptions): Promise<(DecodedRow | null)[]> {
+    return this.#calls.invoke(reads.getEntriesCall, keys, options);
+  }
+
+  async batchGet(keys: readonly KeyLike[], options: ReadOptions = noOptions): Promise<(Buffer | null)[]> {
+    return (await this.getEntries(keys, options)).map((entry) => entry?.value ?? null);
+  }
+
+  /**
+   * Like getEntries(), but reads a consistent snapshot across shards. It locks the keys, which blocks writers
+   * for three round trips.
+   */
+  getLocked(keys: readonly KeyLike[], options: OperationOptions = noOptions): Promise<(DecodedRow | null)[]> {
+    return this.#calls.invoke(reads.getLockedCall, keys, options);
+  }
+
+  async *scan(options: ScanOptions = noOptions): AsyncGenerator<KeyEntry, void, undefined> {
+    for await (const rows of this.scanPages(options)) {
+      // Rows are copied, because a view would keep the whole page in memory while any row is in use.
+      for (const { key, row } of rows) yield { key: Buffer.from(key), ...decodeRow(Buffer.from(row)) };
+    }
+  }
+
+  /** Like scan(), but yields whole pages, whose rows are views of the response. */
+  scanPages(options: ScanOptions): AsyncGenerator<readonly KeyRow[], void, undefined> {
+    return this.#calls.iterate(reads.scanCall, options, options);
+  }
+
+  count(options: CountOptions = noOptions): Promise<number> {
+    return this.#calls.invoke(reads.countCall, options, options);
+  }
+
+  /**
+   * Reads one page of a consistent snapshot of a shard, for backups. The bounds are encoded keys, and the
+   * start key selects the shard.
+   * @throws SkerryError FAILED_PRECONDITION VIEW_GONE if the snapshot is no longer available. Restart the
+   * shard from its beginning.
+   */
+  copyPage(request: CopyOp, options: OperationOptions = noOptions): Promise<CopyPage> {
+    return this.#calls.invoke(reads.copyPageCall, request, options);
+  }
+
+  /** A watch is not a call: it throws on invalid arguments, and ends with the keyspace that it began in. */
+  watch(
+    what: KeyLike | readonly KeyLike[] | UserKeyRange,
+    options: WatchOptions = noOptions,
+  ): AsyncIterableIterator<readonly KeyChange[], undefined, undefined> {
+    check.checkOptionNames(options, check.watchOptionNames);
+    const waitTimeoutMs = options.timeoutMs === undefined ? Infinity : check.validateTimeoutMs(options.timeoutMs);
+    const subject = parseSubject(what, options.sinceRevision, this.#core.keyspace.partitioning);
+    const watch = new Watch(this.#core, subject, waitTimeoutMs);
+    if (options.signal !== undefined) watch.follow(options.signal, this.#watches);
+    return watch;
+  }
+
+  set(key: KeyLike, value: ValueLike, options: SetOptions = noOptions): Promise<number> {
+    return this.#calls.invoke(writes.setCall, { key, value }, options);
+  }
+
+  delete(key: KeyLike, options: OperationOptions = noOptions): Promise<number> {
+    return this.#calls.invoke(writes.deleteCall, { type: 'delete', key }, options);
+  }
+
+  compareAndSwap(
+    key: KeyLike,
+    expected: ValueLike | null,
+    value: ValueLike | null,
+    options: OperationOptions = noOptions,
+  ): Promise<SwapResult> {
+    return this.#calls.invoke(writes.compareAndSwapCall, { type: 'compareAndSwap', key, expected, value }, options);
+  }
+
+  batchWrite(
+    mutations: readonly ClientMutation[],
+    options: BatchWriteOptions = noOptions,
+  ): Promise<{ applied: boolean }> {
+    return this.#calls.invoke(writes.batchWriteCall, mutations, options);
+  }
+
+  write(request: WriteRequest, options: OperationOptions = noOptions): Promise<WriteAnswer> {
+    return this.#calls.invoke(writes.writeCall, request, options);
+  }
+
+  /**
+   * Like write(), but the write does not wait in the queues of this client, where an overloaded application
+   * would lose its locks and claims. It can overtake earlier writes, so it must check its keys.
+   */
+  writeUrgently(request: WriteRequest, options: OperationOptions = noOptions): Promise<WriteAnswer> {
+    return this.#calls.invoke(writes.urgentWriteCall, request, options);
+  }
+
+  deleteRange(range: UserKeyRange, options: OperationOptions = noOptions): Promise<void> {
+    return this.#calls.invoke(writes.deleteRangeCall, range, options);
+  }
+
+  transaction<T>(
+    body: (transaction: RawTransaction) => T | Promise<T>,
+    options: TransactionCallOptions = noOptions,
+  ): Promise<Committed<T>> {
+    // A constant declaration cannot be generic. The committed value is the one that `body` returned.
+    return this.#calls.invoke(transactionCall, body, options) as Promise<Committed<T>>;
+  }
+
+  shards(): readonly KnownShard[] {
+    return this.#core.shards();
+  }
+
+  /** Returns the id of a key's shard from the route cache, or 0 if it is unknown. */
+  shardOf(key: KeyLike): number {
+    return this.#core.findShard(check.validateKey(key))?.shardId ?? 0;
+  }
+
+  /** Returns the store that leads a key's shard from the route cache, or 0 if it is unknown. */
+  leaderOf(key: KeyLike): number {
+    return this.#core.findShard(check.validateKey(key))?.leaderStoreId ?? 0;
+  }
+
+  settled(): Promise<void> {
+    return this.#core.locks.waitUntilResolved();
+  }
+
+  /** Makes settled() also wait for `work`. */
+  track<T>(work: Promise<T>): Promise<T> {
+    return this.#core.locks.track(work);
+  }
+
+  close(): void {
+    void this.history.closeSnapshots();
+    this.#calls.close();
+  }
+}

@@ -1,0 +1,133 @@
+import { toMapKey } from '../../base/encoded_key.js';
+import { scanRowsMax } from '../../base/limits.js';
+import { anyRevision, type CopyOp, type CopyPage, type KeyRow } from '../../wire/kv_codec.js';
+import { decodeRow, type DecodedRow } from '../../wire/row_codec.js';
+import type { CountOptions, KeyBounds, KeyLike, OperationOptions, ReadOptions, ScanOptions } from '../arguments.js';
+import * as check from '../arguments.js';
+import { atomicBatchKeysMax, batchKeysMax, scanPageRowsDefault } from '../limits.js';
+import { atomicWrite, batchGet, toBatchItem } from '../router/batch.js';
+import { countRows } from '../router/range_count.js';
+import { scanPages } from '../router/range_scan.js';
+import { copyOperation, existsOperation, getOperation } from '../router/repeatable_operations.js';
+import { type Call, toBatchContext, toOperationInit, toTimeLimits } from './call.js';
+
+/** The calls that only read. KeyspaceClient has a method for each. */
+
+type KeyRead<T> = Call<KeyLike, ReadOptions, Buffer, Promise<T>>;
+type Entries = (DecodedRow | null)[];
+
+function declareGet<T>(decode: (row: Buffer) => T): KeyRead<T | null> {
+  return {
+    optionNames: check.readOptionNames,
+    describe: (key) => ({ operation: 'get', keys: [key] }),
+    parse: check.validateKey,
+    run: ({ core }, key, options) =>
+      new Promise((resolve, reject) => {
+        const init = toOperationInit(core, core.encodedKey(key), key.length, options, reject);
+        const operation = getOperation(init, key, (row) => resolve(row === null ? null : decode(row)));
+        core.submit(operation, options.signal);
+      }),
+  };
+}
+
+export const getCall = declareGet((row) => decodeRow(row).value);
+export const getEntryCall = declareGet(decodeRow);
+
+export const existsCall: KeyRead<boolean> = {
+  optionNames: check.readOptionNames,
+  describe: (key) => ({ operation: 'exists', keys: [key] }),
+  parse: check.validateKey,
+  run: ({ core }, key, options) =>
+    new Promise((resolve, reject) => {
+      const init = toOperationInit(core, core.encodedKey(key), key.length, options, reject);
+      core.submit(existsOperation(init, key, resolve), options.signal);
+    }),
+};
+
+function parseKeys(keys: readonly KeyLike[], max: number): Buffer[] {
+  check.checkBatchSize(keys.length, 'keys', max);
+  return keys.map((key) => check.validateKey(key));
+}
+
+export const getEntriesCall: Call<readonly KeyLike[], ReadOptions, readonly Buffer[], Promise<Entries>> = {
+  optionNames: check.readOptionNames,
+  describe: (keys) => ({ operation: 'getMany', keys }),
+  parse: (keys) => parseKeys(keys, batchKeysMax),
+  run: async ({ core }, keys, options) => {
+    const context = toBatchContext(core, options);
+    const distinct = new Map(keys.map((key) => [toMapKey(key), key]));
+    const items = [...distinct.values()].map((key) => toBatchItem(core, key, key));
+    const found = new Map<string, DecodedRow>();
+    for (const { key, row } of await batchGet(context, items)) found.set(toMapKey(key), decodeRow(Buffer.from(row)));
+    return keys.map((key) => found.get(toMapKey(key)) ?? null);
+  },
+};
+
+export const getLockedCall: Call<readonly KeyLike[], OperationOptions, readonly Buffer[], Promise<Entries>> = {
+  optionNames: check.writeOptionNames,
+  describe: (keys) => ({ operation: 'getMany', keys }),
+  parse: (keys) => parseKeys(keys, atomicBatchKeysMax),
+  run: async (target, keys, options) => {
+    const { core } = target;
+    const items = keys.map((key) => toBatchItem(core, key, null));
+    const checks = keys.map((key) => ({ key, revision: anyRevision }));
+    const context = toBatchContext(core, options);
+    const read = (): Promise<Entries> => getEntriesCall.run(target, keys, options);
+    const areInOneShard = (): boolean => core.areInOneShard(items.map(({ encodedKey }) => encodedKey));
+    for (;;) {
+      const found: Entries[] = [];
+      await atomicWrite(context, items, { checks }, { whileLocked: async () => void found.push(await read()) });
+      const last = found.at(-1);
+      if (last !== undefined && !areInOneShard()) return last;
+      // Keys in one shard are read atomically, unless the shard has just split.
+      const entries = await read();
+      if (areInOneShard()) return entries;
+    }
+  },
+};
+
+/** A scan is not traced as a whole. Each of its pages is (range_scan.ts). */
+export const scanCall: Call<ScanOptions, ScanOptions, KeyBounds, AsyncIterable<readonly KeyRow[]>> = {
+  optionNames: check.scanOptionNames,
+  parse: check.parseBounds,
+  run: ({ core }, bounds, options) =>
+    scanPages(core, {
+      ...bounds,
+      fullScan: options.fullScan ?? true,
+      after: options.after === undefined ? undefined : check.toKeyBytes(options.after, 'after'),
+      limit: options.limit === undefined ? Infinity : check.validatePositiveInteger(options.limit, 'limit'),
+      reverse: options.reverse ?? false,
+      keysOnly: options.keysOnly ?? false,
+      pageSize: check.validatePositiveInteger(options.pageSize ?? scanPageRowsDefault, 'pageSize', scanRowsMax),
+      consistency: check.parseConsistency(options.consistency),
+      time: toTimeLimits(core, options),
+      signal: options.signal,
+    }),
+};
+
+export const countCall: Call<CountOptions, CountOptions, KeyBounds & { readonly below: Buffer }, Promise<number>> = {
+  optionNames: check.countOptionNames,
+  describe: () => ({ operation: 'count', keys: [] }),
+  parse: (range) => ({
+    ...check.parseBounds(range),
+    fullScan: range.fullScan ?? true,
+    below: check.toKeyBytes(range.below ?? '', 'below'),
+  }),
+  run: async ({ core }, bounds, options) =>
+    countRows(core, {
+      ...bounds,
+      consistency: check.parseConsistency(options.consistency),
+      time: toTimeLimits(core, options),
+      signal: options.signal,
+    }),
+};
+
+export const copyPageCall: Call<CopyOp, OperationOptions, CopyOp, Promise<CopyPage>> = {
+  optionNames: check.writeOptionNames,
+  parse: (request) => request,
+  run: ({ core }, request, options) =>
+    new Promise((resolve, reject) => {
+      const init = toOperationInit(core, request.startKey, 0, options, reject);
+      core.submit(copyOperation(init, request, resolve), options.signal);
+    }),
+};

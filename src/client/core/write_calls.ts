@@ -1,0 +1,144 @@
+import { toMapKey } from '../../base/encoded_key.js';
+import type { Mutation, WriteResult } from '../../wire/kv_codec.js';
+import type {
+  BatchWriteOptions,
+  KeyBounds,
+  KeyLike,
+  OperationOptions,
+  SetOptions,
+  UserKeyRange,
+  ValueLike,
+} from '../arguments.js';
+import * as check from '../arguments.js';
+import { deleteRange } from '../delete_range.js';
+import { invalidArgument } from '../errors.js';
+import { atomicBatchKeysMax, batchKeysMax } from '../limits.js';
+import { type ClientMutation, mutationBytes, readsValue, toSetMutation, toWireMutation } from '../mutations.js';
+import type { SwapResult, WriteAnswer, WriteRequest } from '../raw_types.js';
+import { atomicWrite, batchWrite, toBatchItem } from '../router/batch.js';
+import { noKeys, WriteOperation } from '../router/operation.js';
+import { listKeys, nameWrite, type TracedOperationName } from '../tracing.js';
+import { bypassQueues, commitAtomically, type CommitRequest } from '../transactions/commit.js';
+import { type Call, toBatchContext, toOperationInit } from './call.js';
+
+/** The calls that write without reading first. KeyspaceClient has a method for each. */
+
+/** Declares a write of one key. Its request is the list of mutations that the operation sends. */
+function declareKeyWrite<Input extends { readonly key: KeyLike }, Options extends OperationOptions, Result>(
+  operation: TracedOperationName,
+  optionNames: ReadonlySet<string>,
+  toMutation: (input: Input, options: Options) => Mutation,
+  toResult: (result: WriteResult) => Result,
+): Call<Input, Options, readonly [Mutation], Promise<Result>> {
+  return {
+    optionNames,
+    describe: ({ key }) => ({ operation, keys: [key] }),
+    parse: (input, options) => [toMutation(input, options)],
+    listMutations: (mutations) => mutations,
+    run: ({ core }, mutations, options) =>
+      new Promise((resolve, reject) => {
+        const mutation = mutations[0];
+        const init = toOperationInit(core, core.encodedKey(mutation.key), mutationBytes(mutation), options, reject);
+        const write = new WriteOperation(init, noKeys, mutations, (result) => resolve(toResult(result)));
+        core.submit(write, options.signal);
+      }),
+  };
+}
+
+type MutationOf<Type> = Extract<ClientMutation, { readonly type: Type }>;
+
+export const setCall = declareKeyWrite<{ readonly key: KeyLike; readonly value: ValueLike }, SetOptions, number>(
+  'set',
+  check.setOptionNames,
+  ({ key, value }, options) => toSetMutation(check.validateKey(key), value, options),
+  ({ revision }) => revision,
+);
+
+export const deleteCall = declareKeyWrite<MutationOf<'delete'>, OperationOptions, number>(
+  'delete',
+  check.writeOptionNames,
+  toWireMutation,
+  ({ revision }) => revision,
+);
+
+export const compareAndSwapCall = declareKeyWrite<MutationOf<'compareAndSwap'>, OperationOptions, SwapResult>(
+  'compareAndSwap',
+  check.writeOptionNames,
+  toWireMutation,
+  ({ applied, current }) => ({ swapped: applied, current }),
+);
+
+export const batchWriteCall: Call<
+  readonly ClientMutation[],
+  BatchWriteOptions,
+  readonly Mutation[],
+  Promise<{ applied: boolean }>
+> = {
+  optionNames: check.batchWriteOptionNames,
+  describe: (mutations) => ({ operation: 'batchWrite', keys: listKeys(mutations) }),
+  parse: (mutations, options) => {
+    const atomic = options.atomic ?? false;
+    check.checkBatchSize(mutations.length, 'mutations', atomic ? atomicBatchKeysMax : batchKeysMax);
+    return mutations.map((mutation) => toBatchMutation(mutation, atomic));
+  },
+  listMutations: (mutations) => mutations,
+  run: async ({ core }, mutations, options) => {
+    const atomic = options.atomic ?? false;
+    const all = mutations.map((mutation) => toBatchItem(core, mutation.key, mutation, mutationBytes(mutation)));
+    if (atomic) check.checkCommandBytes(all);
+    const items = atomic ? all : [...new Map(all.map((item) => [toMapKey(item.encodedKey), item])).values()];
+    if (items.length === 0) return { applied: true };
+    const context = toBatchContext(core, options);
+    const { applied } = await (atomic ? atomicWrite(context, items, {}) : batchWrite(context, items));
+    return { applied };
+  },
+};
+
+function toBatchMutation(mutation: ClientMutation, atomic: boolean): Mutation {
+  if (!atomic && readsValue(mutation)) {
+    throw invalidArgument('mutations', 'NEEDS_ATOMIC', `${mutation.type} in a batch needs { atomic: true }`);
+  }
+  return toWireMutation(mutation);
+}
+
+function declareWrite(isUrgent: boolean): Call<WriteRequest, OperationOptions, CommitRequest, Promise<WriteAnswer>> {
+  return {
+    optionNames: check.writeOptionNames,
+    describe: (request: WriteRequest | undefined) => ({
+      operation: nameWrite(request?.mutations),
+      keys: listKeys(request?.mutations),
+    }),
+    parse: parseWrite,
+    listMutations: ({ mutations }) => mutations,
+    run: async ({ core }, request, options) => {
+      const context = { ...toBatchContext(core, options), core: isUrgent ? bypassQueues(core) : core };
+      const { applied, revision, findings, failedChecks } = await commitAtomically(context, request);
+      if (applied) return { ok: true, revision, findings };
+      return { ok: false, conflicts: failedChecks.flatMap((at) => request.checks[at]?.key ?? []) };
+    },
+  };
+}
+
+function parseWrite(request: WriteRequest): CommitRequest {
+  const { report = false } = request;
+  const after = check.validateRevision(request.after ?? 0);
+  const mutations = (request.mutations ?? []).map(toWireMutation);
+  const checks = (request.checks ?? []).map(({ key, revision }) => ({
+    key: check.validateKey(key),
+    revision: check.validateRevision(revision),
+  }));
+  if (mutations.length + checks.length > 0) return { mutations, checks, report, after };
+  throw invalidArgument('mutations', 'BATCH_EMPTY', 'a write needs a mutation or a check');
+}
+
+export const writeCall = declareWrite(false);
+export const urgentWriteCall = declareWrite(true);
+
+export const deleteRangeCall: Call<UserKeyRange, OperationOptions, KeyBounds, Promise<void>> = {
+  optionNames: check.writeOptionNames,
+  describe: () => ({ operation: 'deleteRange', keys: [] }),
+  parse: check.parseDeletionBounds,
+  run: async ({ core }, bounds, options) => {
+    await deleteRange(toBatchContext(core, options), bounds);
+  },
+};
