@@ -5,11 +5,9 @@ import type { Keyspace } from '../gen/skerry/v1/meta.js';
 import { abortedError, SkerryError } from './errors.js';
 import { readyWaitMs, timeoutMsDefault } from './limits.js';
 import { wheelTickMs, placementCallTimeoutMs } from '../base/limits.js';
-import type { Operation, WriteOperation } from './router/operation.js';
+import type { Lane, Operation } from './router/operation.js';
 import { LockReleaser } from './transactions/lock_releaser.js';
 import type { TransactionPort } from './transactions/steps.js';
-import type { WriteContent } from './transactions/commit_plan.js';
-import { Coordinator } from './transactions/coordinator.js';
 import type { TransactionId } from '../gen/skerry/v1/kv.js';
 import type { StreamDial } from '../rpc/channel.js';
 import type { OwnStore } from '../rpc/own_store.js';
@@ -44,22 +42,6 @@ export interface KnownShard {
 export interface ClientStats extends RouterStats {
   readonly stores: readonly StoreTraffic[];
 }
-
-/** The part of the client that multi-key operations use. */
-export type OperationSink = Pick<
-  ClientCore,
-  | 'keyspace'
-  | 'address'
-  | 'runtime'
-  | 'submit'
-  | 'submitStep'
-  | 'followSignal'
-  | 'allowTwoPhaseCommit'
-  | 'clusterVersion'
-  | 'encodedKey'
-  | 'findShard'
-  | 'shardStarts'
->;
 
 /** Provides the router with I/O: connections and timers. An idle client has no timer running. */
 export class ClientCore implements RouterPort, TransactionPort {
@@ -196,16 +178,12 @@ export class ClientCore implements RouterPort, TransactionPort {
   }
 
   /** Submits an operation, which settles its own promise. */
-  submit(operation: Operation, signal?: AbortSignal): void {
+  submit(operation: Operation, signal?: AbortSignal, lane: Lane = 'queued'): void {
     if (signal !== undefined) this.followSignal(operation, signal);
     if (operation.done) return;
+    operation.lane = lane;
     this.#router.submit(operation);
     this.#armTimer();
-  }
-
-  /** Lets a write use two-phase commit if it needs to. */
-  allowTwoPhaseCommit(write: WriteOperation, content: WriteContent): void {
-    Coordinator.attach(this, this.locks, write, content);
   }
 
   newTransactionId(): TransactionId {
@@ -215,22 +193,6 @@ export class ClientCore implements RouterPort, TransactionPort {
   /** Returns the active cluster version. It asks placement only if the known version is below `requested`. */
   clusterVersion(requested: number, deadlineMs: number): Promise<number> {
     return this.#placement.activeVersion(requested, deadlineMs);
-  }
-
-  submitStep(step: Operation, signal?: AbortSignal): void {
-    if (signal !== undefined) this.followSignal(step, signal);
-    if (step.done) return;
-    this.#router.submitStep(step);
-    this.#armTimer();
-  }
-
-  retryWrite(write: WriteOperation): void {
-    this.#router.retryWrite(write);
-    this.#armTimer();
-  }
-
-  finishWrite(write: WriteOperation, error?: SkerryError): void {
-    this.#router.finishWrite(write, error);
   }
 
   /** Aborts the operation when the signal fires. */

@@ -27,7 +27,7 @@ export async function deleteRange(context: BatchContext, bounds: KeyBounds): Pro
   const { endKey } = range;
   for (let { startKey } = range, parts = 0; ; parts++) {
     const part = start(context, startKey, endKey, false);
-    context.core.submit(part.operation, context.signal);
+    context.core.submit(part.operation, context.signal, context.lane);
     const end = await part.result.catch((error: unknown) => {
       throw failureAfter(parts, error);
     });

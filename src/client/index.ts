@@ -22,7 +22,7 @@
  * - connections/: framed TCP connections to stores, and gRPC connections to the placement service.
  * - watch/: watches that span any number of shards.
  * - history/: consistent snapshots and the change feed.
- * - transactions/: optimistic transactions (runner.ts) and two-phase commit (commit_attempt.ts).
+ * - transactions/: optimistic transactions (runner.ts) and two-phase commit (commit_operation.ts).
  * - locks/: leases, locks and leader election, built on entries whose TTL the client keeps renewing.
  * - queue/: durable message queues, built on ordered keys and checked writes (queue_consumer.ts).
  * - load/: admission control, which limits the operations in flight and sheds load early.

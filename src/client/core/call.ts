@@ -9,7 +9,7 @@ import {
 } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import type { BatchContext } from '../router/batch.js';
-import type { OperationInit } from '../router/operation.js';
+import type { Lane, OperationInit } from '../router/operation.js';
 import type { TraceSubject } from '../tracing.js';
 import type { TransactionRunner } from '../transactions/runner.js';
 
@@ -59,11 +59,12 @@ export function toOperationInit(
   };
 }
 
-export function toBatchContext(core: ClientCore, options: ReadOptions): BatchContext {
+export function toBatchContext(core: ClientCore, options: ReadOptions, lane: Lane = 'queued'): BatchContext {
   return {
     core,
     consistency: parseConsistency(options.consistency),
     deadlineMs: computeDeadlineMs(toTimeLimits(core, options), core.runtime),
     signal: options.signal,
+    lane,
   };
 }

@@ -15,10 +15,11 @@ import { invalidArgument } from '../errors.js';
 import { atomicBatchKeysMax, batchKeysMax } from '../limits.js';
 import { type ClientMutation, mutationBytes, readsValue, toSetMutation, toWireMutation } from '../mutations.js';
 import type { SwapResult, WriteAnswer, WriteRequest } from '../raw_types.js';
-import { atomicWrite, batchWrite, toBatchItem } from '../router/batch.js';
-import { noKeys, WriteOperation } from '../router/operation.js';
+import { batchWrite, toBatchItem } from '../router/batch.js';
+import { type Lane, noKeys, WriteOperation } from '../router/operation.js';
 import { listKeys, nameWrite, type TracedOperationName } from '../tracing.js';
-import { bypassQueues, commitAtomically, type CommitRequest } from '../transactions/commit.js';
+import { commitAtomically, type CommitRequest } from '../transactions/commit.js';
+import { atomicWrite } from '../transactions/commit_operation.js';
 import { type Call, toBatchContext, toOperationInit } from './call.js';
 
 /** The calls that write without reading first. KeyspaceClient has a method for each. */
@@ -101,7 +102,7 @@ function toBatchMutation(mutation: ClientMutation, atomic: boolean): Mutation {
   return toWireMutation(mutation);
 }
 
-function declareWrite(isUrgent: boolean): Call<WriteRequest, OperationOptions, CommitRequest, Promise<WriteAnswer>> {
+function declareWrite(lane: Lane): Call<WriteRequest, OperationOptions, CommitRequest, Promise<WriteAnswer>> {
   return {
     optionNames: check.writeOptionNames,
     describe: (request: WriteRequest | undefined) => ({
@@ -111,7 +112,7 @@ function declareWrite(isUrgent: boolean): Call<WriteRequest, OperationOptions, C
     parse: parseWrite,
     listMutations: ({ mutations }) => mutations,
     run: async ({ core }, request, options) => {
-      const context = { ...toBatchContext(core, options), core: isUrgent ? bypassQueues(core) : core };
+      const context = toBatchContext(core, options, lane);
       const { applied, revision, findings, failedChecks } = await commitAtomically(context, request);
       if (applied) return { ok: true, revision, findings };
       return { ok: false, conflicts: failedChecks.flatMap((at) => request.checks[at]?.key ?? []) };
@@ -131,8 +132,8 @@ function parseWrite(request: WriteRequest): CommitRequest {
   throw invalidArgument('mutations', 'BATCH_EMPTY', 'a write needs a mutation or a check');
 }
 
-export const writeCall = declareWrite(false);
-export const urgentWriteCall = declareWrite(true);
+export const writeCall = declareWrite('queued');
+export const urgentWriteCall = declareWrite('direct');
 
 export const deleteRangeCall: Call<UserKeyRange, OperationOptions, KeyBounds, Promise<void>> = {
   optionNames: check.writeOptionNames,

@@ -41,8 +41,7 @@ export async function callShard(
     const accept = (result: Buffer): void => resolve(decodeUnbounded(HistoryResult, result));
     const operation = new RepeatableOperation(init, OpKind.history, body, ResultKind.history, accept);
     operation.isBackground = true;
-    if (signal !== undefined) core.followSignal(operation, signal);
-    if (!operation.done) core.submitStep(operation);
+    core.submit(operation, signal, 'direct');
   }).catch(explainOldStore);
 }
 
@@ -61,11 +60,7 @@ export async function callStore(
     const operation = new RepeatableOperation(init, OpKind.readSnapshot, body, ResultKind.readSnapshot, accept);
     operation.pinnedStoreId = storeId;
     operation.isBackground = op.request?.$case !== 'read';
-    if (!operation.isBackground) core.submit(operation, signal);
-    else {
-      if (signal !== undefined) core.followSignal(operation, signal);
-      if (!operation.done) core.submitStep(operation);
-    }
+    core.submit(operation, signal, operation.isBackground ? 'direct' : 'queued');
   }).catch(explainOldStore);
 }
 

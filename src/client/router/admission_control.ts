@@ -7,6 +7,7 @@ import { type KeyQueueEntry, KeyQueues } from './key_queues.js';
 import { type Operation, WriteOperation } from './operation.js';
 import { overloadedError } from './operation_errors.js';
 import type { RouterLimits } from './router_port.js';
+import { SuspendableWrite } from './suspendable_write.js';
 
 /** The router's callbacks for admission control. */
 interface RouterCallbacks {
@@ -98,9 +99,12 @@ export class AdmissionControl {
     this.#keyQueues.leave(write.queueEntry);
   }
 
-  /** Frees a finished write's slot and queue positions. The caller must then call admitQueued(). */
+  /**
+   * Frees a finished write's slot, and its queue positions unless it is suspended. The caller must then call
+   * admitQueued().
+   */
   leaveWrite(write: WriteOperation): void {
-    if (!write.isCoordinated) this.leaveKeyQueues(write);
+    if (!(write instanceof SuspendableWrite && write.isSuspended)) this.leaveKeyQueues(write);
     this.leave(write);
   }
 

@@ -1,18 +1,18 @@
 import { must } from '../../base/assert.js';
 import { commandBytesMax, commandOpsMax } from '../../base/limits.js';
 import type { Mutation, KeyRow, WriteResult } from '../../wire/kv_codec.js';
-import type { OperationSink } from '../client_core.js';
+import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../errors.js';
-import { type Operation, type OperationInit, type WriteConditions, WriteOperation } from './operation.js';
+import { type Lane, type Operation, type OperationInit, WriteOperation } from './operation.js';
 import { batchGetOperation } from './repeatable_operations.js';
-import type { CommitExtras } from '../transactions/commit_plan.js';
 
 /** The context of a multi-key operation, which is split by shard and whose results are then combined. */
 export interface BatchContext {
-  readonly core: OperationSink;
+  readonly core: ClientCore;
   readonly consistency: number;
   readonly deadlineMs: number;
   readonly signal: AbortSignal | undefined;
+  readonly lane: Lane;
 }
 
 /** One key of a batched read, or one mutation. */
@@ -22,7 +22,7 @@ export interface BatchItem<T> {
   readonly content: T;
 }
 
-export function toBatchItem<T>(core: OperationSink, key: Buffer, content: T, bytes = key.length): BatchItem<T> {
+export function toBatchItem<T>(core: ClientCore, key: Buffer, content: T, bytes = key.length): BatchItem<T> {
   return { encodedKey: core.encodedKey(key), bytes, content };
 }
 
@@ -86,7 +86,7 @@ function startRead(context: BatchContext, items: readonly BatchItem<Buffer>[]): 
   /** Requests the remaining keys if the values did not fit into one response. */
   const readRemaining = async (rows: readonly KeyRow[], keysRead: number): Promise<readonly KeyRow[]> => {
     const rest = startRead(context, items.slice(keysRead));
-    context.core.submit(rest.operation, context.signal);
+    context.core.submit(rest.operation, context.signal, context.lane);
     return [...rows, ...(await rest.result)];
   };
   return makeSplittable<readonly KeyRow[], Operation>(
@@ -114,24 +114,16 @@ function combineReads(outcomes: PromiseSettledResult<readonly KeyRow[]>[]): read
 function startWrite(context: BatchContext, items: readonly BatchItem<Mutation>[]): BatchPart<WriteResult> {
   return makeSplittable(
     context,
-    (resolve, reject) => createWrite(context, items, resolve, reject),
+    (resolve, reject) => {
+      const mutations = items.map(({ content }) => content);
+      return new WriteOperation(createInit(context, items, reject), additionalKeys(items), mutations, resolve);
+    },
     groupIntoParts(startWrite, context, items),
     combineWrites,
   );
 }
 
-function createWrite(
-  context: BatchContext,
-  items: readonly BatchItem<Mutation | null>[],
-  resolve: (result: WriteResult) => void,
-  reject: (error: SkerryError) => void,
-  conditions?: WriteConditions,
-): WriteOperation {
-  const mutations = items.map((i) => i.content).filter((content) => content !== null);
-  return new WriteOperation(createInit(context, items, reject), additionalKeys(items), mutations, resolve, conditions);
-}
-
-function createInit(
+export function createInit(
   { consistency, deadlineMs }: BatchContext,
   items: readonly BatchItem<unknown>[],
   reject: OperationInit['reject'],
@@ -141,7 +133,7 @@ function createInit(
   return { key, consistency, deadlineMs, bytes: items.reduce((sum, i) => sum + i.bytes, 0), reject };
 }
 
-function additionalKeys(items: readonly BatchItem<unknown>[]): Buffer[] {
+export function additionalKeys(items: readonly BatchItem<unknown>[]): Buffer[] {
   return items.slice(1).map((i) => i.encodedKey);
 }
 
@@ -173,35 +165,13 @@ function combineWrites(outcomes: readonly PromiseSettledResult<WriteResult>[]): 
 
 export async function batchGet(context: BatchContext, items: readonly BatchItem<Buffer>[]): Promise<readonly KeyRow[]> {
   const parts = [...splitIntoChunks(items)].map((chunk) => startRead(context, chunk));
-  for (const { operation } of parts) context.core.submit(operation, context.signal);
+  for (const { operation } of parts) context.core.submit(operation, context.signal, context.lane);
   return combineReads(await Promise.allSettled(parts.map((p) => p.result)));
 }
 
 /** Writes a batch that is atomic within each shard, but not across shards. */
 export async function batchWrite(context: BatchContext, items: readonly BatchItem<Mutation>[]): Promise<WriteResult> {
   const parts = [...splitIntoChunks(items)].map((chunk) => startWrite(context, chunk));
-  for (const { operation } of parts) context.core.submit(operation, context.signal);
+  for (const { operation } of parts) context.core.submit(operation, context.signal, context.lane);
   return combineWrites(await Promise.allSettled(parts.map((p) => p.result)));
-}
-
-/** Writes atomically, by two-phase commit if necessary. `items` lists the mutations, then the checks. */
-export function atomicWrite(
-  context: BatchContext,
-  items: readonly BatchItem<Mutation | null>[],
-  conditions: WriteConditions,
-  extras?: CommitExtras,
-): Promise<WriteResult> {
-  return new Promise((resolve, reject) => {
-    const write = createWrite(context, items, resolve, reject, conditions);
-    const { checks = [], report = false, after = 0, reservation = 0 } = conditions;
-    context.core.allowTwoPhaseCommit(write, {
-      mutations: write.mutations,
-      checks,
-      report,
-      after,
-      reservation,
-      ...extras,
-    });
-    context.core.submit(write, context.signal);
-  });
 }

@@ -33,10 +33,18 @@ import type { WheelEntry } from '../../base/timing_wheel.js';
  *     routing   waiting for a route lookup
  *     backoff   backing off before the next attempt
  *
- * An atomic write whose keys span shards is `coordinated` instead of `sent`, and uses two-phase commit
- * (src/client/transactions).
+ * A write that does not fit into one shard can be `suspended` instead of `sent` (suspendable_write.ts).
  */
-type OperationState = 'waiting' | 'routing' | 'backoff' | 'sent' | 'coordinated' | 'done';
+type OperationState = 'waiting' | 'routing' | 'backoff' | 'sent' | 'suspended' | 'done';
+
+/**
+ * How an operation passes the queues of its own client.
+ *
+ *     queued   it waits for an in-flight slot, and a write waits for the earlier writes to its keys
+ *     direct   it skips both, because it belongs to admitted work or the queued operations may wait for it
+ *     noWait   as `direct`, and it fails on a locked key, because its submitter holds locks
+ */
+export type Lane = 'queued' | 'direct' | 'noWait';
 
 /** The failure of the last attempt. It becomes the cause of the final error. */
 export interface LastFailure {
@@ -83,6 +91,7 @@ export abstract class Operation implements WireOp, WheelEntry {
   readonly reject: (error: SkerryError) => void;
 
   state: OperationState = 'waiting';
+  lane: Lane = 'queued';
   /** True while it counts as in flight. */
   admitted = false;
   parked = false;
@@ -124,11 +133,6 @@ export abstract class Operation implements WireOp, WheelEntry {
     this.reject = init.reject;
   }
 
-  /** True for a transaction step. It fails on a lock conflict instead of waiting, because it holds locks. */
-  failsOnLockConflict = false;
-  /** True for a write that uses two-phase commit even if its keys are in one shard. */
-  needsCoordinator = false;
-
   /** Encoded keys besides `key`. The operation is sent whole only if all keys are in one shard. */
   moreKeys: readonly Buffer[] = noKeys;
 
@@ -139,6 +143,12 @@ export abstract class Operation implements WireOp, WheelEntry {
   /** Returns the target shard, or null if it is not in the cache. */
   locate(cache: ShardCache): CachedShard | null {
     return cache.find(this.key);
+  }
+
+  /** Whether it can be sent as one command to the shard that locate() has returned. */
+  fitsInto(shard: CachedShard, cache: ShardCache): boolean {
+    for (const key of this.moreKeys) if (cache.find(key) !== shard) return false;
+    return true;
   }
 
   /** Sets `body` for the current attempt. */
@@ -184,19 +194,9 @@ export class WriteOperation extends Operation {
   isSentAlone = false;
   /** Whether it waits for the client's earlier writes to its keys. */
   readonly usesKeyQueues: boolean = true;
-  /**
-   * Starts two-phase commit if the keys span shards. The groups are as for `divide`. If it is null, such a
-   * write fails.
-   */
-  coordinate: ((groups: readonly (readonly number[])[]) => void) | null = null;
-  /**
-   * True during two-phase commit. The write keeps its queue positions even if its caller has already received
-   * an error.
-   */
-  isCoordinated = false;
   readonly #mutations: readonly Mutation[];
   readonly #conditions: WriteConditions;
-  /** Passes the result to the caller. The result may also come from a transaction or a write run. */
+  /** Passes the result to the caller. The result may also come from its owner or a write run. */
   readonly resolve: (result: WriteResult) => void;
 
   constructor(
@@ -225,10 +225,9 @@ export class WriteOperation extends Operation {
     return this.run?.batchedWrites.map(({ body }) => body);
   }
 
-  /** Whether this write and `other` may be in one run. See write_run_rules.ts. */
-  canRunWith(other: WriteOperation): boolean {
-    if (this.needsCoordinator || other.needsCoordinator) return false;
-    if (this.sessionEntry.partOf.length > 0 || !writesSameKeys(this.mutations, other.mutations)) return false;
+  /** Whether this write may be in a run that `first` begins. See write_run_rules.ts. */
+  canRunWith(first: WriteOperation): boolean {
+    if (this.sessionEntry.partOf.length > 0 || !writesSameKeys(this.mutations, first.mutations)) return false;
     return mayBeInRun(this.mutations, this.conditions);
   }
 

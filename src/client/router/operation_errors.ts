@@ -39,7 +39,7 @@ const waitDescriptions: Readonly<Record<Operation['state'], string>> = {
   routing: 'it was still waiting for its route; are the placement members reachable?',
   backoff: 'no store could serve it; run skerry cluster health for details',
   sent: 'it was waiting for a response',
-  coordinated: 'its keys span several shards, and not all of them had responded',
+  suspended: 'its keys span several shards, and not all of them had responded',
   done: 'it had already finished',
 };
 

@@ -17,8 +17,6 @@ export interface OperationPolicy<T extends Operation = Operation> {
   hold(operation: T): boolean;
   /** The operation has no route and is about to wait for a lookup. */
   onRouteLost(operation: T): void;
-  /** Takes over an operation that spans shards and cannot be divided. Returns false if it must fail. */
-  coordinate(operation: T, groups: KeyGroups): boolean;
   /** The operation is about to be replaced by one part per group. */
   onDivided(operation: T, groups: KeyGroups, parts: readonly T[]): void;
   /** The operation is about to be sent to a shard. Returns an error to reject it instead. */
@@ -41,7 +39,6 @@ export function idempotentPolicy(release: (operation: Operation) => void): Opera
   return {
     hold: () => false,
     onRouteLost: () => undefined,
-    coordinate: () => false,
     onDivided: () => undefined,
     onRouted: () => null,
     beginAttempt: () => undefined,

@@ -3,8 +3,9 @@ import { scanRowsMax } from '../../base/limits.js';
 import { countRowsBelow } from '../../wire/kv_codec.js';
 import type { KeyBounds, TimeLimits } from '../arguments.js';
 import { forEachBounded } from '../bounded.js';
-import type { OperationSink } from '../client_core.js';
+import type { ClientCore } from '../client_core.js';
 import { countedShardsMax } from '../limits.js';
+import type { Lane } from './operation.js';
 import { encodedRange, fetchPage, rangeAfter } from './range_scan.js';
 
 interface CountRequest extends KeyBounds {
@@ -14,13 +15,14 @@ interface CountRequest extends KeyBounds {
   /** The timeout of each page, and the deadline of the whole count. */
   readonly time: TimeLimits;
   readonly signal: AbortSignal | undefined;
+  readonly lane?: Lane;
 }
 
 /**
  * Counts the entries of a range, several shards at a time. Each request is a page of a scan that the store
  * counts instead of returning it, so its work is bounded.
  */
-export async function countRows(core: OperationSink, request: CountRequest): Promise<number> {
+export async function countRows(core: ClientCore, request: CountRequest): Promise<number> {
   const { partitioning } = core.keyspace;
   const { below } = request;
   // In an ordered keyspace, the keys above the bound need not be read at all.
@@ -31,7 +33,7 @@ export async function countRows(core: OperationSink, request: CountRequest): Pro
 
 /** Counts the entries in a span of encoded keys. */
 export async function countSpan(
-  core: OperationSink,
+  core: ClientCore,
   request: Omit<CountRequest, 'start' | 'end' | 'fullScan'>,
   range: KeySpan,
 ): Promise<number> {

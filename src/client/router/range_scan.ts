@@ -2,9 +2,10 @@ import { assert } from '../../base/assert.js';
 import { encodeKey, endOfPrefix, type KeySpan, partitioningHash, keyAfter } from '../../base/encoded_key.js';
 import type { KeyRow } from '../../wire/kv_codec.js';
 import { computeDeadlineMs, type KeyBounds, type TimeLimits } from '../arguments.js';
-import type { OperationSink } from '../client_core.js';
+import type { ClientCore } from '../client_core.js';
 import { invalidArgument } from '../errors.js';
 import { isTracing, trace } from '../tracing.js';
+import type { Lane } from './operation.js';
 import { ScanOperation, type ScanPage } from './repeatable_operations.js';
 
 const noKey: Buffer = Buffer.alloc(0);
@@ -29,7 +30,7 @@ interface ScanRequest extends KeyBounds {
  * those that you keep.
  */
 export async function* scanPages(
-  core: OperationSink,
+  core: ClientCore,
   request: ScanRequest,
 ): AsyncGenerator<readonly KeyRow[], void, undefined> {
   const { partitioning } = core.keyspace;
@@ -100,21 +101,17 @@ export function hasHashTag(prefix: Buffer): boolean {
 interface PageRequest extends Omit<ScanRequest, 'start' | 'end' | 'fullScan' | 'limit' | 'after'> {
   /** If this is given, the store counts the rows instead of returning them. See ScanOp. */
   readonly countBelow?: Buffer;
+  readonly lane?: Lane;
 }
 
 /** Each page is traced by itself, because the time between two pages belongs to the caller. */
-function fetchTracedPage(
-  core: OperationSink,
-  request: PageRequest,
-  range: KeySpan,
-  remaining: number,
-): Promise<ScanPage> {
+function fetchTracedPage(core: ClientCore, request: PageRequest, range: KeySpan, remaining: number): Promise<ScanPage> {
   if (!isTracing()) return fetchPage(core, request, range, remaining);
   return trace(core, { operation: 'scan', keys: [] }, () => fetchPage(core, request, range, remaining));
 }
 
 export function fetchPage(
-  core: OperationSink,
+  core: ClientCore,
   request: PageRequest,
   range: KeySpan,
   remaining: number,
@@ -126,7 +123,7 @@ export function fetchPage(
   const bytes = range.startKey.length + range.endKey.length;
   return new Promise((resolve, reject) => {
     const init = { key, consistency, deadlineMs: computeDeadlineMs(time, core.runtime), bytes, reject };
-    core.submit(new ScanOperation(init, bounds, resolve), signal);
+    core.submit(new ScanOperation(init, bounds, resolve), signal, request.lane);
   });
 }
 

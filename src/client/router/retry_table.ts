@@ -44,7 +44,7 @@ export const retryTable: Readonly<Record<FailureKind, RetryRule>> = Object.freez
   keyNotInShard: rule('refresh', true, 'STALE_ROUTE'),
   storeNotMatch: rule('refresh', true, 'STALE_ROUTE'),
   serverIsBusy: rule('backOff', true, 'SERVER_BUSY'),
-  // A transaction step fails instead of backing off (Operation.failsOnLockConflict).
+  // An operation in the `noWait` lane fails instead of backing off.
   keyLocked: rule('backOff', true, 'KEY_LOCKED'),
   diskFull: rule('backOff', true, 'DISK_FULL'),
   // The deadline passed on the store's clock first, and the store proposed nothing.

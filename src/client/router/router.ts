@@ -28,6 +28,7 @@ import type { Session } from './session.js';
 import { SessionWrites } from './session_writes.js';
 import { ShardCache } from './shard_cache.js';
 import { StoreChoice } from './store_choice.js';
+import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js';
 import { WritePolicy } from './write_policy.js';
 import { TimingWheel } from '../../base/timing_wheel.js';
 
@@ -40,9 +41,10 @@ import { TimingWheel } from '../../base/timing_wheel.js';
  *                                            │           ─▶ retry table ─▶ dispatch, back off or fail
  *                                            └ no route: port.lookUp ─▶ lookUpDone
  *
- * It treats all operations alike. What only writes need is in write_policy.ts.
+ * It sends only operations that fit into one shard. Any other is divided, or returned to its owner
+ * (suspendable_write.ts). What only writes need is in write_policy.ts.
  */
-export class Router {
+export class Router implements SuspendingRouter {
   readonly cache: ShardCache;
   /** Connections report here whether their store is reachable. */
   readonly stores: StoreChoice;
@@ -110,6 +112,11 @@ export class Router {
 
   /** Submits an operation. It is settled exactly once, at its deadline at the latest. */
   submit(operation: Operation): void {
+    if (operation.lane !== 'queued' && this.#closedError === null) {
+      this.#admissionControl.add(operation);
+      this.#start(operation);
+      return;
+    }
     const rejection = this.#closedError?.() ?? this.#admissionControl.enter(operation);
     if (rejection === null) return;
     operation.state = 'done';
@@ -150,9 +157,7 @@ export class Router {
       this.#lookUp(operation);
       return;
     }
-    const spansShards =
-      operation.moreKeys.length > 0 && !operation.moreKeys.every((key) => this.cache.find(key) === shard);
-    if (spansShards || operation.needsCoordinator) {
+    if (!operation.fitsInto(shard, this.cache)) {
       this.#divide(operation);
       return;
     }
@@ -182,21 +187,23 @@ export class Router {
     this.#port.send(storeId, operation);
   }
 
-  /** Replaces an operation whose keys span shards by one part per shard, or by a transaction. */
+  /** Replaces an operation that does not fit into one shard by one part per shard, if it allows that. */
   #divide(operation: Operation): void {
     const groups = this.cache.group([operation.key, ...operation.moreKeys]);
     if (groups === null) {
       this.#lookUp(operation);
       return;
     }
-    const policy = this.#policyFor(operation);
     const indexes = [...groups.values()];
     if (operation.divide === null) {
-      if (!policy.coordinate(operation, indexes)) this.#fail(operation, keysInSeveralShardsError(operation));
+      if (operation instanceof SuspendableWrite && !operation.maybeApplied) {
+        this.#writePolicy.suspend(operation);
+        operation.onSuspended(indexes, this);
+      } else this.#fail(operation, keysInSeveralShardsError(operation));
       return;
     }
     const parts = operation.divide(indexes, [...groups.keys()]);
-    policy.onDivided(operation, indexes, parts);
+    this.#policyFor(operation).onDivided(operation, indexes, parts);
     for (const part of parts) {
       this.#admissionControl.add(part);
       // If one signal aborts several batches, this one can start before its abort is processed. Its parts are
@@ -209,34 +216,18 @@ export class Router {
     this.#finish(operation);
   }
 
-  /** Submits a transaction step. It bypasses the admission queue, because its write was already admitted. */
-  submitStep(step: Operation): void {
-    const closedError = this.#closedError;
-    if (closedError !== null) {
-      step.state = 'done';
-      this.#port.nextTurn(() => step.reject(closedError()));
-      return;
-    }
-    this.#admissionControl.add(step);
-    this.#start(step);
-  }
-
-  /**
-   * Retries a write whose transaction was rolled back, unless the write has already timed out or was aborted.
-   */
-  retryWrite(write: WriteOperation): void {
-    if (write.done) this.finishWrite(write);
+  resume(write: SuspendableWrite): void {
+    assert(write.isSuspended, 'only a suspended write is resumed');
+    if (write.done) this.finishSuspended(write);
     else {
-      write.isCoordinated = false;
+      write.isSuspended = false;
       this.#dispatch(write);
     }
   }
 
-  /**
-   * Finishes a write whose transaction has ended. `error` goes to the caller, unless it already has a result.
-   */
-  finishWrite(write: WriteOperation, error?: SkerryError): void {
-    write.isCoordinated = false;
+  finishSuspended(write: SuspendableWrite, error?: SkerryError): void {
+    assert(write.isSuspended, 'a suspended write is returned once');
+    write.isSuspended = false;
     if (write.done) {
       this.#admissionControl.leaveKeyQueues(write);
       this.#admissionControl.admitQueued();
@@ -338,7 +329,7 @@ export class Router {
         return;
       case 'backOff':
       case 'rotate':
-        if (operation.failsOnLockConflict && reply?.detail?.$case === 'keyLocked') {
+        if (operation.lane === 'noWait' && reply?.detail?.$case === 'keyLocked') {
           this.#fail(operation, finalError(operation, code, reply, message));
           return;
         }

@@ -9,6 +9,7 @@ import { deadlineError, finalError, blockedError, noSessionError } from './opera
 import type { KeyGroups, OperationPolicy } from './operation_policy.js';
 import { classifyFailure, type FailureKind, retryTable } from './retry_table.js';
 import type { SessionWrites } from './session_writes.js';
+import type { SuspendableWrite } from './suspendable_write.js';
 import { WriteRun } from './write_run.js';
 
 /** The parts of the router that the write policy uses. */
@@ -31,7 +32,6 @@ interface WritePolicyContext {
  * - Ordering. A write keeps its place in the queues of its keys until it can no longer be applied
  *   (key_queues.ts).
  * - Batching. The writes that are queued behind it are sent with it (write_run.ts).
- * - Atomicity. A write whose keys span shards is handed to two-phase commit (../transactions).
  */
 export class WritePolicy implements OperationPolicy<WriteOperation> {
   readonly #context: WritePolicyContext;
@@ -57,16 +57,12 @@ export class WritePolicy implements OperationPolicy<WriteOperation> {
     if (write.sessionEntry.sequence > 0) this.#writes.assign(write);
   }
 
-  /** The transaction later calls the router's retryWrite() or finishWrite(). */
-  coordinate(write: WriteOperation, groups: KeyGroups): boolean {
-    if (write.coordinate === null || write.maybeApplied) return false;
+  /** The owner's own operations take sequence numbers and count towards the window instead of the write. */
+  suspend(write: SuspendableWrite): void {
     this.#writes.renumber(write);
-    write.state = 'coordinated';
-    write.isCoordinated = true;
-    // The transaction's steps count towards the window instead.
+    write.state = 'suspended';
+    write.isSuspended = true;
     this.#admissionControl.admission.park(write);
-    write.coordinate(groups);
-    return true;
   }
 
   onDivided(original: WriteOperation, groups: KeyGroups, parts: readonly WriteOperation[]): void {

@@ -2,11 +2,11 @@ import { interactiveTransactionVersion } from '../../base/cluster_version.js';
 import { commandBytesMax, commandOpsMax } from '../../base/limits.js';
 import type { Check, Mutation, WriteResult } from '../../wire/kv_codec.js';
 import { forEachBounded } from '../bounded.js';
-import type { OperationSink } from '../client_core.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 import { transactionKeysMax, validatedRangesMax } from '../limits.js';
 import { mutationBytes } from '../mutations.js';
-import { atomicWrite, type BatchContext, toBatchItem } from '../router/batch.js';
+import { type BatchContext, toBatchItem } from '../router/batch.js';
+import { atomicWrite } from './commit_operation.js';
 import { commandWeight } from './commit_plan.js';
 import type { RangeRead } from './range_reads.js';
 import { checkTransactionSize } from './write_buffer.js';
@@ -54,7 +54,7 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
     return (await areUnchanged(context, ranges)) ? commitAtomically(context, { ...request, ranges: [] }) : conflict;
   }
   // A row that expires under the transaction's own range lock would block the validation until its deadline.
-  const validation = { ...context, core: bypassQueues(core, true) };
+  const validation: BatchContext = { ...context, lane: 'noWait' };
   if (ranges.length === 0) return atomicWrite(context, items, conditions, { isLarge });
   return atomicWrite(context, items, conditions, {
     isLarge,
@@ -69,32 +69,6 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
 /** Whether the write does not fit into one command. */
 export function isLargeCommit({ mutations, checks }: CommitRequest): boolean {
   return mutations.length + checks.length > commandOpsMax || commandWeight(mutations, checks) > commandBytesMax;
-}
-
-/**
- * Returns a sink whose operations skip the client's admission and per-key queues. A transaction uses it while
- * it blocks other writes, because those may fill the queues. With `failsOnLockConflict`, an operation fails
- * on a lock.
- */
-export function bypassQueues(core: OperationSink, failsOnLockConflict = false): OperationSink {
-  const { keyspace, runtime } = core;
-  const submit: OperationSink['submit'] = (operation, signal) => {
-    operation.failsOnLockConflict ||= failsOnLockConflict;
-    core.submitStep(operation, signal);
-  };
-  return {
-    keyspace,
-    address: core.address,
-    runtime,
-    submit,
-    submitStep: submit,
-    followSignal: (operation, signal) => core.followSignal(operation, signal),
-    allowTwoPhaseCommit: (write, content) => core.allowTwoPhaseCommit(write, content),
-    clusterVersion: (requested, deadlineMs) => core.clusterVersion(requested, deadlineMs),
-    encodedKey: (key) => core.encodedKey(key),
-    findShard: (key) => core.findShard(key),
-    shardStarts: (span) => core.shardStarts(span),
-  };
 }
 
 async function areUnchanged(context: BatchContext, ranges: readonly RangeRead[]): Promise<boolean> {

@@ -9,7 +9,7 @@ import { commitFromResult, type TransactionStatus } from '../../wire/transaction
 import { forEachBounded } from '../bounded.js';
 import { SkerryError } from '../errors.js';
 import { largePreparesMax, retryDelays, resolveTimeoutMs } from '../limits.js';
-import type { WriteOperation } from '../router/operation.js';
+import { WriteOperation } from '../router/operation.js';
 import {
   type CommitPart,
   type CommitPlan,
@@ -21,14 +21,7 @@ import {
   type WriteContent,
 } from './commit_plan.js';
 import type { LockReleaser } from './lock_releaser.js';
-import {
-  checkTransactionStatus,
-  encodeStep,
-  LockingStep,
-  type ProtocolStep,
-  stepInit,
-  type TransactionPort,
-} from './steps.js';
+import { checkTransactionStatus, encodeStep, type ProtocolStep, stepInit, type TransactionPort } from './steps.js';
 
 export type AttemptOutcome =
   | { readonly kind: 'completed'; readonly result: WriteResult }
@@ -71,7 +64,7 @@ export class CommitAttempt {
   #earliest = Infinity;
   #latest = 0;
   /** The last step that was sent. */
-  #lastStep: LockingStep | null = null;
+  #lastStep: WriteOperation | null = null;
 
   constructor(
     port: TransactionPort,
@@ -254,15 +247,18 @@ export class CommitAttempt {
     return this.#send(keys, part, step);
   }
 
-  /** Sends a step to the shard of these encoded keys. Rejects with a SkerryError. */
+  /**
+   * Sends a step to the shard of these encoded keys. Like every write, it is deduplicated by the session.
+   * Rejects with a SkerryError.
+   */
   #send(keys: readonly Buffer[], part: CommitPart | null, step: ProtocolStep): Promise<WriteResult> {
     const { report, reservation } = this.#content;
     const [key = this.#write.key, ...moreKeys] = keys;
     return new Promise((resolve, reject) => {
       const conditions = { checks: part?.checks ?? [], report, reservation, transaction: encodeStep(step) };
       const init = stepInit(key, this.#write.deadlineMs, reject);
-      this.#lastStep = new LockingStep(init, moreKeys, part?.mutations ?? [], resolve, conditions);
-      this.#port.submitStep(this.#lastStep);
+      this.#lastStep = new WriteOperation(init, moreKeys, part?.mutations ?? [], resolve, conditions);
+      this.#port.submit(this.#lastStep, undefined, 'noWait');
     });
   }
 

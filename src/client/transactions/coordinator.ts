@@ -3,12 +3,17 @@ import type { Footprint } from '../../base/footprint.js';
 import { sleep } from '../../base/runtime.js';
 import { SkerryError } from '../errors.js';
 import { conflictsBeforeReserving, lockDelays } from '../limits.js';
-import type { WriteOperation } from '../router/operation.js';
+import type { KeyGroups } from '../router/operation_policy.js';
+import type { SuspendableWrite, SuspendingRouter } from '../router/suspendable_write.js';
 import { type AttemptOutcome, CommitAttempt } from './commit_attempt.js';
 import { planCommit, toFootprintRange, type WriteContent } from './commit_plan.js';
 import type { LockReleaser } from './lock_releaser.js';
 import { Reservation } from './reservation.js';
 import type { TransactionPort } from './steps.js';
+
+export interface CoordinatorPort extends TransactionPort {
+  readonly locks: LockReleaser;
+}
 
 /**
  * Drives the two-phase commit of one write, attempt by attempt, until its deadline (commit_attempt.ts).
@@ -17,47 +22,40 @@ import type { TransactionPort } from './steps.js';
  * after a few attempts the write reserves its keys. Other transactions then wait until it has committed.
  */
 export class Coordinator {
-  readonly #port: TransactionPort;
-  readonly #locks: LockReleaser;
-  readonly #write: WriteOperation;
+  readonly #port: CoordinatorPort;
+  readonly #router: SuspendingRouter;
+  readonly #write: SuspendableWrite;
   readonly #content: WriteContent;
   /** The commit revision will be greater than this one. */
   #clock: number;
   #attempts = 0;
   #reservation: Reservation | null = null;
 
-  private constructor(port: TransactionPort, locks: LockReleaser, write: WriteOperation, content: WriteContent) {
+  constructor(port: CoordinatorPort, router: SuspendingRouter, write: SuspendableWrite, content: WriteContent) {
     this.#port = port;
-    this.#locks = locks;
+    this.#router = router;
     this.#write = write;
     this.#content = content;
     this.#clock = content.after;
   }
 
-  /** Makes `write` use two-phase commit if its keys span shards, or if it is large or has range locks. */
-  static attach(port: TransactionPort, locks: LockReleaser, write: WriteOperation, content: WriteContent): void {
-    let coordinator: Coordinator | null = null;
-    write.needsCoordinator = content.isLarge === true || content.rangeLocks !== undefined;
-    write.coordinate = (groups) => void (coordinator ??= new Coordinator(port, locks, write, content)).#attempt(groups);
-  }
-
-  async #attempt(groups: readonly (readonly number[])[]): Promise<void> {
+  /** Makes one attempt, and then returns the suspended write to the router. */
+  async attempt(groups: KeyGroups): Promise<void> {
+    const { locks } = this.#port;
     const write = this.#write;
     const content = { ...this.#content, reservation: this.#reservation?.number ?? this.#content.reservation };
     const plan = planCommit(content, groups);
-    let outcome = await this.#locks.track(
-      new CommitAttempt(this.#port, this.#locks, write, content, plan, this.#clock).run(),
-    );
+    let outcome = await locks.track(new CommitAttempt(this.#port, locks, write, content, plan, this.#clock).run());
     if (outcome.kind === 'retry') outcome = await this.#prepareRetry(outcome);
     if (outcome.kind === 'retry') {
-      this.#port.retryWrite(write);
+      this.#router.resume(write);
       // After a merge the write may be sent without the coordinator, and must not wait for itself.
-      if (!write.isCoordinated) this.#releaseReservation();
+      if (!write.isSuspended) this.#releaseReservation();
       return;
     }
     this.#releaseReservation();
     if (outcome.kind === 'completed' && !write.done) write.resolve(outcome.result);
-    this.#port.finishWrite(write, outcome.kind === 'failed' ? outcome.error : undefined);
+    this.#router.finishSuspended(write, outcome.kind === 'failed' ? outcome.error : undefined);
   }
 
   async #prepareRetry(outcome: Extract<AttemptOutcome, { kind: 'retry' }>): Promise<AttemptOutcome> {

@@ -145,15 +145,13 @@ export class ReadSet {
 }
 
 async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promise<(DecodedRow | null)[]> {
-  const { core, consistency, deadlineMs, signal } = context;
+  const { core, consistency, deadlineMs, signal, lane } = context;
   const [first] = keys;
   if (first !== undefined && keys.length === 1) {
     return new Promise((resolve, reject) => {
       const init = { key: core.encodedKey(first), consistency, deadlineMs, bytes: first.length, reject };
-      core.submit(
-        getOperation(init, first, (row) => resolve([row === null ? null : decodeRow(row)])),
-        signal,
-      );
+      const operation = getOperation(init, first, (row) => resolve([row === null ? null : decodeRow(row)]));
+      core.submit(operation, signal, lane);
     });
   }
   const distinct = new Map(keys.map((key) => [key.toString('latin1'), toBatchItem(core, key, key)]));

@@ -10,7 +10,7 @@ import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../errors.js';
 import * as limits from '../limits.js';
 import type { BatchContext } from '../router/batch.js';
-import { bypassQueues, commitAtomically, type CommitRequest, isLargeCommit } from './commit.js';
+import { commitAtomically, type CommitRequest, isLargeCommit } from './commit.js';
 import { contentionError, LocalQueue } from './local_queue.js';
 import { CountedRange } from './range_reads.js';
 import { type RawTransaction, TransactionAttempt } from './raw_transaction.js';
@@ -97,8 +97,8 @@ export class TransactionRunner {
       for (;;) {
         await this.#waitForKeys(progress, request);
         const hadClaim = progress.claim !== null;
-        const { core } = request.context;
-        const context = { ...request.context, core: progress.reservation === null ? core : bypassQueues(core) };
+        // The writes that wait for a reservation may fill the client's queues.
+        const context: BatchContext = { ...request.context, lane: progress.reservation === null ? 'queued' : 'direct' };
         const transaction = new TransactionAttempt(withRequestTimeout(context, request.requestTimeoutMs));
         const beganMs = runtime.nowMs();
         const counts = beganMs >= this.#reuseCountsFromMs ? progress.counts : [];
@@ -326,11 +326,12 @@ function findReusableCounts(transaction: TransactionAttempt): CountedRange[] {
 /** Returns a context whose deadline is `timeoutMs` after the start of each request, at the latest. */
 function withRequestTimeout(context: BatchContext, timeoutMs: number | undefined): BatchContext {
   if (timeoutMs === undefined) return context;
-  const { core, consistency, signal } = context;
+  const { core, consistency, signal, lane } = context;
   return {
     core,
     consistency,
     signal,
+    lane,
     get deadlineMs() {
       return Math.min(context.deadlineMs, core.runtime.nowMs() + timeoutMs);
     },

@@ -8,9 +8,8 @@ import {
   TransactionStep,
 } from '../../gen/skerry/v1/kv.js';
 import { decodeWriteResult, encodeWriteCommand, OpKind, ResultKind, type WriteResult } from '../../wire/kv_codec.js';
-import type { SkerryError } from '../errors.js';
 import { consistencyLinearizable } from '../router/consistency.js';
-import { type Operation, type OperationInit, WriteOperation } from '../router/operation.js';
+import type { Lane, Operation, OperationInit } from '../router/operation.js';
 import { RepeatableOperation } from '../router/repeatable_operations.js';
 import type { KeySpan } from '../../base/encoded_key.js';
 import { statusFromResult, type TransactionStatus } from '../../wire/transaction_status.js';
@@ -28,25 +27,13 @@ export interface TransactionPort {
   /** Returns the encoded start keys of the cached shards that begin inside a span. */
   shardStarts(span: KeySpan): Buffer[];
   newTransactionId(): TransactionId;
-  /** Submits an operation that bypasses the admission queue and the per-key queues. */
-  submitStep(step: Operation, signal?: AbortSignal): void;
-  /** Retries the write after its transaction was rolled back. */
-  retryWrite(write: WriteOperation): void;
-  /** Finishes the write. `error` goes to the caller, unless it already has a result. */
-  finishWrite(write: WriteOperation, error?: SkerryError): void;
+  submit(operation: Operation, signal: AbortSignal | undefined, lane: Lane): void;
 }
 
 export type ProtocolStep = NonNullable<TransactionStep['step']>;
 
 export function encodeStep(step: ProtocolStep): Buffer {
   return Buffer.from(TransactionStep.encode({ step }).finish());
-}
-
-/** A prepare or commit step. Like every write, it is deduplicated by the session. */
-export class LockingStep extends WriteOperation {
-  /** The parent write already heads the per-key queues. */
-  override readonly usesKeyQueues = false;
-  override failsOnLockConflict = true;
 }
 
 /** A step has a size of 0, because its parent write accounts for the bytes. */
@@ -73,7 +60,7 @@ export function sendResolveLocks(
   deadlineMs: number,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
-    port.submitStep(createResolveStep(port, settlements, deadlineMs, resolve, reject));
+    port.submit(createResolveStep(port, settlements, deadlineMs, resolve, reject), undefined, 'direct');
   });
 }
 
@@ -131,6 +118,6 @@ export function sendStep(
   signal?: AbortSignal,
 ): Promise<WriteResult> {
   return new Promise((resolve, reject) => {
-    port.submitStep(repeatable(stepInit(key, deadlineMs, reject), step, resolve), signal);
+    port.submit(repeatable(stepInit(key, deadlineMs, reject), step, resolve), signal, 'direct');
   });
 }

@@ -277,7 +277,7 @@ export class WatchPart {
     const changed = headers.filter(isNewer);
     if (changed.length === 0) return headers;
     const deadlineMs = core.runtime.nowMs() + core.timeoutMs;
-    const context = { core, consistency: consistencyLinearizable, deadlineMs, signal };
+    const context = { core, consistency: consistencyLinearizable, deadlineMs, signal, lane: 'queued' } as const;
     const items = changed.map(({ key }) => toBatchItem(core, key, key));
     return [...headers.filter((head) => !isNewer(head)), ...(await batchGet(context, items))];
   }

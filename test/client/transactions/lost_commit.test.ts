@@ -5,7 +5,7 @@ import { type Operation, WriteOperation } from '../../../src/client/router/opera
 import { Session } from '../../../src/client/router/session.js';
 import { LockReleaser } from '../../../src/client/transactions/lock_releaser.js';
 import type { TransactionPort } from '../../../src/client/transactions/steps.js';
-import { Coordinator } from '../../../src/client/transactions/coordinator.js';
+import { CommitOperation } from '../../../src/client/transactions/commit_operation.js';
 import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
 import { decodeWriteCommand, encodeWriteResult, type Mutation, ResultKind } from '../../../src/wire/kv_codec.js';
 
@@ -35,16 +35,15 @@ t.test('a commit with a lost response is not retried after a lock resolver has r
       findShardStart: (key) => key,
       shardStarts: () => [],
       newTransactionId: () => ({ sessionId: session.id, number: 1 }),
-      submitStep: answer,
-      retryWrite: () => resolve('again'),
-      finishWrite: (_write, error) => resolve(error?.code ?? 'written'),
+      submit: answer,
     };
     const init = { key: Buffer.from('a'), consistency: 0, deadlineMs: Infinity, bytes: 0, reject: () => undefined };
-    const mutations = [set('a'), set('b')];
-    const write = new WriteOperation(init, [Buffer.from('b')], mutations, () => undefined);
-    const content = { mutations, checks: [], report: false, after: 0, reservation: 0 };
-    Coordinator.attach(port, new LockReleaser(port), write, content);
-    write.coordinate?.([[0], [1]]);
+    const core = { ...port, locks: new LockReleaser(port) };
+    const write = new CommitOperation(core, init, [Buffer.from('b')], [set('a'), set('b')], () => undefined, {});
+    write.onSuspended([[0], [1]], {
+      resume: () => resolve('again'),
+      finishSuspended: (_write, error) => resolve(error?.code ?? 'written'),
+    });
   });
   t.equal(end, 'UNDETERMINED');
 });
