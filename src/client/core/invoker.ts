@@ -3,7 +3,7 @@ import type { Mutation } from '../../wire/kv_codec.js';
 import { checkOptionNames } from '../arguments.js';
 import type { ClientCore } from '../client_core.js';
 import { isTracing, trace, type TraceSubject } from '../tracing.js';
-import { TransactionRunner } from '../transactions/runner.js';
+import { type RunnerOptions, TransactionRunner } from '../transactions/runner.js';
 import type { Call, CallTarget } from './call.js';
 import type { KeyspaceBinding } from './keyspace_binding.js';
 
@@ -17,11 +17,13 @@ import type { KeyspaceBinding } from './keyspace_binding.js';
  */
 export class Invoker implements CallTarget {
   readonly #binding: KeyspaceBinding;
+  readonly #runnerOptions: RunnerOptions;
   /** Created for the first transaction, and again after the keyspace was replaced. */
   #runner: TransactionRunner | null = null;
 
-  constructor(binding: KeyspaceBinding) {
+  constructor(binding: KeyspaceBinding, runnerOptions: RunnerOptions) {
     this.#binding = binding;
+    this.#runnerOptions = runnerOptions;
   }
 
   get core(): ClientCore {
@@ -29,7 +31,7 @@ export class Invoker implements CallTarget {
   }
 
   get transactions(): TransactionRunner {
-    if (this.#runner?.core !== this.core) this.#runner = new TransactionRunner(this.core);
+    if (this.#runner?.core !== this.core) this.#runner = new TransactionRunner(this.core, this.#runnerOptions);
     return this.#runner;
   }
 

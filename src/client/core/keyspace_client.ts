@@ -22,7 +22,7 @@ import { KeyspaceHistory } from '../history/keyspace_history.js';
 import type { ClientMutation } from '../mutations.js';
 import type { KeyEntry, SwapResult, WriteAnswer, WriteRequest } from '../raw_types.js';
 import type { RawTransaction } from '../transactions/raw_transaction.js';
-import type { Committed } from '../transactions/runner.js';
+import type { Committed, RunnerOptions } from '../transactions/runner.js';
 import { parseSubject, Watch } from '../watch/watch.js';
 import type { KeyChange } from '../watch/watch_part.js';
 import { Invoker } from './invoker.js';
@@ -50,9 +50,9 @@ export class KeyspaceClient {
     this.history = new KeyspaceHistory(calls);
   }
 
-  static async connect(options: ConnectOptions): Promise<KeyspaceClient> {
+  static async connect(options: ConnectOptions, runnerOptions: RunnerOptions = {}): Promise<KeyspaceClient> {
     const binding = await KeyspaceBinding.connect(toCoreOptions(options), options.pinKeyspace === true);
-    return new KeyspaceClient(new Invoker(binding));
+    return new KeyspaceClient(new Invoker(binding, runnerOptions));
   }
 
   get #core(): ClientCore {

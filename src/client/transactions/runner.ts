@@ -5,14 +5,14 @@ import { reservedKeysMax } from '../../base/limits.js';
 import { sleep } from '../../base/runtime.js';
 import type { Claim } from '../../base/wait_queue.js';
 import type { MutationResult } from '../../wire/kv_codec.js';
-import type { DecodedRow } from '../../wire/row_codec.js';
 import type { ClientCore } from '../client_core.js';
 import { SkerryError } from '../errors.js';
 import * as limits from '../limits.js';
 import type { BatchContext } from '../router/batch.js';
 import { commitAtomically, type CommitRequest, isLargeCommit } from './commit.js';
+import { ContentionPolicy } from './contention_policy.js';
 import { contentionError, LocalQueue } from './local_queue.js';
-import { CountedRange } from './range_reads.js';
+import type { CountedRange } from './range_reads.js';
 import { type RawTransaction, TransactionAttempt } from './raw_transaction.js';
 import { Reservation } from './reservation.js';
 import { type CallbackHistory, RunningCallbacks } from './running_callbacks.js';
@@ -42,6 +42,11 @@ export interface TransactionRequest<T> extends Pick<CommitRequest, 'report' | 'a
   readonly isIndependent?: boolean | undefined;
 }
 
+export interface RunnerOptions {
+  /** Tests turn the policy off, to check the runner without its shortcuts. Default: true. */
+  readonly usesContentionPolicy?: boolean;
+}
+
 /** The state that a transaction keeps from one attempt to the next. */
 interface Progress extends CallbackHistory {
   /** What the earlier attempts read and wrote, or null if nothing is known yet. */
@@ -62,22 +67,19 @@ interface Progress extends CallbackHistory {
  * 2. After a conflict with another client, it also reserves the keys at their leaders (reservation.ts).
  *
  * Both queues are first-come, first-served, so a transaction normally needs at most three attempts.
+ * contention_policy.ts saves some of them.
  */
 export class TransactionRunner {
   readonly core: ClientCore;
   readonly #local: LocalQueue;
   readonly #callbacks: RunningCallbacks;
-  /** Keys for which another client has competed, with the time until which they are reserved in advance. */
-  readonly #contended = new Map<string, number>();
-  /** Rows that a transaction has just committed. The next queued transaction uses them instead of reading. */
-  readonly #handedOver = new Map<string, { readonly key: Buffer; readonly row: DecodedRow | null }>();
-  /** No attempt reuses counts before this time, because one has recently been out of date. */
-  #reuseCountsFromMs = -Infinity;
+  readonly #policy: ContentionPolicy | null;
 
-  constructor(core: ClientCore) {
+  constructor(core: ClientCore, { usesContentionPolicy = true }: RunnerOptions) {
     this.core = core;
     this.#local = new LocalQueue(core.runtime);
     this.#callbacks = new RunningCallbacks(core.runtime);
+    this.#policy = usesContentionPolicy ? new ContentionPolicy(core.runtime, this.#local) : null;
   }
 
   async run<T>(request: TransactionRequest<T>): Promise<Committed<T>> {
@@ -101,7 +103,7 @@ export class TransactionRunner {
         const context: BatchContext = { ...request.context, lane: progress.reservation === null ? 'queued' : 'direct' };
         const transaction = new TransactionAttempt(withRequestTimeout(context, request.requestTimeoutMs));
         const beganMs = runtime.nowMs();
-        const counts = beganMs >= this.#reuseCountsFromMs ? progress.counts : [];
+        const counts = this.#policy?.mayReuseCounts(beganMs) === true ? progress.counts : [];
         progress.counts = [];
         transaction.reads.assumeCounts(counts);
         const committed = await this.#attempt(transaction, progress, { ...request, context });
@@ -109,10 +111,10 @@ export class TransactionRunner {
         if (runtime.nowMs() >= context.deadlineMs) throw contentionError();
         if (counts.some(({ hasChanged }) => hasChanged)) {
           // The count changed before this transaction had its turn, so it keeps the turn and counts again.
-          this.#reuseCountsFromMs = runtime.nowMs() + limits.countReusePauseMs;
+          this.#policy?.pauseCountReuse();
           continue;
         }
-        if (progress.footprint === null) progress.counts = findReusableCounts(transaction);
+        if (progress.footprint === null) progress.counts = this.#policy?.findReusableCounts(transaction) ?? [];
         this.#learnFromConflict(transaction, progress, hadClaim, runtime.nowMs() - beganMs);
         const pauses = progress.remoteConflicts - limits.conflictsWithoutBackoffMax;
         if (pauses > 0) await sleep(runtime, backoffMs(pauses - 1, limits.lockDelays, runtime.random()));
@@ -207,7 +209,8 @@ export class TransactionRunner {
     ) {
       progress.reservation.forget();
     }
-    if (reservation === undefined && this.#handOver(transaction, mutations, revision) && checks.length > 1) {
+    const isHandedOver = reservation === undefined && this.#policy?.handOver(transaction, mutations, revision) === true;
+    if (isHandedOver && checks.length > 1) {
       // The requests that resolve this commit's locks are sent in the next turn. The successor needs no read,
       // so its commit would otherwise overtake them and hit the locks.
       await new Promise<void>((resolve) => this.core.runtime.nextTurn(resolve));
@@ -219,8 +222,7 @@ export class TransactionRunner {
   async #prefetch({ reads }: TransactionAttempt, { footprint, reservation }: Progress): Promise<void> {
     if (footprint === null || footprint.reads.size > limits.prefetchedKeysMax) return;
     for (const name of footprint.reads) {
-      const known = this.#handedOver.get(name);
-      this.#handedOver.delete(name);
+      const known = this.#policy?.takeRow(name);
       if (known !== undefined && reservation === null) reads.assume(known.key, known.row);
     }
     const { partitioning } = this.core.keyspace;
@@ -244,7 +246,7 @@ export class TransactionRunner {
     const used = transaction.footprint(progress.remoteConflicts >= limits.conflictsWithoutBackoffMax);
     if (hadClaim) {
       progress.remoteConflicts++;
-      this.#markContended(used, attemptMs);
+      this.#policy?.markContended(used, attemptMs);
     }
     const known = progress.footprint;
     if (known === null) progress.footprint = used;
@@ -267,60 +269,12 @@ export class TransactionRunner {
     reservation?.release();
     if (claim === null) return;
     this.#local.leave(claim);
-    if (this.#handedOver.size === 0) return;
-    for (const name of claim.footprint.reads) if (this.#local.readers(name) === 0) this.#handedOver.delete(name);
+    this.#policy?.dropUnwantedRows(claim.footprint);
   }
 
-  /** Keeps the written rows that a waiting transaction will read. Returns whether there are any. */
-  #handOver({ reads }: TransactionAttempt, mutations: readonly BufferedMutation[], revision: number): boolean {
-    const before = this.#handedOver.size;
-    if (mutations.length > limits.prefetchedKeysMax || before >= limits.contendedKeysMax) return false;
-    for (const mutation of mutations) {
-      if (mutation.kind !== 'set') continue;
-      const { key, value, tag = 0, expireInMs, expiresAtMs = 0, keepExpiry } = mutation;
-      const name = reads.toMapKey(key);
-      // Only the store knows the resulting expiry.
-      if (expireInMs || expiresAtMs > 0 || keepExpiry || !reads.keys.has(name) || this.#local.readers(name) < 2)
-        continue;
-      this.#handedOver.set(name, { key, row: { value: Buffer.from(value), tag, revision, expiresAtMs } });
-    }
-    return this.#handedOver.size > before;
+  #isContended(footprint: Footprint): boolean {
+    return this.#policy?.isContended(footprint) ?? false;
   }
-
-  #isContended({ reads }: Footprint): boolean {
-    if (this.#contended.size === 0) return false;
-    const nowMs = this.core.runtime.nowMs();
-    for (const name of reads) if ((this.#contended.get(name) ?? 0) > nowMs) return true;
-    return false;
-  }
-
-  /** The longer the failed attempt, the longer its keys stay marked. This bounds the share of wasted work. */
-  #markContended({ reads, writes }: Footprint, attemptMs: number): void {
-    const forMs = Math.min(
-      Math.max(limits.contendedKeyMs, limits.contendedKeyFactor * attemptMs),
-      limits.contendedKeyMsMax,
-    );
-    const untilMs = this.core.runtime.nowMs() + forMs;
-    for (const name of [...reads].filter((one) => writes.has(one)).slice(0, limits.prefetchedKeysMax)) {
-      this.#contended.delete(name);
-      this.#contended.set(name, untilMs);
-    }
-    for (const oldest of this.#contended.keys()) {
-      if (this.#contended.size <= limits.contendedKeysMax) break;
-      this.#contended.delete(oldest);
-    }
-  }
-}
-
-/**
- * Returns the counts that the next attempt need not repeat. The commit counts again in any case, and others
- * wait for every round trip of a transaction that has its turn. A transaction that writes nothing is
- * excluded, because with fresh reads it may need no validation.
- */
-function findReusableCounts(transaction: TransactionAttempt): CountedRange[] {
-  const counts = transaction.reads.ranges.filter((range) => range instanceof CountedRange);
-  if (counts.length === 0 || counts.length > limits.reusedCountsMax) return [];
-  return transaction.footprint(false).writes.size === 0 ? [] : counts.filter(({ hasChanged }) => !hasChanged);
 }
 
 /** Returns a context whose deadline is `timeoutMs` after the start of each request, at the latest. */
