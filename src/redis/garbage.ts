@@ -23,12 +23,12 @@ const retryDelays: DelayBounds = { firstMs: 100, maxMs: 10_000 };
  * unreachable, so no client waits for this. If the store exits first, the periodic sweep that one of the
  * stores runs finds the orphaned elements.
  */
-export class Garbage {
+export class GarbageCollector {
   readonly #client: KeyspaceClient;
   readonly #runtime: Runtime;
   readonly #logger: Logger;
-  #waiting: Buffer[] = [];
-  #isBusy = false;
+  #queuedPrefixes: Buffer[] = [];
+  #isDeleting = false;
   #isSweeping = false;
   #timer: TimerHandle | null = null;
   #isStopped = false;
@@ -46,24 +46,25 @@ export class Garbage {
     });
   }
 
+  /** Queues the prefix of a deleted collection's elements. The sweep finds any that do not fit. */
   add(elements: Buffer): void {
-    if (this.#waiting.length < garbageMax) this.#waiting.push(elements);
-    if (!this.#isBusy) void this.#work();
+    if (this.#queuedPrefixes.length < garbageMax) this.#queuedPrefixes.push(elements);
+    if (!this.#isDeleting) void this.#deleteQueued();
   }
 
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
-    this.#waiting = [];
+    this.#queuedPrefixes = [];
   }
 
-  async #work(): Promise<void> {
-    this.#isBusy = true;
-    for (let failures = 0; this.#waiting.length > 0;) {
-      const [prefix] = this.#waiting;
+  async #deleteQueued(): Promise<void> {
+    this.#isDeleting = true;
+    for (let failures = 0; this.#queuedPrefixes.length > 0;) {
+      const [prefix] = this.#queuedPrefixes;
       try {
         await this.#client.deleteRange({ prefix });
-        this.#waiting.shift();
+        this.#queuedPrefixes.shift();
         failures = 0;
       } catch (err) {
         if (failures === 0 && !this.#isStopped)
@@ -71,7 +72,7 @@ export class Garbage {
         await sleep(this.#runtime, backoffMs(failures++, retryDelays, this.#runtime.random()));
       }
     }
-    this.#isBusy = false;
+    this.#isDeleting = false;
   }
 
   async #sweep(): Promise<void> {
@@ -90,11 +91,13 @@ export class Garbage {
 }
 
 /** A collection, as inferred from its element rows. */
-interface Found {
+interface ScannedCollection {
   /** The prefix of the element rows. */
   readonly elements: Buffer;
   readonly generation: Buffer;
+  /** The key of the row that holds the collection's metadata while it exists. */
   readonly keyRow: Buffer;
+  /** The keys of the element rows that the scan has returned. */
   readonly rows: Buffer[];
 }
 
@@ -112,39 +115,40 @@ export async function sweepStep(
   start: Buffer,
   remove: (elements: Buffer) => void,
 ): Promise<Buffer | null> {
-  const { found, next } = await collectionsFrom(client, start);
-  if (found.length === 0) return next;
-  // A deleted generation never returns, so it is enough to read the metadata after the elements.
-  const heads = await client.getEntries(found.map((one) => one.keyRow));
-  const deleted = found.filter(({ elements, generation, rows: [first] }, at) => {
-    const head = heads[at] ?? null;
+  const { collections, next } = await scanCollections(client, start);
+  if (collections.length === 0) return next;
+  // A generation is never reused, so it is enough to read the metadata after the elements.
+  const keyRows = await client.getEntries(collections.map((one) => one.keyRow));
+  const deleted = collections.filter(({ elements, generation, rows: [first] }, at) => {
+    const metadata = keyRows[at] ?? null;
     // A marker row means that this collection is still being written (data/write_ahead.ts).
     if (first?.length === elements.length) return false;
-    return head?.tag !== headTag || !decodeHead(head.value).generation.equals(generation);
+    return metadata?.tag !== headTag || !decodeHead(metadata.value).generation.equals(generation);
   });
-  const last = found.at(-1);
+  const last = collections.at(-1);
   const rows = deleted.flatMap((one) => (one === last ? [] : one.rows));
   if (rows.length > 0) await client.batchWrite(rows.map((key) => ({ type: 'delete', key })));
   if (last !== undefined && deleted.includes(last)) remove(last.elements);
   return next;
 }
 
-async function collectionsFrom(
+/** Scans one page of element rows. `next` skips the rest of the last collection. */
+async function scanCollections(
   client: KeyspaceClient,
   start: Buffer,
-): Promise<{ readonly found: readonly Found[]; readonly next: Buffer | null }> {
-  const found: Found[] = [];
+): Promise<{ readonly collections: readonly ScannedCollection[]; readonly next: Buffer | null }> {
+  const collections: ScannedCollection[] = [];
   const range = { start, end, keysOnly: true, limit: scannedRowsMax, pageSize: scannedRowsMax };
   for await (const { key: row } of client.scan(range)) {
     const database = databaseOfRow(row);
     // The key rows of a slot come before its element rows.
-    if (keyOfRow(row) !== null) return { found, next: areaStart(slotOfRow(row), 1, database) };
+    if (keyOfRow(row) !== null) return { collections, next: areaStart(slotOfRow(row), 1, database) };
     const { key, generation } = collectionOfRow(row);
     const elements = elementPrefix(key, generation, database);
-    const last = found.at(-1);
+    const last = collections.at(-1);
     if (last?.elements.equals(elements) === true) last.rows.push(row);
-    else found.push({ elements, generation, keyRow: keyRow(key, database), rows: [row] });
+    else collections.push({ elements, generation, keyRow: keyRow(key, database), rows: [row] });
   }
-  const last = found.at(-1);
-  return { found, next: last === undefined ? null : endOfPrefix(last.elements) };
+  const last = collections.at(-1);
+  return { collections, next: last === undefined ? null : endOfPrefix(last.elements) };
 }

@@ -35,7 +35,7 @@ export const patternBytesMax = 2 * 1024;
  */
 export const subscriptionsMax = { channel: 10_000, pattern: 1_000, shard: 10_000 };
 /** How long a transaction's commands or one computation run before they yield to the event loop. */
-export const transactionTurnMs = 20;
+export const timeSliceMs = 20;
 /** The bytes that a checksum or hash covers between two checks of that time. */
 export const pacedBytes = 256 * 1024;
 /** The payload of RESTORE, which holds a whole collection. It leaves space for the other arguments. */
@@ -73,7 +73,7 @@ export const rowsInPlaceMax: number = commandOpsMax - 96;
 export const writeAheadMsMax = 10 * 60_000;
 /** The new collections of one transaction that are written ahead concurrently. */
 export const writeAheadCollectionsMax = 16;
-/** The empty ranges that a transaction remembers. A script rarely pops from more collections in turn. */
+/** The empty ranges that a transaction remembers. A script rarely pops from more collections. */
 export const emptyRangesMax = 16;
 /**
  * The shape of a sorted set's rank index. A rank reads one node per level and part of a bucket, and a write
@@ -137,7 +137,7 @@ export const scriptThreadsMax: number = Math.max(2, Math.min(availableParallelis
 export const callChannelBytes = 64 * 1024;
 /** How long the main thread blocks for a script's next call, and for how many calls in a row. */
 export const callWaitMs = 0.5;
-export const callsPerTurnMax = 64;
+export const callsWithoutYieldMax = 64;
 /** The interpreters of the main thread. A script holds one while it waits for a store. */
 export const inlineInterpretersMax = 4;
 /** The runs on a worker thread after a script has had to leave the main thread. */

@@ -17,7 +17,7 @@ import { Connection } from './connection.js';
 import { evenSplitKeys } from './data/rows.js';
 import { Cursors } from './cursors.js';
 import type { Frontend } from './frontend.js';
-import { Garbage } from './garbage.js';
+import { GarbageCollector } from './garbage.js';
 import { IndexBuilds } from './index_builds.js';
 import { clientIdsPerStore, closeGraceMs, settingsWaitMs, shardsFirst } from './limits.js';
 import { KeyCensus } from './monitoring/key_census.js';
@@ -146,7 +146,7 @@ export class RedisServer {
     const client = await this.#keyspace.opened;
     const address = withPort(advertiseAddress, this.port);
     const nodes = new Nodes({ storeId, address }, client, runtime, logger);
-    const garbage = new Garbage(client, runtime, logger);
+    const garbage = new GarbageCollector(client, runtime, logger);
     const { clusterVersion } = this.#options;
     const queues: SlotQueues = new SlotQueues({
       client,

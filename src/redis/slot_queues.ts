@@ -72,9 +72,9 @@ export interface SlotQueuesOptions extends Pick<RowTransactionOptions, 'discard'
  * that a thousand clients increment therefore takes only a few writes. Commands with the same several slots
  * are batched too, and so are scripts that have a slot in common, such as those of a job queue.
  *
- * A batch is one transaction of the client. If another store has changed one of its keys, the batch waits for
- * its turn at the leaders of those keys and runs again. Commands for the same keys that arrive during that
- * wait join the batch, so that one turn serves all clients of this store.
+ * A batch is one transaction of the client. If another store has changed one of its keys, the batch reserves
+ * those keys at their leaders and runs again. Commands for the same keys that arrive while it
+ * waits join the batch, so that one reservation serves all clients of this store.
  */
 export class SlotQueues {
   readonly #options: SlotQueuesOptions;
@@ -200,8 +200,8 @@ export class SlotQueues {
   }
 
   /**
-   * Adds the tasks that have arrived while a batch waited for its turn. A command for another key stays,
-   * because the batch would have to give up its turn and queue for that key too. Scripts do join, because
+   * Adds the tasks that have arrived while a batch waited for its keys. A command for another key stays,
+   * because the batch would have to release its keys and queue for that key too. Scripts do join, because
    * those of a job queue each have a key of their own, for which nothing else competes.
    */
   #extendBatch(batch: Batch): boolean {

@@ -34,11 +34,11 @@ t.test('a write starts when no earlier write shares a key, in any order of compl
   });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
-      const turns = new KeyQueues<Write>();
+      const queues = new KeyQueues<Write>();
       /** The writes in call order. Parts take the position of their original write. */
       const model: Write[] = [];
       const begun = new Set<Write>();
-      const hasTurn = (write: Write): boolean =>
+      const isFirstInQueues = (write: Write): boolean =>
         model.slice(0, model.indexOf(write)).every((earlier) => !earlier.names.some((n) => write.names.includes(n)));
       for (const { kind, pick, names } of steps) {
         const at = pick % Math.max(1, model.length);
@@ -46,11 +46,11 @@ t.test('a write starts when no earlier write shares a key, in any order of compl
         if (kind === 'enter') {
           const write = new Write(names.map(String));
           model.push(write);
-          if (turns.enter(write)) begun.add(write);
+          if (queues.enter(write)) begun.add(write);
         } else if (one !== undefined && kind === 'leave') {
           model.splice(at, 1);
-          turns.leave(one);
-          turns.leave(one);
+          queues.leave(one);
+          queues.leave(one);
         } else if (one !== undefined && begun.has(one) && new Set(one.names).size === one.names.length) {
           const groups = [
             one.names.map((_, i) => i).filter((i) => i % 2 === 0),
@@ -58,13 +58,13 @@ t.test('a write starts when no earlier write shares a key, in any order of compl
           ];
           const whole = groups.filter((group) => group.length > 0);
           const parts = whole.map((group) => new Write(group.map((i) => must(one.names[i], 'a key'))));
-          turns.divide(one, whole, parts);
-          turns.leave(one);
+          queues.divide(one, whole, parts);
+          queues.leave(one);
           model.splice(at, 1, ...parts);
           for (const part of parts) begun.add(part);
         }
-        for (let next = turns.next(); next !== null; next = turns.next()) begun.add(next);
-        if (model.some((write) => begun.has(write) !== hasTurn(write))) return false;
+        for (let next = queues.next(); next !== null; next = queues.next()) begun.add(next);
+        if (model.some((write) => begun.has(write) !== isFirstInQueues(write))) return false;
       }
       return true;
     }),

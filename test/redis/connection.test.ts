@@ -14,7 +14,7 @@ import {
   unauthenticatedUnreadBytesMax,
   subscriptionsMax,
   transactionBytesMax,
-  transactionTurnMs,
+  timeSliceMs,
   pendingRequestBytesMax,
   unreadRepliesMax,
   watchedKeysMax,
@@ -195,12 +195,12 @@ t.test('executes the requests that a client sent before it closed its side', asy
 
 t.test('a long transaction yields to the event loop', async (t) => {
   let nowMs = 0;
-  let turns = 0;
+  let yields = 0;
   const nextTurn = (go: () => void): void => {
-    turns++;
+    yields++;
     setImmediate(go);
   };
-  const run = (): number => (nowMs += transactionTurnMs / 2 + 1);
+  const run = (): number => (nowMs += timeSliceMs / 2 + 1);
   const part = { name: 'SLOW', args: [], command: { arity: 1, keys: noKeys, access: 'read', run } } as const;
   const nothing = (): undefined => undefined;
   const tx = {
@@ -217,7 +217,7 @@ t.test('a long transaction yields to the event loop', async (t) => {
     onKeys: (_keys: unknown, work: (found: unknown) => unknown) => work(keys),
   } as unknown as RedisSession;
   assertMatch(t, await transactionCommands['EXEC']?.run(session, []), { length: 10 });
-  t.equal(turns, 4, 'after every second command');
+  t.equal(yields, 4, 'after every second command');
 });
 
 t.test('QUIT closes the connection within a transaction, too', (t) => {

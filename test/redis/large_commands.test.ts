@@ -37,7 +37,7 @@ t.test('a long read finishes while another store keeps writing the key', async (
   await Promise.all(writers);
 });
 
-t.test('stores take turns on a hot key, and no command fails', async (t) => {
+t.test('stores queue for a hot key, and no command fails', async (t) => {
   const lengths = await Promise.all(
     ports.map(async (port) => {
       const client = connect(port);

@@ -58,7 +58,7 @@ t.test('a command that exceeds the size of a transaction does not fail the other
   assertMatch(t, replies, [1, 2, { message: /^ERR a transaction can change at most \d+ bytes/ }, 3]);
 });
 
-t.test('commands that arrive while a batch waits for its turn join it, and do not read the past', async (t) => {
+t.test('commands that arrive while a batch waits for its keys join it, and do not read the past', async (t) => {
   const key = Buffer.from('key');
   const attempts = new Set<unknown>();
   const late: Promise<Reply>[] = [];

@@ -7,7 +7,7 @@ import type { OwnStore } from '../../src/rpc/own_store.js';
 import { commands } from '../../src/redis/commands/index.js';
 import type { Keys } from '../../src/redis/data/keys.js';
 import { distinctSlots } from '../../src/redis/data/rows.js';
-import { Garbage } from '../../src/redis/garbage.js';
+import { GarbageCollector } from '../../src/redis/garbage.js';
 import { Members, RedisError, type Reply } from '../../src/redis/protocol/reply.js';
 import { SlotQueues, type Task } from '../../src/redis/slot_queues.js';
 import type { MachineEnvironment } from '../../src/testing/machines/machine.js';
@@ -238,10 +238,10 @@ export class RedisFrontends {
 /** A store's Redis frontend without its network connections. */
 class SimFrontend {
   readonly #queues: SlotQueues;
-  readonly #garbage: Garbage;
+  readonly #garbage: GarbageCollector;
   readonly #keyspace: KeyspaceOpener;
 
-  private constructor(queues: SlotQueues, garbage: Garbage, keyspace: KeyspaceOpener) {
+  private constructor(queues: SlotQueues, garbage: GarbageCollector, keyspace: KeyspaceOpener) {
     this.#queues = queues;
     this.#garbage = garbage;
     this.#keyspace = keyspace;
@@ -263,7 +263,7 @@ class SimFrontend {
       return opener;
     });
     const skerry = await keyspace.opened;
-    const garbage = new Garbage(skerry, runtime, silentLogger);
+    const garbage = new GarbageCollector(skerry, runtime, silentLogger);
     const clusterVersion = (): number => (store?.clusterVersion ?? initialClusterVersion).active;
     const queues = new SlotQueues({
       client: skerry,

@@ -86,7 +86,7 @@ export class PlacementMembers {
   }
 
   /**
-   * Makes one call, trying the members in turn until one responds.
+   * Makes one call, trying one member after another until one responds.
    * @throws SkerryError the error in the reply, PLACEMENT_UNAVAILABLE at the deadline, or UNDETERMINED if a
    * call that is not safe to retry was interrupted.
    */

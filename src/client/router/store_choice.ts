@@ -18,8 +18,8 @@ interface StoreState {
 }
 
 /**
- * Chooses the store for an attempt. Writes and linearizable reads go to the leader, or to each voter in turn
- * while the leader is unknown. Follower and stale reads are balanced over the connected stores.
+ * Chooses the store for an attempt. Writes and linearizable reads go to the leader, or to one voter after
+ * another while the leader is unknown. Follower and stale reads are balanced over the connected stores.
  *
  * Operations are not used to probe an unreachable store, because they would wait for seconds if packets are
  * dropped. Instead, the client reconnects in the background when an operation could have used the store.

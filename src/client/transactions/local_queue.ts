@@ -14,17 +14,17 @@ interface Waiter {
 }
 
 /**
- * Serializes the conflicting transactions of one client, so that they do not invalidate each other. A turn is
- * a transaction's in-memory latch on its keys.
+ * Serializes the conflicting transactions of one client, so that they do not invalidate each other. A claim
+ * is a transaction's in-memory latch on its keys.
  *
- * A turn expires after localHoldMsMax if others are waiting, unless it is extended. A callback that waits for
- * another transaction on the same key therefore causes a conflict, not a deadlock.
+ * A claim expires after localHoldMsMax if others are waiting, unless it is extended. A callback that waits
+ * for another transaction on the same key therefore causes a conflict, not a deadlock.
  */
 export class LocalQueue {
   readonly #runtime: Runtime;
   readonly #queue = new WaitQueue();
   readonly #waiters = new Set<Waiter>();
-  /** The time at which each turn expires. */
+  /** The time at which each claim expires. */
   readonly #holdDeadlines = new Map<Claim, number>();
   readonly #signals = new Signals<Waiter>((waiter, cause) => this.#fail(waiter, abortedError(cause)));
   /** Runs only while there are waiters. */
@@ -34,7 +34,7 @@ export class LocalQueue {
     this.#runtime = runtime;
   }
 
-  /** Returns a turn if no waiting is needed, and otherwise null. */
+  /** Returns a claim if no waiting is needed, and otherwise null. */
   tryEnter(footprint: Footprint): Claim | null {
     if (this.#queue.blocks(footprint)) return null;
     const claim = new Claim(footprint, () => undefined);
@@ -43,7 +43,7 @@ export class LocalQueue {
     return claim;
   }
 
-  /** Waits for a turn. @throws SkerryError DEADLINE_EXCEEDED, ABORTED, CLIENT_OVERLOADED, CLIENT_CLOSED */
+  /** Waits for a claim. @throws SkerryError DEADLINE_EXCEEDED, ABORTED, CLIENT_OVERLOADED, CLIENT_CLOSED */
   enter(footprint: Footprint, { deadlineMs, signal }: Pick<BatchContext, 'deadlineMs' | 'signal'>): Promise<Claim> {
     return new Promise((resolve, reject) => {
       if (signal?.aborted === true) throw abortedError(signal.reason);
@@ -67,16 +67,16 @@ export class LocalQueue {
     });
   }
 
-  extend(turn: Claim, untilMs: number): void {
-    if (this.#holdDeadlines.has(turn)) this.#holdDeadlines.set(turn, untilMs);
+  extend(claim: Claim, untilMs: number): void {
+    if (this.#holdDeadlines.has(claim)) this.#holdDeadlines.set(claim, untilMs);
   }
 
-  leave(turn: Claim): void {
-    this.#holdDeadlines.delete(turn);
-    this.#queue.release(turn);
+  leave(claim: Claim): void {
+    this.#holdDeadlines.delete(claim);
+    this.#queue.release(claim);
   }
 
-  /** The number of transactions that read this key and have a turn or are waiting for one. */
+  /** The number of transactions that read this key and have a claim or are waiting for one. */
   readers(name: string): number {
     return this.#queue.readers(name);
   }
@@ -89,7 +89,7 @@ export class LocalQueue {
   #checkTimes(): void {
     const nowMs = this.#runtime.nowMs();
     for (const waiter of this.#waiters) if (waiter.deadlineMs <= nowMs) this.#fail(waiter, contentionError());
-    for (const [turn, deadlineMs] of this.#holdDeadlines) if (deadlineMs <= nowMs) this.leave(turn);
+    for (const [claim, deadlineMs] of this.#holdDeadlines) if (deadlineMs <= nowMs) this.leave(claim);
   }
 
   #fail(waiter: Waiter, error: SkerryError): void {

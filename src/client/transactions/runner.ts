@@ -36,7 +36,7 @@ export interface TransactionRequest<T> extends Pick<CommitRequest, 'report' | 'a
   /** If set, each read and each commit of ordinary size fails after this time, before the deadline. */
   readonly requestTimeoutMs?: number | undefined;
   /**
-   * True if the callback is a frontend's and never waits for another transaction. Its first turn need not
+   * True if the callback is a frontend's and never waits for another transaction. Its first claim need not
    * expire, and it is not checked for the mistakes of applications.
    */
   readonly isIndependent?: boolean | undefined;
@@ -53,7 +53,7 @@ interface Progress extends CallbackHistory {
   footprint: Footprint | null;
   claim: Claim | null;
   reservation: Reservation | null;
-  /** The number of attempts that failed although they had a local turn from their start. */
+  /** The number of attempts that failed although they had a local claim from their start. */
   remoteConflicts: number;
   /** The counts of the first attempt, until the second has used them. */
   counts: readonly CountedRange[];
@@ -63,7 +63,7 @@ interface Progress extends CallbackHistory {
  * Runs transactions with optimistic concurrency control, and retries them on conflict. A retry does not race
  * again. It first waits for the keys that the failed attempt used:
  *
- * 1. After any conflict, it waits for its turn among the transactions of this client (local_queue.ts).
+ * 1. After any conflict, it queues behind the other transactions of this client (local_queue.ts).
  * 2. After a conflict with another client, it also reserves the keys at their leaders (reservation.ts).
  *
  * Both queues are first-come, first-served, so a transaction normally needs at most three attempts.
@@ -110,7 +110,7 @@ export class TransactionRunner {
         if (committed !== null) return committed;
         if (runtime.nowMs() >= context.deadlineMs) throw contentionError();
         if (counts.some(({ hasChanged }) => hasChanged)) {
-          // The count changed before this transaction had its turn, so it keeps the turn and counts again.
+          // The count changed before this transaction had its claim, so it keeps the claim and counts again.
           this.#policy?.pauseCountReuse();
           continue;
         }
@@ -211,7 +211,7 @@ export class TransactionRunner {
     }
     const isHandedOver = reservation === undefined && this.#policy?.handOver(transaction, mutations, revision) === true;
     if (isHandedOver && checks.length > 1) {
-      // The requests that resolve this commit's locks are sent in the next turn. The successor needs no read,
+      // The requests that resolve this commit's locks are sent on the next tick. The successor needs no read,
       // so its commit would otherwise overtake them and hit the locks.
       await new Promise<void>((resolve) => this.core.runtime.nextTurn(resolve));
     }

@@ -66,7 +66,7 @@ async function describeEngine(session: RedisSession): Promise<Reply> {
   ]);
 }
 
-function yieldTurn({ frontend }: RedisSession): Promise<void> {
+function yieldToEventLoop({ frontend }: RedisSession): Promise<void> {
   return new Promise((resolve) => frontend.runtime.nextTurn(resolve));
 }
 
@@ -77,7 +77,7 @@ async function dumpLibraries(session: RedisSession): Promise<Reply> {
     body.writeByte(rdbTypes.functionLibrary);
     body.writeString(Buffer.from(source, 'latin1'));
   }
-  return sealPayload(body, rdbVersions.redis7, () => yieldTurn(session));
+  return sealPayload(body, rdbVersions.redis7, () => yieldToEventLoop(session));
 }
 
 /** FUNCTION RESTORE payload [FLUSH | APPEND | REPLACE] */
@@ -86,14 +86,14 @@ async function restoreLibraries(session: RedisSession, args: Request): Promise<R
   if (policy !== 'APPEND' && policy !== 'REPLACE' && policy !== 'FLUSH') {
     throw new RedisError('ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.');
   }
-  const body = await openPayload(argument(args, 0), () => yieldTurn(session));
+  const body = await openPayload(argument(args, 0), () => yieldToEventLoop(session));
   if (body === null) throw new RedisError('ERR DUMP payload version or checksum are wrong');
   const sources: string[] = [];
   const memory = new MemoryBudget();
   while (!body.isAtEnd) {
     if (body.readByte() !== rdbTypes.functionLibrary) throw new RedisError('ERR given type is not a function');
     sources.push(memory.add(body.readString()).toString('latin1'));
-    await yieldTurn(session);
+    await yieldToEventLoop(session);
   }
   await session.frontend.scripts.functions.load(sources, policy);
   return ok;

@@ -1,6 +1,6 @@
 import type { OpenTransaction, RedisSession, SessionCommands } from '../frontend.js';
 import type { Keys } from '../data/keys.js';
-import { transactionTurnMs, watchedKeysMax } from '../limits.js';
+import { timeSliceMs, watchedKeysMax } from '../limits.js';
 import { noArray, ok, RedisError, type Reply } from '../protocol/reply.js';
 import type { Request } from '../protocol/request_parser.js';
 import { extractKeys } from './command.js';
@@ -87,7 +87,7 @@ async function runAll(keys: Keys, { commands }: OpenTransaction, session: RedisS
   const replies: Reply[] = [];
   let sinceMs = runtime.nowMs();
   for (const { name, command, args } of commands) {
-    if (runtime.nowMs() - sinceMs > transactionTurnMs) {
+    if (runtime.nowMs() - sinceMs > timeSliceMs) {
       await new Promise<void>((resolve) => runtime.nextTurn(resolve));
       sinceMs = runtime.nowMs();
     }

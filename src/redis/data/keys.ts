@@ -1,5 +1,5 @@
 import type { Runtime } from '../../base/runtime.js';
-import { redisKeyBytesMax, transactionTurnMs } from '../limits.js';
+import { redisKeyBytesMax, timeSliceMs } from '../limits.js';
 import { RedisError, wrongType } from '../protocol/reply.js';
 import type { RowTransaction } from './row_transaction.js';
 import {
@@ -131,7 +131,7 @@ export class Keys {
 
   #isYieldDue(): boolean {
     const nowMs = this.#runtime.nowMs();
-    return nowMs - (this.tx.resumedAtMs ??= nowMs) > transactionTurnMs;
+    return nowMs - (this.tx.resumedAtMs ??= nowMs) > timeSliceMs;
   }
 
   async #yield(): Promise<void> {

@@ -20,7 +20,7 @@ const valueBytesMax = 9;
 
 /**
  * Passes the calls of a script and their replies between two threads through shared memory. A message would
- * cost a structured clone in each direction and a turn of the event loop, which is several times as much as
+ * cost a structured clone in each direction and an event-loop iteration, which is several times as much as
  * most commands. Messages are the fallback for large values, and for a script that computes for longer than
  * the main thread can wait. Each thread has its own instance.
  */

@@ -2,7 +2,7 @@ import { Worker } from 'node:worker_threads';
 import type { Runtime, TimerHandle } from '../../base/runtime.js';
 import {
   callWaitMs,
-  callsPerTurnMax,
+  callsWithoutYieldMax,
   scriptBytesMax,
   scriptInstructionsMax,
   scriptMsMax,
@@ -123,7 +123,7 @@ class ScriptThread {
 
   /**
    * Lets the script run, and executes its calls for as long as they follow each other closely. After that,
-   * the next call arrives as a message, so other work gets a turn of the event loop.
+   * the next call arrives as a message, so the event loop can run other work.
    */
   async #serveCalls(running: Running, posted: ScriptCall | null): Promise<void> {
     const channel = this.#channel;
@@ -132,7 +132,7 @@ class ScriptThread {
         const reply = encodeReply(await this.#executeCall(call, running));
         if (this.isOver) return;
         channel.writeReply(reply, () => this.#worker.postMessage(reply));
-        channel.resume(served < callsPerTurnMax);
+        channel.resume(served < callsWithoutYieldMax);
       }
       const next = channel.waitForCall(callWaitMs);
       if (next === undefined) break;

@@ -44,7 +44,7 @@ await world.test(t, 'waiters acquire a lock in FIFO order', async (t, kv) => {
   const order: number[] = [];
   const first = await kv.lock('line');
   const clients = await Promise.all([0, 1, 2, 3].map(() => connect(world.options())));
-  const turns: Promise<void>[] = [];
+  const holders: Promise<void>[] = [];
   for (const [i, client] of clients.entries()) {
     const take = async (): Promise<void> => {
       await using lock = await client.lock('line');
@@ -52,12 +52,12 @@ await world.test(t, 'waiters acquire a lock in FIFO order', async (t, kv) => {
       t.equal(lock.signal.aborted, false);
       await world.pass(100);
     };
-    turns.push(take());
+    holders.push(take());
     await world.pass(50);
   }
   t.equal(await kv.lock('line', { wait: false }), null);
   await first.release();
-  await Promise.all(turns);
+  await Promise.all(holders);
   t.strictSame(order, [0, 1, 2, 3]);
   await Promise.all(clients.map((client) => client.close()));
 });

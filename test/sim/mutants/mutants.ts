@@ -48,7 +48,7 @@ export const simMutants: readonly SimMutant[] = [
     foundBy: { seed: 1, focus: 'calm', steps: 1, scenario: 'writesBehindSplit' },
   },
   {
-    name: 'writes-without-turns',
+    name: 'writes-without-key-queues',
     area: 'sessions',
     file: 'src/client/router/admission_control.js',
     find: '!this.#keyQueues.enter(operation.queueEntry)',
