@@ -48,6 +48,10 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
   if (!isLarge && ranges.length === 0) return atomicWrite(context, items, conditions);
 
   checkLimits(request);
+  if (ranges.length === 0) {
+    // Waiting for the version here would let the caller's next write to one of the keys overtake this one.
+    return atomicWrite(context, items, conditions, { isLarge, checkVersion: () => checkLargeWriteVersion(context) });
+  }
   const version = await core.clusterVersion(interactiveTransactionVersion, context.deadlineMs);
   if (version < interactiveTransactionVersion) {
     if (isLarge || request.allowUnlockedRanges !== true) throw versionError(isLarge, version);
@@ -55,7 +59,6 @@ export async function commitAtomically(context: BatchContext, request: CommitReq
   }
   // A row that expires under the transaction's own range lock would block the validation until its deadline.
   const validation: BatchContext = { ...context, lane: 'noWait' };
-  if (ranges.length === 0) return atomicWrite(context, items, conditions, { isLarge });
   return atomicWrite(context, items, conditions, {
     isLarge,
     rangeLocks: {
@@ -104,6 +107,11 @@ function checkItemsPerKey(mutations: readonly Mutation[], checks: readonly Check
   };
   for (const mutation of mutations) add(mutation.key, commandWeight([mutation], []));
   for (const { key } of checks) add(key, key.length);
+}
+
+async function checkLargeWriteVersion({ core, deadlineMs }: BatchContext): Promise<void> {
+  const version = await core.clusterVersion(interactiveTransactionVersion, deadlineMs);
+  if (version < interactiveTransactionVersion) throw versionError(true, version);
 }
 
 function versionError(isLarge: boolean, version: number): SkerryError {

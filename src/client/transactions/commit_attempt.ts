@@ -86,9 +86,10 @@ export class CommitAttempt {
   }
 
   async run(): Promise<AttemptOutcome> {
-    const { rangeLocks, whileLocked } = this.#content;
+    const { checkVersion, rangeLocks, whileLocked } = this.#content;
     const { primary } = this.#plan;
     try {
+      if (checkVersion !== undefined) await checkVersion();
       if (rangeLocks !== undefined && !(await this.#lockRanges(rangeLocks))) return await this.#rollBack(conflict([]));
       const rejected = await this.#prepare();
       if (rejected.length > 0) return await this.#rollBack(conflict(rejected));

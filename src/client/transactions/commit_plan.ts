@@ -34,6 +34,8 @@ export interface RangeLocks {
 export interface CommitExtras {
   /** True if the write does not fit into one command, so that a shard's part may need several. */
   readonly isLarge?: boolean;
+  /** Runs before the first step, and rejects if the cluster does not support the write. */
+  readonly checkVersion?: () => Promise<void>;
   readonly rangeLocks?: RangeLocks;
   /** The read of a read-only transaction, which runs while its keys are locked. */
   readonly whileLocked?: () => Promise<void>;

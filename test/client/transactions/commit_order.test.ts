@@ -1,5 +1,6 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
+import { commandOpsMax } from '../../../src/base/limits.js';
 import { Prng } from '../../../src/base/prng.js';
 import { type OperationOptions, type SkerryClient, SkerryError } from '../../../src/client/index.js';
 import { SimWorld } from '../support/sim_world.js';
@@ -95,4 +96,11 @@ t.test('a coordinated write that is aborted at any point is not applied after th
     t.strictSame(new Set(values.map(String)), new Set(['next']), `aborted after ${stepsBeforeAbort / 2} ms`);
   }
   t.strictSame([...outcomes].sort(), ['applied', 'not applied', 'unknown']);
+});
+
+t.test('a write that is too large for one command is not overtaken', async (t) => {
+  const { world, client } = await start(t);
+  const many = Array.from({ length: commandOpsMax + 1 }, (_, at) => `a${at}`);
+  const [large, plain] = await world.resolve(Promise.all([setAll(client, many, 'large'), client.set('a0', 'plain')]));
+  t.ok(large < plain);
 });
