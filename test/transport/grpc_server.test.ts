@@ -1,4 +1,6 @@
 import { connect } from 'node:http2';
+import { createConnection } from 'node:net';
+import { setImmediate } from 'node:timers/promises';
 import {
   credentials,
   Client,
@@ -156,4 +158,16 @@ t.test('close aborts calls that outlast the grace period', async (t) => {
   await inProgress.opened;
   await server.close();
   t.equal(await outcome, 'cut');
+});
+
+t.test('close() ends while the socket of a session that has failed is still open', async (t) => {
+  for (let delay = 0; delay < 6; delay++) {
+    const server = await startGrpcServer({ address: '127.0.0.1:0', services: [], closeGraceMs: 0 });
+    const socket = createConnection({ host: '127.0.0.1', port: server.port, allowHalfOpen: true });
+    socket.on('error', () => undefined).write('this is not the preface of an HTTP/2 connection');
+    await once(socket, 'data');
+    for (let i = 0; i < delay; i++) await setImmediate();
+    await t.resolves(server.close(), `${delay} iterations after the response`);
+    socket.destroy();
+  }
 });

@@ -1,5 +1,4 @@
 import type { Socket } from 'node:net';
-import { promisify } from 'node:util';
 import {
   Metadata,
   Server,
@@ -151,7 +150,8 @@ async function shutDown(server: Server, listener: PortListener, runtime: Runtime
     listener.destroySockets();
   });
   const closed = listener.close();
-  await promisify(server.tryShutdown.bind(server))();
+  // The callback never runs if a session is destroyed but has not reported it, so the sockets mark the end.
+  server.tryShutdown(() => undefined);
   await closed;
   timer.cancel();
 }
