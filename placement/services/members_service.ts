@@ -31,7 +31,8 @@ export function membersService(member: PlacementMember): MembersServer {
     }),
     remove: atLeader(member, methods.remove, async ({ memberId, wait, force }, ctx) => {
       // A new leader does not know yet which members the stores know.
-      if (!force) await ctx.until(() => ctx.work.view.isWarmedUp(), ctx.remainingMs() / 2);
+      const isChecked = !force && member.state.members.get(memberId)?.leaving === false;
+      if (isChecked) await ctx.until(() => ctx.work.view.isWarmedUp(), ctx.remainingMs() / 2);
       const { voters } = member.groupStatus().confState;
       await ctx.work.removals.remove(memberId, { voters, force });
       if (wait) await until(ctx, () => member.state.members.get(memberId) === undefined);

@@ -28,6 +28,7 @@ import { AccessService } from '../gen/skerry/v1/access.js';
 import { DebugService } from '../gen/skerry/v1/debug.js';
 import { MembersService, type MemberStatus } from '../gen/skerry/v1/members.js';
 import type { RecoverApplyResponse, RecoverPlanResponse, ShardRecoveryStatus } from '../gen/skerry/v1/recover.js';
+import { PlacementService } from '../gen/skerry/v1/placement.js';
 import { RecoverService } from '../gen/skerry/v1/recover.js';
 import { type Keyspace, Partitioning, type Store } from '../gen/skerry/v1/meta.js';
 import { checkIsObject, checkOptionNames, type KeyLike, validateTimeoutMs, validateWholeNumber } from './arguments.js';
@@ -485,6 +486,8 @@ export class AdminClient {
    * the remaining voters. `force` skips this check.
    */
   async removeMember(memberId: number, wait = false, force = false): Promise<void> {
+    // The member may be the only one that this client knows, and it may exit before it responds.
+    this.#connection.placement.members.learn((await this.#read(PlacementService.getClusterInfo, {})).memberList);
     await this.#call(MembersService.remove, { memberId, wait, force }, this.#limits(true, wait));
   }
 

@@ -83,6 +83,19 @@ t.test('a removed leader transfers leadership first, its process exits, and its 
   );
 });
 
+t.test('a client that removes the only member that it knew continues with the new one', async (t) => {
+  const group = await PlacementGroup.start(1);
+  const { clock, leader: first } = group;
+  const admin = await group.admin(first);
+  const second = await grow(group);
+  await clock.resolve(admin.removeMember(first.memberId, true));
+  await clock.until(() => first.wasRemoved, 'the first member has ended');
+  t.strictSame(
+    (await clock.resolve(admin.listMembers())).map((member) => member.memberId),
+    [second.memberId],
+  );
+});
+
 /** Cuts the power of a founding member, either before or after the cluster id has reached its disk. */
 async function cutPower(group: PlacementGroup, machine: PlacementMachine, knowsClusterId: boolean): Promise<void> {
   if (knowsClusterId) await group.clock.advance(30_000);
