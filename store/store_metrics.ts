@@ -233,7 +233,7 @@ function requestMetrics({ counter, histogram }: Meter, { kv: { meter }, activity
 }
 
 /** A scrape covers the current window and the previous one, so that every Prometheus server sees a pause. */
-function eventLoopLag({ quantiles }: Meter): void {
+function eventLoopLag({ gauge }: Meter): void {
   const lag = new EventLoopLag();
   const percentiles = [50, 99, 100];
   let previous = { endMs: realNowMs(), values: [0, 0, 0] };
@@ -248,7 +248,9 @@ function eventLoopLag({ quantiles }: Meter): void {
     }
     return found;
   };
-  quantiles('event_loop_lag_seconds', 'Event loop delay during the last one or two minutes.', read, ['quantile']);
+  // It stays a gauge despite the label `quantile`, because collectors derive the names of series from the
+  // type.
+  gauge('event_loop_lag_seconds', 'Event loop delay during the last one or two minutes.', read, ['quantile']);
 }
 
 function peerMetrics({ counter, gauge }: Meter, transport: StreamTransport): void {

@@ -47,8 +47,6 @@ export function createMeter(registry: Registry, prefix = 'skerry') {
   return {
     counter: adder((config) => new Counter(config)),
     gauge: adder((config) => new Gauge(config)),
-    /** Only a summary may have the label `quantile`. */
-    quantiles: adder((config) => Object.assign(new Gauge(config), { type: 'summary' })),
     histogram: (name: string, help: string, read: () => HistogramCounts): void =>
       addHistogram(registry, `${prefix}_${name}`, help, read),
   };
