@@ -18,15 +18,19 @@ t.test('skerry meta reads and writes the table of a running placement member', a
   const json = (run: Ended): unknown => JSON.parse(run.stdout.toString());
 
   const set = await meta(['set', 'service/a', 'host:1', '--output', 'json']);
-  t.strictSame(json(set), { key: 'service/a', version: 1 }, set.stderr);
-  t.equal((await meta(['set', 'service/b'], 'from input')).code, exitCodes.ok);
+  // The table has one counter of versions, which placement's own records advance too.
+  const { version } = json(set) as { version: number };
+  t.strictSame(json(set), { key: 'service/a', version }, set.stderr);
+  const second = json(await meta(['set', 'service/b', '--output', 'json'], 'from input')) as { version: number };
+  t.ok(version >= 1 && second.version > version, 'versions rise');
   t.equal((await meta(['get', 'service/b'])).stdout.toString(), 'from input');
   t.equal((await meta(['get', 'service/b', '--stale'])).stdout.toString(), 'from input');
-  const refused = await meta(['set', 'service/a', 'x', '--if-version', '7']);
-  t.match(refused.stderr, /version 1, but version 7 was expected/);
+  const refused = await meta(['set', 'service/a', 'x', '--if-version', '7000']);
+  t.match(refused.stderr, new RegExp(`version ${version}, but version 7000 was expected`));
   t.not(refused.code, exitCodes.ok);
   const list = await meta(['list', 'service/']);
-  t.match(list.stdout.toString(), /KEY +VERSION +VALUE\nservice\/a +1 +host:1\nservice\/b +2 +from input\n/);
+  const table = `KEY +VERSION +VALUE\nservice/a +${version} +host:1\nservice/b +${second.version} +from input\n`;
+  t.match(list.stdout.toString(), new RegExp(table));
   t.equal((await meta(['exists', 'service/a'])).stdout.toString(), 'true\n');
   t.strictSame(json(await meta(['delete', 'service/a', '--output', 'json'])), { key: 'service/a', existed: true });
   t.equal((await meta(['exists', 'service/a'])).code, exitCodes.notFound);

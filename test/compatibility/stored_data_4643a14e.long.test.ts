@@ -4,7 +4,7 @@ import { checkStoredData } from './support/stored_data.js';
 
 t.setTimeout(570_000);
 
-// The rolling upgrade from this release covers the directories of followers.
+// The `shard verify` of this release needs several replicas.
 t.test('the data of 4643a14e stays readable', requiresRelease('4643a14e'), (t) =>
-  checkStoredData(t, { release: '4643a14e', stores: 1, newFixtures: [] }),
+  checkStoredData(t, { release: '4643a14e', stores: 3, newFixtures: [] }),
 );

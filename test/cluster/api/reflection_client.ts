@@ -25,14 +25,15 @@ export class ReflectionClient {
     return new ReflectionClient(newClient(loadPackageDefinition(definition), serviceName, address));
   }
 
-  /** One unary call. Rejects with grpc-js' ServiceError. */
+  /** One unary call, with fields named in camel case. Rejects with grpc-js' ServiceError. */
   call(method: string, request: object): Promise<Record<string, unknown>> {
     return new Promise((resolve, reject) => {
       const deadline = new Date(Date.now() + 15_000);
       invoke(this.#client, method, [
-        request,
+        renameFields(request, toSnakeCase),
         { deadline },
-        (error: Error | null, reply: Record<string, unknown>) => (error === null ? resolve(reply) : reject(error)),
+        (error: Error | null, reply: Record<string, unknown>) =>
+          error === null ? resolve(renameFields(reply, toCamelCase)) : reject(error),
       ]);
     });
   }
@@ -40,6 +41,20 @@ export class ReflectionClient {
   close(): void {
     this.#client.close();
   }
+}
+
+const toSnakeCase = (name: string): string => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+const toCamelCase = (name: string): string => name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase());
+
+/** The descriptors name fields as the .proto files do. The value of the oneof `detail` is a field's name. */
+function renameFields<T>(value: T, rename: (name: string) => string): T {
+  if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return value;
+  if (Array.isArray(value)) return value.map((item: unknown) => renameFields(item, rename)) as T;
+  const fields = Object.entries(value).map(([name, field]: [string, unknown]) => [
+    rename(name),
+    name === 'detail' && typeof field === 'string' ? rename(field) : renameFields(field, rename),
+  ]);
+  return Object.fromEntries(fields) as T;
 }
 
 /** The serialized FileDescriptorProtos of the file that defines the service and of all that it imports. */
