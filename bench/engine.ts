@@ -1,13 +1,12 @@
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { must } from '../src/base/assert.js';
 import { Prng } from '../src/base/prng.js';
 import { CachedEngine } from '../src/engine/cached_engine.js';
 import type { Engine } from '../src/engine/engine.js';
 import { cacheBytesDefault } from '../src/engine/limits.js';
-import { type Database, openDatabase, type RocksdbBinding } from '../src/engine/rocksdb/rocksdb_binding.js';
+import type { Database } from '../src/engine/rocksdb/rocksdb_binding.js';
 import { loadBinding } from '../src/engine/rocksdb/load_binding.js';
 import { openRocksdbEngine } from '../src/engine/rocksdb/rocksdb_engine.js';
 import { repeat } from './support/drive.js';
@@ -133,46 +132,33 @@ async function benchSingleGet(engine: Engine): Promise<Figures> {
   return { 'single get, p50 us': times[500] ?? NaN, 'single get, p99 us': times[990] ?? NaN };
 }
 
-interface Raw {
-  readonly binding: RocksdbBinding;
-  readonly db: Database;
-  close(): Promise<void>;
-}
-
-async function openRaw(path: string): Promise<Raw> {
+async function openRaw(path: string): Promise<Database> {
   const { binding } = await loadBinding();
   const bytes = 256 * 1024 * 1024;
-  const db = await openDatabase(binding, {
+  return binding.open({
     path,
     cacheBytes: bytes,
     writeBufferBytes: bytes,
     compression: false,
     backgroundJobs: 2,
   });
-  const close = promisify((done: (error: Error | null) => void) => binding.db_close(db, done));
-  return { binding, db, close };
 }
 
-function benchRaw({ binding, db }: Raw, prng: Prng): Figures {
+function benchRaw(db: Database, prng: Prng): Figures {
   const value = Buffer.alloc(valueBytes, prng.int(0, 255));
-  const batch = binding.batch_init();
+  const batch = db.newBatch();
   const write = (batches: number, sync: boolean): number => {
     const startMs = performance.now();
     for (let n = 0; n < batches; n++) {
-      for (let i = 0; i < batchPuts; i++) binding.batch_put(batch, randomKey(prng), value, null);
-      binding.batch_write(db, batch, sync ? { sync: true } : null);
-      binding.batch_clear(batch);
+      for (let i = 0; i < batchPuts; i++) batch.put(randomKey(prng), value);
+      batch.write(sync);
     }
     return (batches * batchPuts) / ((performance.now() - startMs) / 1e3);
   };
   const rates = { 'puts/s': write(puts / batchPuts, false), 'puts/s, each batch synced': write(syncedBatches, true) };
   const startMs = performance.now();
   for (let n = 0; n < gets / getKeys; n++) {
-    binding.db_get_many_sync(
-      db,
-      Array.from({ length: getKeys }, () => randomKey(prng)),
-      null,
-    );
+    db.getMany(Array.from({ length: getKeys }, () => randomKey(prng)));
   }
   return { ...rates, 'gets/s': gets / ((performance.now() - startMs) / 1e3) };
 }

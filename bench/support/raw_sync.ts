@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { loadBinding } from '../../src/engine/rocksdb/load_binding.js';
-import type { Database, RocksdbBinding } from '../../src/engine/rocksdb/rocksdb_binding.js';
+import type { Database } from '../../src/engine/rocksdb/rocksdb_binding.js';
 
 const writeAt = promisify(write);
 const syncFile = promisify(fdatasync);
@@ -43,24 +43,20 @@ export async function rocksdbSyncsPerSecond(
 ): Promise<number> {
   const { binding } = await loadBinding();
   const path = await mkdtemp(join(directory, 'skerry-bench-rocksdb-'));
-  const db = binding.db_init(path);
-  const options = { createIfMissing: true, compression: false, walCompression: false, cacheSize: 64 << 20 };
-  type Done = (error: Error | null) => void;
-  await promisify((done: Done) => binding.db_open(db, { ...options, parallelism: 2 }, done))();
+  const db = await binding.open({ path, cacheBytes: 64 << 20 });
   try {
-    return await writeBatches(binding, db, o);
+    return await writeBatches(db, o);
   } finally {
-    await promisify((done: Done) => binding.db_close(db, done))();
+    await db.close();
     await rm(path, { recursive: true });
   }
 }
 
 async function writeBatches(
-  binding: RocksdbBinding,
   db: Database,
   o: { ms: number; count: number; entryBytes: number; groups: number },
 ): Promise<number> {
-  const batch = binding.batch_init();
+  const batch = db.newBatch();
   const value = Buffer.alloc(o.entryBytes, 0x61);
   const start = performance.now();
   let batches = 0;
@@ -71,10 +67,9 @@ async function writeBatches(
       key.writeDoubleBE(written % o.groups, 0);
       key.writeDoubleBE(Math.floor(written / o.groups), 8);
       written++;
-      binding.batch_put(batch, key, value, null);
+      batch.put(key, value);
     }
-    binding.batch_write(db, batch, { sync: true });
-    binding.batch_clear(batch);
+    batch.write(true);
     batches++;
     // Yield, because the binding reports flushes through the event loop.
     if (batches % 64 === 0) await new Promise<void>((resolve) => setImmediate(resolve));

@@ -32,9 +32,9 @@
  *   handling (empty_spans.ts, space_reclaimer.ts), and a value cache that can wrap any engine
  *   (cached_engine.ts, value_cache.ts).
  * - rocksdb/ is the default engine: both sides of the storage thread, their protocol, the rebuild of a
- *   corrupt database (rebuild.ts), and the two production bindings (load_binding.ts). It uses nxtedition
- *   where that loads, and harper elsewhere. It does not interpret keys or values. Binding calls block, so
- *   only code on the storage thread makes them.
+ *   corrupt database (rebuild.ts), and an adapter for each of the two production bindings
+ *   (rocksdb_binding.ts, load_binding.ts). It uses nxtedition where that loads, and harper elsewhere. It does
+ *   not interpret keys or values. Binding calls block, so only code on the storage thread makes them.
  * - memory/ is a deterministic engine for tests and the simulator, built on a copy-on-write sorted map. It
  *   has no I/O, clock or randomness of its own. crash() simulates a machine crash.
  * - dev/ is the development engine, for systems on which neither production binding loads. It runs only if

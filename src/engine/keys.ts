@@ -27,7 +27,7 @@ const store = 0x78;
 export const firstKey = Buffer.from([1]);
 /** Sorts after every key: it is all 0xff bytes and longer than the longest key. */
 export const afterAllKeys = Buffer.alloc(engineKeyBytesMax + 1, 0xff);
-/** The dummy key used to fill write buffers (space_reclaimer.ts). */
+/** The dummy key that the adapters of RocksDB write to force a flush. */
 export const fillKey = Buffer.from('\0fill');
 /** Holds the redo record of a batch with large range deletes while it is written (batch_applier.ts). */
 export const redoKey = Buffer.from('\0redo');

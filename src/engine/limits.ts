@@ -70,12 +70,12 @@ export const scanStepBytes = 64 * 1024;
 export const slowStepMs = 1;
 /** The maximum number of remembered iterator steps that were slow once. */
 export const slowStepsMax = 256;
-/** The bytes written per step of space reclamation: a few milliseconds of the storage thread. */
+/** The bytes written per step of a flush with nxtedition: a few milliseconds of the storage thread. */
 export const reclaimFillBytes = 4 * 1024 * 1024;
 /** The free space needed to reclaim space, enough for a write buffer's WAL and its table file. */
 export const reclaimHeadroomBytes = 96 * 1024 * 1024;
 /** The number of level 0 files at which RocksDB compacts them regardless of their size. */
-export const reclaimPushesMax = 4;
+export const reclaimFlushesMax = 4;
 /** While space is not scarce, only one in this many requests reclaims space. A store makes one every 5 s. */
 export const reclaimCooldownCalls = 12;
 

@@ -5,7 +5,6 @@ import t from 'tap';
 import { Prng } from '../../src/base/prng.js';
 import { dataKey, redoKey } from '../../src/engine/keys.js';
 import { loadBinding } from '../../src/engine/rocksdb/load_binding.js';
-import { callAsync, openDatabase } from '../../src/engine/rocksdb/rocksdb_binding.js';
 import { openEngineCopy } from '../../src/salvage/engine_copy.js';
 import { decodeFormat1Session } from '../../src/compat/format1/codec.js';
 import { format1 } from '../../src/compat/migration.js';
@@ -114,14 +113,14 @@ t.test('a range delete that a crash interrupted is completed', async (t) => {
   const path = t.testdir();
   mkdirSync(join(path, 'engine'));
   const { binding } = await loadBinding(['nxtedition']);
-  const db = await openDatabase(binding, { path: join(path, 'engine') });
-  const batch = binding.batch_init();
-  for (const key of 'abc') binding.batch_put(batch, Buffer.from(key), Buffer.from('1'), null);
+  const db = await binding.open({ path: join(path, 'engine') });
+  const batch = db.newBatch();
+  for (const key of 'abc') batch.put(Buffer.from(key), Buffer.from('1'));
   // Two operations: delete the range from a to c, and put d = 2.
   const record = ['02000000', '02', '01000000', '01000000', '6163', '00', '01000000', '01000000', '6432'];
-  binding.batch_put(batch, redoKey, Buffer.from(record.join(''), 'hex'), null);
-  binding.batch_write(db, batch, { sync: true });
-  await callAsync((done) => binding.db_close(db, done));
+  batch.put(redoKey, Buffer.from(record.join(''), 'hex'));
+  batch.write(true);
+  await db.close();
   const source = {
     kind: 'store',
     path,

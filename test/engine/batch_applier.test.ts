@@ -4,13 +4,14 @@ import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { BatchApplier } from '../../src/engine/rocksdb/batch_applier.js';
-import { type Database, openDatabase, type RocksdbBinding } from '../../src/engine/rocksdb/rocksdb_binding.js';
+import type { Database } from '../../src/engine/rocksdb/rocksdb_binding.js';
 import { deleteRangePointsMax } from '../../src/engine/limits.js';
 import { OpBatch, RowSlabs } from '../../src/engine/op_batch.js';
 import { EmptySpans } from '../../src/engine/empty_spans.js';
 import { countSlice, RangeReader } from '../../src/engine/rocksdb/rocksdb_reader.js';
 import { SizeMap } from '../../src/engine/size_map.js';
 import { loadTestedBinding } from './tested_binding.js';
+import { wrapDatabase } from './wrapped_database.js';
 
 /** Tests BatchApplier on a real database, with a simulated crash between any two of its writes. */
 const { name: bindingName, binding: real } = await loadTestedBinding();
@@ -30,22 +31,13 @@ async function withDirectory(body: (path: string) => Promise<void>): Promise<voi
 
 function open(path: string): Promise<Database> {
   const settings = { path, cacheBytes: 1 << 20, writeBufferBytes: 1 << 24, compression: false, backgroundJobs: 1 };
-  return openDatabase(real, settings);
-}
-
-function close(db: Database): Promise<void> {
-  return new Promise((resolve, reject) => {
-    real.db_close(db, (error) => {
-      if (error === null) resolve();
-      else reject(error);
-    });
-  });
+  return real.open(settings);
 }
 
 /** All rows, the engine's own included. */
 function rowsOf(db: Database): string[] {
   const start = Buffer.from([0]);
-  const page = new RangeReader(real, db, new EmptySpans(), () => 0).read({
+  const page = new RangeReader(db, new EmptySpans(), () => 0).read({
     start,
     end: none,
     limit: 100_000,
@@ -55,35 +47,42 @@ function rowsOf(db: Database): string[] {
   return page.rows.map((row) => `${row.key.toString('latin1')}=${row.value.toString('latin1')}`);
 }
 
-/** Wraps the binding so that its n-th write throws, which simulates a crash just before that write. */
-function crashingAt(n: number): RocksdbBinding {
+/** Wraps the database so that its n-th write throws, which simulates a crash just before that write. */
+function crashingAt(n: number, db: Database): Database {
   let left = n;
   const mayCrash = (): void => {
     if (left-- === 0) throw new Error('crash');
   };
-  return {
-    ...real,
-    batch_write: (db, batch, options) => {
-      mayCrash();
-      real.batch_write(db, batch, options);
+  return wrapDatabase(db, {
+    newBatch: () => {
+      const batch = db.newBatch();
+      return {
+        put: batch.put.bind(batch),
+        delete: batch.delete.bind(batch),
+        clear: batch.clear.bind(batch),
+        write: (sync) => {
+          mayCrash();
+          batch.write(sync);
+        },
+      };
     },
-    db_clear: (db, options) => {
+    deleteRange: (range, onTombstone) => {
       mayCrash();
-      real.db_clear(db, options);
+      db.deleteRange(range, onTombstone);
     },
-  };
+  });
 }
 
-function applierOf(binding: RocksdbBinding, db: Database, stretches = new EmptySpans()): BatchApplier {
-  const reader = new RangeReader(real, db, stretches, () => 0);
+function applierOf(db: Database, stretches = new EmptySpans()): BatchApplier {
+  const reader = new RangeReader(db, stretches, () => 0);
   const sizes = new SizeMap((start, end, slices) => countSlice(reader, start, end, slices));
-  return new BatchApplier(binding, db, sizes, stretches);
+  return new BatchApplier(db, sizes, stretches);
 }
 
 function fill(db: Database): void {
   const batch = newBatch();
   for (let i = 0; i < count; i++) batch.put(key(i), Buffer.from('old'));
-  const applier = applierOf(real, db);
+  const applier = applierOf(db);
   applier.merge(batch.packed);
   applier.flush(false);
 }
@@ -111,18 +110,18 @@ void t.test(
         const before = rowsOf(db).join();
         crashed = false;
         try {
-          applierOf(crashingAt(n), db).writeWithRanges(mixedBatch().packed);
+          applierOf(crashingAt(n, db)).writeWithRanges(mixedBatch().packed);
         } catch {
           crashed = true;
           crashes++;
         }
-        await close(db);
+        await db.close();
         db = await open(path);
-        applierOf(real, db).redo();
+        applierOf(db).redo();
         const after = rowsOf(db).join();
         if (n === 0) t.equal(after, before, 'nothing was written before the first write');
         else states.add(after);
-        await close(db);
+        await db.close();
       });
     }
     t.equal(crashes, 6, 'the batch takes six writes: redo row, points, range, point, range, points with the redo row');
@@ -139,17 +138,17 @@ void t.test('redo can be repeated after a crash during redo', async (t) => {
   await withDirectory(async (path) => {
     let db = await open(path);
     fill(db);
-    t.throws(() => applierOf(crashingAt(3), db).writeWithRanges(mixedBatch().packed), /crash/);
-    await close(db);
+    t.throws(() => applierOf(crashingAt(3, db)).writeWithRanges(mixedBatch().packed), /crash/);
+    await db.close();
     for (let n = 0; n < 4; n++) {
       db = await open(path);
-      t.throws(() => applierOf(crashingAt(n), db).redo(), /crash/);
-      await close(db);
+      t.throws(() => applierOf(crashingAt(n, db)).redo(), /crash/);
+      await db.close();
     }
     db = await open(path);
-    applierOf(real, db).redo();
+    applierOf(db).redo();
     t.equal(rowsOf(db).length, 6);
-    await close(db);
+    await db.close();
   });
 });
 
@@ -161,11 +160,11 @@ void t.test('small range deletes are written atomically with the rest of their b
     batch.deleteRange(key(0), key(deleteRangePointsMax));
     batch.put(key(5), Buffer.from('new'));
     batch.deleteRange(key(deleteRangePointsMax), key(2 * deleteRangePointsMax));
-    t.throws(() => applierOf(crashingAt(0), db).writeWithRanges(batch.packed), /crash/);
+    t.throws(() => applierOf(crashingAt(0, db)).writeWithRanges(batch.packed), /crash/);
     t.equal(rowsOf(db).length, count);
-    applierOf(crashingAt(1), db).writeWithRanges(batch.packed);
+    applierOf(crashingAt(1, db)).writeWithRanges(batch.packed);
     t.equal(rowsOf(db).length, 1 + deleteRangePointsMax);
-    await close(db);
+    await db.close();
   });
 });
 
@@ -174,14 +173,13 @@ void t.test('deleting an already deleted range does not scan its tombstones', as
     const db = await open(path);
     fill(db);
     let iterators = 0;
-    const counting: RocksdbBinding = {
-      ...real,
-      iterator_init: (of, options) => {
+    const counting = wrapDatabase(db, {
+      openCursor: (options) => {
         iterators++;
-        return real.iterator_init(of, options);
+        return db.openCursor(options);
       },
-    };
-    const applier = applierOf(counting, db);
+    });
+    const applier = applierOf(counting);
     const deleted = (): OpBatch => {
       const batch = newBatch();
       batch.deleteRange(key(0), key(count));
@@ -192,7 +190,7 @@ void t.test('deleting an already deleted range does not scan its tombstones', as
     const before = iterators;
     applier.writeWithRanges(deleted().packed);
     t.equal(iterators, before);
-    await close(db);
+    await db.close();
   });
 });
 
@@ -204,11 +202,11 @@ void t.test('point tombstones of a deleted range are remembered, so that scans c
     const batch = newBatch();
     batch.deleteRange(key(0), key(count));
     for (let i = 0; i < 20; i++) batch.put(key(i), Buffer.from('new'));
-    applierOf(real, db, stretches).writeWithRanges(batch.packed);
-    // The harper binding reports a pending compaction until it has written the tombstones.
-    while (real.db_get_property(db, 'rocksdb.compaction-pending') === '1') await setImmediate();
+    applierOf(db, stretches).writeWithRanges(batch.packed);
+    // The harper binding is busy until it has written the tombstones.
+    while (db.compactionState().isBusy) await setImmediate();
     t.equal(rowsOf(db).length, 20);
     t.equal(stretches.stopUp(key(30), key(count)).compare(key(count)) < 0, bindingName === 'harper');
-    await close(db);
+    await db.close();
   });
 });

@@ -1,5 +1,4 @@
 import t from 'tap';
-import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import type { RangeScan } from '../../src/engine/engine.js';
 import { EmptySpans } from '../../src/engine/empty_spans.js';
@@ -13,19 +12,18 @@ import {
   sizePiecesMax,
   slowStepMs,
 } from '../../src/engine/limits.js';
-import { countSlice, type IteratorBinding, RangeReader } from '../../src/engine/rocksdb/rocksdb_reader.js';
-import type { Database, IteratorOptions, RawIterator } from '../../src/engine/rocksdb/rocksdb_binding.js';
+import { countSlice, RangeReader } from '../../src/engine/rocksdb/rocksdb_reader.js';
+import type { CursorOptions, RowCursor } from '../../src/engine/rocksdb/rocksdb_binding.js';
 
 const keyOf = (i: number): Buffer => Buffer.from(`k${String(i).padStart(6, '0')}`);
 const everything = { start: Buffer.alloc(0), end: Buffer.alloc(0), maxBytes: 1 << 20 };
 
-/** A fake binding with numbered rows. As in RocksDB, iterators must skip deleted rows one by one. */
-class TombstoneBinding implements IteratorBinding {
+/** A fake database with numbered rows. As in RocksDB, iterators must skip deleted rows one by one. */
+class TombstoneDatabase {
   readonly stretches = new EmptySpans();
   /** The number of deleted rows that iterators have skipped. */
   passed = 0;
   readonly #alive: boolean[];
-  readonly #iterators = new Map<RawIterator, { at: number; readonly end: number; readonly step: number }>();
 
   constructor(count: number) {
     this.#alive = new Array<boolean>(count).fill(true);
@@ -45,25 +43,20 @@ class TombstoneBinding implements IteratorBinding {
     return this.#alive[i] === true;
   }
 
-  iterator_init(_db: Database, { gte, lt, reverse }: IteratorOptions): RawIterator {
-    const low = this.#firstFrom(must(gte, 'a bound'));
-    const high = this.#firstFrom(must(lt, 'a bound'));
-    const iterator = Object.freeze({}) as RawIterator;
-    this.#iterators.set(iterator, reverse ? { at: high - 1, end: low - 1, step: -1 } : { at: low, end: high, step: 1 });
-    return iterator;
-  }
-
-  iterator_nextv_sync(iterator: RawIterator): { rows: Buffer[]; finished: boolean } {
-    const place = must(this.#iterators.get(iterator), 'an open iterator');
-    for (; place.at !== place.end && this.#alive[place.at] !== true; place.at += place.step) this.passed++;
-    if (place.at === place.end) return { rows: [], finished: true };
-    const key = keyOf(place.at);
-    place.at += place.step;
-    return { rows: [key, Buffer.from('v')], finished: false };
-  }
-
-  iterator_close(iterator: RawIterator): void {
-    this.#iterators.delete(iterator);
+  openCursor({ start, end, reverse }: CursorOptions): RowCursor {
+    const [low, high] = [this.#firstFrom(start), this.#firstFrom(end)];
+    const [stop, step] = reverse ? [low - 1, -1] : [high, 1];
+    let at = reverse ? high - 1 : low;
+    return {
+      read: () => {
+        for (; at !== stop && this.#alive[at] !== true; at += step) this.passed++;
+        if (at === stop) return { rows: [], finished: true };
+        const key = keyOf(at);
+        at += step;
+        return { rows: [key, Buffer.from('v')], finished: false };
+      },
+      close: () => undefined,
+    };
   }
 
   #firstFrom(key: Buffer): number {
@@ -80,13 +73,13 @@ class TombstoneBinding implements IteratorBinding {
 
 const passedPerMs = 5_000;
 
-function readerOf(rows: TombstoneBinding, stretches = rows.stretches): RangeReader {
-  return new RangeReader(rows, {} as Database, stretches, () => rows.passed / passedPerMs);
+function readerOf(rows: TombstoneDatabase, stretches = rows.stretches): RangeReader {
+  return new RangeReader(rows, stretches, () => rows.passed / passedPerMs);
 }
 
 /** Reads a page as the storage thread does. Returns its keys and the most tombstones skipped in one call. */
 function page(
-  rows: TombstoneBinding,
+  rows: TombstoneDatabase,
   reader: RangeReader,
   limit: number,
   reverse: boolean,
@@ -111,7 +104,7 @@ const atOnceMax = scanHoldMs * passedPerMs + 4 * scanCheckpointStride;
 for (const reverse of [false, true]) {
   t.test(`tombstones are skipped in small steps and only once, ${reverse ? 'in reverse' : 'forwards'}`, (t) => {
     const count = 100_000;
-    const rows = new TombstoneBinding(count);
+    const rows = new TombstoneDatabase(count);
     const reader = readerOf(rows);
     const last = reverse ? 0 : count - 1;
     for (let i = 0; i < count; i++) if (i !== last) rows.delete(i);
@@ -134,7 +127,7 @@ for (const reverse of [false, true]) {
 }
 
 t.test('a second scan finds sparse rows without skipping the same tombstones again', (t) => {
-  const rows = new TombstoneBinding(100_000);
+  const rows = new TombstoneDatabase(100_000);
   const reader = readerOf(rows);
   for (let i = 0; i < 100_000; i++) if (i % 5_000 !== 0) rows.delete(i);
   const all = (): number => {
@@ -155,7 +148,7 @@ t.test('a second scan finds sparse rows without skipping the same tombstones aga
 });
 
 t.test('a size count ignores deleted rows', (t) => {
-  const rows = new TombstoneBinding(40_100);
+  const rows = new TombstoneDatabase(40_100);
   for (let i = 10; i < 40_010; i++) rows.delete(i);
   const { keys, next } = countSlice(readerOf(rows), everything.start, everything.end, 1);
   t.strictSame([keys, next], [100, null]);
@@ -163,7 +156,7 @@ t.test('a size count ignores deleted rows', (t) => {
 });
 
 t.test('a size count does bounded work regardless of the number of tombstones', (t) => {
-  const rows = new TombstoneBinding(2 * sizePiecesMax * atOnceMax);
+  const rows = new TombstoneDatabase(2 * sizePiecesMax * atOnceMax);
   for (let i = 1; i < 2 * sizePiecesMax * atOnceMax; i++) rows.delete(i);
   const { keys, next } = countSlice(readerOf(rows), everything.start, everything.end, 1);
   t.equal(keys, 1);
@@ -172,7 +165,7 @@ t.test('a size count does bounded work regardless of the number of tombstones', 
 });
 
 t.test('a few repeatedly deleted rows leave no scan checkpoints or empty spans after a scan', (t) => {
-  const rows = new TombstoneBinding(100);
+  const rows = new TombstoneDatabase(100);
   const reader = readerOf(rows);
   for (let i = 0; i < 200 * scanCheckpointStride; i++) {
     rows.put(i % 50);
@@ -186,7 +179,7 @@ t.test('a few repeatedly deleted rows leave no scan checkpoints or empty spans a
 });
 
 t.test('tombstones from before a restart are scanned slowly at most twice', (t) => {
-  const rows = new TombstoneBinding(50_000);
+  const rows = new TombstoneDatabase(50_000);
   for (let i = 0; i < 49_999; i++) rows.delete(i);
   const reader = readerOf(rows, new EmptySpans());
   const read = (): number => reader.read({ ...everything, limit: 1, reverse: false }).rows.length;
@@ -199,7 +192,7 @@ t.test('tombstones from before a restart are scanned slowly at most twice', (t) 
 
 t.test('scans miss no row under random writes and deletes, and the span count is bounded', (t) => {
   const count = 20_000;
-  const rows = new TombstoneBinding(count);
+  const rows = new TombstoneDatabase(count);
   const reader = readerOf(rows);
   const prng = new Prng(7);
   for (let step = 0; step < 120; step++) {
@@ -248,17 +241,17 @@ t.test('scan checkpoints are thinned out and empty spans are evicted above their
 });
 
 t.test('a scan reads in batches again after a pause has made one batch slow', (t) => {
-  const rows = new TombstoneBinding(1_000);
+  const rows = new TombstoneDatabase(1_000);
   const counts: number[] = [];
-  const binding: IteratorBinding = {
-    iterator_init: (db, options) => rows.iterator_init(db, options),
-    iterator_nextv_sync: (iterator, count) => {
+  const openCursor = (options: CursorOptions): RowCursor => {
+    const cursor = rows.openCursor(options);
+    const read: RowCursor['read'] = (count) => {
       counts.push(count);
-      return rows.iterator_nextv_sync(iterator);
-    },
-    iterator_close: (iterator) => rows.iterator_close(iterator),
+      return cursor.read(count);
+    };
+    return { ...cursor, read };
   };
-  const reader = new RangeReader(binding, {} as Database, rows.stretches, () => (counts.length < 3 ? 0 : 10));
+  const reader = new RangeReader({ openCursor }, rows.stretches, () => (counts.length < 3 ? 0 : 10));
   const { rows: found } = reader.read({ ...everything, limit: 1_000, reverse: false });
   t.strictSame(
     found.map(({ key }) => key),

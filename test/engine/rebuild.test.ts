@@ -3,7 +3,6 @@ import { syncBuiltinESMExports } from 'node:module';
 import { basename, join } from 'node:path';
 import t from 'tap';
 import { markCorrupt, rebuildIfCorrupt } from '../../src/engine/rocksdb/rebuild.js';
-import { openDatabase } from '../../src/engine/rocksdb/rocksdb_binding.js';
 import { loadTestedBinding } from './tested_binding.js';
 
 t.test('the record of lost rows, and its name, are synced before the new database replaces the old one', async (t) => {
@@ -31,6 +30,6 @@ t.test('the record of lost rows, and its name, are synced before the new databas
     Object.assign(fs, { openSync, fsyncSync, renameSync });
     syncBuiltinESMExports();
   });
-  await rebuildIfCorrupt(binding, path, (at) => openDatabase(binding, { path: at }));
+  await rebuildIfCorrupt(path, (at) => binding.open({ path: at }));
   t.strictSame(events.slice(0, 3), ['sync LOST', 'sync engine.new', 'rename engine']);
 });

@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
-import { openDatabase, type RocksdbBinding } from '../../src/engine/rocksdb/rocksdb_binding.js';
+import { type Database, DatabaseError } from '../../src/engine/rocksdb/rocksdb_binding.js';
 import { type Engine, EngineError, isCorruptionError, type RangePage } from '../../src/engine/engine.js';
 import { engineKeyBytesMax } from '../../src/engine/limits.js';
 import { forgetLostRows, readLostRows, markCorrupt, rebuildIfCorrupt } from '../../src/engine/rocksdb/rebuild.js';
@@ -13,6 +13,7 @@ import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
 import { assertMatch } from '../support/assertions.js';
 import { exited, linesOf, start } from './child_support.js';
 import { loadTestedBinding, testedBinding } from './tested_binding.js';
+import { wrapDatabase } from './wrapped_database.js';
 
 /** This timeout only guards against hangs. Processes start slowly on a busy machine. */
 t.setTimeout(180_000);
@@ -133,9 +134,8 @@ void t.test('a corrupt table file fails the affected reads, and a restart salvag
     t.ok(isCorruptionError(error), String(error));
     t.equal((await engine.getMany([key(1)]))[0]?.length, 1_000, 'other rows are read');
     await engine.close();
-    const { binding } = await loadTestedBinding();
     const unwanted = (): Promise<never> => Promise.reject(new Error('nothing is copied where there is no room'));
-    await rebuildIfCorrupt(binding, path, unwanted, () => content.length - 1);
+    await rebuildIfCorrupt(path, unwanted, () => content.length - 1);
 
     engine = await open(path);
     const { rows } = await engine.scan(all);
@@ -264,15 +264,21 @@ void t.test('a rebuild loses no rows if the corruption does not recur on a secon
     markCorrupt(path);
     const { binding } = await loadTestedBinding();
     let steps = 0;
-    const damagedOnce: RocksdbBinding = {
-      ...binding,
-      iterator_nextv_sync: (iterator, count) => {
-        if (++steps === 3) throw Object.assign(new Error('block checksum mismatch'), { code: 'LEVEL_CORRUPTION' });
-        return binding.iterator_nextv_sync(iterator, count);
-      },
-    };
+    const corruptOnce = (db: Database): Database =>
+      wrapDatabase(db, {
+        openCursor: (options) => {
+          const cursor = db.openCursor(options);
+          return {
+            read: (rowsMax) => {
+              if (++steps === 3) throw new DatabaseError('corruption', 'block checksum mismatch');
+              return cursor.read(rowsMax);
+            },
+            close: () => cursor.close(),
+          };
+        },
+      });
     const settings = { cacheBytes: 1 << 20, writeBufferBytes: 1 << 20, compression: false, backgroundJobs: 1 };
-    await rebuildIfCorrupt(damagedOnce, path, (at) => openDatabase(binding, { ...settings, path: at }));
+    await rebuildIfCorrupt(path, (at) => binding.open({ ...settings, path: at }).then(corruptOnce));
     t.equal(readLostRows(path), null);
     const rebuilt = await open(path);
     const all = {

@@ -1,13 +1,15 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import type { Engine } from '../../src/engine/engine.js';
 import { reclaimCooldownCalls, reclaimHeadroomBytes } from '../../src/engine/limits.js';
-import type { Database, RawBatch } from '../../src/engine/rocksdb/rocksdb_binding.js';
+import { readCompactionState } from '../../src/engine/rocksdb/compaction_state.js';
+import { flushByFilling } from '../../src/engine/rocksdb/nxtedition_flush.js';
 import { openRocksdbEngine } from '../../src/engine/rocksdb/rocksdb_engine.js';
 import { SpaceReclaimer } from '../../src/engine/space_reclaimer.js';
-import { testedBinding } from './tested_binding.js';
+import { loadTestedBinding, testedBinding } from './tested_binding.js';
 
 const rows = 640;
 const value = Buffer.alloc(128 * 1024, 1);
@@ -61,7 +63,16 @@ t.test('the space of a deleted range is reclaimed, and later writes are kept', a
   t.equal((await engine.getMany([keyOf(7)]))[0]?.toString(), 'later');
 });
 
-const handle: unknown = {};
+t.test('each flush adds a file to level 0, even if nothing was written', async (t) => {
+  const path = mkdtempSync(join(tmpdir(), 'skerry-reclaim-'));
+  const db = await (await loadTestedBinding()).binding.open({ path });
+  t.teardown(() => db.close().finally(() => rmSync(path, { recursive: true })));
+  for (const level0Files of [1, 2]) {
+    for (const step = db.prepareFlush(); step(););
+    while (db.compactionState().isBusy) await setTimeout(5);
+    t.strictSame(db.compactionState(), { isBusy: false, bufferedDeletes: 0, level0Files });
+  }
+});
 
 /**
  * A fake database that tracks only its write buffer size and its level 0 files, which it compacts at four.
@@ -70,28 +81,28 @@ class CountingDatabase {
   buffered = 0;
   deletes = 0;
   level0 = 0;
-  pushes = 0;
+  flushes = 0;
   runningFlushes = 0;
   freeBytes = 1 << 30;
   readonly applier = { largeRanges: 0 };
   readonly #reclaimer = new SpaceReclaimer(
     {
-      batch_init: () => handle as RawBatch,
-      batch_clear: () => undefined,
-      batch_put: (_batch, _key, value) => void (this.buffered += value.length),
-      batch_write: () => this.#flushIfFull(),
-      db_get_property: (_db, name) => String(this.#property(name)),
+      prepareFlush: () =>
+        flushByFilling(
+          { put: (_key, value) => void (this.buffered += value.length), write: () => this.#flushIfFull() },
+          () => this.buffered,
+        ),
+      compactionState: () => readCompactionState((name) => String(this.#property(name))),
     },
-    handle as Database,
     this.applier,
     () => this.freeBytes,
   );
 
   /** Runs one reclaim request and returns the number of flushes that it forced. */
   reclaim(isSpaceLow: boolean): number {
-    const before = this.pushes;
+    const before = this.flushes;
     while (this.#reclaimer.step(isSpaceLow));
-    return this.pushes - before;
+    return this.flushes - before;
   }
 
   #flushIfFull(): void {
@@ -99,11 +110,10 @@ class CountingDatabase {
     this.buffered = 0;
     this.deletes = 0;
     this.level0 = (this.level0 + 1) % 4;
-    this.pushes++;
+    this.flushes++;
   }
 
   #property(name: string): number {
-    if (name === 'rocksdb.cur-size-active-mem-table') return this.buffered;
     if (name === 'rocksdb.num-deletes-active-mem-table') return this.deletes;
     if (name === 'rocksdb.num-files-at-level0') return this.level0;
     return name === 'rocksdb.num-running-flushes' ? this.runningFlushes : 0;
@@ -126,9 +136,9 @@ t.test('large range deletes force a flush at a limited rate even if space is not
   db.applier.largeRanges = 1;
   t.strictSame([db.reclaim(false), db.reclaim(false)], [1, 0]);
   db.applier.largeRanges = 5;
-  const pushes = Array.from({ length: 2 * reclaimCooldownCalls }, () => db.reclaim(false));
+  const flushes = Array.from({ length: 2 * reclaimCooldownCalls }, () => db.reclaim(false));
   t.equal(
-    pushes.reduce((sum, n) => sum + n),
+    flushes.reduce((sum, n) => sum + n),
     1,
   );
   t.end();

@@ -2,7 +2,8 @@ import { mkdirSync } from 'node:fs';
 import { assert } from '../../base/assert.js';
 import { inRange } from '../../base/encoded_key.js';
 import { errorMessage } from '../../base/thrown.js';
-import { callAsync, directoryBytes } from '../rocksdb/rocksdb_binding.js';
+import { callAsync } from '../call_async.js';
+import { directoryBytes } from '../directory_space.js';
 import {
   type Engine,
   type EngineBatch,

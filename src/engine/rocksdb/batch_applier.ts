@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.js';
 import { inRange } from '../../base/encoded_key.js';
-import { toErrorCode, type Database, type RawBatch, type RocksdbBinding } from './rocksdb_binding.js';
+import { toErrorCode, type Database, type DatabaseBatch } from './rocksdb_binding.js';
 import type { EmptySpans } from '../empty_spans.js';
 import { deleteRangePointsMax, mergedBatchBytesMax } from '../limits.js';
 import { deleteRangeOp, putOp, visitAll, visitNewest } from '../op_batch.js';
@@ -12,14 +12,14 @@ import type { SizeMap } from '../size_map.js';
  * Writes batches to RocksDB through one reused native batch.
  *
  * Batches without range deletes are merged until flush(). A batch with deleteRange is written separately,
- * because the binding cannot put a range tombstone into a batch:
+ * because neither binding can put a range tombstone into a batch:
  *
  * - If every range has at most deleteRangePointsMax keys, those keys are read and deleted individually in the
  *   same native batch, which is one atomic write.
  * - Otherwise the batch is written with a redo record, in three steps:
  *
  *       1. The whole batch is stored as the value of the redo key, in one atomic write.
- *       2. Its operations run in order as several writes, with one db_clear() per range.
+ *       2. Its operations run in order as several writes, with one Database.deleteRange() per range.
  *       3. The last write deletes the redo key.
  *
  * After a crash between steps 1 and 3, redo() repeats steps 2 and 3 when the database is opened. This is safe
@@ -30,33 +30,33 @@ import type { SizeMap } from '../size_map.js';
  * RocksDB recovers a prefix of its WAL, so the steps need no sync between them.
  */
 export class BatchApplier {
-  readonly #binding: RocksdbBinding;
   readonly #db: Database;
   readonly #sizes: SizeMap;
   readonly #emptySpans: EmptySpans;
   readonly #reader: RangeReader;
-  readonly #raw: RawBatch;
+  readonly #batch: DatabaseBatch;
   /** The number of batches that needed a redo record since the engine was opened. */
   largeRanges = 0;
-  #rawBytes = 0;
+  #batchBytes = 0;
 
-  constructor(binding: RocksdbBinding, db: Database, sizes: SizeMap, emptySpans: EmptySpans) {
-    this.#binding = binding;
+  constructor(db: Database, sizes: SizeMap, emptySpans: EmptySpans) {
     this.#db = db;
     this.#sizes = sizes;
     this.#emptySpans = emptySpans;
-    this.#reader = new RangeReader(binding, db, emptySpans, () => performance.now());
-    this.#raw = binding.batch_init();
+    this.#reader = new RangeReader(db, emptySpans, () => performance.now());
+    this.#batch = db.newBatch();
   }
 
-  /** True while operations are waiting for flush(). Keys are never empty, so each one adds to `rawBytes`. */
+  /**
+   * True while operations are waiting for flush(). Keys are never empty, so each one adds to `batchBytes`.
+   */
   get dirty(): boolean {
-    return this.#rawBytes > 0;
+    return this.#batchBytes > 0;
   }
 
   /** True once the merged batch is large enough to be flushed. */
   get full(): boolean {
-    return this.#rawBytes >= mergedBatchBytesMax;
+    return this.#batchBytes >= mergedBatchBytesMax;
   }
 
   /** Merges a batch without range deletes into the next flush(). */
@@ -69,9 +69,8 @@ export class BatchApplier {
 
   /** Writes the merged operations atomically. With `sync`, RocksDB's whole WAL is durable afterwards. */
   flush(sync: boolean): void {
-    this.#binding.batch_write(this.#db, this.#raw, sync ? { sync: true } : null);
-    this.#binding.batch_clear(this.#raw);
-    this.#rawBytes = 0;
+    this.#batch.write(sync);
+    this.#batchBytes = 0;
   }
 
   /** Writes one batch that has range deletes. Any merged operations must be flushed first. */
@@ -80,7 +79,7 @@ export class BatchApplier {
     if (this.#addAsPoints(parts)) {
       this.flush(false);
     } else {
-      this.#binding.batch_clear(this.#raw);
+      this.#batch.clear();
       this.#add(redoKey, Buffer.concat(parts));
       this.flush(false);
       this.#runRanges(parts);
@@ -91,7 +90,7 @@ export class BatchApplier {
 
   /** Completes a batch that a crash interrupted. Call it once, before any other method. */
   redo(): void {
-    const [row] = this.#binding.db_get_many_sync(this.#db, [redoKey], null);
+    const [row] = this.#db.getMany([redoKey]);
     if (row === undefined) return;
     assert(row !== null, 'one value is always read');
     this.#runRanges([row]);
@@ -107,7 +106,7 @@ export class BatchApplier {
       }
       if (this.dirty) this.flush(false);
       const { start, end } = rowBounds(key, value);
-      if (Buffer.compare(start, end) < 0) this.#binding.db_clear(this.#db, { gte: start, lt: end, onTombstone });
+      if (Buffer.compare(start, end) < 0) this.#db.deleteRange({ start, end }, onTombstone);
     });
     this.#delete(redoKey);
     this.flush(false);
@@ -178,12 +177,12 @@ export class BatchApplier {
   };
 
   #add(key: Buffer, value: Buffer): void {
-    this.#binding.batch_put(this.#raw, key, value, null);
-    this.#rawBytes += key.length + value.length;
+    this.#batch.put(key, value);
+    this.#batchBytes += key.length + value.length;
   }
 
   #delete(key: Buffer): void {
-    this.#binding.batch_del(this.#raw, key, null);
-    this.#rawBytes += key.length;
+    this.#batch.delete(key);
+    this.#batchBytes += key.length;
   }
 }

@@ -1,10 +1,10 @@
 import { join } from 'node:path';
-import { must } from '../../base/assert.js';
 import { hasCode, errorMessage, toError } from '../../base/thrown.js';
 import type { Row } from '../engine.js';
-import { afterAllKeys, type RowRange } from '../keys.js';
+import { afterAllKeys, fillKey, type RowRange } from '../keys.js';
 import { harperDeferredRangesMax, harperDeleteSliceKeys, harperGetSliceKeys, harperInfoLogBytes } from '../limits.js';
 import { keyAfter } from '../../base/encoded_key.js';
+import { readCompactionState } from './compaction_state.js';
 import { DeferredRanges, type RowWrite, type StoredRows, visibleParts } from './deferred_ranges.js';
 import type {
   HarperCursor,
@@ -14,21 +14,25 @@ import type {
   HarperReader,
   HarperTransaction,
 } from './harper_module.js';
-import type {
-  Database,
-  IteratorOptions,
-  IteratorRows,
-  OpenOptions,
-  RawBatch,
-  RawIterator,
-  RocksdbBinding,
+import {
+  type CompactionState,
+  type CursorOptions,
+  type CursorRows,
+  type Database,
+  type DatabaseBatch,
+  DatabaseError,
+  type RocksdbBinding,
+  type RowCursor,
+  type StorageSettings,
+  type ViewCursor,
+  withDefaults,
 } from './rocksdb_binding.js';
 
 /**
  * Implements RocksdbBinding with @harperfast/rocksdb-js. The adapter supplies what that package lacks:
  *
  * - Write batches. A batch is a list of operations that is committed as one transaction.
- * - Range tombstones. db_clear() hides a range, whose keys are deleted in the background
+ * - Range tombstones. deleteRange() hides a range, whose keys are deleted in the background
  *   (deferred_ranges.ts).
  * - Seeking. A view is a transaction with a snapshot, and each seek opens a new cursor in it.
  * - Keys of more than 4,096 bytes, a bound on the bytes of a multi-get, and exclusion within one process.
@@ -37,37 +41,8 @@ import type {
  * does, so no write is acknowledged after one that failed.
  */
 export function harperBinding(harper: HarperModule): RocksdbBinding {
-  return {
-    db_init: (path) => new Connection(harper, path) as unknown as Database,
-    db_open: (db, options, done) => callBack(() => asConnection(db).open(options), done),
-    db_close: (db, done) => callBack(() => asConnection(db).close(), done),
-    db_get_many_sync: (db, keys, options) =>
-      translateErrors(() => asConnection(db).getMany(keys, options?.highWaterMarkBytes ?? Infinity)),
-    db_clear: (db, { gte, lt, onTombstone }) =>
-      translateErrors(() => asConnection(db).deleteRange({ start: gte, end: lt }, onTombstone)),
-    db_get_property: (db, name) => asConnection(db).property(name),
-    batch_init: () => [] as unknown as RawBatch,
-    // Callers reuse their buffers before the batch is written.
-    batch_put: (batch, key, value) => void asOperations(batch).push([Buffer.from(key), Buffer.from(value)]),
-    batch_del: (batch, key) => void asOperations(batch).push([Buffer.from(key), null]),
-    batch_clear: (batch) => void (asOperations(batch).length = 0),
-    batch_write: (db, batch, options) =>
-      translateErrors(() => asConnection(db).write(asOperations(batch), options?.sync === true)),
-    iterator_init: (db, options) => translateErrors(() => asConnection(db).iterate(options)) as unknown as RawIterator,
-    iterator_seek: (iterator, target, end) => asIterator(iterator).seek(target, end),
-    iterator_nextv: (iterator, count, done) =>
-      callBack(
-        () => asIterator(iterator).read(count),
-        (error, result = { rows: [], finished: true }) => done(error, result),
-      ),
-    iterator_nextv_sync: (iterator, count) => translateErrors(() => asIterator(iterator).read(count)),
-    iterator_close: (iterator) => asIterator(iterator).close(),
-  };
+  return { open: (settings) => runLater(() => openDatabase(harper, settings)) };
 }
-
-const asConnection = (db: Database): Connection => db as unknown as Connection;
-const asOperations = (batch: RawBatch): RowWrite[] => batch as unknown as RowWrite[];
-const asIterator = (iterator: RawIterator): RowIterator => iterator as unknown as RowIterator;
 
 /** The longest key that the package's multi-get accepts. */
 const multiGetKeyBytesMax = 4_096;
@@ -79,85 +54,94 @@ const noBytes = Buffer.alloc(0);
 /** RocksDB's own LOCK does not help within a process: the package shares a database between its openers. */
 const lockName = 'OPEN.lock';
 
-class Connection {
+function openDatabase(harper: HarperModule, settings: StorageSettings): Database {
+  const { path, cacheBytes, compression, writeBufferBytes, backgroundJobs } = withDefaults(settings);
+  const lock = harper.tryFileLock(join(path, lockName));
+  if (lock === 0) throw new DatabaseError('locked', 'the database is already open');
+  let database: HarperDatabase | undefined;
+  const release = (): void => {
+    try {
+      database?.close();
+    } finally {
+      harper.fileLockRelease(lock);
+    }
+  };
+  try {
+    harper.RocksDatabase.config({ blockCacheSize: cacheBytes });
+    database = harper.RocksDatabase.open(path, {
+      encoding: 'binary',
+      keyEncoding: 'binary',
+      compression: compression ? 'zstd' : 'none',
+      // There is one writer. Its locks never wait, whereas optimistic commits search the write buffer.
+      pessimistic: true,
+      writeBufferSize: compression ? Math.ceil(writeBufferBytes / 4) : writeBufferBytesDefault,
+      maxWriteBufferNumber: compression ? 4 : 2,
+      // Keep as few flushed write buffers in memory as possible. The value 0 would select the maximum.
+      maxWriteBufferSizeToMaintain: 1,
+      parallelismThreads: backgroundJobs,
+      infoLogLevel: infoLogLevelWarn,
+      maxLogFileSize: harperInfoLogBytes,
+    });
+    useOwnBuffers(database);
+    return new Connection(harper, database, release);
+  } catch (error) {
+    release();
+    throw error;
+  }
+}
+
+class Connection implements Database {
   readonly #harper: HarperModule;
-  readonly #path: string;
-  #opened: {
-    readonly database: HarperDatabase;
-    readonly deferred: DeferredRanges;
-    readonly lock: number;
-  } | null = null;
+  readonly #database: HarperDatabase;
+  readonly #release: () => void;
+  readonly #deferred: DeferredRanges;
   #nextStep: NodeJS.Immediate | null = null;
+  /** The flush in progress. It never rejects. */
+  #flush: Promise<void> | null = null;
   /** The first failed write, which may have been one in the background. Every later write throws it. */
   #failure: Error | null = null;
   #onTombstone: (key: Buffer) => void = () => undefined;
 
-  constructor(harper: HarperModule, path: string) {
+  constructor(harper: HarperModule, database: HarperDatabase, release: () => void) {
     this.#harper = harper;
-    this.#path = path;
-  }
-
-  get #database(): HarperDatabase {
-    return must(this.#opened, 'the database is open').database;
-  }
-
-  get #deferred(): DeferredRanges {
-    return must(this.#opened, 'the database is open').deferred;
-  }
-
-  open({ cacheSize, compression, memtableMemoryBudget, parallelism = 2 }: OpenOptions): void {
-    const { RocksDatabase } = this.#harper;
-    const lock = this.#harper.tryFileLock(join(this.#path, lockName));
-    if (lock === 0) throw Object.assign(new Error('the database is already open'), { code: 'LEVEL_LOCKED' });
-    let database: HarperDatabase | undefined;
-    try {
-      RocksDatabase.config({ blockCacheSize: cacheSize });
-      database = RocksDatabase.open(this.#path, {
-        encoding: 'binary',
-        keyEncoding: 'binary',
-        compression: compression ? 'zstd' : 'none',
-        // There is one writer. Its locks never wait, whereas optimistic commits search the write buffer.
-        pessimistic: true,
-        writeBufferSize:
-          memtableMemoryBudget === undefined ? writeBufferBytesDefault : Math.ceil(memtableMemoryBudget / 4),
-        maxWriteBufferNumber: memtableMemoryBudget === undefined ? 2 : 4,
-        // Keep as few flushed write buffers in memory as possible. The value 0 would select the maximum.
-        maxWriteBufferSizeToMaintain: 1,
-        parallelismThreads: parallelism,
-        infoLogLevel: infoLogLevelWarn,
-        maxLogFileSize: harperInfoLogBytes,
-      });
-      useOwnBuffers(database);
-      const limits = { sliceKeys: harperDeleteSliceKeys, rangesMax: harperDeferredRangesMax };
-      this.#opened = { database, deferred: new DeferredRanges(this.#storedRows(database), limits), lock };
-    } catch (error) {
-      this.#release(database, lock);
-      throw error;
-    }
+    this.#database = database;
+    this.#release = release;
+    const limits = { sliceKeys: harperDeleteSliceKeys, rangesMax: harperDeferredRangesMax };
+    this.#deferred = new DeferredRanges(this.#storedRows(database), limits);
     this.#planStep();
   }
 
-  close(): void {
-    const { database, lock } = must(this.#opened, 'the database is open');
-    this.#opened = null;
+  async close(): Promise<void> {
+    await this.#flush;
     if (this.#nextStep !== null) clearImmediate(this.#nextStep);
-    this.#release(database, lock);
+    translateErrors(this.#release);
   }
 
-  property(name: string): string {
-    // SpaceReclaimer then waits until the tombstones that it must flush have been written.
-    if (name === 'rocksdb.compaction-pending' && this.#deferred.current.length > 0) return '1';
-    return this.#database.getDBProperty(name) ?? '';
+  compactionState(): CompactionState {
+    const state = readCompactionState((name) => this.#database.getDBProperty(name));
+    return { ...state, isBusy: state.isBusy || this.#flush !== null || this.#deferred.current.length > 0 };
+  }
+
+  prepareFlush(): () => boolean {
+    return () => {
+      // RocksDB writes no file for an empty buffer.
+      this.#write([[fillKey, noBytes]], false);
+      this.#flush ??= this.#database
+        .flush()
+        .catch((error: unknown) => void (this.#failure ??= translateError(error)))
+        .finally(() => (this.#flush = null));
+      return false;
+    };
   }
 
   /** Reads in slices, and returns null for the keys after the slice that exceeded `bytesMax`. */
-  getMany(keys: readonly Uint8Array[], bytesMax: number): (Buffer | undefined | null)[] {
+  getMany(keys: readonly Uint8Array[], bytesMax = Infinity): (Buffer | undefined | null)[] {
     const values: (Buffer | undefined | null)[] = [];
     let bytes = 0;
     while (values.length < keys.length && bytes <= bytesMax) {
       const slice = keys.slice(values.length, values.length + harperGetSliceKeys);
       const isDeleted = slice.map((key) => this.#deferred.covers(key));
-      const stored = this.#getSlice(slice.filter((_, i) => isDeleted[i] === false));
+      const stored = translateErrors(() => this.#getSlice(slice.filter((_, i) => isDeleted[i] === false)));
       for (const deleted of isDeleted) {
         const value = deleted ? undefined : stored.shift();
         values.push(value);
@@ -168,12 +152,17 @@ class Connection {
     return values;
   }
 
-  write(operations: readonly RowWrite[], sync: boolean): void {
-    this.#writeOrLatchFailure(() => {
-      this.#deferred.prepareForWrites(operations);
-      this.#commit(this.#database, operations);
-      if (sync) this.#database.syncWalSync();
-    });
+  newBatch(): DatabaseBatch {
+    let operations: RowWrite[] = [];
+    return {
+      put: (key, value) => void operations.push([Buffer.from(key), Buffer.from(value)]),
+      delete: (key) => void operations.push([Buffer.from(key), null]),
+      clear: () => void (operations = []),
+      write: (sync) => {
+        this.#write(operations, sync);
+        operations = [];
+      },
+    };
   }
 
   deleteRange(range: RowRange, onTombstone: (key: Buffer) => void): void {
@@ -182,35 +171,56 @@ class Connection {
     this.#planStep();
   }
 
-  iterate(options: IteratorOptions): RowIterator {
-    const database = this.#database;
-    const deferred = this.#deferred;
-    const isView = options.gte === undefined && options.lt === undefined;
-    if (!isView) return new RowIterator(database, null, deferred.current, options);
-    const snapshot = new this.#harper.Transaction(database.store);
+  openCursor(options: CursorOptions): RowCursor {
+    const cursor = new VisibleRows(this.#database, this.#deferred.current, options, true);
+    cursor.seek(options.start, options.end);
+    return cursor;
+  }
+
+  openView(stepBytes: number): ViewCursor {
+    const snapshot = translateErrors(() => this.#takeSnapshot());
+    const cursor = new VisibleRows(
+      snapshot,
+      this.#deferred.current,
+      { reverse: false, values: true, stepBytes },
+      false,
+    );
+    cursor.seek(lowestKey, afterAllKeys);
+    return {
+      seek: (start, end) => cursor.seek(start, end),
+      read: (rowsMax) => runLater(() => cursor.read(rowsMax)),
+      close: () => {
+        cursor.close();
+        snapshot.abort();
+      },
+    };
+  }
+
+  #takeSnapshot(): HarperTransaction {
+    const snapshot = new this.#harper.Transaction(this.#database.store);
     try {
       // A transaction takes its snapshot at its first read. This range has no row to read.
-      openCursor(snapshot, { start: afterAllKeys, end: keyAfter(afterAllKeys) }, forKeys).return();
+      iterate(snapshot, { start: afterAllKeys, end: keyAfter(afterAllKeys) }, forKeys).return();
     } catch (error) {
       snapshot.abort();
       throw error;
     }
-    return new RowIterator(snapshot, snapshot, deferred.current, options);
+    return snapshot;
   }
 
-  #release(database: HarperDatabase | undefined, lock: number): void {
-    try {
-      database?.close();
-    } finally {
-      this.#harper.fileLockRelease(lock);
-    }
+  #write(operations: readonly RowWrite[], sync: boolean): void {
+    this.#writeOrLatchFailure(() => {
+      this.#deferred.prepareForWrites(operations);
+      this.#commit(this.#database, operations);
+      if (sync) this.#database.syncWalSync();
+    });
   }
 
   #writeOrLatchFailure(write: () => void): void {
     try {
       if (this.#failure === null) write();
     } catch (error) {
-      this.#failure = toError(error);
+      this.#failure = translateError(error);
     }
     if (this.#failure !== null) throw this.#failure;
   }
@@ -223,7 +233,7 @@ class Connection {
       try {
         if (this.#failure === null) this.#deferred.step();
       } catch (error) {
-        this.#failure = toError(error);
+        this.#failure = translateError(error);
       }
       this.#planStep();
     });
@@ -232,7 +242,7 @@ class Connection {
   #storedRows(database: HarperDatabase): StoredRows {
     const read = (range: RowRange, limit: number, values: boolean): Row[] => {
       const rows: Row[] = [];
-      const cursor = openCursor(database, range, { ...forKeys, values });
+      const cursor = iterate(database, range, { ...forKeys, values });
       try {
         while (rows.length < limit) {
           const row = cursor.next();
@@ -296,47 +306,53 @@ function copyBytes(source: Buffer, start: number, end: number): Buffer {
   return copy;
 }
 
-class RowIterator {
+type ReadOptions = Omit<CursorOptions, 'start' | 'end'>;
+
+/** Reads the rows outside the deferred ranges. */
+class VisibleRows implements RowCursor {
   readonly #reader: HarperReader;
-  readonly #snapshot: HarperTransaction | null;
   readonly #deferred: readonly RowRange[];
-  readonly #options: IteratorOptions;
+  readonly #options: ReadOptions;
+  readonly #fillCache: boolean;
   /** The parts of the range that have no cursor yet; the next one is last. */
   #parts: RowRange[] = [];
   /** A read opens the cursor, so that it reports any failure. */
   #cursor: HarperCursor | null = null;
 
-  constructor(
-    reader: HarperReader,
-    snapshot: HarperTransaction | null,
-    deferred: readonly RowRange[],
-    options: IteratorOptions,
-  ) {
+  constructor(reader: HarperReader, deferred: readonly RowRange[], options: ReadOptions, fillCache: boolean) {
     this.#reader = reader;
-    this.#snapshot = snapshot;
     this.#deferred = deferred;
     this.#options = options;
-    this.seek(options.gte ?? lowestKey, options.lt ?? afterAllKeys);
+    this.#fillCache = fillCache;
   }
 
   seek(start: Buffer, end: Buffer): void {
-    this.#closeCursor();
+    this.close();
     this.#parts = visibleParts(this.#deferred, { start, end });
     if (!this.#options.reverse) this.#parts.reverse();
   }
 
-  read(count: number): IteratorRows {
-    const { reverse, values, highWaterMarkBytes } = this.#options;
+  read(rowsMax: number): CursorRows {
+    return translateErrors(() => this.#read(rowsMax));
+  }
+
+  close(): void {
+    this.#cursor?.return();
+    this.#cursor = null;
+  }
+
+  #read(rowsMax: number): CursorRows {
+    const { reverse, values, stepBytes } = this.#options;
     const rows: (Buffer | undefined)[] = [];
-    for (let bytes = 0; rows.length < 2 * count && bytes <= highWaterMarkBytes;) {
+    for (let bytes = 0; rows.length < 2 * rowsMax && bytes <= stepBytes;) {
       if (this.#cursor === null) {
         const part = this.#parts.pop();
         if (part === undefined) return { rows, finished: true };
-        this.#cursor = openCursor(this.#reader, part, { reverse, values, fillCache: this.#snapshot === null });
+        this.#cursor = iterate(this.#reader, part, { reverse, values, fillCache: this.#fillCache });
       }
       const row = this.#cursor.next();
       if (row.done === true) {
-        this.#closeCursor();
+        this.close();
         continue;
       }
       const { key, value } = row.value;
@@ -345,48 +361,34 @@ class RowIterator {
     }
     return { rows, finished: false };
   }
-
-  close(): void {
-    this.#closeCursor();
-    this.#snapshot?.abort();
-  }
-
-  #closeCursor(): void {
-    this.#cursor?.return();
-    this.#cursor = null;
-  }
 }
 
-type CursorOptions = Pick<HarperRange, 'reverse' | 'values' | 'fillCache'>;
-const forKeys: CursorOptions = { reverse: false, values: false, fillCache: false };
+type RangeOptions = Pick<HarperRange, 'reverse' | 'values' | 'fillCache'>;
+const forKeys: RangeOptions = { reverse: false, values: false, fillCache: false };
 
-function openCursor(reader: HarperReader, range: RowRange, options: CursorOptions): HarperCursor {
+function iterate(reader: HarperReader, range: RowRange, options: RangeOptions): HarperCursor {
   // The package swaps the bounds of a reverse range, and then applies the flags to the lower and upper bound.
   const [start, end] = options.reverse ? [range.end, range.start] : [range.start, range.end];
   return reader.getRange({ start, end, exclusiveStart: false, inclusiveEnd: false, ...options })[Symbol.iterator]();
 }
 
-/** Gives corruption the code that RocksdbBinding specifies. Not all of the package's errors have a code. */
 function translateErrors<T>(call: () => T): T {
   try {
     return call();
   } catch (error) {
-    const isCorruption = hasCode(error, 'ERR_CORRUPTION') || /(^|: )Corruption: /.test(errorMessage(error));
-    if (!isCorruption) throw error;
-    throw Object.assign(new Error(errorMessage(error), { cause: error }), { code: 'LEVEL_CORRUPTION' });
+    throw translateError(error);
   }
 }
 
-/** The package has only blocking forms of these calls. They run after the requests that are waiting. */
-function callBack<T>(call: () => T, done: (error: Error | null, result?: T) => void): void {
-  setImmediate(() => {
-    let result: T;
-    try {
-      result = translateErrors(call);
-    } catch (error) {
-      done(toError(error));
-      return;
-    }
-    done(null, result);
-  });
+/** Not all of the package's errors have a code. */
+function translateError(cause: unknown): Error {
+  const message = errorMessage(cause);
+  const isCorruption = hasCode(cause, 'ERR_CORRUPTION') || /(^|: )Corruption: /.test(message);
+  return isCorruption ? new DatabaseError('corruption', message, { cause }) : toError(cause);
+}
+
+/** Runs a blocking call after the requests that are waiting. The package has no other form of the call. */
+async function runLater<T>(call: () => T): Promise<T> {
+  await new Promise((resolve) => setImmediate(resolve));
+  return translateErrors(call);
 }

@@ -70,6 +70,7 @@ export interface HarperDatabase extends HarperReader {
   getManyBinarySync(keys: readonly Uint8Array[]): (Buffer | undefined)[];
   getDBProperty(name: string): string | undefined;
   syncWalSync(): void;
+  flush(): Promise<void>;
   close(): void;
 }
 

@@ -3,6 +3,8 @@ import { hasCode, errorMessage } from '../../base/thrown.js';
 import { EngineError } from '../engine.js';
 import { harperBinding } from './harper_binding.js';
 import { harperPackage, requireHarper } from './harper_module.js';
+import { nxteditionBinding } from './nxtedition_binding.js';
+import { importNxtedition } from './nxtedition_module.js';
 import type { RocksdbBinding } from './rocksdb_binding.js';
 
 /** The production bindings of RocksDB, in order of preference (docs/platforms.md). */
@@ -22,9 +24,6 @@ interface Candidate {
   load(): Promise<RocksdbBinding>;
 }
 
-/** Typed as `string` so that TypeScript does not resolve this optional, untyped package. */
-const nxteditionModule: string = '@nxtedition/rocksdb/binding.js';
-
 const candidates: Readonly<Record<BindingName, Candidate>> = {
   nxtedition: {
     packageName: '@nxtedition/rocksdb',
@@ -33,7 +32,7 @@ const candidates: Readonly<Record<BindingName, Candidate>> = {
       const missing = missingProcessorFeatures();
       return missing.length === 0 ? null : `cannot run on a processor without ${missing.join(', ')}`;
     },
-    load: async () => ((await import(nxteditionModule)) as { default: RocksdbBinding }).default,
+    load: async () => nxteditionBinding(await importNxtedition()),
   },
   harper: {
     packageName: harperPackage,

@@ -1,14 +1,7 @@
 import { closeSync, existsSync, fsyncSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import {
-  allRows,
-  callAsync,
-  toErrorCode,
-  type Database,
-  directoryBytes,
-  freeBytes,
-  type RocksdbBinding,
-} from './rocksdb_binding.js';
+import { type Database, toErrorCode } from './rocksdb_binding.js';
+import { directoryBytes, freeBytes } from '../directory_space.js';
 import { mergedBatchBytesMax } from '../limits.js';
 import { afterAllKeys, type RowRange } from '../keys.js';
 import { keyAfter } from '../../base/encoded_key.js';
@@ -53,7 +46,6 @@ export function forgetLostRows(directory: string): void {
 
 /** Rebuilds the database if it is marked as corrupt. It must not be open. */
 export async function rebuildIfCorrupt(
-  binding: RocksdbBinding,
   directory: string,
   open: (path: string) => Promise<Database>,
   getFreeBytes = freeBytes,
@@ -66,10 +58,10 @@ export async function rebuildIfCorrupt(
   if (!existsSync(`${directory}/${markerName}`) || getFreeBytes(directory) < directoryBytes(directory)) return;
   const from = await open(directory);
   const to = await open(fresh);
-  const start = copyRows(binding, from, to, lowestKey, false);
+  const start = copyRows(from, to, lowestKey, false);
   // `start` is null if the corruption did not reappear, in which case all rows were copied.
-  const end = start === null ? null : copyRows(binding, from, to, start, true);
-  for (const db of [from, to]) await callAsync((done) => binding.db_close(db, done));
+  const end = start === null ? null : copyRows(from, to, start, true);
+  for (const db of [from, to]) await db.close();
   // Keep the range from an earlier rebuild if forgetLostRows() has not cleared it.
   const before = readLostRows(directory);
   const lost = [before, start === null || end === null ? null : { start, end }].filter((range) => range !== null);
@@ -95,39 +87,29 @@ function encodeLostRows(ranges: readonly LostRows[]): string {
 /**
  * Copies rows from `start` forwards, or backwards down to it. Returns where corruption stopped it, or null.
  */
-function copyRows(
-  binding: RocksdbBinding,
-  from: Database,
-  to: Database,
-  start: Buffer,
-  reverse: boolean,
-): Buffer | null {
-  const batch = binding.batch_init();
-  const flush = (sync: boolean): void => {
-    binding.batch_write(to, batch, { sync });
-    binding.batch_clear(batch);
-  };
+function copyRows(from: Database, to: Database, start: Buffer, reverse: boolean): Buffer | null {
+  const batch = to.newBatch();
   let bytes = 0;
   let edge = reverse ? afterAllKeys : start;
-  const iterator = binding.iterator_init(from, { ...allRows, gte: start, lt: afterAllKeys, reverse });
+  const cursor = from.openCursor({ start, end: afterAllKeys, reverse, values: true, stepBytes: mergedBatchBytesMax });
   try {
     for (;;) {
       // Read one row at a time, because a call that hits corruption returns none of its rows.
-      const [key, value] = binding.iterator_nextv_sync(iterator, 1).rows;
+      const [key, value] = cursor.read(1).rows;
       if (key === undefined || value === undefined) return null;
       edge = reverse ? key : keyAfter(key);
-      binding.batch_put(batch, key, value, null);
+      batch.put(key, value);
       bytes += key.length + value.length;
       if (bytes < mergedBatchBytesMax) continue;
-      flush(false);
+      batch.write(false);
       bytes = 0;
     }
   } catch (error) {
     if (toErrorCode(error) !== 'corruption') throw error;
     return edge;
   } finally {
-    binding.iterator_close(iterator);
-    flush(true);
+    cursor.close();
+    batch.write(true);
   }
 }
 

@@ -1,87 +1,83 @@
-import { readdirSync, statfsSync, statSync } from 'node:fs';
-import { hasCode } from '../../base/thrown.js';
 import { EngineError, type EngineErrorCode } from '../engine.js';
+import type { RowRange } from '../keys.js';
 
 /**
- * The interface between the storage thread and RocksDB. It is a subset of the native functions of
- * @nxtedition/rocksdb 12.2.12, which has no types (see its binding.cc); harper_binding.ts implements it too.
- * Do not use nxtedition's `unsafe` reads: their buffers crash the process if they outlive the database.
+ * The interface between the storage thread and RocksDB. Each binding has an adapter that implements it and
+ * makes up for what the binding lacks: nxtedition_binding.ts and harper_binding.ts. Calls block the thread
+ * unless they return a promise.
  */
-interface Opaque<Name extends string> {
-  readonly __opaque: Name;
-}
-export type Database = Opaque<'database'>;
-export type RawBatch = Opaque<'batch'>;
-export type RawIterator = Opaque<'iterator'>;
-
-export interface OpenOptions {
-  createIfMissing: boolean;
-  /** Enables zstd with a trained dictionary on all levels. Otherwise there is no compression. */
-  compression: boolean;
-  walCompression: boolean;
-  /** Block cache bytes; an unsigned 32-bit integer. */
-  cacheSize: number;
-  /** 'level' uses zstd on all levels except L0 and the base level, and respects memtableMemoryBudget. */
-  compaction?: 'level' | 'universal';
-  memtableMemoryBudget?: number;
-  /** Background threads for flushes and compactions. */
-  parallelism?: number;
-}
-
-export interface IteratorOptions {
-  gte?: Buffer;
-  lt?: Buffer;
-  reverse: boolean;
-  values: boolean;
-  /** nextv stops once it has read more than this. */
-  highWaterMarkBytes: number;
-  keyEncoding: 'buffer';
-  valueEncoding: 'buffer';
-}
-
-/** Options for a forward iterator over all rows, with no byte limit per call. */
-export const allRows: IteratorOptions = {
-  reverse: false,
-  values: true,
-  highWaterMarkBytes: 0x7fffffff,
-  keyEncoding: 'buffer',
-  valueEncoding: 'buffer',
-};
-
-/** `rows` alternates keys and values. The values are undefined for a keys-only iterator. */
-export interface IteratorRows {
-  rows: (Buffer | undefined)[];
-  finished: boolean;
-}
-
 export interface RocksdbBinding {
-  db_init(path: string): Database;
-  db_open(db: Database, options: OpenOptions, callback: (error: Error | null) => void): void;
-  /** Causes a segmentation fault if anything of the database is still in use, or is used afterwards. */
-  db_close(db: Database, callback: (error: Error | null) => void): void;
-  /** A value is undefined if its key is absent, and null if the values exceed highWaterMarkBytes. */
-  db_get_many_sync(
-    db: Database,
-    keys: readonly Uint8Array[],
-    options: { highWaterMarkBytes: number } | null,
-  ): (Buffer | undefined | null)[];
+  /** Opens or creates the database in a directory. */
+  open(settings: StorageSettings): Promise<Database>;
+}
+
+export interface Database {
+  /** A value is undefined if its key is absent, and null if the values before it exceed `bytesMax`. */
+  getMany(keys: readonly Uint8Array[], bytesMax?: number): (Buffer | undefined | null)[];
+  newBatch(): DatabaseBatch;
   /**
-   * Deletes a range immediately, outside any batch, without a sync. nxtedition writes one range tombstone.
-   * harper later writes a tombstone for each key, and reports each to the latest `onTombstone`.
+   * Deletes a range immediately, outside any batch, without a sync. An adapter without range tombstones later
+   * writes a tombstone for each key, and reports each to the latest `onTombstone`.
    */
-  db_clear(db: Database, options: { gte: Buffer; lt: Buffer; onTombstone: (key: Buffer) => void }): void;
-  db_get_property(db: Database, name: string): string;
-  batch_init(): RawBatch;
-  batch_put(batch: RawBatch, key: Uint8Array, value: Uint8Array, options: null): void;
-  batch_del(batch: RawBatch, key: Uint8Array, options: null): void;
-  batch_clear(batch: RawBatch): void;
-  batch_write(db: Database, batch: RawBatch, options: { sync: boolean } | null): void;
-  iterator_init(db: Database, options: IteratorOptions): RawIterator;
-  /** Only for an iterator without bounds. It may finish at `end`, or read beyond it. */
-  iterator_seek(iterator: RawIterator, target: Buffer, end: Buffer): void;
-  iterator_nextv(iterator: RawIterator, rows: number, done: (error: Error | null, result: IteratorRows) => void): void;
-  iterator_nextv_sync(iterator: RawIterator, rows: number): IteratorRows;
-  iterator_close(iterator: RawIterator): void;
+  deleteRange(range: RowRange, onTombstone: (key: Buffer) => void): void;
+  openCursor(options: CursorOptions): RowCursor;
+  /** One read of the view stops once it has more than `stepBytes`. */
+  openView(stepBytes: number): ViewCursor;
+  /**
+   * Prepares to flush the write buffer to a new file in level 0, even if the buffer is empty. Call the result
+   * until it returns false; each call takes a few milliseconds. RocksDB finishes the flush in the background.
+   */
+  prepareFlush(): () => boolean;
+  compactionState(): CompactionState;
+  /** No cursor or view may be open, and nothing may be used afterwards, or the process can crash. */
+  close(): Promise<void>;
+}
+
+/** A reusable batch. It copies the buffers that it is given. */
+export interface DatabaseBatch {
+  put(key: Uint8Array, value: Uint8Array): void;
+  delete(key: Uint8Array): void;
+  clear(): void;
+  /**
+   * Writes the batch atomically and clears it. With `sync`, all earlier writes are durable afterwards too.
+   */
+  write(sync: boolean): void;
+}
+
+export interface CursorOptions extends RowRange {
+  readonly reverse: boolean;
+  /** False reads only the keys. */
+  readonly values: boolean;
+  /** One read stops once it has more than this many bytes. */
+  readonly stepBytes: number;
+}
+
+/** `rows` alternates keys and values. The values are undefined if only keys are read. */
+export interface CursorRows {
+  readonly rows: readonly (Buffer | undefined)[];
+  readonly finished: boolean;
+}
+
+/** Reads one range. */
+export interface RowCursor {
+  read(rowsMax: number): CursorRows;
+  close(): void;
+}
+
+/** Reads the database forwards, as it was when the view was opened. Only one call may be in progress. */
+export interface ViewCursor {
+  /** The reads that follow may finish at `end`, or continue beyond it. */
+  seek(start: Buffer, end: Buffer): void;
+  read(rowsMax: number): Promise<CursorRows>;
+  close(): void;
+}
+
+export interface CompactionState {
+  /** True while a flush, a compaction or the deletion of a range is running or due. */
+  readonly isBusy: boolean;
+  /** The point tombstones that have not been flushed. */
+  readonly bufferedDeletes: number;
+  readonly level0Files: number;
 }
 
 /** The settings for opening a database. */
@@ -101,47 +97,23 @@ export interface StorageSettings {
 const cacheBytesMax = 0xffffffff;
 const bufferBytesDefault = 256 * 1024 * 1024;
 
-/** Opens or creates the database in a directory. */
-export async function openDatabase(binding: RocksdbBinding, settings: StorageSettings): Promise<Database> {
-  const { path, compression = false, writeBufferBytes = bufferBytesDefault } = settings;
-  const db = binding.db_init(path);
-  const options = {
-    createIfMissing: true,
-    compression,
-    walCompression: false,
-    cacheSize: Math.min(settings.cacheBytes ?? bufferBytesDefault, cacheBytesMax),
-    parallelism: settings.backgroundJobs ?? 2,
-    ...(compression ? ({ compaction: 'level', memtableMemoryBudget: writeBufferBytes } as const) : {}),
-  };
-  await callAsync((done) => binding.db_open(db, options, done));
-  return db;
+export function withDefaults(settings: StorageSettings) {
+  const { path, compression = false, writeBufferBytes = bufferBytesDefault, backgroundJobs = 2 } = settings;
+  const cacheBytes = Math.min(settings.cacheBytes ?? bufferBytesDefault, cacheBytesMax);
+  return { path, cacheBytes, writeBufferBytes, compression, backgroundJobs };
 }
 
-/** Wraps a callback-style call to a binding in a promise. */
-export function callAsync<T = void>(call: (done: (error?: Error | null, result?: T) => void) => void): Promise<T> {
-  return new Promise((resolve, reject) =>
-    call((error, result) => (error === null || error === undefined ? resolve(result as T) : reject(error))),
-  );
-}
+/** How an adapter reports a database that is in use or corrupt. Any other error counts as an I/O error. */
+export class DatabaseError extends Error {
+  readonly code: 'locked' | 'corruption';
 
-/** Maps a binding error, whose `code` comes from the RocksDB status, to an EngineErrorCode. */
-export function toErrorCode(error: unknown): EngineErrorCode {
-  if (error instanceof EngineError) return error.code;
-  if (hasCode(error, 'LEVEL_LOCKED')) return 'locked';
-  return hasCode(error, 'LEVEL_CORRUPTION') ? 'corruption' : 'io';
-}
-
-export function directoryBytes(directory: string): number {
-  let bytes = 0;
-  for (const name of readdirSync(directory)) {
-    // A compaction may have deleted the file since the directory was listed.
-    bytes += statSync(`${directory}/${name}`, { throwIfNoEntry: false })?.size ?? 0;
+  constructor(code: 'locked' | 'corruption', message: string, options?: ErrorOptions) {
+    super(message, options);
+    this.name = 'DatabaseError';
+    this.code = code;
   }
-  return bytes;
 }
 
-/** Returns the bytes available on the directory's file system. */
-export function freeBytes(directory: string): number {
-  const { bavail, bsize } = statfsSync(directory);
-  return bavail * bsize;
+export function toErrorCode(error: unknown): EngineErrorCode {
+  return error instanceof EngineError || error instanceof DatabaseError ? error.code : 'io';
 }

@@ -15,21 +15,12 @@ import {
 } from '../limits.js';
 import { measure, PageRows } from '../scan_options.js';
 import type { CountedSlice } from '../size_map.js';
-import {
-  allRows,
-  callAsync,
-  type Database,
-  type IteratorRows,
-  type RawIterator,
-  type RocksdbBinding,
-} from './rocksdb_binding.js';
+import type { CursorRows, Database, ViewCursor } from './rocksdb_binding.js';
 
 const emptyBuffer = Buffer.alloc(0);
 const noop = (): void => undefined;
 /** The assumed minimum read throughput for values, so that large values are not mistaken for tombstones. */
 const valueBytesPerMs = 256 * 1024;
-
-export type IteratorBinding = Pick<RocksdbBinding, 'iterator_init' | 'iterator_nextv_sync' | 'iterator_close'>;
 
 interface RangeSlice {
   readonly rows: readonly Row[];
@@ -42,13 +33,11 @@ interface RangeSlice {
  * steps and returns after a time limit, possibly without any row (empty_spans.ts).
  */
 export class RangeReader {
-  readonly #binding: IteratorBinding;
-  readonly #db: Database;
+  readonly #db: Pick<Database, 'openCursor'>;
   readonly #emptySpans: EmptySpans;
   readonly #nowMs: () => number;
 
-  constructor(binding: IteratorBinding, db: Database, emptySpans: EmptySpans, nowMs: () => number) {
-    this.#binding = binding;
+  constructor(db: Pick<Database, 'openCursor'>, emptySpans: EmptySpans, nowMs: () => number) {
     this.#db = db;
     this.#emptySpans = emptySpans;
     this.#nowMs = nowMs;
@@ -89,13 +78,12 @@ export class RangeReader {
       const low = reverse ? this.#emptySpans.stopDown(start, end) : start;
       const high = reverse ? end : this.#emptySpans.stopUp(start, end);
       const values = options.valueBytesMax !== 0;
-      const bounds = { gte: low, lt: high, reverse, values, highWaterMarkBytes: scanStepBytes };
-      const iterator = this.#binding.iterator_init(this.#db, { ...allRows, ...bounds });
+      const cursor = this.#db.openCursor({ start: low, end: high, reverse, values, stepBytes: scanStepBytes });
       let wasSlow = false;
       try {
         // The first row is read alone, because a run of tombstones most often precedes it.
         for (let count = 1; ; count = singleRows-- > 0 ? 1 : Math.min(page.rowsLeft + 1, scanStepRows)) {
-          const { rows: flat, finished } = this.#binding.iterator_nextv_sync(iterator, count);
+          const { rows: flat, finished } = cursor.read(count);
           nowMs = this.#nowMs();
           wasSlow = count > 1 && nowMs - fromMs - sumLengths(flat) / valueBytesPerMs >= slowStepMs;
           const [first, firstValue = emptyBuffer] = flat;
@@ -112,7 +100,7 @@ export class RangeReader {
           if (finished) break;
         }
       } finally {
-        this.#binding.iterator_close(iterator);
+        cursor.close();
       }
       if (wasSlow) {
         // A batch does not show where its tombstones are, so its rows are read again one at a time. A
@@ -130,7 +118,7 @@ export class RangeReader {
   }
 }
 
-function sumLengths(buffers: IteratorRows['rows']): number {
+function sumLengths(buffers: CursorRows['rows']): number {
   return buffers.reduce((sum, buffer) => sum + (buffer?.length ?? 0), 0);
 }
 
@@ -150,29 +138,27 @@ export function countSlice(reader: RangeReader, start: Buffer, end: Buffer, slic
   return { ...measure(rows), next };
 }
 
-/** Rows buffered from an iterator. The page for [start, end) continues with them at index `from`. */
-interface Slice extends IteratorRows, RowRange {
+/** Rows buffered from a cursor. The page for [start, end) continues with them at index `from`. */
+interface Slice extends CursorRows, RowRange {
   readonly from: number;
 }
 
 /**
- * A consistent view backed by an iterator. Pages are read one at a time, in slices, without blocking writes.
+ * A consistent view. Pages are read one at a time, in slices, without blocking writes.
  */
 export class RocksdbView {
-  readonly #binding: RocksdbBinding;
-  readonly #iterator: RawIterator;
+  readonly #cursor: ViewCursor;
   /** The empty spans as of the view's creation. */
   readonly #emptySpans: EmptySpans;
   /** Rows that were read beyond the last page. The next page usually begins with them. */
   #leftover: Slice | null = null;
   /** The slice after `leftover`, which is read while a sequential reader handles its last page. */
-  #ahead: Promise<IteratorRows> | null = null;
+  #ahead: Promise<CursorRows> | null = null;
   #last: Promise<unknown> = Promise.resolve();
 
-  constructor(binding: RocksdbBinding, db: Database, emptySpans: EmptySpans) {
-    this.#binding = binding;
+  constructor(db: Database, emptySpans: EmptySpans) {
     this.#emptySpans = emptySpans.copy();
-    this.#iterator = binding.iterator_init(db, { ...allRows, highWaterMarkBytes: viewSliceBytes });
+    this.#cursor = db.openView(viewSliceBytes);
   }
 
   scan(options: RangeScan): Promise<RangePage> {
@@ -186,26 +172,22 @@ export class RocksdbView {
   async close(): Promise<void> {
     await this.#last;
     await this.#discardAhead();
-    this.#binding.iterator_close(this.#iterator);
+    this.#cursor.close();
   }
 
-  /** Waits until the iterator is idle. A failure is ignored, because no page needs those rows. */
+  /** Waits until the cursor is idle. A failure is ignored, because no page needs those rows. */
   async #discardAhead(): Promise<void> {
     await this.#ahead?.catch(noop);
     this.#ahead = null;
   }
 
-  #read(rows: number): Promise<IteratorRows> {
-    return callAsync<IteratorRows>((done) => this.#binding.iterator_nextv(this.#iterator, rows, done));
-  }
-
   /** Returns the next slice. With `readsAhead`, it starts to read the one after it, unless the range ends. */
-  async #nextSlice(rows: number, end: Buffer, readsAhead: boolean): Promise<IteratorRows> {
-    const pending = this.#ahead ?? this.#read(rows);
+  async #nextSlice(rows: number, end: Buffer, readsAhead: boolean): Promise<CursorRows> {
+    const pending = this.#ahead ?? this.#cursor.read(rows);
     this.#ahead = null;
     const slice = await pending;
     if (readsAhead && !slice.finished && isBelow(slice.rows.at(-2) ?? end, end)) {
-      this.#ahead = this.#read(rows);
+      this.#ahead = this.#cursor.read(rows);
       // The page that needs the slice reports its failure.
       this.#ahead.catch(noop);
     }
@@ -222,7 +204,7 @@ export class RocksdbView {
     const isSequential = slice !== null;
     if (!isSequential) {
       await this.#discardAhead();
-      this.#binding.iterator_seek(this.#iterator, this.#emptySpans.skipUp(start), end);
+      this.#cursor.seek(this.#emptySpans.skipUp(start), end);
     }
     for (;;) {
       const count = Math.min(limit - rows.length + 1, viewSliceRows);

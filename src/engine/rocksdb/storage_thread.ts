@@ -2,6 +2,7 @@ import { mkdirSync } from 'node:fs';
 import { parentPort, workerData } from 'node:worker_threads';
 import { AssertionError, must } from '../../base/assert.js';
 import { errorMessage } from '../../base/thrown.js';
+import { directoryBytes, freeBytes } from '../directory_space.js';
 import { EmptySpans, type ScanProgress } from '../empty_spans.js';
 import { encodePage } from '../encoded_page.js';
 import { EngineError, type RangePage, type RangeScan } from '../engine.js';
@@ -14,15 +15,7 @@ import { SpaceReclaimer } from '../space_reclaimer.js';
 import { BatchApplier } from './batch_applier.js';
 import { type BindingName, bindingNames, loadBinding } from './load_binding.js';
 import { markCorrupt, rebuildIfCorrupt } from './rebuild.js';
-import {
-  toErrorCode,
-  type Database,
-  directoryBytes,
-  freeBytes,
-  openDatabase,
-  type RocksdbBinding,
-  type StorageSettings,
-} from './rocksdb_binding.js';
+import { type Database, DatabaseError, type StorageSettings, toErrorCode } from './rocksdb_binding.js';
 import {
   type StorageCall,
   toEncodedReply,
@@ -67,7 +60,6 @@ const emptyBuffer = Buffer.alloc(0);
  * more writes than requested. Only view reads and slow scans may complete out of order.
  */
 class Storage {
-  readonly #binding: RocksdbBinding;
   readonly #db: Database;
   readonly #directory: string;
   readonly #applier: BatchApplier;
@@ -89,14 +81,13 @@ class Storage {
   #readKeys = 0;
   #syncs: number[] = [];
 
-  constructor(binding: RocksdbBinding, db: Database, directory: string) {
-    this.#binding = binding;
+  constructor(db: Database, directory: string) {
     this.#db = db;
     this.#directory = directory;
-    this.#reader = new RangeReader(binding, db, this.#emptySpans, () => performance.now());
+    this.#reader = new RangeReader(db, this.#emptySpans, () => performance.now());
     this.#sizes = new SizeMap((start, end, slices) => countSlice(this.#reader, start, end, slices));
-    this.#applier = new BatchApplier(binding, db, this.#sizes, this.#emptySpans);
-    this.#reclaimer = new SpaceReclaimer(binding, db, this.#applier, () => freeBytes(directory));
+    this.#applier = new BatchApplier(db, this.#sizes, this.#emptySpans);
+    this.#reclaimer = new SpaceReclaimer(db, this.#applier, () => freeBytes(directory));
     try {
       this.#applier.redo();
     } catch (error) {
@@ -309,7 +300,7 @@ class Storage {
   }
 
   #multiGet(keys: readonly Buffer[], bytesMax: number): (Buffer | undefined)[] {
-    const values = this.#binding.db_get_many_sync(this.#db, keys, { highWaterMarkBytes: bytesMax });
+    const values = this.#db.getMany(keys, bytesMax);
     // RocksDB returns null for a value only after the preceding values have reached the limit.
     checkTotalSize(values, bytesMax, bytesMax);
     return values as (Buffer | undefined)[];
@@ -351,7 +342,7 @@ class Storage {
     if (this.#views.size >= openViewsMax) {
       throw new EngineError('tooManyViews', `${openViewsMax} views are open; close one first`);
     }
-    this.#views.set(id, new RocksdbView(this.#binding, this.#db, this.#emptySpans));
+    this.#views.set(id, new RocksdbView(this.#db, this.#emptySpans));
     return done;
   }
 
@@ -400,7 +391,7 @@ class Storage {
 
   /** On a corruption error, marks the database so that the next start rebuilds it (rebuild.ts). */
   #recordCorruption(error: unknown): void {
-    if (this.#isMarkedCorrupt || error instanceof EngineError || toErrorCode(error) !== 'corruption') return;
+    if (this.#isMarkedCorrupt || !(error instanceof DatabaseError) || error.code !== 'corruption') return;
     this.#isMarkedCorrupt = true;
     markCorrupt(this.#directory);
   }
@@ -408,12 +399,13 @@ class Storage {
   /** Closes the database. This request arrives only after all others have completed. */
   async #handleClose(id: number): Promise<void> {
     await Promise.all(Array.from(this.#views.values(), (view) => view.close()));
-    this.#binding.db_close(this.#db, (error) => {
-      if (error === null || this.#failure !== null) this.#reply(id, done);
-      else this.#replyWithError(id, error);
-      this.#sendReplies();
-      port.close();
-    });
+    await this.#db.close().then(
+      () => this.#reply(id, done),
+      // After a fatal error, which has been reported, closing is expected to fail too.
+      (error: unknown) => (this.#failure === null ? this.#replyWithError(id, error) : this.#reply(id, done)),
+    );
+    this.#sendReplies();
+    port.close();
   }
 
   /** Replies to a request with its result, or with the engine's fatal error if there is one. */
@@ -448,9 +440,9 @@ function toPageReply({ rows, more }: RangePage): ReplyBody {
 async function open(): Promise<Storage> {
   const settings = workerData as StorageSettings & { readonly binding: BindingName | undefined };
   const { binding } = await loadBinding(settings.binding === undefined ? bindingNames : [settings.binding]);
-  await rebuildIfCorrupt(binding, settings.path, (path) => openDatabase(binding, { ...settings, path }));
+  await rebuildIfCorrupt(settings.path, (path) => binding.open({ ...settings, path }));
   mkdirSync(settings.path, { recursive: true });
-  return new Storage(binding, await openDatabase(binding, settings), settings.path);
+  return new Storage(await binding.open(settings), settings.path);
 }
 
 open().then(

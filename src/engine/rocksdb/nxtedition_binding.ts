@@ -1,0 +1,161 @@
+import { errorMessage, hasCode } from '../../base/thrown.js';
+import { callAsync } from '../call_async.js';
+import type { RowRange } from '../keys.js';
+import { readCompactionState } from './compaction_state.js';
+import { flushByFilling } from './nxtedition_flush.js';
+import type { NativeBatch, NativeDatabase, NativeIterator, NxteditionModule } from './nxtedition_module.js';
+import {
+  type CompactionState,
+  type CursorOptions,
+  type CursorRows,
+  type Database,
+  type DatabaseBatch,
+  DatabaseError,
+  type RocksdbBinding,
+  type RowCursor,
+  type ViewCursor,
+  withDefaults,
+} from './rocksdb_binding.js';
+
+/**
+ * Implements RocksdbBinding with @nxtedition/rocksdb. The adapter supplies what that package lacks:
+ *
+ * - Snapshots. A view is a long-lived iterator without bounds.
+ * - A flush (nxtedition_flush.ts).
+ */
+export function nxteditionBinding(native: NxteditionModule): RocksdbBinding {
+  return {
+    open: async (settings) => {
+      const { path, compression, cacheBytes, writeBufferBytes, backgroundJobs } = withDefaults(settings);
+      const db = native.db_init(path);
+      const options = {
+        createIfMissing: true,
+        compression,
+        walCompression: false,
+        cacheSize: cacheBytes,
+        parallelism: backgroundJobs,
+        ...(compression ? ({ compaction: 'level', memtableMemoryBudget: writeBufferBytes } as const) : {}),
+      };
+      await callAsync((done) => native.db_open(db, options, done)).catch(rethrow);
+      return new NxteditionDatabase(native, db);
+    },
+  };
+}
+
+class NxteditionDatabase implements Database {
+  readonly #native: NxteditionModule;
+  readonly #db: NativeDatabase;
+
+  constructor(native: NxteditionModule, db: NativeDatabase) {
+    this.#native = native;
+    this.#db = db;
+  }
+
+  getMany(keys: readonly Uint8Array[], bytesMax?: number): (Buffer | undefined | null)[] {
+    const options = bytesMax === undefined ? null : { highWaterMarkBytes: bytesMax };
+    return translateErrors(() => this.#native.db_get_many_sync(this.#db, keys, options));
+  }
+
+  newBatch(): DatabaseBatch {
+    return new NxteditionBatch(this.#native, this.#db);
+  }
+
+  deleteRange({ start, end }: RowRange): void {
+    translateErrors(() => this.#native.db_clear(this.#db, { gte: start, lt: end }));
+  }
+
+  openCursor({ start, end, reverse, values, stepBytes }: CursorOptions): RowCursor {
+    const native = this.#native;
+    const iterator = this.#openIterator({
+      gte: start,
+      lt: end,
+      reverse,
+      values,
+      highWaterMarkBytes: stepBytes,
+      keyEncoding: 'buffer',
+      valueEncoding: 'buffer',
+    });
+    return {
+      read: (rowsMax) => translateErrors(() => native.iterator_nextv_sync(iterator, rowsMax)),
+      close: () => native.iterator_close(iterator),
+    };
+  }
+
+  openView(stepBytes: number): ViewCursor {
+    const native = this.#native;
+    const iterator = this.#openIterator({
+      reverse: false,
+      values: true,
+      highWaterMarkBytes: stepBytes,
+      keyEncoding: 'buffer',
+      valueEncoding: 'buffer',
+    });
+    return {
+      seek: (start) => translateErrors(() => native.iterator_seek(iterator, start)),
+      read: (rowsMax) => callAsync<CursorRows>((done) => native.iterator_nextv(iterator, rowsMax, done)).catch(rethrow),
+      close: () => native.iterator_close(iterator),
+    };
+  }
+
+  prepareFlush(): () => boolean {
+    const getBufferedBytes = (): number =>
+      Number(this.#native.db_get_property(this.#db, 'rocksdb.cur-size-active-mem-table'));
+    return flushByFilling(this.newBatch(), getBufferedBytes);
+  }
+
+  compactionState(): CompactionState {
+    return readCompactionState((name) => this.#native.db_get_property(this.#db, name));
+  }
+
+  close(): Promise<void> {
+    return callAsync((done) => this.#native.db_close(this.#db, done)).catch(rethrow);
+  }
+
+  #openIterator(options: Parameters<NxteditionModule['iterator_init']>[1]): NativeIterator {
+    return translateErrors(() => this.#native.iterator_init(this.#db, options));
+  }
+}
+
+class NxteditionBatch implements DatabaseBatch {
+  readonly #native: NxteditionModule;
+  readonly #db: NativeDatabase;
+  readonly #batch: NativeBatch;
+
+  constructor(native: NxteditionModule, db: NativeDatabase) {
+    this.#native = native;
+    this.#db = db;
+    this.#batch = native.batch_init();
+  }
+
+  put(key: Uint8Array, value: Uint8Array): void {
+    this.#native.batch_put(this.#batch, key, value, null);
+  }
+
+  delete(key: Uint8Array): void {
+    this.#native.batch_del(this.#batch, key, null);
+  }
+
+  clear(): void {
+    this.#native.batch_clear(this.#batch);
+  }
+
+  write(sync: boolean): void {
+    translateErrors(() => this.#native.batch_write(this.#db, this.#batch, sync ? { sync } : null));
+    this.clear();
+  }
+}
+
+function translateErrors<T>(call: () => T): T {
+  try {
+    return call();
+  } catch (error) {
+    return rethrow(error);
+  }
+}
+
+/** The package derives an error's `code` from the RocksDB status. */
+function rethrow(cause: unknown): never {
+  if (hasCode(cause, 'LEVEL_LOCKED')) throw new DatabaseError('locked', errorMessage(cause), { cause });
+  if (hasCode(cause, 'LEVEL_CORRUPTION')) throw new DatabaseError('corruption', errorMessage(cause), { cause });
+  throw cause;
+}
