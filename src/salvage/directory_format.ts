@@ -1,6 +1,6 @@
 import { decodeCommand } from '../../placement/state/command_codec.js';
 import type { PlacementCommand } from '../../placement/state/commands.js';
-import { SessionTable } from '../../store/shard/session_table.js';
+import type { StateRow } from '../../store/shard/session_table.js';
 import type { ShardStateMachine } from '../../store/shard/shard_state_machine.js';
 import { loadSessions } from '../../store/snapshots/shard_snapshot.js';
 import type { Engine } from '../engine/engine.js';
@@ -31,8 +31,8 @@ export interface DecodedPayload {
 
 /** The parts of reading a store that depend on its directory format. */
 export interface StoreFormat {
-  /** Loads the sessions of a shard, and returns the table for its state machine. */
-  loadSessions(engine: Engine, shardId: number): Promise<SessionTable>;
+  /** Loads the sessions of a shard, and returns the rows for its ShardState. */
+  loadSessions(engine: Engine, shardId: number): Promise<Iterable<StateRow>>;
   openStaged(path: string): Promise<StagedSnapshot>;
   decode(data: Buffer): DecodedPayload;
   /** See StateMachine.keysToRead(). */
@@ -47,8 +47,7 @@ class ReadOnlyDisk extends NodeDisk {
 }
 
 const currentStoreFormat: StoreFormat = {
-  loadSessions: async (engine, shardId) =>
-    SessionTable.load((await loadSessions(engine, sessionRange(shardId))).get(shardId) ?? []),
+  loadSessions: async (engine, shardId) => (await loadSessions(engine, sessionRange(shardId))).get(shardId) ?? [],
   openStaged: (path) => openStagedSnapshot(new ReadOnlyDisk(), path),
   decode: (data) => ({ commands: decodeEntryPayload(data), stamp: decodeEntryStamp(data) }),
   keysToRead: (machine, commands, isWhole) => machine.keysToRead(commands, isWhole) ?? [],

@@ -1,4 +1,4 @@
-import { SessionTable } from '../../store/shard/session_table.js';
+import { ShardState } from '../../store/shard/shard_state.js';
 import { ShardStateMachine } from '../../store/shard/shard_state_machine.js';
 import { type Lock, type Settlement, type TransactionId, TransactionStep } from '../gen/skerry/v1/kv.js';
 import { EntryType } from '../raft/message.js';
@@ -59,9 +59,9 @@ export class TransactionResolver {
     }
     // The source of a prepared merge accepts no writes, so a state machine without the merge applies them.
     const { replicaId, applied, locks } = machine;
-    const state = { replicaId, applied, locks, sessions: SessionTable.load(machine.sessionRows()) };
+    const state = new ShardState(machine.state.rows(), locks);
     const shard = { ...machine.shard, merge: undefined };
-    const writable = new ShardStateMachine(store.host, { ...state, shard, phase: 'normal' });
+    const writable = new ShardStateMachine(store.host, { replicaId, applied, state, shard, phase: 'normal' });
     const entry = { ...applied, type: EntryType.EntryNormal, data: emptyBytes };
     for (let at = 0; at < settlements.length; at += resolutionsPerStep) {
       const bytes = encodeSettleStep(settlements.slice(at, at + resolutionsPerStep));

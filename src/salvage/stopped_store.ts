@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import { toConfState } from '../../store/shard/descriptor.js';
 import { decodeReplicaRecord, initialPosition } from '../../store/shard/replica_records.js';
-import { SessionTable } from '../../store/shard/session_table.js';
+import { ShardState } from '../../store/shard/shard_state.js';
 import { ShardStateMachine } from '../../store/shard/shard_state_machine.js';
 import { installShardSnapshot, rowsIn } from '../../store/snapshots/shard_snapshot.js';
 import { LockTable } from '../../store/transactions/lock_table.js';
@@ -139,16 +139,17 @@ export class StoppedStore {
   async #load(record: ReplicaRecord): Promise<void> {
     const { replicaId, appliedIndex: index, appliedTerm: term } = record;
     const shard = must(record.shard, 'the descriptor of a replica');
-    const state = { replicaId, shard, phase: 'normal', applied: { index, term } } as const;
+    const spec = { replicaId, shard, phase: 'normal', applied: { index, term } } as const;
     try {
       if (record.state === ReplicaState.INSTALLING) await this.#install(record, shard);
       else if (this.#hasLostRows(shard)) throw new Error('a rebuild of the engine lost some of its rows');
       const sessions = await this.format.loadSessions(this.engine, shard.shardId);
-      const machine = new ShardStateMachine(this.host, { ...state, sessions, locks: await this.loadLocks(shard) });
+      const state = new ShardState(sessions, await this.loadLocks(shard));
+      const machine = new ShardStateMachine(this.host, { ...spec, state });
       this.host.add(machine);
       this.#add(machine, null);
     } catch (error) {
-      this.#add(new ShardStateMachine(this.host, { ...state, sessions: new SessionTable() }), errorMessage(error));
+      this.#add(new ShardStateMachine(this.host, { ...spec, state: new ShardState() }), errorMessage(error));
     }
   }
 

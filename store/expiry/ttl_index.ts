@@ -6,7 +6,7 @@ import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { readExpiresAtMs, mayExpire, rowHeaderBytesMax } from '../../src/wire/row_codec.js';
 import { indexEntriesPerTtl, pageRowsMax } from '../limits.js';
 import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
-import type { SessionTable } from '../shard/session_table.js';
+import type { ShardState } from '../shard/shard_state.js';
 
 const empty: Buffer = Buffer.alloc(0);
 
@@ -53,9 +53,9 @@ export class TtlIndex {
 /** Adds the index rows for the entries that one replica writes (INV-50). */
 export class TtlIndexer implements ChangeListener {
   readonly #index: TtlIndex;
-  readonly #shard: { readonly sessions: SessionTable };
+  readonly #shard: { readonly state: ShardState };
 
-  constructor(index: TtlIndex, shard: { readonly sessions: SessionTable }) {
+  constructor(index: TtlIndex, shard: { readonly state: ShardState }) {
     this.#index = index;
     this.#shard = shard;
   }
@@ -65,9 +65,9 @@ export class TtlIndexer implements ChangeListener {
     const expiresAtMs = readExpiresAtMs(change.head);
     const hasEarlierEntry = change.previousExpiryMs > 0 && change.previousExpiryMs <= expiresAtMs;
     if (hasEarlierEntry) return;
-    const { sessions } = this.#shard;
-    sessions.noteExpiry();
-    this.#index.add(batch, change.key, expiresAtMs, expiresAtMs - sessions.clock.timeUs / 1000);
+    const { state } = this.#shard;
+    state.noteExpiry();
+    this.#index.add(batch, change.key, expiresAtMs, expiresAtMs - state.clock.timeUs / 1000);
   }
 }
 

@@ -190,7 +190,7 @@ export class HistoryService {
   #configure(call: KvCall, op: HistoryRequest, change: NonNullable<HistoryCommand['change']>): void {
     const { machine, group } = call;
     const applied = (): void => {
-      const holds = machine.sessions.history?.holds ?? [];
+      const holds = machine.state.history?.holds ?? [];
       if (change.$case === 'hold' && holds.length >= holdsMax && holds.every(({ id }) => id !== change.value.id)) {
         const message = `the keyspace already has ${holdsMax} holds on its history: wait until a backup has finished`;
         call.fail(failedPrecondition('TOO_MANY_HOLDS', message));
@@ -238,7 +238,7 @@ export class HistoryService {
    * revision for it, and would expire when the shard is merged with a busy one.
    */
   #refreshIdleShard({ machine, group }: KvCall): void {
-    const retainMs = machine.sessions.history?.retainMs ?? 0;
+    const retainMs = machine.state.history?.retainMs ?? 0;
     if (retainMs === 0 || machine.nextTimeMs() - machine.timeUs / 1000 < historyStepMs(retainMs)) return;
     // If the proposal fails, the next poll repeats it.
     proposeWrite(group, [], () => this.shardChanged(machine.shardId));
@@ -267,12 +267,12 @@ export class HistoryService {
     const { replicas, access } = this.#options;
     const { after } = read;
     const check = (): TypedError | null => this.#checkShard(call, op) ?? checkLog(machine, after);
-    const { sessions } = machine;
+    const { state } = machine;
     const range = machine.shardKeys.scanRange(op);
     const upTo = Math.min(resolvedRevision(machine, range), read.upTo ?? Infinity);
     let error = check();
     let page = { ...noChanges, resolved: after, position: read.position };
-    if (error === null && sessions.history !== null && upTo > after) {
+    if (error === null && state.history !== null && upTo > after) {
       const span = { startKey: toEncodedKey(range.start), endKey: toEncodedKey(range.end), prefix: op.prefix };
       const pageBytes = Math.min(read.pageBytes || changePageBytesMax, changePageBytesMax);
       const query = { ...span, after, position: asBuffer(read.position), upTo, pageBytes };
@@ -280,11 +280,11 @@ export class HistoryService {
       page = await readChanges(
         replicas.engine,
         machine.shard,
-        isEmpty ? [] : listStreams(sessions.history, machine),
+        isEmpty ? [] : listStreams(state.history, machine),
         query,
       );
       // The rows may have been trimmed or replaced by a Raft snapshot while they were read.
-      error = check() ?? (machine.sessions === sessions ? null : serverIsBusy('snapshot', busyRetryAfterMs));
+      error = check() ?? (machine.state === state ? null : serverIsBusy('snapshot', busyRetryAfterMs));
     }
     // The caller's permissions may have changed while the request waited.
     const { error: unauthenticated, permissions = null } = access.admit(call.caller);
@@ -312,7 +312,7 @@ export class HistoryService {
       return;
     }
     const { machine } = call;
-    const { history } = machine.sessions;
+    const { history } = machine.state;
     const result: HistoryResult = {
       shardId: machine.shardId,
       endKey: machine.shard.endKey,
@@ -356,7 +356,7 @@ function checkHoldId(id: string): TypedError | null {
 }
 
 /** Returns the error if the shard's log does not have every change above a revision. */
-function checkLog({ sessions: { history }, shardId }: ShardStateMachine, after: number): TypedError | null {
+function checkLog({ state: { history }, shardId }: ShardStateMachine, after: number): TypedError | null {
   if (history === null) {
     const remedy = 'turn it on with `skerry keyspace history set NAME --retain 24h`';
     return failedPrecondition('HISTORY_OFF', `shard ${shardId} keeps no history of its changes: ${remedy}`);

@@ -68,7 +68,7 @@ export class LogRetention {
   /** Must be called when a replica starts and when its history changes. */
   track(shardId: number): void {
     const machine = this.#replicas.machine(shardId);
-    const history = machine?.sessions.history ?? null;
+    const history = machine?.state.history ?? null;
     if (machine === undefined || history === null) return;
     for (const stream of listStreams(history, machine)) this.#register(machine.shard.keyspaceId, stream.shardId);
   }
@@ -77,9 +77,9 @@ export class LogRetention {
   listLogs(): ChangeLogUse[] {
     if (this.#keyspaces.size === 0) return [];
     const retentions = new Map<number, number>();
-    for (const { shard, sessions } of this.#replicas.machines()) {
-      if (sessions.history === null) continue;
-      retentions.set(shard.keyspaceId, Math.max(retentions.get(shard.keyspaceId) ?? 0, sessions.history.retainMs));
+    for (const { shard, state } of this.#replicas.machines()) {
+      if (state.history === null) continue;
+      retentions.set(shard.keyspaceId, Math.max(retentions.get(shard.keyspaceId) ?? 0, state.history.retainMs));
     }
     return [...retentions].map(([keyspaceId, retainMs]) => ({ keyspaceId, retainMs }));
   }
@@ -113,13 +113,13 @@ export class LogRetention {
   #proposeDue(): void {
     this.loggingReplicas = 0;
     for (const machine of this.#replicas.machines()) {
-      const { shardId, sessions, revision } = machine;
-      if (sessions.history === null) continue;
+      const { shardId, state, revision } = machine;
+      if (state.history === null) continue;
       this.loggingReplicas++;
       const group = this.#replicas.group(shardId);
       if (group?.isLeader() !== true || machine.isMerging || this.#proposing.has(shardId)) continue;
       const nowMs = machine.nextTimeMs();
-      if (this.#proposing.size >= retentionProposalsMax || !isRetentionDue(sessions.history, nowMs, revision)) continue;
+      if (this.#proposing.size >= retentionProposalsMax || !isRetentionDue(state.history, nowMs, revision)) continue;
       this.#proposing.add(shardId);
       // If the proposal fails, it is still due at the next check.
       proposeAdmin(group, { $case: 'history', value: { nowMs, change: undefined } }, () =>
@@ -153,7 +153,7 @@ export class LogRetention {
     const neededAfter = new Map<number, number>();
     let retainMs = Infinity;
     for (const machine of machines) {
-      const { history } = machine.sessions;
+      const { history } = machine.state;
       if (history === null) continue;
       retainMs = Math.min(retainMs, history.retainMs);
       for (const { shardId } of listStreams(history, machine)) {

@@ -4,7 +4,7 @@ import type { EngineBatch, Row } from '../../src/engine/engine.js';
 import { toEncodedKey, readKeyspaceId, type RowRange } from '../../src/engine/keys.js';
 import type { ChangeRecord, LogStream } from '../../src/gen/skerry/v1/history.js';
 import type { AppliedChange, AppliedChanges, ChangeListener } from '../shard/applied_changes.js';
-import type { SessionTable } from '../shard/session_table.js';
+import type { ShardState } from '../shard/shard_state.js';
 
 /**
  * The rows of the change log. Each shard appends to a stream of its own, which is ordered by revision:
@@ -77,7 +77,7 @@ export function decodeChange({ key: rowKey, value }: Row, { startKey, endKey }: 
 
 interface LoggedShard {
   readonly shardId: number;
-  readonly sessions: Pick<SessionTable, 'history'>;
+  readonly state: Pick<ShardState, 'history'>;
   readonly changes: AppliedChanges;
 }
 
@@ -92,8 +92,8 @@ export class ChangeLogWriter implements ChangeListener {
   }
 
   changed(change: AppliedChange, batch: EngineBatch): void {
-    const { sessions, shardId, changes } = this.#shard;
-    if (sessions.history === null || change.kind === 'internal' || change.kind === 'expire') return;
+    const { state, shardId, changes } = this.#shard;
+    if (state.history === null || change.kind === 'internal' || change.kind === 'expire') return;
     const isRange = change.kind === 'deleteRange';
     const dataKey = isRange ? change.start : change.key;
     const keyspaceId = readKeyspaceId(dataKey);

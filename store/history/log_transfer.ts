@@ -6,7 +6,7 @@ import type { LogStream } from '../../src/gen/skerry/v1/history.js';
 import { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { pageRowsMax, snapshotChunkBytesMax, snapshotPageBytesMax } from '../limits.js';
-import { historyRecordId, tableRecordId } from '../shard/session_table.js';
+import { headerRowId, historyRowId } from '../shard/shard_state.js';
 import { affectsSpan, keyspaceLog, streamRange } from './log_rows.js';
 import { listStreams } from './shard_history.js';
 
@@ -44,7 +44,7 @@ async function streamsInView(view: EngineView, shardId: number): Promise<LogStre
     const row = await valueIn(view, sessionKey(shardId, id));
     return row === null ? null : SessionRecord.decode(row);
   };
-  const history = (await read(historyRecordId))?.history;
+  const history = (await read(historyRowId))?.history;
   if (history === undefined) return [];
-  return listStreams(history, { shardId, revision: (await read(tableRecordId))?.clock ?? 0 });
+  return listStreams(history, { shardId, revision: (await read(headerRowId))?.clock ?? 0 });
 }

@@ -118,13 +118,13 @@ export function splitHistory(history: ShardHistory | null, parent: ShardProgress
   return dropChanges({ ...history, ownAfter: resolvedRevision(parent), inherited: listStreams(history, parent) }, 0);
 }
 
-interface MergedShard extends Omit<ShardProgress, 'locks'> {
-  readonly sessions: { readonly history: ShardHistory | null };
+interface MergedShard extends ShardProgress {
+  readonly history: ShardHistory | null;
 }
 
 /** Returns the history of a merged shard. Its log is complete only as far back as both logs are. */
-export function mergeHistories(target: MergedShard, source: MergedShard & ShardProgress): ShardHistory | null {
-  const [ours, theirs] = [target.sessions.history, source.sessions.history];
+export function mergeHistories(target: MergedShard, source: MergedShard): ShardHistory | null {
+  const [ours, theirs] = [target.history, source.history];
   if (ours === null || theirs === null) {
     const only = ours ?? theirs;
     const revision = Math.max(target.revision, source.revision);

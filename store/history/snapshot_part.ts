@@ -8,7 +8,7 @@ import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { isExpired, sliceRowHeader } from '../../src/wire/row_codec.js';
 import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
 import { getEpoch } from '../shard/descriptor.js';
-import type { SessionTable } from '../shard/session_table.js';
+import type { ShardState } from '../shard/shard_state.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { overlayChangeBytes, snapshotOverlayBytesMax, snapshotReadBytesMax } from './limits.js';
@@ -48,8 +48,8 @@ export class SnapshotPart implements ChangeListener {
   readonly shard: Shard;
   readonly #machine: ShardStateMachine;
   readonly #keys: ShardKeys;
-  /** A Raft snapshot replaces the session table, which is how it is detected. */
-  readonly #sessions: SessionTable;
+  /** A Raft snapshot replaces the shard's state, which is how it is detected. */
+  readonly #shardState: ShardState;
   readonly #range: RowRange;
   readonly #budget: OverlayBudget;
   #bytes = 0;
@@ -65,7 +65,7 @@ export class SnapshotPart implements ChangeListener {
     this.#machine = machine;
     this.shard = machine.shard;
     this.#keys = machine.shardKeys;
-    this.#sessions = machine.sessions;
+    this.#shardState = machine.state;
     this.#range = machine.shardKeys.scanRange(span);
     this.#budget = budget;
     this.#timeUs = machine.timeUs;
@@ -91,7 +91,7 @@ export class SnapshotPart implements ChangeListener {
     if (this.state !== 'collecting') return;
     const machine = this.#machine;
     const hasSameKeys = getEpoch(machine.shard).version === getEpoch(this.shard).version;
-    if (!hasSameKeys || machine.phase !== 'normal' || machine.sessions !== this.#sessions) this.close();
+    if (!hasSameKeys || machine.phase !== 'normal' || machine.state !== this.#shardState) this.close();
     else if (resolvedRevision(machine, this.#range) >= revision) {
       machine.changes.unsubscribe(this);
       this.#buildOverlay(revision);

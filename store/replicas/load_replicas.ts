@@ -20,7 +20,7 @@ import { startingGroupsMax } from '../limits.js';
 import { decodeReplicaRecord, encodeReplicaRecord, initialPosition } from '../shard/replica_records.js';
 import { rebuildTtlIndex } from '../expiry/ttl_index.js';
 import type { Replicas } from './replicas.js';
-import { historyRecordId, SessionTable } from '../shard/session_table.js';
+import { historyRowId, ShardState } from '../shard/shard_state.js';
 import { ShardStateMachine } from '../shard/shard_state_machine.js';
 import {
   installShardSnapshot,
@@ -54,8 +54,7 @@ export async function loadReplicas(options: LoadOptions): Promise<void> {
   // Load the sessions of all shards in one scan instead of one scan per shard.
   const allSessions = { start: sessionRange(0).start, end: sessionRange(Number.MAX_SAFE_INTEGER - 1).end };
   const sessions = await loadSessions(engine, allSessions);
-  if (lostRows !== null)
-    await markLostReplicas(engine, lostRows, (id) => sessions.get(id)?.has(historyRecordId) === true);
+  if (lostRows !== null) await markLostReplicas(engine, lostRows, (id) => sessions.get(id)?.has(historyRowId) === true);
   const locks: Row[] = [];
   for await (const row of rowsIn(engine, locksRange())) locks.push(row);
   const drops: LogRecord[] = [];
@@ -142,14 +141,14 @@ async function startReplica(
       if (!(error instanceof StagedFileError || error instanceof SnapshotFormatError)) throw error;
       // Report nothing as applied, so that a merge target does not treat its data as complete (INV-46).
       const applied = { index: 0, term: 0 };
-      const lost = { replicaId, shard, phase: 'normal', applied, sessions: new SessionTable() } as const;
+      const lost = { replicaId, shard, phase: 'normal', applied, state: new ShardState() } as const;
       replicas.addQuarantined(new ShardStateMachine(replicas, lost), error.message);
       return;
     }
   }
   const phase = record.state === ReplicaState.UNINITIALIZED ? 'uninitialized' : 'normal';
-  const state = { sessions: SessionTable.load(rows.sessions), locks: LockTable.load(rows.locks) };
-  const machine = new ShardStateMachine(replicas, { replicaId, shard, phase, applied, ...state });
+  const state = new ShardState(rows.sessions, LockTable.load(rows.locks));
+  const machine = new ShardStateMachine(replicas, { replicaId, shard, phase, applied, state });
   // The store may have crashed after creating the shard but before creating its log.
   const isNew = phase === 'normal' && applied.index === initialPosition.index;
   await replicas.start(machine, isNew ? { bootstrap: initialPosition } : {});

@@ -13,8 +13,7 @@ import { getEpoch } from '../shard/descriptor.js';
 import { forceApplyMs, pollMs, suffixBytesMax, surveyPartMax } from '../limits.js';
 import { encodeReplicaRecord, encodeSessionRecord } from '../shard/replica_records.js';
 import type { Replicas } from './replicas.js';
-import { SessionTable } from '../shard/session_table.js';
-import { LockTable } from '../transactions/lock_table.js';
+import { ShardState } from '../shard/shard_state.js';
 import { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 import { dropChanges } from '../history/shard_history.js';
@@ -177,23 +176,22 @@ export class ReplicaRecovery {
     const shard: Shard = { ...machine.shard, epoch, replicas: [soleVoter] };
     const from = { shardId, replicaId, index, term, epoch };
     logger.warn(from, 'recovering a shard that lost its quorum from this replica alone');
-    const sessions = SessionTable.load(new Map(machine.sessionRows()));
-    const locks = new LockTable();
-    locks.take(machine.locks);
+    const state = new ShardState(machine.state.rows());
+    state.locks.take(machine.locks);
     replicas.reserve(shardId, replicaId);
     const batch = replicas.engine.newBatch();
     const record = { replicaId, state: ReplicaState.NORMAL, shard, appliedIndex: index, appliedTerm: term };
     batch.put(replicaKey(shardId), encodeReplicaRecord(record));
-    if (sessions.history !== null) {
+    if (state.history !== null) {
       // The lost majority may have delivered changes that this replica lacks, so all cursors must expire.
-      sessions.clock.advancePast(Math.max(sessions.clock.revision, Math.floor(replicas.time.clock.nowMs()) * 1000));
-      sessions.setHistory(dropChanges(sessions.history, sessions.clock.revision));
-      for (const [id, row] of sessions.rows()) batch.put(sessionKey(shardId, id), encodeSessionRecord(row));
+      state.clock.advancePast(Math.max(state.clock.revision, Math.floor(replicas.time.clock.nowMs()) * 1000));
+      state.setHistory(dropChanges(state.history, state.clock.revision));
+      for (const [id, row] of state.rows()) batch.put(sessionKey(shardId, id), encodeSessionRecord(row));
     }
     await replicas.engine.write(batch);
     await replicas.engine.sync();
     await multi.stopGroup(shardId);
-    const next = { replicaId, shard, phase: 'normal', applied: { index, term }, sessions, locks } as const;
+    const next = { replicaId, shard, phase: 'normal', applied: { index, term }, state } as const;
     await replicas.start(new ShardStateMachine(replicas, next), { campaign: true });
   }
 }

@@ -25,7 +25,7 @@ import { type LocalReplicaState, Merges } from './merges.js';
 import { TtlIndex } from '../expiry/ttl_index.js';
 import { LocalRanges } from './held_ranges.js';
 import { addReplica, dropReplica, encodeReplicaRecord, initialPosition } from '../shard/replica_records.js';
-import { SessionTable } from '../shard/session_table.js';
+import { ShardState } from '../shard/shard_state.js';
 import type { TimeSource } from '../clock/leader_clock.js';
 import type { RepairHost, ShardHost, SplitChild } from '../shard/shard_host.js';
 import { ShardStateMachine } from '../shard/shard_state_machine.js';
@@ -272,8 +272,8 @@ export class Replicas implements ShardHost<ShardStateMachine> {
       this.reserve(shard.shardId, replicaId);
       // Reserve the range now, so that two shards of one command cannot overlap either.
       this.ranges.set(shard);
-      const state = { replicaId, shard, applied: initialPosition, sessions: new SessionTable() };
-      const machine = new ShardStateMachine(this, { ...state, phase: 'normal' });
+      const spec = { replicaId, shard, applied: initialPosition, state: new ShardState() };
+      const machine = new ShardStateMachine(this, { ...spec, phase: 'normal' });
       addReplica(batch, shard, replicaId);
       const campaign = replicaId === firstLeaders[at];
       starts.push(() => this.start(machine, { bootstrap: initialPosition, campaign }));
@@ -434,8 +434,8 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     const entry: ReplicaEntry = { kind: 'arriving', replicaId: message.to };
     this.#entries.set(groupId, entry);
     const shard = Shard.fromPartial({ shardId: groupId });
-    const state = { replicaId: message.to, shard, applied: { index: 0, term: 0 }, sessions: new SessionTable() };
-    const machine = new ShardStateMachine(this, { ...state, phase: 'uninitialized' });
+    const spec = { replicaId: message.to, shard, applied: { index: 0, term: 0 }, state: new ShardState() };
+    const machine = new ShardStateMachine(this, { ...spec, phase: 'uninitialized' });
     if (this.#arrivals.length === 0) this.#options.runtime.nextTurn(() => void this.#admitArrivals().catch(this.fail));
     this.#arrivals.push({ machine, fromHost, entry });
   }

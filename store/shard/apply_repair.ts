@@ -20,19 +20,18 @@ export function findRepair(shard: WriteTarget, commands: readonly Command[]): Re
     const command = kind === 'admin' ? decodeAdmin(bytes) : undefined;
     if (command?.$case !== 'repairTime') continue;
     const { timeMs, timeEpoch } = command.value;
-    const { clock } = shard.sessions;
+    const { clock } = shard.state;
     const isAhead = timeEpoch === clock.epoch && timeMs > 0 && timeMs < clock.timeMs;
-    return isAhead && !shard.isMerging && !shard.locks.hasLocks ? command.value : null;
+    return isAhead && !shard.isMerging && !shard.state.locks.hasLocks ? command.value : null;
   }
   return null;
 }
 
 /** Sets the time back. `rows` were written under the wrong time, and keep their remaining TTL. */
 export function applyRepair(shard: WriteTarget, timeMs: number, rows: readonly Row[] | null, ctx: ApplyContext): void {
-  const { clock } = shard.sessions;
+  const { clock } = shard.state;
   const aheadMs = clock.timeMs - timeMs;
   clock.setBack(timeMs);
-  shard.sessions.clockChanged();
   const writer = rowWriter(shard.changes, clock.revision, ctx);
   for (const row of must(rows, 'a replica is prepared before it applies a repair')) {
     const { tag, revision, expiresAtMs, value } = decodeRow(row.value);

@@ -6,11 +6,10 @@ import { clockLeadUsMax, revisionLeadUsMax } from '../limits.js';
 import { applyIdempotentStep, lockRanges, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
 import { highestStepRevision, isIdempotent } from '../transactions/keyed_step.js';
 import { findWriteBlocker } from '../transactions/lock_conflicts.js';
-import type { LockTable } from '../transactions/lock_table.js';
 import type { AppliedChanges } from './applied_changes.js';
-import type { SessionTable } from './session_table.js';
 import type { ShardInstant } from './shard_clock.js';
 import type { ShardKeys } from './shard_keys.js';
+import type { ShardState } from './shard_state.js';
 import type { ShardWrite } from './shard_write.js';
 import { applyToRow, checkConditions, type RowWriter } from './write_effects.js';
 import type { WriteOutcome } from './write_outcome.js';
@@ -21,8 +20,7 @@ const noKey: Buffer = Buffer.alloc(0);
 export interface WriteTarget {
   readonly shardKeys: ShardKeys;
   readonly isMerging: boolean;
-  readonly sessions: SessionTable;
-  readonly locks: LockTable;
+  readonly state: ShardState;
   readonly changes: AppliedChanges;
   /** Called after the lock table has changed. */
   locksChanged(): void;
@@ -31,12 +29,10 @@ export interface WriteTarget {
 /** Applies a client's write only if its keys are in the range (INV-45), and only once (INV-44). */
 export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite, ctx: ApplyContext): WriteOutcome {
   const { command, step } = write;
-  const { sessions, locks } = shard;
+  const { clock, sessions, locks } = shard.state;
   // The clock must not advance either, because stores absorb the shard at different log positions (INV-46).
   if (shard.isMerging) return { kind: 'keyNotInShard', key: noKey };
-  const { clock } = sessions;
   clock.tick(ctx.stamp);
-  sessions.clockChanged();
   const ranges = write.rangesIn(shard.shardKeys);
   if ('kind' in ranges) return ranges;
   if (step !== null) {
@@ -69,7 +65,7 @@ function applyMutations(
   ranges: readonly RowRange[],
   ctx: ApplyContext,
 ): readonly MutationResult[] {
-  const { clock } = shard.sessions;
+  const { clock } = shard.state;
   const { revision } = clock;
   const { mutations, step } = write;
   if (step?.content.$case === 'prepare') return prepare(write, step.content.value, clock, ctx, stepTarget(shard, ctx));
@@ -111,7 +107,7 @@ export function rowWriter(
 function stepTarget(shard: WriteTarget, ctx: ApplyContext): StepTarget {
   return {
     shardKeys: shard.shardKeys,
-    locks: shard.locks,
+    locks: shard.state.locks,
     rowsAt: (revision) => rowWriter(shard.changes, revision, ctx),
     writeLocks: (key, value) => {
       shard.changes.apply({ kind: 'internal', key: lockKey(key), value }, ctx.batch);

@@ -3,6 +3,7 @@ import { keyedRanges, replicaKey, sessionKey, sessionRange } from '../../src/eng
 import { ReplicaRecord, ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { numberFieldSize, numbersFieldSize, Writer } from '../../src/wire/writer.js';
+import type { StateRow } from './session_table.js';
 
 /**
  * The store's own engine rows: one record per replica and one per session. Both are written with every batch,
@@ -37,16 +38,11 @@ export function decodeReplicaRecord(bytes: Buffer): ReplicaRecord {
   throw new Error(`a replica record has format version ${formatVersion}; this version reads ${recordFormatVersion}`);
 }
 
-/** Writes the record and sessions of an initial replica. */
-export function addReplica(
-  batch: EngineBatch,
-  shard: Shard,
-  replicaId: number,
-  sessions: Iterable<readonly [sessionId: number, record: SessionRecord]> = [],
-): void {
+/** Writes the record and state of an initial replica. */
+export function addReplica(batch: EngineBatch, shard: Shard, replicaId: number, rows: Iterable<StateRow> = []): void {
   const head = encodeReplicaRecord({ replicaId, state: ReplicaState.NORMAL, shard });
   batch.put(replicaKey(shard.shardId), recordAt(head, initialPosition.index, initialPosition.term));
-  for (const [sessionId, row] of sessions) batch.put(sessionKey(shard.shardId, sessionId), encodeSessionRecord(row));
+  for (const [rowId, row] of rows) batch.put(sessionKey(shard.shardId, rowId), encodeSessionRecord(row));
 }
 
 /** Drops the values and locks of all keys of a shard. */

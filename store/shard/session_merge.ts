@@ -1,13 +1,10 @@
 import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import { SessionOwners } from './session_owners.js';
-import { historyRecordId, tableRecord, tableRecordId } from './session_table.js';
-import { initialClock, mergeClocks } from './shard_clock.js';
-
-type Rows = Iterable<readonly [sessionId: number, record: SessionRecord]>;
+import { SessionTable } from './session_table.js';
 
 /**
- * Merges the sessions of a source into those of its target, at a log index of the target. Returns rows for
- * SessionTable.load(). They may exceed the session limit, in which case later writes evict some.
+ * Merges the sessions of a source into those of its target, at a log index of the target. The result may
+ * exceed the session limit, in which case later writes evict some.
  *
  * A sequence that either shard has recorded stays recorded (INV-44). The higher low watermark wins, because
  * one of the shards may have forgotten sequences below it. A write that was waiting for the other shard can
@@ -17,14 +14,14 @@ type Rows = Iterable<readonly [sessionId: number, record: SessionRecord]>;
  * A session may be known to only one shard. If its id shows that the other may have evicted it
  * (session_table.ts), it counts as evicted in the merged shard.
  */
-export function mergeSessions(target: Rows, source: Rows, index: number): Map<number, SessionRecord> {
-  const ours = new Map(target);
-  const theirs = new Map(source);
-  const [own, theirOwn] = [takeTableRecord(ours), takeTableRecord(theirs)];
-  const [dropped, theirDropped] = [new SessionOwners(own.droppedUpTo), new SessionOwners(theirOwn.droppedUpTo)];
-  const [expired, theirExpired] = [new SessionOwners(own.expiredUpTo), new SessionOwners(theirOwn.expiredUpTo)];
+export function mergeSessions(target: SessionTable, source: SessionTable, index: number): SessionTable {
+  const ours = new Map(target.rows());
+  const theirs = new Map(source.rows());
+  const [ourIds, theirIds] = [target.forgottenIds(), source.forgottenIds()];
+  const [dropped, theirDropped] = [new SessionOwners(ourIds.droppedUpTo), new SessionOwners(theirIds.droppedUpTo)];
+  const [expired, theirExpired] = [new SessionOwners(ourIds.expiredUpTo), new SessionOwners(theirIds.expiredUpTo)];
   const merged = new Map<number, SessionRecord>();
-  const lost = [...own.droppedUpTo, ...theirOwn.droppedUpTo];
+  const lost = [...ourIds.droppedUpTo, ...theirIds.droppedUpTo];
   for (const sessionId of new Set([...ours.keys(), ...theirs.keys()])) {
     const existing = ours.get(sessionId);
     const other = theirs.get(sessionId);
@@ -39,25 +36,12 @@ export function mergeSessions(target: Rows, source: Rows, index: number): Map<nu
       merged.set(sessionId, { ...mergeSession(existing ?? other, other), lastIndex: index, expiredBefore });
     else if (existing !== undefined) merged.set(sessionId, { ...existing, expiredBefore });
   }
-  const clock = mergeClocks(own, theirOwn);
-  const mayExpire = own.mayExpire || theirOwn.mayExpire;
-  const expiredUpTo = new SessionOwners([...own.expiredUpTo, ...theirOwn.expiredUpTo]).droppedIds();
-  return merged.set(tableRecordId, tableRecord(new SessionOwners(lost).droppedIds(), clock, mayExpire, expiredUpTo));
+  const expiredUpTo = new SessionOwners([...ourIds.expiredUpTo, ...theirIds.expiredUpTo]).droppedIds();
+  return SessionTable.load(merged, { droppedUpTo: new SessionOwners(lost).droppedIds(), expiredUpTo });
 }
 
 function mayHaveExpired(sessionId: number, record: SessionRecord | undefined, expired: SessionOwners): boolean {
   return record === undefined ? expired.mayHaveDropped(sessionId) : record.expiredBefore === true;
-}
-
-/**
- * Removes the rows that are not sessions, and returns the table's own record. The caller merges the
- * histories.
- */
-function takeTableRecord(rows: Map<number, SessionRecord>): SessionRecord {
-  const record = rows.get(tableRecordId) ?? tableRecord([], initialClock, false);
-  rows.delete(tableRecordId);
-  rows.delete(historyRecordId);
-  return record;
 }
 
 function mergeSession(target: SessionRecord, source: SessionRecord): SessionRecord {

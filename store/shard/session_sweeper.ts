@@ -42,7 +42,7 @@ export class SessionSweeper {
     for (const machine of replicas.machines()) {
       const checkpoint = this.#checkpoints.get(machine);
       if (checkpoint !== undefined && nowMs - checkpoint.atMs < sessionIdleMs) continue;
-      const { oldestUse } = machine.sessions;
+      const { oldestUse } = machine.state.sessions;
       if (oldestUse === null) this.#checkpoints.delete(machine);
       else if (checkpoint === undefined || checkpoint.index < oldestUse) {
         this.#checkpoints.set(machine, { index: machine.applied.index, atMs: nowMs });

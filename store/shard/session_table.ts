@@ -5,14 +5,12 @@ import { type Finding as StoredFinding, SessionRecord } from '../../src/gen/sker
 import type { MutationResult, WriteCommand } from '../../src/wire/kv_codec.js';
 import { sessionResultsMax, sessionSequencesMax, shardSessionsMax } from '../limits.js';
 import { SessionOwners } from './session_owners.js';
-import { type ClockRecord, ShardClock } from './shard_clock.js';
-import type { ShardHistory } from '../../src/gen/skerry/v1/history.js';
+import type { ClockRecord } from './shard_clock.js';
 
 /**
  * Request deduplication for one shard. The table records which writes of each client session were applied, so
- * that a retried write is applied only once (INV-44; Raft thesis §6.3). It is part of the replicated state:
- * every replica has the same table at the same log index, whether it applied the entries, restarted, or
- * started from a snapshot or a split. Eviction therefore uses no clock, and the age of a session is the log
+ * that a retried write is applied only once (INV-44; Raft thesis §6.3). It is part of the replicated state
+ * (shard_state.ts). Eviction therefore uses no clock, and the age of a session is the log
  * index of its last use.
  *
  *   ackedBelow   the low watermark: every sequence below it has been acknowledged or forgotten
@@ -47,9 +45,7 @@ import type { ShardHistory } from '../../src/gen/skerry/v1/history.js';
  * thus keeps its safe retries.
  *
  * A retry gets the response of the first attempt. The table therefore keeps the revision of each applied
- * write, and its mutation results if the client requested them. The table's own row also stores the shard's
- * clock (shard_clock.ts), so the clock follows the table into snapshots, splits and merges. So does
- * the shard's history, which has a row of its own because it changes rarely.
+ * write, and its mutation results if the client requested them.
  *
  * The table assumes that an attempt without `retry` is the first to arrive. To violate this, the network
  * would have to delay a first attempt until its retry has been applied and the session has been evicted or
@@ -57,24 +53,27 @@ import type { ShardHistory } from '../../src/gen/skerry/v1/history.js';
  */
 type WriteVerdict = 'apply' | 'duplicate' | 'refused' | 'expired';
 
-/** Row id of the table's own record (tableRecord()). No client session has id 0. */
-export const tableRecordId = 0;
-/** Row id of the shard's history. It is above every number that a client can send. */
-export const historyRecordId = 2 ** 63;
+/** The highest id of each user's evicted sessions, and of each user's expired ones. */
+export type ForgottenIds = Pick<SessionRecord, 'droppedUpTo' | 'expiredUpTo'>;
 
-/** A session's row without the fields of the table's own record, to save memory across many sessions. */
-interface Session extends Omit<
-  SessionRecord,
-  keyof ClockRecord | 'mayExpire' | 'expiredUpTo' | 'droppedUpTo' | 'history'
-> {
+/** A session's row without the fields that only other rows use, to save memory across many sessions. */
+interface Session extends Omit<SessionRecord, keyof ClockRecord | keyof ForgottenIds | 'mayExpire' | 'history'> {
   reports: { readonly sequence: number; readonly findings: MutationResult[] }[];
 }
 
 /** The fields of a write that deduplication uses. */
 export type SessionWrite = Omit<WriteCommand, 'mutations' | 'checks'>;
 
+/** A row of a shard's state. The id of a session's row is the session id. */
+export type StateRow = readonly [rowId: number, record: SessionRecord];
+
 /** A row to write, or to delete if the record is null. */
-export type SessionChange = readonly [sessionId: number, record: SessionRecord | null];
+export type RowChange = readonly [rowId: number, record: SessionRecord | null];
+
+export interface SessionLimits {
+  readonly sessions: number;
+  readonly sequences: number;
+}
 
 /** The result of an applied write. */
 export interface AppliedWrite {
@@ -83,12 +82,12 @@ export interface AppliedWrite {
   readonly findings: readonly MutationResult[];
 }
 
-const defaultLimits = { sessions: shardSessionsMax, sequences: sessionSequencesMax };
+const defaultLimits: SessionLimits = { sessions: shardSessionsMax, sequences: sessionSequencesMax };
 /** Shared by all shards without sessions: ten thousand empty maps would waste heap. Never written to. */
 const noSessions = new Map<number, Session>();
 const noMutationResults: readonly MutationResult[] = [];
 /** The default record. Its empty lists are shared too. */
-const emptyRecord = { ...SessionRecord.create(), reports: [] } satisfies SessionRecord;
+export const emptyRecord = { ...SessionRecord.create(), reports: [] } satisfies SessionRecord;
 
 export class SessionTable {
   /** The sessions are ordered by lastIndex, so the least recently used one is first. */
@@ -97,73 +96,30 @@ export class SessionTable {
   #newest = 0;
   /** Sessions whose rows must be written, or null if there are none. */
   #dirty: Set<number> | null = null;
-  readonly #limits: Readonly<typeof defaultLimits>;
+  readonly #limits: SessionLimits;
   /** Null until the table has had a session. */
   #owners: SessionOwners | null = null;
   /** The highest expired id of each user. Null until a session has expired. */
   #expired: SessionOwners | null = null;
-  #shardClock = new ShardClock();
-  #hasExpiry = false;
-  #shardHistory: ShardHistory | null = null;
 
-  constructor(limits: Readonly<typeof defaultLimits> = defaultLimits) {
+  constructor(limits: SessionLimits = defaultLimits) {
     this.#limits = limits;
   }
 
-  /** A table from its rows, in any order. */
-  static load(
-    rows: Iterable<readonly [sessionId: number, record: SessionRecord]>,
-    limits?: Readonly<typeof defaultLimits>,
-  ): SessionTable {
+  /** A table from the rows of its sessions, in any order. */
+  static load(rows: Iterable<StateRow>, forgotten: ForgottenIds, limits?: SessionLimits): SessionTable {
     const table = new SessionTable(limits);
+    if (forgotten.droppedUpTo.length > 0) table.#owners = new SessionOwners(forgotten.droppedUpTo);
+    if (forgotten.expiredUpTo.length > 0) table.#expired = new SessionOwners(forgotten.expiredUpTo);
     const sorted = [...rows].sort((a, b) => a[1].lastIndex - b[1].lastIndex || a[0] - b[0]);
-    for (const [sessionId, record] of sorted) {
-      if (sessionId === tableRecordId) {
-        if (record.droppedUpTo.length > 0) table.#owners = new SessionOwners(record.droppedUpTo);
-        if (record.expiredUpTo.length > 0) table.#expired = new SessionOwners(record.expiredUpTo);
-        table.#shardClock = new ShardClock(record);
-        table.#hasExpiry = record.mayExpire;
-      } else if (sessionId === historyRecordId) table.#shardHistory = record.history ?? null;
-      else table.#begin(sessionId, record);
-    }
+    for (const [sessionId, record] of sorted) table.#begin(sessionId, record);
     return table;
   }
 
   /** Copies the table for the new shard of a split. All sessions get `firstIndex` as their last use. */
   copyFor(firstIndex: number): SessionTable {
     const rows = [...this.rows()].map(([id, row]) => [id, { ...row, lastIndex: firstIndex }] as const);
-    return SessionTable.load(rows, this.#limits);
-  }
-
-  /** The shard's clock. Call clockChanged() after changing it. */
-  get clock(): ShardClock {
-    return this.#shardClock;
-  }
-
-  clockChanged(): void {
-    this.#changed(tableRecordId);
-  }
-
-  /** The state of the shard's change log, or null if it keeps none (store/history/shard_history.ts). */
-  get history(): ShardHistory | null {
-    return this.#shardHistory;
-  }
-
-  setHistory(history: ShardHistory | null): void {
-    if (history === this.#shardHistory) return;
-    this.#shardHistory = history;
-    this.#changed(historyRecordId);
-  }
-
-  /** Whether the shard has ever had an entry with an expiry. */
-  get mayExpire(): boolean {
-    return this.#hasExpiry;
-  }
-
-  noteExpiry(): void {
-    if (this.#hasExpiry) return;
-    this.#hasExpiry = true;
-    this.#changed(tableRecordId);
+    return SessionTable.load(rows, this.forgottenIds(), this.#limits);
   }
 
   /** Decides whether to apply a write. Session id 0 means no session, and such writes are always applied. */
@@ -235,7 +191,6 @@ export class SessionTable {
       this.#owners?.remove(sessionId);
       (this.#expired ??= new SessionOwners()).noteDropped(sessionId);
       this.#changed(sessionId);
-      this.#changed(tableRecordId);
     }
     this.#sessions = noSessions;
   }
@@ -292,33 +247,25 @@ export class SessionTable {
   }
 
   /** The rows that changed since the last call. Encode them before the table changes. */
-  takeChanges(): SessionChange[] {
-    const changes: SessionChange[] = [];
+  takeChanges(): RowChange[] {
+    const changes: RowChange[] = [];
     for (const sessionId of this.#dirty ?? []) {
       const session = this.#sessions.get(sessionId);
-      let record = session === undefined ? null : toRecord(session);
-      if (sessionId === historyRecordId) record = this.#historyRecord();
-      changes.push([sessionId, sessionId === tableRecordId ? this.#ownRecord() : record]);
+      changes.push([sessionId, session === undefined ? null : toRecord(session)]);
     }
     this.#dirty = null;
     return changes;
   }
 
-  *rows(): IterableIterator<[sessionId: number, record: SessionRecord]> {
-    const own = this.#ownRecord();
-    if (own.clock > 0 || own.droppedUpTo.length > 0 || this.#expired !== null) yield [tableRecordId, own];
+  *rows(): IterableIterator<StateRow> {
     for (const [sessionId, session] of this.#sessions) yield [sessionId, toRecord(session)];
-    const history = this.#historyRecord();
-    if (history !== null) yield [historyRecordId, history];
   }
 
-  #historyRecord(): SessionRecord | null {
-    return this.#shardHistory === null ? null : { ...emptyRecord, history: this.#shardHistory };
-  }
-
-  #ownRecord(): SessionRecord {
-    const expiredUpTo = this.#expired?.droppedIds();
-    return tableRecord(this.#owners?.droppedIds() ?? [], this.#shardClock.toRecord(), this.#hasExpiry, expiredUpTo);
+  forgottenIds(): ForgottenIds {
+    return {
+      droppedUpTo: this.#owners?.droppedIds() ?? emptyRecord.droppedUpTo,
+      expiredUpTo: this.#expired?.droppedIds() ?? emptyRecord.expiredUpTo,
+    };
   }
 
   #mayHaveDropped(sessionId: number): boolean {
@@ -342,7 +289,6 @@ export class SessionTable {
     owners.remove(oldest);
     owners.noteDropped(oldest);
     this.#changed(oldest);
-    this.#changed(tableRecordId);
   }
 }
 
@@ -375,16 +321,6 @@ function copyResults(findings: readonly StoredFinding[]): MutationResult[] {
     const copy = { found, counter: Buffer.from(counter) };
     return expiresAtMs === undefined ? copy : { ...copy, expiresAtMs };
   });
-}
-
-/** Builds the table's own row, with the dropped session ids, the clock and whether entries may expire. */
-export function tableRecord(
-  droppedUpTo: number[],
-  { clock, timeMs, timeEpoch }: ClockRecord,
-  mayExpire: boolean,
-  expiredUpTo = emptyRecord.expiredUpTo,
-): SessionRecord {
-  return { ...emptyRecord, droppedUpTo, expiredUpTo, clock, timeMs, timeEpoch, mayExpire };
 }
 
 function deduplicateIn(session: Session, sequence: number, mayBeForgotten: boolean): WriteVerdict {

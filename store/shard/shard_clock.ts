@@ -3,10 +3,10 @@ import { shardTimeVersion } from '../../src/base/cluster_version.js';
 import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { EntryStamp } from '../../src/wire/entry_codec.js';
 
-/** The stored form of a shard's clock. It is part of the session table's own row. */
+/** The stored form of a shard's clock. It is part of the header row (shard_state.ts). */
 export type ClockRecord = Pick<SessionRecord, 'clock' | 'timeMs' | 'timeEpoch'>;
 
-export const initialClock: ClockRecord = Object.freeze({ clock: 0, timeMs: 0, timeEpoch: 0 });
+const initialClock: ClockRecord = Object.freeze({ clock: 0, timeMs: 0, timeEpoch: 0 });
 
 /** The revision and the time of one write. Both are microseconds since the Unix epoch. */
 export interface ShardInstant {

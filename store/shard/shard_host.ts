@@ -3,9 +3,8 @@ import type { MergingInto, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { Readiness } from '../../src/multiraft/host.js';
 import type { TimeSource } from '../clock/leader_clock.js';
 import type { SnapshotHost } from '../snapshots/shard_snapshot.js';
-import type { LockTable } from '../transactions/lock_table.js';
 import type { ChecksumRequest } from './checksums.js';
-import type { SessionTable } from './session_table.js';
+import type { ShardState } from './shard_state.js';
 
 /**
  * The interface through which a shard calls its store. `Machine` is the state machine, whose module imports
@@ -63,7 +62,6 @@ export interface RepairHost<Machine> {
 export interface SplitChild {
   readonly replicaId: number;
   readonly shard: Shard;
-  readonly sessions: SessionTable;
-  readonly locks: LockTable;
+  readonly state: ShardState;
   readonly parentShardId: number;
 }

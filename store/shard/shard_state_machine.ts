@@ -1,8 +1,7 @@
 import { assert } from '../../src/base/assert.js';
-import { markReached } from '../../src/base/coverage_marks.js';
 import { describeVersionRange, supportedVersions } from '../../src/base/cluster_version.js';
 import { lockKey, replicaKey, sessionKey } from '../../src/engine/keys.js';
-import type { ChecksumCommand, CommitMergeCommand, SessionRecord, SplitCommand } from '../../src/gen/skerry/v1/kv.js';
+import type { ChecksumCommand, CommitMergeCommand, SplitCommand } from '../../src/gen/skerry/v1/kv.js';
 import { ConfChangeContext, ReplicaState } from '../../src/gen/skerry/v1/kv.js';
 import type { HistoryCommand } from '../../src/gen/skerry/v1/history.js';
 import { Shard } from '../../src/gen/skerry/v1/meta.js';
@@ -20,7 +19,7 @@ import type { Command, EntryStamp } from '../../src/wire/entry_codec.js';
 import { LeaderClock } from '../clock/leader_clock.js';
 import { TtlIndexer } from '../expiry/ttl_index.js';
 import { ChangeLogWriter } from '../history/log_rows.js';
-import { applyHistoryCommand, listStreams, mergeHistories, splitHistory } from '../history/shard_history.js';
+import { applyHistoryCommand, listStreams } from '../history/shard_history.js';
 import { installShardSnapshot, openShardSnapshot, snapshotFormatVersion } from '../snapshots/shard_snapshot.js';
 import { LockTable } from '../transactions/lock_table.js';
 import { AppliedChanges } from './applied_changes.js';
@@ -30,12 +29,12 @@ import { RowChanges } from './row_changes.js';
 import { acceptableChange, getEpoch, toReplicas, sameEpoch } from './descriptor.js';
 import { commitMerge, forbidMerge, type MergeRejection, prepareMerge, rollbackMerge } from './merge_rules.js';
 import { decodeAdmin, tryDecode } from './own_proposals.js';
-import { addReplica, tombstoneReplica, dropRows, initialPosition } from './replica_records.js';
+import { addReplica, tombstoneReplica, dropRows } from './replica_records.js';
 import { encodeReplicaRecord, encodeSessionRecord, recordAt } from './replica_records.js';
-import { mergeSessions } from './session_merge.js';
-import { type SessionChange, SessionTable } from './session_table.js';
+import type { RowChange } from './session_table.js';
 import type { ShardHost } from './shard_host.js';
 import { ShardKeys } from './shard_keys.js';
+import { ShardState } from './shard_state.js';
 import { ShardWrite } from './shard_write.js';
 import { addKeysToRead } from './write_effects.js';
 import { splitShard } from './split_shard.js';
@@ -55,24 +54,23 @@ export type ReplicaPhase =
   | 'leaving'
   | 'removed';
 
-export interface ShardState {
+interface ReplicaSpec {
   readonly replicaId: number;
   readonly shard: Shard;
   readonly phase: 'uninitialized' | 'normal';
   readonly applied: GroupSpec['applied'];
-  readonly sessions: SessionTable;
-  /** Defaults to an empty table. */
-  readonly locks?: LockTable;
+  readonly state: ShardState;
 }
 
 /**
- * The replicated state machine of one shard, with its rows, sessions, locks and descriptor.
+ * The replicated state machine of one shard, with its rows, its descriptor and the rest of its state
+ * (shard_state.ts).
  *
  * All effects of a batch of entries go into one engine batch together with the applied position (INV-21), so
- * the two are always consistent after a crash. The in-memory state (`shard`, `sessions` and the position) may
+ * the two are always consistent after a crash. The in-memory state (`shard`, `state` and the position) may
  * be ahead of the engine by the batch that is being built, but is never behind it.
  *
- * This class owns the state and changes the descriptor. apply_write.ts applies the writes of clients, and
+ * This class changes the descriptor. apply_write.ts applies the writes of clients, and
  * apply_repair.ts sets the time back.
  */
 export class ShardStateMachine implements StateMachine, WriteTarget {
@@ -93,8 +91,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
   #isMember: boolean;
   /** Created lazily. */
   #cachedKeys: ShardKeys | null = null;
-  #sessionTable: SessionTable;
-  #lockTable: LockTable;
+  #state: ShardState;
   /** The encoded replica record without its position. Created lazily. */
   #recordHead: Buffer | null = null;
   #appliedIndex = 0;
@@ -102,16 +99,15 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
   /** The current batch's changes to rows and sessions. Tracked only if the batch has a checksum command. */
   #batchChanges: RowChanges | null = null;
 
-  constructor(host: ShardHost<ShardStateMachine>, state: ShardState) {
+  constructor(host: ShardHost<ShardStateMachine>, spec: ReplicaSpec) {
     this.#host = host;
-    this.replicaId = state.replicaId;
+    this.replicaId = spec.replicaId;
     // The list is copied, because the decoder leaves spare capacity in it.
-    this.#current = { ...state.shard, replicas: state.shard.replicas.slice() };
-    this.#currentPhase = state.phase;
-    this.#isMember = hasReplica(state.shard, state.replicaId);
-    this.#sessionTable = state.sessions;
-    this.#lockTable = state.locks ?? new LockTable();
-    this.#moveTo(state.applied.index, state.applied.term);
+    this.#current = { ...spec.shard, replicas: spec.shard.replicas.slice() };
+    this.#currentPhase = spec.phase;
+    this.#isMember = hasReplica(spec.shard, spec.replicaId);
+    this.#state = spec.state;
+    this.#moveTo(spec.applied.index, spec.applied.term);
     this.changes.subscribe(new TtlIndexer(host.ttlIndex, this));
     this.changes.subscribe(new ChangeLogWriter(this));
   }
@@ -144,22 +140,22 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
 
   /** Whether entries may have an expiry. */
   get mayExpire(): boolean {
-    return this.sessions.mayExpire;
+    return this.#state.mayExpire;
   }
 
   /** The last revision: microseconds since the Unix epoch. */
   get revision(): number {
-    return this.sessions.clock.revision;
+    return this.#state.clock.revision;
   }
 
   /** The time that decides what has expired: microseconds since the Unix epoch. */
   get timeUs(): number {
-    return this.sessions.clock.timeUs;
+    return this.#state.clock.timeUs;
   }
 
   /** How often the time has been set back. */
   get timeEpoch(): number {
-    return this.sessions.clock.epoch;
+    return this.#state.clock.epoch;
   }
 
   /** True if the engine has the shard's rows as of the applied position. */
@@ -172,7 +168,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
    * one.
    */
   nextTimeMs(): number {
-    const { clock } = this.sessions;
+    const { clock } = this.#state;
     return this.#leaderClock?.nowMs(clock) ?? clock.timeMs;
   }
 
@@ -186,22 +182,18 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
   }
 
   stamp(): EntryStamp {
-    const { clock } = this.sessions;
+    const { clock } = this.#state;
     return (this.#leaderClock ?? new LeaderClock(this.#host.time, clock)).stamp(clock);
   }
 
   /** The shard's transaction locks and commit records, as of the last applied entry. */
   get locks(): LockTable {
-    return this.#lockTable;
+    return this.#state.locks;
   }
 
-  /** The shard's sessions and clock. Only the code that applies commands may change them. */
-  get sessions(): SessionTable {
-    return this.#sessionTable;
-  }
-
-  sessionRows(): IterableIterator<[sessionId: number, record: SessionRecord]> {
-    return this.sessions.rows();
+  /** Installing a snapshot replaces this object. */
+  get state(): ShardState {
+    return this.#state;
   }
 
   readiness(commands: readonly Command[]): Readiness {
@@ -268,7 +260,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
   finishBatch(ctx: ApplyContext): void {
     if (this.#currentPhase === 'removed') return;
     assert(this.#currentPhase === 'normal', 'entries are applied to an initialized replica only');
-    this.#writeSessions(ctx);
+    this.#writeState(ctx);
     this.#forgetBatchChanges();
     const { replicaId } = this;
     const shard = this.#current;
@@ -310,15 +302,14 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     merges.installed(absorbed);
     // Another part of the store may have destroyed the replica in the meantime.
     if (this.phase === 'removed') return;
-    this.#sessionTable = SessionTable.load(sessions);
-    this.#lockTable = LockTable.load(locks);
+    this.#state = new ShardState(sessions, LockTable.load(locks));
     this.#moveTo(meta.index, meta.term);
     this.#currentPhase = 'normal';
     this.#host.descriptorChanged(this);
   }
 
   leaderChanged(leaderId: number, _term: number, isLeader: boolean): void {
-    this.#leaderClock = isLeader ? new LeaderClock(this.#host.time, this.sessions.clock) : null;
+    this.#leaderClock = isLeader ? new LeaderClock(this.#host.time, this.#state.clock) : null;
     this.#host.leaderChanged(this, leaderId);
   }
 
@@ -350,10 +341,10 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     this.trim();
   }
 
-  #writeSessions(ctx: ApplyContext, changes: readonly SessionChange[] = this.sessions.takeChanges()): void {
-    for (const [sessionId, record] of changes) {
+  #writeState(ctx: ApplyContext, changes: readonly RowChange[] = this.#state.takeChanges()): void {
+    for (const [rowId, record] of changes) {
       const value = record === null ? null : encodeSessionRecord(record);
-      this.changes.apply({ kind: 'internal', key: sessionKey(this.shardId, sessionId), value }, ctx.batch);
+      this.changes.apply({ kind: 'internal', key: sessionKey(this.shardId, rowId), value }, ctx.batch);
     }
   }
 
@@ -386,7 +377,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
       case 'expireSessions':
         // The sessions of a merging shard must not change, because stores absorb it at different positions.
         if (this.isMerging) return { kind: 'refused', reason: 'merging' };
-        this.sessions.expire(command.value.lastIndex);
+        this.#state.sessions.expire(command.value.lastIndex);
         return { kind: 'changed', shard: this.#current };
       case 'repairTime':
         return { kind: 'repairTime' };
@@ -398,27 +389,24 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
   #applyHistory(command: HistoryCommand, ctx: ApplyContext): WriteOutcome {
     // Stores absorb the shard at different log positions, so its state must not change any more (INV-46).
     if (this.isMerging) return { kind: 'refused', reason: 'merging' };
-    const { sessions } = this;
-    if (sessions.history === null && command.change !== undefined) {
-      // The log then begins at the current time, even in a shard that has been idle.
-      sessions.clock.tick(ctx.stamp);
-      sessions.clockChanged();
-    }
-    sessions.setHistory(applyHistoryCommand(sessions.history, command, this));
+    const state = this.#state;
+    // A new log begins at the current time, even in a shard that has been idle.
+    if (state.history === null && command.change !== undefined) state.clock.tick(ctx.stamp);
+    state.setHistory(applyHistoryCommand(state.history, command, this));
     this.#host.historyChanged(this.shardId);
     return { kind: 'changed', shard: this.#current };
   }
 
   /**
-   * Writes the sessions now, so that `batchChanges` has them. The end of the batch would write them anyway.
+   * Writes the state now, so that `batchChanges` has it. The end of the batch would write it anyway.
    */
   #applyChecksum({ checkId, bytesPerSecond }: ChecksumCommand, ctx: ApplyContext): WriteOutcome {
-    this.#writeSessions(ctx);
+    this.#writeState(ctx);
     const { replicaId, timeUs } = this;
     const shard = this.#current;
     const index = this.#appliedIndex;
     const changes = this.#batchChanges?.copy() ?? null;
-    const streams = this.sessions.history === null ? [] : listStreams(this.sessions.history, this);
+    const streams = this.#state.history === null ? [] : listStreams(this.#state.history, this);
     this.#host.takeChecksum({ checkId, bytesPerSecond, shard, replicaId, index, timeUs, streams, changes });
     return { kind: 'checksum' };
   }
@@ -435,15 +423,7 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     const merge = commitMerge(this.#current, command);
     if (typeof merge === 'string') return { kind: 'refused', reason: merge };
     const source = this.#host.merges.takeSource(merge.source, merge.into);
-    this.#writeSessions(ctx);
-    const history = mergeHistories(this, source);
-    const rows = mergeSessions(this.sessions.rows(), source.sessions.rows(), this.#appliedIndex);
-    const removed = [...this.sessions.rows()].filter(([sessionId]) => !rows.has(sessionId));
-    this.#writeSessions(ctx, [...removed.map(([sessionId]): SessionChange => [sessionId, null]), ...rows]);
-    this.#sessionTable = SessionTable.load(rows);
-    this.sessions.setHistory(history);
-    if (!source.locks.isEmpty) markReached('merge-inherits-locks');
-    this.#lockTable.take(source.locks);
+    this.#writeState(ctx, this.#state.merge(this.shardId, source.state, source.shardId, this.#appliedIndex));
     tombstoneReplica(ctx.batch, source.shard, source.replicaId);
     ctx.after(() => this.#host.merges.done(this.shardId, source));
     return this.#changeTo(merge.shard);
@@ -454,20 +434,16 @@ export class ShardStateMachine implements StateMachine, WriteTarget {
     const split = splitShard(this.#current, command);
     if (split.kind === 'refused') return split;
     const { left, right } = split;
-    const history = splitHistory(this.sessions.history, this);
     this.#setShard(left);
-    const { right: locks, leftRows, boundaryRow } = this.#lockTable.splitAt(this.shardKeys.end);
-    if (!locks.isEmpty) markReached('split-inherits-locks');
+    const { right: state, leftRows, boundaryRow } = this.#state.split(left.shardId, this.shardKeys.end);
     for (const { key, row } of leftRows)
       this.changes.apply({ kind: 'internal', key: lockKey(key), value: row }, ctx.batch);
     const own = right.replicas.find((r) => r.storeId === this.#host.storeId);
     assert(own !== undefined, 'the new shard has a replica wherever the old one has one');
     if (this.#host.reserveChild(right.shardId, own.replicaId)) {
-      const sessions = this.sessions.copyFor(initialPosition.index);
-      sessions.setHistory(history);
-      addReplica(ctx.batch, right, own.replicaId, sessions.rows());
+      addReplica(ctx.batch, right, own.replicaId, state.rows());
       if (boundaryRow !== null) ctx.batch.put(lockKey(this.shardKeys.end), boundaryRow);
-      const child = { parentShardId: left.shardId, shard: right, replicaId: own.replicaId, sessions, locks };
+      const child = { parentShardId: left.shardId, shard: right, replicaId: own.replicaId, state };
       ctx.after(() => this.#host.splitDone(child));
     } else dropRows(ctx.batch, right);
     this.#host.descriptorChanged(this);

@@ -22,7 +22,7 @@ import { type TtlIndex, rebuildTtlIndex } from '../expiry/ttl_index.js';
 import { pageRowsMax, snapshotChunkBytesMax, snapshotLoadBytesMax, snapshotPageBytesMax } from '../limits.js';
 import { toConfState } from '../shard/descriptor.js';
 import { decodeReplicaRecord, dropReplica, dropRows, encodeReplicaRecord } from '../shard/replica_records.js';
-import { tableRecordId } from '../shard/session_table.js';
+import { headerRowId } from '../shard/shard_state.js';
 import { logLoadTarget, packLog } from '../history/log_transfer.js';
 
 /**
@@ -165,7 +165,7 @@ export async function installShardSnapshot(
   await engine.write(startBatch);
   await engine.sync();
   const tables = await loading(() => loadSnapshotRows(engine, shard, staged.read()));
-  if (tables.sessions.get(tableRecordId)?.mayExpire === true) await rebuildTtlIndex(engine, ttlIndex, shard);
+  if (tables.sessions.get(headerRowId)?.mayExpire === true) await rebuildTtlIndex(engine, ttlIndex, shard);
   await engine.sync();
   const done = engine.newBatch();
   done.put(replicaKey(shard.shardId), encodeReplicaRecord({ ...installation, state: ReplicaState.NORMAL }));

@@ -37,6 +37,14 @@ export interface LockUsage {
   bytes: number;
 }
 
+export interface LockSplit {
+  readonly right: LockTable;
+  /** The rows of the left part that have changed. */
+  readonly leftRows: readonly { readonly key: Buffer; readonly row: Buffer | null }[];
+  /** The new row of the split key, or null if it is unchanged. */
+  readonly boundaryRow: Buffer | null;
+}
+
 /** Rows by engine key, as toMapKey() converts it. */
 type Rows = BTree<string, LockRow>;
 
@@ -247,15 +255,9 @@ export class LockTable {
   }
 
   /**
-   * Removes and returns the part of the table from an engine key onward, for a split. Range locks that cross
-   * the key are cut in two. `leftRows` are the rows that this changes here, and `boundaryRow` is the new row
-   * of the key itself, or null if it is unchanged.
+   * Removes the part of the table from an engine key onward. Range locks that cross the key are cut in two.
    */
-  splitAt(key: Buffer): {
-    readonly right: LockTable;
-    readonly leftRows: readonly { readonly key: Buffer; readonly row: Buffer | null }[];
-    readonly boundaryRow: Buffer | null;
-  } {
+  splitAt(key: Buffer): LockSplit {
     const right = new LockTable();
     const name = toMapKey(key);
     for (const [, row] of [...(this.#rows?.entries(name) ?? [])]) {

@@ -187,7 +187,7 @@ export class ShardWatches implements ChangeListener {
     else if (change.kind !== 'set') this.#notify(change.key, () => encodeTombstone(change.kind, revision));
     else {
       const { key, head, value } = change;
-      const { clock } = this.machine.sessions;
+      const { clock } = this.machine.state;
       // Report the expiry now. The clock may not advance before the sweep, and watchers would then ignore it.
       if (isExpired(head, clock.hasOwnTime ? clock.timeUs : revision))
         this.#notify(key, () => encodeTombstone('expire', revision));

@@ -297,8 +297,7 @@ class World {
     const [target, source] = this.#prng.chance(0.5) ? [below, above] : [above, below];
     const versions = [below, above].map(({ shard }) => must(shard.epoch, 'an epoch').version);
     const epoch = { confVer: 1, version: Math.max(...versions) + 1 };
-    const rows = mergeSessions(target.sessions.rows(), source.sessions.rows(), ++target.index);
-    target.sessions = SessionTable.load(rows);
+    target.sessions = mergeSessions(target.sessions, source.sessions, ++target.index);
     target.shard = { ...target.shard, epoch, startKey: below.shard.startKey, endKey: above.shard.endKey };
     this.#shards.delete(source.shard.shardId);
   }

@@ -5,7 +5,7 @@ import { ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { isExpired } from '../../src/wire/row_codec.js';
 import { decodeReplicaRecord } from '../../store/shard/replica_records.js';
-import { historyRecordId, tableRecordId } from '../../store/shard/session_table.js';
+import { headerRowId, historyRowId } from '../../store/shard/shard_state.js';
 import type { Store } from '../../store/store.js';
 import { SafetyError } from './verdict.js';
 import { ShardClock } from '../../store/shard/shard_clock.js';
@@ -81,14 +81,14 @@ export class ShardOracle {
       for (const { key, value } of page.rows)
         if (counts(value, key)) hash.update(key).update('=').update(value).update(';');
     };
-    const table = contents.get(sessionKey(shardId, tableRecordId));
+    const table = contents.get(sessionKey(shardId, headerRowId));
     const timeUs = table === null ? 0 : new ShardClock(SessionRecord.decode(table)).timeUs;
     const [values, locks] = keyedRanges(shard.keyspaceId, shard.startKey, shard.endKey);
     // Replicas remove expired rows at different times, so those rows are excluded.
     add(values, (row) => !isExpired(row, timeUs));
     add(locks);
     add(sessionRange(shardId));
-    const historyRow = contents.get(sessionKey(shardId, historyRecordId));
+    const historyRow = contents.get(sessionKey(shardId, historyRowId));
     const history = historyRow === null ? undefined : SessionRecord.decode(historyRow).history;
     const revision = table === null ? 0 : SessionRecord.decode(table).clock;
     for (const stream of history === undefined ? [] : listStreams(history, { shardId, revision })) {

@@ -133,10 +133,9 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'split-without-its-locks',
     area: 'transactions',
-    file: 'store/shard/shard_state_machine.js',
-    find: 'const { right: locks, leftRows, boundaryRow } = this.#lockTable.splitAt(this.shardKeys.end);',
-    replace:
-      'this.#lockTable.splitAt(this.shardKeys.end); const locks = new LockTable(), leftRows = [], boundaryRow = null;',
+    file: 'store/shard/shard_state.js',
+    find: 'const { right: locks, leftRows, boundaryRow } = this.locks.splitAt(engineKey);',
+    replace: 'this.locks.splitAt(engineKey); const locks = new LockTable(), leftRows = [], boundaryRow = null;',
     about: 'the new shard of a split does not inherit its locks (INV-49)',
     foundBy: { seed: 1, focus: 'transactions', steps: 120 },
   },

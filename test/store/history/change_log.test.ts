@@ -50,7 +50,7 @@ t.test('below cluster version 3 nothing is proposed', async (t) => {
   const world = await StoreWorld.withShard(3, 1, { clusterVersion: 2 });
   t.equal(await call(world, { $case: 'setRetention', value: dayMs }), 'VERSION_TOO_LOW');
   t.equal(await call(world, { $case: 'close', value: 1 }), 'VERSION_TOO_LOW');
-  t.equal(world.store(1).store.replicas.machine(1)?.sessions.history, null);
+  t.equal(world.store(1).store.replicas.machine(1)?.state.history, null);
 });
 
 t.test('the changes of one write keep their order around a range deletion, in pages of any size', async (t) => {

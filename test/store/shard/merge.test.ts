@@ -8,7 +8,7 @@ import type { Command } from '../../../src/wire/entry_codec.js';
 import { mergedShardsMax } from '../../../store/limits.js';
 import { commitMerge, findMergeOutcome, prepareMerge } from '../../../store/shard/merge_rules.js';
 import { assertMatch } from '../../support/assertions.js';
-import { MachineDriver, recordOf, sessionsOf, set, testShard, write } from '../support/machine_driver.js';
+import { MachineDriver, recordOf, stateOf, set, testShard, write } from '../support/machine_driver.js';
 import { sessionsIn } from '../support/session_writes.js';
 
 /** Shard 1 has the keys below 'm', shard 2 the others; both on stores 1, 2, 3. */
@@ -113,7 +113,7 @@ t.test('the target absorbs the rows and sessions and writes the source’s tombs
   assertMatch(t, await target.entry(commit), [{ kind: 'changed' }]);
   t.strictSame(target.host.merges.ended, [1]);
   t.equal((await recordOf(engine, 1))?.state, ReplicaState.TOMBSTONE);
-  t.equal(sessionsIn(await sessionsOf(engine, 1)), 0);
+  t.equal(sessionsIn((await stateOf(engine, 1)).sessions), 0);
   t.equal(await target.get('a'), '1');
   await target.entry(write([set('a', '2')]));
   const restarted = await target.restarted();

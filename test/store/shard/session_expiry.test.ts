@@ -6,6 +6,7 @@ import { sessionIdleMs, sessionSweepMs } from '../../../store/limits.js';
 import { encodeSessionRecord } from '../../../store/shard/replica_records.js';
 import { mergeSessions } from '../../../store/shard/session_merge.js';
 import { SessionTable } from '../../../store/shard/session_table.js';
+import { ShardState } from '../../../store/shard/shard_state.js';
 import { assertMatch } from '../../support/assertions.js';
 import { set } from '../support/machine_driver.js';
 import { first, retry, sessionsIn, took } from '../support/session_writes.js';
@@ -17,16 +18,15 @@ t.setTimeout(120_000);
 const recent = (sessionId: number, sequence: number) => ({ ...retry(sessionId, sequence), isRecent: true });
 
 /** A table in which session 5 has expired and session 3 has not. */
-function afterExpiry(): SessionTable {
-  const table = new SessionTable();
+function afterExpiry(table = new SessionTable()): SessionTable {
   table.record(first(5, 1), 10, took);
   table.record(first(3, 1), 11, took);
   table.expire(10);
   return table;
 }
 
-function reloaded(table: SessionTable): SessionTable {
-  return SessionTable.load([...table.rows()].map(([id, row]) => [id, SessionRecord.decode(encodeSessionRecord(row))]));
+function reloaded(state: ShardState): ShardState {
+  return new ShardState([...state.rows()].map(([id, row]) => [id, SessionRecord.decode(encodeSessionRecord(row))]));
 }
 
 /** Lets time pass on suspended stores, which is much cheaper than their ticks. Then lets them sweep. */
@@ -39,12 +39,16 @@ async function idle(world: StoreWorld, ms: number): Promise<void> {
 }
 
 function countSessions(world: StoreWorld): number[] {
-  return [1, 2, 3].map((id) => sessionsIn(world.store(id).store.replicas.machine(1)?.sessions ?? new SessionTable()));
+  return [1, 2, 3].map((id) =>
+    sessionsIn(world.store(id).store.replicas.machine(1)?.state.sessions ?? new SessionTable()),
+  );
 }
 
 t.test('a late retry in an expired session is never applied, even after the session is used again', async (t) => {
-  const expired = afterExpiry();
-  for (const table of [reloaded(expired), expired.copyFor(5), expired]) {
+  const expired = new ShardState();
+  afterExpiry(expired.sessions);
+  for (const state of [reloaded(expired), expired.split(1, Buffer.from('m')).right, expired]) {
+    const table = state.sessions;
     t.equal(sessionsIn(table), 1);
     t.strictSame([table.deduplicate(retry(5, 1)), table.deduplicate(retry(3, 1))], ['expired', 'duplicate']);
     t.strictSame(
@@ -53,7 +57,10 @@ t.test('a late retry in an expired session is never applied, even after the sess
       'other sessions are unaffected',
     );
     table.record(first(5, 2), 12, took);
-    t.strictSame([reloaded(table).deduplicate(retry(5, 1)), table.deduplicate(retry(5, 2))], ['expired', 'duplicate']);
+    t.strictSame(
+      [reloaded(state).sessions.deduplicate(retry(5, 1)), table.deduplicate(retry(5, 2))],
+      ['expired', 'duplicate'],
+    );
     t.equal(table.deduplicate({ ...retry(5, 3), partOf: [1] }), 'expired');
   }
 });
@@ -68,13 +75,13 @@ t.test('a recent retry is applied once, although its session has expired', async
 t.test('a merge keeps what either shard has expired', async (t) => {
   const other = new SessionTable();
   other.record(first(5, 2), 7, took);
-  const alone = SessionTable.load(mergeSessions(new SessionTable().rows(), afterExpiry().rows(), 20));
+  const alone = mergeSessions(new SessionTable(), afterExpiry(), 20);
   t.equal(alone.deduplicate(retry(5, 1)), 'expired');
   for (const [target, source] of [
     [other, afterExpiry()],
     [afterExpiry(), other],
   ] as const) {
-    const merged = SessionTable.load(mergeSessions(target.rows(), source.rows(), 20));
+    const merged = mergeSessions(target, source, 20);
     t.strictSame(
       [retry(5, 1), retry(5, 2)].map((write) => merged.deduplicate(write)),
       ['expired', 'duplicate'],
@@ -145,7 +152,7 @@ t.test('a client whose session has expired still retries a write through a failo
   // eslint-disable-next-line @typescript-eslint/no-deprecated -- it reads this client's route cache
   const leader = cluster.running().find(({ machine }) => machine.storeId === client.leaderOf('a'));
   t.strictSame(
-    [...(leader?.store.replicas.machines() ?? [])].map(({ sessions }) => sessionsIn(sessions)),
+    [...(leader?.store.replicas.machines() ?? [])].map(({ state }) => sessionsIn(state.sessions)),
     [0],
   );
   leader?.machine.pause();

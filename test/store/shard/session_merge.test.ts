@@ -8,7 +8,7 @@ import { first, retry, sessionsIn, took } from '../support/session_writes.js';
 const of = (id: number): number => sessionIdFor(id, 0);
 
 function merge(target: SessionTable, source: SessionTable): SessionTable {
-  return SessionTable.load(mergeSessions(target.rows(), source.rows(), 20));
+  return mergeSessions(target, source, 20);
 }
 
 t.test('each part of a write that a split separated is applied once, even after a merge', async (t) => {

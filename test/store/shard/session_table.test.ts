@@ -4,7 +4,8 @@ import { commandOpsMax } from '../../../src/base/limits.js';
 import { SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
 import { encodeSessionRecord } from '../../../store/shard/replica_records.js';
 import { sessionResultsMax } from '../../../store/limits.js';
-import { SessionTable } from '../../../store/shard/session_table.js';
+import { SessionTable, type StateRow } from '../../../store/shard/session_table.js';
+import { ShardState } from '../../../store/shard/shard_state.js';
 import { sessionIdFor } from '../../../src/access/session_owner.js';
 import { first, retry, sessionsIn, took } from '../support/session_writes.js';
 
@@ -13,11 +14,15 @@ const small = { sessions: 3, sequences: 4 };
 /** A session of the one user of most tests. */
 const of = (id: number): number => sessionIdFor(id, 0);
 
+function smallState(rows: Iterable<StateRow> = []): ShardState {
+  return new ShardState(rows, undefined, small);
+}
+
 /** Rows as an engine would hold them. */
 class Rows {
   readonly rows = new Map<number, SessionRecord>();
 
-  write(changes: ReturnType<SessionTable['takeChanges']>): void {
+  write(changes: ReturnType<ShardState['takeChanges']>): void {
     for (const [sessionId, record] of changes) {
       if (record === null) this.rows.delete(sessionId);
       else this.rows.set(sessionId, SessionRecord.decode(encodeSessionRecord(record)));
@@ -104,7 +109,8 @@ t.test('above the session limit, the least recently used session is evicted and 
 });
 
 t.test('a session that was evicted and recreated does not apply a late retry again', async (t) => {
-  const table = new SessionTable(small);
+  const state = smallState();
+  const table = state.sessions;
   table.record(first(of(5), 3, 3), 10, took);
   for (const id of [6, 7, 8]) table.record(first(of(id), 1), 10 + id, took);
   t.equal(table.deduplicate(first(of(5), 4)), 'apply', 'a first attempt cannot have been applied before');
@@ -114,8 +120,8 @@ t.test('a session that was evicted and recreated does not apply a late retry aga
   t.equal(table.deduplicate(retry(of(5), 5)), 'expired', 'its outcome is unknown');
   t.equal(table.deduplicate(first(of(5), 6)), 'apply');
   const rows = new Rows();
-  rows.write(table.takeChanges());
-  for (const other of [SessionTable.load(rows.rows, small), table.copyFor(5)]) {
+  rows.write(state.takeChanges());
+  for (const other of [smallState(rows.rows).sessions, table.copyFor(5)]) {
     t.equal(other.deduplicate(retry(of(5), 3)), 'expired', 'after a restart, a snapshot or a split too');
   }
 });
@@ -143,31 +149,33 @@ t.test('among sessions last used at the same log index, the lowest id is evicted
   }
 });
 
-t.test('eviction deletes the session’s row and updates the table’s own row', async (t) => {
-  const table = new SessionTable(small);
+t.test('eviction deletes the session’s row and updates the header row', async (t) => {
+  const state = smallState();
+  const table = state.sessions;
   for (const id of [1, 2, 3]) table.record(first(of(id), 1), 10 + id, took);
-  table.takeChanges();
+  state.takeChanges();
   table.record(first(of(4), 1), 20, took);
-  const changes = table.takeChanges();
+  const changes = state.takeChanges();
   t.strictSame(changes.map(([sessionId, record]) => [sessionId, record === null]).sort(), [
     [0, false],
     [of(1), true],
     [of(4), false],
   ]);
-  t.strictSame(table.takeChanges(), [], 'each change is returned once');
+  t.strictSame(state.takeChanges(), [], 'each change is returned once');
 });
 
 t.test('a user who invents sessions evicts only their own', async (t) => {
   const [ada, bob] = [1, 2];
   const highest = sessionIdFor(2 ** 42, bob);
-  const table = new SessionTable(small);
+  const state = smallState();
+  const table = state.sessions;
   table.record(first(sessionIdFor(7, ada), 1), 10, took);
   table.record(first(highest, 1), 11, took);
   for (const id of [20, 21, 22, 23]) table.record(first(sessionIdFor(id, bob), 1), id, took);
   t.equal(table.deduplicate(retry(highest, 1)), 'expired', 'it was dropped');
   const rows = new Rows();
-  rows.write(table.takeChanges());
-  for (const other of [table, SessionTable.load(rows.rows, small), table.copyFor(5)]) {
+  rows.write(state.takeChanges());
+  for (const other of [table, smallState(rows.rows).sessions, table.copyFor(5)]) {
     t.equal(
       other.deduplicate(retry(sessionIdFor(7, ada), 1)),
       'duplicate',
@@ -211,14 +219,15 @@ t.test('a table loaded from its rows gives the same verdicts as the one in memor
   fc.assert(
     fc.property(steps, fc.integer({ min: 1, max: 5 }), (script, batchSize) => {
       const rows = new Rows();
-      const live = new SessionTable(small);
+      const state = smallState();
+      const live = state.sessions;
       let restored = new SessionTable(small);
       script.forEach((step, at) => {
         const index = 10 + Math.floor(at / 2);
         if (applyStep(live, step, index) !== applyStep(restored, step, index)) throw new Error(`step ${at} differs`);
         if (at % batchSize === 0) {
-          rows.write(live.takeChanges());
-          restored = SessionTable.load(rows.rows, small);
+          rows.write(state.takeChanges());
+          restored = smallState(rows.rows).sessions;
         }
       });
     }),
@@ -248,7 +257,7 @@ t.test('the table stays within its limits', async () => {
     fc.property(steps, (script) => {
       const table = new SessionTable(small);
       script.forEach((step, at) => applyStep(table, step, at + 1));
-      const rows = [...table.rows()].filter(([id]) => id !== 0);
+      const rows = [...table.rows()];
       if (rows.length > small.sessions) throw new Error('too many sessions');
       const tooLong = rows.some(
         ([, record]) => Math.max(record.applied.length, record.refused.length) > small.sequences,
@@ -280,7 +289,7 @@ t.test('a failed compare-and-swap is remembered until the client has its respons
   table.record(first(7, 4), 10, null);
   t.equal(table.deduplicate(first(7, 4)), 'refused');
   t.equal(table.deduplicate(retry(7, 4)), 'refused');
-  const again = SessionTable.load([...table.rows()]);
+  const again = SessionTable.load(table.rows(), table.forgottenIds());
   t.equal(again.deduplicate(retry(7, 4)), 'refused', 'a restarted replica remembers it too');
   table.record(first(7, 6, 5), 11, took);
   t.equal(table.deduplicate(first(7, 4)), 'expired');

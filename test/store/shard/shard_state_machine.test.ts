@@ -15,7 +15,7 @@ import {
   delRange,
   MachineDriver,
   recordOf,
-  sessionsOf,
+  stateOf,
   set,
   split,
   swap,
@@ -185,10 +185,10 @@ t.test('a session is written once per batch, however many writes it has in it', 
   const driver = new MachineDriver(new MemoryEngine());
   const writes = [1, 2, 3].map((sequence) => [write([set(`k${sequence}`, 'v')], { sessionId: 5, sequence })]);
   await driver.batch(writes);
-  const table = await sessionsOf(driver.engine, 1);
+  const state = await stateOf(driver.engine, 1);
   assertMatch(
     t,
-    [...table.rows()],
+    [...state.rows()],
     [
       [0, { clock: 1_002 }],
       [5, { ackedBelow: 0, applied: [1, 2, 3], revisions: [1_000, 1_001, 1_002], refused: [], lastIndex: 8 }],
@@ -225,8 +225,8 @@ t.test(
       state: ReplicaState.NORMAL,
     });
     assertMatch(t, driver.host.children, [{ parentShardId: 1, replicaId: 21 }]);
-    t.equal((await sessionsOf(driver.engine, 2)).deduplicate(retry(5, 1)), 'duplicate');
-    t.equal(driver.host.children[0]?.sessions.deduplicate(retry(5, 1)), 'duplicate');
+    t.equal((await stateOf(driver.engine, 2)).sessions.deduplicate(retry(5, 1)), 'duplicate');
+    t.equal(driver.host.children[0]?.state.sessions.deduplicate(retry(5, 1)), 'duplicate');
     t.equal(await driver.get('x'), '2', 'no row moves');
   },
 );

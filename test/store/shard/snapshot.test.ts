@@ -15,7 +15,7 @@ import {
   locksOf,
   MachineDriver,
   recordOf,
-  sessionsOf,
+  stateOf,
   set,
   testShard,
   TestShardHost,
@@ -78,7 +78,7 @@ t.test('a snapshot carries rows, sessions, descriptor and position to another st
   });
   t.strictSame(follower.machine.shard.endKey, Buffer.from('m'));
   t.strictSame(
-    [...(await sessionsOf(follower.engine, 1)).rows()].map(([id]) => id),
+    [...(await stateOf(follower.engine, 1)).rows()].map(([id]) => id),
     [0, 5],
   );
   t.equal(follower.machine.phase, 'normal');

@@ -17,7 +17,7 @@ import { encodeWriteCommand } from '../../../src/wire/kv_codec.js';
 import { TtlIndex } from '../../../store/expiry/ttl_index.js';
 import type { ChecksumRequest } from '../../../store/shard/checksums.js';
 import { decodeReplicaRecord, initialPosition } from '../../../store/shard/replica_records.js';
-import { SessionTable } from '../../../store/shard/session_table.js';
+import { ShardState } from '../../../store/shard/shard_state.js';
 import type { MergeHost, ShardHost, SplitChild } from '../../../store/shard/shard_host.js';
 import { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
 import { LockTable } from '../../../store/transactions/lock_table.js';
@@ -163,7 +163,7 @@ export class MachineDriver {
       shard,
       phase: 'normal',
       applied: initialPosition,
-      sessions: new SessionTable(),
+      state: new ShardState(),
     });
   }
 
@@ -213,8 +213,7 @@ export class MachineDriver {
       shard: must(record.shard, 'a descriptor'),
       phase: 'normal',
       applied: { index: record.appliedIndex, term: record.appliedTerm },
-      sessions: await sessionsOf(engine, this.machine.shardId),
-      locks: await locksOf(engine),
+      state: await stateOf(engine, this.machine.shardId),
     });
     return driver;
   }
@@ -236,8 +235,9 @@ export async function locksOf(engine: Engine): Promise<LockTable> {
   return LockTable.load(page.rows);
 }
 
-export async function sessionsOf(engine: Engine, shardId: number): Promise<SessionTable> {
+export async function stateOf(engine: Engine, shardId: number): Promise<ShardState> {
   const { start, end } = sessionRange(shardId);
   const page = await engine.scan({ start, end, limit: 10_000, maxBytes: 1 << 20, reverse: false });
-  return SessionTable.load(page.rows.map(({ key, value }) => [readSessionId(key), SessionRecord.decode(value)]));
+  const rows = page.rows.map(({ key, value }) => [readSessionId(key), SessionRecord.decode(value)] as const);
+  return new ShardState(rows, await locksOf(engine));
 }

@@ -1,4 +1,4 @@
-import { type SessionTable, type SessionWrite, tableRecordId } from '../../../store/shard/session_table.js';
+import type { SessionTable, SessionWrite } from '../../../store/shard/session_table.js';
 
 /** The first attempt of a write, as a session table sees it. */
 export function first(sessionId: number, sequence: number, ackedBelow = 0): SessionWrite {
@@ -12,7 +12,7 @@ export function retry(sessionId: number, sequence: number, partOf: readonly numb
 
 /** How many sessions a table remembers. */
 export function sessionsIn(table: SessionTable): number {
-  return [...table.rows()].filter(([id]) => id !== tableRecordId).length;
+  return [...table.rows()].length;
 }
 
 /** The result of an applied write. */

@@ -184,7 +184,7 @@ t.test('locks survive restarts, splits and merges', async (t) => {
   });
   await driver.entry(split({ epoch: { confVer: 1, version: 1 }, splitKey: Buffer.from('m'), newShard }));
   t.equal(driver.machine.locks.size, 1);
-  const locks = driver.host.children[0]?.locks ?? new LockTable();
+  const locks = driver.host.children[0]?.state.locks ?? new LockTable();
   t.equal(locks.size, 1);
   assertMatch(t, locks.findReadConflict(driver.machine.shardKeys.engineKey(Buffer.from('x'))), { lock: { id } });
   driver.machine.locks.take(locks);

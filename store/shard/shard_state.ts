@@ -1,0 +1,158 @@
+import { assert } from '../../src/base/assert.js';
+import { markReached } from '../../src/base/coverage_marks.js';
+import type { ShardHistory } from '../../src/gen/skerry/v1/history.js';
+import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import { mergeHistories, type ShardProgress, splitHistory } from '../history/shard_history.js';
+import { LockTable, type LockSplit } from '../transactions/lock_table.js';
+import { initialPosition } from './replica_records.js';
+import { mergeSessions } from './session_merge.js';
+import { emptyRecord, type RowChange, type SessionLimits, SessionTable, type StateRow } from './session_table.js';
+import { mergeClocks, ShardClock } from './shard_clock.js';
+
+/** Row id of the clock, `mayExpire` and the ids of forgotten sessions. No client session has id 0. */
+export const headerRowId = 0;
+/** Row id of the history, which changes rarely. It is above every session id that a client can send. */
+export const historyRowId = 2 ** 63;
+
+/**
+ * The replicated state that a shard keeps in memory: its clock, sessions, locks and history. Every replica
+ * has the same state at the same log index, whether it applied the entries, restarted, or started from a
+ * snapshot or a split. Only the code that applies commands may change it.
+ *
+ * Locks are stored by key, and their rows are written as they change (lock_table.ts). Everything else is
+ * stored by shard, in rows of one format (SessionRecord): the header, one row per session, and the history.
+ * takeChanges() returns those once per engine batch.
+ */
+export class ShardState {
+  readonly locks: LockTable;
+  #clock: ShardClock;
+  #sessions: SessionTable;
+  #history: ShardHistory | null;
+  #mayExpire: boolean;
+  /** The revision in the stored header. Every change to the clock raises the revision. */
+  #storedRevision: number;
+  #isHeaderChanged = false;
+  #isHistoryChanged = false;
+
+  /** Builds the state from its rows, in any order. Without rows, it is the state of a new shard. */
+  constructor(rows: Iterable<StateRow> = [], locks = new LockTable(), limits?: SessionLimits) {
+    const sessions = new Map(rows);
+    const header = sessions.get(headerRowId) ?? emptyRecord;
+    this.locks = locks;
+    this.#clock = new ShardClock(header);
+    this.#storedRevision = header.clock;
+    this.#mayExpire = header.mayExpire;
+    this.#history = sessions.get(historyRowId)?.history ?? null;
+    sessions.delete(headerRowId);
+    sessions.delete(historyRowId);
+    this.#sessions = SessionTable.load(sessions, header, limits);
+  }
+
+  get clock(): ShardClock {
+    return this.#clock;
+  }
+
+  get sessions(): SessionTable {
+    return this.#sessions;
+  }
+
+  /** The state of the shard's change log, or null if it keeps none (../history/shard_history.ts). */
+  get history(): ShardHistory | null {
+    return this.#history;
+  }
+
+  setHistory(history: ShardHistory | null): void {
+    this.#isHistoryChanged ||= history !== this.#history;
+    this.#history = history;
+  }
+
+  /** Whether the shard has ever had an entry with an expiry. */
+  get mayExpire(): boolean {
+    return this.#mayExpire;
+  }
+
+  noteExpiry(): void {
+    this.#isHeaderChanged ||= !this.#mayExpire;
+    this.#mayExpire = true;
+  }
+
+  /** Yields all rows except those of the locks. Encode them before the state changes. */
+  *rows(): IterableIterator<StateRow> {
+    const header = this.#header();
+    if (header.clock > 0 || header.droppedUpTo.length + header.expiredUpTo.length > 0) yield [headerRowId, header];
+    yield* this.#sessions.rows();
+    const history = this.#historyRow();
+    if (history !== null) yield [historyRowId, history];
+  }
+
+  /** Returns the rows that changed since the last call. Encode them before the state changes. */
+  takeChanges(): RowChange[] {
+    const changes = this.#sessions.takeChanges();
+    const { revision } = this.#clock;
+    assert(revision >= this.#storedRevision, 'the revision of a shard does not go back');
+    // A deleted session is added to the forgotten ids in the header.
+    if (revision > this.#storedRevision || this.#isHeaderChanged || changes.some(isDeletion)) {
+      changes.push([headerRowId, this.#header()]);
+    }
+    if (this.#isHistoryChanged) changes.push([historyRowId, this.#historyRow()]);
+    this.#storedRevision = revision;
+    this.#isHeaderChanged = this.#isHistoryChanged = false;
+    return changes;
+  }
+
+  /**
+   * Splits off the state for the keys from `engineKey` onward. The new shard takes their locks, and gets a
+   * copy of the clock and of all sessions, because a session does not record its keys. The caller must write
+   * all rows of the new state, and the lock rows that are returned with it.
+   */
+  split(shardId: number, engineKey: Buffer): Omit<LockSplit, 'right'> & { readonly right: ShardState } {
+    // The history depends on the locks before they are divided.
+    const history = splitHistory(this.#history, this.#progress(shardId));
+    const { right: locks, leftRows, boundaryRow } = this.locks.splitAt(engineKey);
+    if (!locks.isEmpty) markReached('split-inherits-locks');
+    const right = new ShardState([[headerRowId, this.#header()]], locks);
+    right.#sessions = this.#sessions.copyFor(initialPosition.index);
+    right.setHistory(history);
+    return { right, leftRows, boundaryRow };
+  }
+
+  /**
+   * Absorbs the state of a neighbour at a log index of this shard (INV-46). Returns the rows to write, which
+   * include the changes that were not taken yet. Lock rows stay where they are.
+   */
+  merge(shardId: number, source: ShardState, sourceId: number, index: number): RowChange[] {
+    assert(source !== this && sourceId !== shardId, 'a shard is not merged into itself');
+    const earlierRows = [...this.takeChanges(), ...this.rows()];
+    const timeUs = Math.max(this.#clock.timeUs, source.#clock.timeUs);
+    this.#history = mergeHistories(this.#progress(shardId), source.#progress(sourceId));
+    this.#clock = new ShardClock(mergeClocks(this.#clock.toRecord(), source.#clock.toRecord()));
+    assert(this.#clock.timeMs === Math.floor(timeUs / 1000), 'INV-48: a merged shard has the later of the two times');
+    this.#storedRevision = this.#clock.revision;
+    this.#mayExpire ||= source.#mayExpire;
+    this.#sessions = mergeSessions(this.#sessions, source.#sessions, index);
+    if (!source.locks.isEmpty) markReached('merge-inherits-locks');
+    this.locks.take(source.locks);
+    const changes = new Map<number, SessionRecord | null>(earlierRows.map(([rowId]) => [rowId, null]));
+    for (const [rowId, record] of this.rows()) changes.set(rowId, record);
+    // A merge writes the header even if it is empty, and checksums compare the rows of all releases.
+    return [...changes.set(headerRowId, this.#header())];
+  }
+
+  #progress(shardId: number): ShardProgress & { readonly history: ShardHistory | null } {
+    return { shardId, revision: this.#clock.revision, locks: this.locks, history: this.#history };
+  }
+
+  #header(): SessionRecord {
+    const { clock, timeMs, timeEpoch } = this.#clock.toRecord();
+    const { droppedUpTo, expiredUpTo } = this.#sessions.forgottenIds();
+    return { ...emptyRecord, droppedUpTo, expiredUpTo, clock, timeMs, timeEpoch, mayExpire: this.#mayExpire };
+  }
+
+  #historyRow(): SessionRecord | null {
+    return this.#history === null ? null : { ...emptyRecord, history: this.#history };
+  }
+}
+
+function isDeletion([, record]: RowChange): boolean {
+  return record === null;
+}
