@@ -22,6 +22,7 @@ import { DiskWatch } from './disk_watch.js';
 import { ExpirySweeper } from './expiry/expiry_sweeper.js';
 import { LogRetention } from './history/log_retention.js';
 import { KvService } from './kv/kv_service.js';
+import type { WriteOutcome } from './shard/write_outcome.js';
 import { LockResolver } from './transactions/lock_resolver.js';
 import { LockSweeper } from './transactions/lock_sweeper.js';
 import { leaveTimeoutMs, mergeCheckMs, pollMs, sessionSweepMs, sizeRefreshMs, staleReplicaMs } from './limits.js';
@@ -42,7 +43,7 @@ import type { StoreParts } from './store_parts.js';
 export class Store {
   readonly replicas: Replicas;
   readonly kv: KvService;
-  readonly multi: MultiRaft;
+  readonly multi: MultiRaft<WriteOutcome>;
   readonly session: PlacementSession;
   readonly checksums: Checksums;
   readonly access: StoreAccess;
@@ -232,7 +233,7 @@ export class Store {
     this.kv.deadlines.stop();
   }
 
-  #makeHost(parts: StoreParts): MultiRaft {
+  #makeHost(parts: StoreParts): MultiRaft<WriteOutcome> {
     return new MultiRaft({
       ...parts,
       hostId: parts.storeId,

@@ -32,6 +32,7 @@ import { Proposer } from './proposer.js';
 import { RemovalWatch } from '../members/removal_watch.js';
 import { RouteFeed } from '../leader/route_feed.js';
 import type { ClusterState } from '../state/cluster_state.js';
+import type { CommandOutcome } from '../state/commands.js';
 import type { StateChanges } from '../state/state_changes.js';
 import { Waiters } from './waiters.js';
 import { TypedFailure } from '../typed_failure.js';
@@ -95,8 +96,8 @@ export class PlacementMember {
   ownAddress = '';
   readonly #authenticator = new Authenticator();
   /** The Raft host of the group. It is public so that invariant checks can inspect it. */
-  readonly multi: MultiRaft;
-  readonly #group: Group;
+  readonly multi: MultiRaft<CommandOutcome>;
+  readonly #group: Group<CommandOutcome>;
   readonly #machine: PlacementStateMachine;
   readonly #mirror: LeaderMirror;
   #work: LeaderWork | null = null;
@@ -116,7 +117,12 @@ export class PlacementMember {
   /** A member list received from another member that is newer than the state's, or null. */
   #newerList: MemberList | null = null;
 
-  private constructor(options: PlacementMemberOptions, host: MultiRaft, group: Group, machine: PlacementStateMachine) {
+  private constructor(
+    options: PlacementMemberOptions,
+    host: MultiRaft<CommandOutcome>,
+    group: Group<CommandOutcome>,
+    machine: PlacementStateMachine,
+  ) {
     const { runtime, memberId } = options;
     this.options = options;
     this.#firstMembers = options.members;
@@ -168,7 +174,7 @@ export class PlacementMember {
       machine.begin(index, term, { ...emptyConfState, voters });
     }
     const applied = machine.applied ?? { index: 0, term: 0, confState: emptyConfState };
-    const host = new MultiRaft({
+    const host = new MultiRaft<CommandOutcome>({
       hostId: memberId,
       runtime,
       logger,

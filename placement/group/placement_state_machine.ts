@@ -33,7 +33,7 @@ interface AppliedRecord extends SnapshotMeta {
  * Connects the in-memory ClusterState to the Raft host. Changed rows are written in the same engine batch as
  * the applied position, so the rows on disk are exactly the state at that position.
  */
-export class PlacementStateMachine implements StateMachine {
+export class PlacementStateMachine implements StateMachine<CommandOutcome> {
   /** Called after every batch, and with null when a snapshot has replaced the whole state. */
   onChange: (changes: StateChanges | null) => void = () => undefined;
   /** Called after every batch, before onChange. */
@@ -97,8 +97,9 @@ export class PlacementStateMachine implements StateMachine {
     return true;
   }
 
-  applyConfChange(index: number, term: number, _change: ConfChange | null, confState: ConfState): undefined {
+  applyConfChange(index: number, term: number, _change: ConfChange | null, confState: ConfState): CommandOutcome {
     this.#appliedRecord = { index, term, confState };
+    return { ok: true, value: 0 };
   }
 
   finishBatch(ctx: ApplyContext): void {

@@ -11,10 +11,10 @@ const busyRetryMs = 100;
 /** Proposes commands to the placement group. Commands proposed in the same turn share one log entry. */
 export class Proposer {
   #inFlight = 0;
-  readonly #group: Group;
+  readonly #group: Group<CommandOutcome>;
   readonly #leaderAddress: () => string;
 
-  constructor(group: Group, leaderAddress: () => string) {
+  constructor(group: Group<CommandOutcome>, leaderAddress: () => string) {
     this.#group = group;
     this.#leaderAddress = leaderAddress;
   }
@@ -33,7 +33,7 @@ export class Proposer {
     }
     this.#inFlight++;
     try {
-      const outcome = await new Promise<ProposalOutcome>((resolve) =>
+      const outcome = await new Promise<ProposalOutcome<CommandOutcome>>((resolve) =>
         this.#group.propose({ kind: placementCommandKind, bytes: encodeCommand(command) }, resolve),
       );
       return this.#toCommandOutcome(outcome, unknownOutcomeError);
@@ -54,10 +54,10 @@ export class Proposer {
     return this.propose(command, undetermined(0, 0));
   }
 
-  #toCommandOutcome(outcome: ProposalOutcome, unknownOutcomeError: TypedError | null): CommandOutcome {
+  #toCommandOutcome(outcome: ProposalOutcome<CommandOutcome>, unknownOutcomeError: TypedError | null): CommandOutcome {
     switch (outcome.status) {
       case 'applied':
-        return outcome.result as CommandOutcome;
+        return outcome.result;
       case 'dropped':
         if (outcome.reason === 'busy') throw new TypedFailure(serverIsBusy('raft', busyRetryMs));
         throw new TypedFailure(placementUnavailable(this.#leaderAddress()));

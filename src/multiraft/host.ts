@@ -6,10 +6,10 @@ import type { SnapshotHeadInfo } from '../transport/transport.js';
 import type { Command, EntryStamp } from '../wire/entry_codec.js';
 import type { ClockSample } from '../gen/skerry/v1/raft.js';
 
-export interface GroupSpec {
+export interface GroupSpec<Result = unknown> {
   readonly groupId: number;
   readonly replicaId: number;
-  readonly stateMachine: StateMachine;
+  readonly stateMachine: StateMachine<Result>;
   /** The state machine's applied position in the engine. `confState` is the membership at that position. */
   readonly applied: { readonly index: number; readonly term: number };
   readonly confState: ConfState;
@@ -19,11 +19,11 @@ export interface GroupSpec {
   readonly campaign?: boolean;
 }
 
-/** A group's running peer on this host. */
-export interface Group {
+/** A group's running peer on this host. `Result` is what its state machine returns for a command. */
+export interface Group<Result = unknown> {
   readonly groupId: number;
   readonly replicaId: number;
-  readonly stateMachine: StateMachine;
+  readonly stateMachine: StateMachine<Result>;
   isLeader(): boolean;
   /** Returns the leader's replica id, or 0 if it is unknown. */
   leaderId(): number;
@@ -32,13 +32,16 @@ export interface Group {
    * Proposes a command. The commands of one turn are batched into one entry. `done` is called exactly once,
    * and never synchronously. The caller must not modify the command's bytes.
    */
-  propose(command: Command, done: (outcome: ProposalOutcome, timing?: EntryTiming) => void): void;
+  propose(command: Command, done: (outcome: ProposalOutcome<Result>, timing?: EntryTiming) => void): void;
   /**
    * Proposes commands atomically, as adjacent commands of one entry. The `result` of an applied outcome is
    * the array of their results.
    */
-  proposeAtomically(commands: readonly Command[], done: (outcome: ProposalOutcome, timing?: EntryTiming) => void): void;
-  proposeConfChange(change: ConfChange, done: (outcome: ProposalOutcome) => void): void;
+  proposeAtomically(
+    commands: readonly Command[],
+    done: (outcome: ProposalOutcome<readonly Result[]>, timing?: EntryTiming) => void,
+  ): void;
+  proposeConfChange(change: ConfChange, done: (outcome: ProposalOutcome<Result>) => void): void;
   /**
    * Waits until a linearizable read is safe. Once `done(null)` is called, engine reads see every write that
    * was acknowledged before the call to readIndex(). All reads of a turn share one ReadIndex round. A
@@ -72,8 +75,8 @@ export interface Group {
   status(): GroupStatus;
 }
 
-export type ProposalOutcome =
-  | { readonly status: 'applied'; readonly index: number; readonly result: unknown }
+export type ProposalOutcome<Result = unknown> =
+  | { readonly status: 'applied'; readonly index: number; readonly result: Result }
   /** The command was not proposed, or will definitely never take effect. */
   | { readonly status: 'dropped'; readonly reason: DropReason; readonly leaderId: number }
   /** The command was proposed and may or may not commit: leadership was lost or the group was stopped. */
@@ -134,7 +137,7 @@ export type Readiness = 'any' | 'ownPass' | 'later' | 'never';
  * The replicated state machine of a group. It must be deterministic: the same entries produce the same
  * results on every replica. Calls for one group are made sequentially, in log order.
  */
-export interface StateMachine {
+export interface StateMachine<Result = unknown> {
   /**
    * Called for an entry with admin commands, after all earlier entries are applied. It lets the entry wait
    * for entries of other groups. The default is `any`.
@@ -151,7 +154,7 @@ export interface StateMachine {
    * ctx.batch: data, sessions, and the replica record with the new applied position. An empty entry has no
    * commands but still advances the applied position.
    */
-  apply(index: number, term: number, commands: readonly Command[], ctx: ApplyContext): readonly unknown[];
+  apply(index: number, term: number, commands: readonly Command[], ctx: ApplyContext): readonly Result[];
   /** Returns false to reject a committed change, for example for a stale epoch. All replicas must agree. */
   acceptConfChange(change: ConfChange): boolean;
   /** Records `confState` with the new applied position. `change` is null if the change was rejected. */
@@ -161,7 +164,7 @@ export interface StateMachine {
     change: ConfChange | null,
     confState: ConfState,
     ctx: ApplyContext,
-  ): unknown;
+  ): Result;
   /**
    * Called once per batch, after the group's last entry in it, when the host closes the batch. It writes the
    * records that are needed only once per batch: sessions and the applied position.

@@ -26,10 +26,10 @@ import { Turn } from './turn/turn.js';
 import { TurnWriter } from './turn/turn_writer.js';
 
 /** A Multi-Raft host. It connects the host's components and owns its groups. See index.ts for an overview. */
-export class MultiRaft {
+export class MultiRaft<Result = unknown> {
   readonly hostId: number;
   readonly #host: HostContext;
-  readonly #peers = new Map<number, Peer>();
+  readonly #peers = new Map<number, Peer<Result>>();
   readonly #parts: PeerParts;
   readonly #campaigns: EarlyCampaigns;
   readonly #forwarding: Forwarding;
@@ -108,7 +108,7 @@ export class MultiRaft {
    * - the term and vote of a running uninitialized peer, which is replaced because a split has now created
    *   the group.
    */
-  async addGroup(spec: GroupSpec): Promise<Group> {
+  async addGroup(spec: GroupSpec<Result>): Promise<Group<Result>> {
     const { groupId, bootstrap } = spec;
     // If the old log is being dropped, wait so that the new peer's writes come after that. Otherwise create
     // the peer synchronously, so that an incoming message cannot create another one first.
@@ -135,11 +135,11 @@ export class MultiRaft {
     return this.#host.closed;
   }
 
-  group(groupId: number): Group | undefined {
+  group(groupId: number): Group<Result> | undefined {
     return this.#peers.get(groupId);
   }
 
-  groups(): IterableIterator<Group> {
+  groups(): IterableIterator<Group<Result>> {
     return this.#peers.values();
   }
 
@@ -211,7 +211,7 @@ export class MultiRaft {
    * Returns the peer that a message is addressed to, or notifies the store if there is none. Replica ids
    * increase and are never reused (INV-43), so a higher id means that the local replica is stale.
    */
-  readonly #peerFor = (fromHost: number, groupId: number, message: Message): Peer | null => {
+  readonly #peerFor = (fromHost: number, groupId: number, message: Message): Peer<Result> | null => {
     const { type, to } = message;
     const existing = this.#peers.get(groupId);
     if (existing?.replicaId === to) return existing;

@@ -1,13 +1,13 @@
 import { assert } from '../../src/base/assert.js';
 import type { WheelEntry } from '../../src/base/timing_wheel.js';
 import { deadlineExceeded, keyLocked, type TypedError, undetermined } from '../../src/base/wire_errors.js';
-import type { Group } from '../../src/multiraft/host.js';
 import { contentBytes, encodeErrorResult, OpKind, ResultKind, type WireOp } from '../../src/wire/kv_codec.js';
 import type { Requester } from '../access/store_access.js';
 import type { MeasuredRequest, RequestMeter } from '../activity/request_meter.js';
 import { RequestTimer } from '../activity/request_timer.js';
 import { lockWaitMs } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
+import type { ShardGroup } from '../shard/write_outcome.js';
 import type { LockConflict } from '../transactions/lock_table.js';
 import type { StoreAdmission, Load } from './store_admission.js';
 import type { EncodedRange } from '../../src/gen/skerry/v1/kv.js';
@@ -67,7 +67,7 @@ export class KvCall extends RequestTimer implements DeadlineEntry, MeasuredReque
   readonly op: WireOp;
   readonly caller: Caller;
   readonly machine: ShardStateMachine;
-  readonly group: Group;
+  readonly group: ShardGroup;
   /** True once a write may be applied regardless of what happens to this call. */
   proposed = false;
   isDone = false;
@@ -79,7 +79,7 @@ export class KvCall extends RequestTimer implements DeadlineEntry, MeasuredReque
   #error: TypedError | null = null;
   #cleanups: ((kind: ResultKind, body: Buffer) => void)[] | null = null;
 
-  constructor(context: KvCallContext, op: WireOp, caller: Caller, machine: ShardStateMachine, group: Group) {
+  constructor(context: KvCallContext, op: WireOp, caller: Caller, machine: ShardStateMachine, group: ShardGroup) {
     super(context.meter.clock);
     this.#context = context;
     this.op = op;

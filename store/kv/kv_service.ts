@@ -14,7 +14,6 @@ import {
   undetermined,
 } from '../../src/base/wire_errors.js';
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
-import type { Group } from '../../src/multiraft/host.js';
 import { ForwardError } from '../../src/multiraft/turn/forwarding.js';
 import type { Command } from '../../src/wire/entry_codec.js';
 import {
@@ -59,6 +58,7 @@ import { mayGrow } from '../quotas/write_growth.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { getEpoch } from '../shard/descriptor.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
+import type { ShardGroup } from '../shard/write_outcome.js';
 import { ShardWrite } from '../shard/shard_write.js';
 import type { StoreParts } from '../store_parts.js';
 import { Watches } from '../watches/watches.js';
@@ -274,7 +274,7 @@ export class KvService {
   #begin(
     op: WireOp,
     machine: ShardStateMachine,
-    group: Group,
+    group: ShardGroup,
     caller: Caller,
     permissions: Permissions | null,
   ): TypedError | null {
@@ -333,7 +333,7 @@ export class KvService {
   #beginWrite(
     op: WireOp,
     machine: ShardStateMachine,
-    group: Group,
+    group: ShardGroup,
     caller: Caller,
     permissions: Permissions | null,
   ): TypedError | null {
@@ -372,7 +372,7 @@ export class KvService {
     op: WireOp,
     caller: Caller,
     machine: ShardStateMachine,
-    group: Group,
+    group: ShardGroup,
     start: (call: KvCall) => void,
     priority?: Priority,
   ): TypedError | null {
@@ -388,7 +388,7 @@ export class KvService {
   #forwardToLeader(
     op: WireOp,
     machine: ShardStateMachine,
-    group: Group,
+    group: ShardGroup,
     caller: Caller,
     permissions: Permissions | null,
   ): TypedError | null {

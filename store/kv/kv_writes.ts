@@ -1,3 +1,4 @@
+import { must } from '../../src/base/assert.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import { serverIsBusy, sessionExpired, type TypedError, undetermined } from '../../src/base/wire_errors.js';
 import { EngineError, isCorruptionError } from '../../src/engine/engine.js';
@@ -98,38 +99,48 @@ export class KvWrites {
   #write(call: KvCall, write: ShardWrite, following: readonly Command[]): void {
     call.proposed = true;
     call.enter('commit');
-    const { writes } = this.#context.admission;
     const beganMs = this.#runtime.nowMs();
-    writes.enter();
+    this.#context.admission.writes.enter();
     // Pending writes are limited by their encoded size. Many small mutations take far more memory when
     // decoded.
     const content = write.mutations.length <= 1 ? write : undefined;
     const command: Command = { kind: 'write', bytes: call.op.body, content, weight: writeWeight(write) };
-    const done = (outcome: ProposalOutcome, timing?: EntryTiming): void => {
-      writes.leave();
-      if (timing !== undefined) call.replicated(timing);
-      if (outcome.status === 'applied') {
-        const nowMs = this.#runtime.nowMs();
-        writes.observe(beganMs, nowMs);
-        this.#context.load.writes.add(nowMs - beganMs);
-        if (following.length === 0) this.#finishWrite(call, write, following, outcome.result as WriteOutcome);
-        else this.#finishRun(call, write, following, outcome.result as [WriteOutcome, ...WriteOutcome[]]);
-      } else if (outcome.status === 'dropped') {
-        // A dropped proposal is not a latency sample.
-        call.fail(droppedError(call, outcome.reason, outcome.leaderId));
-      } else call.fail(undetermined(call.op.shardId, call.machine.findHost(outcome.leaderId)));
-    };
-    if (following.length === 0) call.group.propose(command, done);
-    else call.group.proposeAtomically([command, ...following], done);
+    if (following.length === 0) {
+      call.group.propose(command, (outcome, timing) => {
+        if (this.#proposalEnded(call, beganMs, outcome, timing))
+          this.#finishWrite(call, write, following, outcome.result);
+      });
+    } else {
+      call.group.proposeAtomically([command, ...following], (outcome, timing) => {
+        if (this.#proposalEnded(call, beganMs, outcome, timing))
+          this.#finishRun(call, write, following, outcome.result);
+      });
+    }
   }
 
-  #finishRun(
+  /** Records the latency of an applied proposal and returns true. Otherwise it fails the call. */
+  #proposalEnded<Result>(
     call: KvCall,
-    write: ShardWrite,
-    following: readonly Command[],
-    [first, ...rest]: readonly [WriteOutcome, ...WriteOutcome[]],
-  ): void {
-    const outcomes = isPlainRun(write, following) ? [] : finalOutcomes([first, ...rest]);
+    beganMs: number,
+    outcome: ProposalOutcome<Result>,
+    timing: EntryTiming | undefined,
+  ): outcome is Extract<ProposalOutcome<Result>, { status: 'applied' }> {
+    const { writes } = this.#context.admission;
+    writes.leave();
+    if (timing !== undefined) call.replicated(timing);
+    if (outcome.status === 'applied') {
+      const nowMs = this.#runtime.nowMs();
+      writes.observe(beganMs, nowMs);
+      this.#context.load.writes.add(nowMs - beganMs);
+      return true;
+    }
+    if (outcome.status === 'dropped') call.fail(droppedError(call, outcome.reason, outcome.leaderId));
+    else call.fail(undetermined(call.op.shardId, call.machine.findHost(outcome.leaderId)));
+    return false;
+  }
+
+  #finishRun(call: KvCall, write: ShardWrite, following: readonly Command[], results: readonly WriteOutcome[]): void {
+    const outcomes = isPlainRun(write, following) ? [] : finalOutcomes(results);
     if (outcomes.length > 0) {
       for (const { kind } of outcomes)
         if (kind === 'conflict') this.#context.meter.countConflict(call.machine, call.key);
@@ -139,6 +150,7 @@ export class KvWrites {
       else this.#batcher.respondFromMemory({ call, engineKeys: [], finish });
       return;
     }
+    const first = must(results[0], 'the outcome of the first write');
     if (first.kind !== 'written') {
       this.#finishWrite(call, write, following, first);
       return;
@@ -147,7 +159,7 @@ export class KvWrites {
       ...emptyWriteResult,
       applied: true,
       revision: first.revision,
-      followingRevisions: leadingRevisions(rest),
+      followingRevisions: leadingRevisions(results.slice(1)),
     };
     call.complete(ResultKind.write, encodeWriteResult(result));
   }

@@ -21,7 +21,7 @@ import type {
   StoreCommand,
   TransferLeader,
 } from '../../src/gen/skerry/v1/placement.js';
-import type { Group, ProposalOutcome } from '../../src/multiraft/host.js';
+import type { ProposalOutcome } from '../../src/multiraft/host.js';
 import { type ConfChange, ConfChangeTransition, ConfChangeType } from '../../src/raft/confchange/conf_change.js';
 import { acceptableChange, getEpoch, sameEpoch } from '../shard/descriptor.js';
 import { pendingEntries } from '../limits.js';
@@ -35,7 +35,7 @@ import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { leaderError } from '../kv/wrong_replica.js';
 import { MiddleKeyFinder } from '../shard/middle_key.js';
 import { isSplitKey, splitShard } from '../shard/split_shard.js';
-import type { WriteOutcome } from '../shard/write_outcome.js';
+import type { ShardGroup, WriteOutcome } from '../shard/write_outcome.js';
 import { clockAgreementMs } from '../clock/limits.js';
 import type { TimeRepair } from '../clock/time_repair.js';
 import { shardTimeAhead } from '../kv/time_checks.js';
@@ -209,7 +209,7 @@ type LeaderCommand = Extract<
 /** A shard that this store leads, with its Raft group. */
 interface LeaderReplica {
   readonly machine: ShardStateMachine;
-  readonly group: Group;
+  readonly group: ShardGroup;
 }
 
 async function changeReplicas(
@@ -222,7 +222,9 @@ async function changeReplicas(
     const reason = isJointShard(machine.shard) ? 'JOINT_STATE' : 'CHANGE_NOT_ACCEPTABLE';
     return failedPrecondition(reason, `shard ${shardId} cannot make this membership change`);
   }
-  const outcome = await new Promise<ProposalOutcome>((resolve) => group.proposeConfChange(change, resolve));
+  const outcome = await new Promise<ProposalOutcome<WriteOutcome>>((resolve) =>
+    group.proposeConfChange(change, resolve),
+  );
   return proposalError(machine, group, outcome);
 }
 
@@ -238,7 +240,7 @@ async function proposeCommand(
   { machine, group }: LeaderReplica,
   command: NonNullable<AdminCommand['command']>,
 ): Promise<TypedError | null> {
-  const outcome = await new Promise<ProposalOutcome>((resolve) => proposeAdmin(group, command, resolve));
+  const outcome = await new Promise<ProposalOutcome<WriteOutcome>>((resolve) => proposeAdmin(group, command, resolve));
   return proposalError(machine, group, outcome);
 }
 
@@ -264,10 +266,14 @@ function changeType(role: ReplicaRole): ConfChangeType {
   return role === ReplicaRole.LEARNER ? ConfChangeType.AddLearnerNode : ConfChangeType.AddNode;
 }
 
-function proposalError(machine: ShardStateMachine, group: Group, outcome: ProposalOutcome): TypedError | null {
+function proposalError(
+  machine: ShardStateMachine,
+  group: ShardGroup,
+  outcome: ProposalOutcome<WriteOutcome>,
+): TypedError | null {
   switch (outcome.status) {
     case 'applied': {
-      const result = outcome.result as WriteOutcome;
+      const { result } = outcome;
       const done = result.kind === 'split' || result.kind === 'changed' || result.kind === 'checksum';
       return done ? null : epochNotMatch([machine.shard]);
     }

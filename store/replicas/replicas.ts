@@ -7,7 +7,7 @@ import type { Engine } from '../../src/engine/engine.js';
 import { replicaKey } from '../../src/engine/keys.js';
 import { ReplicaState } from '../../src/gen/skerry/v1/kv.js';
 import { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { Group, GroupSpec } from '../../src/multiraft/host.js';
+import type { GroupSpec } from '../../src/multiraft/host.js';
 import type { MultiRaft } from '../../src/multiraft/multiraft.js';
 import { ReplicaDataLostError } from '../../src/multiraft/replica/prepare_log.js';
 import { type Message, MsgType } from '../../src/raft/message.js';
@@ -29,6 +29,7 @@ import { ShardState } from '../shard/shard_state.js';
 import type { TimeSource } from '../clock/leader_clock.js';
 import type { RepairHost, ShardHost, SplitChild } from '../shard/shard_host.js';
 import { ShardStateMachine } from '../shard/shard_state_machine.js';
+import type { ShardGroup, WriteOutcome } from '../shard/write_outcome.js';
 import type { StoreParts } from '../store_parts.js';
 
 type ReplicaEntry =
@@ -74,7 +75,7 @@ interface Arrival {
 }
 
 interface ReplicasOptions extends Pick<StoreParts, 'storeId' | 'engine' | 'runtime' | 'logger'> {
-  readonly multi: MultiRaft;
+  readonly multi: MultiRaft<WriteOutcome>;
   readonly repairs: RepairHost<ShardStateMachine>;
   readonly time: TimeSource;
   /** Called when a shard's descriptor or leader changes, or its replica is created or destroyed. */
@@ -121,7 +122,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   readonly takeChecksum: (request: ChecksumRequest) => void;
   readonly locksChanged: (shardId: number) => void;
   readonly historyChanged: (shardId: number) => void;
-  readonly #multi: MultiRaft;
+  readonly #multi: MultiRaft<WriteOutcome>;
   readonly #options: ReplicasOptions;
   readonly #entries = new ReplicaEntries();
   /** Destroyed replicas to which a leader still sends messages, with the time of the last one. */
@@ -158,7 +159,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
   }
 
   /** The running peer; undefined while it is being started. */
-  group(shardId: number): Group | undefined {
+  group(shardId: number): ShardGroup | undefined {
     return this.#multi.group(shardId);
   }
 

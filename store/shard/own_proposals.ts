@@ -4,9 +4,13 @@ import { encodeWriteCommand, type Mutation } from '../../src/wire/kv_codec.js';
 import { UnknownCommandError } from './unknown_command.js';
 
 /** The callback of a proposal that the store makes itself. See Group.propose(). */
-type Done = (outcome: ProposalOutcome) => void;
+type Done<Result> = (outcome: ProposalOutcome<Result>) => void;
 
-export function proposeAdmin(group: Group, command: NonNullable<AdminCommand['command']>, done: Done): void {
+export function proposeAdmin<Result>(
+  group: Group<Result>,
+  command: NonNullable<AdminCommand['command']>,
+  done: Done<Result>,
+): void {
   group.propose({ kind: 'admin', bytes: Buffer.from(AdminCommand.encode({ command }).finish()) }, done);
 }
 
@@ -14,7 +18,12 @@ export function proposeAdmin(group: Group, command: NonNullable<AdminCommand['co
  * Proposes a write without a session, so it is not deduplicated. Even an empty write advances the clock, and
  * raises the revision above `after`.
  */
-export function proposeWrite(group: Group, mutations: readonly Mutation[], done: Done, after = 0): void {
+export function proposeWrite<Result>(
+  group: Group<Result>,
+  mutations: readonly Mutation[],
+  done: Done<Result>,
+  after = 0,
+): void {
   const command = { sessionId: 0, sequence: 0, ackedBelow: 0, retry: false, partOf: [], mutations, after };
   group.propose({ kind: 'write', bytes: encodeWriteCommand(command) }, done);
 }

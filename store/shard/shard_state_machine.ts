@@ -73,7 +73,7 @@ interface ReplicaSpec {
  * This class changes the descriptor. apply_write.ts applies the writes of clients, and
  * apply_repair.ts sets the time back.
  */
-export class ShardStateMachine implements StateMachine, WriteTarget {
+export class ShardStateMachine implements StateMachine<WriteOutcome>, WriteTarget {
   readonly replicaId: number;
   readonly snapshotFormatVersion = snapshotFormatVersion;
   /** Reads served and writes applied since the start. */

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { type PendingEntry, ProposalWaiters } from '../../src/multiraft/replica/proposal_waiters.js';
 
-function entry(index: number, term: number): PendingEntry {
+function entry(index: number, term: number): PendingEntry<unknown> {
   return {
     index,
     term,
@@ -18,7 +18,7 @@ function entry(index: number, term: number): PendingEntry {
 }
 
 /** Removes the entries that wait at an index and returns their terms. */
-function takeTerms(waiters: ProposalWaiters, index: number): number[] {
+function takeTerms(waiters: ProposalWaiters<unknown>, index: number): number[] {
   const found: number[] = [];
   for (let e = waiters.take(index); e !== null; e = waiters.take(index)) found.push(e.term);
   return found;

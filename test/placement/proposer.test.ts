@@ -3,20 +3,21 @@ import { storeNotFound } from '../../src/base/wire_errors.js';
 import type { Group, ProposalOutcome } from '../../src/multiraft/host.js';
 import { proposalsInFlightMax } from '../../placement/limits.js';
 import { Proposer } from '../../placement/group/proposer.js';
+import type { CommandOutcome } from '../../placement/state/commands.js';
 import { TypedFailure } from '../../placement/typed_failure.js';
 import { assertMatch } from '../support/assertions.js';
 
-type Done = (outcome: ProposalOutcome) => void;
+type Done = (outcome: ProposalOutcome<CommandOutcome>) => void;
 
 /** A group whose proposals are decided by the test. */
-function stubGroup(): { readonly group: Group; readonly waiting: Done[] } {
+function stubGroup(): { readonly group: Group<CommandOutcome>; readonly waiting: Done[] } {
   const waiting: Done[] = [];
-  const propose: Group['propose'] = (_command, done) => void waiting.push(done);
+  const propose: Group<CommandOutcome>['propose'] = (_command, done) => void waiting.push(done);
   // Only propose() is ever called.
-  return { group: { propose } as unknown as Group, waiting };
+  return { group: { propose } as unknown as Group<CommandOutcome>, waiting };
 }
 
-async function outcomeOf(decided: ProposalOutcome): Promise<string> {
+async function outcomeOf(decided: ProposalOutcome<CommandOutcome>): Promise<string> {
   const { group, waiting } = stubGroup();
   const result = new Proposer(group, () => 'leader:1').propose({ kind: 'allocateIds', count: 1 });
   waiting[0]?.(decided);
@@ -28,7 +29,11 @@ async function outcomeOf(decided: ProposalOutcome): Promise<string> {
 }
 
 t.test('maps each proposal outcome to its result or error', async (t) => {
-  const applied = (result: unknown): ProposalOutcome => ({ status: 'applied', index: 1, result });
+  const applied = (result: CommandOutcome): ProposalOutcome<CommandOutcome> => ({
+    status: 'applied',
+    index: 1,
+    result,
+  });
   t.equal(await outcomeOf(applied({ ok: true, value: 7 })), 'value 7');
   t.equal(await outcomeOf(applied({ ok: false, error: storeNotFound(3) })), 'storeNotFound');
   t.equal(await outcomeOf({ status: 'dropped', reason: 'busy', leaderId: 1 }), 'serverIsBusy');

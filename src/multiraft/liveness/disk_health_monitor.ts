@@ -4,7 +4,7 @@ import type { HostContext } from '../host_context.js';
 import { chooseTransferTarget } from '../host.js';
 import { transfersPerTickMax } from '../limits.js';
 import type { TurnWriter } from '../turn/turn_writer.js';
-import type { Peer } from '../replica/peer.js';
+import type { AnyPeer } from '../replica/peer.js';
 import type { HostLiveness } from './host_liveness.js';
 
 /** An effectively infinite election timeout that still fits in a V8 small integer. */
@@ -31,7 +31,7 @@ const neverTicks = 2 ** 30 - 1;
 export class DiskHealthMonitor {
   readonly #host: HostContext;
   readonly #writer: TurnWriter;
-  readonly #peers: ReadonlyMap<number, Peer>;
+  readonly #peers: ReadonlyMap<number, AnyPeer>;
   readonly #liveness: HostLiveness;
   /** When the oldest pending write started waiting, and the tick in which it was first observed. */
   #pendingSinceMs: number | null = null;
@@ -42,9 +42,9 @@ export class DiskHealthMonitor {
   /**
    * The leaders still to be checked in this round. A new round starts only when all are done, for fairness.
    */
-  #round: Peer[] = [];
+  #round: AnyPeer[] = [];
 
-  constructor(host: HostContext, writer: TurnWriter, peers: ReadonlyMap<number, Peer>, liveness: HostLiveness) {
+  constructor(host: HostContext, writer: TurnWriter, peers: ReadonlyMap<number, AnyPeer>, liveness: HostLiveness) {
     this.#host = host;
     this.#writer = writer;
     this.#peers = peers;
@@ -107,7 +107,7 @@ export class DiskHealthMonitor {
 
   #transferLeaderships(): void {
     const { tick, options, counters } = this.#host;
-    const isDue = (peer: Peer): boolean => peer.isLeader() && tick >= (this.#dueTick.get(peer.groupId) ?? 0);
+    const isDue = (peer: AnyPeer): boolean => peer.isLeader() && tick >= (this.#dueTick.get(peer.groupId) ?? 0);
     if (this.#round.length === 0) this.#round = [...this.#peers.values()].filter(isDue);
     for (const peer of this.#round.splice(0, transfersPerTickMax)) {
       if (peer.stopped || !peer.isLeader()) continue;
@@ -120,7 +120,7 @@ export class DiskHealthMonitor {
   }
 
   /** Returns the best voter with a healthy disk. A stalled host falls back to a voter with a full disk. */
-  #bestSuccessor(peer: Peer): number | null {
+  #bestSuccessor(peer: AnyPeer): number | null {
     const liveness = this.#liveness;
     const host = this.#host;
     const status = peer.status();

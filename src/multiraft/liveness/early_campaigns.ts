@@ -1,7 +1,7 @@
 import type { Message } from '../../raft/message.js';
 import type { HostContext } from '../host_context.js';
 import type { HostLiveness } from './host_liveness.js';
-import type { Peer } from '../replica/peer.js';
+import type { AnyPeer } from '../replica/peer.js';
 
 interface Planned {
   dueTick: number;
@@ -24,7 +24,7 @@ interface HostLoss {
 /** The groups that are waiting to be woken because a host failed or recovered. */
 interface Waking {
   /** Sorted by last use. The most recently used group is at the end and is woken first. */
-  readonly peers: Peer[];
+  readonly peers: AnyPeer[];
   readonly loss: HostLoss;
 }
 
@@ -57,19 +57,19 @@ const firstLeaderAttempts = 5;
 export class EarlyCampaigns {
   readonly #host: HostContext;
   readonly #liveness: HostLiveness;
-  readonly #peers: ReadonlyMap<number, Peer>;
-  readonly #planned = new Map<Peer, Planned>();
+  readonly #peers: ReadonlyMap<number, AnyPeer>;
+  readonly #planned = new Map<AnyPeer, Planned>();
   /** The groups waiting to be woken, by the host that failed or recovered. */
   readonly #waking = new Map<number, Waking>();
 
-  constructor(host: HostContext, liveness: HostLiveness, peers: ReadonlyMap<number, Peer>) {
+  constructor(host: HostContext, liveness: HostLiveness, peers: ReadonlyMap<number, AnyPeer>) {
     this.#host = host;
     this.#liveness = liveness;
     this.#peers = peers;
   }
 
   /** Makes the first leader of a new group campaign in the next turn. */
-  first(peer: Peer): void {
+  first(peer: AnyPeer): void {
     peer.campaign();
     const dueTick = this.#host.tick + rankTicks;
     this.#planned.set(peer, { dueTick, lostHost: 0, attemptsLeft: firstLeaderAttempts, everyTicks: rankTicks });
@@ -89,7 +89,7 @@ export class EarlyCampaigns {
     this.#scheduleWake(hostId, [...affected]);
   }
 
-  #scheduleWake(hostId: number, affected: Peer[]): void {
+  #scheduleWake(hostId: number, affected: AnyPeer[]): void {
     if (affected.length === 0) return;
     affected.sort((a, b) => a.usedTick - b.usedTick);
     const { wakesPerTick, earlyCampaignsPerTick } = this.#host.options.limits;
@@ -98,7 +98,7 @@ export class EarlyCampaigns {
   }
 
   /** Called when a group's leader was stopped although its host is still alive. */
-  leaderStopped(peer: Peer): void {
+  leaderStopped(peer: AnyPeer): void {
     peer.hibernation.wake(false);
     this.#succeed(peer, 0, this.#createHostLoss(1));
   }
@@ -107,7 +107,7 @@ export class EarlyCampaigns {
    * Called when a member requests a vote. If the leader's host has failed, this replica forgets that leader
    * immediately so that it can vote. If the candidate can win, this replica postpones its own campaign.
    */
-  onVoteRequest(peer: Peer, { index, logTerm }: Message): void {
+  onVoteRequest(peer: AnyPeer, { index, logTerm }: Message): void {
     const leaderHost = peer.leaderId() === 0 ? 0 : peer.findHost(peer.leaderId());
     if (leaderHost !== 0 && !peer.isLeader()) {
       this.#wake(peer, leaderHost, this.#waking.get(leaderHost)?.loss ?? this.#createHostLoss(1));
@@ -134,7 +134,7 @@ export class EarlyCampaigns {
     }
   }
 
-  #wake(peer: Peer, hostId: number, loss: HostLoss): void {
+  #wake(peer: AnyPeer, hostId: number, loss: HostLoss): void {
     if (peer.stopped) return;
     const isLost = this.#isLost(hostId);
     const { hibernation } = peer;
@@ -146,7 +146,7 @@ export class EarlyCampaigns {
   }
 
   /** Forgets the leader and schedules a campaign according to this replica's rank. */
-  #succeed(peer: Peer, lostHost: number, loss: HostLoss): void {
+  #succeed(peer: AnyPeer, lostHost: number, loss: HostLoss): void {
     const host = this.#host;
     const voters = this.#votersLeft(peer);
     const rank = findRank(peer, voters);
@@ -170,7 +170,7 @@ export class EarlyCampaigns {
   }
 
   /** Returns the voters that can take over: all except the old leader and replicas on failed hosts. */
-  #votersLeft(peer: Peer): number[] {
+  #votersLeft(peer: AnyPeer): number[] {
     const leaderId = peer.leaderId();
     const isReachable = (id: number): boolean => {
       const hostId = peer.findHost(id);
@@ -206,7 +206,7 @@ export class EarlyCampaigns {
     }
   }
 
-  #isNeeded(peer: Peer, { lostHost }: Planned): boolean {
+  #isNeeded(peer: AnyPeer, { lostHost }: Planned): boolean {
     if (peer.stopped || peer.leaderId() !== 0) return false;
     return lostHost === 0 || this.#isLost(lostHost);
   }
@@ -217,7 +217,7 @@ export class EarlyCampaigns {
 }
 
 /** Returns this replica's rank among `voters`, or -1. Ranks rotate by group to spread the new leaders. */
-function findRank(peer: Peer, voters: readonly number[]): number {
+function findRank(peer: AnyPeer, voters: readonly number[]): number {
   const position = voters.indexOf(peer.replicaId);
   if (position < 0) return -1;
   return (position + (peer.groupId % voters.length)) % voters.length;

@@ -37,10 +37,10 @@ import { ReplicaStorage } from './replica_storage.js';
  *                            │                      └─▶ apply loop ──┤
  *                            └── synced(), applied ◀─────────────────┘
  */
-export class Peer implements Group, Replica {
+export class Peer<Result> implements Group<Result>, Replica {
   readonly groupId: number;
   readonly replicaId: number;
-  readonly stateMachine: StateMachine;
+  readonly stateMachine: StateMachine<Result>;
   readonly core: RawNode;
   readonly log: GroupLog;
   readonly pins = new SnapshotPins();
@@ -69,7 +69,7 @@ export class Peer implements Group, Replica {
   confState: ConfState;
 
   /** Allocated on first use and released on hibernation. */
-  #proposals: Proposals | null = null;
+  #proposals: Proposals<Result> | null = null;
   #reads: Reads | null = null;
   /**
    * The hosts of replicas that the state machine does not know yet, learned from their messages. It is
@@ -80,7 +80,7 @@ export class Peer implements Group, Replica {
   #lastLeaderId = 0;
   #lastTerm = 0;
 
-  constructor(parts: PeerParts, spec: GroupSpec, log: GroupLog, isNew: boolean) {
+  constructor(parts: PeerParts, spec: GroupSpec<Result>, log: GroupLog, isNew: boolean) {
     this.#parts = parts;
     this.#host = parts.host;
     this.groupId = spec.groupId;
@@ -130,20 +130,20 @@ export class Peer implements Group, Replica {
     return this.core.term;
   }
 
-  propose(command: Command, done: ProposalDone): void {
+  propose(command: Command, done: ProposalDone<Result>): void {
     this.#proposalsFor(done)?.add(command, done);
   }
 
-  proposeAtomically(commands: readonly Command[], done: ProposalDone): void {
+  proposeAtomically(commands: readonly Command[], done: ProposalDone<readonly Result[]>): void {
     this.#proposalsFor(done)?.addAtomically(commands, done);
   }
 
-  proposeConfChange(change: ConfChange, done: ProposalDone): void {
+  proposeConfChange(change: ConfChange, done: ProposalDone<Result>): void {
     this.#proposalsFor(done)?.addChange(change, done);
   }
 
   /** Returns the proposal queue. If the replica is stopped, rejects the proposal and returns null. */
-  #proposalsFor(done: ProposalDone): Proposals | null {
+  #proposalsFor(done: ProposalDone<never>): Proposals<Result> | null {
     this.#proposals ??= new Proposals(this.#host, this.core, this.stateMachine);
     if (this.#isOpen()) {
       this.#use();
@@ -444,7 +444,7 @@ export class Peer implements Group, Replica {
   }
 
   /** Applies a membership change. Returns its result as a one-element array, or null if it was rejected. */
-  #applyChange(entry: LogEntry, pass: ApplyPass): readonly unknown[] | null {
+  #applyChange(entry: LogEntry, pass: ApplyPass): readonly Result[] | null {
     const change = decodeConfChange(entry.data);
     assert(change !== null, 'a committed membership change can be decoded');
     const { index, term } = entry;
@@ -516,3 +516,6 @@ export class Peer implements Group, Replica {
 function isCandidate(role: Role): boolean {
   return role === 'candidate' || role === 'preCandidate';
 }
+
+/** A peer as the rest of the host uses it. Only proposals depend on the type of its results. */
+export type AnyPeer = Omit<Peer<unknown>, 'propose' | 'proposeAtomically' | 'proposeConfChange'>;

@@ -2,16 +2,16 @@ import { firstIndex } from '../../base/first_index.js';
 import type { Command } from '../../wire/entry_codec.js';
 import type { EntryTiming, ProposalOutcome } from '../host.js';
 
-export type ProposalDone = (outcome: ProposalOutcome, timing?: EntryTiming) => void;
+export type ProposalDone<Result> = (outcome: ProposalOutcome<Result>, timing?: EntryTiming) => void;
 
 /** An entry that this host proposed and whose outcome is not known yet. */
-export interface PendingEntry extends EntryTiming {
+export interface PendingEntry<Result> extends EntryTiming {
   readonly index: number;
   readonly term: number;
   /** The commands encoded in the entry, or null for a membership change. */
   readonly commands: readonly Command[] | null;
   /** One callback per command, or a single one for a membership change. */
-  readonly callbacks: readonly ProposalDone[];
+  readonly callbacks: readonly ProposalDone<Result>[];
   readonly bytes: number;
   /** The tick at which the outcome becomes `undetermined`, or 0 while this replica is still the leader. */
   deadlineTick: number;
@@ -29,9 +29,9 @@ export interface PendingEntry extends EntryTiming {
  * before. The older entry can still commit if another replica that has it is elected. It is known to be lost
  * only when an entry of another term is applied at its index.
  */
-export class ProposalWaiters {
+export class ProposalWaiters<Result> {
   /** Sorted by index, then by proposal order. See "Garbage" in ../index.ts for why this is not a Map. */
-  #entries: PendingEntry[] = [];
+  #entries: PendingEntry<Result>[] = [];
   /** The earliest deadline of any entry, or 0. */
   #earliestDeadlineTick = 0;
 
@@ -39,14 +39,14 @@ export class ProposalWaiters {
     return this.#entries.length;
   }
 
-  add(entry: PendingEntry): void {
+  add(entry: PendingEntry<Result>): void {
     const last = this.#entries.at(-1);
     if (last === undefined || last.index < entry.index) this.#entries.push(entry);
     else this.#entries.splice(this.#findIndex(entry.index + 1), 0, entry);
   }
 
   /** The entry that was proposed at this index in this term, or null. */
-  find(index: number, term: number): PendingEntry | null {
+  find(index: number, term: number): PendingEntry<Result> | null {
     for (let at = this.#findIndex(index); this.#entries[at]?.index === index; at++) {
       const entry = this.#entries[at];
       if (entry?.term === term) return entry;
@@ -74,19 +74,19 @@ export class ProposalWaiters {
   }
 
   /** Removes and returns the oldest entry waiting at `index`, or null if none is left (INV-62). */
-  take(index: number): PendingEntry | null {
+  take(index: number): PendingEntry<Result> | null {
     const at = this.#findIndex(index);
     if (this.#entries[at]?.index !== index) return null;
     return (at === 0 ? this.#entries.shift() : this.#entries.splice(at, 1)[0]) ?? null;
   }
 
   /** Removes and returns all entries up to and including `index`. */
-  takeThrough(index: number): PendingEntry[] {
+  takeThrough(index: number): PendingEntry<Result>[] {
     return this.#entries.splice(0, this.#findIndex(index + 1));
   }
 
   /** Removes and returns all entries, so that each is settled only once (INV-62). */
-  takeAll(): PendingEntry[] {
+  takeAll(): PendingEntry<Result>[] {
     return this.#entries.splice(0);
   }
 
@@ -97,9 +97,9 @@ export class ProposalWaiters {
   }
 
   /** Removes and returns the expired entries. It does not scan unless a deadline has passed. */
-  takeExpired(tick: number): readonly PendingEntry[] {
+  takeExpired(tick: number): readonly PendingEntry<Result>[] {
     if (this.#earliestDeadlineTick === 0 || tick < this.#earliestDeadlineTick) return [];
-    const isExpired = ({ deadlineTick }: PendingEntry): boolean => deadlineTick !== 0 && deadlineTick <= tick;
+    const isExpired = ({ deadlineTick }: PendingEntry<Result>): boolean => deadlineTick !== 0 && deadlineTick <= tick;
     const expired = this.#entries.filter(isExpired);
     this.#entries = this.#entries.filter((entry) => !isExpired(entry));
     const deadlines = this.#entries.flatMap(({ deadlineTick }) => (deadlineTick === 0 ? [] : [deadlineTick]));

@@ -1,3 +1,4 @@
+import { assert } from '../../base/assert.js';
 import { appendCompact } from '../../base/short_list.js';
 import { encodeEntryPayload, plainStamp, type Command } from '../../wire/entry_codec.js';
 import type { ConfChange } from '../../raft/confchange/conf_change.js';
@@ -8,13 +9,11 @@ import { Budget, type HostContext } from '../host_context.js';
 import type { DropReason, ProposalOutcome, StateMachine } from '../host.js';
 import { type PendingEntry, type ProposalDone, ProposalWaiters } from './proposal_waiters.js';
 
-/** The outcome of a proposed entry. It is delivered after the batch is submitted to the engine. */
-export interface ProposalCompletion {
-  readonly proposals: Proposals;
-  readonly entry: PendingEntry;
-  /** One result per command, or the reason why the entry had no effect. */
-  readonly outcome: readonly unknown[] | DropReason;
-}
+/** Delivers the outcome of a proposed entry. It is called after the batch is submitted to the engine. */
+export type ProposalCompletion = (nowMs: number) => void;
+
+/** One result per command, or the reason why the entry had no effect. */
+type EntryOutcome<Result> = readonly Result[] | DropReason;
 
 /**
  * One group's proposals. They are queued during a turn, proposed as one entry, and then tracked until their
@@ -26,16 +25,16 @@ export interface ProposalCompletion {
  * - `dropped`, if the command was rejected or another entry was applied at its index;
  * - `undetermined`, if a snapshot covered the entry, leadership was lost for too long, or the group stopped.
  */
-export class Proposals {
+export class Proposals<Result> {
   readonly #host: HostContext;
   readonly #core: RawNode;
   readonly #stateMachine: Pick<StateMachine, 'stamp'>;
-  readonly #waiters = new ProposalWaiters();
+  readonly #waiters = new ProposalWaiters<Result>();
   #commands: Command[] = [];
-  #callbacks: ProposalDone[] = [];
+  #callbacks: ProposalDone<Result>[] = [];
   #queuedBytes = 0;
   #queuedWeight = 0;
-  #changes: { readonly change: ConfChange; readonly done: ProposalDone }[] = [];
+  #changes: { readonly change: ConfChange; readonly done: ProposalDone<Result> }[] = [];
   /** Counts the pending commands, both queued and proposed. */
   readonly #accepted: Budget;
 
@@ -53,22 +52,24 @@ export class Proposals {
   }
 
   /** Queues a command for this turn's entry, or asynchronously rejects it as `busy`. */
-  add(command: Command, done: ProposalDone): void {
+  add(command: Command, done: ProposalDone<Result>): void {
     if (this.#hasCapacityFor(command.bytes.length, 1)) this.#queue(command, done);
     else this.rejectAsync(done, 'busy');
   }
 
   /** Queues all of the commands for one entry, or rejects all of them. */
-  addAtomically(commands: readonly Command[], done: ProposalDone): void {
+  addAtomically(commands: readonly Command[], done: ProposalDone<readonly Result[]>): void {
     const size = commands.reduce((sum, { bytes }) => sum + bytes.length, 0);
     if (!this.#hasCapacityFor(size, commands.length)) {
       this.rejectAsync(done, 'busy');
       return;
     }
-    const results: unknown[] = [];
-    const collect: ProposalDone = (outcome, timing) => {
+    const results: Result[] = [];
+    let pending = commands.length;
+    const collect: ProposalDone<Result> = (outcome, timing) => {
+      if (outcome.status === 'applied') results.push(outcome.result);
+      if (--pending > 0) return;
       // The commands share an entry, so they have the same status.
-      if (results.push(outcome.status === 'applied' ? outcome.result : null) < commands.length) return;
       done(outcome.status === 'applied' ? { ...outcome, result: results } : outcome, timing);
     };
     for (const [at, command] of commands.entries()) this.#queue({ ...command, isJoined: at > 0 }, collect);
@@ -79,7 +80,7 @@ export class Proposals {
     return this.#accepted.fits(bytes, count) && budget.fits(bytes, count) && !log.nearlyFull;
   }
 
-  #queue(command: Command, done: ProposalDone): void {
+  #queue(command: Command, done: ProposalDone<Result>): void {
     const size = command.bytes.length;
     this.#accepted.take(size);
     this.#host.budget.take(size);
@@ -89,7 +90,7 @@ export class Proposals {
     this.#queuedWeight += commandWeight(command);
   }
 
-  addChange(change: ConfChange, done: ProposalDone): void {
+  addChange(change: ConfChange, done: ProposalDone<Result>): void {
     if (!this.#accepted.fits(0) || !this.#host.budget.fits(0)) {
       this.rejectAsync(done, 'busy');
       return;
@@ -100,7 +101,7 @@ export class Proposals {
   }
 
   /** Rejects a proposal that was never queued. `done` is called asynchronously. */
-  rejectAsync(done: ProposalDone, reason: DropReason): void {
+  rejectAsync(done: ProposalDone<never>, reason: DropReason): void {
     const leaderId = this.#core.leaderId;
     this.#host.runtime.nextTurn(() => done({ status: 'dropped', reason, leaderId }));
   }
@@ -126,7 +127,7 @@ export class Proposals {
     }
   }
 
-  #proposeInParts(commands: readonly Command[], callbacks: readonly ProposalDone[]): void {
+  #proposeInParts(commands: readonly Command[], callbacks: readonly ProposalDone<Result>[]): void {
     const entryBytesMax = this.#host.options.limits.entryBytes;
     let start = 0;
     let bytes = 0;
@@ -144,13 +145,13 @@ export class Proposals {
     this.#propose(commands.slice(start), callbacks.slice(start), bytes);
   }
 
-  #propose(commands: readonly Command[], callbacks: readonly ProposalDone[], bytes: number): void {
+  #propose(commands: readonly Command[], callbacks: readonly ProposalDone<Result>[], bytes: number): void {
     const stamp = this.#stateMachine.stamp?.() ?? plainStamp(Math.floor(this.#host.runtime.wallMs()));
     const payload = encodeEntryPayload(commands, stamp);
     this.#follow(this.#core.propose(payload), commands, callbacks, bytes);
   }
 
-  #proposeChange(change: ConfChange, done: ProposalDone): void {
+  #proposeChange(change: ConfChange, done: ProposalDone<Result>): void {
     const rejection = this.#core.role === 'leader' ? this.#core.checkConfChange(change) : null;
     if (rejection !== null) this.#drop([done], 0, rejection === 'notJoint' ? 'rejected' : 'confChangePending');
     else this.#follow(this.#core.proposeConfChange(change), null, [done], 0);
@@ -160,7 +161,7 @@ export class Proposals {
   #follow(
     proposed: ProposeResult,
     commands: readonly Command[] | null,
-    callbacks: readonly ProposalDone[],
+    callbacks: readonly ProposalDone<Result>[],
     bytes: number,
   ): void {
     if (!proposed.ok) {
@@ -207,28 +208,30 @@ export class Proposals {
    */
   completeEntry(
     { index, term, type }: LogEntry,
-    results: readonly unknown[] | null,
+    results: readonly Result[] | null,
     completions: ProposalCompletion[],
   ): void {
     for (let entry = this.#waiters.take(index); entry !== null; entry = this.#waiters.take(index)) {
-      let outcome: ProposalCompletion['outcome'] = 'rejected';
+      let outcome: EntryOutcome<Result> = 'rejected';
       // The core replaces a membership change with an empty entry while another change is pending.
       const isReplaced = entry.commands === null && type === EntryType.EntryNormal;
       if (entry.term === term && results !== null) outcome = isReplaced ? 'confChangePending' : results;
-      completions.push({ proposals: this, entry, outcome });
+      completions.push((nowMs) => this.#complete(entry, outcome, nowMs));
     }
   }
 
-  complete(entry: PendingEntry, outcome: ProposalCompletion['outcome'], nowMs: number): void {
+  #complete(entry: PendingEntry<Result>, outcome: EntryOutcome<Result>, nowMs: number): void {
     const { callbacks, bytes, index } = entry;
     if (typeof outcome === 'string') {
       this.#drop(callbacks, bytes, outcome);
       return;
     }
+    assert(outcome.length === callbacks.length, 'a state machine returns one result per command');
     this.#release(callbacks.length, bytes);
     entry.appliedMs = nowMs;
     entry.engineMs = this.#host.engineWait.read(nowMs) - entry.engineMs;
-    for (let i = 0; i < callbacks.length; i++) callbacks[i]?.({ status: 'applied', index, result: outcome[i] }, entry);
+    let at = 0;
+    for (const result of outcome) callbacks[at++]?.({ status: 'applied', index, result }, entry);
   }
 
   /** Called when a snapshot replaces the entries up to `index`, whose results are therefore unknown. */
@@ -266,18 +269,18 @@ export class Proposals {
     this.#undetermined(proposed);
   }
 
-  #undetermined(entries: readonly PendingEntry[]): void {
-    const outcome: ProposalOutcome = { status: 'undetermined', leaderId: this.#core.leaderId };
+  #undetermined(entries: readonly PendingEntry<Result>[]): void {
+    const outcome: ProposalOutcome<Result> = { status: 'undetermined', leaderId: this.#core.leaderId };
     for (const entry of entries) {
       this.#release(entry.callbacks.length, entry.bytes);
       for (const done of entry.callbacks) done(outcome, entry);
     }
   }
 
-  #drop(callbacks: readonly ProposalDone[], bytes: number, reason: DropReason): void {
+  #drop(callbacks: readonly ProposalDone<Result>[], bytes: number, reason: DropReason): void {
     if (callbacks.length === 0) return;
     this.#release(callbacks.length, bytes);
-    const outcome: ProposalOutcome = { status: 'dropped', reason, leaderId: this.#core.leaderId };
+    const outcome: ProposalOutcome<Result> = { status: 'dropped', reason, leaderId: this.#core.leaderId };
     for (const done of callbacks) done(outcome);
   }
 

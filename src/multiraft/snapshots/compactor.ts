@@ -2,7 +2,7 @@ import type { LogRecord, RaftLogStats } from '../../raftlog/raft_log.js';
 import type { HostLiveness } from '../liveness/host_liveness.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import { compactionSliceGroupsMax } from '../limits.js';
-import type { Peer } from '../replica/peer.js';
+import type { AnyPeer } from '../replica/peer.js';
 
 /**
  * Compacts the Raft log by discarding entries whose effects are durable in the engine (INV-22).
@@ -16,11 +16,11 @@ import type { Peer } from '../replica/peer.js';
 export class Compactor {
   readonly #host: HostContext;
   readonly #liveness: HostLiveness;
-  readonly #peers: ReadonlyMap<number, Peer>;
+  readonly #peers: ReadonlyMap<number, AnyPeer>;
   readonly #checkTicks: number;
   #running: Promise<void> | null = null;
 
-  constructor(host: HostContext, liveness: HostLiveness, peers: ReadonlyMap<number, Peer>) {
+  constructor(host: HostContext, liveness: HostLiveness, peers: ReadonlyMap<number, AnyPeer>) {
     this.#host = host;
     this.#liveness = liveness;
     this.#peers = peers;
@@ -59,8 +59,8 @@ export class Compactor {
   }
 
   /** Returns the groups worth compacting and their indexes. Yields to the event loop periodically. */
-  async #candidates(): Promise<ReadonlyMap<Peer, number>> {
-    const found = new Map<Peer, number>();
+  async #candidates(): Promise<ReadonlyMap<AnyPeer, number>> {
+    const found = new Map<AnyPeer, number>();
     const nowMs = this.#host.runtime.nowMs();
     const log = this.#host.log.stats();
     let seen = 0;
@@ -77,7 +77,7 @@ export class Compactor {
   }
 
   /** Returns the index to compact up to (INV-22). A value below the log's first index means no compaction. */
-  #compactIndex(peer: Peer, nowMs: number, log: RaftLogStats): number {
+  #compactIndex(peer: AnyPeer, nowMs: number, log: RaftLogStats): number {
     const options = this.#host.options.compaction;
     // Entries committed by other members may be applied here before a full log has accepted them.
     const applied = Math.min(peer.appliedIndex, peer.log.lastIndex());
@@ -104,7 +104,7 @@ export class Compactor {
   }
 
   /** Returns the highest index that can be compacted without discarding entries that a follower needs. */
-  #neededByFollowers(peer: Peer, nowMs: number): number {
+  #neededByFollowers(peer: AnyPeer, nowMs: number): number {
     if (!peer.isLeader()) return peer.pins.lowest(nowMs, () => true);
     const { followerEntriesMax, followerGraceMs } = this.#host.options.compaction;
     const { progress } = peer.core.status();

@@ -325,7 +325,7 @@ export class ApplyLoop {
     }
     // Notify the proposers in entry order, now that the batch has been submitted to the engine.
     const nowMs = pass.completions.length === 0 ? 0 : this.#host.runtime.nowMs();
-    for (const { proposals, entry, outcome } of pass.completions) proposals.complete(entry, outcome, nowMs);
+    for (const complete of pass.completions) complete(nowMs);
     for (const peer of touched) peer.appliedAdvanced();
     pass.runEffects();
     this.#stage = 'idle';

@@ -11,7 +11,7 @@ import type {
 import { isRunning, type HostContext } from '../host_context.js';
 import type { EarlyCampaigns } from '../liveness/early_campaigns.js';
 import type { Forwarding } from './forwarding.js';
-import type { Peer } from '../replica/peer.js';
+import type { AnyPeer } from '../replica/peer.js';
 import type { PeerParts } from '../replica/peer_parts.js';
 
 /**
@@ -34,8 +34,8 @@ const networkMessageTypes: ReadonlySet<MsgType> = new Set([
 interface InboundParts extends PeerParts {
   readonly campaigns: EarlyCampaigns;
   readonly forwarding: Forwarding;
-  readonly peers: ReadonlyMap<number, Peer>;
-  readonly peerFor: (fromHost: number, groupId: number, message: Message) => Peer | null;
+  readonly peers: ReadonlyMap<number, AnyPeer>;
+  readonly peerFor: (fromHost: number, groupId: number, message: Message) => AnyPeer | null;
 }
 
 /** Delivers incoming messages to their groups as they arrive. The resulting work is done in the next turn. */
@@ -173,7 +173,7 @@ export class Inbound implements TransportHandlers {
   }
 
   /** An unknown candidate may have been removed while it was disconnected. If the store confirms, tell it. */
-  #checkUnknownSender(fromHost: number, groupId: number, message: Message, peer: Peer | null): void {
+  #checkUnknownSender(fromHost: number, groupId: number, message: Message, peer: AnyPeer | null): void {
     if (peer !== null && (!peer.isInitialized || peer.hasMember(message.from))) return;
     const epoch = this.#host.callbacks.onUnknownSender?.(groupId, message) ?? null;
     if (epoch === null) return;

@@ -3,7 +3,6 @@ import { anonymous } from '../../../src/base/identity.js';
 import { must } from '../../../src/base/assert.js';
 import { MemoryEngine } from '../../../src/engine/memory/memory_engine.js';
 import { Consistency } from '../../../src/gen/skerry/v1/kv.js';
-import type { Group } from '../../../src/multiraft/host.js';
 import { OpKind } from '../../../src/wire/kv_codec.js';
 import { decodeRow } from '../../../src/wire/row_codec.js';
 import { silentLogger } from '../../../src/base/logger.js';
@@ -12,6 +11,7 @@ import { KvCall, noKvCounts } from '../../../store/kv/kv_call.js';
 import { DeadlineWheel } from '../../../store/kv/deadline_wheel.js';
 import { FetchQueue, type ShardRead } from '../../../store/kv/fetch_queue.js';
 import { ReadBatcher } from '../../../store/kv/read_batcher.js';
+import type { ShardGroup } from '../../../store/shard/write_outcome.js';
 import { StoreAdmission } from '../../../store/kv/store_admission.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { MachineDriver, set, write } from '../support/machine_driver.js';
@@ -33,7 +33,7 @@ t.test('reads that are fetched together complete in the same turn', async (t) =>
     reservations: { protect: () => undefined },
   };
   // A stale read does not use the group.
-  const group = {} as unknown as Group;
+  const group = {} as unknown as ShardGroup;
   const op = { id: 1, shardId: 1, confVer: 0, version: 0, timeoutMs: 0, allowForward: false, body: Buffer.alloc(0) };
   const events: string[] = [];
   const answered = ['a', 'b'].map(
