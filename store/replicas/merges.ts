@@ -95,6 +95,12 @@ export class Merges implements MergeHost<ShardStateMachine> {
       machine !== undefined && isWaiting,
       `INV-46: shard ${source.shardId} stays on this store until it is merged into its target`,
     );
+    const { startKey, endKey } = machine.shard;
+    assert(
+      Buffer.compare(startKey, source.startKey) === 0 && Buffer.compare(endKey, source.endKey) === 0,
+      'INV-46: the range of a source does not change after its merge is prepared',
+    );
+    assert(machine.applied.index >= into.index, 'INV-46: a source has applied all of its writes when it is absorbed');
     this.#replicas.retire(machine);
     return machine;
   }

@@ -1,3 +1,4 @@
+import { assert } from '../../src/base/assert.js';
 import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import { SessionOwners } from './session_owners.js';
 import { SessionTable } from './session_table.js';
@@ -25,6 +26,7 @@ export function mergeSessions(target: SessionTable, source: SessionTable, index:
   for (const sessionId of new Set([...ours.keys(), ...theirs.keys()])) {
     const existing = ours.get(sessionId);
     const other = theirs.get(sessionId);
+    assert((existing?.lastIndex ?? 0) <= index, 'a merge comes after every write of its target');
     const isLost =
       (existing === undefined && dropped.mayHaveDropped(sessionId)) ||
       (other === undefined && theirDropped.mayHaveDropped(sessionId));

@@ -422,6 +422,7 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, WriteTarge
   #applyCommitMerge(command: CommitMergeCommand, ctx: ApplyContext): WriteOutcome {
     const merge = commitMerge(this.#current, command);
     if (typeof merge === 'string') return { kind: 'refused', reason: merge };
+    assert(!this.isMerging, 'INV-46: a shard that waits for its own merge absorbs no other');
     const source = this.#host.merges.takeSource(merge.source, merge.into);
     this.#writeState(ctx, this.#state.merge(this.shardId, source.state, source.shardId, this.#appliedIndex));
     tombstoneReplica(ctx.batch, source.shard, source.replicaId);

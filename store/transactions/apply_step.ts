@@ -46,7 +46,8 @@ export function isPastDeadline(lockRevision: number, step: AskStep | CommitStep,
 }
 
 /** The fields that all locks of a step share. */
-function newLock({ id, primaryKey, lifetimeMs }: PrepareStep | LockRangesStep, now: ShardInstant): Lock {
+function newLock({ id, primaryKey, lifetimeMs, clock }: PrepareStep | LockRangesStep, now: ShardInstant): Lock {
+  assert(now.revision > clock, 'a lock is above every revision that its transaction has seen');
   const timeMs = now.hasOwnTime ? now.timeUs / 1000 : 0;
   const lock = { id, primaryKey: Buffer.from(primaryKey), revision: now.revision, write: undefined, timeMs };
   return lifetimeMs === undefined ? lock : { ...lock, lifetimeMs };
@@ -79,7 +80,7 @@ export function prepare(
   const writes = new Map<string, { readonly key: Buffer; readonly write: PreparedWrite | undefined }>();
   for (const key of write.checkKeys) writes.set(key.toString('latin1'), { key, write: undefined });
   for (const [at, mutation] of write.mutations.entries()) {
-    if (mutation.kind === 'deleteRange') throw new Error('a range is never prepared: see checkWrite()');
+    assert(mutation.kind !== 'deleteRange', 'checkStep() rejects a range delete in a prepare step');
     const key = write.keyAt(at);
     const keepsExpiry = 'keepExpiry' in mutation && mutation.keepExpiry && liveRow(key, now.timeUs, ctx) !== null;
     const expireInMs = 'expireInMs' in mutation && !keepsExpiry ? (mutation.expireInMs ?? 0) : 0;
@@ -147,8 +148,9 @@ export function applyIdempotentStep(
 
 function transactionStatus(step: AskStep, primaryKey: Buffer, now: ShardInstant, locks: LockTable): TransactionStatus {
   const record = locks.findRecord(primaryKey, must(step.id, 'the step was checked when it was decoded'));
-  if (record !== null) return { kind: 'committed', revision: record.revision, keys: record.keys.map(asBuffer) };
-  return { kind: isPastDeadline(step.revision, step, now.revision) ? 'expired' : 'pending' };
+  if (record === null) return { kind: isPastDeadline(step.revision, step, now.revision) ? 'expired' : 'pending' };
+  assert(record.revision < now.revision, 'the clock follows a commit record through splits and merges');
+  return { kind: 'committed', revision: record.revision, keys: record.keys.map(asBuffer) };
 }
 
 /** Returns the encoded key at which the next step must continue, or undefined if the range is done. */
@@ -169,6 +171,7 @@ function release(step: ReleaseStep, now: ShardInstant, target: StepTarget): Buff
     keys.push(key);
     bytes += locks.bytesAt(key);
   }
+  assert(keys.length > 0 || resumeKey === undefined || continues, 'a release step that stops early has made progress');
   for (const key of keys) resolveLock(key, id, step.revision, 'ranges', now, target);
   return resumeKey === undefined ? undefined : toEncodedKey(resumeKey);
 }
@@ -182,6 +185,7 @@ function resolveLock(
   now: ShardInstant,
   target: StepTarget,
 ): void {
+  assert(revision < now.revision, 'later writes of a key are above the commit that resolves its lock');
   const removed = target.locks.remove(key, id, also);
   if (removed === null) return;
   target.writeLocks(key, removed.row);

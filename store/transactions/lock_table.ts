@@ -259,6 +259,7 @@ export class LockTable {
    */
   splitAt(key: Buffer): LockSplit {
     const right = new LockTable();
+    const sizeBefore = this.size;
     const name = toMapKey(key);
     for (const [, row] of [...(this.#rows?.entries(name) ?? [])]) {
       this.#drop(row);
@@ -275,6 +276,7 @@ export class LockTable {
         });
         return { key: row.key, row: this.#change(row.key, { ...row, ranges }) };
       });
+    assert(this.size + right.size === sizeBefore, 'INV-49: a split loses no lock and no commit record');
     if (crossing.length === 0) return { right, leftRows, boundaryRow: null };
     const row = right.#at(key) ?? emptyContent;
     return { right, leftRows, boundaryRow: right.#change(key, { ...row, ranges: [...row.ranges, ...crossing] }) };
@@ -331,6 +333,8 @@ export class LockTable {
     this.#account(row, -1);
     if (this.#rows?.size === 0) this.#rows = null;
     if (this.#rangeRows?.size === 0) this.#rangeRows = null;
+    assert(this.isEmpty === (this.size === 0), 'a table without rows counts no locks, and every row has one');
+    assert((this.#rangeRows === null) === (this.#rangeCount === 0), 'every range lock is indexed');
   }
 
   #account({ locks, ranges, records, bytes }: LockRow, sign: 1 | -1): void {
