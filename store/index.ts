@@ -16,9 +16,9 @@
  *
  * Directories:
  *
- * - kv/: the request path, from a client's frame or call to the response
+ * - kv/: the request path, from a client's frame or call to the response (request_pipeline.ts)
  * - access/: authentication and authorization
- * - shard/: the replicated state of one shard, including splits, merges and checksums
+ * - shard/: the replicated state of one shard, including splits, merges and checksums (shard_state.ts)
  * - transactions/: locks and commit records of two-phase commit (lock_table.ts, apply_step.ts)
  * - watches/: change notifications for clients (watches.ts)
  * - history/: closed revisions, the change log and read snapshots (shard_history.ts)

@@ -4,11 +4,10 @@ import { isSessionOwner, mayUseSession } from '../../src/access/session_owner.js
 import { type TypedError, invalidArgument, permissionDenied, requirements } from '../../src/base/wire_errors.js';
 import type { EncodedRange, TransactionId } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { Mutation, WireOp } from '../../src/wire/kv_codec.js';
-import { decodeCopyOp, decodeKeyList, decodeScanOp, decodeWriteCommand, OpKind } from '../../src/wire/kv_codec.js';
+import type { Mutation } from '../../src/wire/kv_codec.js';
 import { nonAdminRevisionLeadMsMax } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
-import { ShardWrite } from '../shard/shard_write.js';
+import type { ShardWrite } from '../shard/shard_write.js';
 import { highestStepRevision, type KeyedStep } from '../transactions/keyed_step.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
 import { asBuffer } from '../../src/wire/generated_messages.js';
@@ -22,44 +21,6 @@ import { asBuffer } from '../../src/wire/generated_messages.js';
  *   swap, a reported fold                               write and read, because the response has the value
  *   a range delete                                      write on the whole range, across all shards
  */
-
-/** Decodes and authorizes an operation. @throws WireError */
-export function authorizeOperation(
-  permissions: Permissions,
-  machine: ShardStateMachine,
-  { kind, body, followingWrites = [] }: WireOp,
-  revisions: Pick<RevisionBounds, 'allows'>,
-): TypedError | null {
-  const { shard, shardKeys } = machine;
-  switch (kind) {
-    case OpKind.write:
-      for (const bytes of [body, ...followingWrites]) {
-        const error = authorizeWrite(
-          permissions,
-          machine,
-          new ShardWrite(decodeWriteCommand(bytes), shardKeys),
-          revisions,
-        );
-        if (error !== null) return error;
-      }
-      return null;
-    case OpKind.get:
-    case OpKind.exists:
-      return authorizeReads(permissions, shard, [body]);
-    case OpKind.batchGet:
-      return authorizeReads(permissions, shard, decodeKeyList(body));
-    case OpKind.scan:
-    case OpKind.watch:
-      return authorizeScan(permissions, shard, decodeScanOp(body));
-    case OpKind.copy:
-      return authorizeScan(permissions, shard, decodeCopyOp(body));
-    case OpKind.history:
-    case OpKind.readSnapshot:
-    case OpKind.watchMore:
-    case OpKind.unknown:
-      return deniedError(permissions, requirements.server, shard);
-  }
-}
 
 /** Authorizes the whole range of a scan, watch or copy, even if it spans several shards. */
 export function authorizeScan(

@@ -15,7 +15,7 @@ import {
 import { toEncodedKey } from '../../src/engine/keys.js';
 import { type HistoryCommand, HistoryOp, HistoryResult, type ReadChanges } from '../../src/gen/skerry/v1/history.js';
 import type { ProposalOutcome } from '../../src/multiraft/host.js';
-import { ResultKind } from '../../src/wire/kv_codec.js';
+import { ResultKind, WireError, type WireOp } from '../../src/wire/kv_codec.js';
 import { decodeGenerated, encodeGenerated, asBuffer } from '../../src/wire/generated_messages.js';
 import { authorizeRoutes, authorizeScan } from '../access/key_authorization.js';
 import type { StoreAccess } from '../access/store_access.js';
@@ -24,6 +24,7 @@ import type { KvCall } from '../kv/kv_call.js';
 import { type DeadlineWheel, notInWheel } from '../kv/deadline_wheel.js';
 import { checkSpan } from '../kv/kv_checks.js';
 import type { ShardRead } from '../kv/fetch_queue.js';
+import type { Operation } from '../kv/operation.js';
 import type { ReadBatcher } from '../kv/read_batcher.js';
 import { droppedError, epochError, leaderError } from '../kv/wrong_replica.js';
 import { busyRetryAfterMs, clockAheadMsMax, nonAdminRevisionLeadMsMax } from '../limits.js';
@@ -82,7 +83,10 @@ class ChangeWaiters implements ChangeListener {
  * A feed is a sequence of long polls that read from the log. The store keeps nothing for a consumer between
  * two requests, so a slow one costs no memory. A poll does not involve Raft and lets its shard hibernate.
  */
-export class HistoryService {
+export class HistoryService implements Operation<HistoryRequest> {
+  readonly isLeaderOnly = true;
+  /** The leader checks the permissions again after a wait, so it must know the caller. */
+  readonly forwardedFor = 'unrestricted';
   /** The number of changes that were sent to clients. */
   changesSent = 0;
   readonly #options: HistoryServiceOptions;
@@ -92,25 +96,43 @@ export class HistoryService {
     this.#options = options;
   }
 
-  /** Decodes, validates and authorizes an operation. @throws WireError */
-  check(body: Buffer, machine: ShardStateMachine, permissions: Permissions | null): HistoryRequest | TypedError {
+  decode({ body }: WireOp, { shard }: ShardStateMachine): HistoryRequest {
     const { request, ...op } = decodeGenerated(HistoryOp, body);
-    if (request === undefined)
-      return invalidArgument('op', 'MALFORMED', 'this store does not support this request: upgrade the store');
-    const { shard } = machine;
+    if (request === undefined) throw new WireError('this store does not support this request: upgrade the store');
     const span = { startKey: asBuffer(op.startKey), endKey: asBuffer(op.endKey), prefix: asBuffer(op.prefix) };
-    const decoded = { ...span, request, version: getEpoch(shard).version };
+    return { ...span, request, version: getEpoch(shard).version };
+  }
+
+  authorize(op: HistoryRequest, { shard }: ShardStateMachine, permissions: Permissions): TypedError | null {
+    const keyspacePermissions = permissions.forKeyspace(shard.keyspaceId);
+    switch (op.request.$case) {
+      case 'status':
+      case 'close':
+        return authorizeRoutes(permissions, shard);
+      case 'read':
+        return authorizeScan(permissions, shard, op);
+      case 'hold':
+      case 'release':
+        return keyspacePermissions.read.isAll ? null : permissionDenied(permissions.user, 'read', shard.keyspaceId);
+      case 'setRetention':
+        return keyspacePermissions.admin ? null : permissionDenied(permissions.user, 'admin', shard.keyspaceId);
+    }
+  }
+
+  validate(op: HistoryRequest, { shard }: ShardStateMachine, permissions: Permissions | null): TypedError | null {
     return (
-      (permissions === null ? null : authorize(permissions, machine, decoded)) ??
       checkHistoryVersion(this.#options) ??
-      checkSpan(span) ??
-      (inRange(span.startKey, shard.startKey, shard.endKey) ? null : keyNotInShard(shard, span.startKey)) ??
-      this.#validate(request, permissions === null || permissions.forKeyspace(shard.keyspaceId).admin) ??
-      decoded
+      checkSpan(op) ??
+      (inRange(op.startKey, shard.startKey, shard.endKey) ? null : keyNotInShard(shard, op.startKey)) ??
+      this.#checkArguments(op.request, permissions === null || permissions.forKeyspace(shard.keyspaceId).admin)
     );
   }
 
-  start(call: KvCall, op: HistoryRequest): void {
+  cost(): number {
+    return 0;
+  }
+
+  run(op: HistoryRequest, call: KvCall): void {
     const { request } = op;
     if (request.$case === 'status') this.#status(call, op, request.value);
     else if (request.$case === 'close') this.#close(call, op, request.value);
@@ -123,7 +145,7 @@ export class HistoryService {
     this.#waiters.get(shardId)?.waiters.changed();
   }
 
-  #validate(request: HistoryRequest['request'], isAdmin: boolean): TypedError | null {
+  #checkArguments(request: HistoryRequest['request'], isAdmin: boolean): TypedError | null {
     switch (request.$case) {
       case 'close':
         // A revision far in the future would make the transactions of other users miss their deadline.
@@ -288,7 +310,7 @@ export class HistoryService {
     }
     // The caller's permissions may have changed while the request waited.
     const { error: unauthenticated, permissions = null } = access.admit(call.caller);
-    error = unauthenticated ?? (permissions === null ? null : authorize(permissions, machine, op)) ?? error;
+    error = unauthenticated ?? (permissions === null ? null : this.authorize(op, machine, permissions)) ?? error;
     if (error !== null) call.fail(error);
     else {
       this.changesSent += page.changes.length;
@@ -332,22 +354,6 @@ export function checkHistoryVersion({ clusterVersion }: Pick<StoreParts, 'cluste
   if (active >= historyVersion) return null;
   const problem = `snapshots and history need cluster version ${historyVersion}, but the cluster has version ${active}`;
   return failedPrecondition('VERSION_TOO_LOW', `${problem}: upgrade all servers, and see \`skerry cluster version\``);
-}
-
-function authorize(permissions: Permissions, { shard }: ShardStateMachine, op: HistoryRequest): TypedError | null {
-  const keyspacePermissions = permissions.forKeyspace(shard.keyspaceId);
-  switch (op.request.$case) {
-    case 'status':
-    case 'close':
-      return authorizeRoutes(permissions, shard);
-    case 'read':
-      return authorizeScan(permissions, shard, op);
-    case 'hold':
-    case 'release':
-      return keyspacePermissions.read.isAll ? null : permissionDenied(permissions.user, 'read', shard.keyspaceId);
-    case 'setRetention':
-      return keyspacePermissions.admin ? null : permissionDenied(permissions.user, 'admin', shard.keyspaceId);
-  }
 }
 
 function checkHoldId(id: string): TypedError | null {

@@ -5,7 +5,7 @@ import { contentBytes, encodeErrorResult, OpKind, ResultKind, type WireOp } from
 import type { Requester } from '../access/store_access.js';
 import type { MeasuredRequest, RequestMeter } from '../activity/request_meter.js';
 import { RequestTimer } from '../activity/request_timer.js';
-import { lockWaitMs } from '../limits.js';
+import { lockWaitMs, opTimeoutDefaultMs, opTimeoutMaxMs } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { ShardGroup } from '../shard/write_outcome.js';
 import type { LockConflict } from '../transactions/lock_table.js';
@@ -57,6 +57,10 @@ export interface KvCallContext {
   readonly reservations: {
     protect(call: KvCall, engineKeys: readonly Buffer[], ranges: readonly EncodedRange[]): void;
   };
+}
+
+export function opTimeoutMs(op: WireOp): number {
+  return op.timeoutMs === 0 ? opTimeoutDefaultMs : Math.min(op.timeoutMs, opTimeoutMaxMs);
 }
 
 /** An admitted operation. It completes exactly once, with its outcome or at its deadline. */

@@ -22,10 +22,10 @@ import type { ReadBatcher } from './read_batcher.js';
 import { anyMayExpire, ExpiryFilter, type Rows } from './expiry_filter.js';
 import { scanShardEncoded } from './scan_shard.js';
 import { ShardCopies } from './shard_copies.js';
-import { droppedError, epochError, needsLeader, type OpDemand } from './wrong_replica.js';
+import { droppedError, epochError, readsAtLeader, type OpDemand } from './wrong_replica.js';
 import { findKeysBlocker, findRowsBlocker, pendingWrites } from '../transactions/visibility.js';
 
-/** Serves reads that the KV service has validated. The batcher obtains their read index and rows. */
+/** Serves reads that the pipeline has validated. The batcher obtains their read index and rows. */
 export class KvReads {
   readonly #replicas: Replicas;
   readonly #context: KvCallContext;
@@ -213,7 +213,7 @@ export class KvReads {
 
 /** Returns the leader's clock for reads that require the leader, and null for other reads. */
 function leaderTimeFor(op: OpDemand, machine: ShardStateMachine): (() => number) | null {
-  return needsLeader(op) ? () => machine.nextTimeMs() : null;
+  return readsAtLeader(op) ? () => machine.nextTimeMs() : null;
 }
 
 /** Builds the result from the rows that were read, which may cover only the first keys. */

@@ -1,7 +1,6 @@
 import { must } from '../../src/base/assert.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import { serverIsBusy, sessionExpired, type TypedError, undetermined } from '../../src/base/wire_errors.js';
-import { EngineError, isCorruptionError } from '../../src/engine/engine.js';
+import { sessionExpired, type TypedError, undetermined } from '../../src/base/wire_errors.js';
 import type { EntryTiming, ProposalOutcome } from '../../src/multiraft/host.js';
 import type { Command } from '../../src/wire/entry_codec.js';
 import {
@@ -13,10 +12,8 @@ import {
   type WireResult,
 } from '../../src/wire/kv_codec.js';
 import { lateCommitToResult, statusToResult } from '../../src/wire/transaction_status.js';
-import { busyRetryAfterMs, immediateResultsMax } from '../limits.js';
+import { immediateResultsMax } from '../limits.js';
 import type { LoadMeter } from '../load_meter.js';
-import type { KeyspaceLimiter } from '../quotas/keyspace_limiter.js';
-import { grows } from '../quotas/write_growth.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { writeWeight } from '../shard/write_effects.js';
@@ -45,18 +42,15 @@ export interface KvWritesOptions {
   readonly replicas: Replicas;
   readonly context: WriteContext;
   readonly batcher: ReadBatcher;
-  /** Records the outcome of the call in the audit log, if the write needs it. */
-  readonly auditOutcome: (call: KvCall, mutations: ShardWrite['mutations']) => void;
   readonly fatal: (error: unknown) => void;
 }
 
-/** Proposes writes that the KV service has validated and admitted, and responds with their outcomes. */
+/** Proposes writes that the pipeline has validated and admitted, and responds with their outcomes. */
 export class KvWrites {
   readonly #runtime: Runtime;
   readonly #replicas: Replicas;
   readonly #context: WriteContext;
   readonly #batcher: ReadBatcher;
-  readonly #auditOutcome: KvWritesOptions['auditOutcome'];
   readonly #fatal: KvWritesOptions['fatal'];
 
   constructor(options: KvWritesOptions) {
@@ -64,7 +58,6 @@ export class KvWrites {
     this.#replicas = options.replicas;
     this.#context = options.context;
     this.#batcher = options.batcher;
-    this.#auditOutcome = options.auditOutcome;
     this.#fatal = options.fatal;
   }
 
@@ -72,27 +65,8 @@ export class KvWrites {
     this.#context.counters.writes += 1 + following.length;
     call.key = write.keys[0] ?? write.checkKeys[0];
     this.#context.meter.countWrite(call, write.keys, 1 + following.length);
-    this.#auditOutcome(call, write.mutations);
     if (this.#context.reservations.isIdle) this.#write(call, write, following);
     else this.#context.reservations.admit(call, write, () => this.#write(call, write, following));
-  }
-
-  /** Starts a write to a keyspace at its quota, unless the write would increase its size. */
-  startAtQuota(call: KvCall, write: ShardWrite, following: readonly Command[], limiter: KeyspaceLimiter): void {
-    grows(this.#replicas.engine, write)
-      .then(
-        (isGrowing) => {
-          if (call.isDone) return;
-          if (isGrowing) call.fail(limiter.rejectForQuota());
-          else this.start(call, write, following);
-        },
-        (error: unknown) => {
-          if (!(error instanceof EngineError)) throw error;
-          if (isCorruptionError(error)) this.#replicas.reportCorruption(call.machine.shardId, call.machine.replicaId);
-          call.fail(serverIsBusy('engine_reads', busyRetryAfterMs));
-        },
-      )
-      .catch(this.#fatal);
   }
 
   /** `following` holds the remaining commands of a write run. */

@@ -2,7 +2,7 @@ import { epochNotMatch, notLeader, serverIsBusy, shardNotFound, type TypedError 
 import { Consistency } from '../../src/gen/skerry/v1/kv.js';
 import type { Epoch, Shard } from '../../src/gen/skerry/v1/meta.js';
 import type { DropReason, Group } from '../../src/multiraft/host.js';
-import { OpKind, type WireOp } from '../../src/wire/kv_codec.js';
+import type { WireOp } from '../../src/wire/kv_codec.js';
 import { busyRetryAfterMs, epochShardsMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { getEpoch } from '../shard/descriptor.js';
@@ -11,8 +11,8 @@ import type { KvCall } from './kv_call.js';
 
 /** Decides whether this replica may serve an operation, and builds the routing errors if it may not. */
 
-/** The fields that decide which replica may serve an operation. */
-export type OpDemand = Pick<WireOp, 'kind' | 'consistency'>;
+/** The field that decides which replica may serve a read. */
+export type OpDemand = Pick<WireOp, 'consistency'>;
 
 /**
  * Whether this replica can serve the epoch by which the operation was routed. The version must be equal, and
@@ -24,8 +24,8 @@ export function routedByEpoch(op: WireOp, epoch: Epoch): boolean {
   return op.version === epoch.version && op.confVer >= epoch.confVer;
 }
 
-export function needsLeader({ kind, consistency }: OpDemand): boolean {
-  if (kind === OpKind.write || kind === OpKind.watch || kind === OpKind.copy || kind === OpKind.history) return true;
+/** Whether the consistency that a read asks for requires the leader. */
+export function readsAtLeader({ consistency }: OpDemand): boolean {
   return consistency !== Consistency.STALE && consistency !== Consistency.FOLLOWER;
 }
 

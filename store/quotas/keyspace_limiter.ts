@@ -70,16 +70,6 @@ export class KeyspaceLimiter {
     return rateLimited(name, requestsPerSecond, bucket.scheduleRetry(cost, this.#runtime.nowMs(), creditMs));
   }
 
-  /**
-   * Like admit(). Of the steps of a transaction, only a prepare can be rejected. Delaying the later ones
-   * would keep the transaction's keys locked.
-   */
-  admitWrite({ step, mutations }: ShardWrite, priority: Priority): TypedError | null {
-    if (step === null || step.content.$case === 'prepare') return this.admit(mutations.length, priority);
-    this.charge(mutations.length);
-    return null;
-  }
-
   /** Admits a write that was batched behind an admitted one. If it is rejected, the client resends it. */
   admitFollowing(write: ShardWrite): boolean {
     if ((this.isQuotaReached && mayGrow(write)) || !this.hasCapacity) return false;

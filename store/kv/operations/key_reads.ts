@@ -1,0 +1,36 @@
+import { decodeKeyList, OpKind } from '../../../src/wire/kv_codec.js';
+import { authorizeReads } from '../../access/key_authorization.js';
+import { checkKeys } from '../kv_checks.js';
+import type { KvReads } from '../kv_reads.js';
+import type { Operation } from '../operation.js';
+
+interface KeyRead {
+  readonly userKeys: readonly Buffer[];
+  /** Set by validate(), so that an unauthorized request costs no encoding. */
+  engineKeys: readonly Buffer[];
+}
+
+const noKeys: readonly Buffer[] = [];
+
+/** Reads single keys: get, exists and batchGet. */
+export function keyReadOperation(reads: KvReads): Operation<KeyRead> {
+  return {
+    isLeaderOnly: false,
+    forwardedFor: 'everyone',
+    decode: ({ kind, body }) => ({
+      userKeys: kind === OpKind.batchGet ? decodeKeyList(body) : [body],
+      engineKeys: noKeys,
+    }),
+    authorize: ({ userKeys }, { shard }, permissions) => authorizeReads(permissions, shard, userKeys),
+    validate(read, { shard, shardKeys }) {
+      const engineKeys = checkKeys(shard, shardKeys, read.userKeys);
+      if (!Array.isArray(engineKeys)) return engineKeys;
+      read.engineKeys = engineKeys;
+      return null;
+    },
+    cost: ({ userKeys }) => Math.max(1, userKeys.length),
+    serveNow: ({ userKeys, engineKeys }, op, machine, group, caller) =>
+      reads.serveFromCache(op, machine, group, userKeys, engineKeys, caller),
+    run: ({ userKeys, engineKeys }, call) => reads.read(call, userKeys, engineKeys),
+  };
+}

@@ -1,0 +1,38 @@
+import { OpKind } from '../../../src/wire/kv_codec.js';
+import type { HistoryService } from '../../history/history_service.js';
+import type { Watches } from '../../watches/watches.js';
+import type { KvReads } from '../kv_reads.js';
+import type { Operation } from '../operation.js';
+import type { ReadBatcher } from '../read_batcher.js';
+import { keyReadOperation } from './key_reads.js';
+import { copyOperation, scanOperation, watchOperation } from './range_reads.js';
+import { writeOperation, type WriteParts } from './write.js';
+
+/** The operation of each kind, or null if the kind does not run on a shard. */
+export type OperationTable = Readonly<Record<OpKind, Operation | null>>;
+
+interface OperationParts extends WriteParts {
+  readonly reads: KvReads;
+  readonly batcher: ReadBatcher;
+  readonly watches: Watches;
+  readonly history: HistoryService;
+}
+
+export function buildOperationTable(parts: OperationParts): OperationTable {
+  const keyRead = keyReadOperation(parts.reads);
+  return {
+    [OpKind.write]: writeOperation(parts),
+    [OpKind.get]: keyRead,
+    [OpKind.exists]: keyRead,
+    [OpKind.batchGet]: keyRead,
+    [OpKind.scan]: scanOperation(parts.reads),
+    [OpKind.copy]: copyOperation(parts.reads),
+    [OpKind.watch]: watchOperation(parts.watches, parts.batcher),
+    [OpKind.history]: parts.history,
+    // A read snapshot covers all replicas of a keyspace on this store (read_snapshots.ts).
+    [OpKind.readSnapshot]: null,
+    // Credit for a watch is handled by its stream (batch_stream.ts).
+    [OpKind.watchMore]: null,
+    [OpKind.unknown]: null,
+  };
+}

@@ -1,0 +1,56 @@
+import { invalidArgument } from '../../../src/base/wire_errors.js';
+import { type CopyOp, decodeCopyOp, decodeScanOp, type ScanOp } from '../../../src/wire/kv_codec.js';
+import { authorizeScan } from '../../access/key_authorization.js';
+import { getEpoch } from '../../shard/descriptor.js';
+import type { Watches } from '../../watches/watches.js';
+import { checkSpan } from '../kv_checks.js';
+import type { KvReads } from '../kv_reads.js';
+import type { Operation } from '../operation.js';
+import type { ReadBatcher } from '../read_batcher.js';
+
+/** The checks of every operation that reads one span of keys. */
+const spanChecks: Pick<Operation<ScanOp | CopyOp>, 'authorize' | 'validate'> = {
+  authorize: (span, { shard }, permissions) => authorizeScan(permissions, shard, span),
+  validate: checkSpan,
+};
+
+export function scanOperation(reads: KvReads): Operation<ScanOp> {
+  return {
+    ...spanChecks,
+    isLeaderOnly: false,
+    forwardedFor: 'everyone',
+    decode: ({ body }) => decodeScanOp(body),
+    cost: () => 1,
+    run: (scan, call) => reads.scan(call, scan),
+  };
+}
+
+/** Reads a page of a shard for a backup. */
+export function copyOperation(reads: KvReads): Operation<CopyOp> {
+  return {
+    ...spanChecks,
+    isLeaderOnly: true,
+    forwardedFor: 'everyone',
+    decode: ({ body }) => decodeCopyOp(body),
+    cost: () => 0,
+    run: (copy, call) => reads.copy(call, copy),
+  };
+}
+
+export function watchOperation(watches: Watches, batcher: ReadBatcher): Operation<ScanOp> {
+  return {
+    ...spanChecks,
+    isLeaderOnly: true,
+    // A forwarded operation has only one response.
+    forwardedFor: 'nobody',
+    precheck: (_op, caller) =>
+      caller.watches === undefined ? invalidArgument('op', 'NEEDS_STREAM', 'a watch needs a batch stream') : null,
+    decode: ({ body }) => decodeScanOp(body),
+    cost: () => 0,
+    run(scan, call, permissions) {
+      const { version } = getEpoch(call.machine.shard);
+      // The read index covers every change that other stores have delivered to watchers of this range.
+      batcher.add({ call, engineKeys: [], finish: () => watches.begin(call, version, permissions, scan) });
+    },
+  };
+}

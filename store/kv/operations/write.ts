@@ -1,0 +1,64 @@
+import { diskFull, serverIsBusy, type TypedError } from '../../../src/base/wire_errors.js';
+import { decodeWriteCommand } from '../../../src/wire/kv_codec.js';
+import { authorizeWrite } from '../../access/key_authorization.js';
+import type { ClusterClock } from '../../clock/cluster_clock.js';
+import type { RevisionBounds } from '../../clock/revision_bounds.js';
+import { busyRetryAfterMs, engineBacklogBytesMax, writeBytesMax } from '../../limits.js';
+import type { Replicas } from '../../replicas/replicas.js';
+import { addsData } from '../../shard/adds_data.js';
+import { ShardWrite } from '../../shard/shard_write.js';
+import type { StoreParts } from '../../store_parts.js';
+import type { Reservations } from '../../transactions/reservations.js';
+import { checkVersion, checkWrite, writeTooLarge } from '../kv_checks.js';
+import type { KvWrites } from '../kv_writes.js';
+import type { Operation } from '../operation.js';
+import { checkTime } from '../time_checks.js';
+
+export interface WriteParts extends Pick<StoreParts, 'clusterVersion'> {
+  readonly clock: ClusterClock;
+  readonly replicas: Replicas;
+  readonly revisionBounds: RevisionBounds;
+  readonly reservations: Reservations;
+  readonly writes: KvWrites;
+  readonly isDiskFull: () => boolean;
+}
+
+/** A write to one shard, or a step of a transaction. */
+export function writeOperation(parts: WriteParts): Operation<ShardWrite> {
+  const { clock, clusterVersion, revisionBounds, reservations, writes } = parts;
+  return {
+    isLeaderOnly: true,
+    forwardedFor: 'everyone',
+    precheck: ({ body }) => (body.length > writeBytesMax ? writeTooLarge() : null),
+    decode: ({ body }, { shardKeys }) => new ShardWrite(decodeWriteCommand(body), shardKeys),
+    authorize: (write, machine, permissions) => authorizeWrite(permissions, machine, write, revisionBounds),
+    validate: (write, machine) =>
+      checkWrite(machine.shard, machine.shardKeys, write, revisionBounds) ??
+      checkVersion(write, clusterVersion.current) ??
+      checkTime(clock, machine, write) ??
+      checkSpace(parts, machine.shardId, write),
+    cost: (write) => (isUnthrottledStep(write) ? write.mutations.length : Math.max(1, write.mutations.length)),
+    bypassesRateLimit: isUnthrottledStep,
+    run(write, call, _permissions, following) {
+      const step = write.step?.content;
+      if (step?.$case === 'reserve') reservations.execute(call, step.value);
+      else writes.start(call, write, following);
+    },
+  };
+}
+
+/** Of a transaction's steps, only a prepare is throttled. Delaying later ones would keep its keys locked. */
+function isUnthrottledStep({ step }: ShardWrite): boolean {
+  return step !== null && step.content.$case !== 'prepare';
+}
+
+function checkSpace({ replicas, isDiskFull }: WriteParts, shardId: number, write: ShardWrite): TypedError | null {
+  if (replicas.engine.writeBacklogBytes > engineBacklogBytesMax) {
+    return serverIsBusy('engine_write_backlog', busyRetryAfterMs);
+  }
+  const isFull = isDiskFull() || replicas.group(shardId)?.needsFullDisk() === true;
+  if (!isFull || !addsData(write.mutations)) return null;
+  if (isDiskFull()) return diskFull(replicas.storeId);
+  const message = `the disks of other stores of shard ${shardId} are nearly full: delete data, or add a store`;
+  return { ...diskFull(replicas.storeId), message };
+}

@@ -1,0 +1,269 @@
+import type { Permissions } from '../../src/access/permissions.js';
+import {
+  invalidArgument,
+  permissionDenied,
+  requirements,
+  serverIsBusy,
+  shardNotFound,
+  type TypedError,
+} from '../../src/base/wire_errors.js';
+import { EngineError, isCorruptionError } from '../../src/engine/engine.js';
+import type { Command } from '../../src/wire/entry_codec.js';
+import {
+  contentBytes,
+  decodeWriteCommand,
+  type Mutation,
+  OpKind,
+  WireError,
+  type WireOp,
+} from '../../src/wire/kv_codec.js';
+import { authorizeRoutes } from '../access/key_authorization.js';
+import { deletesRange, type RangeDeleteAudit } from '../activity/range_delete_audit.js';
+import { busyRetryAfterMs } from '../limits.js';
+import type { KeyspaceLimiter, KeyspaceLimiters } from '../quotas/keyspace_limiter.js';
+import { grows, mayGrow } from '../quotas/write_growth.js';
+import type { Replicas } from '../replicas/replicas.js';
+import { getEpoch } from '../shard/descriptor.js';
+import type { ShardStateMachine } from '../shard/shard_state_machine.js';
+import { ShardWrite } from '../shard/shard_write.js';
+import type { ShardGroup } from '../shard/write_outcome.js';
+import { type Forward, forwardCall, forwardingStore } from './forward_call.js';
+import { type Caller, KvCall, type KvCallContext, opTimeoutMs } from './kv_call.js';
+import type { Operation } from './operation.js';
+import type { OperationTable } from './operations/operation_table.js';
+import { findPriority, type Priority } from './write_priority.js';
+import { followingCommands } from './write_run.js';
+import { epochError, leaderError, readsAtLeader, routedByEpoch } from './wrong_replica.js';
+
+const noCommands: readonly Command[] = [];
+const noMutations: readonly Mutation[] = [];
+
+interface PipelineParts {
+  readonly operations: OperationTable;
+  readonly context: KvCallContext;
+  readonly replicas: Replicas;
+  readonly limiters: KeyspaceLimiters;
+  readonly audit: RangeDeleteAudit;
+  readonly forward: Forward;
+  readonly fatal: (error: unknown) => void;
+}
+
+/**
+ * The one path of every operation on a shard. The kinds differ only in what they declare (operation.ts), so
+ * none of them can skip a step.
+ *
+ *   shard ─▶ epoch ─▶ leader ─▶ decode ─▶ authorize ─▶ validate ─▶ rate limit ─▶ admission ─▶ quota ─▶ run
+ *                       │                                              │
+ *             forward or NotLeader                             a read from memory
+ *
+ * The first check that fails returns a typed error, which tells the client how to recover. An admitted
+ * operation is a KvCall, which has a deadline and is metered when it completes. Puts and gets pass through
+ * here, so their path creates no closures.
+ */
+export class RequestPipeline {
+  readonly #parts: PipelineParts;
+
+  constructor(parts: PipelineParts) {
+    this.#parts = parts;
+  }
+
+  /** Starts an operation, or returns why it is rejected. `permissions` is null for an unrestricted caller. */
+  execute(op: WireOp, caller: Caller, permissions: Permissions | null): TypedError | null {
+    const { replicas, operations } = this.#parts;
+    const machine = replicas.machine(op.shardId);
+    if (machine === undefined || machine.phase === 'removed' || machine.phase === 'uninitialized') {
+      return shardNotFound(op.shardId);
+    }
+    if (!routedByEpoch(op, getEpoch(machine.shard))) {
+      return authorizeRoutes(permissions, machine.shard) ?? epochError(replicas, machine);
+    }
+    if (machine.isMerging) return serverIsBusy('shard_merging', busyRetryAfterMs);
+    const group = replicas.group(op.shardId);
+    if (group === undefined) return leaderError(machine, group);
+    const operation = operations[op.kind];
+    try {
+      if (!group.isLeader() && (operation?.isLeaderOnly === true || readsAtLeader(op))) {
+        return this.#forwardToLeader(operation, op, machine, group, caller, permissions);
+      }
+      if (operation !== null) return this.#serve(operation, op, machine, group, caller, permissions);
+      return invalidArgument('op', 'MALFORMED', 'this store does not support this kind of operation');
+    } catch (error) {
+      if (error instanceof WireError) return invalidArgument('op', 'MALFORMED', error.message);
+      throw error;
+    }
+  }
+
+  #serve(
+    operation: Operation,
+    op: WireOp,
+    machine: ShardStateMachine,
+    group: ShardGroup,
+    caller: Caller,
+    permissions: Permissions | null,
+  ): TypedError | null {
+    const unfit = operation.precheck?.(op, caller) ?? null;
+    if (unfit !== null) return unfit;
+    const request = operation.decode(op, machine);
+    const write = request instanceof ShardWrite ? request : null;
+    const mutations = write?.mutations ?? noMutations;
+    const priority = write === null ? 'ordinary' : findPriority(write);
+    // This check comes early, because rejections must be cheap under overload.
+    const waitMs = write === null ? 0 : this.#parts.context.admission.writeRetryDelayMs(priority);
+    if (waitMs > 0) return serverIsBusy('write_delay', waitMs);
+
+    const limiter = this.#parts.limiters.find(machine.shard.keyspaceId);
+    const rejection = check(operation, request, machine, permissions) ?? charge(operation, request, limiter, priority);
+    if (rejection !== null) return this.#auditRejection(caller, machine, mutations, rejection);
+    if (operation.serveNow?.(request, op, machine, group, caller) === true) return null;
+    const isRun = write !== null && op.followingWrites !== undefined && write.step?.content.$case !== 'reserve';
+    const following = isRun ? admitRun(operation, op, write, machine, permissions, limiter) : noCommands;
+    if ('message' in following) return following;
+
+    const call = this.#admit(op, machine, group, caller, mutations, priority);
+    if (!(call instanceof KvCall)) return call;
+    if (write !== null && limiter?.isQuotaReached === true && mayGrow(write)) {
+      this.#runAtQuota(operation, write, call, permissions, following, limiter);
+    } else operation.run(request, call, permissions, following);
+    return null;
+  }
+
+  /** On a follower, forwards the operation if the caller allows it, and otherwise returns NotLeader. */
+  #forwardToLeader(
+    operation: Operation | null,
+    op: WireOp,
+    machine: ShardStateMachine,
+    group: ShardGroup,
+    caller: Caller,
+    permissions: Permissions | null,
+  ): TypedError | null {
+    const storeId = machine.findHost(group.leaderId());
+    const notLeader = leaderError(machine, group);
+    const isElsewhere = storeId !== 0 && storeId !== this.#parts.replicas.storeId;
+    if (!op.allowForward || operation?.forwardedFor === 'nobody' || !isElsewhere) return notLeader;
+    // Authorize here, because the leader does not learn the client's identity.
+    const denied = permissions === null ? null : authorizeForwarding(operation, op, machine, permissions);
+    const mutations = op.kind === OpKind.write ? decodeWriteCommand(op.body).mutations : noMutations;
+    if (denied !== null) return this.#auditRejection(caller, machine, mutations, denied);
+    const call = this.#admit(op, machine, group, caller, mutations, 'ordinary');
+    if (!(call instanceof KvCall)) return call;
+    this.#parts.context.counters.forwards++;
+    forwardCall(this.#parts.forward, call, storeId, notLeader);
+    return null;
+  }
+
+  /** Returns a call with a deadline whose outcome is metered and audited, or the limit that it hit. */
+  #admit(
+    op: WireOp,
+    machine: ShardStateMachine,
+    group: ShardGroup,
+    caller: Caller,
+    mutations: readonly Mutation[],
+    priority: Priority,
+  ): KvCall | TypedError {
+    const { context, audit } = this.#parts;
+    const limit = context.admission.admit(caller.load, op.shardId, contentBytes(op), priority);
+    if (limit !== null) return serverIsBusy(limit, busyRetryAfterMs);
+    const call = new KvCall(context, op, caller, machine, group);
+    context.deadlines.add(call, opTimeoutMs(op));
+    if (isAudited(caller, mutations)) audit.follow(call, mutations);
+    return call;
+  }
+
+  /** Runs a write to a keyspace at its quota, unless the write would increase its size. */
+  #runAtQuota(
+    operation: Operation,
+    write: ShardWrite,
+    call: KvCall,
+    permissions: Permissions | null,
+    following: readonly Command[],
+    limiter: KeyspaceLimiter,
+  ): void {
+    const { replicas, fatal } = this.#parts;
+    grows(replicas.engine, write)
+      .then(
+        (isGrowing) => {
+          if (call.isDone) return;
+          if (isGrowing) call.fail(limiter.rejectForQuota());
+          else operation.run(write, call, permissions, following);
+        },
+        (error: unknown) => {
+          if (!(error instanceof EngineError)) throw error;
+          if (isCorruptionError(error)) replicas.reportCorruption(call.machine.shardId, call.machine.replicaId);
+          call.fail(serverIsBusy('engine_reads', busyRetryAfterMs));
+        },
+      )
+      .catch(fatal);
+  }
+
+  /** Returns the error, after recording it for the audit log if the write is a client's range delete. */
+  #auditRejection(
+    caller: Caller,
+    machine: ShardStateMachine,
+    mutations: readonly Mutation[],
+    error: TypedError,
+  ): TypedError {
+    if (isAudited(caller, mutations)) this.#parts.audit.rejected(caller, machine, mutations, error);
+    return error;
+  }
+}
+
+function check(
+  operation: Operation,
+  request: unknown,
+  machine: ShardStateMachine,
+  permissions: Permissions | null,
+): TypedError | null {
+  const denied = permissions === null ? null : operation.authorize(request, machine, permissions);
+  return denied ?? operation.validate(request, machine, permissions);
+}
+
+/** Counts a request against the rate limit of its keyspace, or returns the error if it is throttled. */
+function charge(
+  operation: Operation,
+  request: unknown,
+  limiter: KeyspaceLimiter | undefined,
+  priority: Priority,
+): TypedError | null {
+  if (limiter === undefined) return null;
+  const cost = operation.cost(request);
+  if (cost > 0 && operation.bypassesRateLimit?.(request) !== true) return limiter.admit(cost, priority);
+  limiter.charge(cost);
+  return null;
+}
+
+/** Returns the commands that follow the first write of a run, as far as they pass the same checks. */
+function admitRun(
+  operation: Operation,
+  op: WireOp,
+  first: ShardWrite,
+  machine: ShardStateMachine,
+  permissions: Permissions | null,
+  limiter: KeyspaceLimiter | undefined,
+): readonly Command[] | TypedError {
+  const isAcceptable = (write: ShardWrite): boolean =>
+    check(operation, write, machine, permissions) === null && (limiter?.admitFollowing(write) ?? true);
+  return followingCommands(op, first, machine.shardKeys, isAcceptable);
+}
+
+/** @throws WireError */
+function authorizeForwarding(
+  operation: Operation | null,
+  op: WireOp,
+  machine: ShardStateMachine,
+  permissions: Permissions,
+): TypedError | null {
+  if (operation?.forwardedFor !== 'everyone') {
+    return permissionDenied(permissions.user, requirements.server, machine.shard.keyspaceId);
+  }
+  const following = op.kind === OpKind.write ? (op.followingWrites ?? []) : [];
+  for (const body of [op.body, ...following]) {
+    const denied = operation.authorize(operation.decode({ ...op, body }, machine), machine, permissions);
+    if (denied !== null) return denied;
+  }
+  return null;
+}
+
+/** A forwarded range delete is recorded by the store that forwarded it, which knows the user. */
+function isAudited({ identity }: Caller, mutations: readonly Mutation[]): boolean {
+  return deletesRange(mutations) && identity !== forwardingStore;
+}
