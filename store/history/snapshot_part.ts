@@ -60,7 +60,7 @@ export class SnapshotPart implements ChangeListener {
   /** The time that decides which entries have expired. */
   #timeUs: number;
 
-  /** The view must be opened in the same turn. */
+  /** The view must be opened synchronously with this call. */
   constructor(machine: ShardStateMachine, span: KeySpan, budget: OverlayBudget) {
     this.#machine = machine;
     this.shard = machine.shard;

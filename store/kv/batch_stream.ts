@@ -64,7 +64,7 @@ const noTail: readonly Buffer[] = [];
 export type BatchTarget = Pick<KvService, 'checkTarget' | 'execute' | 'flush' | 'trackResponseBytes' | 'deadlines'>;
 
 /**
- * One client's batch stream. Results that complete in the same turn are sent in one frame, or in several if
+ * One client's batch stream. Results that complete together are sent in one frame, or in several if
  * they exceed the frame limits. While the connection is blocked, results are queued here. If too many bytes
  * are queued, the stream applies backpressure by no longer reading from the client.
  *
@@ -190,8 +190,8 @@ export class BatchStream implements Caller {
     }
     if (this.#scheduled || this.#blocked) return;
     this.#scheduled = true;
-    // Flush after the current batch of completions. Waiting for the next tick would delay the results by a
-    // turn.
+    // Flush after the current batch of completions. A new task would delay the results by an event-loop
+    // iteration.
     inMicrotask(() => {
       this.#scheduled = false;
       this.#flush();

@@ -50,7 +50,7 @@ export class FetchQueue {
   }
 
   add(read: ShardRead): void {
-    // All callbacks of a host turn run before the next microtask, so their reads share one fetch. resume()
+    // All callbacks of a turn run before the next microtask, so their reads share one fetch. resume()
     // also drops parked reads whose deadline has passed.
     if (!this.#isPlanned) inMicrotask(() => this.resume());
     this.#isPlanned = true;

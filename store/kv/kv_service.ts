@@ -159,7 +159,7 @@ export class KvService {
   }
 
   /**
-   * Executes one operation. The response may be synchronous. The caller must call flush() in the same turn.
+   * Executes one operation. The response may be synchronous. The caller must call flush() before it yields.
    */
   execute(op: WireOp, caller: Caller): void {
     const error = this.#tryExecute(op, caller);

@@ -17,7 +17,7 @@ import { type Fetch, FetchQueue, type ShardRead } from './fetch_queue.js';
 import { leaderError } from './wrong_replica.js';
 
 /**
- * Batches the reads of one turn:
+ * Batches concurrent reads:
  *
  * 1. It requests one read index per shard for all reads of a frame.
  * 2. It serves cached values immediately.
@@ -57,7 +57,7 @@ export class ReadBatcher {
     else reads.push(read);
   }
 
-  /** Requests a read index for the added reads. Called at the end of every frame, in the same turn. */
+  /** Requests a read index for the added reads. Called synchronously at the end of every frame. */
   flush(): void {
     if (this.#batched.size === 0) return;
     const batched = this.#batched;

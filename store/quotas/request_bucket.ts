@@ -41,8 +41,8 @@ export class RequestBucket {
    */
   scheduleRetry(cost: number, nowMs: number, creditMs = 0): number {
     const nextTokenAtMs = nowMs + (1 - this.#tokens) / this.#perMs - creditMs;
-    const turnAtMs = Math.max(nextTokenAtMs, (this.#lastRetryAtMs.get(creditMs) ?? 0) + cost / this.#perMs);
-    const retryAtMs = Math.min(turnAtMs, nowMs + rateRetryQueueMsMax);
+    const scheduledAtMs = Math.max(nextTokenAtMs, (this.#lastRetryAtMs.get(creditMs) ?? 0) + cost / this.#perMs);
+    const retryAtMs = Math.min(scheduledAtMs, nowMs + rateRetryQueueMsMax);
     this.#lastRetryAtMs.set(creditMs, retryAtMs);
     return Math.max(1, Math.ceil(retryAtMs - nowMs));
   }

@@ -441,7 +441,7 @@ export class Replicas implements ShardHost<ShardStateMachine> {
     this.#arrivals.push({ machine, fromHost, entry });
   }
 
-  /** Creates all replicas that were requested in one turn, with one batch and one sync. */
+  /** Creates all replicas that were requested in one event-loop iteration, with one batch and one sync. */
   async #admitArrivals(): Promise<void> {
     const arrivals = this.#arrivals;
     this.#arrivals = [];

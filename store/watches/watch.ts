@@ -60,7 +60,7 @@ export class StoreWatch {
   readonly target: Target;
   /** The flow control credit: how many more results may be sent. */
   credit = 0;
-  /** True if the watch is queued to be flushed at the end of this turn. */
+  /** True if the watch is queued to be flushed after the current apply batch. */
   isDue = false;
   /** The undelivered bytes that are charged to the store's limit for this watch. */
   countedBytes = 0;

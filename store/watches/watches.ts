@@ -33,7 +33,7 @@ import { ShardWatches, parseTarget, StoreWatch } from './watch.js';
  * - A client without credit is sent nothing, and its changes are coalesced to one row per key. Above a limit
  *   they are all dropped, and the client gets a new R from which to reread.
  * - A watch ends with an error when its shard's range or leader changes. The client then opens a new one.
- * - An idle watch costs only memory and has no timers. The changes of one turn are sent together.
+ * - An idle watch costs only memory and has no timers. The changes of one apply batch are sent together.
  */
 export class Watches {
   readonly #replicas: Replicas;

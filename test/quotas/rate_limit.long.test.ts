@@ -85,7 +85,7 @@ t.test('locks, leases, claims and deletes go ahead of a client that uses up the 
   await clock.resolve(Promise.all([...flood, kv.close()]));
 });
 
-t.test('a request that cannot wait for its turn fails with a typed error', async (t) => {
+t.test('a request that cannot wait for the rate limit fails with a typed error', async (t) => {
   const { client, clock, cluster } = await clusterWithRateLimit(t);
   await clock.advance(1_000);
   const reads = Array.from({ length: 1_000 }, () => client.get('hot', { timeoutMs: 200 }));

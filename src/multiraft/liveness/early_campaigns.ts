@@ -3,7 +3,7 @@ import type { HostContext } from '../host_context.js';
 import type { HostLiveness } from './host_liveness.js';
 import type { AnyPeer } from '../replica/peer.js';
 
-interface Planned {
+interface PlannedCampaign {
   dueTick: number;
   /** The failed host that caused this campaign, or 0 if there is another cause, such as a new group. */
   readonly lostHost: number;
@@ -12,13 +12,14 @@ interface Planned {
   readonly everyTicks: number;
 }
 
-/**
- * A host failure detected at `tick`. This host needs `slices` ticks to wake the affected groups or start
- * their campaigns, and assumes that other hosts need as long.
- */
+/** A host failure, as this host detected it. */
 interface HostLoss {
   readonly tick: number;
-  readonly slices: number;
+  /**
+   * The ticks that this host needs to wake all affected groups, or to start their campaigns. Other hosts are
+   * assumed to need as long.
+   */
+  readonly spreadTicks: number;
 }
 
 /** The groups that are waiting to be woken because a host failed or recovered. */
@@ -58,7 +59,7 @@ export class EarlyCampaigns {
   readonly #host: HostContext;
   readonly #liveness: HostLiveness;
   readonly #peers: ReadonlyMap<number, AnyPeer>;
-  readonly #planned = new Map<AnyPeer, Planned>();
+  readonly #planned = new Map<AnyPeer, PlannedCampaign>();
   /** The groups waiting to be woken, by the host that failed or recovered. */
   readonly #waking = new Map<number, Waking>();
 
@@ -93,14 +94,14 @@ export class EarlyCampaigns {
     if (affected.length === 0) return;
     affected.sort((a, b) => a.usedTick - b.usedTick);
     const { wakesPerTick, earlyCampaignsPerTick } = this.#host.options.limits;
-    const slices = Math.ceil(affected.length / Math.min(wakesPerTick, earlyCampaignsPerTick));
-    this.#waking.set(hostId, { peers: affected, loss: this.#createHostLoss(slices) });
+    const spreadTicks = Math.ceil(affected.length / Math.min(wakesPerTick, earlyCampaignsPerTick));
+    this.#waking.set(hostId, { peers: affected, loss: this.#createHostLoss(spreadTicks) });
   }
 
   /** Called when a group's leader was stopped although its host is still alive. */
   leaderStopped(peer: AnyPeer): void {
     peer.hibernation.wake(false);
-    this.#succeed(peer, 0, this.#createHostLoss(1));
+    this.#planTakeover(peer, 0, this.#createHostLoss(1));
   }
 
   /**
@@ -118,12 +119,12 @@ export class EarlyCampaigns {
   }
 
   tick(): void {
-    if (this.#waking.size > 0) this.#wakeSlice();
-    if (this.#planned.size > 0 && !this.#host.diskStalled) this.#campaignSlice();
+    if (this.#waking.size > 0) this.#wakeDueGroups();
+    if (this.#planned.size > 0 && !this.#host.diskStalled) this.#startDueCampaigns();
   }
 
   /** Wakes at most wakesPerTick groups (INV-65). */
-  #wakeSlice(): void {
+  #wakeDueGroups(): void {
     let budget = this.#host.options.limits.wakesPerTick;
     for (const [hostId, { peers, loss }] of this.#waking) {
       for (; budget > 0 && peers.length > 0; budget--) {
@@ -138,29 +139,29 @@ export class EarlyCampaigns {
     if (peer.stopped) return;
     const isLost = this.#isLost(hostId);
     const { hibernation } = peer;
-    const isConcerned =
+    const needsWaking =
       hibernation.isAffectedBy(hostId) || (!isLost && hibernation.isHibernatingLeaderWithMemberOn(hostId));
-    if (!isConcerned) return;
+    if (!needsWaking) return;
     hibernation.wake(!isLost);
-    if (!peer.isLeader() && isLost) this.#succeed(peer, hostId, loss);
+    if (!peer.isLeader() && isLost) this.#planTakeover(peer, hostId, loss);
   }
 
   /** Forgets the leader and schedules a campaign according to this replica's rank. */
-  #succeed(peer: AnyPeer, lostHost: number, loss: HostLoss): void {
+  #planTakeover(peer: AnyPeer, lostHost: number, loss: HostLoss): void {
     const host = this.#host;
-    const voters = this.#votersLeft(peer);
+    const voters = this.#remainingVoters(peer);
     const rank = findRank(peer, voters);
     peer.forgetLeader();
     if (rank < 0) return;
-    // Compute the ticks until this replica's promise expires. The other promises expire at about the same
-    // time.
+    // A follower that has heard from its leader votes for no other replica until the leader's lease may have
+    // expired (INV-15). That happens at about the same time on all followers.
     const leftMs = peer.core.leaderLeaseLeft;
-    const promised = leftMs === 0 ? 0 : Math.ceil(leftMs / host.options.tickMs) + 1;
-    let dueTick = host.tick + promised;
+    const leaseTicks = leftMs === 0 ? 0 : Math.ceil(leftMs / host.options.tickMs) + 1;
+    let dueTick = host.tick + leaseTicks;
     // Estimate when all first-ranked replicas will have campaigned. For hibernating groups, that is once all
-    // are woken. If promises delay them, those expire together and the slices start from then.
+    // are woken. If they wait for the lease, their campaigns are spread from its expiry on.
     if (rank > 0) {
-      const firstDone = Math.max(dueTick + (promised > 0 ? loss.slices : 0), loss.tick + loss.slices);
+      const firstDone = Math.max(dueTick + (leaseTicks > 0 ? loss.spreadTicks : 0), loss.tick + loss.spreadTicks);
       dueTick = firstDone + rank * rankTicks;
     }
     if (!host.diskStalled) peer.core.postponeElection(dueTick - host.tick);
@@ -170,7 +171,7 @@ export class EarlyCampaigns {
   }
 
   /** Returns the voters that can take over: all except the old leader and replicas on failed hosts. */
-  #votersLeft(peer: AnyPeer): number[] {
+  #remainingVoters(peer: AnyPeer): number[] {
     const leaderId = peer.leaderId();
     const isReachable = (id: number): boolean => {
       const hostId = peer.findHost(id);
@@ -179,13 +180,13 @@ export class EarlyCampaigns {
     return peer.confState.voters.filter((id) => id !== leaderId && isReachable(id));
   }
 
-  #createHostLoss(slices: number): HostLoss {
+  #createHostLoss(spreadTicks: number): HostLoss {
     // Cap the delay, because the group's own election timer would have fired by then.
-    return { tick: this.#host.tick, slices: Math.min(slices, 2 * this.#host.options.electionTicks) };
+    return { tick: this.#host.tick, spreadTicks: Math.min(spreadTicks, 2 * this.#host.options.electionTicks) };
   }
 
   /** Starts at most earlyCampaignsPerTick campaigns (INV-65). */
-  #campaignSlice(): void {
+  #startDueCampaigns(): void {
     const { tick, options } = this.#host;
     let budget = options.limits.earlyCampaignsPerTick;
     for (const [peer, plan] of [...this.#planned]) {
@@ -206,7 +207,7 @@ export class EarlyCampaigns {
     }
   }
 
-  #isNeeded(peer: AnyPeer, { lostHost }: Planned): boolean {
+  #isNeeded(peer: AnyPeer, { lostHost }: PlannedCampaign): boolean {
     if (peer.stopped || peer.leaderId() !== 0) return false;
     return lostHost === 0 || this.#isLost(lostHost);
   }

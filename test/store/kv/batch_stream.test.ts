@@ -98,7 +98,7 @@ const emptyOp: WireOp = {
   body: Buffer.from('k'),
 };
 
-t.test('results of one turn are sent together in one frame', async (t) => {
+t.test('results that complete together are sent in one frame', async (t) => {
   const harness = new Harness();
   harness.send([1, 2, 3]);
   t.equal(harness.flushes, 1, 'a frame ends with one flush');

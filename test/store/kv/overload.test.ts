@@ -61,8 +61,8 @@ const writeOp: WireOp = {
 };
 
 /**
- * Sends `count` operations in one turn, with at most `perStream` on each stream. Waits for all responses, and
- * returns the rejections and the number of operations served.
+ * Sends `count` operations synchronously, with at most `perStream` on each stream. Waits for all responses,
+ * and returns the rejections and the number of operations served.
  */
 async function flood(
   { world, kv }: { world: StoreWorld; kv: KvService },

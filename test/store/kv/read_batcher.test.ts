@@ -16,7 +16,7 @@ import { StoreAdmission } from '../../../store/kv/store_admission.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { MachineDriver, set, write } from '../support/machine_driver.js';
 
-t.test('reads that are fetched together complete in the same turn', async (t) => {
+t.test('reads that are fetched together complete together', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   await driver.entry(write([set('a', '1')]), write([set('b', '2')]));
   const runtime = new VirtualRuntime(new VirtualClock(), 1);

@@ -55,7 +55,7 @@ async function ask(answers: readonly TypedError[]): Promise<readonly string[]> {
   return asked;
 }
 
-t.test('transient errors are retried at each member in turn', async (t) => {
+t.test('transient errors are retried at one member after another', async (t) => {
   const passing = [deadlineExceeded(), undetermined(0, 0), placementUnavailable(''), serverIsBusy('queue', 10)];
   for (const error of passing) t.strictSame(await ask([error]), ['a:1', 'b:1'], error.message);
   t.strictSame(await ask(passing), ['a:1', 'b:1', 'a:1', 'b:1', 'a:1']);
