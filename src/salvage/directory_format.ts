@@ -1,6 +1,6 @@
 import { decodeCommand } from '../../placement/state/command_codec.js';
 import type { PlacementCommand } from '../../placement/state/commands.js';
-import type { StateRow } from '../../store/shard/session_table.js';
+import type { ShardStateRow } from '../../store/shard/session_table.js';
 import type { ShardStateMachine } from '../../store/shard/shard_state_machine.js';
 import { loadSessions } from '../../store/snapshots/shard_snapshot.js';
 import type { Engine } from '../engine/engine.js';
@@ -32,7 +32,7 @@ export interface DecodedPayload {
 /** The parts of reading a store that depend on its directory format. */
 export interface StoreFormat {
   /** Loads the sessions of a shard, and returns the rows for its ShardState. */
-  loadSessions(engine: Engine, shardId: number): Promise<Iterable<StateRow>>;
+  loadSessions(engine: Engine, shardId: number): Promise<Iterable<ShardStateRow>>;
   openStaged(path: string): Promise<StagedSnapshot>;
   decode(data: Buffer): DecodedPayload;
   /** See StateMachine.keysToRead(). */

@@ -24,7 +24,7 @@ import type { KvCall } from '../kv/kv_call.js';
 import { type DeadlineWheel, notInWheel } from '../kv/deadline_wheel.js';
 import { checkSpan } from '../kv/kv_checks.js';
 import type { ShardRead } from '../kv/fetch_queue.js';
-import type { Operation } from '../kv/operation.js';
+import type { ShardOperation } from '../kv/shard_operation.js';
 import type { ReadBatcher } from '../kv/read_batcher.js';
 import { droppedError, epochError, leaderError } from '../kv/wrong_replica.js';
 import { busyRetryAfterMs, clockAheadMsMax, nonAdminRevisionLeadMsMax } from '../limits.js';
@@ -83,7 +83,7 @@ class ChangeWaiters implements ChangeListener {
  * A feed is a sequence of long polls that read from the log. The store keeps nothing for a consumer between
  * two requests, so a slow one costs no memory. A poll does not involve Raft and lets its shard hibernate.
  */
-export class HistoryService implements Operation<HistoryRequest> {
+export class HistoryService implements ShardOperation<HistoryRequest> {
   readonly isLeaderOnly = true;
   /** The leader checks the permissions again after a wait, so it must know the caller. */
   readonly forwardedFor = 'unrestricted';

@@ -29,7 +29,7 @@ import { ShardWrite } from '../shard/shard_write.js';
 import type { ShardGroup } from '../shard/write_outcome.js';
 import { type Forward, forwardCall, forwardingStore } from './forward_call.js';
 import { type Caller, KvCall, type KvCallContext, opTimeoutMs } from './kv_call.js';
-import type { Operation } from './operation.js';
+import type { ShardOperation } from './shard_operation.js';
 import type { OperationTable } from './operations/operation_table.js';
 import { findPriority, type Priority } from './write_priority.js';
 import { followingCommands } from './write_run.js';
@@ -49,8 +49,8 @@ interface PipelineParts {
 }
 
 /**
- * The one path of every operation on a shard. The kinds differ only in what they declare (operation.ts), so
- * none of them can skip a step.
+ * The one path of every operation on a shard. The kinds differ only in what they declare
+ * (shard_operation.ts), so none of them can skip a step.
  *
  *   shard ─▶ epoch ─▶ leader ─▶ decode ─▶ authorize ─▶ validate ─▶ rate limit ─▶ admission ─▶ quota ─▶ run
  *                       │                                              │
@@ -94,7 +94,7 @@ export class RequestPipeline {
   }
 
   #serve(
-    operation: Operation,
+    operation: ShardOperation,
     op: WireOp,
     machine: ShardStateMachine,
     group: ShardGroup,
@@ -129,7 +129,7 @@ export class RequestPipeline {
 
   /** On a follower, forwards the operation if the caller allows it, and otherwise returns NotLeader. */
   #forwardToLeader(
-    operation: Operation | null,
+    operation: ShardOperation | null,
     op: WireOp,
     machine: ShardStateMachine,
     group: ShardGroup,
@@ -171,7 +171,7 @@ export class RequestPipeline {
 
   /** Runs a write to a keyspace at its quota, unless the write would increase its size. */
   #runAtQuota(
-    operation: Operation,
+    operation: ShardOperation,
     write: ShardWrite,
     call: KvCall,
     permissions: Permissions | null,
@@ -208,7 +208,7 @@ export class RequestPipeline {
 }
 
 function check(
-  operation: Operation,
+  operation: ShardOperation,
   request: unknown,
   machine: ShardStateMachine,
   permissions: Permissions | null,
@@ -219,7 +219,7 @@ function check(
 
 /** Counts a request against the rate limit of its keyspace, or returns the error if it is throttled. */
 function charge(
-  operation: Operation,
+  operation: ShardOperation,
   request: unknown,
   limiter: KeyspaceLimiter | undefined,
   priority: Priority,
@@ -233,7 +233,7 @@ function charge(
 
 /** Returns the commands that follow the first write of a run, as far as they pass the same checks. */
 function admitRun(
-  operation: Operation,
+  operation: ShardOperation,
   op: WireOp,
   first: ShardWrite,
   machine: ShardStateMachine,
@@ -247,7 +247,7 @@ function admitRun(
 
 /** @throws WireError */
 function authorizeForwarding(
-  operation: Operation | null,
+  operation: ShardOperation | null,
   op: WireOp,
   machine: ShardStateMachine,
   permissions: Permissions,

@@ -3,7 +3,7 @@ import { keyedRanges, replicaKey, sessionKey, sessionRange } from '../../src/eng
 import { ReplicaRecord, ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
 import type { Shard } from '../../src/gen/skerry/v1/meta.js';
 import { numberFieldSize, numbersFieldSize, Writer } from '../../src/wire/writer.js';
-import type { StateRow } from './session_table.js';
+import type { ShardStateRow } from './session_table.js';
 
 /**
  * The store's own engine rows: one record per replica and one per session. Both are written with every batch,
@@ -39,7 +39,12 @@ export function decodeReplicaRecord(bytes: Buffer): ReplicaRecord {
 }
 
 /** Writes the record and state of an initial replica. */
-export function addReplica(batch: EngineBatch, shard: Shard, replicaId: number, rows: Iterable<StateRow> = []): void {
+export function addReplica(
+  batch: EngineBatch,
+  shard: Shard,
+  replicaId: number,
+  rows: Iterable<ShardStateRow> = [],
+): void {
   const head = encodeReplicaRecord({ replicaId, state: ReplicaState.NORMAL, shard });
   batch.put(replicaKey(shard.shardId), recordAt(head, initialPosition.index, initialPosition.term));
   for (const [rowId, row] of rows) batch.put(sessionKey(shard.shardId, rowId), encodeSessionRecord(row));

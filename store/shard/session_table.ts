@@ -65,7 +65,7 @@ interface Session extends Omit<SessionRecord, keyof ClockRecord | keyof Forgotte
 export type SessionWrite = Omit<WriteCommand, 'mutations' | 'checks'>;
 
 /** A row of a shard's state. The id of a session's row is the session id. */
-export type StateRow = readonly [rowId: number, record: SessionRecord];
+export type ShardStateRow = readonly [rowId: number, record: SessionRecord];
 
 /** A row to write, or to delete if the record is null. */
 export type RowChange = readonly [rowId: number, record: SessionRecord | null];
@@ -107,7 +107,7 @@ export class SessionTable {
   }
 
   /** A table from the rows of its sessions, in any order. */
-  static load(rows: Iterable<StateRow>, forgotten: ForgottenIds, limits?: SessionLimits): SessionTable {
+  static load(rows: Iterable<ShardStateRow>, forgotten: ForgottenIds, limits?: SessionLimits): SessionTable {
     const table = new SessionTable(limits);
     if (forgotten.droppedUpTo.length > 0) table.#owners = new SessionOwners(forgotten.droppedUpTo);
     if (forgotten.expiredUpTo.length > 0) table.#expired = new SessionOwners(forgotten.expiredUpTo);
@@ -257,7 +257,7 @@ export class SessionTable {
     return changes;
   }
 
-  *rows(): IterableIterator<StateRow> {
+  *rows(): IterableIterator<ShardStateRow> {
     for (const [sessionId, session] of this.#sessions) yield [sessionId, toRecord(session)];
   }
 

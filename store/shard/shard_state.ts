@@ -6,7 +6,7 @@ import { mergeHistories, type ShardProgress, splitHistory } from '../history/sha
 import { LockTable, type LockSplit } from '../transactions/lock_table.js';
 import { initialPosition } from './replica_records.js';
 import { mergeSessions } from './session_merge.js';
-import { emptyRecord, type RowChange, type SessionLimits, SessionTable, type StateRow } from './session_table.js';
+import { emptyRecord, type RowChange, type SessionLimits, SessionTable, type ShardStateRow } from './session_table.js';
 import { mergeClocks, ShardClock } from './shard_clock.js';
 
 /** Row id of the clock, `mayExpire` and the ids of forgotten sessions. No client session has id 0. */
@@ -35,7 +35,7 @@ export class ShardState {
   #isHistoryChanged = false;
 
   /** Builds the state from its rows, in any order. Without rows, it is the state of a new shard. */
-  constructor(rows: Iterable<StateRow> = [], locks = new LockTable(), limits?: SessionLimits) {
+  constructor(rows: Iterable<ShardStateRow> = [], locks = new LockTable(), limits?: SessionLimits) {
     const sessions = new Map(rows);
     const header = sessions.get(headerRowId) ?? emptyRecord;
     this.locks = locks;
@@ -77,7 +77,7 @@ export class ShardState {
   }
 
   /** Yields all rows except those of the locks. Encode them before the state changes. */
-  *rows(): IterableIterator<StateRow> {
+  *rows(): IterableIterator<ShardStateRow> {
     const header = this.#header();
     if (header.clock > 0 || header.droppedUpTo.length + header.expiredUpTo.length > 0) yield [headerRowId, header];
     yield* this.#sessions.rows();

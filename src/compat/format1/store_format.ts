@@ -1,6 +1,6 @@
 import { decodeAdmin } from '../../../store/shard/own_proposals.js';
 import { initialPosition } from '../../../store/shard/replica_records.js';
-import type { StateRow } from '../../../store/shard/session_table.js';
+import type { ShardStateRow } from '../../../store/shard/session_table.js';
 import type { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
 import { rowsIn } from '../../../store/snapshots/shard_snapshot.js';
 import { must } from '../../base/assert.js';
@@ -29,7 +29,7 @@ export class Format1Store implements StoreFormat {
   /** The session tables, by shard id. */
   readonly #sessions = new Map<number, Format1Sessions>();
 
-  async loadSessions(engine: Engine, shardId: number): Promise<Iterable<StateRow>> {
+  async loadSessions(engine: Engine, shardId: number): Promise<Iterable<ShardStateRow>> {
     const rows = [];
     for await (const { key, value } of rowsIn(engine, sessionRange(shardId)))
       rows.push([readSessionId(key), decodeFormat1Session(value)] as const);

@@ -2,7 +2,7 @@ import { decodeKeyList, OpKind } from '../../../src/wire/kv_codec.js';
 import { authorizeReads } from '../../access/key_authorization.js';
 import { checkKeys } from '../kv_checks.js';
 import type { KvReads } from '../kv_reads.js';
-import type { Operation } from '../operation.js';
+import type { ShardOperation } from '../shard_operation.js';
 
 interface KeyRead {
   readonly userKeys: readonly Buffer[];
@@ -13,7 +13,7 @@ interface KeyRead {
 const noKeys: readonly Buffer[] = [];
 
 /** Reads single keys: get, exists and batchGet. */
-export function keyReadOperation(reads: KvReads): Operation<KeyRead> {
+export function keyReadOperation(reads: KvReads): ShardOperation<KeyRead> {
   return {
     isLeaderOnly: false,
     forwardedFor: 'everyone',

@@ -2,14 +2,14 @@ import { OpKind } from '../../../src/wire/kv_codec.js';
 import type { HistoryService } from '../../history/history_service.js';
 import type { Watches } from '../../watches/watches.js';
 import type { KvReads } from '../kv_reads.js';
-import type { Operation } from '../operation.js';
+import type { ShardOperation } from '../shard_operation.js';
 import type { ReadBatcher } from '../read_batcher.js';
 import { keyReadOperation } from './key_reads.js';
 import { copyOperation, scanOperation, watchOperation } from './range_reads.js';
 import { writeOperation, type WriteParts } from './write.js';
 
 /** The operation of each kind, or null if the kind does not run on a shard. */
-export type OperationTable = Readonly<Record<OpKind, Operation | null>>;
+export type OperationTable = Readonly<Record<OpKind, ShardOperation | null>>;
 
 interface OperationParts extends WriteParts {
   readonly reads: KvReads;

@@ -5,16 +5,16 @@ import { getEpoch } from '../../shard/descriptor.js';
 import type { Watches } from '../../watches/watches.js';
 import { checkSpan } from '../kv_checks.js';
 import type { KvReads } from '../kv_reads.js';
-import type { Operation } from '../operation.js';
+import type { ShardOperation } from '../shard_operation.js';
 import type { ReadBatcher } from '../read_batcher.js';
 
 /** The checks of every operation that reads one span of keys. */
-const spanChecks: Pick<Operation<ScanOp | CopyOp>, 'authorize' | 'validate'> = {
+const spanChecks: Pick<ShardOperation<ScanOp | CopyOp>, 'authorize' | 'validate'> = {
   authorize: (span, { shard }, permissions) => authorizeScan(permissions, shard, span),
   validate: checkSpan,
 };
 
-export function scanOperation(reads: KvReads): Operation<ScanOp> {
+export function scanOperation(reads: KvReads): ShardOperation<ScanOp> {
   return {
     ...spanChecks,
     isLeaderOnly: false,
@@ -26,7 +26,7 @@ export function scanOperation(reads: KvReads): Operation<ScanOp> {
 }
 
 /** Reads a page of a shard for a backup. */
-export function copyOperation(reads: KvReads): Operation<CopyOp> {
+export function copyOperation(reads: KvReads): ShardOperation<CopyOp> {
   return {
     ...spanChecks,
     isLeaderOnly: true,
@@ -37,7 +37,7 @@ export function copyOperation(reads: KvReads): Operation<CopyOp> {
   };
 }
 
-export function watchOperation(watches: Watches, batcher: ReadBatcher): Operation<ScanOp> {
+export function watchOperation(watches: Watches, batcher: ReadBatcher): ShardOperation<ScanOp> {
   return {
     ...spanChecks,
     isLeaderOnly: true,

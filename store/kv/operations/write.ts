@@ -11,7 +11,7 @@ import type { StoreParts } from '../../store_parts.js';
 import type { Reservations } from '../../transactions/reservations.js';
 import { checkVersion, checkWrite, writeTooLarge } from '../kv_checks.js';
 import type { KvWrites } from '../kv_writes.js';
-import type { Operation } from '../operation.js';
+import type { ShardOperation } from '../shard_operation.js';
 import { checkTime } from '../time_checks.js';
 
 export interface WriteParts extends Pick<StoreParts, 'clusterVersion'> {
@@ -24,7 +24,7 @@ export interface WriteParts extends Pick<StoreParts, 'clusterVersion'> {
 }
 
 /** A write to one shard, or a step of a transaction. */
-export function writeOperation(parts: WriteParts): Operation<ShardWrite> {
+export function writeOperation(parts: WriteParts): ShardOperation<ShardWrite> {
   const { clock, clusterVersion, revisionBounds, reservations, writes } = parts;
   return {
     isLeaderOnly: true,

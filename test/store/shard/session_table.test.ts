@@ -4,7 +4,7 @@ import { commandOpsMax } from '../../../src/base/limits.js';
 import { SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
 import { encodeSessionRecord } from '../../../store/shard/replica_records.js';
 import { sessionResultsMax } from '../../../store/limits.js';
-import { SessionTable, type StateRow } from '../../../store/shard/session_table.js';
+import { SessionTable, type ShardStateRow } from '../../../store/shard/session_table.js';
 import { ShardState } from '../../../store/shard/shard_state.js';
 import { sessionIdFor } from '../../../src/access/session_owner.js';
 import { first, retry, sessionsIn, took } from '../support/session_writes.js';
@@ -14,7 +14,7 @@ const small = { sessions: 3, sequences: 4 };
 /** A session of the one user of most tests. */
 const of = (id: number): number => sessionIdFor(id, 0);
 
-function smallState(rows: Iterable<StateRow> = []): ShardState {
+function smallState(rows: Iterable<ShardStateRow> = []): ShardState {
   return new ShardState(rows, undefined, small);
 }
 

@@ -13,7 +13,7 @@ import type { Caller, KvCall } from './kv_call.js';
  *
  * A request that is a ShardWrite also gets a priority, counts against the storage quota, and is audited.
  */
-export interface Operation<Request = unknown> {
+export interface ShardOperation<Request = unknown> {
   /** Whether it needs the leader even if it asks for a follower read or a stale read. */
   readonly isLeaderOnly: boolean;
   /** The callers for which a follower passes it on to the leader. */
