@@ -3,7 +3,7 @@ import type { AuthResult } from '../access/authenticator.js';
 import type { KeyspacePermissions } from '../access/permissions.js';
 import * as wire from '../gen/skerry/deno/v1/kv_connect.js';
 import { atomicWrite, type DenoWrite } from './data/atomic_write.js';
-import { messagesPrefix } from './data/queue_rows.js';
+import { denoMessagesPrefix } from '../wire/frontend_rows.js';
 import { checkRanges, checkWatchedKeys, checkWrite } from './data/request_limits.js';
 import { type ReadRange, readSnapshot, type Source } from './data/snapshot_read.js';
 import { DenoKvError, encodeVersionstamp } from './data/values.js';
@@ -99,7 +99,7 @@ function authorizeWrite({ checks, mutations, messages }: DenoWrite, permissions:
   if (!checks.every(({ key }) => permissions.read.has(key) || permissions.write.has(key)))
     throw permissionError('read');
   const undelivered = messages.flatMap(({ keysIfUndelivered }) => keysIfUndelivered.map((key) => Buffer.from(key)));
-  const written = [...mutations.map(({ key }) => key), ...undelivered, ...messages.map(() => messagesPrefix)];
+  const written = [...mutations.map(({ key }) => key), ...undelivered, ...messages.map(() => denoMessagesPrefix)];
   if (!written.every((key) => permissions.write.has(key))) throw permissionError('write');
 }
 

@@ -2,7 +2,8 @@ import type { Logger } from '../base/logger.js';
 import type { Runtime, TimerHandle } from '../base/runtime.js';
 import type { KeyspaceClient } from '../client/core/keyspace_client.js';
 import { SkerryError } from '../client/index.js';
-import { nodeRow, nodeRows, storeOfNodeRow } from './data/rows.js';
+import { redisNodeRows } from '../wire/frontend_rows.js';
+import { nodeRow, storeOfNodeRow } from './data/rows.js';
 import { nodeTtlMs, nodeRenewalMs } from './limits.js';
 
 export interface Node {
@@ -75,7 +76,7 @@ export class Nodes {
   async #follow(): Promise<void> {
     this.#isFollowing = true;
     try {
-      for await (const changes of this.#client.watch({ prefix: nodeRows }, { signal: this.#stopping.signal })) {
+      for await (const changes of this.#client.watch({ prefix: redisNodeRows }, { signal: this.#stopping.signal })) {
         for (const change of changes) {
           const storeId = storeOfNodeRow(change.key);
           if (change.type === 'set') this.#addresses.set(storeId, change.value.toString());

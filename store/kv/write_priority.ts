@@ -1,5 +1,5 @@
-import { isLeasedDenoMessage } from '../../src/deno_kv/data/queue_rows.js';
 import { isConsumerRow } from '../../src/wire/client_rows.js';
+import { isLeasedDenoMessage } from '../../src/wire/frontend_rows.js';
 import type { Mutation } from '../../src/wire/kv_codec.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 

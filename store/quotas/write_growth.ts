@@ -1,7 +1,6 @@
-import { isLeasedDenoMessage } from '../../src/deno_kv/data/queue_rows.js';
 import { type Engine, EngineError } from '../../src/engine/engine.js';
-import { isNodeRow } from '../../src/redis/data/rows.js';
 import { isConsumerRow, isLockRow } from '../../src/wire/client_rows.js';
+import { isLeasedDenoMessage, isRedisNodeRow } from '../../src/wire/frontend_rows.js';
 import { counterBytes, type Mutation } from '../../src/wire/kv_codec.js';
 import { decodeRow, rowHeaderBytesMax } from '../../src/wire/row_codec.js';
 import type { ShardWrite } from '../shard/shard_write.js';
@@ -75,5 +74,5 @@ function storedValueBytes(mutation: Mutation): number | null {
  * registration rows to discover each other.
  */
 function isBookkeeping({ key, value }: Extract<Mutation, { kind: 'set' }>): boolean {
-  return isLockRow(key, value) || isConsumerRow(key, value) || isLeasedDenoMessage(key, value) || isNodeRow(key);
+  return isLockRow(key, value) || isConsumerRow(key, value) || isLeasedDenoMessage(key, value) || isRedisNodeRow(key);
 }

@@ -3,6 +3,7 @@ import type { ClientMutation } from '../../client/mutations.js';
 import type { MessageFormat } from '../../client/queue/queue_consumer.js';
 import { newMessageId, QueueLayout } from '../../client/queue/queue_layout.js';
 import { Enqueue } from '../../gen/skerry/deno/v1/kv_connect.js';
+import { denoLeasedDeadline, denoMessagesPrefix } from '../../wire/frontend_rows.js';
 import { encodeGenerated } from '../../wire/generated_messages.js';
 import { denoNotificationKeys } from '../limits.js';
 
@@ -19,19 +20,15 @@ const area = 0xff;
 /** The exclusive upper bound of all entry keys. */
 export const entriesEnd: Buffer = Buffer.of(area);
 export const unusedKey: Buffer = Buffer.of(area, 0);
-export const messagesPrefix: Buffer = Buffer.of(area, 1);
-export const denoQueueLayout = new QueueLayout(messagesPrefix, Buffer.of(area, 2), denoNotificationKeys);
+export const denoQueueLayout = new QueueLayout(denoMessagesPrefix, Buffer.of(area, 2), denoNotificationKeys);
 
-/**
- * Each message carries its own retry policy. The key already holds the due time, so `deadlineMs` is reused as
- * a flag for whether the message is leased until then.
- */
+/** Each message carries its own retry policy. */
 export const denoMessageFormat: MessageFormat<Enqueue> = {
   decode: (value) => {
     const message = Enqueue.decode(value);
-    return { message, isLeased: message.deadlineMs === 1 };
+    return { message, isLeased: message.deadlineMs === denoLeasedDeadline };
   },
-  encode: (message, isLeased) => encodeGenerated(Enqueue, { ...message, deadlineMs: isLeased ? 1 : 0 }),
+  encode: (message, isLeased) => encodeGenerated(Enqueue, { ...message, deadlineMs: isLeased ? denoLeasedDeadline : 0 }),
   retry: (message) => {
     const [delayMs, ...backoffSchedule] = message.backoffSchedule;
     return delayMs === undefined ? null : { message: { ...message, backoffSchedule }, delayMs };
@@ -43,15 +40,4 @@ export const denoMessageFormat: MessageFormat<Enqueue> = {
 /** Returns the mutations that add a message to the queue. */
 export function enqueueMutations(message: Enqueue): ClientMutation[] {
   return denoQueueLayout.enqueue(newMessageId(), message.deadlineMs, denoMessageFormat.encode(message, false));
-}
-
-/** Whether a row is a message that a listener holds. The row may be anything, such as a Redis key. */
-export function isLeasedDenoMessage(key: Buffer, value: Buffer): boolean {
-  if (!key.subarray(0, messagesPrefix.length).equals(messagesPrefix)) return false;
-  try {
-    return denoMessageFormat.decode(value).isLeased;
-  } catch {
-    // A value that is not an Enqueue is not a message.
-    return false;
-  }
 }

@@ -1,4 +1,5 @@
 import { computeHashToken } from '../../base/slot.js';
+import { redisNodeRows } from '../../wire/frontend_rows.js';
 
 /**
  * The layout of Redis data in its ordered keyspace. Integers are big-endian.
@@ -128,10 +129,7 @@ function rowIn(database: number, slot: number, area: number, bytes: number): Buf
   return row;
 }
 
-/** The stores that serve Redis clients register after all slots: ff ‖ slots u16 ‖ store u32. */
-export const nodeRows = Buffer.from([firstByte, slots >>> 8, slots & 0xff]);
-
-/** Loaded scripts come next: ff ‖ slots + 1 u16 ‖ SHA-1. */
+/** Loaded scripts follow the rows of the stores (redisNodeRows): ff ‖ slots + 1 u16 ‖ SHA-1. */
 export const scriptRows = Buffer.from([firstByte, slots >>> 8, (slots & 0xff) + 1]);
 
 export function scriptRow(digest: string): Buffer {
@@ -155,18 +153,14 @@ export function libraryRow(name: string): Buffer {
 }
 
 export function nodeRow(storeId: number): Buffer {
-  const row = Buffer.alloc(nodeRows.length + 4);
-  nodeRows.copy(row);
-  row.writeUInt32BE(storeId, nodeRows.length);
+  const row = Buffer.alloc(redisNodeRows.length + 4);
+  redisNodeRows.copy(row);
+  row.writeUInt32BE(storeId, redisNodeRows.length);
   return row;
 }
 
-export function isNodeRow(row: Buffer): boolean {
-  return row.length === nodeRows.length + 4 && row.subarray(0, nodeRows.length).equals(nodeRows);
-}
-
 export function storeOfNodeRow(row: Buffer): number {
-  return row.readUInt32BE(nodeRows.length);
+  return row.readUInt32BE(redisNodeRows.length);
 }
 
 /** Returns the keys that divide the slots evenly between this number of shards. */
