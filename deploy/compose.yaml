@@ -1,7 +1,7 @@
 # Three placement members and three stores.
 #   docker compose -f deploy/compose.yaml up --build
 #   docker compose -f deploy/compose.yaml exec placement1 node bin/skerry.js cluster status
-# Stop with `down`; add -v to delete the data too. README.md says how a client outside of the containers gets in.
+# Stop with `down`; add -v to delete the data too. README.md explains how to connect from outside the containers.
 name: skerry
 
 # Docker's default driver keeps logs until the disk is full; this one rotates them.
@@ -43,7 +43,7 @@ x-cluster: &cluster
   SKERRY_STORE_TLS_KEY: /certs/store-key.pem
 
 services:
-  # An authority for development. docs/security.md says how to use your own.
+  # A CA for development. docs/security.md explains how to use your own.
   certificates:
     image: skerry
     build: { context: .., dockerfile: deploy/Dockerfile }
@@ -60,7 +60,7 @@ services:
     command: [node, bin/skerry-placement.js]
     environment: { <<: [*user, *members], SKERRY_PLACEMENT_MEMBER_ID: '1', SKERRY_PLACEMENT_ADDRESS: '0.0.0.0:4000' }
     volumes: ['placement1:/data', 'certs:/certs:ro']
-    # Only for this machine. To publish a port, put the name at which it is dialled into the certificates.
+    # The port is bound to loopback. To publish it, add the host name that clients use to the certificates.
     ports: ['127.0.0.1:4000:4000']
   placement2:
     <<: *placement

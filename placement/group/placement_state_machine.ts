@@ -63,7 +63,7 @@ export class PlacementStateMachine implements StateMachine<CommandOutcome> {
     return new PlacementStateMachine(engine, state, applied);
   }
 
-  /** A snapshot replaces this object, so do not keep a reference beyond the current turn. */
+  /** A snapshot replaces this object, so do not keep a reference across an await. */
   get state(): ClusterState {
     return this.#current;
   }

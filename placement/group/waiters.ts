@@ -40,7 +40,7 @@ export class Waiters {
     });
   }
 
-  /** Schedules a check of all conditions. Calls in the same turn are coalesced. */
+  /** Schedules a check of all conditions. Calls in the same event-loop iteration are coalesced. */
   notify(): void {
     if (this.#isCheckScheduled || this.#waiting.size === 0) return;
     this.#isCheckScheduled = true;

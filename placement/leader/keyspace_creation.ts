@@ -125,7 +125,7 @@ export async function createKeyspace(ctx: LeaderContext, spec: KeyspaceSpec): Pr
     initialShards: startKeys.length,
     ...(spec.hasPolicy ? { rules } : {}),
   });
-  // Propose the commands sequentially. Applying thousands of shards in one turn would block the event loop
+  // Propose the commands sequentially. Applying thousands of shards in one batch would block the event loop
   // and every connection.
   for (let at = 0; at < plans.length; at += shardsPerCommandMax) {
     const shards = plans.slice(at, at + shardsPerCommandMax);

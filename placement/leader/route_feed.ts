@@ -38,7 +38,7 @@ interface WatcherState {
 }
 
 /**
- * Streams routes to watchers: first a full listing, then the changes, once per turn. The backlog of a slow
+ * Streams routes to watchers: first a full listing, then the changes, once per event-loop iteration. The backlog of a slow
  * watcher is a set of shard ids rather than a queue of frames, so several changes of one shard are coalesced.
  */
 export class RouteFeed {

@@ -71,7 +71,7 @@ function validatedAddress(config: PlacementConfig): string {
   if (problems.length > 0) throw new ConfigError(problems);
   const address = ownAddress(config);
   if (parseHostPort(address)?.port) return address;
-  throw new ConfigError(['members: this member needs a fixed port, because the stores are told its address']);
+  throw new ConfigError(['members: this member needs a fixed port, because the stores record its address']);
 }
 
 /**

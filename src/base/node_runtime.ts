@@ -25,14 +25,14 @@ export function libraryRuntime(): Runtime {
  * until the I/O of this event loop iteration has been processed.
  */
 function toTimerHandle(begin: (due: () => void) => TimerHandle, fn: () => void): TimerHandle {
-  let turn: TimerHandle | undefined;
+  let immediate: TimerHandle | undefined;
   const timer = begin(() => {
-    turn = realTimers.immediate(fn);
+    immediate = realTimers.immediate(fn);
   });
   return {
     cancel: () => {
       timer.cancel();
-      turn?.cancel();
+      immediate?.cancel();
     },
   };
 }

@@ -41,8 +41,8 @@ const callbackTimers: RealTimers = {
     return { cancel: () => clearInterval(timer) };
   },
   immediate: (fn) => {
-    const turn = setImmediate(fn);
-    return { cancel: () => clearImmediate(turn) };
+    const immediate = setImmediate(fn);
+    return { cancel: () => clearImmediate(immediate) };
   },
 };
 

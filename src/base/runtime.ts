@@ -17,7 +17,7 @@ export interface Runtime {
    * suspension.
    */
   wallMs(): number;
-  /** Runs `fn` once, after the I/O of this turn of the event loop (setImmediate). */
+  /** Runs `fn` once, after the I/O of this iteration of the event loop (setImmediate). */
   nextTurn(fn: () => void): void;
   /** Runs `fn` once, at least `delayMs` from now, and after reading the input that has arrived by then. */
   after(delayMs: number, fn: () => void): TimerHandle;

@@ -1,4 +1,4 @@
-{{/* What every container has. With skerry.podBasics, it meets the "restricted" Pod Security Standard. */}}
+{{/* The settings of every container. With skerry.podBasics, they meet the "restricted" Pod Security Standard. */}}
 {{- define "skerry.container" -}}
 image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
 imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -10,7 +10,7 @@ app.kubernetes.io/name: skerry
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
-{{/* Where pod N of a server is dialled. */}}
+{{/* The address of pod N of a server. */}}
 {{- define "skerry.members" -}}
 {{- $root := . -}}
 {{- range $i := until (int .Values.placement.replicas) -}}
@@ -54,7 +54,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{ .Values.tls.secrets.metrics | default (printf "%s-metrics-tls" .Release.Name) }}
 {{- end }}
 
-{{/* Settings that both servers have. The command in the pod is the server itself, with its certificate. */}}
+{{/* Settings that both servers have. The skerry command in a pod uses the server's certificate. */}}
 {{- define "skerry.environment" -}}
 {{- $prefix := printf "SKERRY_%s" (upper .server) -}}
 - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
@@ -88,7 +88,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 {{- end }}
 
-{{/* What every pod has. `values` is the section of its component. */}}
+{{/* The settings of every pod. `values` is the section of its component. */}}
 {{- define "skerry.podBasics" -}}
 securityContext:
   runAsNonRoot: true
@@ -97,7 +97,7 @@ securityContext:
   fsGroup: 1000
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
-# The names of services come by DNS.
+# Services are discovered through DNS.
 enableServiceLinks: false
 {{- with .root.Values.imagePullSecrets }}
 imagePullSecrets: {{ toJson . }}
@@ -124,7 +124,7 @@ readinessProbe:
   {{- end }}
 {{- end }}
 
-{{/* What the pods of both servers have besides their containers. */}}
+{{/* The pod settings of both servers, except for their containers. */}}
 {{- define "skerry.pod" -}}
 {{ include "skerry.podBasics" (dict "root" .root "values" (get .root.Values .server)) }}
 affinity:

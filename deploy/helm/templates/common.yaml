@@ -6,7 +6,7 @@ metadata:
   labels: {{- include "skerry.labels" . | nindent 4 }}
 data:
   placement.yaml: {{ toYaml .Values.placement.config | quote }}
-  # Not in the pods' template: a change there would restart the members that are left.
+  # This is not in the pod template, where a change would restart the remaining members.
   joined: {{ join "\n" .Values.placement.joined | quote }}
   store.yaml: {{ toYaml .Values.store.config | quote }}
 {{- range $server, $port := dict "placement" 4000 "store" 4100 }}

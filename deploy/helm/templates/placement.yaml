@@ -8,7 +8,7 @@ spec:
   serviceName: {{ .Release.Name }}-placement
   replicas: {{ .Values.placement.replicas }}
   ordinals: { start: 1 }
-  # The first members need each other.
+  # The initial members start together, because they need a quorum.
   podManagementPolicy: Parallel
   selector: { matchLabels: { app.kubernetes.io/instance: {{ .Release.Name }}, app.kubernetes.io/component: placement } }
   template:
@@ -23,7 +23,7 @@ spec:
       containers:
         - name: placement
           {{- include "skerry.container" . | nindent 10 }}
-          # Under its old id a member without its data would be refused.
+          # A member that has lost its data would be rejected under its old id.
           command:
             - sh
             - -c

@@ -34,7 +34,7 @@ spec:
       containers:
         - name: store
           {{- include "skerry.container" . | nindent 10 }}
-          # A store that was stopped for maintenance takes leaders again, once placement has a leader to hear it.
+          # A restarted store ends its maintenance. The command is retried until placement has a leader.
           command:
             - sh
             - -c
@@ -60,16 +60,16 @@ spec:
             {{- if .Values.store.denoKv }}
             - { name: SKERRY_STORE_DENO_KV_ADDRESS, value: "0.0.0.0:4512" }
             {{- end }}
-            # Where there are no zones; otherwise the file in /where replaces it.
+            # This applies without zone labels. Otherwise the file in /where replaces it.
             - { name: SKERRY_STORE_LABELS, value: "host=$(NODE_NAME)" }
           ports:
             {{- range $index := until $processes }}
             - { name: {{ include "skerry.portName" (dict "name" "store" "index" $index) }}, containerPort: {{ add 4100 $index }} }
             - { name: {{ include "skerry.portName" (dict "name" "metrics" "index" $index) }}, containerPort: {{ add 9100 $index }} }
             {{- end }}
-          # The port for metrics is open once the store serves, the one for clients before its recovery.
+          # The metrics port opens when the store serves, whereas the client port opens before recovery.
           {{- include "skerry.readiness" (dict "root" . "ports" (untilStep 9100 (add 9100 $processes | int) 1)) | nindent 10 }}
-          # Leaders leave first, so that nobody waits for an election. Some time is left for the log to be closed.
+          # Leaders are transferred first, to avoid elections. The remaining time is for closing the Raft log.
           lifecycle:
             preStop:
               exec:

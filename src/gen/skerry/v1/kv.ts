@@ -448,7 +448,7 @@ export interface ReleaseStep {
 }
 
 /**
- * ReserveStep joins the leader's wait queue, and is answered when it is the transaction's turn. The leader then
+ * ReserveStep joins the leader's wait queue, and returns when the transaction is first in it. The leader then
  * delays other writes to the keys that the transaction reads. A reservation is not replicated, and ends after one
  * second unless it is renewed. It affects only the order of writes, not their isolation.
  */
