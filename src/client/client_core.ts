@@ -234,6 +234,10 @@ export class ClientCore implements RouterPort, TransactionPort {
     this.#pool.withdraw(storeId, operation);
   }
 
+  listOutstanding(): Operation[] {
+    return this.#pool.listOutstanding();
+  }
+
   lookUp(startKey: Buffer, endKey: Buffer): void {
     const deadlineMs = this.runtime.nowMs() + placementCallTimeoutMs;
     this.#placement.listRoutes(this.keyspace.keyspaceId, startKey, endKey, deadlineMs).then(

@@ -53,6 +53,7 @@ class World {
       send: (_storeId: number, operation: Operation): void => void this.#queued.push({ router, operation }),
       connect: (): void => undefined,
       withdraw: (): void => undefined,
+      listOutstanding: (): Operation[] => [],
       lockConflict: () => undefined,
       lookUp: (): void => undefined,
       openSession: (): void => undefined,

@@ -73,6 +73,8 @@ class World {
       send: (storeId: number, operation: Operation): void => void this.#queued.push({ storeId, operation }),
       connect: (): void => undefined,
       withdraw: (): void => undefined,
+      listOutstanding: (): Operation[] =>
+        [...new Set(this.#network.map(({ operation }) => operation))].filter(({ written, done }) => written && !done),
       lockConflict: () => undefined,
       lookUp: (): void => void (this.#isLookingUp = true),
       openSession: (): void => undefined,

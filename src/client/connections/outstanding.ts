@@ -37,6 +37,10 @@ export class OutstandingOperations {
     return operation;
   }
 
+  list(): Operation[] {
+    return this.#operations.filter((operation) => operation !== null);
+  }
+
   /** Removes and returns all operations. */
   clear(): Operation[] {
     const all: Operation[] = [];

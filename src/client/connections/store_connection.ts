@@ -85,6 +85,10 @@ export class StoreConnection {
     this.#outstanding.take(operation.id);
   }
 
+  listOutstanding(): Operation[] {
+    return this.#outstanding.list();
+  }
+
   #planFlush(): void {
     if (this.#flushPlanned) return;
     this.#flushPlanned = true;

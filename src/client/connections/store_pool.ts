@@ -62,6 +62,10 @@ export class StorePool {
     this.#connections.get(storeId)?.withdraw(operation);
   }
 
+  listOutstanding(): Operation[] {
+    return [...this.#connections.values()].flatMap((connection) => connection.listOutstanding());
+  }
+
   traffic(): StoreTraffic[] {
     return [...this.#connections.values()].map((c) => ({ storeId: c.storeId, address: c.address, ...c.stats }));
   }

@@ -28,6 +28,7 @@ import type { Session } from './session.js';
 import { SessionWrites } from './session_writes.js';
 import { ShardCache } from './shard_cache.js';
 import { StoreChoice } from './store_choice.js';
+import { StrandedWrites } from './stranded_writes.js';
 import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js';
 import { WritePolicy } from './write_policy.js';
 import { TimingWheel } from '../../base/timing_wheel.js';
@@ -58,6 +59,7 @@ export class Router implements SuspendingRouter {
   readonly #idempotentPolicy: OperationPolicy;
   readonly #writePolicy: WritePolicy;
   readonly #routeLookups: RouteLookups;
+  readonly #stranded: StrandedWrites;
   /** Creates the error for new operations. It is null while the router is open. */
   #closedError: (() => SkerryError) | null = null;
   #retries = 0;
@@ -70,6 +72,7 @@ export class Router implements SuspendingRouter {
     this.#runtime = runtime;
     this.#load = new LoadControl(limits.inFlightOps);
     this.stores = new StoreChoice((storeId) => port.connect(storeId));
+    this.#stranded = new StrandedWrites(this.cache, this.stores, port);
     this.#wheel = new TimingWheel(runtime.nowMs());
     const callbacks = {
       start: (operation: Operation) => this.#start(operation),
@@ -437,8 +440,18 @@ export class Router implements SuspendingRouter {
       if (operation.needsRouteLookup) this.#lookUp(operation);
       else this.#dispatch(operation);
     });
+    for (const write of this.#stranded.find(nowMs)) this.#retryAtNewLeader(write);
     // New routes may have released an abandoned write, which unblocks the next write to its key.
     this.#admissionControl.admitQueued();
+  }
+
+  /**
+   * The old leader's attempt may still commit. The retry has the same sequence number, so only one applies.
+   */
+  #retryAtNewLeader(write: Operation): void {
+    this.#port.withdraw(write.storeId, write);
+    write.written = false;
+    this.#handle(write, 'undetermined', null, 'the store lost the leadership before it responded');
   }
 
   abort(operation: Operation, reason: unknown): void {

@@ -10,8 +10,10 @@ export interface RouterPort {
   send(storeId: number, operation: Operation): void;
   /** Starts connecting, if necessary. The outcome is reported to `Router.stores` asynchronously. */
   connect(storeId: number): void;
-  /** Withdraws a finished operation, so that a late response is ignored. */
+  /** Withdraws the operation's current attempt, so that a late response is ignored. */
   withdraw(storeId: number, operation: Operation): void;
+  /** Returns the operations that have been written to a store and are waiting for its response. */
+  listOutstanding(): readonly Operation[];
   /**
    * Looks up the routes of a range, in which an empty key means unbounded. Only one lookup runs at a time.
    * lookUpDone() or keyspaceDropped() is called asynchronously.

@@ -36,6 +36,8 @@ function numericPrefix(key: Buffer): number {
 }
 
 export class ShardCache {
+  /** The number of times that a leader was recorded. */
+  leaderUpdates = 0;
   readonly #keyspaceId: number;
   /** Disjoint shards, sorted by startKey. */
   readonly #shards: CachedShard[] = [];
@@ -189,6 +191,7 @@ export class ShardCache {
     if (!shard.replicas.some((r) => r.storeId === leaderStoreId)) return false;
     shard.term = term;
     shard.leaderStoreId = leaderStoreId;
+    this.leaderUpdates++;
     return true;
   }
 
