@@ -224,6 +224,12 @@ export const survivorLogBytesMax = 4 * 1024 * 1024;
 /** How many stores a starting member asks whether it was replaced, and how many milliseconds it waits. */
 export const generationCheckStoresMax = 8;
 export const generationCheckMs = 2_000;
+/**
+ * How long a request waits for a repetition of that check. A client's call has more time.
+ */
+export const generationCheckWaitMs = 1_000;
+/** The requests of this many milliseconds share one check, which bounds the connections to the stores. */
+export const generationCheckDelayMs = 100;
 /** Maximum stores of other clusters that are listed, and for how many milliseconds after their last call. */
 export const foreignStoresMax = 64;
 export const foreignStoreRetentionMs = 60_000;

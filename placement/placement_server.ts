@@ -43,7 +43,6 @@ import {
   introductionPauseMs,
   logSegmentBytes,
 } from './limits.js';
-import { storesReportNewerGeneration } from './members/generation_check.js';
 import { MemberConnections } from './members/member_connections.js';
 import type { SocketServer } from '../src/transport/port/socket_server.js';
 import { startMetricsServer } from '../src/transport/port/metrics.js';
@@ -184,7 +183,7 @@ export class PlacementServer {
       ...(config.auditLog === '' ? {} : { audit: auditTo(config.auditLog, logger) }),
     });
     this.#member = member;
-    if (await storesReportNewerGeneration(member.options.dialStore, member.state)) {
+    if (!(await member.generationCheck.start())) {
       await directories.markSuperseded();
       throw supersededError(config.dataDir);
     }

@@ -23,7 +23,7 @@ import { LeaderWork, type LeaderWorkSettings } from '../leader/leader_work.js';
 import { VersionUpgrade } from '../leader/version_upgrade.js';
 import { leaderInitRetryMs } from '../limits.js';
 import type { MemberChange } from '../members/member_changes.js';
-import { storesReportNewerGeneration } from '../members/generation_check.js';
+import { GenerationCheck } from '../members/generation_check.js';
 import { MemberNotices } from '../members/member_notices.js';
 import type { MemberConnections } from '../members/member_connections.js';
 import { Membership } from '../members/placement_membership.js';
@@ -91,6 +91,7 @@ export class PlacementMember {
   readonly feed: RouteFeed;
   readonly waiters: Waiters;
   readonly proposer: Proposer;
+  readonly generationCheck: GenerationCheck;
   readonly options: PlacementMemberOptions;
   /** The address on which this member actually listens, if the configuration did not fix the port. */
   ownAddress = '';
@@ -110,7 +111,6 @@ export class PlacementMember {
   #retry: TimerHandle | null = null;
   #closed = false;
   #isSuperseded = false;
-  #isCheckingGeneration = false;
   /** Members that are not recorded yet. On a joining member, this is all members until its first snapshot. */
   #firstMembers: readonly MemberAddress[];
   #firstMembersVersion = 0;
@@ -138,6 +138,11 @@ export class PlacementMember {
     );
     this.waiters = new Waiters(runtime);
     this.proposer = new Proposer(group, () => this.leaderAddress());
+    this.generationCheck = new GenerationCheck({
+      ...options,
+      state: () => machine.state,
+      superseded: () => this.#supersede(),
+    });
     this.#mirror = new LeaderMirror({
       ...options,
       leaders: this.leaders,
@@ -262,15 +267,7 @@ export class PlacementMember {
    * permanently, so the stores are asked to confirm it.
    */
   suspectGeneration(generation: number): void {
-    if (this.#isCheckingGeneration || generation <= this.state.generation) return;
-    this.#isCheckingGeneration = true;
-    storesReportNewerGeneration(this.options.dialStore, this.state).then(
-      (isConfirmed) => {
-        this.#isCheckingGeneration = false;
-        if (isConfirmed) this.#supersede();
-      },
-      (error: unknown) => this.options.fatal(toError(error)),
-    );
+    if (generation > this.state.generation) this.generationCheck.repeat();
   }
 
   /** Stops this member permanently, because a recovery has started a later generation (INV-58). */
@@ -409,6 +406,7 @@ export class PlacementMember {
     this.#closed = true;
     this.#retry?.cancel();
     this.#removalWatch.close();
+    this.generationCheck.close();
     this.#notices?.close();
     this.#mirror.follow(0);
     this.#stopLeading();

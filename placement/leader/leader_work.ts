@@ -9,6 +9,7 @@ import { type Audit, toAuditEntry } from '../audit_log.js';
 import { ClusterView, type StoreTimes } from '../view/cluster_view.js';
 import { ForeignStores } from '../view/foreign_stores.js';
 import { LoadHistory } from '../view/load_history.js';
+import { OrphanedReplicas } from '../view/orphaned_replicas.js';
 import { RecentActivity } from '../view/recent_activity.js';
 import { SlowRequests } from '../view/slow_requests.js';
 import {
@@ -105,6 +106,7 @@ export class LeaderWork {
   readonly recovery: RecoveryDriver;
   readonly removals: MemberRemovals;
   readonly foreignStores = new ForeignStores();
+  readonly orphans = new OrphanedReplicas();
   readonly #options: LeaderWorkOptions;
   readonly #directCommands = new DirectCommands((storeId, command) => this.sessions.send(storeId, command));
   readonly #keyspaces: KeyspaceProgress;
@@ -211,6 +213,7 @@ export class LeaderWork {
 
   openSession(storeId: number, sink: SessionSink): StoreSession {
     this.#options.logger.info({ storeId }, 'store session opened');
+    this.orphans.forgetStore(storeId);
     return this.sessions.open(storeId, sink);
   }
 
@@ -405,6 +408,7 @@ export class LeaderWork {
    */
   #inspectHeld(storeId: number, held: readonly HeldReplica[]): void {
     const { state } = this.view;
+    this.orphans.record(state, storeId, held);
     const dropped = new Set(held.map((replica) => replica.keyspaceId).filter((id) => state.wasDropped(id)));
     for (const keyspaceId of dropped) this.#announceDrop(storeId, keyspaceId);
     for (const { shardId, replicaId, epoch } of held) {

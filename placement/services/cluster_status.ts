@@ -56,8 +56,26 @@ export function clusterStatus(
 export function findWarnings({ state }: PlacementMember, work: LeaderWork | null): HealthWarning[] {
   return [
     ...findMachineWarnings(state),
-    ...(work === null ? [] : [...findPauseWarnings(work), ...findZoneWarnings(work.view), ...findLimitWarnings(work)]),
+    ...(work === null
+      ? []
+      : [
+          ...findPauseWarnings(work),
+          ...findZoneWarnings(work.view),
+          ...findLimitWarnings(work),
+          ...findOrphanWarnings(work),
+        ]),
   ];
+}
+
+function findOrphanWarnings({ orphans, view }: LeaderWork): HealthWarning[] {
+  const { keyspaceIds, storeIds } = orphans.list(view.state);
+  if (keyspaceIds.length === 0) return [];
+  const list = (ids: readonly number[]): string =>
+    ids.slice(0, listedIssuesMax).join(', ') + (ids.length > listedIssuesMax ? ', ...' : '');
+  const problem =
+    `orphaned replicas on store ${list(storeIds)} belong to keyspace ${list(keyspaceIds)}, which the recovery ` +
+    'of placement did not find: to read their entries, stop placement and recover it again with all stores running';
+  return [{ problem, command: 'skerry recover placement plan --config placement.yaml' }];
 }
 
 /** Checks every shard and every store for health issues. */

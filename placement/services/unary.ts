@@ -12,7 +12,7 @@ import { toError } from '../../src/base/thrown.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import { type Headers, RpcError } from '../../src/rpc/channel.js';
 import { resolveClusterId } from '../../src/compat/connections.js';
-import { leaderWaitMs, requestTimeoutMsDefault, requestTimeoutMsMax } from '../limits.js';
+import { generationCheckWaitMs, leaderWaitMs, requestTimeoutMsDefault, requestTimeoutMsMax } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { TypedFailure } from '../typed_failure.js';
 import {
@@ -93,6 +93,7 @@ export function atLeader<Q extends object, A extends UnaryReply>(
   return serve(member, method, async (request, ctx, forwarded) => {
     const known = (): boolean => member.leading !== null || (!forwarded && knowsOtherLeader(member));
     await member.waiters.wait(known, Math.min(leaderWaitMs, ctx.remainingMs()));
+    if (member.generationCheck.isInDoubt && !routingCalls.test(method.path)) await repeatGenerationCheck(ctx);
     const work = member.leading;
     if (work !== null) {
       await checkCluster(method.path, request, ctx);
@@ -105,6 +106,22 @@ export function atLeader<Q extends object, A extends UnaryReply>(
     if (forwarded || !knowsOtherLeader(member)) throw new TypedFailure(placementUnavailable(member.leaderAddress()));
     return forward(member, method, request, ctx, repetition);
   });
+}
+
+/** Stores and clients make these calls to start, so they do not wait for stores that may be down. */
+const routingCalls = /^\/skerry\.v1\.Placement\//;
+
+/** Ends the leadership of an old member that can reach a store again, before it acknowledges the call. */
+async function repeatGenerationCheck(ctx: UnaryContext): Promise<void> {
+  const { member } = ctx;
+  if (member.leading === null) return;
+  let isChecked = false;
+  void member.generationCheck.nextCheck().then(() => {
+    isChecked = true;
+    member.waiters.notify();
+  });
+  const isDecided = (): boolean => isChecked || member.leading === null;
+  await member.waiters.wait(isDecided, Math.min(generationCheckWaitMs, ctx.remainingMs()));
 }
 
 function knowsOtherLeader(member: PlacementMember): boolean {

@@ -83,6 +83,11 @@ export class ClusterState {
     return !containsId(skippedKeyspaceIds, keyspaceId);
   }
 
+  /** Whether only the members that a recovery replaced can have created this keyspace. */
+  isLostKeyspace(keyspaceId: number): boolean {
+    return this.keyspaces.get(keyspaceId) === undefined && containsId(this.#meta.skippedKeyspaceIds, keyspaceId);
+  }
+
   /** The number of voters that this shard should have. */
   targetVoters(shard: ShardRecord): number {
     return this.targets.get(shard.shardId)?.voters ?? this.keyspaces.get(shard.keyspaceId)?.replicaCount ?? 0;

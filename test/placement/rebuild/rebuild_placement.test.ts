@@ -5,6 +5,7 @@ import {
   planPlacementRecovery,
 } from '../../../placement/rebuild/rebuild_placement.js';
 import type { RecoveryErrorReason } from '../../../placement/rebuild/recovery_error.js';
+import { generationCheckMs } from '../../../placement/limits.js';
 import { must } from '../../../src/base/assert.js';
 import { MetaClient } from '../../../src/client/index.js';
 import { storeKey } from '../../../src/engine/keys.js';
@@ -161,6 +162,58 @@ t.test('an old majority that returns stops as soon as a store reaches it', async
   await clock.until(() => old.every(({ state }) => state === 'down'), 'the other old member stops');
 });
 
+/** Cuts the two old members off from these machines. */
+function cutOldMembers({ cluster, member }: WholeCluster, others: readonly { name: string }[]): void {
+  for (const { name } of others) {
+    for (const old of [member(0), member(1)]) {
+      cluster.net.cut(name, old.name);
+      cluster.net.cut(old.name, name);
+    }
+  }
+}
+
+/** Starts the two old members, and returns a client of them. */
+async function startOldMajority({ clock, runtime, dial, member }: WholeCluster): Promise<MetaClient> {
+  const old = [member(0), member(1)];
+  for (const machine of old) machine.boot();
+  await clock.until(() => old.every((machine) => machine.member !== null), 'the old members start');
+  // A server makes this check when it starts. A simulated machine does not.
+  await clock.resolve(Promise.all(old.map((one) => must(one.member, 'a member').generationCheck.start())));
+  await clock.until(() => old.some((machine) => machine.member?.leading !== null), 'an old member leads');
+  return clock.resolve(MetaClient.connect({ placement: old.map(({ name }) => name), runtime, dial }));
+}
+
+for (const isWriting of [true, false]) {
+  const outcome = isWriting ? 'acknowledges no write' : 'stops without any request';
+  t.test(`an old majority that started without the stores ${outcome} once it can reach them`, async (t) => {
+    const world = await startWholeCluster(t, { stores: 3, placements: 3 });
+    const { cluster, clock, member } = world;
+    await recover(world, member(2));
+    await clock.until(() => cluster.running().every(({ store }) => store.session.connected), 'the stores reconnect');
+    cutOldMembers(world, [member(2), ...cluster.running().map(({ machine }) => machine)]);
+    const client = await startOldMajority(world);
+    await clock.advance(3 * generationCheckMs);
+    cluster.net.healAll();
+    // Without a notice from the new leader, the old members depend on their own checks.
+    cutOldMembers(world, [member(2)]);
+    if (isWriting) await assertRejects(t, clock.resolve(client.set('key', 'lost')), { name: 'SkerryError' });
+    await clock.advance(2 * generationCheckMs);
+    t.strictSame([member(0).state, member(1).state], ['down', 'down']);
+  });
+}
+
+t.test('a restarted member serves without its stores, and stops asking once most have responded', async (t) => {
+  const world = await startWholeCluster(t, { stores: 3, placements: 1 });
+  const { clock, member, store } = world;
+  const { generationCheck } = must(member(0).member, 'a member');
+  for (const at of [0, 1]) store(at).kill();
+  t.equal(await clock.resolve(generationCheck.start()), true);
+  await t.resolves(clock.resolve((await meta(world)).set('key', 'value')));
+  t.equal(generationCheck.isInDoubt, true);
+  store(1).boot();
+  await clock.until(() => !generationCheck.isInDoubt, 'two of three stores respond');
+});
+
 t.test('a store and a keyspace that only absent stores know of are not deleted', async (t) => {
   const world = await startWholeCluster(t, { stores: 4, placements: 1 });
   const { cluster, clock, member, store, admin } = world;
@@ -190,6 +243,16 @@ t.test('a store and a keyspace that only absent stores know of are not deleted',
   t.equal(replicas(), 2);
   t.equal(store(3).storeId, newStoreId);
   t.ok(store(3).store?.session.connected, 'the unknown store has registered under its id');
+  const orphanWarnings = async (): Promise<string[]> =>
+    (await admin((a) => a.clusterStatus())).warnings
+      .map(({ problem }) => problem)
+      .filter((text) => /orphan/.test(text));
+  assertMatch(t, await orphanWarnings(), [new RegExp(`on store \\d+, \\d+ belong to keyspace ${keyspaceId},`)]);
+
+  const adopted = [{ name: 'sim' }, { name: `recovered-${keyspaceId}` }];
+  assertMatch(t, (await recover(world, member(0))).keyspaces, adopted);
+  await clock.advance(5_000);
+  t.strictSame(await orphanWarnings(), []);
 
   member(0).loseDisk();
   assertMatch(t, (await recover(world, member(0))).keyspaces, [{ name: 'sim' }, { name: `recovered-${keyspaceId}` }]);
