@@ -61,7 +61,10 @@ t.test('a hot key and a slow disk are found on real processes', async (t) => {
   await eventually('placement knows both causes', () =>
     cluster.withAdmin(async (admin) => {
       await leadFirstShard(admin);
-      const findings = (await admin.getActivity()).findings.join('\n');
+      const activity = await admin.getActivity();
+      // The sync time is a mean over a window, which still holds fast syncs when the finding first appears.
+      if ((activity.stores.find(({ storeId }) => storeId === slowId)?.syncMs ?? 0) < 250) return null;
+      const findings = activity.findings.join('\n');
       const { requests } = await admin.listSlowRequests();
       return (slowDisk.test(findings) && findings.includes(isHot) && requests.some((r) => r.cause === cause)) || null;
     }),
