@@ -38,8 +38,9 @@ interface WatcherState {
 }
 
 /**
- * Streams routes to watchers: first a full listing, then the changes, once per event-loop iteration. The backlog of a slow
- * watcher is a set of shard ids rather than a queue of frames, so several changes of one shard are coalesced.
+ * Streams routes to watchers: first a full listing, then the changes, once per event-loop iteration. The
+ * backlog of a slow watcher is a set of shard ids rather than a queue of frames, so several changes of one
+ * shard are coalesced.
  */
 export class RouteFeed {
   readonly #watchers = new Set<WatcherState>();

@@ -44,7 +44,9 @@ interface SessionState extends StoreSession {
   blocked: boolean;
 }
 
-/** The leader's sessions, one per store. Commands sent in one event-loop iteration are batched into one frame. */
+/**
+ * The leader's sessions, one per store. Commands sent in one event-loop iteration are batched into one frame.
+ */
 export class StoreSessions {
   /** Commands that were dropped, because their store had no session or a full backlog. */
   dropped = 0;

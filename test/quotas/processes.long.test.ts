@@ -74,5 +74,8 @@ t.test('a client of 4643a14e learns that its write was not applied', requiresRel
   await skerry.text('keyspace limits set default --storage 1MB --rate 20');
   await untilWritable(false);
   await assertRejects(t, old.set('new', 1), { code: 'FAILED_PRECONDITION', details: { reason: 'QUOTA_EXCEEDED' } });
-  await t.resolves(Promise.all(Array.from({ length: 40 }, (_, i) => old.delete(['key', i]))), 'it waits for the rate limit');
+  await t.resolves(
+    Promise.all(Array.from({ length: 40 }, (_, i) => old.delete(['key', i]))),
+    'it waits for the rate limit',
+  );
 });

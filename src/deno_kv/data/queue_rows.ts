@@ -28,7 +28,8 @@ export const denoMessageFormat: MessageFormat<Enqueue> = {
     const message = Enqueue.decode(value);
     return { message, isLeased: message.deadlineMs === denoLeasedDeadline };
   },
-  encode: (message, isLeased) => encodeGenerated(Enqueue, { ...message, deadlineMs: isLeased ? denoLeasedDeadline : 0 }),
+  encode: (message, isLeased) =>
+    encodeGenerated(Enqueue, { ...message, deadlineMs: isLeased ? denoLeasedDeadline : 0 }),
   retry: (message) => {
     const [delayMs, ...backoffSchedule] = message.backoffSchedule;
     return delayMs === undefined ? null : { message: { ...message, backoffSchedule }, delayMs };
