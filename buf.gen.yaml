@@ -2,7 +2,7 @@ version: v2
 clean: true
 plugins:
   - local: node_modules/ts-proto/protoc-gen-ts_proto
-    out: src/gen
+    out: src/net/gen
     opt:
       - outputServices=grpc-js
       - esModuleInterop=true

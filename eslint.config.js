@@ -1,14 +1,14 @@
 // The lint rules that enforce the architecture: which directories are pure, and which imports are allowed.
 import tseslint from 'typescript-eslint';
 
-const pureFolders = ['src/base', 'src/raft', 'src/wire', 'placement/state', 'placement/planning'];
+const pureFolders = ['src/base', 'src/consensus/raft', 'src/net/wire', 'placement/state', 'placement/planning'];
 /** Files in pure directories that are exempt, because they are the boundary to the environment. */
 const boundaryFiles = [
   'src/base/node_runtime.ts',
   'src/base/package_root.ts',
   'src/base/real_time.ts',
   'src/base/replace_file.ts',
-  'src/dashboard/vendor/*.d.ts',
+  'src/tools/dashboard/vendor/*.d.ts',
 ];
 
 const noIo = [
@@ -49,13 +49,13 @@ const fakedSyntax = [
 ].map((selector) => ({ selector, message }));
 /** Code that only runs in a process of its own, or in a browser. All other code may run in a user's test. */
 const ownProcessFiles = [
-  'src/cli/*.ts',
-  'src/cli/commands/**',
-  'src/cli/import/**',
-  'src/config/run_server.ts',
-  'src/dashboard/**',
-  'src/engine/rocksdb/**',
-  'src/transport/port/grpc_server.ts',
+  'src/tools/cli/*.ts',
+  'src/tools/cli/commands/**',
+  'src/tools/cli/import/**',
+  'src/server/run_server.ts',
+  'src/tools/dashboard/**',
+  'src/storage/rocksdb/**',
+  'src/net/transport/port/grpc_server.ts',
   'store/store_server.ts',
   'store/supervisor/**',
   'placement/placement_server.ts',
@@ -136,7 +136,7 @@ export default tseslint.config(
     plugins: { skerry: { rules: { 'hash-private': hashPrivate } } },
     rules: { 'skerry/hash-private': 'error' },
   },
-  { ignores: ['dist/**', '.build/**', '.tap/**', 'node_modules/**', 'src/gen/**', 'bench-results/**'] },
+  { ignores: ['dist/**', '.build/**', '.tap/**', 'node_modules/**', 'src/net/gen/**', 'bench-results/**'] },
   ...tseslint.configs.recommended.map((config) => ({ ...config, files: [javaScript] })),
   {
     // No compiler checks these files, so lint also looks for the mistakes that a compiler would find.
@@ -158,7 +158,7 @@ export default tseslint.config(
     files: ['**/*.{ts,tsx}'],
     languageOptions: {
       parserOptions: {
-        project: ['./tsconfig.json', './src/dashboard/tsconfig.json'],
+        project: ['./tsconfig.json', './src/tools/dashboard/tsconfig.json'],
         tsconfigRootDir: import.meta.dirname,
       },
     },
@@ -189,73 +189,76 @@ export default tseslint.config(
     up('raft', 'raftlog', 'engine', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement', 'wire'),
   ),
   wall(
-    'src/raft',
+    'src/consensus/raft',
     up('raftlog', 'engine', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement', 'gen', 'wire'),
   ),
-  wall('src/wire', up('raftlog', 'engine', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement')),
+  wall('src/net/wire', up('raftlog', 'engine', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement')),
   wall('src/access', [
     '^@grpc/',
     ...native,
     ...up('raft', 'raftlog', 'engine', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement', 'wire', 'rpc'),
   ]),
   wall(
-    'src/tls',
+    'src/net/tls',
     up('raft', 'raftlog', 'engine', 'rpc', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement', 'wire'),
   ),
-  wall('src/rpc', [
+  wall('src/net/rpc', [
     '^@grpc/',
     ...native,
     ...up('raft', 'raftlog', 'engine', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement', 'wire'),
   ]),
-  wall('src/raftlog', [
+  wall('src/consensus/log', [
     '^@grpc/',
     ...native,
     ...up('engine', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement'),
   ]),
-  wall('src/engine', [
+  wall('src/storage', [
     '^@grpc/',
     ...up('raft', 'raftlog', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement'),
   ]),
-  wall('src/transport', [
+  wall('src/net/transport', [
     ...native,
     ...up('raftlog', 'engine', 'multiraft', 'config', 'client', 'cli', 'store', 'placement'),
   ]),
-  wall('src/multiraft', ['^@grpc/', ...native, ...up('client', 'cli', 'store', 'placement')]),
+  wall('src/consensus/host', ['^@grpc/', ...native, ...up('client', 'cli', 'store', 'placement')]),
   wall('src/client', [
     '^@grpc/',
     ...native,
     ...up('raft', 'raftlog', 'engine', 'multiraft', 'cli', 'store', 'placement'),
   ]),
-  wall('src/backup', [...native, ...up('raft', 'raftlog', 'multiraft', 'cli', 'store', 'placement')]),
-  wall('src/salvage', [...native, ...up('cli')]),
-  wall('src/adapters', [
+  wall('src/tools/backup', [...native, ...up('raft', 'raftlog', 'multiraft', 'cli', 'store', 'placement')]),
+  wall('src/tools/salvage', [...native, ...up('cli')]),
+  wall('src/client/adapters', [
     ...io,
     ...up('raft', 'raftlog', 'engine', 'transport', 'multiraft', 'cli', 'store', 'placement', 'wire', 'rpc', 'base'),
   ]),
-  wall('src/redis', [
+  wall('src/frontends/redis', [
     '^@grpc/',
     ...native,
     ...up('raft', 'raftlog', 'engine', 'multiraft', 'cli', 'store', 'placement', 'wire', 'rpc'),
   ]),
-  wall('src/deno_kv', [
+  wall('src/frontends/deno_kv', [
     '^@grpc/',
     ...native,
     ...up('raft', 'raftlog', 'engine', 'multiraft', 'cli', 'store', 'placement', 'rpc'),
   ]),
-  wall('src/cli', [...native, ...up('raft', 'engine', 'multiraft', 'placement/state')]),
+  wall('src/tools/cli', [...native, ...up('raft', 'engine', 'multiraft', 'placement/state')]),
   wall('store', ['^@nxtedition/rocksdb', ...up('client', 'cli', 'salvage', 'placement/state')]),
   wall('placement', ['^@nxtedition/rocksdb', ...up('client', 'cli', 'salvage', 'store')]),
   ...['placement/state', 'placement/planning'].map((folder) =>
     wall(folder, up('client', 'cli', 'store', 'clock', 'group', 'leader', 'members', 'services')),
   ),
-  wall('src/local_cluster', [...native, ...up('raft', 'raftlog', 'engine', 'multiraft', 'cli', 'store', 'placement')]),
+  wall('src/tools/local_cluster', [
+    ...native,
+    ...up('raft', 'raftlog', 'engine', 'multiraft', 'cli', 'store', 'placement'),
+  ]),
   wall('src/testing', [...native, ...up('cli')]),
   // Browsers load the dashboard without bundling, so it may import only its own files, vendor/ and the text
   // form.
-  wall('src/dashboard', ['^[^.]', '^\\.\\.(?!/base/text_form/)'], ['src/dashboard/**/*.{ts,tsx}']),
-  wall('src/base/text_form', ['^[^.]', '^\\.\\.']),
+  wall('src/tools/dashboard', ['^[^.]', '^\\.\\.(?!/base/text_form/)'], ['src/tools/dashboard/**/*.{ts,tsx}']),
+  wall('src/model/text_form', ['^[^.]', '^\\.\\.']),
   {
-    files: ['src/dashboard/**/*.{ts,tsx}'],
+    files: ['src/tools/dashboard/**/*.{ts,tsx}'],
     rules: {
       'no-restricted-syntax': [
         'error',
@@ -268,7 +271,7 @@ export default tseslint.config(
     },
   },
   {
-    files: ['test/**/*.ts', 'bench/**/*.ts', 'src/cli/**/*.ts'],
+    files: ['test/**/*.ts', 'bench/**/*.ts', 'src/tools/cli/**/*.ts'],
     rules: {
       // A tap test is async so that it ends with its promise, even if it awaits nothing. Tap itself awaits
       // the result of t.test, which the types do not express.

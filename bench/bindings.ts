@@ -1,6 +1,6 @@
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { bindingNames } from '../src/engine/rocksdb/load_binding.js';
+import { bindingNames } from '../src/storage/rocksdb/load_binding.js';
 import { type Figures, showSpread } from './support/report.js';
 import { UsageError, workload } from './support/workload.js';
 

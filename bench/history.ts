@@ -1,6 +1,6 @@
 import { createHistogram } from 'node:perf_hooks';
 import { connect, type Kv } from '../src/client/index.js';
-import { revisionText } from '../src/wire/row_codec.js';
+import { revisionText } from '../src/net/wire/row_codec.js';
 import { BenchCluster, keyspace, pause } from './support/bench_cluster.js';
 import { keepOutstanding, keepRate, loadFigures, repeat } from './support/drive.js';
 import { type OptionsOf, workload } from './support/workload.js';

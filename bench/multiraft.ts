@@ -1,5 +1,5 @@
 import { must } from '../src/base/assert.js';
-import type { Group } from '../src/multiraft/host.js';
+import type { Group } from '../src/consensus/host/host.js';
 import { HostTrio } from './support/parts/host_trio.js';
 import { ownCpuMs } from './support/process_meters.js';
 import type { Figures } from './support/report.js';

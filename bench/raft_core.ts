@@ -1,6 +1,6 @@
 import { must } from '../src/base/assert.js';
-import type { LogEntry } from '../src/raft/message.js';
-import type { RawNode } from '../src/raft/raw_node.js';
+import type { LogEntry } from '../src/consensus/raft/message.js';
+import type { RawNode } from '../src/consensus/raft/raw_node.js';
 import { allocatedBytes, ownCpuMs } from './support/process_meters.js';
 import { electionTicks, heartbeatTicks, RaftGroup } from './support/parts/raft_group.js';
 import type { Figures } from './support/report.js';
@@ -153,7 +153,9 @@ class IdleGroups {
   }
 }
 
-/** Ticks the nodes as src/multiraft/multiraft.ts does. Returns the number of replicas with pending work. */
+/**
+ * Ticks the nodes as src/consensus/host/multiraft.ts does. Returns the number of replicas with pending work.
+ */
 function tickAsHost(nodes: readonly RawNode[]): number {
   let dirty = 0;
   for (const node of nodes) if (node.tick() && node.hasReady()) dirty++;

@@ -3,7 +3,7 @@ import { readdirSync, statSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { join } from 'node:path';
 import { Prng } from '../src/base/prng.js';
-import type { ServerProcess } from '../src/local_cluster/server_process.js';
+import type { ServerProcess } from '../src/tools/local_cluster/server_process.js';
 import { BenchCluster, pause } from './support/bench_cluster.js';
 import { changeRepeatedly } from './support/changes.js';
 import { loadFigures, keepOutstanding, keepRate } from './support/drive.js';

@@ -25,10 +25,10 @@ COPY --from=build /app/package.json /app/LICENSE ./
 COPY --from=build /app/bin ./bin
 COPY --from=build /app/proto ./proto
 COPY --from=build /app/dist ./dist
-COPY --from=build /app/src/dashboard ./src/dashboard
+COPY --from=build /app/src/tools/dashboard ./src/tools/dashboard
 COPY --from=build /app/deploy/health_check.js ./deploy/health_check.js
 # Fails the build if the image has no RocksDB binding that loads.
-RUN node -e "import('./dist/src/engine/rocksdb/load_binding.js').then((m) => m.loadBinding())"
+RUN node -e "import('./dist/src/storage/rocksdb/load_binding.js').then((m) => m.loadBinding())"
 RUN mkdir /data /certs && chown node:node /data /certs
 USER node
 VOLUME /data

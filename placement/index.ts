@@ -4,7 +4,7 @@
  * clients. One, three or five members form one Raft group.
  *
  *              commands                         applied in log order, on every member
- *    services ──────────▶ Raft group (src/multiraft) ──────────▶ ClusterState ──▶ engine rows
+ *    services ──────────▶ Raft group (src/consensus/host) ──────────▶ ClusterState ──▶ engine rows
  *       ▲                                                            │ changes
  *       │ typed requests                                             ▼
  *    clients, stores ◀──────────── RouteFeed ◀──────────────── PlacementMember

@@ -1,18 +1,18 @@
 import { z } from 'zod';
 import { must } from '../src/base/assert.js';
-import { securityProblems, serverSettings } from '../src/config/tls_settings.js';
-import { engineSelectionSchema } from '../src/engine/open_engine.js';
-import { isWildcard, parseHostPort, wildcardProblem } from '../src/transport/port/host_port.js';
+import { securityProblems, serverSettings } from '../src/server/tls_settings.js';
+import { engineSelectionSchema } from '../src/storage/open_engine.js';
+import { isWildcard, parseHostPort, wildcardProblem } from '../src/net/transport/port/host_port.js';
 import { cronProblem } from './clock/cron.js';
 import { scrubBytesPerSecondDefault } from './limits.js';
 import { scrubBytesPerSecondMin } from '../src/base/limits.js';
 import { type BalanceWindow, windowProblem } from './clock/schedules.js';
-import type { MemberAddress } from '../src/gen/skerry/v1/members.js';
+import type { MemberAddress } from '../src/net/gen/skerry/v1/members.js';
 import { findSizeProblems, moveLimits, shardSizes } from './planning/planning_settings.js';
 
 /**
- * Configuration of a placement server; src/base/config_schema.ts says how keys are spelled. Members may be a
- * map (`1: host:port`), a list of `{ id, address }`, or a list of `id=host:port`.
+ * Configuration of a placement server; src/base/config/config_schema.ts says how keys are spelled. Members
+ * may be a map (`1: host:port`), a list of `{ id, address }`, or a list of `id=host:port`.
  */
 const memberEntry = z.union([z.string(), z.object({ id: z.int(), address: z.string() })]);
 const members = z

@@ -1,5 +1,5 @@
-import { exitCodes } from '../src/base/exit_codes.js';
-import { runServer } from '../src/config/run_server.js';
+import { exitCodes } from '../src/base/config/exit_codes.js';
+import { runServer } from '../src/server/run_server.js';
 import { MemberDirectoryError } from './group/member_directory.js';
 import { placementConfigSchema } from './placement_config.js';
 import { PlacementServer } from './placement_server.js';

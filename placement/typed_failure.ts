@@ -1,4 +1,4 @@
-import { failedPrecondition, invalidArgument, type TypedError } from '../src/base/wire_errors.js';
+import { failedPrecondition, invalidArgument, type TypedError } from '../src/model/wire_errors.js';
 
 /** Carries a typed error up to the service, which returns it to the caller. It does not indicate a bug. */
 export class TypedFailure extends Error {

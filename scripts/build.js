@@ -66,7 +66,7 @@ if (!existsSync(stampFile) || readFileSync(stampFile, 'utf8') !== stampOf(source
   const dashboard = ['--noCheck', '--incremental', 'false', '--tsBuildInfoFile', 'null'];
   const results = await Promise.all([
     compile(compiler, '-p', 'tsconfig.product.json'),
-    compile(compiler, '-p', 'src/dashboard/tsconfig.json', ...dashboard),
+    compile(compiler, '-p', 'src/tools/dashboard/tsconfig.json', ...dashboard),
   ]);
   // The incremental state of `npm run build` does not describe files that were changed here.
   if (hashOfCode() !== codeBefore) {

@@ -7,13 +7,13 @@ import { build } from 'esbuild';
 import { filesIn, programsFolder } from './compiled_files.js';
 
 const programs = {
-  skerry: 'dist/src/cli/main.js',
+  skerry: 'dist/src/tools/cli/main.js',
   'skerry-store': 'dist/store/run_store.js',
   'skerry-placement': 'dist/placement/run_placement.js',
   // Threads and child processes are started by the name of a file next to the running one.
-  storage_thread: 'dist/src/engine/rocksdb/storage_thread.js',
-  script_worker: 'dist/src/redis/scripts/script_worker.js',
-  job_watchdog: 'dist/src/cli/job_watchdog.js',
+  storage_thread: 'dist/src/storage/rocksdb/storage_thread.js',
+  script_worker: 'dist/src/frontends/redis/scripts/script_worker.js',
+  job_watchdog: 'dist/src/tools/cli/job_watchdog.js',
 };
 
 const { outputFiles } = await build({

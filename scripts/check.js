@@ -30,12 +30,12 @@ async function check(name, ...commands) {
 
 async function checkGeneratedCode() {
   const directory = mkdtempSync(join(tmpdir(), 'skerry-gen-'));
-  const generated = join(directory, 'src/gen');
+  const generated = join(directory, 'src/net/gen');
   await check(
     'generated code is up to date',
     ['npx', 'buf', 'generate', '--output', directory],
     ['npx', 'prettier', '--write', '--log-level', 'warn', '--config', '.prettierrc.json', generated],
-    ['diff', '-r', 'src/gen', generated],
+    ['diff', '-r', 'src/net/gen', generated],
     ['npx', 'buf', 'build', '--exclude-source-info', '--as-file-descriptor-set', '-o', join(directory, 'set.binpb')],
     ['cmp', 'proto/descriptors.binpb', join(directory, 'set.binpb')],
   );
@@ -47,7 +47,7 @@ async function checkAllButLint() {
   await check('protos', ['npx', 'buf', 'lint']);
   // The compiler reuses the results of the last build for the files that have not changed.
   await check('types', [...tsc, '-p', 'tsconfig.json', '--noEmit']);
-  await check('types of the dashboard', [...tsc, '-p', 'src/dashboard/tsconfig.json', '--noEmit']);
+  await check('types of the dashboard', [...tsc, '-p', 'src/tools/dashboard/tsconfig.json', '--noEmit']);
   await check('packages', ['npm', 'run', '--silent', 'pack']);
   for (const name of ['skerry', 'skerry-client']) {
     const directory = `.build/packages/${name}`;

@@ -3,7 +3,7 @@
 import { writeFileSync } from 'node:fs';
 import { format, resolveConfig } from 'prettier';
 import { placementConfigSchema } from '../dist/placement/placement_config.js';
-import { configKeys } from '../dist/src/base/config_schema.js';
+import { configKeys } from '../dist/src/base/config/config_schema.js';
 import { storeConfigSchema } from '../dist/store/store_config.js';
 
 const path = 'docs/configuration.md';

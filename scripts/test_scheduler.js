@@ -15,7 +15,7 @@ const slowFiles = [
   'packages/',
   'cluster/network_',
   'harper_binding',
-  'compatibility/',
+  'compat/',
   'cluster/client_exit',
   'cli/playground',
   'cli/readme',

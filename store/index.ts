@@ -5,14 +5,14 @@
  *        clients                 other stores               placement leader
  *           │ frames, calls          │ envelopes                 │ commands ▲ reports
  *           ▼                        ▼                           ▼          │
- *     kv_grpc ─ batch_stream    src/transport            placement_session ─┤
+ *     kv_grpc ─ batch_stream    src/net/transport            placement_session ─┤
  *           │                        │                     │        shard_reports
  *           ▼                        │             command_executor
- *      kv_service ── propose ──▶ src/multiraft ◀── add, remove, change ──┤
+ *      kv_service ── propose ──▶ src/consensus/host ◀── add, remove, change ──┤
  *        │   ▲                       │   ▲                               │
  *   read │   └── outcome             │   └── callbacks ──────────── replicas
  *        ▼                     apply ▼                                   │
- *     src/engine ◀── one batch ── shard_state_machine ◀──────────────────┘
+ *     src/storage ◀── one batch ── shard_state_machine ◀──────────────────┘
  *
  * Directories:
  *

@@ -15,8 +15,8 @@ import {
   openViewsMax,
   engineValueBytesMax,
   writeBacklogBytesMax,
-} from '../src/engine/limits.js';
-import { tokenBytes } from '../src/base/encoded_key.js';
+} from '../src/storage/limits.js';
+import { tokenBytes } from '../src/model/encoded_key.js';
 
 /** Limits of the store server. The tests of each part show what happens when its limits are exceeded. */
 

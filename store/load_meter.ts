@@ -1,6 +1,6 @@
 import { BucketCounts } from '../src/base/bucket_counts.js';
-import { delayBoundsMs } from '../src/base/delay_buckets.js';
-import type { StoreLoad } from '../src/gen/skerry/v1/placement.js';
+import { delayBoundsMs } from '../src/model/delay_buckets.js';
+import type { StoreLoad } from '../src/net/gen/skerry/v1/placement.js';
 import type { KvCounters } from './kv/kv_call.js';
 
 /** Reports within this interval repeat the previous figures, because a shorter sample would be noisy. */

@@ -1,6 +1,6 @@
 import { setFlagsFromString } from 'node:v8';
-import { exitCodes } from '../src/base/exit_codes.js';
-import { runServer } from '../src/config/run_server.js';
+import { exitCodes } from '../src/base/config/exit_codes.js';
+import { runServer } from '../src/server/run_server.js';
 import { StoreDirectoryError, StoreDirectoryInUseError } from './directory_errors.js';
 import { PlacementRejection } from './placement/registration.js';
 import { storeConfigSchema } from './store_config.js';

@@ -1,7 +1,7 @@
 import type { Logger } from '../src/base/logger.js';
 import type { Runtime } from '../src/base/runtime.js';
-import { type Engine, isCorruptionError, type RangeSize } from '../src/engine/engine.js';
-import { dataRange } from '../src/engine/keys.js';
+import { type Engine, isCorruptionError, type RangeSize } from '../src/storage/engine.js';
+import { dataRange } from '../src/storage/keys.js';
 import { partialSizeMin, sizeCountMsMax, sizeRefreshBusiestMax, sizeRefreshShardsMax } from './limits.js';
 import type { Replicas } from './replicas/replicas.js';
 import { getEpoch } from './shard/descriptor.js';

@@ -1,10 +1,10 @@
-import { type ClusterVersion, supportedVersions } from '../src/base/cluster_version.js';
+import { type ClusterVersion, supportedVersions } from '../src/model/cluster_version.js';
 import { type Runtime, type TimerHandle, sleep } from '../src/base/runtime.js';
 import { toError } from '../src/base/thrown.js';
-import type { StoreReport } from '../src/gen/skerry/v1/placement.js';
-import { chooseTransferTarget } from '../src/multiraft/host.js';
-import { MultiRaft } from '../src/multiraft/multiraft.js';
-import { resolveRaftTiming } from '../src/multiraft/options.js';
+import type { StoreReport } from '../src/net/gen/skerry/v1/placement.js';
+import { chooseTransferTarget } from '../src/consensus/host/host.js';
+import { MultiRaft } from '../src/consensus/host/multiraft.js';
+import { resolveRaftTiming } from '../src/consensus/host/options.js';
 import { StoreAccess } from './access/store_access.js';
 import { ActivityReports } from './activity/activity_reports.js';
 import { slowRequestMsDefault } from './activity/limits.js';

@@ -1,8 +1,8 @@
 import { z } from 'zod';
-import { securityProblems, serverSettings } from '../src/config/tls_settings.js';
-import { isWildcard, parseHostPort, wildcardProblem } from '../src/transport/port/host_port.js';
-import { cacheBytesDefault, cacheBytesMin } from '../src/engine/limits.js';
-import { engineSelectionSchema } from '../src/engine/open_engine.js';
+import { securityProblems, serverSettings } from '../src/server/tls_settings.js';
+import { isWildcard, parseHostPort, wildcardProblem } from '../src/net/transport/port/host_port.js';
+import { cacheBytesDefault, cacheBytesMin } from '../src/storage/limits.js';
+import { engineSelectionSchema } from '../src/storage/open_engine.js';
 import { slowRequestMsDefault } from './activity/limits.js';
 import { processesMax } from './limits.js';
 
@@ -17,7 +17,9 @@ const amount = integer.nonnegative();
 const isProcessCount = (text: string): boolean =>
   text === 'auto' || (/^[1-9]\d*$/.test(text) && Number(text) <= processesMax);
 
-/** Configuration of skerry-store. Spelling in files, environment and flags: src/base/config_schema.ts. */
+/**
+ * Configuration of skerry-store. Spelling in files, environment and flags: src/base/config/config_schema.ts.
+ */
 export const storeConfigSchema = z.object({
   address: hostPort.default('127.0.0.1:0').describe('host:port to listen on; port 0 selects a free port'),
   advertiseAddress: hostPort

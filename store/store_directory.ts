@@ -15,10 +15,10 @@ import {
   initialClusterVersion,
   supportedVersions,
   versionConflict,
-} from '../src/base/cluster_version.js';
+} from '../src/model/cluster_version.js';
 import { describeMigrationNeeded, needsMigration } from '../src/compat/directories.js';
 import { hasCode, errorMessage } from '../src/base/thrown.js';
-import { type BindingName, bindingNames } from '../src/engine/rocksdb/load_binding.js';
+import { type BindingName, bindingNames } from '../src/storage/rocksdb/load_binding.js';
 import { StoreDirectoryError, StoreDirectoryInUseError } from './directory_errors.js';
 import { findDirectoryHolder, lockDirectory } from './directory_lock.js';
 

@@ -1,16 +1,16 @@
 import { Registry } from 'prom-client';
 import type { BucketCounts } from '../src/base/bucket_counts.js';
 import { realNowMs } from '../src/base/real_time.js';
-import type { CacheStats } from '../src/engine/engine.js';
-import type { RaftLog } from '../src/raftlog/raft_log.js';
+import type { CacheStats } from '../src/storage/engine.js';
+import type { RaftLog } from '../src/consensus/log/raft_log.js';
 import {
   type AddMetric,
   type HistogramCounts,
   type LabelledValues,
   type Meter,
   createMeter,
-} from '../src/transport/port/metrics.js';
-import type { StreamTransport } from '../src/transport/stream_transport.js';
+} from '../src/net/transport/port/metrics.js';
+import type { StreamTransport } from '../src/net/transport/stream_transport.js';
 import { EventLoopLag } from './event_loop_lag.js';
 import { lagWindowMs } from './limits.js';
 import type { Store } from './store.js';

@@ -1,7 +1,7 @@
-import type { LostRows } from '../src/engine/rocksdb/rebuild.js';
-import type { MultiRaftConfig } from '../src/multiraft/host_context.js';
-import type { MultiRaftOptionsInput } from '../src/multiraft/options.js';
-import type { RaftLog } from '../src/raftlog/raft_log.js';
+import type { LostRows } from '../src/storage/rocksdb/rebuild.js';
+import type { MultiRaftConfig } from '../src/consensus/host/host_context.js';
+import type { MultiRaftOptionsInput } from '../src/consensus/host/options.js';
+import type { RaftLog } from '../src/consensus/log/raft_log.js';
 import type { PlacementCalls, PlacementConnector } from './placement/placement_calls.js';
 import type { RecordedVersion } from './placement/recorded_version.js';
 import type { Registration } from './placement/registration.js';

@@ -1,39 +1,39 @@
 import { uptime } from 'node:os';
 import type { Registry } from 'prom-client';
 import type { AuthResult, Credentials } from '../src/access/authenticator.js';
-import { initialClusterVersion } from '../src/base/cluster_version.js';
-import { ConfigError } from '../src/base/config_schema.js';
+import { initialClusterVersion } from '../src/model/cluster_version.js';
+import { ConfigError } from '../src/base/config/config_schema.js';
 import { nodeRuntime } from '../src/base/node_runtime.js';
-import type { Engine } from '../src/engine/engine.js';
-import { resolveRaftTiming } from '../src/multiraft/options.js';
-import { NodeDisk } from '../src/raftlog/node_disk.js';
-import { openRaftLog, type RaftLog } from '../src/raftlog/raft_log.js';
-import { openEngine, selectBinding } from '../src/engine/open_engine.js';
-import { forgetLostRows, readLostRows } from '../src/engine/rocksdb/rebuild.js';
+import type { Engine } from '../src/storage/engine.js';
+import { resolveRaftTiming } from '../src/consensus/host/options.js';
+import { NodeDisk } from '../src/consensus/log/node_disk.js';
+import { openRaftLog, type RaftLog } from '../src/consensus/log/raft_log.js';
+import { openEngine, selectBinding } from '../src/storage/open_engine.js';
+import { forgetLostRows, readLostRows } from '../src/storage/rocksdb/rebuild.js';
 import { packageVersion } from '../src/base/package_root.js';
-import type { OwnProcess } from '../src/config/run_server.js';
-import { requireName, loadServerTls, type ServerTlsSetup } from '../src/config/tls_settings.js';
-import { dialGrpc } from '../src/rpc/grpc_channel.js';
-import { type GrpcServer, startGrpcServer } from '../src/transport/port/grpc_server.js';
-import { PortListener } from '../src/transport/port/port_listener.js';
-import { TcpTransport } from '../src/transport/frames/tcp_transport.js';
+import type { OwnProcess } from '../src/server/run_server.js';
+import { requireName, loadServerTls, type ServerTlsSetup } from '../src/server/tls_settings.js';
+import { dialGrpc } from '../src/net/rpc/grpc_channel.js';
+import { type GrpcServer, startGrpcServer } from '../src/net/transport/port/grpc_server.js';
+import { PortListener } from '../src/net/transport/port/port_listener.js';
+import { TcpTransport } from '../src/net/transport/frames/tcp_transport.js';
 import { EventLoopLag } from './event_loop_lag.js';
 import { ClientStreams } from './kv/client_streams.js';
 import { StoreDirectoryError } from './directory_errors.js';
 import { StoreDirectory } from './store_directory.js';
 import { kvGrpcService } from './kv/kv_grpc.js';
-import type { SocketServer } from '../src/transport/port/socket_server.js';
-import { startMetricsServer } from '../src/transport/port/metrics.js';
+import type { SocketServer } from '../src/net/transport/port/socket_server.js';
+import { startMetricsServer } from '../src/net/transport/port/metrics.js';
 import { debugService } from './debug_service.js';
 import { storeMetrics } from './store_metrics.js';
-import type { DenoKvServer } from '../src/deno_kv/index.js';
-import type { RedisServer } from '../src/redis/index.js';
+import type { DenoKvServer } from '../src/frontends/deno_kv/index.js';
+import type { RedisServer } from '../src/frontends/redis/index.js';
 import { withMachineLabel } from './placement/machine_label.js';
 import { PlacementCalls, RpcPlacementConnector } from './placement/placement_calls.js';
 import { placementRecoveryService } from './placement/placement_recovery_service.js';
 import { RecordedVersion } from './placement/recorded_version.js';
 import { Registration, type StoreDescription } from './placement/registration.js';
-import { withPort } from '../src/transport/port/host_port.js';
+import { withPort } from '../src/net/transport/port/host_port.js';
 import { Store } from './store.js';
 import { type StoreConfig, storeConfigProblems } from './store_config.js';
 
@@ -289,8 +289,8 @@ interface Frontends {
 /** Loads only the configured frontends, so that a store without them starts sooner. */
 async function loadFrontends({ redisAddress, denoKvAddress }: StoreConfig): Promise<Frontends> {
   return {
-    redis: redisAddress === undefined ? null : (await import('../src/redis/index.js')).RedisServer,
-    denoKv: denoKvAddress === undefined ? null : (await import('../src/deno_kv/index.js')).DenoKvServer,
+    redis: redisAddress === undefined ? null : (await import('../src/frontends/redis/index.js')).RedisServer,
+    denoKv: denoKvAddress === undefined ? null : (await import('../src/frontends/deno_kv/index.js')).DenoKvServer,
   };
 }
 

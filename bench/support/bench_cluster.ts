@@ -2,11 +2,11 @@ import {
   type LocalCluster,
   type LocalClusterOptions,
   startLocalCluster,
-} from '../../src/local_cluster/local_cluster.js';
-import type { ServerProcess } from '../../src/local_cluster/server_process.js';
+} from '../../src/tools/local_cluster/local_cluster.js';
+import type { ServerProcess } from '../../src/tools/local_cluster/server_process.js';
 import { type CreateKeyspaceOptions, SkerryClient } from '../../src/client/index.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
-import { TlsFiles } from '../../src/tls/tls_files.js';
+import { TlsFiles } from '../../src/net/tls/tls_files.js';
 import { hibernationMsMax } from './limits.js';
 import type { Counters } from './drive.js';
 import { cpuSeconds, ownCpuMs, rssBytes } from './process_meters.js';

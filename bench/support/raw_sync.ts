@@ -2,8 +2,8 @@ import { closeSync, fdatasync, fstatSync, openSync, unlinkSync, write } from 'no
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { mkdtemp, rm } from 'node:fs/promises';
-import { loadBinding } from '../../src/engine/rocksdb/load_binding.js';
-import type { Database } from '../../src/engine/rocksdb/rocksdb_binding.js';
+import { loadBinding } from '../../src/storage/rocksdb/load_binding.js';
+import type { Database } from '../../src/storage/rocksdb/rocksdb_binding.js';
 
 const writeAt = promisify(write);
 const syncFile = promisify(fdatasync);

@@ -1,4 +1,7 @@
-/** Commands that `npm run bench -- redis-growth` times, and whose rows test/redis/growth.test.ts counts. */
+/**
+ * Commands that `npm run bench -- redis-growth` times, and whose rows test/frontends/redis/growth.test.ts
+ * counts.
+ */
 
 export type CommandLine = readonly [name: string, ...args: (string | number)[]];
 

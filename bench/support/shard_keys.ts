@@ -1,6 +1,6 @@
-import { hashSplitKeys } from '../../src/base/encoded_key.js';
+import { hashSplitKeys } from '../../src/model/encoded_key.js';
 import { firstIndex } from '../../src/base/first_index.js';
-import { computeHashToken } from '../../src/base/slot.js';
+import { computeHashToken } from '../../src/model/slot.js';
 
 /** Returns one key for each of the `shards` equal shards of a new hash keyspace, in shard order. */
 export function keyPerShard(shards: number): string[] {

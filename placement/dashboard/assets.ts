@@ -19,7 +19,7 @@ const types: Readonly<Record<string, string>> = {
 export type Assets = ReadonlyMap<string, Asset>;
 
 /**
- * Reads the dashboard's static files, keyed by URL path: the pages of src/dashboard and the modules
+ * Reads the dashboard's static files, keyed by URL path: the pages of src/tools/dashboard and the modules
  * that they import. The files are read once, so a request can never reach any other file on the disk.
  * @throws Error if the package is incomplete
  */
@@ -29,16 +29,17 @@ export function readAssets(): Assets {
     const type = types[extname(file)] ?? 'application/octet-stream';
     assets.set(path, { type, content: readFileSync(file) });
   };
-  const sources = join(packageRoot, 'src', 'dashboard');
-  const compiled = join(packageRoot, 'dist', 'src', 'dashboard');
+  const sources = join(packageRoot, 'src', 'tools', 'dashboard');
+  const compiled = join(packageRoot, 'dist', 'src', 'tools', 'dashboard');
   if (!existsSync(join(compiled, 'main.js'))) throw new Error('the dashboard is not built: run npm run build');
   add('/', join(sources, 'index.html'));
   for (const name of ['style.css', 'icon.svg']) add(`/${name}`, join(sources, name));
   for (const name of readdirSync(compiled)) if (name.endsWith('.js')) add(`/${name}`, join(compiled, name));
-  const textForm = join(packageRoot, 'dist', 'src', 'base', 'text_form');
+  const textForm = join(packageRoot, 'dist', 'src', 'model', 'text_form');
   for (const name of readdirSync(textForm))
-    if (name.endsWith('.js')) add(`/base/text_form/${name}`, join(textForm, name));
-  // The pages import these libraries from vendor/. In src/dashboard, that directory has only their types.
+    if (name.endsWith('.js')) add(`/model/text_form/${name}`, join(textForm, name));
+  // The pages import these libraries from vendor/. In src/tools/dashboard, that directory has only their
+  // types.
   const { resolve } = createRequire(import.meta.url);
   add('/vendor/preact.js', resolve('preact'));
   add('/vendor/uplot.js', resolve('uplot/dist/uPlot.esm.js'));

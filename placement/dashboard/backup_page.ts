@@ -1,4 +1,4 @@
-import type { BackupList, BackupRow } from '../../src/dashboard/responses.js';
+import type { BackupList, BackupRow } from '../../src/model/dashboard_responses.js';
 import { rowsShownMax } from '../limits.js';
 import { archiveReports, backupReports } from '../view/backup_reports.js';
 import type { PageContext } from './page_query.js';

@@ -1,11 +1,11 @@
-import { encodeKey, endOfPrefix, tokenBytes } from '../../src/base/encoded_key.js';
+import { encodeKey, endOfPrefix, tokenBytes } from '../../src/model/encoded_key.js';
 import { keyBytesMax } from '../../src/base/limits.js';
-import { deadlineExceeded, failedPrecondition, permissionDenied } from '../../src/base/wire_errors.js';
-import type { Data, EntryRow } from '../../src/dashboard/responses.js';
-import { KvService, RequestHeader, type ScanRequest, type ScanResponse } from '../../src/gen/skerry/v1/kv.js';
-import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
-import { type Dial, type RpcChannel, RpcError } from '../../src/rpc/channel.js';
-import { revisionText } from '../../src/wire/row_codec.js';
+import { deadlineExceeded, failedPrecondition, permissionDenied } from '../../src/model/wire_errors.js';
+import type { Data, EntryRow } from '../../src/model/dashboard_responses.js';
+import { KvService, RequestHeader, type ScanRequest, type ScanResponse } from '../../src/net/gen/skerry/v1/kv.js';
+import { Partitioning } from '../../src/net/gen/skerry/v1/meta.js';
+import { type Dial, type RpcChannel, RpcError } from '../../src/net/rpc/channel.js';
+import { revisionText } from '../../src/net/wire/row_codec.js';
 import { rowsShownMax, shardsReadMax, valueBytesShownMax } from '../limits.js';
 import type { LeaderContext } from '../services/unary.js';
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';

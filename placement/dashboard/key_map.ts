@@ -1,6 +1,6 @@
-import { keyspaceNotFound } from '../../src/base/wire_errors.js';
-import type { KeyMap, KeyListRow, KeyspaceChoice, KeyText, ShardRow } from '../../src/dashboard/responses.js';
-import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
+import { keyspaceNotFound } from '../../src/model/wire_errors.js';
+import type { KeyMap, KeyListRow, KeyspaceChoice, KeyText, ShardRow } from '../../src/model/dashboard_responses.js';
+import { Partitioning } from '../../src/net/gen/skerry/v1/meta.js';
 import { hottestShownMax, keyBytesShownMax, keyRowsShownMax, rowsShownMax } from '../limits.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import type { ClusterState } from '../state/cluster_state.js';

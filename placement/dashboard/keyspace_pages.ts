@@ -1,5 +1,5 @@
-import type { KeyspaceDetail, KeyspaceList, KeyspaceSummary } from '../../src/dashboard/responses.js';
-import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
+import type { KeyspaceDetail, KeyspaceList, KeyspaceSummary } from '../../src/model/dashboard_responses.js';
+import { Partitioning } from '../../src/net/gen/skerry/v1/meta.js';
 import { rowsShownMax } from '../limits.js';
 import type { KeyspaceRecord } from '../state/state_records.js';
 import { measureKeyspace } from '../view/keyspace_sizes.js';

@@ -1,4 +1,4 @@
-import type { Sample } from '../../src/dashboard/responses.js';
+import type { Sample } from '../../src/model/dashboard_responses.js';
 import type { LeaderContext } from '../services/unary.js';
 import { rejectArgument } from '../typed_failure.js';
 import { type LoadSeries, rangeMinutes } from '../view/load_series.js';

@@ -1,4 +1,4 @@
-import { delayAtQuantile } from '../../src/base/delay_buckets.js';
+import { delayAtQuantile } from '../../src/model/delay_buckets.js';
 import type {
   PageResponses,
   Drain,
@@ -11,8 +11,8 @@ import type {
   StoreList,
   StoreRow,
   PendingChange,
-} from '../../src/dashboard/responses.js';
-import { Partitioning, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
+} from '../../src/model/dashboard_responses.js';
+import { Partitioning, ReplicaRole, StoreState } from '../../src/net/gen/skerry/v1/meta.js';
 import { rowsShownMax, slowDiskSyncMs } from '../limits.js';
 import { isFinished, lockedShards, type Operator } from '../operators/operator.js';
 import { describeStep } from '../operators/step.js';

@@ -1,7 +1,7 @@
-import { endOfPrefix } from '../../src/base/encoded_key.js';
+import { endOfPrefix } from '../../src/model/encoded_key.js';
 import { keyBytesMax } from '../../src/base/limits.js';
-import { findPartEnds, partSeparator, tupleMark } from '../../src/base/text_form/tuples.js';
-import type { TupleNode } from '../../src/dashboard/responses.js';
+import { findPartEnds, partSeparator, tupleMark } from '../../src/model/text_form/tuples.js';
+import type { TupleNode } from '../../src/model/dashboard_responses.js';
 import { treeChildrenShownMax, treeScansMax } from '../limits.js';
 import { toKeyText } from './key_map.js';
 

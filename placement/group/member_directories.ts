@@ -1,10 +1,10 @@
-import { supportedVersions } from '../../src/base/cluster_version.js';
-import { failedPrecondition, type TypedError } from '../../src/base/wire_errors.js';
+import { supportedVersions } from '../../src/model/cluster_version.js';
+import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import {
   type MemberDirectoryId,
   type MembersMeetRequest,
   MembersMeetResponse,
-} from '../../src/gen/skerry/v1/members.js';
+} from '../../src/net/gen/skerry/v1/members.js';
 import { responseOrNull } from '../members/member_connections.js';
 import { type FirstDirectory, MemberDirectoryError, type MemberIdentity } from './member_directory.js';
 

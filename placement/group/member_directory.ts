@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { describeMigrationNeeded, needsMigration } from '../../src/compat/directories.js';
 import { hasCode } from '../../src/base/thrown.js';
-import { type BindingName, bindingNames } from '../../src/engine/rocksdb/load_binding.js';
+import { type BindingName, bindingNames } from '../../src/storage/rocksdb/load_binding.js';
 
 const identityName = 'identity.json';
 

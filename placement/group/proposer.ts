@@ -1,5 +1,5 @@
-import { placementUnavailable, serverIsBusy, type TypedError, undetermined } from '../../src/base/wire_errors.js';
-import type { Group, ProposalOutcome } from '../../src/multiraft/host.js';
+import { placementUnavailable, serverIsBusy, type TypedError, undetermined } from '../../src/model/wire_errors.js';
+import type { Group, ProposalOutcome } from '../../src/consensus/host/host.js';
 import { proposalsInFlightMax } from '../limits.js';
 import { placementCommandKind } from './placement_state_machine.js';
 import { encodeCommand } from '../state/command_codec.js';

@@ -1,8 +1,8 @@
 import { z } from 'zod';
 import { must } from '../../src/base/assert.js';
-import { configKeys, describeSchemaIssue, parseConfigString, snakeCase } from '../../src/base/config_schema.js';
+import { configKeys, describeSchemaIssue, parseConfigString, snakeCase } from '../../src/base/config/config_schema.js';
 import { parseDuration } from '../../src/base/duration_text.js';
-import type { ClusterSetting } from '../../src/gen/skerry/v1/admin.js';
+import type { ClusterSetting } from '../../src/net/gen/skerry/v1/admin.js';
 import { snapshotBytesPerSecondMin } from '../limits.js';
 import { findSizeProblems, moveLimits, type PlanningSettings, shardSizes } from '../planning/planning_settings.js';
 import { clusterRecordPrefix, parseRecord, setRecord } from '../state/cluster_records.js';

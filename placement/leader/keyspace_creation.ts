@@ -1,10 +1,10 @@
 import { must } from '../../src/base/assert.js';
-import { hashSplitKeys } from '../../src/base/encoded_key.js';
+import { hashSplitKeys } from '../../src/model/encoded_key.js';
 import { hashShardsDefault, hashShardsMax, keyBytesMax, keyspaceNameBytesMax } from '../../src/base/limits.js';
-import type { TypedError } from '../../src/base/wire_errors.js';
-import { failedPrecondition, keyspaceNotFound, placementUnavailable } from '../../src/base/wire_errors.js';
-import { CreateKeyspaceRequest } from '../../src/gen/skerry/v1/admin.js';
-import { Partitioning, StoreState } from '../../src/gen/skerry/v1/meta.js';
+import type { TypedError } from '../../src/model/wire_errors.js';
+import { failedPrecondition, keyspaceNotFound, placementUnavailable } from '../../src/model/wire_errors.js';
+import { CreateKeyspaceRequest } from '../../src/net/gen/skerry/v1/admin.js';
+import { Partitioning, StoreState } from '../../src/net/gen/skerry/v1/meta.js';
 import { placeInitially } from '../planning/initial_placement.js';
 import { distinctHosts, distinctValues } from '../planning/isolation.js';
 import type { LeaderWork } from './leader_work.js';

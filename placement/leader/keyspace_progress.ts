@@ -1,4 +1,4 @@
-import type { StoreCommand } from '../../src/gen/skerry/v1/placement.js';
+import type { StoreCommand } from '../../src/net/gen/skerry/v1/placement.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { balanceResumeMs, createResendMs, shardsCreatingMax, shardsPerCreateMax } from '../limits.js';
 import type { KeyspaceRecord, ShardRecord } from '../state/state_records.js';

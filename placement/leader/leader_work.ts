@@ -1,10 +1,10 @@
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
-import type { RangeDeleteRecord } from '../../src/gen/skerry/v1/activity.js';
-import type { Schedule } from '../../src/gen/skerry/v1/admin.js';
-import type { MemberList } from '../../src/gen/skerry/v1/members.js';
-import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { HeldReplica, StoreReport, StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
+import type { RangeDeleteRecord } from '../../src/net/gen/skerry/v1/activity.js';
+import type { Schedule } from '../../src/net/gen/skerry/v1/admin.js';
+import type { MemberList } from '../../src/net/gen/skerry/v1/members.js';
+import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { HeldReplica, StoreReport, StoreSessionRequest } from '../../src/net/gen/skerry/v1/placement.js';
 import { type Audit, toAuditEntry } from '../audit_log.js';
 import { ClusterView, type StoreTimes } from '../view/cluster_view.js';
 import { ForeignStores } from '../view/foreign_stores.js';

@@ -1,11 +1,11 @@
 import type { Runtime } from '../../src/base/runtime.js';
-import type { MemberList } from '../../src/gen/skerry/v1/members.js';
-import type { WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
+import type { MemberList } from '../../src/net/gen/skerry/v1/members.js';
+import type { WatchRoutesResponse } from '../../src/net/gen/skerry/v1/placement.js';
 import type { LeaderTable } from '../view/leader_table.js';
 import { routesPerFrameMax, watcherBacklogMax, watchersMax } from '../limits.js';
 import { buildRoute, storeToWire } from '../services/convert.js';
 import type { ClusterState } from '../state/cluster_state.js';
-import { keyspaceNotFound } from '../../src/base/wire_errors.js';
+import { keyspaceNotFound } from '../../src/model/wire_errors.js';
 
 /** The output stream of a watcher. */
 export interface WatchSink {

@@ -1,7 +1,7 @@
 import type { Runtime } from '../../src/base/runtime.js';
-import { placementUnavailable, type TypedError } from '../../src/base/wire_errors.js';
-import type { MemberList } from '../../src/gen/skerry/v1/members.js';
-import { type StoreCommand, StoreSessionResponse } from '../../src/gen/skerry/v1/placement.js';
+import { placementUnavailable, type TypedError } from '../../src/model/wire_errors.js';
+import type { MemberList } from '../../src/net/gen/skerry/v1/members.js';
+import { type StoreCommand, StoreSessionResponse } from '../../src/net/gen/skerry/v1/placement.js';
 import type { AppliedRows, CatalogFeed } from './catalog_feed.js';
 import type { KeyspaceAllowances } from './keyspace_allowances.js';
 import { commandsPerFrameMax, sessionBacklogMax } from '../limits.js';

@@ -3,11 +3,11 @@ import {
   supportedVersions,
   version1Only,
   type VersionRange,
-} from '../../src/base/cluster_version.js';
+} from '../../src/model/cluster_version.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { toError } from '../../src/base/thrown.js';
-import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
+import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
 import type { Proposer } from '../group/proposer.js';
 import { versionCheckMs, versionQueryTimeoutMs } from '../limits.js';
 import { responseOrNull, type MemberConnections } from '../members/member_connections.js';
@@ -28,7 +28,7 @@ export interface VersionUpgradeOptions {
 }
 
 /**
- * Raises the cluster version on the placement leader, in the two steps that src/base/cluster_version.ts
+ * Raises the cluster version on the placement leader, in the two steps that src/model/cluster_version.ts
  * describes. Every store that has not been removed and every placement member must be reachable: a server
  * that is down may come back with an old binary.
  */

@@ -1,8 +1,8 @@
-import { placementRecoveryVersion } from '../../src/base/cluster_version.js';
+import { placementRecoveryVersion } from '../../src/model/cluster_version.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { toError } from '../../src/base/thrown.js';
-import { PlacementRecoveryService } from '../../src/gen/skerry/v1/placement_recovery.js';
-import type { Dial } from '../../src/rpc/channel.js';
+import { PlacementRecoveryService } from '../../src/net/gen/skerry/v1/placement_recovery.js';
+import type { Dial } from '../../src/net/rpc/channel.js';
 import { generationCheckDelayMs, generationCheckMs, generationCheckStoresMax } from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import { callOnce } from './member_connections.js';

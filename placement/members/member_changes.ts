@@ -1,4 +1,4 @@
-import type { GroupStatus } from '../../src/multiraft/host.js';
+import type { GroupStatus } from '../../src/consensus/host/host.js';
 import { memberLagMax } from '../limits.js';
 import type { MemberRecord } from '../state/member_table.js';
 import { plural } from '../../src/base/plural.js';

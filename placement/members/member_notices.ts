@@ -1,8 +1,8 @@
 import { markReached } from '../../src/base/coverage_marks.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
-import { type MemberAddress, type MemberList, MembersService } from '../../src/gen/skerry/v1/members.js';
-import { RpcError } from '../../src/rpc/channel.js';
+import { type MemberAddress, type MemberList, MembersService } from '../../src/net/gen/skerry/v1/members.js';
+import { RpcError } from '../../src/net/rpc/channel.js';
 import { formerMemberRetentionMs, formerMemberNoticeMs, memberNoticeMs } from '../limits.js';
 import type { FormerMember } from '../state/state_records.js';
 import { callOnce, type MemberConnections } from './member_connections.js';

@@ -1,4 +1,4 @@
-import { failedPrecondition, type TypedError } from '../../src/base/wire_errors.js';
+import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import type { ClusterView } from '../view/cluster_view.js';
 import { storesNamedMax } from '../limits.js';
 import type { PlacementCommand } from '../state/commands.js';

@@ -1,4 +1,4 @@
-import { snakeCase } from '../../src/base/config_schema.js';
+import { snakeCase } from '../../src/base/config/config_schema.js';
 import type { MoveLimits } from './planning_settings.js';
 
 /** The blocking reasons that have no parameters. */

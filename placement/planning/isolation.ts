@@ -1,4 +1,4 @@
-import { hostLabelKey, machineLabelKey } from '../../src/base/store_labels.js';
+import { hostLabelKey, machineLabelKey } from '../../src/model/store_labels.js';
 import type { StoreRecord } from '../state/state_records.js';
 
 /**

@@ -1,8 +1,8 @@
 import { must } from '../../src/base/assert.js';
-import type { Engine } from '../../src/engine/engine.js';
-import { EntryType } from '../../src/raft/message.js';
-import type { RaftLog } from '../../src/raftlog/raft_log.js';
-import { decodeEntryPayload } from '../../src/wire/entry_codec.js';
+import type { Engine } from '../../src/storage/engine.js';
+import { EntryType } from '../../src/consensus/raft/message.js';
+import type { RaftLog } from '../../src/consensus/log/raft_log.js';
+import { decodeEntryPayload } from '../../src/net/wire/entry_codec.js';
 import { bootstrapPosition, emptyConfState, placementGroupId } from '../group/placement_member.js';
 import { PlacementStateMachine, writeState } from '../group/placement_state_machine.js';
 import type { LogPosition } from '../leader/catalog_feed.js';

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import type { Runtime } from '../../src/base/runtime.js';
-import type { Dial } from '../../src/rpc/channel.js';
+import type { Dial } from '../../src/net/rpc/channel.js';
 import { clusterRecordPrefix } from '../state/cluster_records.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { Survivor } from './member_storage.js';

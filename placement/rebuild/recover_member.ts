@@ -1,16 +1,16 @@
 import { randomUUID } from 'node:crypto';
 import { rm } from 'node:fs/promises';
-import { ConfigError } from '../../src/base/config_schema.js';
+import { ConfigError } from '../../src/base/config/config_schema.js';
 import { silentLogger } from '../../src/base/logger.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import { loadServerTls, requireName } from '../../src/config/tls_settings.js';
-import { EngineError } from '../../src/engine/engine.js';
-import { openEngine, selectBinding } from '../../src/engine/open_engine.js';
-import { RaftLogError } from '../../src/raftlog/log_error.js';
-import { NodeDisk } from '../../src/raftlog/node_disk.js';
-import { openRaftLog } from '../../src/raftlog/raft_log.js';
-import { dialGrpc } from '../../src/rpc/grpc_channel.js';
-import { parseHostPort } from '../../src/transport/port/host_port.js';
+import { loadServerTls, requireName } from '../../src/server/tls_settings.js';
+import { EngineError } from '../../src/storage/engine.js';
+import { openEngine, selectBinding } from '../../src/storage/open_engine.js';
+import { RaftLogError } from '../../src/consensus/log/log_error.js';
+import { NodeDisk } from '../../src/consensus/log/node_disk.js';
+import { openRaftLog } from '../../src/consensus/log/raft_log.js';
+import { dialGrpc } from '../../src/net/rpc/grpc_channel.js';
+import { parseHostPort } from '../../src/net/transport/port/host_port.js';
 import {
   checkOwner,
   loadIdentity,

@@ -1,6 +1,6 @@
-import { rankings, selectHighest } from '../../src/base/request_counts.js';
-import { formatKey } from '../../src/base/text_form/keys.js';
-import type { Finding } from '../../src/dashboard/responses.js';
+import { rankings, selectHighest } from '../../src/model/request_counts.js';
+import { formatKey } from '../../src/model/text_form/keys.js';
+import type { Finding } from '../../src/model/dashboard_responses.js';
 import {
   contendedConflictsPerS,
   contendedWaitMsPerS,

@@ -1,19 +1,19 @@
-import { delayAtQuantile } from '../../src/base/delay_buckets.js';
-import { type Ranking, rankings, selectHighest, zeroCounts } from '../../src/base/request_counts.js';
-import { noPhases, sumPhasesUs } from '../../src/base/request_phases.js';
+import { delayAtQuantile } from '../../src/model/delay_buckets.js';
+import { type Ranking, rankings, selectHighest, zeroCounts } from '../../src/model/request_counts.js';
+import { noPhases, sumPhasesUs } from '../../src/model/request_phases.js';
 import {
   ActivityOrder,
   type RequestCounts,
   type RequestRates,
   type SlowRequest,
   type StoreRates,
-} from '../../src/gen/skerry/v1/activity.js';
+} from '../../src/net/gen/skerry/v1/activity.js';
 import type {
   GetActivityRequest,
   GetActivityResponse,
   ListSlowRequestsRequest,
   ListSlowRequestsResponse,
-} from '../../src/gen/skerry/v1/admin.js';
+} from '../../src/net/gen/skerry/v1/admin.js';
 import { hottestListedDefault, hottestListedMax, slowRequestsListedDefault, slowRequestsListedMax } from '../limits.js';
 import type { StoreRecord } from '../state/state_records.js';
 import { rejectArgument } from '../typed_failure.js';

@@ -1,10 +1,10 @@
-import { inRange } from '../../src/base/encoded_key.js';
+import { inRange } from '../../src/model/encoded_key.js';
 import { keyBytesMax } from '../../src/base/limits.js';
-import type { TypedError } from '../../src/base/wire_errors.js';
-import { alreadyExists, failedPrecondition, keyNotInShard, operatorNotFound } from '../../src/base/wire_errors.js';
-import { isJointShard, replicaOn } from '../../src/base/shard_rules.js';
-import type { Operator as WireOperator, PlanReplicaChangeRequest } from '../../src/gen/skerry/v1/admin.js';
-import { Partitioning, type Replica, ReplicaRole, StoreState } from '../../src/gen/skerry/v1/meta.js';
+import type { TypedError } from '../../src/model/wire_errors.js';
+import { alreadyExists, failedPrecondition, keyNotInShard, operatorNotFound } from '../../src/model/wire_errors.js';
+import { isJointShard, replicaOn } from '../../src/model/shard_rules.js';
+import type { Operator as WireOperator, PlanReplicaChangeRequest } from '../../src/net/gen/skerry/v1/admin.js';
+import { Partitioning, type Replica, ReplicaRole, StoreState } from '../../src/net/gen/skerry/v1/meta.js';
 import { holders } from '../planning/choose_target.js';
 import { isOnSeparateHost } from '../planning/isolation.js';
 import { operatorWaitMs, replicaCountMax } from '../limits.js';

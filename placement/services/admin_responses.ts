@@ -1,12 +1,16 @@
-import type { Decision as WireDecision, GetDrainResponse, VerifyShardResponse } from '../../src/gen/skerry/v1/admin.js';
-import { ReplicaCheckState, VerifyOutcome } from '../../src/gen/skerry/v1/admin.js';
+import type {
+  Decision as WireDecision,
+  GetDrainResponse,
+  VerifyShardResponse,
+} from '../../src/net/gen/skerry/v1/admin.js';
+import { ReplicaCheckState, VerifyOutcome } from '../../src/net/gen/skerry/v1/admin.js';
 import { describeBlockingReason, type BlockingReason } from '../planning/blocking_reason.js';
 import { patrolPerTickMax } from '../limits.js';
 import type { Decision } from '../planning/explain.js';
 import { type LeaderContext, timeoutError } from './unary.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { storeToWire } from './convert.js';
-import { serverIsBusy } from '../../src/base/wire_errors.js';
+import { serverIsBusy } from '../../src/model/wire_errors.js';
 import type { ReplicaVerdict, ScrubVerdict } from '../scrub/verdict.js';
 
 /** Admin responses that need the leader's view. */

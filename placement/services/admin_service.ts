@@ -1,13 +1,13 @@
 import { plural } from '../../src/base/plural.js';
-import { keyspaceNotFound } from '../../src/base/wire_errors.js';
+import { keyspaceNotFound } from '../../src/model/wire_errors.js';
 import type {
   AdminServer,
   CreateKeyspaceRequest,
   ListShardsRequest,
   ShardStatus,
-} from '../../src/gen/skerry/v1/admin.js';
-import { AdminService } from '../../src/gen/skerry/v1/admin.js';
-import type { Keyspace } from '../../src/gen/skerry/v1/meta.js';
+} from '../../src/net/gen/skerry/v1/admin.js';
+import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
+import type { Keyspace } from '../../src/net/gen/skerry/v1/meta.js';
 import { findDrainError } from '../planning/drain_check.js';
 import { createKeyspace, checkKeyspaceRequest, describePlan, planKeyspace } from '../leader/keyspace_creation.js';
 import { shardsPerPageDefault, shardsPerPageMax } from '../limits.js';

@@ -3,10 +3,10 @@ import { auditedRequirements, callRequirements, authorizeCall } from '../../src/
 import type { AuthResult } from '../../src/access/authenticator.js';
 import { serverNumber } from '../../src/access/session_owner.js';
 import { authorizationKey } from '../../src/access/token.js';
-import { anonymous, type Identity } from '../../src/base/identity.js';
-import type { TypedError } from '../../src/base/wire_errors.js';
-import type { Headers } from '../../src/rpc/channel.js';
-import { getCallIdentity, hashCallToken } from '../../src/transport/port/tls_acceptor.js';
+import { anonymous, type Identity } from '../../src/model/identity.js';
+import type { TypedError } from '../../src/model/wire_errors.js';
+import type { Headers } from '../../src/net/rpc/channel.js';
+import { getCallIdentity, hashCallToken } from '../../src/net/transport/port/tls_acceptor.js';
 import { redactRequest } from '../audit_log.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { forwardedKey } from '../members/member_connections.js';

@@ -1,5 +1,5 @@
 import { plural } from '../../src/base/plural.js';
-import type { GetClusterStatusResponse, HealthWarning } from '../../src/gen/skerry/v1/admin.js';
+import type { GetClusterStatusResponse, HealthWarning } from '../../src/net/gen/skerry/v1/admin.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
@@ -9,7 +9,7 @@ import { countUnhealthyShards, type UnhealthyShards } from '../view/shard_health
 import { keyspaceToWire, storeToWire } from './convert.js';
 import { findLimitWarnings } from './limits_service.js';
 import { findMachineWarnings } from './machine_warnings.js';
-import type { ClockReport } from '../../src/gen/skerry/v1/placement.js';
+import type { ClockReport } from '../../src/net/gen/skerry/v1/placement.js';
 import { findPauseWarnings } from './settings_service.js';
 import { findZoneWarnings } from './zone_warnings.js';
 

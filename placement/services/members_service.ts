@@ -1,13 +1,13 @@
 import { markReached } from '../../src/base/coverage_marks.js';
-import { version1Only, versionConflict } from '../../src/base/cluster_version.js';
+import { version1Only, versionConflict } from '../../src/model/cluster_version.js';
 import {
   type MemberAddress,
   MemberRole,
   type MembersServer,
   MembersService,
   type MemberStatus,
-} from '../../src/gen/skerry/v1/members.js';
-import { isWildcard, parseHostPort, wildcardProblem } from '../../src/transport/port/host_port.js';
+} from '../../src/net/gen/skerry/v1/members.js';
+import { isWildcard, parseHostPort, wildcardProblem } from '../../src/net/transport/port/host_port.js';
 import { handleIntroduction } from '../group/member_directories.js';
 import { addressBytesMax } from '../limits.js';
 import { describeLag } from '../members/member_changes.js';

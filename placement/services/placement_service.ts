@@ -1,7 +1,7 @@
 import type { ServerDuplexStream, ServerWritableStream } from '@grpc/grpc-js';
 import { sessionIdFor } from '../../src/access/session_owner.js';
-import { supportedVersions } from '../../src/base/cluster_version.js';
-import { restoreMarkerPrefix } from '../../src/base/backup_report.js';
+import { supportedVersions } from '../../src/model/cluster_version.js';
+import { restoreMarkerPrefix } from '../../src/model/backup_report.js';
 import {
   keyspaceNotFound,
   placementUnavailable,
@@ -9,8 +9,8 @@ import {
   shardNotFound,
   failedPrecondition,
   type TypedError,
-} from '../../src/base/wire_errors.js';
-import type { ShardRoute, Store } from '../../src/gen/skerry/v1/meta.js';
+} from '../../src/model/wire_errors.js';
+import type { ShardRoute, Store } from '../../src/net/gen/skerry/v1/meta.js';
 import type {
   ListRoutesRequest,
   PlacementServer,
@@ -18,8 +18,8 @@ import type {
   StoreSessionResponse,
   WatchRoutesRequest,
   WatchRoutesResponse,
-} from '../../src/gen/skerry/v1/placement.js';
-import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
+} from '../../src/net/gen/skerry/v1/placement.js';
+import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
 import { clusterIdFor, isUnflaggedSessionRequest } from '../../src/compat/connections.js';
 import { firstVersionWaitMs, idsPerCallMax, routesPerPageDefault, routesPerPageMax } from '../limits.js';
 import { makeDefaultKeyspace } from '../leader/keyspace_creation.js';

@@ -1,5 +1,5 @@
-import { hostLabelKey } from '../../src/base/store_labels.js';
-import type { LabelRule, PlacementPolicy, SetKeyspacePolicyRequest } from '../../src/gen/skerry/v1/admin.js';
+import { hostLabelKey } from '../../src/model/store_labels.js';
+import type { LabelRule, PlacementPolicy, SetKeyspacePolicyRequest } from '../../src/net/gen/skerry/v1/admin.js';
 import { labelBytesMax, labelsPerStoreMax, replicaCountMax } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { type PlacementRules, plainRules, spreadDefault } from '../planning/rules/placement_rules.js';

@@ -1,10 +1,10 @@
-import { machineLabelKey } from '../../src/base/store_labels.js';
-import { version0Only, version1Only, versionConflict, type VersionRange } from '../../src/base/cluster_version.js';
-import { type RaftTiming, timingConflict } from '../../src/base/raft_timing.js';
-import type { TypedError } from '../../src/base/wire_errors.js';
-import { failedPrecondition, placementUnavailable, storeNotFound } from '../../src/base/wire_errors.js';
-import type { RegisterStoreRequest, StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
-import { isWildcard, wildcardProblem } from '../../src/transport/port/host_port.js';
+import { machineLabelKey } from '../../src/model/store_labels.js';
+import { version0Only, version1Only, versionConflict, type VersionRange } from '../../src/model/cluster_version.js';
+import { type RaftTiming, timingConflict } from '../../src/model/raft_timing.js';
+import type { TypedError } from '../../src/model/wire_errors.js';
+import { failedPrecondition, placementUnavailable, storeNotFound } from '../../src/model/wire_errors.js';
+import type { RegisterStoreRequest, StoreSessionRequest } from '../../src/net/gen/skerry/v1/placement.js';
+import { isWildcard, wildcardProblem } from '../../src/net/transport/port/host_port.js';
 import { addressBytesMax, labelBytesMax, labelsPerStoreMax } from '../limits.js';
 import type { LeaderWork } from '../leader/leader_work.js';
 import type { PlacementMember } from '../group/placement_member.js';

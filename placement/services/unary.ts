@@ -1,16 +1,16 @@
 import { type Metadata, type MethodDefinition, type sendUnaryData, type ServerUnaryCall, status } from '@grpc/grpc-js';
 import { markReached } from '../../src/base/coverage_marks.js';
-import type { TypedError } from '../../src/base/wire_errors.js';
+import type { TypedError } from '../../src/model/wire_errors.js';
 import {
   clusterMismatch,
   deadlineExceeded,
   failedPrecondition,
   placementUnavailable,
   undetermined,
-} from '../../src/base/wire_errors.js';
+} from '../../src/model/wire_errors.js';
 import { toError } from '../../src/base/thrown.js';
 import type { LeaderWork } from '../leader/leader_work.js';
-import { type Headers, RpcError } from '../../src/rpc/channel.js';
+import { type Headers, RpcError } from '../../src/net/rpc/channel.js';
 import { resolveClusterId } from '../../src/compat/connections.js';
 import { generationCheckWaitMs, leaderWaitMs, requestTimeoutMsDefault, requestTimeoutMsMax } from '../limits.js';
 import type { PlacementMember } from '../group/placement_member.js';

@@ -4,11 +4,11 @@ import {
   initialClusterVersion,
   versionConflict,
   versionHoldKey,
-} from '../../src/base/cluster_version.js';
+} from '../../src/model/cluster_version.js';
 import { membersMax, reportedIdMax, inconsistenciesMax } from '../limits.js';
 import type { ScrubVerdict } from '../scrub/verdict.js';
-import { alreadyExists, serverIsBusy } from '../../src/base/wire_errors.js';
-import { ReplicaRole, type Shard } from '../../src/gen/skerry/v1/meta.js';
+import { alreadyExists, serverIsBusy } from '../../src/model/wire_errors.js';
+import { ReplicaRole, type Shard } from '../../src/net/gen/skerry/v1/meta.js';
 import { AccessTable } from './access_table.js';
 import type { CommandOutcome, PlacementCommand, ScrubResult, ShardPlan } from './commands.js';
 import { containsId, excludeId } from './id_ranges.js';

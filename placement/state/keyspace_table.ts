@@ -1,4 +1,4 @@
-import { keyspaceNotFound } from '../../src/base/wire_errors.js';
+import { keyspaceNotFound } from '../../src/model/wire_errors.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { RecordTable } from './record_table.js';
 import type { KeyspaceRecord } from './state_records.js';

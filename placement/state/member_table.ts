@@ -1,4 +1,4 @@
-import { alreadyExists, failedPrecondition, type TypedError } from '../../src/base/wire_errors.js';
+import { alreadyExists, failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
 import { membersMax } from '../limits.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import type { PlacementCommand } from './commands.js';

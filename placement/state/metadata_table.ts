@@ -1,6 +1,6 @@
 import { must } from '../../src/base/assert.js';
 import { firstIndex } from '../../src/base/first_index.js';
-import { failedPrecondition } from '../../src/base/wire_errors.js';
+import { failedPrecondition } from '../../src/model/wire_errors.js';
 import { metadataBytesMax, metadataEntriesMax } from '../limits.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 

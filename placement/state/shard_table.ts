@@ -1,6 +1,6 @@
 import { must } from '../../src/base/assert.js';
-import { inRange } from '../../src/base/encoded_key.js';
-import { shardNotFound } from '../../src/base/wire_errors.js';
+import { inRange } from '../../src/model/encoded_key.js';
+import { shardNotFound } from '../../src/model/wire_errors.js';
 import { TypedFailure } from '../typed_failure.js';
 import { RecordTable } from './record_table.js';
 import { ShardRanges } from './shard_ranges.js';

@@ -1,4 +1,4 @@
-import { failedPrecondition, storeNotFound, type TypedError } from '../../src/base/wire_errors.js';
+import { failedPrecondition, storeNotFound, type TypedError } from '../../src/model/wire_errors.js';
 import { storesMax } from '../limits.js';
 import { rejectPrecondition, TypedFailure } from '../typed_failure.js';
 import { RecordTable } from './record_table.js';

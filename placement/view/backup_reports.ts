@@ -7,7 +7,7 @@ import {
   readArchiveReport,
   readBackupReport,
   restoreMarkerPrefix,
-} from '../../src/base/backup_report.js';
+} from '../../src/model/backup_report.js';
 import type { MetadataTable } from '../state/metadata_table.js';
 
 /** Lists the reports that backup runs have written to the metadata table, by destination. */

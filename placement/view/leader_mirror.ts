@@ -1,7 +1,7 @@
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
-import type { WatchRoutesResponse } from '../../src/gen/skerry/v1/placement.js';
-import type { RpcStream } from '../../src/rpc/channel.js';
+import type { WatchRoutesResponse } from '../../src/net/gen/skerry/v1/placement.js';
+import type { RpcStream } from '../../src/net/rpc/channel.js';
 import type { LeaderTable } from './leader_table.js';
 import { mirrorRetryMs } from '../limits.js';
 import type { MemberConnections } from '../members/member_connections.js';

@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { addDelays } from '../../src/base/delay_buckets.js';
+import { addDelays } from '../../src/model/delay_buckets.js';
 import { samplesPerColumn } from '../limits.js';
 import { clusterRecordPrefix, parseRecord, setRecord } from '../state/cluster_records.js';
 import type { PlacementCommand } from '../state/commands.js';

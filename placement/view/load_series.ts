@@ -1,4 +1,4 @@
-import { addDelays, delayAtQuantile } from '../../src/base/delay_buckets.js';
+import { addDelays, delayAtQuantile } from '../../src/model/delay_buckets.js';
 import { loadSampleMs, loadSamplesMax, samplesPerSave } from '../limits.js';
 
 /** The time ranges of the charts in minutes. Each has loadSamplesMax samples. */

@@ -1,4 +1,4 @@
-import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
 import type { ShardRecord } from '../state/state_records.js';
 import type { ClusterView } from './cluster_view.js';
 

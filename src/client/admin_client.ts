@@ -2,7 +2,7 @@ import { must } from '../base/assert.js';
 import { hashToken, newToken } from '../access/token.js';
 import { profileMsMax } from '../base/limits.js';
 import { errorMessage } from '../base/thrown.js';
-import type { RpcMethod } from '../rpc/channel.js';
+import type { RpcMethod } from '../net/rpc/channel.js';
 import {
   AdminService,
   type ClusterEvent,
@@ -22,21 +22,31 @@ import {
   type Schedule,
   type ShardStatus,
   type VerifyShardResponse,
-} from '../gen/skerry/v1/admin.js';
-import type { AccessChange, AccessChangeResponse, AccessRules } from '../gen/skerry/v1/access.js';
-import { AccessService } from '../gen/skerry/v1/access.js';
-import { DebugService } from '../gen/skerry/v1/debug.js';
-import { MembersService, type MemberStatus } from '../gen/skerry/v1/members.js';
-import type { RecoverApplyResponse, RecoverPlanResponse, ShardRecoveryStatus } from '../gen/skerry/v1/recover.js';
-import { PlacementService } from '../gen/skerry/v1/placement.js';
-import { RecoverService } from '../gen/skerry/v1/recover.js';
-import { type Keyspace, Partitioning, type Store } from '../gen/skerry/v1/meta.js';
-import { checkIsObject, checkOptionNames, type KeyLike, validateTimeoutMs, validateWholeNumber } from './arguments.js';
-import { createKeyspace, type KeyspaceCalls } from './create_keyspace.js';
+} from '../net/gen/skerry/v1/admin.js';
+import type { AccessChange, AccessChangeResponse, AccessRules } from '../net/gen/skerry/v1/access.js';
+import { AccessService } from '../net/gen/skerry/v1/access.js';
+import { DebugService } from '../net/gen/skerry/v1/debug.js';
+import { MembersService, type MemberStatus } from '../net/gen/skerry/v1/members.js';
+import type { RecoverApplyResponse, RecoverPlanResponse, ShardRecoveryStatus } from '../net/gen/skerry/v1/recover.js';
+import { PlacementService } from '../net/gen/skerry/v1/placement.js';
+import { RecoverService } from '../net/gen/skerry/v1/recover.js';
+import { type Keyspace, Partitioning, type Store } from '../net/gen/skerry/v1/meta.js';
+import {
+  checkIsObject,
+  checkOptionNames,
+  type KeyLike,
+  validateTimeoutMs,
+  validateWholeNumber,
+} from './core/arguments.js';
+import { createKeyspace, type KeyspaceCalls } from './core/create_keyspace.js';
 import { invalidArgument } from './errors.js';
 import { adminWaitMsMax, shardsPageMax } from './limits.js';
-import { type ClusterOptions, connectToPlacement, type PlacementConnection } from './connections/cluster_options.js';
-import type { CallLimits, TypedReply } from './connections/placement_members.js';
+import {
+  type ClusterOptions,
+  connectToPlacement,
+  type PlacementConnection,
+} from './core/connections/cluster_options.js';
+import type { CallLimits, TypedReply } from './core/connections/placement_members.js';
 
 export interface AdminOptions extends ClusterOptions {
   /** The timeout of a call that waits for a change to complete (`wait: true`). Default: 10 minutes. */

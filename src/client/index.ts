@@ -70,20 +70,20 @@ export type {
   SetOptions,
   ValueLike,
   WatchOptions,
-} from './arguments.js';
-export type { ClientStats, KnownShard } from './client_core.js';
+} from './core/arguments.js';
+export type { ClientStats, KnownShard } from './core/client_core.js';
 // eslint-disable-next-line @typescript-eslint/no-deprecated -- released programs import these names
-export type { BatchMutation, KeyValue } from './deprecated_types.js';
+export type { BatchMutation, KeyValue } from '../compat/deprecated_types.js';
 export { SkerryError, type SkerryErrorCode } from './errors.js';
 export type { Atomic, CommitResult, CounterExpiry, Expiry, Held } from './kv/atomic.js';
-export type { LogBatch, LoggedChange } from './history/change_reader.js';
+export type { LogBatch, LoggedChange } from './core/history/change_reader.js';
 export type {
   HistoryHold,
   HistoryStatus,
   KeyspaceHistory,
   LogOptions,
   LogRequest,
-} from './history/keyspace_history.js';
+} from './core/history/keyspace_history.js';
 export type { ChangeBatch, ChangesOptions, Feed, FeedChange, RangeDeletion, TransactionBatch } from './kv/changes.js';
 export type { Snapshot, SnapshotListOptions, SnapshotOptions } from './kv/snapshot.js';
 export { type Codec, codecs } from './kv/codecs.js';
@@ -94,12 +94,12 @@ export type { List, ListOptions } from './kv/list.js';
 export type { UnreadableOptions } from './kv/unreadable.js';
 export type { Schema } from './kv/value_codec.js';
 export type { Change, Changes, KeyList, KvWatchOptions } from './kv/watch.js';
-export type { ClientTls } from './connections/dialling.js';
-export type { Lease } from './locks/lease.js';
-export type { Lock, LockOptions, LockRecord, Term, TermOptions } from './locks/lock.js';
+export type { ClientTls } from './core/connections/dialling.js';
+export type { Lease } from './recipes/locks/lease.js';
+export type { Lock, LockOptions, LockRecord, Term, TermOptions } from './recipes/locks/lock.js';
 export { MetaClient } from './meta_client.js';
 export type { MetaEntry, MetaOptions, MetaReadOptions, MetaWriteOptions } from './meta_client.js';
-export type { Queue } from './queue/queue.js';
+export type { Queue } from './recipes/queue/queue.js';
 export type {
   ConsumeOptions,
   Consumer,
@@ -108,14 +108,18 @@ export type {
   ListedMessage,
   MessageHandler,
   QueueMessage,
-} from './queue/types.js';
+} from './recipes/queue/types.js';
 export { SkerryClient } from './skerry_client.js';
-export type { ClientMutation } from './mutations.js';
-export type { KeyChange } from './watch/watch_part.js';
-export type { ConnectOptions } from './connect_options.js';
-export type { KeyEntry, SwapResult, WriteAnswer, WriteRequest } from './raw_types.js';
-export type { RawTransactionOptions } from './raw_types.js';
-export type { RawTransaction, TransactionReadOptions, TransactionScanOptions } from './transactions/raw_transaction.js';
-export type { Committed } from './transactions/runner.js';
+export type { ClientMutation } from './core/mutations.js';
+export type { KeyChange } from './core/watch/watch_part.js';
+export type { ConnectOptions } from './core/connect_options.js';
+export type { KeyEntry, SwapResult, WriteAnswer, WriteRequest } from './core/raw_types.js';
+export type { RawTransactionOptions } from './core/raw_types.js';
+export type {
+  RawTransaction,
+  TransactionReadOptions,
+  TransactionScanOptions,
+} from './core/transactions/raw_transaction.js';
+export type { Committed } from './core/transactions/runner.js';
 export type { ReadOnlyTransaction, Transaction, TransactionListOptions, TransactionOptions } from './kv/transaction.js';
-export { type TracedOperation, type TracedOperationName, tracingChannelName } from './tracing.js';
+export { type TracedOperation, type TracedOperationName, tracingChannelName } from './core/tracing.js';

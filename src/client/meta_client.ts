@@ -1,10 +1,14 @@
-import { type MetadataEntry, MetadataService } from '../gen/skerry/v1/metadata.js';
-import type { RpcMethod } from '../rpc/channel.js';
-import { toBytes, type ValueLike } from './arguments.js';
+import { type MetadataEntry, MetadataService } from '../net/gen/skerry/v1/metadata.js';
+import type { RpcMethod } from '../net/rpc/channel.js';
+import { toBytes, type ValueLike } from './core/arguments.js';
 import { invalidArgument } from './errors.js';
 import { metadataPageMax } from './limits.js';
-import { type ClusterOptions, connectToPlacement, type PlacementConnection } from './connections/cluster_options.js';
-import type { TypedReply } from './connections/placement_members.js';
+import {
+  type ClusterOptions,
+  connectToPlacement,
+  type PlacementConnection,
+} from './core/connections/cluster_options.js';
+import type { TypedReply } from './core/connections/placement_members.js';
 
 export type MetaOptions = ClusterOptions;
 

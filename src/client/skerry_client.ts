@@ -1,5 +1,5 @@
-import type { CopyOp, CopyPage, KeyRow } from '../wire/kv_codec.js';
-import type { DecodedRow } from '../wire/row_codec.js';
+import type { CopyOp, CopyPage, KeyRow } from '../net/wire/kv_codec.js';
+import type { DecodedRow } from '../net/wire/row_codec.js';
 import type {
   BatchWriteOptions,
   CountOptions,
@@ -11,16 +11,16 @@ import type {
   SetOptions,
   ValueLike,
   WatchOptions,
-} from './arguments.js';
-import type { ClientStats, KnownShard } from './client_core.js';
-import type { ConnectOptions } from './connect_options.js';
+} from './core/arguments.js';
+import type { ClientStats, KnownShard } from './core/client_core.js';
+import type { ConnectOptions } from './core/connect_options.js';
 import { KeyspaceClient } from './core/keyspace_client.js';
-import type { KeyspaceHistory } from './history/keyspace_history.js';
-import type { ClientMutation } from './mutations.js';
-import type { KeyEntry, RawTransactionOptions, SwapResult, WriteAnswer, WriteRequest } from './raw_types.js';
-import type { RawTransaction } from './transactions/raw_transaction.js';
-import type { Committed } from './transactions/runner.js';
-import type { KeyChange } from './watch/watch_part.js';
+import type { KeyspaceHistory } from './core/history/keyspace_history.js';
+import type { ClientMutation } from './core/mutations.js';
+import type { KeyEntry, RawTransactionOptions, SwapResult, WriteAnswer, WriteRequest } from './core/raw_types.js';
+import type { RawTransaction } from './core/transactions/raw_transaction.js';
+import type { Committed } from './core/transactions/runner.js';
+import type { KeyChange } from './core/watch/watch_part.js';
 
 // This class only decides what is public. Skerry's own modules use KeyspaceClient, and add their needs there.
 

@@ -14,8 +14,8 @@
  */
 import type { IncomingHttpHeaders, Settings } from 'node:http2';
 import type { Metadata } from '@grpc/grpc-js';
-import { failedPrecondition, type TypedError } from '../base/wire_errors.js';
-import { currentWireVersion, rowsWireVersion, valuesWireVersion } from '../wire/wire_version.js';
+import { failedPrecondition, type TypedError } from '../model/wire_errors.js';
+import { currentWireVersion, rowsWireVersion, valuesWireVersion } from '../net/wire/wire_version.js';
 import { Version1Translator } from './wire1/translator.js';
 
 const wireVersionHeader = 'skerry-wire-version';

@@ -2,7 +2,7 @@
  * The hook through which salvage reads directory format 1, which release 45cd09f wrote. format1/ has what
  * differs from the current format. No server imports this file.
  */
-import type { DirectoryFormat } from '../salvage/directory_format.js';
+import type { DirectoryFormat } from '../tools/salvage/directory_format.js';
 import { format1LogVersion, format1SegmentSeed } from './format1/codec.js';
 import { decodeFormat1PlacementEntry } from './format1/placement_commands.js';
 import { convertRedoRecord } from './format1/redo_record.js';

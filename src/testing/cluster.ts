@@ -1,4 +1,4 @@
-import { partitioningHash } from '../base/encoded_key.js';
+import { partitioningHash } from '../model/encoded_key.js';
 import { AdminClient, connect, type ConnectOptions, type Kv, type KvOptions, SkerryClient } from '../client/index.js';
 
 /** A store of a test cluster. */

@@ -1,8 +1,8 @@
 import { realWallMs } from '../base/real_time.js';
-import { type LocalCluster, startLocalCluster } from '../local_cluster/local_cluster.js';
-import type { ServerProcess } from '../local_cluster/server_process.js';
+import { type LocalCluster, startLocalCluster } from '../tools/local_cluster/local_cluster.js';
+import type { ServerProcess } from '../tools/local_cluster/server_process.js';
 import { AdminClient, type ConnectOptions, type CreateKeyspaceOptions } from '../client/index.js';
-import { validatePositiveInteger } from '../client/arguments.js';
+import { validatePositiveInteger } from '../client/core/arguments.js';
 import { Cluster, type ClusterStore } from './cluster.js';
 import { logSegmentBytes, storesMax } from './limits.js';
 

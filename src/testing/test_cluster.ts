@@ -1,8 +1,8 @@
 import { randomInt } from 'node:crypto';
 import { type ConnectOptions, type CreateKeyspaceOptions, SkerryError } from '../client/index.js';
-import { validatePositiveInteger } from '../client/arguments.js';
+import { validatePositiveInteger } from '../client/core/arguments.js';
 import type { TimerHandle } from '../base/runtime.js';
-import type { OwnStore } from '../rpc/own_store.js';
+import type { OwnStore } from '../net/rpc/own_store.js';
 import { invalidArgument } from '../client/errors.js';
 import { Cluster, type ClusterStore } from './cluster.js';
 import { advanceMsMax, awakeMs, diskBytes, jumpEdgeMs, packetMs, storesMax } from './limits.js';

@@ -1,16 +1,16 @@
-import { decodeKey, endOfPrefix, type KeySpan, partitioningHash, tokenBytes } from '../../src/base/encoded_key.js';
+import { decodeKey, endOfPrefix, type KeySpan, partitioningHash, tokenBytes } from '../../src/model/encoded_key.js';
 import type { KeyCoverage, Permissions } from '../../src/access/permissions.js';
 import { isSessionOwner, mayUseSession } from '../../src/access/session_owner.js';
-import { type TypedError, invalidArgument, permissionDenied, requirements } from '../../src/base/wire_errors.js';
-import type { EncodedRange, TransactionId } from '../../src/gen/skerry/v1/kv.js';
-import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { Mutation } from '../../src/wire/kv_codec.js';
+import { type TypedError, invalidArgument, permissionDenied, requirements } from '../../src/model/wire_errors.js';
+import type { EncodedRange, TransactionId } from '../../src/net/gen/skerry/v1/kv.js';
+import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Mutation } from '../../src/net/wire/kv_codec.js';
 import { nonAdminRevisionLeadMsMax } from '../limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { highestStepRevision, type KeyedStep } from '../transactions/keyed_step.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';
-import { asBuffer } from '../../src/wire/generated_messages.js';
+import { asBuffer } from '../../src/net/wire/generated_messages.js';
 
 /**
  * Authorizes an operation against every key and range that it touches. These functions return the error, or

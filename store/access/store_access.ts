@@ -1,10 +1,10 @@
 import { type AuthResult, Authenticator, unrestricted } from '../../src/access/authenticator.js';
-import type { Identity } from '../../src/base/identity.js';
+import type { Identity } from '../../src/model/identity.js';
 import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
-import type { Engine } from '../../src/engine/engine.js';
-import { storeKey } from '../../src/engine/keys.js';
-import { serverIsBusy } from '../../src/base/wire_errors.js';
-import { AccessRules } from '../../src/gen/skerry/v1/access.js';
+import type { Engine } from '../../src/storage/engine.js';
+import { storeKey } from '../../src/storage/keys.js';
+import { serverIsBusy } from '../../src/model/wire_errors.js';
+import { AccessRules } from '../../src/net/gen/skerry/v1/access.js';
 import { busyRetryAfterMs, tokenCheckMs } from '../limits.js';
 
 export const accessRulesKey = storeKey('access_rules');

@@ -1,6 +1,6 @@
 import { Prng } from '../../src/base/prng.js';
-import { zeroCounts } from '../../src/base/request_counts.js';
-import type { RequestCounts, ScopedCounts } from '../../src/gen/skerry/v1/activity.js';
+import { zeroCounts } from '../../src/model/request_counts.js';
+import type { RequestCounts, ScopedCounts } from '../../src/net/gen/skerry/v1/activity.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import { contendedKeysMax, keySamplesMin, keySamplesPerInterval } from './limits.js';
 

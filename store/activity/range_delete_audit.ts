@@ -1,8 +1,8 @@
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import type { TypedError } from '../../src/base/wire_errors.js';
-import type { RangeDeleteRecord } from '../../src/gen/skerry/v1/activity.js';
-import { decodeErrorResult, decodeWriteResult, type Mutation, ResultKind } from '../../src/wire/kv_codec.js';
+import type { TypedError } from '../../src/model/wire_errors.js';
+import type { RangeDeleteRecord } from '../../src/net/gen/skerry/v1/activity.js';
+import { decodeErrorResult, decodeWriteResult, type Mutation, ResultKind } from '../../src/net/wire/kv_codec.js';
 import type { Requester, StoreAccess } from '../access/store_access.js';
 import type { KvCall } from '../kv/kv_call.js';
 import type { MeasuredShard } from './key_sampler.js';

@@ -1,12 +1,12 @@
 import { BucketCounts } from '../../src/base/bucket_counts.js';
-import { delayBoundsMs } from '../../src/base/delay_buckets.js';
+import { delayBoundsMs } from '../../src/model/delay_buckets.js';
 import type { Logger } from '../../src/base/logger.js';
-import { zeroCounts } from '../../src/base/request_counts.js';
-import { sumPhasesUs } from '../../src/base/request_phases.js';
+import { zeroCounts } from '../../src/model/request_counts.js';
+import { sumPhasesUs } from '../../src/model/request_phases.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import type { TypedError } from '../../src/base/wire_errors.js';
-import type { RequestCounts, RequestPhases, ScopedCounts } from '../../src/gen/skerry/v1/activity.js';
-import { contentBytes, decodeScanOp, OpKind, type WireOp } from '../../src/wire/kv_codec.js';
+import type { TypedError } from '../../src/model/wire_errors.js';
+import type { RequestCounts, RequestPhases, ScopedCounts } from '../../src/net/gen/skerry/v1/activity.js';
+import { contentBytes, decodeScanOp, OpKind, type WireOp } from '../../src/net/wire/kv_codec.js';
 import { KeySampler, type MeasuredShard } from './key_sampler.js';
 import { CallbackClock } from './request_timer.js';
 import { type SlowRequestDetails, SlowRequestLog } from './slow_request_log.js';

@@ -1,8 +1,8 @@
 import { inMicrotask } from '../../src/base/microtask.js';
-import type { RequestPhase } from '../../src/base/request_phases.js';
+import type { RequestPhase } from '../../src/model/request_phases.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import type { RequestPhases } from '../../src/gen/skerry/v1/activity.js';
-import type { EntryTiming } from '../../src/multiraft/host.js';
+import type { RequestPhases } from '../../src/net/gen/skerry/v1/activity.js';
+import type { EntryTiming } from '../../src/consensus/host/host.js';
 
 /**
  * Converts a time to microseconds that wrap around at 32 bits. V8 stores such integers without allocating,

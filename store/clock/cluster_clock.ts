@@ -15,8 +15,8 @@
  */
 import { must } from '../../src/base/assert.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import type { ClockSample } from '../../src/gen/skerry/v1/raft.js';
-import type { ClockExchange } from '../../src/multiraft/host.js';
+import type { ClockSample } from '../../src/net/gen/skerry/v1/raft.js';
+import type { ClockExchange } from '../../src/consensus/host/host.js';
 import {
   clockAgreementMs,
   clockQuorumWaitMs,

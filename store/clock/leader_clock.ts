@@ -1,6 +1,6 @@
-import { shardTimeVersion } from '../../src/base/cluster_version.js';
+import { shardTimeVersion } from '../../src/model/cluster_version.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import { type EntryStamp, plainStamp } from '../../src/wire/entry_codec.js';
+import { type EntryStamp, plainStamp } from '../../src/net/wire/entry_codec.js';
 import type { ShardClock } from '../shard/shard_clock.js';
 import type { ClusterClock } from './cluster_clock.js';
 import { slewRate } from './limits.js';

@@ -1,9 +1,9 @@
 import pLimit from 'p-limit';
 import { scanBytesMax } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
-import { EngineError, isCorruptionError, type Row } from '../../src/engine/engine.js';
-import { nextStart } from '../../src/engine/packed_rows.js';
-import { isExpired, readRevision } from '../../src/wire/row_codec.js';
+import { EngineError, isCorruptionError, type Row } from '../../src/storage/engine.js';
+import { nextStart } from '../../src/storage/packed_rows.js';
+import { isExpired, readRevision } from '../../src/net/wire/row_codec.js';
 import { pageRowsMax } from '../limits.js';
 import type { RepairHost } from '../shard/shard_host.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';

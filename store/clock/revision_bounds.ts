@@ -1,4 +1,4 @@
-import { shardTimeVersion } from '../../src/base/cluster_version.js';
+import { shardTimeVersion } from '../../src/model/cluster_version.js';
 import { nonAdminRevisionLeadMsMax } from '../limits.js';
 import type { ClusterClock } from './cluster_clock.js';
 import type { TimeSource } from './leader_clock.js';

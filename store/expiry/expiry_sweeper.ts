@@ -1,6 +1,6 @@
 import { scanBytesMax } from '../../src/base/limits.js';
 import { type TimerHandle, sleep } from '../../src/base/runtime.js';
-import type { EngineBatch } from '../../src/engine/engine.js';
+import type { EngineBatch } from '../../src/storage/engine.js';
 import {
   ttlKeyToDataKey,
   toEncodedKey,
@@ -8,13 +8,13 @@ import {
   readKeyspaceId,
   ttlIndexEndSecond,
   ttlKeyToSecond,
-} from '../../src/engine/keys.js';
-import { nextStart } from '../../src/engine/packed_rows.js';
-import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { Group } from '../../src/multiraft/host.js';
-import { overlayKey } from '../../src/multiraft/turn/apply_pass.js';
-import { readHeads } from '../../src/multiraft/turn/prefetch.js';
-import { readExpiresAtMs, isExpired } from '../../src/wire/row_codec.js';
+} from '../../src/storage/keys.js';
+import { nextStart } from '../../src/storage/packed_rows.js';
+import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Group } from '../../src/consensus/host/host.js';
+import { overlayKey } from '../../src/consensus/host/turn/apply_pass.js';
+import { readHeads } from '../../src/consensus/host/turn/prefetch.js';
+import { readExpiresAtMs, isExpired } from '../../src/net/wire/row_codec.js';
 import { expiryCheckMs, expiryPageRowsMax, expiryPauseMs, fetchBytesMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';

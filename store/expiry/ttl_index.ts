@@ -1,9 +1,9 @@
 import { scanBytesMax } from '../../src/base/limits.js';
-import type { Engine, EngineBatch } from '../../src/engine/engine.js';
-import { dataRange, ttlIndexKey, ttlIndexEndSecond } from '../../src/engine/keys.js';
-import { nextStart } from '../../src/engine/packed_rows.js';
-import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { readExpiresAtMs, mayExpire, rowHeaderBytesMax } from '../../src/wire/row_codec.js';
+import type { Engine, EngineBatch } from '../../src/storage/engine.js';
+import { dataRange, ttlIndexKey, ttlIndexEndSecond } from '../../src/storage/keys.js';
+import { nextStart } from '../../src/storage/packed_rows.js';
+import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { readExpiresAtMs, mayExpire, rowHeaderBytesMax } from '../../src/net/wire/row_codec.js';
 import { indexEntriesPerTtl, pageRowsMax } from '../limits.js';
 import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
 import type { ShardState } from '../shard/shard_state.js';
@@ -12,7 +12,7 @@ const empty: Buffer = Buffer.alloc(0);
 
 /**
  * The store's TTL index. It has a row for each entry with an expiry, sorted by time across
- * all shards (src/engine/keys.ts). The sweeper reads only the index rows that are due, so idle shards cost
+ * all shards (src/storage/keys.ts). The sweeper reads only the index rows that are due, so idle shards cost
  * nothing.
  *
  * An index row only says when to check an entry and may be stale. It is written in the same engine batch as

@@ -1,6 +1,6 @@
 import type { Permissions } from '../../src/access/permissions.js';
-import { historyVersion } from '../../src/base/cluster_version.js';
-import { inRange, type KeySpan } from '../../src/base/encoded_key.js';
+import { historyVersion } from '../../src/model/cluster_version.js';
+import { inRange, type KeySpan } from '../../src/model/encoded_key.js';
 import { historyStepMs, holdTtlMsMax, retainMsMax, retainMsMin } from '../../src/base/limits.js';
 import { inMicrotask } from '../../src/base/microtask.js';
 import {
@@ -11,12 +11,17 @@ import {
   serverIsBusy,
   shardNotFound,
   type TypedError,
-} from '../../src/base/wire_errors.js';
-import { toEncodedKey } from '../../src/engine/keys.js';
-import { type HistoryCommand, HistoryOp, HistoryResult, type ReadChanges } from '../../src/gen/skerry/v1/history.js';
-import type { ProposalOutcome } from '../../src/multiraft/host.js';
-import { ResultKind, WireError, type WireOp } from '../../src/wire/kv_codec.js';
-import { decodeGenerated, encodeGenerated, asBuffer } from '../../src/wire/generated_messages.js';
+} from '../../src/model/wire_errors.js';
+import { toEncodedKey } from '../../src/storage/keys.js';
+import {
+  type HistoryCommand,
+  HistoryOp,
+  HistoryResult,
+  type ReadChanges,
+} from '../../src/net/gen/skerry/v1/history.js';
+import type { ProposalOutcome } from '../../src/consensus/host/host.js';
+import { ResultKind, WireError, type WireOp } from '../../src/net/wire/kv_codec.js';
+import { decodeGenerated, encodeGenerated, asBuffer } from '../../src/net/wire/generated_messages.js';
 import { authorizeRoutes, authorizeScan } from '../access/key_authorization.js';
 import type { StoreAccess } from '../access/store_access.js';
 import type { RevisionBounds } from '../clock/revision_bounds.js';

@@ -1,5 +1,5 @@
 import { assert } from '../../src/base/assert.js';
-import { openViewsMax } from '../../src/engine/limits.js';
+import { openViewsMax } from '../../src/storage/limits.js';
 import { checksumsInFlightMax, copiesMax } from '../limits.js';
 
 /** Maximum retention holds per shard. Each running backup or archive has one, which keeps its changes. */

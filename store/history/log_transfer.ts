@@ -1,10 +1,10 @@
-import type { EngineView, LoadTarget } from '../../src/engine/engine.js';
-import { sessionKey } from '../../src/engine/keys.js';
-import { cutChunks, nextStart, packedBytes, packRows } from '../../src/engine/packed_rows.js';
-import { valueIn } from '../../src/engine/scan_options.js';
-import type { LogStream } from '../../src/gen/skerry/v1/history.js';
-import { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
-import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+import type { EngineView, LoadTarget } from '../../src/storage/engine.js';
+import { sessionKey } from '../../src/storage/keys.js';
+import { cutChunks, nextStart, packedBytes, packRows } from '../../src/storage/packed_rows.js';
+import { valueIn } from '../../src/storage/scan_options.js';
+import type { LogStream } from '../../src/net/gen/skerry/v1/history.js';
+import { SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
+import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
 import { pageRowsMax, snapshotChunkBytesMax, snapshotPageBytesMax } from '../limits.js';
 import { headerRowId, historyRowId } from '../shard/shard_state.js';
 import { affectsSpan, keyspaceLog, streamRange } from './log_rows.js';

@@ -5,11 +5,11 @@ import {
   partitioningHash,
   tokenBytes,
   keyAfter,
-} from '../../src/base/encoded_key.js';
-import type { Engine, Row } from '../../src/engine/engine.js';
-import type { ChangeRecord, HistoryResult, LogStream } from '../../src/gen/skerry/v1/history.js';
-import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { asBuffer } from '../../src/wire/generated_messages.js';
+} from '../../src/model/encoded_key.js';
+import type { Engine, Row } from '../../src/storage/engine.js';
+import type { ChangeRecord, HistoryResult, LogStream } from '../../src/net/gen/skerry/v1/history.js';
+import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { asBuffer } from '../../src/net/wire/generated_messages.js';
 import { pageRowsMax } from '../limits.js';
 import { streamsPerPageMax } from './limits.js';
 import { affectsSpan, decodeChange, keyAtPosition, readRowPosition, readRowRevision, streamRange } from './log_rows.js';

@@ -1,14 +1,14 @@
 import type { Permissions } from '../../src/access/permissions.js';
-import { inRange, type KeySpan } from '../../src/base/encoded_key.js';
+import { inRange, type KeySpan } from '../../src/model/encoded_key.js';
 import { readSnapshotIdleMs, scanRowsMax } from '../../src/base/limits.js';
 import { sleep } from '../../src/base/runtime.js';
-import { failedPrecondition, invalidArgument, permissionDenied, serverIsBusy } from '../../src/base/wire_errors.js';
-import type { TypedError } from '../../src/base/wire_errors.js';
-import { EngineError, type EngineView, isCorruptionError } from '../../src/engine/engine.js';
-import { ReadSnapshotOp, ReadSnapshotResult } from '../../src/gen/skerry/v1/history.js';
-import { encodeErrorResult, ResultKind, type WireOp } from '../../src/wire/kv_codec.js';
-import { generatedBytesMax } from '../../src/wire/limits.js';
-import { encodeGenerated, asBuffer } from '../../src/wire/generated_messages.js';
+import { failedPrecondition, invalidArgument, permissionDenied, serverIsBusy } from '../../src/model/wire_errors.js';
+import type { TypedError } from '../../src/model/wire_errors.js';
+import { EngineError, type EngineView, isCorruptionError } from '../../src/storage/engine.js';
+import { ReadSnapshotOp, ReadSnapshotResult } from '../../src/net/gen/skerry/v1/history.js';
+import { encodeErrorResult, ResultKind, type WireOp } from '../../src/net/wire/kv_codec.js';
+import { generatedBytesMax } from '../../src/net/wire/limits.js';
+import { encodeGenerated, asBuffer } from '../../src/net/wire/generated_messages.js';
 import { authorizeScan } from '../access/key_authorization.js';
 import type { Caller } from '../kv/kv_call.js';
 import { type DeadlineWheel, type DeadlineEntry, notInWheel } from '../kv/deadline_wheel.js';
@@ -40,9 +40,9 @@ interface OpenSnapshot {
 type Outcome = Partial<ReadSnapshotResult> | TypedError;
 
 /**
- * This store's part of the snapshots that clients read (src/client/history/read_snapshot.ts describes the
- * protocol). A snapshot has one engine view for all of its replicas here, whether they lead or follow. Once
- * it is sealed, it does not depend on them any more, so splits, merges and moves do not affect it.
+ * This store's part of the snapshots that clients read (src/client/core/history/read_snapshot.ts describes
+ * the protocol). A snapshot has one engine view for all of its replicas here, whether they lead or follow.
+ * Once it is sealed, it does not depend on them any more, so splits, merges and moves do not affect it.
  */
 export class ReadSnapshots {
   readonly #options: ReadSnapshotsOptions;

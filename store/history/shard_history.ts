@@ -1,11 +1,11 @@
 import { historyStepMs, holdTtlMsMax } from '../../src/base/limits.js';
-import type { RowRange } from '../../src/engine/keys.js';
+import type { RowRange } from '../../src/storage/keys.js';
 import {
   type HistoryCommand,
   type HistoryHold,
   type LogStream,
   ShardHistory,
-} from '../../src/gen/skerry/v1/history.js';
+} from '../../src/net/gen/skerry/v1/history.js';
 import type { LockTable } from '../transactions/lock_table.js';
 import { holdsMax, inheritedStreamsMax, revisionMarksMax } from './limits.js';
 

@@ -1,11 +1,11 @@
-import { hasPrefix, inRange, type KeySpan, keyAfter } from '../../src/base/encoded_key.js';
+import { hasPrefix, inRange, type KeySpan, keyAfter } from '../../src/model/encoded_key.js';
 import { firstIndex } from '../../src/base/first_index.js';
-import type { EngineView } from '../../src/engine/engine.js';
-import { toEncodedKey, type RowRange } from '../../src/engine/keys.js';
-import { nextStart } from '../../src/engine/packed_rows.js';
-import type { ReadSnapshotResult, SnapshotRow } from '../../src/gen/skerry/v1/history.js';
-import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { isExpired, sliceRowHeader } from '../../src/wire/row_codec.js';
+import type { EngineView } from '../../src/storage/engine.js';
+import { toEncodedKey, type RowRange } from '../../src/storage/keys.js';
+import { nextStart } from '../../src/storage/packed_rows.js';
+import type { ReadSnapshotResult, SnapshotRow } from '../../src/net/gen/skerry/v1/history.js';
+import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { isExpired, sliceRowHeader } from '../../src/net/wire/row_codec.js';
 import type { AppliedChange, ChangeListener } from '../shard/applied_changes.js';
 import { getEpoch } from '../shard/descriptor.js';
 import type { ShardState } from '../shard/shard_state.js';

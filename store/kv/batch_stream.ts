@@ -1,8 +1,8 @@
 import { inMicrotask } from '../../src/base/microtask.js';
 import { hashToken } from '../../src/access/token.js';
 import { must } from '../../src/base/assert.js';
-import type { Identity } from '../../src/base/identity.js';
-import type { WireOp, WireResult } from '../../src/wire/kv_codec.js';
+import type { Identity } from '../../src/model/identity.js';
+import type { WireOp, WireResult } from '../../src/net/wire/kv_codec.js';
 import {
   decodeBatchRequest,
   decodeWatchMore,
@@ -11,15 +11,15 @@ import {
   OpKind,
   ResultKind,
   WireError,
-} from '../../src/wire/kv_codec.js';
-import { emptyBytes } from '../../src/wire/reader.js';
+} from '../../src/net/wire/kv_codec.js';
+import { emptyBytes } from '../../src/net/wire/reader.js';
 import {
   findTranslator,
   negotiateWireVersion,
   resolveClusterId,
   type WireTranslator,
 } from '../../src/compat/connections.js';
-import { invalidArgument } from '../../src/base/wire_errors.js';
+import { invalidArgument } from '../../src/model/wire_errors.js';
 import type { Requester } from '../access/store_access.js';
 import { Load } from './store_admission.js';
 import type { Caller, OpenWatch } from './kv_call.js';

@@ -1,5 +1,5 @@
-import type { Identity } from '../../src/base/identity.js';
-import type { TcpStream } from '../../src/transport/frames/tcp_stream.js';
+import type { Identity } from '../../src/model/identity.js';
+import type { TcpStream } from '../../src/net/transport/frames/tcp_stream.js';
 import { clientStreamsMax } from '../limits.js';
 import { BatchStream, type BatchTarget } from './batch_stream.js';
 

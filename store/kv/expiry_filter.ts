@@ -1,4 +1,4 @@
-import { isExpired, mayExpire } from '../../src/wire/row_codec.js';
+import { isExpired, mayExpire } from '../../src/net/wire/row_codec.js';
 
 /** The rows found at a list of keys, with null for a key that has no row. */
 export type Rows = readonly (Buffer | null)[];

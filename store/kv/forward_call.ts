@@ -1,7 +1,7 @@
-import type { Identity } from '../../src/base/identity.js';
-import { type TypedError, undetermined } from '../../src/base/wire_errors.js';
-import { ForwardError } from '../../src/multiraft/turn/forwarding.js';
-import { decodeResult, encodeOp, OpKind } from '../../src/wire/kv_codec.js';
+import type { Identity } from '../../src/model/identity.js';
+import { type TypedError, undetermined } from '../../src/model/wire_errors.js';
+import { ForwardError } from '../../src/consensus/host/turn/forwarding.js';
+import { decodeResult, encodeOp, OpKind } from '../../src/net/wire/kv_codec.js';
 import { type KvCall, opTimeoutMs } from './kv_call.js';
 
 /** Sends an encoded operation to another store, and returns its encoded result. */

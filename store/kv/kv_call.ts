@@ -1,7 +1,7 @@
 import { assert } from '../../src/base/assert.js';
 import type { WheelEntry } from '../../src/base/timing_wheel.js';
-import { deadlineExceeded, keyLocked, type TypedError, undetermined } from '../../src/base/wire_errors.js';
-import { contentBytes, encodeErrorResult, OpKind, ResultKind, type WireOp } from '../../src/wire/kv_codec.js';
+import { deadlineExceeded, keyLocked, type TypedError, undetermined } from '../../src/model/wire_errors.js';
+import { contentBytes, encodeErrorResult, OpKind, ResultKind, type WireOp } from '../../src/net/wire/kv_codec.js';
 import type { Requester } from '../access/store_access.js';
 import type { MeasuredRequest, RequestMeter } from '../activity/request_meter.js';
 import { RequestTimer } from '../activity/request_timer.js';
@@ -10,7 +10,7 @@ import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { ShardGroup } from '../shard/write_outcome.js';
 import type { LockConflict } from '../transactions/lock_table.js';
 import type { StoreAdmission, Load } from './store_admission.js';
-import type { EncodedRange } from '../../src/gen/skerry/v1/kv.js';
+import type { EncodedRange } from '../../src/net/gen/skerry/v1/kv.js';
 import { type DeadlineEntry, type DeadlineWheel, notInWheel } from './deadline_wheel.js';
 
 /** The handle through which a client's stream controls a watch. */

@@ -3,7 +3,7 @@ import {
   type ClusterVersion,
   interactiveTransactionVersion,
   keepExpiryVersion,
-} from '../../src/base/cluster_version.js';
+} from '../../src/model/cluster_version.js';
 import {
   commandBytesMax,
   commandOpsMax,
@@ -13,16 +13,16 @@ import {
   valueBytesMax,
   fullEntryReadBytes,
 } from '../../src/base/limits.js';
-import { type KeySpan, tokenBytes } from '../../src/base/encoded_key.js';
+import { type KeySpan, tokenBytes } from '../../src/model/encoded_key.js';
 import {
   failedPrecondition,
   invalidArgument,
   keyNotInShard,
   serverIsBusy,
   type TypedError,
-} from '../../src/base/wire_errors.js';
-import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { type Mutation, needsFullEntry } from '../../src/wire/kv_codec.js';
+} from '../../src/model/wire_errors.js';
+import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { type Mutation, needsFullEntry } from '../../src/net/wire/kv_codec.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { needsInteractiveVersion } from '../transactions/keyed_step.js';

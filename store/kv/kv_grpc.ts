@@ -1,16 +1,16 @@
 import { type handleUnaryCall, type Metadata, type ServerDuplexStream, status } from '@grpc/grpc-js';
-import { clusterMismatch, shardNotFound, type TypedError } from '../../src/base/wire_errors.js';
-import type { Check, KvServer, Mutation, ScanResponse, SetResponse } from '../../src/gen/skerry/v1/kv.js';
+import { clusterMismatch, shardNotFound, type TypedError } from '../../src/model/wire_errors.js';
+import type { Check, KvServer, Mutation, ScanResponse, SetResponse } from '../../src/net/gen/skerry/v1/kv.js';
 import {
   KeyList,
   KvService as KvServiceDefinition,
   RequestHeader,
   ScanOp,
   WriteCommand,
-} from '../../src/gen/skerry/v1/kv.js';
-import { getCallIdentity, hashCallToken } from '../../src/transport/port/tls_acceptor.js';
-import type { GrpcService } from '../../src/transport/port/grpc_server.js';
-import type { RowsResult, WireOp, WriteResult } from '../../src/wire/kv_codec.js';
+} from '../../src/net/gen/skerry/v1/kv.js';
+import { getCallIdentity, hashCallToken } from '../../src/net/transport/port/tls_acceptor.js';
+import type { GrpcService } from '../../src/net/transport/port/grpc_server.js';
+import type { RowsResult, WireOp, WriteResult } from '../../src/net/wire/kv_codec.js';
 import {
   decodeErrorResult,
   decodeExistsResult,
@@ -19,9 +19,9 @@ import {
   decodeWriteResult,
   OpKind,
   ResultKind,
-} from '../../src/wire/kv_codec.js';
-import { encodeGenerated, asBuffer } from '../../src/wire/generated_messages.js';
-import { decodeRow } from '../../src/wire/row_codec.js';
+} from '../../src/net/wire/kv_codec.js';
+import { encodeGenerated, asBuffer } from '../../src/net/wire/generated_messages.js';
+import { decodeRow } from '../../src/net/wire/row_codec.js';
 import type { Requester } from '../access/store_access.js';
 import { BatchStream } from './batch_stream.js';
 import type { KvService } from './kv_service.js';

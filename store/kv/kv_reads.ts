@@ -1,15 +1,15 @@
 import { must } from '../../src/base/assert.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import { Consistency } from '../../src/gen/skerry/v1/kv.js';
-import type { Group } from '../../src/multiraft/host.js';
-import type { CopyOp, RowsResult, ScanOp, WireOp } from '../../src/wire/kv_codec.js';
+import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
+import type { Group } from '../../src/consensus/host/host.js';
+import type { CopyOp, RowsResult, ScanOp, WireOp } from '../../src/net/wire/kv_codec.js';
 import {
   encodeExistsResult,
   encodeRowsResult,
   encodeValueResult,
   OpKind,
   ResultKind,
-} from '../../src/wire/kv_codec.js';
+} from '../../src/net/wire/kv_codec.js';
 import { fetchBytesMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { getEpoch } from '../shard/descriptor.js';

@@ -1,13 +1,20 @@
-import { encodeKey } from '../../src/base/encoded_key.js';
+import { encodeKey } from '../../src/model/encoded_key.js';
 import {
   clusterMismatch,
   keyspaceRateLimit,
   serverIsBusy,
   storeNotMatch,
   type TypedError,
-} from '../../src/base/wire_errors.js';
-import { Consistency } from '../../src/gen/skerry/v1/kv.js';
-import { decodeOp, encodeErrorResult, encodeResult, OpKind, ResultKind, type WireOp } from '../../src/wire/kv_codec.js';
+} from '../../src/model/wire_errors.js';
+import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
+import {
+  decodeOp,
+  encodeErrorResult,
+  encodeResult,
+  OpKind,
+  ResultKind,
+  type WireOp,
+} from '../../src/net/wire/kv_codec.js';
 import type { StoreAccess, Requester } from '../access/store_access.js';
 import type { RangeDeleteAudit } from '../activity/range_delete_audit.js';
 import type { RequestMeter } from '../activity/request_meter.js';

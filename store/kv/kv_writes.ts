@@ -1,8 +1,8 @@
 import { must } from '../../src/base/assert.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import { sessionExpired, type TypedError, undetermined } from '../../src/base/wire_errors.js';
-import type { EntryTiming, ProposalOutcome } from '../../src/multiraft/host.js';
-import type { Command } from '../../src/wire/entry_codec.js';
+import { sessionExpired, type TypedError, undetermined } from '../../src/model/wire_errors.js';
+import type { EntryTiming, ProposalOutcome } from '../../src/consensus/host/host.js';
+import type { Command } from '../../src/net/wire/entry_codec.js';
 import {
   encodeErrorResult,
   encodeRunResult,
@@ -10,8 +10,8 @@ import {
   encodeWritten,
   ResultKind,
   type WireResult,
-} from '../../src/wire/kv_codec.js';
-import { lateCommitToResult, statusToResult } from '../../src/wire/transaction_status.js';
+} from '../../src/net/wire/kv_codec.js';
+import { lateCommitToResult, statusToResult } from '../../src/net/wire/transaction_status.js';
 import { immediateResultsMax } from '../limits.js';
 import type { LoadMeter } from '../load_meter.js';
 import type { Replicas } from '../replicas/replicas.js';

@@ -6,9 +6,9 @@ import {
   serverIsBusy,
   shardNotFound,
   type TypedError,
-} from '../../src/base/wire_errors.js';
-import { EngineError, isCorruptionError } from '../../src/engine/engine.js';
-import type { Command } from '../../src/wire/entry_codec.js';
+} from '../../src/model/wire_errors.js';
+import { EngineError, isCorruptionError } from '../../src/storage/engine.js';
+import type { Command } from '../../src/net/wire/entry_codec.js';
 import {
   contentBytes,
   decodeWriteCommand,
@@ -16,7 +16,7 @@ import {
   OpKind,
   WireError,
   type WireOp,
-} from '../../src/wire/kv_codec.js';
+} from '../../src/net/wire/kv_codec.js';
 import { authorizeRoutes } from '../access/key_authorization.js';
 import { deletesRange, type RangeDeleteAudit } from '../activity/range_delete_audit.js';
 import { busyRetryAfterMs } from '../limits.js';

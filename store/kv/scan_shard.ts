@@ -1,10 +1,10 @@
-import { hasPrefix, keyAfter } from '../../src/base/encoded_key.js';
-import type { Engine } from '../../src/engine/engine.js';
-import { toEncodedKey } from '../../src/engine/keys.js';
-import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { KeyRow, RowsResult, ScanOp } from '../../src/wire/kv_codec.js';
-import { countRowsBelow, decodeRowsResult, encodeRowsResult } from '../../src/wire/kv_codec.js';
-import { rowHeaderBytesMax, sliceRowHeader } from '../../src/wire/row_codec.js';
+import { hasPrefix, keyAfter } from '../../src/model/encoded_key.js';
+import type { Engine } from '../../src/storage/engine.js';
+import { toEncodedKey } from '../../src/storage/keys.js';
+import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { KeyRow, RowsResult, ScanOp } from '../../src/net/wire/kv_codec.js';
+import { countRowsBelow, decodeRowsResult, encodeRowsResult } from '../../src/net/wire/kv_codec.js';
+import { rowHeaderBytesMax, sliceRowHeader } from '../../src/net/wire/row_codec.js';
 import { scanBytesMax, scanRowsDefault, scanRowsMax } from '../../src/base/limits.js';
 import type { ExpiryFilter } from './expiry_filter.js';
 import { scanStepRowsMax, scanVisitedRowsMax } from '../limits.js';

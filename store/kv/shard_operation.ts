@@ -1,7 +1,7 @@
 import type { Permissions } from '../../src/access/permissions.js';
-import type { TypedError } from '../../src/base/wire_errors.js';
-import type { Command } from '../../src/wire/entry_codec.js';
-import type { WireOp } from '../../src/wire/kv_codec.js';
+import type { TypedError } from '../../src/model/wire_errors.js';
+import type { Command } from '../../src/net/wire/entry_codec.js';
+import type { WireOp } from '../../src/net/wire/kv_codec.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { ShardGroup } from '../shard/write_outcome.js';
 import type { Caller, KvCall } from './kv_call.js';

@@ -1,5 +1,5 @@
-import { DelayWindow } from '../../src/base/delay_window.js';
-import type { OverloadLimit } from '../../src/base/overload_limits.js';
+import { DelayWindow } from '../../src/model/delay_window.js';
+import type { OverloadLimit } from '../../src/model/overload_limits.js';
 import {
   admissionFactors,
   responseBytesMax,

@@ -1,4 +1,4 @@
-import { failedPrecondition, keyLocked, serverIsBusy, type TypedError } from '../../src/base/wire_errors.js';
+import { failedPrecondition, keyLocked, serverIsBusy, type TypedError } from '../../src/model/wire_errors.js';
 import type { ClusterClock } from '../clock/cluster_clock.js';
 import { clockCheckMs, clockProblemMs } from '../clock/limits.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';

@@ -1,6 +1,6 @@
-import { isConsumerRow } from '../../src/wire/client_rows.js';
-import { isLeasedDenoMessage } from '../../src/wire/frontend_rows.js';
-import type { Mutation } from '../../src/wire/kv_codec.js';
+import { isConsumerRow } from '../../src/net/wire/client_rows.js';
+import { isLeasedDenoMessage } from '../../src/net/wire/frontend_rows.js';
+import type { Mutation } from '../../src/net/wire/kv_codec.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 
 /**

@@ -1,8 +1,8 @@
 import { followingWritesMax, writeRunBytesMax } from '../../src/base/limits.js';
-import { invalidArgument, type TypedError } from '../../src/base/wire_errors.js';
-import type { Command } from '../../src/wire/entry_codec.js';
-import { contentBytes, decodeWriteCommand, type WireOp } from '../../src/wire/kv_codec.js';
-import { mayBeInRun, writesSameKeys } from '../../src/wire/write_run_rules.js';
+import { invalidArgument, type TypedError } from '../../src/model/wire_errors.js';
+import type { Command } from '../../src/net/wire/entry_codec.js';
+import { contentBytes, decodeWriteCommand, type WireOp } from '../../src/net/wire/kv_codec.js';
+import { mayBeInRun, writesSameKeys } from '../../src/net/wire/write_run_rules.js';
 import type { ShardKeys } from '../shard/shard_keys.js';
 import { ShardWrite } from '../shard/shard_write.js';
 import type { WriteOutcome } from '../shard/write_outcome.js';
@@ -10,7 +10,7 @@ import type { WriteOutcome } from '../shard/write_outcome.js';
 /**
  * A write run is several writes of one session to the same keys, sent as one operation
  * (docs/protocol.md). Each becomes an ordinary command with its own sequence and revision, so the log needs
- * no new format. src/wire/write_run_rules.ts explains why none of them can overtake another.
+ * no new format. src/net/wire/write_run_rules.ts explains why none of them can overtake another.
  */
 
 /**

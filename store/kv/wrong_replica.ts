@@ -1,8 +1,8 @@
-import { epochNotMatch, notLeader, serverIsBusy, shardNotFound, type TypedError } from '../../src/base/wire_errors.js';
-import { Consistency } from '../../src/gen/skerry/v1/kv.js';
-import type { Epoch, Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { DropReason, Group } from '../../src/multiraft/host.js';
-import type { WireOp } from '../../src/wire/kv_codec.js';
+import { epochNotMatch, notLeader, serverIsBusy, shardNotFound, type TypedError } from '../../src/model/wire_errors.js';
+import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
+import type { Epoch, Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { DropReason, Group } from '../../src/consensus/host/host.js';
+import type { WireOp } from '../../src/net/wire/kv_codec.js';
 import { busyRetryAfterMs, epochShardsMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { getEpoch } from '../shard/descriptor.js';

@@ -5,11 +5,11 @@ import {
   shardNotFound,
   type TypedError,
   undetermined,
-} from '../../src/base/wire_errors.js';
-import { isJointShard } from '../../src/base/shard_rules.js';
-import { EngineError, isCorruptionError } from '../../src/engine/engine.js';
-import { type AdminCommand, ConfChangeContext } from '../../src/gen/skerry/v1/kv.js';
-import { type Shard, ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
+} from '../../src/model/wire_errors.js';
+import { isJointShard } from '../../src/model/shard_rules.js';
+import { EngineError, isCorruptionError } from '../../src/storage/engine.js';
+import { type AdminCommand, ConfChangeContext } from '../../src/net/gen/skerry/v1/kv.js';
+import { type Shard, ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
 import type {
   CancelMerge,
   ChangeReplicas,
@@ -20,9 +20,13 @@ import type {
   SplitShard,
   StoreCommand,
   TransferLeader,
-} from '../../src/gen/skerry/v1/placement.js';
-import type { ProposalOutcome } from '../../src/multiraft/host.js';
-import { type ConfChange, ConfChangeTransition, ConfChangeType } from '../../src/raft/confchange/conf_change.js';
+} from '../../src/net/gen/skerry/v1/placement.js';
+import type { ProposalOutcome } from '../../src/consensus/host/host.js';
+import {
+  type ConfChange,
+  ConfChangeTransition,
+  ConfChangeType,
+} from '../../src/consensus/raft/confchange/conf_change.js';
 import { acceptableChange, getEpoch, sameEpoch } from '../shard/descriptor.js';
 import { pendingEntries } from '../limits.js';
 import { type MergeRejection, findMergeRejection } from '../shard/merge_rules.js';

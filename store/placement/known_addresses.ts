@@ -1,8 +1,8 @@
 import { markReached } from '../../src/base/coverage_marks.js';
-import { storeKey } from '../../src/engine/keys.js';
-import { MemberList } from '../../src/gen/skerry/v1/members.js';
-import { type Store, StoreState } from '../../src/gen/skerry/v1/meta.js';
-import type { StreamTransport } from '../../src/transport/stream_transport.js';
+import { storeKey } from '../../src/storage/keys.js';
+import { MemberList } from '../../src/net/gen/skerry/v1/members.js';
+import { type Store, StoreState } from '../../src/net/gen/skerry/v1/meta.js';
+import type { StreamTransport } from '../../src/net/transport/stream_transport.js';
 import type { StoreParts } from '../store_parts.js';
 
 const membersKey = storeKey('placement_members');

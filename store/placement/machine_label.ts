@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { hostname } from 'node:os';
-import { hostLabelKey, machineLabelKey } from '../../src/base/store_labels.js';
+import { hostLabelKey, machineLabelKey } from '../../src/model/store_labels.js';
 
 /** This many hexadecimal digits of the boot id are unique enough among thousands of machines. */
 const bootIdDigits = 12;

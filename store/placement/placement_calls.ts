@@ -3,8 +3,8 @@ import { backoffMs } from '../../src/base/backoff.js';
 import { placementCallTimeoutMs } from '../../src/base/limits.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import type { TypedError } from '../../src/base/wire_errors.js';
-import type { MemberList } from '../../src/gen/skerry/v1/members.js';
+import type { TypedError } from '../../src/model/wire_errors.js';
+import type { MemberList } from '../../src/net/gen/skerry/v1/members.js';
 import {
   type BootstrapResponse,
   type GetShardByIdRequest,
@@ -14,10 +14,10 @@ import {
   type RegisterStoreResponse,
   type StoreSessionRequest,
   type StoreSessionResponse,
-} from '../../src/gen/skerry/v1/placement.js';
-import type { Dial, RpcChannel, RpcStream, StreamHandlers } from '../../src/rpc/channel.js';
-import { MemberRotation } from '../../src/rpc/member_rotation.js';
-import { probeUnreportedVersion } from '../../src/rpc/version_probe.js';
+} from '../../src/net/gen/skerry/v1/placement.js';
+import type { Dial, RpcChannel, RpcStream, StreamHandlers } from '../../src/net/rpc/channel.js';
+import { MemberRotation } from '../../src/net/rpc/member_rotation.js';
+import { probeUnreportedVersion } from '../../src/net/rpc/version_probe.js';
 import { foreignPlacementLogMs, placementDelays } from '../limits.js';
 
 const limits = { timeoutMs: placementCallTimeoutMs };

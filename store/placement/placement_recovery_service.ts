@@ -6,9 +6,9 @@ import {
   permissionDenied,
   requirements,
   type TypedError,
-} from '../../src/base/wire_errors.js';
-import { EngineError } from '../../src/engine/engine.js';
-import type { CatalogUpdate } from '../../src/gen/skerry/v1/placement.js';
+} from '../../src/model/wire_errors.js';
+import { EngineError } from '../../src/storage/engine.js';
+import type { CatalogUpdate } from '../../src/net/gen/skerry/v1/placement.js';
 import {
   type DescribeStoreRequest,
   type DescribeStoreResponse,
@@ -18,9 +18,9 @@ import {
   type ListReplicasResponse,
   type PlacementRecoveryServer,
   PlacementRecoveryService,
-} from '../../src/gen/skerry/v1/placement_recovery.js';
-import type { GrpcService } from '../../src/transport/port/grpc_server.js';
-import { getCallIdentity } from '../../src/transport/port/tls_acceptor.js';
+} from '../../src/net/gen/skerry/v1/placement_recovery.js';
+import type { GrpcService } from '../../src/net/transport/port/grpc_server.js';
+import { getCallIdentity } from '../../src/net/transport/port/tls_acceptor.js';
 import { replicasPerPageMax } from '../limits.js';
 import type { Store } from '../store.js';
 import type { StoreParts } from '../store_parts.js';

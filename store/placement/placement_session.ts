@@ -1,5 +1,5 @@
 import type { TimerHandle } from '../../src/base/runtime.js';
-import type { TypedError } from '../../src/base/wire_errors.js';
+import type { TypedError } from '../../src/model/wire_errors.js';
 import {
   type CommandResult,
   type ReplicaChecksum,
@@ -8,8 +8,8 @@ import {
   type StoreReport,
   StoreSessionRequest,
   type StoreSessionResponse,
-} from '../../src/gen/skerry/v1/placement.js';
-import type { RpcStream } from '../../src/rpc/channel.js';
+} from '../../src/net/gen/skerry/v1/placement.js';
+import type { RpcStream } from '../../src/net/rpc/channel.js';
 import type { StoreAccess } from '../access/store_access.js';
 import type { ActivityReports } from '../activity/activity_reports.js';
 import type { RangeDeleteAudit } from '../activity/range_delete_audit.js';

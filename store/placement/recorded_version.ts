@@ -1,4 +1,4 @@
-import { type ClusterVersion, supportedVersions, versionConflict } from '../../src/base/cluster_version.js';
+import { type ClusterVersion, supportedVersions, versionConflict } from '../../src/model/cluster_version.js';
 
 /** The cluster version as this store has recorded it in its data directory. */
 export class RecordedVersion {

@@ -3,12 +3,12 @@ import {
   initialClusterVersion,
   supportedVersions,
   versionConflict,
-} from '../../src/base/cluster_version.js';
+} from '../../src/model/cluster_version.js';
 import type { Logger } from '../../src/base/logger.js';
 import { type Runtime, sleep, type TimerHandle } from '../../src/base/runtime.js';
 import { errorMessage } from '../../src/base/thrown.js';
-import { failedPrecondition, type TypedError } from '../../src/base/wire_errors.js';
-import type { RegisterStoreRequest, RegisterStoreResponse } from '../../src/gen/skerry/v1/placement.js';
+import { failedPrecondition, type TypedError } from '../../src/model/wire_errors.js';
+import type { RegisterStoreRequest, RegisterStoreResponse } from '../../src/net/gen/skerry/v1/placement.js';
 import { addressTakenRetryMs } from '../limits.js';
 import type { PlacementCalls, PlacementConnector } from './placement_calls.js';
 

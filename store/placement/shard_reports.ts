@@ -1,12 +1,12 @@
 import type { Runtime } from '../../src/base/runtime.js';
-import type { RangeSize } from '../../src/engine/engine.js';
+import type { RangeSize } from '../../src/storage/engine.js';
 import type {
   HeldReplica,
   ReplicaProgress,
   ShardReport,
   StoreSessionRequest,
-} from '../../src/gen/skerry/v1/placement.js';
-import type { Group, GroupStatus } from '../../src/multiraft/host.js';
+} from '../../src/net/gen/skerry/v1/placement.js';
+import type { Group, GroupStatus } from '../../src/consensus/host/host.js';
 import { getEpoch } from '../shard/descriptor.js';
 import {
   catchingUpShardsMax,

@@ -1,6 +1,6 @@
 import type { Logger } from '../../src/base/logger.js';
-import { type Engine, isCorruptionError, type RangeSize } from '../../src/engine/engine.js';
-import { dataRange } from '../../src/engine/keys.js';
+import { type Engine, isCorruptionError, type RangeSize } from '../../src/storage/engine.js';
+import { dataRange } from '../../src/storage/keys.js';
 import { quotaEstimatesMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';

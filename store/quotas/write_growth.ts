@@ -1,8 +1,8 @@
-import { type Engine, EngineError } from '../../src/engine/engine.js';
-import { isConsumerRow, isLockRow } from '../../src/wire/client_rows.js';
-import { isLeasedDenoMessage, isRedisNodeRow } from '../../src/wire/frontend_rows.js';
-import { counterBytes, type Mutation } from '../../src/wire/kv_codec.js';
-import { decodeRow, rowHeaderBytesMax } from '../../src/wire/row_codec.js';
+import { type Engine, EngineError } from '../../src/storage/engine.js';
+import { isConsumerRow, isLockRow } from '../../src/net/wire/client_rows.js';
+import { isLeasedDenoMessage, isRedisNodeRow } from '../../src/net/wire/frontend_rows.js';
+import { counterBytes, type Mutation } from '../../src/net/wire/kv_codec.js';
+import { decodeRow, rowHeaderBytesMax } from '../../src/net/wire/row_codec.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 
 /**

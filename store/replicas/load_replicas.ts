@@ -1,5 +1,5 @@
 import { markReached } from '../../src/base/coverage_marks.js';
-import type { Engine, Row } from '../../src/engine/engine.js';
+import type { Engine, Row } from '../../src/storage/engine.js';
 import {
   ttlIndexRange,
   keyedRanges,
@@ -10,12 +10,12 @@ import {
   type RowRange,
   sessionRange,
   readShardId,
-} from '../../src/engine/keys.js';
-import type { LostRows } from '../../src/engine/rocksdb/rebuild.js';
-import { type ReplicaRecord, ReplicaState } from '../../src/gen/skerry/v1/kv.js';
-import { Shard } from '../../src/gen/skerry/v1/meta.js';
-import { openStagedSnapshot, StagedFileError } from '../../src/multiraft/snapshots/staging.js';
-import type { LogRecord } from '../../src/raftlog/raft_log.js';
+} from '../../src/storage/keys.js';
+import type { LostRows } from '../../src/storage/rocksdb/rebuild.js';
+import { type ReplicaRecord, ReplicaState } from '../../src/net/gen/skerry/v1/kv.js';
+import { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { openStagedSnapshot, StagedFileError } from '../../src/consensus/host/snapshots/staging.js';
+import type { LogRecord } from '../../src/consensus/log/raft_log.js';
 import { startingGroupsMax } from '../limits.js';
 import { decodeReplicaRecord, encodeReplicaRecord, initialPosition } from '../shard/replica_records.js';
 import { rebuildTtlIndex } from '../expiry/ttl_index.js';

@@ -1,9 +1,9 @@
 import { markReached } from '../../src/base/coverage_marks.js';
-import { replicaOn } from '../../src/base/shard_rules.js';
-import type { AdminCommand } from '../../src/gen/skerry/v1/kv.js';
-import type { MergingInto } from '../../src/gen/skerry/v1/meta.js';
-import { chooseTransferTarget, type Group } from '../../src/multiraft/host.js';
-import type { MultiRaft } from '../../src/multiraft/multiraft.js';
+import { replicaOn } from '../../src/model/shard_rules.js';
+import type { AdminCommand } from '../../src/net/gen/skerry/v1/kv.js';
+import type { MergingInto } from '../../src/net/gen/skerry/v1/meta.js';
+import { chooseTransferTarget, type Group } from '../../src/consensus/host/host.js';
+import type { MultiRaft } from '../../src/consensus/host/multiraft.js';
 import { sameEpoch } from '../shard/descriptor.js';
 import { mergeTargetMissingMs, mergeRollbackAfterMs } from '../limits.js';
 import { findMergeOutcome } from '../shard/merge_rules.js';

@@ -1,6 +1,6 @@
-import { type LogEntry, EntryType } from '../../src/raft/message.js';
-import { decodeEntryPayload } from '../../src/wire/entry_codec.js';
-import { decodeWriteCommand, type Mutation } from '../../src/wire/kv_codec.js';
+import { type LogEntry, EntryType } from '../../src/consensus/raft/message.js';
+import { decodeEntryPayload } from '../../src/net/wire/entry_codec.js';
+import { decodeWriteCommand, type Mutation } from '../../src/net/wire/kv_codec.js';
 
 /** Whether a write can increase the data on disk. A full disk accepts all other writes. */
 export function addsData(mutations: readonly Mutation[]): boolean {

@@ -1,4 +1,4 @@
-import type { EngineBatch } from '../../src/engine/engine.js';
+import type { EngineBatch } from '../../src/storage/engine.js';
 
 /** The write to which a change belongs. */
 interface Origin {

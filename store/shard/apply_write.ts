@@ -1,7 +1,7 @@
 import { must } from '../../src/base/assert.js';
-import { lockKey, type RowRange } from '../../src/engine/keys.js';
-import type { ApplyContext } from '../../src/multiraft/host.js';
-import type { MutationResult } from '../../src/wire/kv_codec.js';
+import { lockKey, type RowRange } from '../../src/storage/keys.js';
+import type { ApplyContext } from '../../src/consensus/host/host.js';
+import type { MutationResult } from '../../src/net/wire/kv_codec.js';
 import { clockLeadUsMax, revisionLeadUsMax } from '../limits.js';
 import { applyIdempotentStep, lockRanges, prepare, recordCommit, type StepTarget } from '../transactions/apply_step.js';
 import { highestStepRevision, isIdempotent } from '../transactions/keyed_step.js';

@@ -1,6 +1,6 @@
-import { AdminCommand } from '../../src/gen/skerry/v1/kv.js';
-import type { Group, ProposalOutcome } from '../../src/multiraft/host.js';
-import { encodeWriteCommand, type Mutation } from '../../src/wire/kv_codec.js';
+import { AdminCommand } from '../../src/net/gen/skerry/v1/kv.js';
+import type { Group, ProposalOutcome } from '../../src/consensus/host/host.js';
+import { encodeWriteCommand, type Mutation } from '../../src/net/wire/kv_codec.js';
 import { UnknownCommandError } from './unknown_command.js';
 
 /** The callback of a proposal that the store makes itself. See Group.propose(). */

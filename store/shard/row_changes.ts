@@ -1,5 +1,5 @@
-import { inRange } from '../../src/base/encoded_key.js';
-import type { RowRange } from '../../src/engine/keys.js';
+import { inRange } from '../../src/model/encoded_key.js';
+import type { RowRange } from '../../src/storage/keys.js';
 import type { AppliedChange, ChangeListener } from './applied_changes.js';
 
 /** One row that a batch writes; null deletes it. */

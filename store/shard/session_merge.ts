@@ -1,5 +1,5 @@
 import { assert } from '../../src/base/assert.js';
-import type { SessionRecord } from '../../src/gen/skerry/v1/kv.js';
+import type { SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
 import { SessionOwners } from './session_owners.js';
 import { SessionTable } from './session_table.js';
 

@@ -1,5 +1,5 @@
-import { sessionExpiryVersion } from '../../src/base/cluster_version.js';
-import type { Group } from '../../src/multiraft/host.js';
+import { sessionExpiryVersion } from '../../src/model/cluster_version.js';
+import type { Group } from '../../src/consensus/host/host.js';
 import { sessionExpiriesPerSweepMax, sessionIdleMs } from '../limits.js';
 import type { StoreParts } from '../store_parts.js';
 import { proposeAdmin } from './own_proposals.js';

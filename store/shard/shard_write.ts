@@ -1,9 +1,9 @@
 import { must } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
-import type { RowRange } from '../../src/engine/keys.js';
-import type { Command } from '../../src/wire/entry_codec.js';
-import type { Check, Mutation, WriteCommand } from '../../src/wire/kv_codec.js';
-import { decodeWriteCommand, WireError } from '../../src/wire/kv_codec.js';
+import type { RowRange } from '../../src/storage/keys.js';
+import type { Command } from '../../src/net/wire/entry_codec.js';
+import type { Check, Mutation, WriteCommand } from '../../src/net/wire/kv_codec.js';
+import { decodeWriteCommand, WireError } from '../../src/net/wire/kv_codec.js';
 import type { ShardKeys } from './shard_keys.js';
 import type { WriteOutcome } from './write_outcome.js';
 import { UnknownCommandError } from './unknown_command.js';

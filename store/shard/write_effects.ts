@@ -1,10 +1,10 @@
 import { must } from '../../src/base/assert.js';
 import { fullEntryReadsMax } from '../../src/base/limits.js';
-import type { ApplyContext } from '../../src/multiraft/host.js';
-import { hostLimits } from '../../src/multiraft/limits.js';
-import type { MutationResult, FoldMutation, Mutation } from '../../src/wire/kv_codec.js';
-import { anyRevision, counterBytes, counterTag, foldCounter, needsFullEntry } from '../../src/wire/kv_codec.js';
-import { decodeRow, readExpiresAtMs, isExpired, encodeRowHeader } from '../../src/wire/row_codec.js';
+import type { ApplyContext } from '../../src/consensus/host/host.js';
+import { hostLimits } from '../../src/consensus/host/limits.js';
+import type { MutationResult, FoldMutation, Mutation } from '../../src/net/wire/kv_codec.js';
+import { anyRevision, counterBytes, counterTag, foldCounter, needsFullEntry } from '../../src/net/wire/kv_codec.js';
+import { decodeRow, readExpiresAtMs, isExpired, encodeRowHeader } from '../../src/net/wire/row_codec.js';
 import type { WriteOutcome } from './write_outcome.js';
 import type { ShardInstant } from './shard_clock.js';
 import type { ShardWrite } from './shard_write.js';

@@ -1,9 +1,9 @@
-import type { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { Group } from '../../src/multiraft/host.js';
+import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Group } from '../../src/consensus/host/host.js';
 import type { LockConflict } from '../transactions/lock_table.js';
 import type { MergeRejection } from './merge_rules.js';
 import type { AppliedWrite } from './session_table.js';
-import type { TransactionStatus } from '../../src/wire/transaction_status.js';
+import type { TransactionStatus } from '../../src/net/wire/transaction_status.js';
 
 /** The Raft group of a shard. */
 export type ShardGroup = Group<WriteOutcome>;

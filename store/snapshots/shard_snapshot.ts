@@ -1,8 +1,8 @@
 import type { LimitFunction } from 'p-limit';
 import { assert, must } from '../../src/base/assert.js';
 import { scanBytesMax } from '../../src/base/limits.js';
-import type { EngineLoader, EngineView, LoadTarget, PackedPage, Row } from '../../src/engine/engine.js';
-import { type Engine, EngineError, isCorruptionError } from '../../src/engine/engine.js';
+import type { EngineLoader, EngineView, LoadTarget, PackedPage, Row } from '../../src/storage/engine.js';
+import { type Engine, EngineError, isCorruptionError } from '../../src/storage/engine.js';
 import {
   dataKey,
   keyedRanges,
@@ -12,12 +12,12 @@ import {
   readSessionId,
   sessionRange,
   readShardId,
-} from '../../src/engine/keys.js';
-import { nextStart, packedEnd } from '../../src/engine/packed_rows.js';
-import { valueIn } from '../../src/engine/scan_options.js';
-import { type ReplicaRecord, ReplicaState, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
-import { Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { StagedSnapshot, StateSnapshot } from '../../src/multiraft/host.js';
+} from '../../src/storage/keys.js';
+import { nextStart, packedEnd } from '../../src/storage/packed_rows.js';
+import { valueIn } from '../../src/storage/scan_options.js';
+import { type ReplicaRecord, ReplicaState, SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
+import { Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { StagedSnapshot, StateSnapshot } from '../../src/consensus/host/host.js';
 import { type TtlIndex, rebuildTtlIndex } from '../expiry/ttl_index.js';
 import { pageRowsMax, snapshotChunkBytesMax, snapshotLoadBytesMax, snapshotPageBytesMax } from '../limits.js';
 import { toConfState } from '../shard/descriptor.js';
@@ -26,7 +26,7 @@ import { headerRowId } from '../shard/shard_state.js';
 import { logLoadTarget, packLog } from '../history/log_transfer.js';
 
 /**
- * The format of a shard's snapshot, version 2: packed rows (src/engine/packed_rows.ts) with a tag
+ * The format of a shard's snapshot, version 2: packed rows (src/storage/packed_rows.ts) with a tag
  * for each kind, in this order, then the closing count.
  *
  *   session   key = session id u64, value = SessionRecord

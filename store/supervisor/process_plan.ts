@@ -1,7 +1,7 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { ConfigError } from '../../src/base/config_schema.js';
-import { parseHostPort } from '../../src/transport/port/host_port.js';
+import { ConfigError } from '../../src/base/config/config_schema.js';
+import { parseHostPort } from '../../src/net/transport/port/host_port.js';
 import { cacheShareBytesMin, coresPerProcess, memoryBytesPerProcess, processesMax } from '../limits.js';
 import type { StoreConfig } from '../store_config.js';
 import type { MachineResources } from './machine_resources.js';

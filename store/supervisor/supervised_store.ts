@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { backoffMs } from '../../src/base/backoff.js';
-import { exitCodes } from '../../src/base/exit_codes.js';
+import { exitCodes } from '../../src/base/config/exit_codes.js';
 import type { Logger } from '../../src/base/logger.js';
 import { childStopMsMax, restartDelays } from '../limits.js';
 

@@ -1,5 +1,5 @@
 import { assert, must } from '../../src/base/assert.js';
-import { toEncodedKey } from '../../src/engine/keys.js';
+import { toEncodedKey } from '../../src/storage/keys.js';
 import type {
   AskStep,
   CommitStep,
@@ -10,12 +10,12 @@ import type {
   PrepareStep,
   ReleaseStep,
   TransactionId,
-} from '../../src/gen/skerry/v1/kv.js';
-import type { ApplyContext } from '../../src/multiraft/host.js';
-import type { MutationResult } from '../../src/wire/kv_codec.js';
-import { asBuffer } from '../../src/wire/generated_messages.js';
-import { decodeRow, encodeRowHeader } from '../../src/wire/row_codec.js';
-import type { TransactionStatus } from '../../src/wire/transaction_status.js';
+} from '../../src/net/gen/skerry/v1/kv.js';
+import type { ApplyContext } from '../../src/consensus/host/host.js';
+import type { MutationResult } from '../../src/net/wire/kv_codec.js';
+import { asBuffer } from '../../src/net/wire/generated_messages.js';
+import { decodeRow, encodeRowHeader } from '../../src/net/wire/row_codec.js';
+import type { TransactionStatus } from '../../src/net/wire/transaction_status.js';
 import { resolvedBytesMax, resolvedKeysMax } from '../limits.js';
 import type { ShardInstant } from '../shard/shard_clock.js';
 import type { ShardKeys } from '../shard/shard_keys.js';

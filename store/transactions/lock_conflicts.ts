@@ -1,8 +1,8 @@
 import { markReached } from '../../src/base/coverage_marks.js';
-import { interactiveTransactionVersion } from '../../src/base/cluster_version.js';
-import type { RowRange } from '../../src/engine/keys.js';
-import type { TransactionId } from '../../src/gen/skerry/v1/kv.js';
-import type { ApplyContext } from '../../src/multiraft/host.js';
+import { interactiveTransactionVersion } from '../../src/model/cluster_version.js';
+import type { RowRange } from '../../src/storage/keys.js';
+import type { TransactionId } from '../../src/net/gen/skerry/v1/kv.js';
+import type { ApplyContext } from '../../src/consensus/host/host.js';
 import { largeLockTableLimits, lockOverheadBytes, lockTableLimits, rangeLockLimits } from '../limits.js';
 import type { ShardInstant } from '../shard/shard_clock.js';
 import type { ShardWrite } from '../shard/shard_write.js';

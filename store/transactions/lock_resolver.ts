@@ -1,6 +1,6 @@
 import { must } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
-import { decodeKey, encodeKey } from '../../src/base/encoded_key.js';
+import { decodeKey, encodeKey } from '../../src/model/encoded_key.js';
 import { placementCallTimeoutMs, transactionMsMax } from '../../src/base/limits.js';
 import {
   type EncodedRange,
@@ -8,8 +8,8 @@ import {
   type Settlement,
   TransactionStep,
   type TransactionId,
-} from '../../src/gen/skerry/v1/kv.js';
-import type { Shard } from '../../src/gen/skerry/v1/meta.js';
+} from '../../src/net/gen/skerry/v1/kv.js';
+import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
 import {
   decodeErrorResult,
   decodeResult,
@@ -19,14 +19,14 @@ import {
   OpKind,
   ResultKind,
   type WriteResult,
-} from '../../src/wire/kv_codec.js';
+} from '../../src/net/wire/kv_codec.js';
 import { lockResolutionsMax, trackedLocksMax, resolvedBytesMax, resolvedKeysMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
 import type { StoreParts } from '../store_parts.js';
 import { transactionLifetimeMs, type LockConflict } from './lock_table.js';
-import { toEncodedKey } from '../../src/engine/keys.js';
-import { statusFromResult } from '../../src/wire/transaction_status.js';
+import { toEncodedKey } from '../../src/storage/keys.js';
+import { statusFromResult } from '../../src/net/wire/transaction_status.js';
 import type { StepContent } from './keyed_step.js';
 
 interface LockResolverOptions extends Pick<

@@ -1,11 +1,11 @@
 import { assert } from '../../src/base/assert.js';
 import { BTree } from '../../src/base/btree.js';
-import { hasPrefix, tokenBytes, toMapKey } from '../../src/base/encoded_key.js';
+import { hasPrefix, tokenBytes, toMapKey } from '../../src/model/encoded_key.js';
 import { transactionMsMax } from '../../src/base/limits.js';
-import type { Row } from '../../src/engine/engine.js';
-import { lockKeyToDataKey, dataRange, toEncodedKey, readKeyspaceId } from '../../src/engine/keys.js';
-import { type CommitRecord, KeyLocks, type Lock, type TransactionId } from '../../src/gen/skerry/v1/kv.js';
-import { encodeKeyLocks } from '../../src/wire/lock_codec.js';
+import type { Row } from '../../src/storage/engine.js';
+import { lockKeyToDataKey, dataRange, toEncodedKey, readKeyspaceId } from '../../src/storage/keys.js';
+import { type CommitRecord, KeyLocks, type Lock, type TransactionId } from '../../src/net/gen/skerry/v1/kv.js';
+import { encodeKeyLocks } from '../../src/net/wire/lock_codec.js';
 import { keyLocksMax } from '../limits.js';
 
 /** The content of one key's lock row. */
@@ -57,7 +57,7 @@ const noWaiters: readonly (() => void)[] = [];
  * those for which it is the primary shard. docs/protocol.md describes the order of the steps.
  *
  * The table is part of the replicated state. Each key with locks or records has a separate row in the engine
- * (KeyLocks, src/engine/keys.ts), so a split moves no rows. The table mirrors these rows in memory. It is
+ * (KeyLocks, src/storage/keys.ts), so a split moves no rows. The table mirrors these rows in memory. It is
  * empty in most shards, and then allocates nothing.
  */
 export class LockTable {

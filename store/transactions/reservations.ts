@@ -1,20 +1,20 @@
-import { type Footprint, type FootprintRange, emptyKeySet } from '../../src/base/footprint.js';
+import { type Footprint, type FootprintRange, emptyKeySet } from '../../src/model/footprint.js';
 import { reservationMs } from '../../src/base/limits.js';
 import { inMicrotask } from '../../src/base/microtask.js';
 import type { Runtime } from '../../src/base/runtime.js';
-import { Claim, WaitQueue } from '../../src/base/wait_queue.js';
-import { keyLocked, serverIsBusy } from '../../src/base/wire_errors.js';
-import { toEncodedKey } from '../../src/engine/keys.js';
-import type { EncodedRange, ReserveStep } from '../../src/gen/skerry/v1/kv.js';
-import { encodeWriteResult, encodeWritten, OpKind, ResultKind } from '../../src/wire/kv_codec.js';
+import { Claim, WaitQueue } from '../../src/model/wait_queue.js';
+import { keyLocked, serverIsBusy } from '../../src/model/wire_errors.js';
+import { toEncodedKey } from '../../src/storage/keys.js';
+import type { EncodedRange, ReserveStep } from '../../src/net/gen/skerry/v1/kv.js';
+import { encodeWriteResult, encodeWritten, OpKind, ResultKind } from '../../src/net/wire/kv_codec.js';
 import type { KvCall } from '../kv/kv_call.js';
 import { type DeadlineWheel, type DeadlineEntry, notInWheel } from '../kv/deadline_wheel.js';
 import { leaderError } from '../kv/wrong_replica.js';
 import { busyRetryAfterMs, opOverheadBytes, reservationHoldMsMax, reservedBytesMax } from '../limits.js';
 import type { ShardWrite } from '../shard/shard_write.js';
 import { takesLocks } from './keyed_step.js';
-import { toMapKey } from '../../src/base/encoded_key.js';
-import { asBuffer } from '../../src/wire/generated_messages.js';
+import { toMapKey } from '../../src/model/encoded_key.js';
+import { asBuffer } from '../../src/net/wire/generated_messages.js';
 
 /** The claim of one transaction in one shard. */
 interface Reservation extends DeadlineEntry {

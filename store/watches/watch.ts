@@ -1,7 +1,7 @@
 import type { Permissions } from '../../src/access/permissions.js';
-import { keyAfter } from '../../src/base/encoded_key.js';
-import { type ScanOp, encodeWatchResult } from '../../src/wire/kv_codec.js';
-import { encodeTombstone, isExpired, readRevision } from '../../src/wire/row_codec.js';
+import { keyAfter } from '../../src/model/encoded_key.js';
+import { type ScanOp, encodeWatchResult } from '../../src/net/wire/kv_codec.js';
+import { encodeTombstone, isExpired, readRevision } from '../../src/net/wire/row_codec.js';
 import type { Caller } from '../kv/kv_call.js';
 import { watchChangeBytes, watchedBytesMax, watchResultBytesMax } from '../limits.js';
 import type { ShardKeys } from '../shard/shard_keys.js';

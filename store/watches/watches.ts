@@ -1,9 +1,9 @@
 import { inMicrotask } from '../../src/base/microtask.js';
 import type { Permissions } from '../../src/access/permissions.js';
 import { must } from '../../src/base/assert.js';
-import type { TypedError } from '../../src/base/wire_errors.js';
-import { epochNotMatch, invalidArgument, serverIsBusy, shardNotFound } from '../../src/base/wire_errors.js';
-import { encodeErrorResult, encodeWatchResult, ResultKind, type ScanOp } from '../../src/wire/kv_codec.js';
+import type { TypedError } from '../../src/model/wire_errors.js';
+import { epochNotMatch, invalidArgument, serverIsBusy, shardNotFound } from '../../src/model/wire_errors.js';
+import { encodeErrorResult, encodeWatchResult, ResultKind, type ScanOp } from '../../src/net/wire/kv_codec.js';
 import type { StoreAccess } from '../access/store_access.js';
 import type { KvCall } from '../kv/kv_call.js';
 import { leaderError } from '../kv/wrong_replica.js';

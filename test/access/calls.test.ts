@@ -2,19 +2,24 @@ import t from 'tap';
 import type { Credentials } from '../../src/access/authenticator.js';
 import { sessionIdFor } from '../../src/access/session_owner.js';
 import { authorizationKey, formatAuthorization, hashToken } from '../../src/access/token.js';
-import { anonymous } from '../../src/base/identity.js';
+import { anonymous } from '../../src/model/identity.js';
 import { must } from '../../src/base/assert.js';
-import type { TypedError } from '../../src/base/wire_errors.js';
-import { AccessService, Permission } from '../../src/gen/skerry/v1/access.js';
-import { AdminService } from '../../src/gen/skerry/v1/admin.js';
-import { DashboardService } from '../../src/gen/skerry/v1/dashboard.js';
-import { KvService, Mutation as MutationMessage, RequestHeader, TransactionStep } from '../../src/gen/skerry/v1/kv.js';
-import { MembersService } from '../../src/gen/skerry/v1/members.js';
-import { MetadataService } from '../../src/gen/skerry/v1/metadata.js';
-import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
-import { RecoverService } from '../../src/gen/skerry/v1/recover.js';
-import type { Headers, RpcChannel, RpcMethod } from '../../src/rpc/channel.js';
-import type { Mutation, WireOp, WriteCommand } from '../../src/wire/kv_codec.js';
+import type { TypedError } from '../../src/model/wire_errors.js';
+import { AccessService, Permission } from '../../src/net/gen/skerry/v1/access.js';
+import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
+import { DashboardService } from '../../src/net/gen/skerry/v1/dashboard.js';
+import {
+  KvService,
+  Mutation as MutationMessage,
+  RequestHeader,
+  TransactionStep,
+} from '../../src/net/gen/skerry/v1/kv.js';
+import { MembersService } from '../../src/net/gen/skerry/v1/members.js';
+import { MetadataService } from '../../src/net/gen/skerry/v1/metadata.js';
+import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
+import { RecoverService } from '../../src/net/gen/skerry/v1/recover.js';
+import type { Headers, RpcChannel, RpcMethod } from '../../src/net/rpc/channel.js';
+import type { Mutation, WireOp, WriteCommand } from '../../src/net/wire/kv_codec.js';
 import {
   decodeErrorResult,
   encodeBatchRequest,
@@ -25,7 +30,7 @@ import {
   encodeWriteCommand,
   OpKind,
   ResultKind,
-} from '../../src/wire/kv_codec.js';
+} from '../../src/net/wire/kv_codec.js';
 import { keyspaceName } from '../sim/workload.js';
 import { certificateKey } from '../../src/testing/simulated/memory_rpc.js';
 import { VirtualRuntime } from '../../src/testing/simulated/virtual_runtime.js';

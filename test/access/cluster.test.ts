@@ -1,12 +1,12 @@
 import t from 'tap';
 import { hashToken } from '../../src/access/token.js';
 import { must } from '../../src/base/assert.js';
-import { anonymous } from '../../src/base/identity.js';
+import { anonymous } from '../../src/model/identity.js';
 import { SkerryError } from '../../src/client/index.js';
-import { Permission } from '../../src/gen/skerry/v1/access.js';
+import { Permission } from '../../src/net/gen/skerry/v1/access.js';
 import { KeyCodec } from '../../src/client/kv/key_codec.js';
-import { TransactionStep } from '../../src/gen/skerry/v1/kv.js';
-import { decodeErrorResult, encodeWriteCommand, OpKind, ResultKind } from '../../src/wire/kv_codec.js';
+import { TransactionStep } from '../../src/net/gen/skerry/v1/kv.js';
+import { decodeErrorResult, encodeWriteCommand, OpKind, ResultKind } from '../../src/net/wire/kv_codec.js';
 import { nonAdminRevisionLeadMsMax } from '../../store/limits.js';
 import { keyspaceName } from '../sim/workload.js';
 import { assertRejects } from '../support/assertions.js';

@@ -1,9 +1,9 @@
 import t from 'tap';
 import { hashToken } from '../../src/access/token.js';
-import { anonymous } from '../../src/base/identity.js';
-import { MemoryEngine } from '../../src/engine/memory/memory_engine.js';
-import { AccessRules } from '../../src/gen/skerry/v1/access.js';
-import { decodeErrorResult, OpKind } from '../../src/wire/kv_codec.js';
+import { anonymous } from '../../src/model/identity.js';
+import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
+import { AccessRules } from '../../src/net/gen/skerry/v1/access.js';
+import { decodeErrorResult, OpKind } from '../../src/net/wire/kv_codec.js';
 import { StoreAccess, type Requester } from '../../store/access/store_access.js';
 import type { Caller } from '../../store/kv/kv_call.js';
 import { StoreWorld } from '../store/support/store_world.js';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { permissionDenied, requirements } from '../../src/base/wire_errors.js';
+import { permissionDenied, requirements } from '../../src/model/wire_errors.js';
 
 t.test('a denial advises adding a grant only if a role can have that grant', async (t) => {
   t.match(permissionDenied('ada', 'write', 1).message, /user ada lacks the grant write .* skerry role set/);

@@ -7,9 +7,9 @@ import {
   ConfChangeType,
   decodeConfChange,
   encodeConfChange,
-} from '../../src/raft/confchange/conf_change.js';
-import { getU64, putU64 } from '../../src/raftlog/format.js';
-import { SlotPool } from '../../src/raftlog/segments/slot_pool.js';
+} from '../../src/consensus/raft/confchange/conf_change.js';
+import { getU64, putU64 } from '../../src/consensus/log/format.js';
+import { SlotPool } from '../../src/consensus/log/segments/slot_pool.js';
 
 setFlagsFromString('--allow-natives-syntax');
 const isSmall = runInThisContext('(value) => %IsSmi(value)') as (value: number) => boolean;

@@ -3,7 +3,7 @@ import { createInterface } from 'node:readline';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { SkerryClient, SkerryError } from '../../src/client/index.js';
-import { ended, startSkerry } from '../cli/support/run_skerry.js';
+import { ended, startSkerry } from '../tools/cli/support/run_skerry.js';
 import { assertMatch } from '../support/assertions.js';
 import { startSilentServer } from '../support/silent_server.js';
 import { checkSecrets } from './api/secrets.js';

@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
 import { parse } from 'yaml';
-import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
+import { certificatePaths, writeCertificates } from '../../src/tools/certificates/certificates.js';
 import { packageRoot } from '../../src/base/package_root.js';
-import { runHosted } from '../cli/support/run_hosted.js';
+import { runHosted } from '../tools/cli/support/run_hosted.js';
 import { eventually } from './support.js';
 
 /*

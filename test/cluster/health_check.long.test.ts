@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import type { LocalClusterOptions } from '../../src/local_cluster/local_cluster.js';
+import type { LocalClusterOptions } from '../../src/tools/local_cluster/local_cluster.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { clusterFor } from './support.js';
 

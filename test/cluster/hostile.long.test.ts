@@ -8,10 +8,10 @@ import { frameBytesMax } from '../../src/base/limits.js';
 import { nodeRuntime } from '../../src/base/node_runtime.js';
 import { Prng } from '../../src/base/prng.js';
 import { SkerryClient } from '../../src/client/index.js';
-import { TlsFiles } from '../../src/tls/tls_files.js';
-import { encodeFrameHeader, encodePreamble } from '../../src/transport/frames/frame_format.js';
-import { parseHostPort } from '../../src/transport/port/host_port.js';
-import { encodeBatchRequest } from '../../src/wire/index.js';
+import { TlsFiles } from '../../src/net/tls/tls_files.js';
+import { encodeFrameHeader, encodePreamble } from '../../src/net/transport/frames/frame_format.js';
+import { parseHostPort } from '../../src/net/transport/port/host_port.js';
+import { encodeBatchRequest } from '../../src/net/wire/index.js';
 import { Mutator } from '../fuzz/mutator.js';
 import { clusterFor, eventually } from './support.js';
 

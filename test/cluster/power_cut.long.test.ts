@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import t from 'tap';
-import { runSkerry } from '../cli/support/run_skerry.js';
+import { runSkerry } from '../tools/cli/support/run_skerry.js';
 import { KillLoad } from './kill_load.js';
 import { LoopDisk, NoLoopDiskError } from './loop_disk.js';
 import { clusterFor, eventually, readKnob } from './support.js';

@@ -5,7 +5,7 @@ import { createInterface } from 'node:readline';
 import t from 'tap';
 import { connect } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
-import { runHosted } from '../cli/support/run_hosted.js';
+import { runHosted } from '../tools/cli/support/run_hosted.js';
 import { assertMatch } from '../support/assertions.js';
 import { eventually } from './support.js';
 

@@ -1,18 +1,12 @@
 import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
-import { supportedVersions } from '../../src/base/cluster_version.js';
+import { supportedVersions } from '../../src/model/cluster_version.js';
 import { connect } from '../../src/client/index.js';
 import { packageRoot } from '../../src/base/package_root.js';
-import type { ServerProcess } from '../../src/local_cluster/server_process.js';
-import { pollCommand } from '../compatibility/support/command.js';
-import {
-  buildRelease,
-  importEntry,
-  type Release,
-  releases,
-  requiresRelease,
-} from '../compatibility/support/releases.js';
-import { UpgradeSteps } from '../compatibility/support/upgrade.js';
+import type { ServerProcess } from '../../src/tools/local_cluster/server_process.js';
+import { pollCommand } from '../compat/support/command.js';
+import { buildRelease, importEntry, type Release, releases, requiresRelease } from '../compat/support/releases.js';
+import { UpgradeSteps } from '../compat/support/upgrade.js';
 import { assertMatch } from '../support/assertions.js';
 import { clusterFor } from './support.js';
 import { UpgradeLoad } from './upgrade_load.js';

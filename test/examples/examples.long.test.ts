@@ -4,8 +4,8 @@ import { type AddressInfo, connect, createServer } from 'node:net';
 import { readdirSync, readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
-import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
-import { runSkerry } from '../cli/support/run_skerry.js';
+import { startLocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
+import { runSkerry } from '../tools/cli/support/run_skerry.js';
 
 /** Runs the programs in examples/ against a new cluster, as their header comments describe. */
 

@@ -4,10 +4,10 @@ import { rmSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import sqlite from 'node-sqlite3-wasm';
 import t from 'tap';
-import { exitCodes } from '../../src/cli/command_errors.js';
+import { exitCodes } from '../../src/tools/cli/command_errors.js';
 import { connect } from '../../src/client/index.js';
-import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
-import { type Ended, runSkerry } from '../cli/support/run_skerry.js';
+import { startLocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
+import { type Ended, runSkerry } from '../tools/cli/support/run_skerry.js';
 import { assertMatch } from '../support/assertions.js';
 
 /** The history commands and examples/sqlite_copy.js, against real processes. */

@@ -1,14 +1,14 @@
 import { must } from '../../src/base/assert.js';
 import { silentLogger } from '../../src/base/logger.js';
-import { rowLoader, packedEnd, packRows } from '../../src/engine/packed_rows.js';
-import { KeyLocks, SessionRecord } from '../../src/gen/skerry/v1/kv.js';
-import { AccessRules } from '../../src/gen/skerry/v1/access.js';
+import { rowLoader, packedEnd, packRows } from '../../src/storage/packed_rows.js';
+import { KeyLocks, SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
+import { AccessRules } from '../../src/net/gen/skerry/v1/access.js';
 import {
   ConfChangeTransition,
   ConfChangeType,
   decodeConfChange,
   encodeConfChange,
-} from '../../src/raft/confchange/conf_change.js';
+} from '../../src/consensus/raft/confchange/conf_change.js';
 import { crc32 } from 'node:zlib';
 import {
   decodeIdentity,
@@ -21,19 +21,19 @@ import {
   framesOffset,
   LogFrameKind,
   segmentSeed,
-} from '../../src/raftlog/format.js';
-import { scanSegment } from '../../src/raftlog/opening/log_scan.js';
-import { Replay } from '../../src/raftlog/opening/replay.js';
+} from '../../src/consensus/log/format.js';
+import { scanSegment } from '../../src/consensus/log/opening/log_scan.js';
+import { Replay } from '../../src/consensus/log/opening/replay.js';
 import {
   decodeRecords,
   decodeTable,
   putDroppedRecord,
   putEntry,
   putRecordHeader,
-} from '../../src/raftlog/record_codec.js';
-import { EntryAccess } from '../../src/raftlog/segmented_group.js';
-import { LogBuffer } from '../../src/raftlog/segments/log_buffer.js';
-import { Segment } from '../../src/raftlog/segments/segment.js';
+} from '../../src/consensus/log/record_codec.js';
+import { EntryAccess } from '../../src/consensus/log/segmented_group.js';
+import { LogBuffer } from '../../src/consensus/log/segments/log_buffer.js';
+import { Segment } from '../../src/consensus/log/segments/segment.js';
 import { decodeCommand, encodeCommand } from '../../placement/state/command_codec.js';
 import { decodeSnapshotRows, encodeSnapshotRows } from '../../placement/group/placement_snapshot.js';
 import { decodeReplicaRecord, encodeReplicaRecord, encodeSessionRecord } from '../../store/shard/replica_records.js';

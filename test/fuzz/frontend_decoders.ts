@@ -1,9 +1,9 @@
-import { decodeKey, encodeKey } from '../../src/deno_kv/kv/key_codec.js';
-import { DenoKvError } from '../../src/deno_kv/data/values.js';
-import { decodeRanges, decodeWrite } from '../../src/deno_kv/messages.js';
-import * as deno from '../../src/gen/skerry/deno/v1/kv_connect.js';
-import { Pattern } from '../../src/redis/glob.js';
-import { RequestParser } from '../../src/redis/protocol/request_parser.js';
+import { decodeKey, encodeKey } from '../../src/frontends/deno_kv/kv/key_codec.js';
+import { DenoKvError } from '../../src/frontends/deno_kv/data/values.js';
+import { decodeRanges, decodeWrite } from '../../src/frontends/deno_kv/messages.js';
+import * as deno from '../../src/net/gen/skerry/deno/v1/kv_connect.js';
+import { Pattern } from '../../src/frontends/redis/glob.js';
+import { RequestParser } from '../../src/frontends/redis/protocol/request_parser.js';
 import type { Decoder } from './decoder.js';
 
 /* Fuzz targets for the requests of Redis and Deno KV clients. */

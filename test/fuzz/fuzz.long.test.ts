@@ -27,7 +27,11 @@ function fuzzWith(
 }
 
 t.test('finds an injected bug that throws an unexpected error', async (t) => {
-  const fault = { file: 'src/raft/confchange/conf_change.js', find: 'data.length < contextAt', replace: 'false' };
+  const fault = {
+    file: 'src/consensus/raft/confchange/conf_change.js',
+    find: 'data.length < contextAt',
+    replace: 'false',
+  };
   assertMatch(t, fuzzWith(fault, 'configuration change'), {
     status: 1,
     output: /FOUND.*RangeError.*\n[^]*input \(hex\): [0-9a-f]+/,
@@ -36,14 +40,18 @@ t.test('finds an injected bug that throws an unexpected error', async (t) => {
 
 t.test('finds an injected bug that allocates memory from an unchecked length', async (t) => {
   const find = 'this.#neededBytes = neededBytes;';
-  const fault = { file: 'src/transport/frames/frame_format.js', find, replace: `${find} Buffer.alloc(neededBytes);` };
+  const fault = {
+    file: 'src/net/transport/frames/frame_format.js',
+    find,
+    replace: `${find} Buffer.alloc(neededBytes);`,
+  };
   assertMatch(t, fuzzWith(fault, 'frames'), { status: 1, output: /FOUND frames: TooLarge: allocates \d+ bytes/ });
 });
 
 t.test('finds an injected infinite loop', async (t) => {
   const find = 'at = bytes.indexOf(frameMagicBytes, at + 1);';
   const replace = 'at = bytes.indexOf(frameMagicBytes, at);';
-  const fault = { file: 'src/raftlog/opening/log_scan.js', find, replace };
+  const fault = { file: 'src/consensus/log/opening/log_scan.js', find, replace };
   assertMatch(t, fuzzWith(fault, 'log segment'), {
     status: 1,
     output: /FOUND a decoder hangs\ninput \(hex\): [0-9a-f]+/,

@@ -1,15 +1,21 @@
 import { parse } from 'yaml';
 import { parseBearerToken } from '../../src/access/token.js';
-import { ConfigError, configKeys, type ConfigObject, fileValues, resolveConfig } from '../../src/base/config_schema.js';
-import { parseIdentity } from '../../src/base/identity.js';
-import { grantsOf } from '../../src/cli/grant_text.js';
+import {
+  ConfigError,
+  configKeys,
+  type ConfigObject,
+  fileValues,
+  resolveConfig,
+} from '../../src/base/config/config_schema.js';
+import { parseIdentity } from '../../src/model/identity.js';
+import { grantsOf } from '../../src/tools/cli/grant_text.js';
 import { type Codec, codecs } from '../../src/client/kv/codecs.js';
 import { KeyCodec } from '../../src/client/kv/key_codec.js';
 import { ValueCodec } from '../../src/client/kv/value_codec.js';
-import { parsePolicy } from '../../src/config/placement_policy.js';
-import { TlsFiles } from '../../src/tls/tls_files.js';
-import { isWildcard, parseHostPort } from '../../src/transport/port/host_port.js';
-import { parseRevision } from '../../src/wire/row_codec.js';
+import { parsePolicy } from '../../src/tools/cli/placement_policy.js';
+import { TlsFiles } from '../../src/net/tls/tls_files.js';
+import { isWildcard, parseHostPort } from '../../src/net/transport/port/host_port.js';
+import { parseRevision } from '../../src/net/wire/row_codec.js';
 import { cronProblem } from '../../placement/clock/cron.js';
 import { placementConfigProblems, placementConfigSchema } from '../../placement/placement_config.js';
 import { storeConfigProblems, storeConfigSchema } from '../../store/store_config.js';

@@ -1,24 +1,24 @@
 import type { ServiceDefinition } from '@grpc/grpc-js';
 import { frameBytesMax } from '../../src/base/limits.js';
-import { AccessService, Permission } from '../../src/gen/skerry/v1/access.js';
-import { AdminService } from '../../src/gen/skerry/v1/admin.js';
-import { BatchWriteRequest, KvService } from '../../src/gen/skerry/v1/kv.js';
-import { MembersService } from '../../src/gen/skerry/v1/members.js';
-import { MetadataService } from '../../src/gen/skerry/v1/metadata.js';
-import { PlacementService, StoreSessionRequest } from '../../src/gen/skerry/v1/placement.js';
-import { RaftTransportService } from '../../src/gen/skerry/v1/raft.js';
-import { RecoverService } from '../../src/gen/skerry/v1/recover.js';
+import { AccessService, Permission } from '../../src/net/gen/skerry/v1/access.js';
+import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
+import { BatchWriteRequest, KvService } from '../../src/net/gen/skerry/v1/kv.js';
+import { MembersService } from '../../src/net/gen/skerry/v1/members.js';
+import { MetadataService } from '../../src/net/gen/skerry/v1/metadata.js';
+import { PlacementService, StoreSessionRequest } from '../../src/net/gen/skerry/v1/placement.js';
+import { RaftTransportService } from '../../src/net/gen/skerry/v1/raft.js';
+import { RecoverService } from '../../src/net/gen/skerry/v1/recover.js';
 import {
   encodeFrameHeader,
   encodePreamble,
   FrameParser,
   isHostStream,
   recognize,
-} from '../../src/transport/frames/frame_format.js';
-import * as wire from '../../src/wire/index.js';
-import { decodeEntryStamp } from '../../src/wire/entry_codec.js';
-import { readTombstoneCause, readRevision, encodeRowHeader, sliceRowHeader } from '../../src/wire/row_codec.js';
-import { decoders, samples } from '../wire/samples.js';
+} from '../../src/net/transport/frames/frame_format.js';
+import * as wire from '../../src/net/wire/index.js';
+import { decodeEntryStamp } from '../../src/net/wire/entry_codec.js';
+import { readTombstoneCause, readRevision, encodeRowHeader, sliceRowHeader } from '../../src/net/wire/row_codec.js';
+import { decoders, samples } from '../net/wire/samples.js';
 import type { Decoder } from './decoder.js';
 
 /* Fuzz targets for data from the network. */

@@ -5,11 +5,11 @@ import { promisify } from 'node:util';
 import t from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
 import { connect } from '../../src/client/index.js';
-import { certificatePaths, writeCertificates } from '../../src/local_cluster/certificates.js';
-import { startLocalCluster } from '../../src/local_cluster/local_cluster.js';
-import { runSkerry } from '../cli/support/run_skerry.js';
+import { certificatePaths, writeCertificates } from '../../src/tools/certificates/certificates.js';
+import { startLocalCluster } from '../../src/tools/local_cluster/local_cluster.js';
+import { runSkerry } from '../tools/cli/support/run_skerry.js';
 import { assertMatch } from '../support/assertions.js';
-import { hosts, users } from '../tls/support/unusual_names.js';
+import { hosts, users } from '../net/tls/support/unusual_names.js';
 
 /* `npm run interop` checks Skerry with Python and Go. It downloads and compiles their gRPC libraries. */
 

@@ -181,7 +181,7 @@ const campaignFaults: readonly Mutant[] = [
         "if (typeof page === 'string' || page.length === 0) return page !== 'compacted';",
       ),
     ],
-    killedBy: ['raft/election'],
+    killedBy: ['consensus/raft/election'],
   },
   mutant(
     'candidates-depose-a-leader-that-is-heard',
@@ -247,36 +247,36 @@ const lostHostFaults: readonly Mutant[] = [
     breaks: 'Raft §5.2: two candidates of one group split its vote',
     edits: [
       {
-        file: 'src/multiraft/turn/inbound.ts',
+        file: 'src/consensus/host/turn/inbound.ts',
         find: 'if (peer?.hasMember(message.from) === true) this.#parts.campaigns.onVoteRequest(peer, message);',
         replace: '',
       },
     ],
-    killedBy: ['multiraft/hibernation'],
+    killedBy: ['consensus/host/hibernation'],
   },
   {
     name: 'second-replica-does-not-wait-for-all-of-the-first',
     breaks: 'Raft §5.2: two candidates of one group split its vote',
     edits: [
       {
-        file: 'src/multiraft/liveness/early_campaigns.ts',
+        file: 'src/consensus/host/liveness/early_campaigns.ts',
         find: 'firstDone + rank * rankTicks',
         replace: 'dueTick + rank * rankTicks',
       },
     ],
-    killedBy: ['multiraft/hibernation'],
+    killedBy: ['consensus/host/hibernation'],
   },
   {
     name: 'own-timer-runs-beside-the-planned-campaign',
     breaks: 'Raft §5.2: two candidates of one group split its vote',
     edits: [
       {
-        file: 'src/multiraft/liveness/early_campaigns.ts',
+        file: 'src/consensus/host/liveness/early_campaigns.ts',
         find: '    if (!host.diskStalled) peer.core.postponeElection(dueTick - host.tick);\n',
         replace: '',
       },
     ],
-    killedBy: ['multiraft/hibernation'],
+    killedBy: ['consensus/host/hibernation'],
   },
 ];
 

@@ -244,7 +244,7 @@ const sessionFaults: readonly Mutant[] = [
         '',
       ),
     ],
-    killedBy: ['raft/changer'],
+    killedBy: ['consensus/raft/changer'],
   },
 ];
 

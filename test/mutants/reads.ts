@@ -54,7 +54,7 @@ const roundFaults: readonly Mutant[] = [
         '    this.round = Math.max(this.#waiting.find((read) => read.round === 0)?.context ?? this.round, 1);\n',
       ),
     ],
-    killedBy: ['raft/reads'],
+    killedBy: ['consensus/raft/reads'],
   },
   mutant(
     'round-that-was-never-sent-counts',
@@ -111,8 +111,8 @@ const atOnceFaults: readonly Mutant[] = [
 ];
 
 function atOnce(name: string, breaks: string, find: string, replace: string): Mutant {
-  const file = 'src/multiraft/replica/peer.ts';
-  return { name, breaks, edits: [{ file, find, replace }], killedBy: ['multiraft/reads_now'] };
+  const file = 'src/consensus/host/replica/peer.ts';
+  return { name, breaks, edits: [{ file, find, replace }], killedBy: ['consensus/host/reads_now'] };
 }
 
 const answerFaults: readonly Mutant[] = [
@@ -185,24 +185,24 @@ const answerFaults: readonly Mutant[] = [
     breaks: 'INV-10, INV-11, known Raft bug: ReadIndex keyed by a context that is not fresh',
     edits: [
       {
-        file: 'src/multiraft/replica/reads.ts',
+        file: 'src/consensus/host/replica/reads.ts',
         find: 'const context = this.#nextContext();',
         replace: 'const context = 1;',
       },
     ],
-    killedBy: ['multiraft/reads'],
+    killedBy: ['consensus/host/reads'],
   },
   {
     name: 'host-drops-reads-whose-round-failed',
     breaks: 'INV-11, known Raft bug: reads dropped without a result',
     edits: [
       {
-        file: 'src/multiraft/replica/reads.ts',
+        file: 'src/consensus/host/replica/reads.ts',
         find: "if (index === readFailedIndex) this.#complete(round.callbacks, this.#failure('notLeader'));",
         replace: 'if (index === readFailedIndex) return;',
       },
     ],
-    killedBy: ['multiraft/reads'],
+    killedBy: ['consensus/host/reads'],
   },
 ];
 
@@ -212,12 +212,12 @@ const leaseFaults: readonly Mutant[] = [
     breaks: 'INV-15: a voter promises from when it hears its leader',
     edits: [
       {
-        file: 'src/multiraft/turn/inbound.ts',
+        file: 'src/consensus/host/turn/inbound.ts',
         find: '      this.#host.leaseClock.stampNow();\n      this.#handleHeartbeats(',
         replace: '      this.#handleHeartbeats(',
       },
     ],
-    killedBy: ['multiraft/leases'],
+    killedBy: ['consensus/host/leases'],
   },
   mutant(
     'lease-is-still-being-leader',
@@ -259,7 +259,7 @@ const leaseFaults: readonly Mutant[] = [
         '  peer.ackedRound = round;\n  leadership.reads.answeredAt = core.ticks;\n',
       ),
     ],
-    killedBy: ['raft/reads'],
+    killedBy: ['consensus/raft/reads'],
   },
   mutant(
     'voided-lease-is-used',

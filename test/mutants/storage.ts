@@ -7,8 +7,8 @@ const asyncFaults: readonly Mutant[] = [
   {
     name: 'vote-in-a-known-term-is-not-written',
     breaks: 'INV-8, INV-20',
-    edits: [{ file: 'src/multiraft/replica/replica_storage.ts', find: ' || vote !== before.vote', replace: '' }],
-    killedBy: ['multiraft/ordering'],
+    edits: [{ file: 'src/consensus/host/replica/replica_storage.ts', find: ' || vote !== before.vote', replace: '' }],
+    killedBy: ['consensus/host/ordering'],
   },
   mutant(
     'write-of-an-earlier-term-is-believed',
@@ -257,12 +257,12 @@ const applyFaults: readonly Mutant[] = [
     breaks: 'hold in engine.ts: the owner of a held batch writes it on request',
     edits: [
       {
-        file: 'src/multiraft/turn/apply_batches.ts',
+        file: 'src/consensus/host/turn/apply_batches.ts',
         find: '    this.#submit(batch.rows);\n    pass.runEffects();',
         replace: '    if (batch.rows.count > 0) this.#submit(batch.rows);\n    pass.runEffects();',
       },
     ],
-    killedBy: ['multiraft/held_batch'],
+    killedBy: ['consensus/host/held_batch'],
   },
 ];
 

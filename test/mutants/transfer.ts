@@ -14,7 +14,7 @@ export const transfer: readonly Mutant[] = [
         ') return false;',
       ),
     ],
-    killedBy: ['raft/transfer'],
+    killedBy: ['consensus/raft/transfer'],
   },
   mutant(
     'lease-is-back-after-a-transfer-that-was-given-up',

@@ -19,8 +19,8 @@ const folders = [
   'src',
   'store',
   'placement',
-  'test/raft',
-  'test/multiraft',
+  'test/consensus/raft',
+  'test/consensus/host',
   'test/placement',
   'test/sim',
   'test/linearizability',
@@ -138,10 +138,10 @@ function typescriptFiles(folder: string): readonly string[] {
 
 /** Returns the tests of the Raft core, with the slowest last. */
 export function coreTests(): readonly string[] {
-  const names = readdirSync('test/raft')
+  const names = readdirSync('test/consensus/raft')
     .filter((file) => file.endsWith('.test.ts'))
-    .map((file) => `raft/${file.slice(0, -'.test.ts'.length)}`);
-  const slow = (name: string): number => (name === 'raft/random_group' ? 1 : 0);
+    .map((file) => `consensus/raft/${file.slice(0, -'.test.ts'.length)}`);
+  const slow = (name: string): number => (name === 'consensus/raft/random_group' ? 1 : 0);
   return names.sort((a, b) => slow(a) - slow(b) || a.localeCompare(b));
 }
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { packageRoot } from '../../src/base/package_root.js';
-import { ended, type Ended } from '../cli/support/run_skerry.js';
+import { ended, type Ended } from '../tools/cli/support/run_skerry.js';
 import { registryEnv } from '../support/registry_env.js';
 
 /** Creates empty projects and installs the packages into them as a user would. */

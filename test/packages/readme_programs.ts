@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { placementPort } from '../../src/cli/playground/limits.js';
+import { placementPort } from '../../src/tools/cli/playground/limits.js';
 import { blocks } from '../support/pages.js';
 import type { Projects } from './projects.js';
 

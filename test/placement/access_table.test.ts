@@ -1,9 +1,9 @@
 import t from 'tap';
 import { Authenticator } from '../../src/access/authenticator.js';
 import { hashToken } from '../../src/access/token.js';
-import { anonymous } from '../../src/base/identity.js';
-import type { AccessChange } from '../../src/gen/skerry/v1/access.js';
-import { Permission } from '../../src/gen/skerry/v1/access.js';
+import { anonymous } from '../../src/model/identity.js';
+import type { AccessChange } from '../../src/net/gen/skerry/v1/access.js';
+import { Permission } from '../../src/net/gen/skerry/v1/access.js';
 import { accessBytesMax } from '../../placement/limits.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import { decodeCommand, encodeCommand } from '../../placement/state/command_codec.js';

@@ -1,10 +1,10 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { findLongestPhase, noPhases } from '../../src/base/request_phases.js';
-import { formatKey } from '../../src/base/text_form/keys.js';
+import { findLongestPhase, noPhases } from '../../src/model/request_phases.js';
+import { formatKey } from '../../src/model/text_form/keys.js';
 import type { AdminClient } from '../../src/client/index.js';
-import { Permission } from '../../src/gen/skerry/v1/access.js';
-import { ActivityOrder, type SlowRequest } from '../../src/gen/skerry/v1/activity.js';
+import { Permission } from '../../src/net/gen/skerry/v1/access.js';
+import { ActivityOrder, type SlowRequest } from '../../src/net/gen/skerry/v1/activity.js';
 import { GuardedWorld } from '../access/support/guarded_world.js';
 import { SimWorld } from '../client/support/sim_world.js';
 import { keyspaceName } from '../sim/workload.js';

@@ -5,8 +5,8 @@ import { LeaderTable } from '../../placement/view/leader_table.js';
 import { createResendMs, shardsCreatingMax, shardsPerCreateMax } from '../../placement/limits.js';
 import { ClusterState } from '../../placement/state/cluster_state.js';
 import { assert } from '../../src/base/assert.js';
-import { hashSplitKeys } from '../../src/base/encoded_key.js';
-import { Partitioning } from '../../src/gen/skerry/v1/meta.js';
+import { hashSplitKeys } from '../../src/model/encoded_key.js';
+import { Partitioning } from '../../src/net/gen/skerry/v1/meta.js';
 
 /** A keyspace that is being created, and the create commands that its stores received. */
 class Creation {

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { ConfigError } from '../../src/base/config_schema.js';
-import { loadConfig } from '../../src/config/load_config.js';
+import { ConfigError } from '../../src/base/config/config_schema.js';
+import { loadConfig } from '../../src/base/config/load_config.js';
 import { Schedules, windowProblem } from '../../placement/clock/schedules.js';
 import { placementConfigProblems, placementConfigSchema } from '../../placement/placement_config.js';
 import type { PlacementConfig } from '../../placement/placement_config.js';

@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t from 'tap';
-import { exitCodes } from '../../src/base/exit_codes.js';
+import { exitCodes } from '../../src/base/config/exit_codes.js';
 import { packageRoot } from '../../src/base/package_root.js';
 import { assertMatch } from '../support/assertions.js';
 

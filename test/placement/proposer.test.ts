@@ -1,6 +1,6 @@
 import t from 'tap';
-import { storeNotFound } from '../../src/base/wire_errors.js';
-import type { Group, ProposalOutcome } from '../../src/multiraft/host.js';
+import { storeNotFound } from '../../src/model/wire_errors.js';
+import type { Group, ProposalOutcome } from '../../src/consensus/host/host.js';
 import { proposalsInFlightMax } from '../../placement/limits.js';
 import { Proposer } from '../../placement/group/proposer.js';
 import type { CommandOutcome } from '../../placement/state/commands.js';

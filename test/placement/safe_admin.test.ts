@@ -1,10 +1,10 @@
 import t, { type Test } from 'tap';
-import { parsePolicy } from '../../src/config/placement_policy.js';
+import { parsePolicy } from '../../src/tools/cli/placement_policy.js';
 import { must } from '../../src/base/assert.js';
 import { AdminClient } from '../../src/client/index.js';
-import { supportedVersions } from '../../src/base/cluster_version.js';
-import { AdminService } from '../../src/gen/skerry/v1/admin.js';
-import { PlacementService } from '../../src/gen/skerry/v1/placement.js';
+import { supportedVersions } from '../../src/model/cluster_version.js';
+import { AdminService } from '../../src/net/gen/skerry/v1/admin.js';
+import { PlacementService } from '../../src/net/gen/skerry/v1/placement.js';
 import { startCluster } from '../../src/testing/index.js';
 import { shardId as idOf, shardsOf, storesOf } from '../cluster/support.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';

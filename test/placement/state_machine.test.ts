@@ -1,12 +1,12 @@
 import t from 'tap';
-import type { Engine, EngineBatch } from '../../src/engine/engine.js';
-import { MemoryEngine } from '../../src/engine/memory/memory_engine.js';
-import type { StagedSnapshot } from '../../src/multiraft/host.js';
-import type { ConfState } from '../../src/raft/message.js';
+import type { Engine, EngineBatch } from '../../src/storage/engine.js';
+import { MemoryEngine } from '../../src/storage/memory/memory_engine.js';
+import type { StagedSnapshot } from '../../src/consensus/host/host.js';
+import type { ConfState } from '../../src/consensus/raft/message.js';
 import { PlacementStateMachine, placementCommandKind } from '../../placement/group/placement_state_machine.js';
 import { encodeCommand } from '../../placement/state/command_codec.js';
 import type { PlacementCommand } from '../../placement/state/commands.js';
-import { plainStamp } from '../../src/wire/entry_codec.js';
+import { plainStamp } from '../../src/net/wire/entry_codec.js';
 import { assertMatch } from '../support/assertions.js';
 
 const confState: ConfState = {

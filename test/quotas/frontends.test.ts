@@ -1,8 +1,8 @@
 import t, { type Test } from 'tap';
 import { AdminClient, type KeyspaceLimitsOptions } from '../../src/client/index.js';
 import type { TestCluster } from '../../src/testing/index.js';
-import { denoKvFor } from '../deno_kv/support.js';
-import { redisFor } from '../redis/support.js';
+import { denoKvFor } from '../frontends/deno_kv/support.js';
+import { redisFor } from '../frontends/redis/support.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 
 /** Sets limits, and waits until the stores enforce them. */

@@ -2,7 +2,7 @@ import t, { type Test } from 'tap';
 import { must } from '../../src/base/assert.js';
 import { connect } from '../../src/client/index.js';
 import { placementRegistry } from '../../placement/placement_metrics.js';
-import { collect } from '../compatibility/support/command.js';
+import { collect } from '../compat/support/command.js';
 import { startWholeCluster } from '../placement/support/whole_cluster.js';
 import { assertMatch, assertRejects } from '../support/assertions.js';
 

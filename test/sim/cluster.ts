@@ -4,16 +4,16 @@ import { assert, must } from '../../src/base/assert.js';
 import { Prng } from '../../src/base/prng.js';
 import type { CreateKeyspaceOptions } from '../../src/client/index.js';
 import type { AdminClient } from '../../src/client/index.js';
-import type { Replica, Shard } from '../../src/gen/skerry/v1/meta.js';
-import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
-import { RpcError } from '../../src/rpc/channel.js';
+import type { Replica, Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import { RpcError } from '../../src/net/rpc/channel.js';
 import type { PlacementMember } from '../../placement/group/placement_member.js';
 import { RpcPlacementConnector } from '../../store/placement/placement_calls.js';
 import { MachineCluster } from '../../src/testing/machines/machine_cluster.js';
 import { PlacementMachine } from '../../src/testing/machines/placement_machine.js';
 import type { StoreMachine } from '../../src/testing/machines/store_machine.js';
 import { keyspaceName } from './workload.js';
-import { supportedVersions } from '../../src/base/cluster_version.js';
+import { supportedVersions } from '../../src/model/cluster_version.js';
 
 /** All machines of a simulated cluster, with checks of the cluster's overall state. */
 export class SimCluster extends MachineCluster {

@@ -1,7 +1,7 @@
 import type { Prng } from '../../src/base/prng.js';
-import type { LogReport } from '../../src/raftlog/opening/inspect_log.js';
-import { inspectRaftLog } from '../../src/raftlog/opening/inspect_log.js';
-import { RaftLogError } from '../../src/raftlog/log_error.js';
+import type { LogReport } from '../../src/consensus/log/opening/inspect_log.js';
+import { inspectRaftLog } from '../../src/consensus/log/opening/inspect_log.js';
+import { RaftLogError } from '../../src/consensus/log/log_error.js';
 import type { MemoryDisk } from '../../src/testing/simulated/memory_disk.js';
 import { logDirectory } from '../../src/testing/machines/machine.js';
 

@@ -1,10 +1,10 @@
-import { inRange } from '../../src/base/encoded_key.js';
+import { inRange } from '../../src/model/encoded_key.js';
 import { holdTtlMsMax } from '../../src/base/limits.js';
 import { Prng } from '../../src/base/prng.js';
-import { isTransient, noKey, wholeKeyspace } from '../../src/client/history/history_calls.js';
+import { isTransient, noKey, wholeKeyspace } from '../../src/client/core/history/history_calls.js';
 import { type LoggedChange, type SkerryClient, SkerryError } from '../../src/client/index.js';
 import type { MachineEnvironment } from '../../src/testing/machines/machine.js';
-import { decodeRow, mayExpire } from '../../src/wire/row_codec.js';
+import { decodeRow, mayExpire } from '../../src/net/wire/row_codec.js';
 import type { Plan } from './plan.js';
 import { LivenessError, SafetyError } from './verdict.js';
 import { SimClient } from './workload.js';

@@ -1,5 +1,5 @@
-import type { GroupStatus } from '../../src/multiraft/host.js';
-import type { GroupLog } from '../../src/raftlog/segmented_group.js';
+import type { GroupStatus } from '../../src/consensus/host/host.js';
+import type { GroupLog } from '../../src/consensus/log/segmented_group.js';
 import { SafetyError } from './verdict.js';
 
 export interface ObservedGroup {

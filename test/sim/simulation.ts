@@ -3,7 +3,7 @@ import { inspect } from 'node:util';
 import { must } from '../../src/base/assert.js';
 import { observeMarks } from '../../src/base/coverage_marks.js';
 import { Prng } from '../../src/base/prng.js';
-import { anonymous } from '../../src/base/identity.js';
+import { anonymous } from '../../src/model/identity.js';
 import { checkHistory } from '../linearizability/check_history.js';
 import type { Store } from '../../store/store.js';
 import { ClockFaults } from './clock_faults.js';

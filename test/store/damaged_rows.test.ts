@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
-import { Consistency } from '../../src/gen/skerry/v1/kv.js';
-import { encodeScanOp, OpKind } from '../../src/wire/kv_codec.js';
+import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
+import { encodeScanOp, OpKind } from '../../src/net/wire/kv_codec.js';
 import { assertMatch } from '../support/assertions.js';
 import { set, swap } from './support/machine_driver.js';
 import { StoreWorld } from './support/store_world.js';

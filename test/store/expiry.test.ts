@@ -1,10 +1,10 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { sleep } from '../../src/base/runtime.js';
-import { dataKey, ttlIndexKey, ttlIndexRange, ttlIndexEndSecond } from '../../src/engine/keys.js';
-import { TransactionStep } from '../../src/gen/skerry/v1/kv.js';
-import { ReplicaRole } from '../../src/gen/skerry/v1/meta.js';
-import type { Mutation } from '../../src/wire/kv_codec.js';
+import { dataKey, ttlIndexKey, ttlIndexRange, ttlIndexEndSecond } from '../../src/storage/keys.js';
+import { TransactionStep } from '../../src/net/gen/skerry/v1/kv.js';
+import { ReplicaRole } from '../../src/net/gen/skerry/v1/meta.js';
+import type { Mutation } from '../../src/net/wire/kv_codec.js';
 import { expiryPageRowsMax, expiryPauseMs } from '../../store/limits.js';
 import { proposeWrite } from '../../store/shard/own_proposals.js';
 import { del, set } from './support/machine_driver.js';

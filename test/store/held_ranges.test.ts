@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { inRange, rangesOverlap } from '../../src/base/encoded_key.js';
+import { inRange, rangesOverlap } from '../../src/model/encoded_key.js';
 import { LocalRanges } from '../../store/replicas/held_ranges.js';
 
 const key = (text: string): Buffer => Buffer.from(text);

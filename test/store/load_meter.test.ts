@@ -1,5 +1,5 @@
 import t from 'tap';
-import { delayAtQuantile } from '../../src/base/delay_buckets.js';
+import { delayAtQuantile } from '../../src/model/delay_buckets.js';
 import { noKvCounts } from '../../store/kv/kv_call.js';
 import { LoadMeter } from '../../store/load_meter.js';
 import { assertMatch } from '../support/assertions.js';

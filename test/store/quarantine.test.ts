@@ -1,7 +1,7 @@
 import t from 'tap';
 import { assert, must } from '../../src/base/assert.js';
-import { ReplicaRole, Shard } from '../../src/gen/skerry/v1/meta.js';
-import type { SnapshotHeadInfo } from '../../src/transport/transport.js';
+import { ReplicaRole, Shard } from '../../src/net/gen/skerry/v1/meta.js';
+import type { SnapshotHeadInfo } from '../../src/net/transport/transport.js';
 import { assertMatch } from '../support/assertions.js';
 import { set } from './support/machine_driver.js';
 import { PlannerDriver } from './support/planner_driver.js';

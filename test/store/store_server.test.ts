@@ -2,14 +2,14 @@ import { request } from 'node:http';
 import { join } from 'node:path';
 import { Client, credentials } from '@grpc/grpc-js';
 import t from 'tap';
-import { resolveConfig } from '../../src/base/config_schema.js';
-import { partitioningHash } from '../../src/base/encoded_key.js';
+import { resolveConfig } from '../../src/base/config/config_schema.js';
+import { partitioningHash } from '../../src/model/encoded_key.js';
 import { silentLogger } from '../../src/base/logger.js';
-import { clusterMismatch, failedPrecondition, keyspaceNotFound } from '../../src/base/wire_errors.js';
-import { AccessRules } from '../../src/gen/skerry/v1/access.js';
-import { KvService, RequestHeader } from '../../src/gen/skerry/v1/kv.js';
-import { MemberList } from '../../src/gen/skerry/v1/members.js';
-import { ReplicaRole, Shard } from '../../src/gen/skerry/v1/meta.js';
+import { clusterMismatch, failedPrecondition, keyspaceNotFound } from '../../src/model/wire_errors.js';
+import { AccessRules } from '../../src/net/gen/skerry/v1/access.js';
+import { KvService, RequestHeader } from '../../src/net/gen/skerry/v1/kv.js';
+import { MemberList } from '../../src/net/gen/skerry/v1/members.js';
+import { ReplicaRole, Shard } from '../../src/net/gen/skerry/v1/meta.js';
 import {
   GetClusterInfoResponse,
   type PlacementServer,
@@ -17,10 +17,10 @@ import {
   type RegisterStoreRequest,
   type StoreSessionRequest,
   StoreSessionResponse,
-} from '../../src/gen/skerry/v1/placement.js';
-import { type GrpcServer, startGrpcServer } from '../../src/transport/port/grpc_server.js';
-import { AddressInUseError } from '../../src/transport/port/host_port.js';
-import { encodeBatchRequest, decodeBatchResponse, OpKind, ResultKind } from '../../src/wire/kv_codec.js';
+} from '../../src/net/gen/skerry/v1/placement.js';
+import { type GrpcServer, startGrpcServer } from '../../src/net/transport/port/grpc_server.js';
+import { AddressInUseError } from '../../src/net/transport/port/host_port.js';
+import { encodeBatchRequest, decodeBatchResponse, OpKind, ResultKind } from '../../src/net/wire/kv_codec.js';
 import { StoreDirectoryError } from '../../store/directory_errors.js';
 import { PlacementRejection } from '../../store/placement/registration.js';
 import { type StoreConfig, storeConfigProblems, storeConfigSchema } from '../../store/store_config.js';

@@ -16,7 +16,7 @@ import { promisify } from 'node:util';
 import t from 'tap';
 import { z } from 'zod';
 import { packageRoot } from '../../src/base/package_root.js';
-import { harperPackage } from '../../src/engine/rocksdb/harper_module.js';
+import { harperPackage } from '../../src/storage/rocksdb/harper_module.js';
 import { registryEnv } from './registry_env.js';
 
 /*

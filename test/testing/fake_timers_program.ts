@@ -27,7 +27,7 @@ function installFakes(): void {
 
 if (when === 'before') installFakes();
 const { startCluster } = await import('../../src/testing/index.js');
-const { SkerryStore } = await import('../../src/adapters/express_session.js');
+const { SkerryStore } = await import('../../src/client/adapters/express_session.js');
 if (when === 'after') installFakes();
 
 const cluster = await (kind === 'processes' ? startCluster({ processes: true, stores: 1 }) : startCluster());

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { retryTable } from '../../src/client/router/retry_table.js';
+import { retryTable } from '../../src/client/core/router/retry_table.js';
 
 /** Compares the errors that users can receive with those that docs/guide.md explains. */
 

@@ -29,25 +29,25 @@ function broken(filename: string, code: string): (string | null)[] {
 
 const forbiddenImports: Readonly<Record<string, readonly string[]>> = {
   'src/base': ['node:fs', 'pino', '../raft/core.js', '../wire/reader.js', '../../store/store.js'],
-  'src/raft': ['node:fs', '../gen/skerry/v1/kv.js', '../wire/reader.js', '../raftlog/raft_log.js'],
-  'src/wire': ['node:net', '../multiraft/host.js', '../transport/transport.js'],
+  'src/consensus/raft': ['node:fs', '../gen/skerry/v1/kv.js', '../wire/reader.js', '../raftlog/raft_log.js'],
+  'src/net/wire': ['node:net', '../multiraft/host.js', '../transport/transport.js'],
   'src/access': ['@grpc/grpc-js', '../wire/reader.js', '../../store/store.js'],
-  'src/tls': ['../rpc/channel.js', '../transport/transport.js'],
-  'src/rpc': ['@grpc/grpc-js', '../transport/transport.js', '../client/errors.js'],
-  'src/raftlog': ['@grpc/grpc-js', '../engine/engine.js', '../multiraft/host.js'],
-  'src/engine': ['@grpc/grpc-js', '../raftlog/raft_log.js', '../../store/store.js'],
-  'src/transport': [
+  'src/net/tls': ['../rpc/channel.js', '../transport/transport.js'],
+  'src/net/rpc': ['@grpc/grpc-js', '../transport/transport.js', '../client/errors.js'],
+  'src/consensus/log': ['@grpc/grpc-js', '../engine/engine.js', '../multiraft/host.js'],
+  'src/storage': ['@grpc/grpc-js', '../raftlog/raft_log.js', '../../store/store.js'],
+  'src/net/transport': [
     '@nxtedition/rocksdb',
     '../multiraft/host.js',
     '../config/run_server.js',
     '../../placement/limits.js',
   ],
-  'src/multiraft': ['@nxtedition/rocksdb', '@grpc/grpc-js', '../../store/store.js'],
+  'src/consensus/host': ['@nxtedition/rocksdb', '@grpc/grpc-js', '../../store/store.js'],
   'src/client': ['@grpc/grpc-js', '../raft/core.js', '../../store/store.js'],
-  'src/local_cluster': ['../cli/output.js', '../testing/index.js', '../../store/store.js'],
+  'src/tools/local_cluster': ['../cli/output.js', '../testing/index.js', '../../store/store.js'],
   'src/testing': ['rocksdb', '../cli/playground/command.js'],
-  'src/dashboard': ['preact', 'node:fs', '../base/assert.js', '../gen/skerry/v1/admin.js'],
-  'src/cli': ['rocksdb', '../testing/index.js', '../engine/engine.js', '../../placement/state/commands.js'],
+  'src/tools/dashboard': ['preact', 'node:fs', '../base/assert.js', '../gen/skerry/v1/admin.js'],
+  'src/tools/cli': ['rocksdb', '../testing/index.js', '../engine/engine.js', '../../placement/state/commands.js'],
   store: ['@nxtedition/rocksdb', '../src/testing/index.js', '../src/client/index.js', '../placement/state/commands.js'],
   placement: ['@nxtedition/rocksdb', '../src/client/index.js', '../store/store.js'],
   'placement/state': ['node:fs', '@grpc/grpc-js', '../../store/store.js', '../services/unary.js'],
@@ -75,7 +75,7 @@ const impure = {
 };
 
 t.test('pure folders have no clock, randomness, timer or promise', async (t) => {
-  const pure = ['src/base', 'src/raft/log', 'src/wire', 'placement/state', 'placement/planning'];
+  const pure = ['src/base', 'src/consensus/raft/log', 'src/net/wire', 'placement/state', 'placement/planning'];
   const directories = ['checkers', 'schedulers', 'rules'].map((directory) => `placement/planning/${directory}`);
   for (const folder of [...pure, ...directories]) {
     for (const [code, rule] of Object.entries(impure)) {
@@ -91,7 +91,14 @@ t.test('code that runs in the process of a user cannot use what fake timers repl
     ...['process.nextTick', 'process.hrtime.bigint', 'globalThis.setTimeout'],
   ].map((name) => `${name}();`);
   faked.push("import { setTimeout } from 'node:timers/promises';", "import { nodeRuntime } from './node_runtime.js';");
-  for (const folder of ['src/client', 'src/rpc', 'src/adapters', 'src/testing', 'src/local_cluster', 'store/kv']) {
+  for (const folder of [
+    'src/client',
+    'src/net/rpc',
+    'src/client/adapters',
+    'src/testing',
+    'src/tools/local_cluster',
+    'store/kv',
+  ]) {
     for (const code of faked) t.ok(broken(`${folder}/file.ts`, code).length > 0, `${folder}: ${code}`);
     t.strictSame(broken(`${folder}/file.ts`, 'new Date(0);'), []);
   }

@@ -10,7 +10,7 @@ const roots = ['src', 'store', 'placement', 'test', 'bench'];
 function sources(directory: string): string[] {
   return readdirSync(directory, { withFileTypes: true }).flatMap((entry) => {
     const path = join(directory, entry.name);
-    if (entry.isDirectory()) return path === join('src', 'gen') ? [] : sources(path);
+    if (entry.isDirectory()) return path === join('src', 'net', 'gen') ? [] : sources(path);
     return entry.name.endsWith('.ts') ? [path] : [];
   });
 }
@@ -50,7 +50,7 @@ t.test('there are no circular imports', async (t) => {
 
 t.test('no two modules export a type with the same name', async (t) => {
   // Both are public: the native API's class, and the one that mirrors Deno.Kv.
-  const allowed = { Kv: [join('src', 'client', 'kv', 'kv.ts'), join('src', 'deno_kv', 'kv', 'kv.ts')] };
+  const allowed = { Kv: [join('src', 'client', 'kv', 'kv.ts'), join('src', 'frontends', 'deno_kv', 'kv', 'kv.ts')] };
   const declared = new Map<string, string[]>();
   for (const file of files.filter((name) => !/^(test|bench)\b/.test(name))) {
     const types = (text.get(file) ?? '').matchAll(/^export (?:abstract )?(?:class|interface|type|enum) (\w+)/gm);
@@ -62,11 +62,11 @@ t.test('no two modules export a type with the same name', async (t) => {
 });
 
 t.test('the development engine has a single entry point', async (t) => {
-  const directory = join('src', 'engine', 'dev');
+  const directory = join('src', 'storage', 'dev');
   const entered = files
     .filter((file) => !file.startsWith(directory) && !file.startsWith('test'))
     .filter((file) => importsOf(file).some((target) => target.startsWith(directory)));
-  t.strictSame(entered, [join('src', 'engine', 'open_engine.ts')]);
+  t.strictSame(entered, [join('src', 'storage', 'open_engine.ts')]);
 });
 
 t.test('only tests import from test/', async (t) => {
@@ -126,7 +126,7 @@ t.test('only the test rigs assemble servers', async (t) => {
   const assembles = /\bnew (MultiRaft|SimNet|StoreMachine|PlacementMachine)\(|\b(Store|PlacementMember)\.open\(/;
   t.strictSame(files.filter((file) => file.startsWith('test') && assembles.test(text.get(file) ?? '')).sort(), [
     // Raft groups on hosts, with a toy state machine.
-    'test/multiraft/cluster.ts',
+    'test/consensus/host/cluster.ts',
     // These two add joining placement members to the simulated cluster of src/testing.
     'test/placement/support/placement_group.ts',
     'test/sim/cluster.ts',

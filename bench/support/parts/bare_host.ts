@@ -1,8 +1,8 @@
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
-import { TcpTransport } from '../../../src/transport/frames/tcp_transport.js';
-import { type GrpcServer, startGrpcServer } from '../../../src/transport/port/grpc_server.js';
-import type { TransportHandlers } from '../../../src/transport/transport.js';
+import { TcpTransport } from '../../../src/net/transport/frames/tcp_transport.js';
+import { type GrpcServer, startGrpcServer } from '../../../src/net/transport/port/grpc_server.js';
+import type { TransportHandlers } from '../../../src/net/transport/transport.js';
 
 export const senderId = 1;
 export const receiverId = 2;

@@ -5,10 +5,10 @@ import { setTimeout } from 'node:timers/promises';
 import { z } from 'zod';
 import { assert } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
-import type { Engine, RangePage } from '../../../src/engine/engine.js';
-import { bindingNames } from '../../../src/engine/rocksdb/load_binding.js';
-import { openRocksdbEngine } from '../../../src/engine/rocksdb/rocksdb_engine.js';
-import { keyAfter } from '../../../src/base/encoded_key.js';
+import type { Engine, RangePage } from '../../../src/storage/engine.js';
+import { bindingNames } from '../../../src/storage/rocksdb/load_binding.js';
+import { openRocksdbEngine } from '../../../src/storage/rocksdb/rocksdb_engine.js';
+import { keyAfter } from '../../../src/model/encoded_key.js';
 import { repeat } from '../drive.js';
 import { ownCpuMs } from '../process_meters.js';
 

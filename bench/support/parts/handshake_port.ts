@@ -1,9 +1,9 @@
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
-import { loadServerTls } from '../../../src/config/tls_settings.js';
+import { loadServerTls } from '../../../src/server/tls_settings.js';
 import { must } from '../../../src/base/assert.js';
-import { PortListener } from '../../../src/transport/port/port_listener.js';
-import { certificatePaths } from '../../../src/local_cluster/certificates.js';
+import { PortListener } from '../../../src/net/transport/port/port_listener.js';
+import { certificatePaths } from '../../../src/tools/certificates/certificates.js';
 import { ownCpuMs } from '../process_meters.js';
 
 /** The CPU time used since the previous message, in milliseconds. */

@@ -3,13 +3,13 @@ import type { Disk, DiskFile } from '../../../src/base/disk.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import type { Runtime, TimerHandle } from '../../../src/base/runtime.js';
-import { MemoryEngine } from '../../../src/engine/memory/memory_engine.js';
-import type { ApplyContext, Group, StateMachine, StateSnapshot } from '../../../src/multiraft/host.js';
-import type { Command } from '../../../src/wire/entry_codec.js';
-import { MultiRaft } from '../../../src/multiraft/multiraft.js';
-import type { MultiRaftOptionsInput } from '../../../src/multiraft/options.js';
-import { emptyConfState } from '../../../src/raft/confchange/conf_state.js';
-import { openRaftLog } from '../../../src/raftlog/raft_log.js';
+import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
+import type { ApplyContext, Group, StateMachine, StateSnapshot } from '../../../src/consensus/host/host.js';
+import type { Command } from '../../../src/net/wire/entry_codec.js';
+import { MultiRaft } from '../../../src/consensus/host/multiraft.js';
+import type { MultiRaftOptionsInput } from '../../../src/consensus/host/options.js';
+import { emptyConfState } from '../../../src/consensus/raft/confchange/conf_state.js';
+import { openRaftLog } from '../../../src/consensus/log/raft_log.js';
 import { ownCpuMs } from '../process_meters.js';
 import {
   healthyLink,

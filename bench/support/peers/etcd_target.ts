@@ -5,7 +5,7 @@ import { access, constants, mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
-import { freePorts } from '../../../src/local_cluster/free_ports.js';
+import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { pause } from '../bench_cluster.js';
 import { EtcdClient } from './etcd_client.js';
 import { ttlSeconds, type WatchedTarget } from './target.js';

@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
-import { freePorts } from '../../../src/local_cluster/free_ports.js';
-import { slots } from '../../../src/redis/data/rows.js';
+import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
+import { slots } from '../../../src/frontends/redis/data/rows.js';
 import { UsageError } from '../workload.js';
 
 const missing =

@@ -1,4 +1,4 @@
-import { isJointShard } from '../../../src/base/shard_rules.js';
+import { isJointShard } from '../../../src/model/shard_rules.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { PlanningContext } from '../planning_context.js';
 import { blocked, type Checker, type CheckResult, repair, healthy } from './check_result.js';

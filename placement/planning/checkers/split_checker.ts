@@ -1,5 +1,5 @@
-import { replicaOn } from '../../../src/base/shard_rules.js';
-import { Partitioning } from '../../../src/gen/skerry/v1/meta.js';
+import { replicaOn } from '../../../src/model/shard_rules.js';
+import { Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
 import type { ShardStatus } from '../../view/cluster_view.js';
 import type { ShardSizes } from '../planning_settings.js';
 import type { ShardRecord } from '../../state/state_records.js';

@@ -1,4 +1,4 @@
-import { isJointShard } from '../../../src/base/shard_rules.js';
+import { isJointShard } from '../../../src/model/shard_rules.js';
 import { leadersComparedMax } from '../../limits.js';
 import { leaderScore, leaderCount, findLowestScore, eligibleSuccessors } from '../choose_target.js';
 import type { BlockingReason } from '../blocking_reason.js';

@@ -1,5 +1,5 @@
-import { replicaOn } from '../../../src/base/shard_rules.js';
-import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
+import { replicaOn } from '../../../src/model/shard_rules.js';
+import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
 import { replicaScore, shardUsage, storeUsage, voterHolders, holders } from '../choose_target.js';
 import type { BlockingReason, RejectionKind } from '../blocking_reason.js';
 import { isOnSeparateHost } from '../isolation.js';

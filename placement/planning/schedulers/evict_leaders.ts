@@ -1,4 +1,4 @@
-import { isJointShard } from '../../../src/base/shard_rules.js';
+import { isJointShard } from '../../../src/model/shard_rules.js';
 import { chooseSuccessor } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
 import { operatorsPerRoundMax } from '../../limits.js';

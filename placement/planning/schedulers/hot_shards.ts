@@ -1,4 +1,4 @@
-import { isJointShard } from '../../../src/base/shard_rules.js';
+import { isJointShard } from '../../../src/model/shard_rules.js';
 import { hotStoreOpsMin, hotTolerance } from '../../limits.js';
 import { limitReached } from '../move_limits.js';
 import type { OperatorPlan } from '../../operators/operator.js';

@@ -1,5 +1,5 @@
-import { replicaOn } from '../../../src/base/shard_rules.js';
-import { ReplicaRole } from '../../../src/gen/skerry/v1/meta.js';
+import { replicaOn } from '../../../src/model/shard_rules.js';
+import { ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.js';
 import { replicaScore, shardUsage, storeUsage } from '../choose_target.js';
 import type { ClusterView } from '../../view/cluster_view.js';
 import { scatterTolerance } from '../../limits.js';

@@ -1,4 +1,4 @@
-import type { Mutation } from '../../wire/kv_codec.js';
+import type { Mutation } from '../../net/wire/kv_codec.js';
 import {
   computeDeadlineMs,
   type OperationOptions,
@@ -6,12 +6,12 @@ import {
   type ReadOptions,
   resolveTimeLimits,
   type TimeLimits,
-} from '../arguments.js';
-import type { ClientCore } from '../client_core.js';
-import type { BatchContext } from '../router/batch.js';
-import type { Lane, OperationInit } from '../router/operation.js';
-import type { TraceSubject } from '../tracing.js';
-import type { TransactionRunner } from '../transactions/runner.js';
+} from './arguments.js';
+import type { ClientCore } from './client_core.js';
+import type { BatchContext } from './router/batch.js';
+import type { Lane, OperationInit } from './router/operation.js';
+import type { TraceSubject } from './tracing.js';
+import type { TransactionRunner } from './transactions/runner.js';
 
 /** The keyspace on which a call runs. */
 export interface CallTarget {

@@ -1,9 +1,9 @@
 import { toError } from '../../base/thrown.js';
-import type { Mutation } from '../../wire/kv_codec.js';
-import { checkOptionNames } from '../arguments.js';
-import type { ClientCore } from '../client_core.js';
-import { isTracing, trace, type TraceSubject } from '../tracing.js';
-import { type RunnerOptions, TransactionRunner } from '../transactions/runner.js';
+import type { Mutation } from '../../net/wire/kv_codec.js';
+import { checkOptionNames } from './arguments.js';
+import type { ClientCore } from './client_core.js';
+import { isTracing, trace, type TraceSubject } from './tracing.js';
+import { type RunnerOptions, TransactionRunner } from './transactions/runner.js';
 import type { Call, CallTarget } from './call.js';
 import type { KeyspaceBinding } from './keyspace_binding.js';
 

@@ -1,4 +1,4 @@
-import { ClientCore, type CoreOptions } from '../client_core.js';
+import { ClientCore, type CoreOptions } from './client_core.js';
 import { SkerryError } from '../errors.js';
 
 /**

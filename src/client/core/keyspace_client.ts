@@ -1,8 +1,8 @@
-import { partitioningHash } from '../../base/encoded_key.js';
+import { partitioningHash } from '../../model/encoded_key.js';
 import type { Runtime } from '../../base/runtime.js';
-import type { CopyOp, CopyPage, KeyRow } from '../../wire/kv_codec.js';
-import { decodeRow, type DecodedRow } from '../../wire/row_codec.js';
-import { Signals } from '../abort_signals.js';
+import type { CopyOp, CopyPage, KeyRow } from '../../net/wire/kv_codec.js';
+import { decodeRow, type DecodedRow } from '../../net/wire/row_codec.js';
+import { Signals } from './abort_signals.js';
 import type {
   BatchWriteOptions,
   CountOptions,
@@ -14,17 +14,17 @@ import type {
   UserKeyRange,
   ValueLike,
   WatchOptions,
-} from '../arguments.js';
-import * as check from '../arguments.js';
-import type { ClientCore, ClientStats, KnownShard } from '../client_core.js';
-import { type ConnectOptions, toCoreOptions } from '../connect_options.js';
-import { KeyspaceHistory } from '../history/keyspace_history.js';
-import type { ClientMutation } from '../mutations.js';
-import type { KeyEntry, SwapResult, WriteAnswer, WriteRequest } from '../raw_types.js';
-import type { RawTransaction } from '../transactions/raw_transaction.js';
-import type { Committed, RunnerOptions } from '../transactions/runner.js';
-import { parseSubject, Watch } from '../watch/watch.js';
-import type { KeyChange } from '../watch/watch_part.js';
+} from './arguments.js';
+import * as check from './arguments.js';
+import type { ClientCore, ClientStats, KnownShard } from './client_core.js';
+import { type ConnectOptions, toCoreOptions } from './connect_options.js';
+import { KeyspaceHistory } from './history/keyspace_history.js';
+import type { ClientMutation } from './mutations.js';
+import type { KeyEntry, SwapResult, WriteAnswer, WriteRequest } from './raw_types.js';
+import type { RawTransaction } from './transactions/raw_transaction.js';
+import type { Committed, RunnerOptions } from './transactions/runner.js';
+import { parseSubject, Watch } from './watch/watch.js';
+import type { KeyChange } from './watch/watch_part.js';
 import { Invoker } from './invoker.js';
 import { KeyspaceBinding } from './keyspace_binding.js';
 import * as reads from './read_calls.js';

@@ -1,15 +1,15 @@
-import { toMapKey } from '../../base/encoded_key.js';
+import { toMapKey } from '../../model/encoded_key.js';
 import { scanRowsMax } from '../../base/limits.js';
-import { anyRevision, type CopyOp, type CopyPage, type KeyRow } from '../../wire/kv_codec.js';
-import { decodeRow, type DecodedRow } from '../../wire/row_codec.js';
-import type { CountOptions, KeyBounds, KeyLike, OperationOptions, ReadOptions, ScanOptions } from '../arguments.js';
-import * as check from '../arguments.js';
+import { anyRevision, type CopyOp, type CopyPage, type KeyRow } from '../../net/wire/kv_codec.js';
+import { decodeRow, type DecodedRow } from '../../net/wire/row_codec.js';
+import type { CountOptions, KeyBounds, KeyLike, OperationOptions, ReadOptions, ScanOptions } from './arguments.js';
+import * as check from './arguments.js';
 import { atomicBatchKeysMax, batchKeysMax, scanPageRowsDefault } from '../limits.js';
-import { batchGet, toBatchItem } from '../router/batch.js';
-import { countRows } from '../router/range_count.js';
-import { scanPages } from '../router/range_scan.js';
-import { copyOperation, existsOperation, getOperation } from '../router/repeatable_operations.js';
-import { atomicWrite } from '../transactions/commit_operation.js';
+import { batchGet, toBatchItem } from './router/batch.js';
+import { countRows } from './router/range_count.js';
+import { scanPages } from './router/range_scan.js';
+import { copyOperation, existsOperation, getOperation } from './router/repeatable_operations.js';
+import { atomicWrite } from './transactions/commit_operation.js';
 import { type Call, toBatchContext, toOperationInit, toTimeLimits } from './call.js';
 
 /** The calls that only read. KeyspaceClient has a method for each. */

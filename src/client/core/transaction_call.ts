@@ -1,6 +1,6 @@
-import { validateKey, validateRevision, writeOptionNames } from '../arguments.js';
-import type { BaseTransactionOptions } from '../raw_types.js';
-import type { Committed, TransactionRequest } from '../transactions/runner.js';
+import { validateKey, validateRevision, writeOptionNames } from './arguments.js';
+import type { BaseTransactionOptions } from './raw_types.js';
+import type { Committed, TransactionRequest } from './transactions/runner.js';
 import { type Call, toBatchContext } from './call.js';
 
 /** The public options of a transaction, and the switches that the frontends need. */

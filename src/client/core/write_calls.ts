@@ -1,5 +1,5 @@
-import { toMapKey } from '../../base/encoded_key.js';
-import type { Mutation, WriteResult } from '../../wire/kv_codec.js';
+import { toMapKey } from '../../model/encoded_key.js';
+import type { Mutation, WriteResult } from '../../net/wire/kv_codec.js';
 import type {
   BatchWriteOptions,
   KeyBounds,
@@ -8,18 +8,18 @@ import type {
   SetOptions,
   UserKeyRange,
   ValueLike,
-} from '../arguments.js';
-import * as check from '../arguments.js';
-import { deleteRange } from '../delete_range.js';
+} from './arguments.js';
+import * as check from './arguments.js';
+import { deleteRange } from './delete_range.js';
 import { invalidArgument } from '../errors.js';
 import { atomicBatchKeysMax, batchKeysMax } from '../limits.js';
-import { type ClientMutation, mutationBytes, readsValue, toSetMutation, toWireMutation } from '../mutations.js';
-import type { SwapResult, WriteAnswer, WriteRequest } from '../raw_types.js';
-import { batchWrite, toBatchItem } from '../router/batch.js';
-import { type Lane, noKeys, WriteOperation } from '../router/operation.js';
-import { listKeys, nameWrite, type TracedOperationName } from '../tracing.js';
-import { commitAtomically, type CommitRequest } from '../transactions/commit.js';
-import { atomicWrite } from '../transactions/commit_operation.js';
+import { type ClientMutation, mutationBytes, readsValue, toSetMutation, toWireMutation } from './mutations.js';
+import type { SwapResult, WriteAnswer, WriteRequest } from './raw_types.js';
+import { batchWrite, toBatchItem } from './router/batch.js';
+import { type Lane, noKeys, WriteOperation } from './router/operation.js';
+import { listKeys, nameWrite, type TracedOperationName } from './tracing.js';
+import { commitAtomically, type CommitRequest } from './transactions/commit.js';
+import { atomicWrite } from './transactions/commit_operation.js';
 import { type Call, toBatchContext, toOperationInit } from './call.js';
 
 /** The calls that write without reading first. KeyspaceClient has a method for each. */

@@ -1,19 +1,19 @@
-import { toMapKey } from '../../base/encoded_key.js';
+import { toMapKey } from '../../model/encoded_key.js';
 import { expireInMsMax } from '../../base/limits.js';
-import { revisionText } from '../../wire/row_codec.js';
+import { revisionText } from '../../net/wire/row_codec.js';
 import {
   checkIsObject,
   checkOptionNames,
   noOptions,
   type OperationOptions,
   validatePositiveInteger,
-} from '../arguments.js';
+} from '../core/arguments.js';
 import { invalidArgument } from '../errors.js';
-import type { Lease } from '../locks/lease.js';
-import type { ClientMutation } from '../mutations.js';
-import { enqueueMutations, type Queue } from '../queue/queue.js';
-import type { EnqueueOptions } from '../queue/types.js';
-import type { WriteAnswer } from '../raw_types.js';
+import type { Lease } from '../recipes/locks/lease.js';
+import type { ClientMutation } from '../core/mutations.js';
+import { enqueueMutations, type Queue } from '../recipes/queue/queue.js';
+import type { EnqueueOptions } from '../recipes/queue/types.js';
+import type { WriteAnswer } from '../core/raw_types.js';
 import { explainCounterError } from './counter_errors.js';
 import { revisionNumber, type Revision, type Scope } from './entry.js';
 import { KeyCodec, type Key } from './key_codec.js';

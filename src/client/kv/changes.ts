@@ -1,8 +1,8 @@
-import { decodeKey, encodeKey, inRange, partitioningHash, partitioningRange } from '../../base/encoded_key.js';
-import { decodeRow, revisionText } from '../../wire/row_codec.js';
-import { parseBounds, checkOptionNames, noOptions, validateTimeoutMs } from '../arguments.js';
+import { decodeKey, encodeKey, inRange, partitioningHash, partitioningRange } from '../../model/encoded_key.js';
+import { decodeRow, revisionText } from '../../net/wire/row_codec.js';
+import { parseBounds, checkOptionNames, noOptions, validateTimeoutMs } from '../core/arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
-import type { LoggedChange } from '../history/change_reader.js';
+import type { LoggedChange } from '../core/history/change_reader.js';
 import { type Entry, decodeEntry, type Revision, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
 import { checkOnUnreadable, decodeReadable, explainHowToSkip, type UnreadableOptions } from './unreadable.js';

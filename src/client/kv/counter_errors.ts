@@ -1,6 +1,6 @@
-import { formatKey } from '../../base/text_form/keys.js';
+import { formatKey } from '../../model/text_form/keys.js';
 import { SkerryError } from '../errors.js';
-import type { ClientMutation } from '../mutations.js';
+import type { ClientMutation } from '../core/mutations.js';
 import type { KeyCodec } from './key_codec.js';
 
 /**

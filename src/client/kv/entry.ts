@@ -1,6 +1,6 @@
-import { parseRevision, revisionText, type DecodedRow as StoredEntry } from '../../wire/row_codec.js';
+import { parseRevision, revisionText, type DecodedRow as StoredEntry } from '../../net/wire/row_codec.js';
 import { invalidArgument } from '../errors.js';
-import type { LeaseHost } from '../locks/lease.js';
+import type { LeaseHost } from '../recipes/locks/lease.js';
 import type { SkerryClient } from '../skerry_client.js';
 import type { Key, KeyCodec } from './key_codec.js';
 import { isUnreadable, nameUnreadableKey } from './unreadable.js';

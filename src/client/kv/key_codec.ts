@@ -1,6 +1,6 @@
 import { keyBytesMax } from '../../base/limits.js';
-import { lockTag, queueTag, waiterTag } from '../../wire/client_rows.js';
-import { checkRange } from '../arguments.js';
+import { lockTag, queueTag, waiterTag } from '../../net/wire/client_rows.js';
+import { checkRange } from '../core/arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 
 /**

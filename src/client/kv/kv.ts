@@ -1,6 +1,6 @@
 import { assert, must } from '../../base/assert.js';
 import type { Runtime } from '../../base/runtime.js';
-import { revisionText } from '../../wire/row_codec.js';
+import { revisionText } from '../../net/wire/row_codec.js';
 import {
   checkOptionNames,
   noOptions,
@@ -9,11 +9,11 @@ import {
   writeOptionNames,
   type OperationOptions,
   type ReadOptions,
-} from '../arguments.js';
-import { rejectGenerator } from '../callbacks.js';
+} from '../core/arguments.js';
+import { rejectGenerator } from '../core/callbacks.js';
 import { KeyspaceClient } from '../core/keyspace_client.js';
 import { invalidArgument } from '../errors.js';
-import { Lease, OpenLeases, validateTtl } from '../locks/lease.js';
+import { Lease, OpenLeases, validateTtl } from '../recipes/locks/lease.js';
 import {
   type Lock,
   type LockOptions,
@@ -23,12 +23,12 @@ import {
   type Term,
   type TermOptions,
   terms,
-} from '../locks/lock.js';
-import { Queue } from '../queue/queue.js';
-import type { EnqueueOptions } from '../queue/types.js';
-import { connectOptionNames, type ConnectOptions } from '../connect_options.js';
+} from '../recipes/locks/lock.js';
+import { Queue } from '../recipes/queue/queue.js';
+import type { EnqueueOptions } from '../recipes/queue/types.js';
+import { connectOptionNames, type ConnectOptions } from '../core/connect_options.js';
 import { SkerryClient } from '../skerry_client.js';
-import type { WriteAnswer } from '../raw_types.js';
+import type { WriteAnswer } from '../core/raw_types.js';
 import { Atomic, type CounterExpiry, counterExpiryNames, expiryNames, toExpiryOptions, type Expiry } from './atomic.js';
 import { type ChangeBatch, type ChangesOptions, type Feed, followChanges, type TransactionBatch } from './changes.js';
 import { codecs, type Codec } from './codecs.js';

@@ -1,14 +1,14 @@
-import { decodeRow } from '../../wire/row_codec.js';
+import { decodeRow } from '../../net/wire/row_codec.js';
 import {
   checkOptionNames,
   validatePositiveInteger,
   readOptionNames,
   type ReadOptions,
   type ScanOptions,
-} from '../arguments.js';
+} from '../core/arguments.js';
 import { invalidArgument } from '../errors.js';
 import { scanPageRowsDefault } from '../limits.js';
-import type { KeyEntry } from '../raw_types.js';
+import type { KeyEntry } from '../core/raw_types.js';
 import { decodeEntry, type Entry, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
 import { checkOnUnreadable, explainHowToSkip, isUnreadable, type UnreadableOptions } from './unreadable.js';

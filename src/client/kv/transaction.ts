@@ -1,11 +1,11 @@
-import { revisionText } from '../../wire/row_codec.js';
-import { checkOptionNames, noOptions, type OperationOptions } from '../arguments.js';
+import { revisionText } from '../../net/wire/row_codec.js';
+import { checkOptionNames, noOptions, type OperationOptions } from '../core/arguments.js';
 import { invalidArgument, SkerryError } from '../errors.js';
-import type { Lease } from '../locks/lease.js';
-import type { ClientMutation } from '../mutations.js';
-import type { BaseTransactionOptions } from '../raw_types.js';
-import type { RawTransaction } from '../transactions/raw_transaction.js';
-import type { Committed } from '../transactions/runner.js';
+import type { Lease } from '../recipes/locks/lease.js';
+import type { ClientMutation } from '../core/mutations.js';
+import type { BaseTransactionOptions } from '../core/raw_types.js';
+import type { RawTransaction } from '../core/transactions/raw_transaction.js';
+import type { Committed } from '../core/transactions/runner.js';
 import { Atomic, toLockCheck, type CounterExpiry, type Held } from './atomic.js';
 import { type Codec, codecs } from './codecs.js';
 import { explainCounterError } from './counter_errors.js';
@@ -13,8 +13,8 @@ import { decodeMaybeEntry, type MaybeEntry, type Scope } from './entry.js';
 import { copyKey, type Key, KeyCodec, type KeyPart, type KeyRange } from './key_codec.js';
 import { List, type ListOptions } from './list.js';
 import type { Schema } from './value_codec.js';
-import type { Queue } from '../queue/queue.js';
-import type { EnqueueOptions } from '../queue/types.js';
+import type { Queue } from '../recipes/queue/queue.js';
+import type { EnqueueOptions } from '../recipes/queue/types.js';
 
 export interface TransactionOptions extends OperationOptions {
   /** If true, the callback gets a transaction that has no write methods. */

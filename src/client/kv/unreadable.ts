@@ -1,4 +1,4 @@
-import { formatKey } from '../../base/text_form/keys.js';
+import { formatKey } from '../../model/text_form/keys.js';
 import { invalidArgument, SkerryError } from '../errors.js';
 
 export interface UnreadableOptions {

@@ -1,4 +1,4 @@
-import { type Cause, revisionText } from '../../wire/row_codec.js';
+import { type Cause, revisionText } from '../../net/wire/row_codec.js';
 import {
   checkIsObject,
   checkOptionNames,
@@ -6,9 +6,9 @@ import {
   noOptions,
   type UserKeyRange,
   type WatchOptions,
-} from '../arguments.js';
+} from '../core/arguments.js';
 import { invalidArgument, type SkerryError } from '../errors.js';
-import type { KeyChange } from '../watch/watch_part.js';
+import type { KeyChange } from '../core/watch/watch_part.js';
 import { decodeEntry, revisionNumber, type Entry, type Revision, type Scope } from './entry.js';
 import type { Key, KeyRange } from './key_codec.js';
 import { checkOnUnreadable, decodeReadable, explainHowToSkip, type UnreadableOptions } from './unreadable.js';

@@ -1,7 +1,7 @@
-import { EngineError } from '../../engine/engine.js';
-import { redoKey } from '../../engine/keys.js';
-import { loadBinding } from '../../engine/rocksdb/load_binding.js';
-import { toErrorCode } from '../../engine/rocksdb/rocksdb_binding.js';
+import { EngineError } from '../../storage/engine.js';
+import { redoKey } from '../../storage/keys.js';
+import { loadBinding } from '../../storage/rocksdb/load_binding.js';
+import { toErrorCode } from '../../storage/rocksdb/rocksdb_binding.js';
 import { errorMessage } from '../../base/thrown.js';
 
 /** In format 1, the operations of a redo record follow their count, a u32. */
@@ -9,7 +9,7 @@ const countBytes = 4;
 
 /**
  * Converts the redo record that a crash during a large range delete leaves in a database, so that the engine
- * can complete the batch when it opens it (src/engine/rocksdb/batch_applier.ts).
+ * can complete the batch when it opens it (src/storage/rocksdb/batch_applier.ts).
  * @throws EngineError
  */
 export async function convertRedoRecord(path: string, cacheBytes: number): Promise<void> {

@@ -1,4 +1,4 @@
-import { invalidArgument, type TypedError } from '../../base/wire_errors.js';
+import { invalidArgument, type TypedError } from '../../model/wire_errors.js';
 import {
   decodeErrorResult,
   decodeRowsResult,
@@ -9,14 +9,14 @@ import {
   OpKind,
   ResultKind,
   type WireResult,
-} from '../../wire/kv_codec.js';
-import { decodeRow } from '../../wire/row_codec.js';
+} from '../../net/wire/kv_codec.js';
+import { decodeRow } from '../../net/wire/row_codec.js';
 
 type Result = Pick<WireResult, 'kind' | 'body'>;
 
 const upgradeAdvice = 'upgrade the client, which uses wire version 1';
 
-/** Adapts a batch stream to wire version 1 (src/wire/wire_version.ts). */
+/** Adapts a batch stream to wire version 1 (src/net/wire/wire_version.ts). */
 export class Version1Translator {
   readonly #resultBytesMax: number;
 

@@ -1,8 +1,8 @@
-import { initialClusterVersion } from '../../base/cluster_version.js';
+import { initialClusterVersion } from '../../model/cluster_version.js';
 import { silentLogger } from '../../base/logger.js';
-import { CachedEngine } from '../../engine/cached_engine.js';
-import { cacheBytesMin } from '../../engine/limits.js';
-import type { RaftLog } from '../../raftlog/raft_log.js';
+import { CachedEngine } from '../../storage/cached_engine.js';
+import { cacheBytesMin } from '../../storage/limits.js';
+import type { RaftLog } from '../../consensus/log/raft_log.js';
 import { kvGrpcService } from '../../../store/kv/kv_grpc.js';
 import { PlacementCalls, RpcPlacementConnector } from '../../../store/placement/placement_calls.js';
 import { placementRecoveryService } from '../../../store/placement/placement_recovery_service.js';

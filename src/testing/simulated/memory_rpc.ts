@@ -12,7 +12,7 @@ import {
   type RpcStream,
   type StreamHandlers,
   type UnaryOptions,
-} from '../../rpc/channel.js';
+} from '../../net/rpc/channel.js';
 import { Direction } from './direction.js';
 import type { VirtualRuntime } from './virtual_runtime.js';
 
@@ -43,7 +43,7 @@ interface Host {
 
 /** A request header that simulates the names in the caller's certificate. */
 export const certificateKey = 'test-certificate';
-/** Together these model the keepalive interval and timeout (src/rpc/grpc_channel.ts). */
+/** Together these model the keepalive interval and timeout (src/net/rpc/grpc_channel.ts). */
 const keepaliveCheckMs = 1_000;
 const keepaliveChecksMax = 2;
 /** With more bytes than this in flight, a stream's write() signals backpressure. */

@@ -1,4 +1,4 @@
-import { decodeKeyList, OpKind } from '../../../src/wire/kv_codec.js';
+import { decodeKeyList, OpKind } from '../../../src/net/wire/kv_codec.js';
 import { authorizeReads } from '../../access/key_authorization.js';
 import { checkKeys } from '../kv_checks.js';
 import type { KvReads } from '../kv_reads.js';

@@ -1,4 +1,4 @@
-import { OpKind } from '../../../src/wire/kv_codec.js';
+import { OpKind } from '../../../src/net/wire/kv_codec.js';
 import type { HistoryService } from '../../history/history_service.js';
 import type { Watches } from '../../watches/watches.js';
 import type { KvReads } from '../kv_reads.js';

@@ -1,5 +1,5 @@
-import { invalidArgument } from '../../../src/base/wire_errors.js';
-import { type CopyOp, decodeCopyOp, decodeScanOp, type ScanOp } from '../../../src/wire/kv_codec.js';
+import { invalidArgument } from '../../../src/model/wire_errors.js';
+import { type CopyOp, decodeCopyOp, decodeScanOp, type ScanOp } from '../../../src/net/wire/kv_codec.js';
 import { authorizeScan } from '../../access/key_authorization.js';
 import { getEpoch } from '../../shard/descriptor.js';
 import type { Watches } from '../../watches/watches.js';

@@ -1,5 +1,5 @@
-import { diskFull, serverIsBusy, type TypedError } from '../../../src/base/wire_errors.js';
-import { decodeWriteCommand } from '../../../src/wire/kv_codec.js';
+import { diskFull, serverIsBusy, type TypedError } from '../../../src/model/wire_errors.js';
+import { decodeWriteCommand } from '../../../src/net/wire/kv_codec.js';
 import { authorizeWrite } from '../../access/key_authorization.js';
 import type { ClusterClock } from '../../clock/cluster_clock.js';
 import type { RevisionBounds } from '../../clock/revision_bounds.js';

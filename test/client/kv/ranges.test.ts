@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { SkerryLevel } from '../../../src/adapters/abstract_level.js';
+import { SkerryLevel } from '../../../src/client/adapters/abstract_level.js';
 import { keyBytesMax } from '../../../src/base/limits.js';
 import { type Key, type KeyRange, type Kv, type ListOptions, MetaClient } from '../../../src/client/index.js';
 import { errorOf } from '../support/set_up.js';

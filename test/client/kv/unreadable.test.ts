@@ -3,10 +3,10 @@ import { z } from 'zod';
 import { must } from '../../../src/base/assert.js';
 import type { Kv, SkerryError } from '../../../src/client/index.js';
 import { assertMatch, assertRejects, assertThrows } from '../../support/assertions.js';
-import { cursorNow, dayMs, describe, take } from '../history/support.js';
+import { cursorNow, dayMs, describe, take } from '../core/history/support.js';
 import { errorOf } from '../support/set_up.js';
 import { SimWorld } from '../support/sim_world.js';
-import { collect } from '../transactions/support.js';
+import { collect } from '../core/transactions/support.js';
 
 const world = await SimWorld.start({});
 const range = { prefix: 'n/' };

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { AdminClient, SkerryClient, SkerryError } from '../../../src/client/index.js';
-import type { LocalCluster } from '../../../src/local_cluster/local_cluster.js';
+import type { LocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
 import { startSilentServer } from '../../support/silent_server.js';
 import { eventually, retryUntilDone, shardId, shardsOf } from '../support.js';
 

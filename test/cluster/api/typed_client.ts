@@ -1,6 +1,6 @@
 import type { Test } from 'tap';
 import { connect, type Kv } from '../../../src/client/index.js';
-import type { LocalCluster } from '../../../src/local_cluster/local_cluster.js';
+import type { LocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
 import { assertMatch } from '../../support/assertions.js';
 
 interface User {

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { certificatePaths, writeCertificates } from '../../../src/local_cluster/certificates.js';
+import { certificatePaths, writeCertificates } from '../../../src/tools/certificates/certificates.js';
 import { packageRoot } from '../../../src/base/package_root.js';
 import type { Endpoint, FaultyNetwork, Host } from './network.js';
 import { openSockets } from './open_sockets.js';

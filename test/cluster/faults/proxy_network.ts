@@ -4,7 +4,7 @@ import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import type { Prng } from '../../../src/base/prng.js';
-import { freePorts } from '../../../src/local_cluster/free_ports.js';
+import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
 import { type Endpoint, type Fault, type FaultyNetwork, type Host, outageMs, pick, type Role } from './network.js';
 import type { ProxyCommand } from './proxy_worker.js';
 import { connectionFaults } from './relay.js';

@@ -1,10 +1,10 @@
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { z } from 'zod';
-import { exitCodes } from '../../../src/cli/command_errors.js';
-import type { LocalCluster } from '../../../src/local_cluster/local_cluster.js';
-import { runHosted } from '../../cli/support/run_hosted.js';
-import { runSkerry } from '../../cli/support/run_skerry.js';
+import { exitCodes } from '../../../src/tools/cli/command_errors.js';
+import type { LocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
+import { runHosted } from '../../tools/cli/support/run_hosted.js';
+import { runSkerry } from '../../tools/cli/support/run_skerry.js';
 import { KillLoad } from '../kill_load.js';
 import { eventually, readKnob, shardsOf } from '../support.js';
 import { hangMs } from './workers.js';

@@ -1,8 +1,8 @@
 import type { Test } from 'tap';
 import { SkerryError } from '../../../src/client/index.js';
 import { KeyCodec } from '../../../src/client/kv/key_codec.js';
-import type { ServerProcess } from '../../../src/local_cluster/server_process.js';
-import { runHosted } from '../../cli/support/run_hosted.js';
+import type { ServerProcess } from '../../../src/tools/local_cluster/server_process.js';
+import { runHosted } from '../../tools/cli/support/run_hosted.js';
 import { assertMatch } from '../../support/assertions.js';
 import { eventually } from '../support.js';
 import { countItems, initialStock, stockKey } from './order_service.js';

@@ -1,8 +1,8 @@
 import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
-import { parsePolicy } from '../../../src/config/placement_policy.js';
-import type { ShardStatus } from '../../../src/gen/skerry/v1/admin.js';
+import { parsePolicy } from '../../../src/tools/cli/placement_policy.js';
+import type { ShardStatus } from '../../../src/net/gen/skerry/v1/admin.js';
 import { eventually, readKnob, reasonOf, shardId, shardsOf, storesOf } from '../support.js';
 import { killPlacementLeader } from './placement_phases.js';
 import { advanceLoad, idOf, isHealthy, type Scenario, storeOf, untilHealthy, untilShards } from './scenario.js';

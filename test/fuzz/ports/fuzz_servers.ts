@@ -5,8 +5,8 @@ import { connect as connectSecurely } from 'node:tls';
 import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { SkerryClient } from '../../../src/client/index.js';
-import { type LocalCluster, startLocalCluster } from '../../../src/local_cluster/local_cluster.js';
-import { parseHostPort } from '../../../src/transport/port/host_port.js';
+import { type LocalCluster, startLocalCluster } from '../../../src/tools/local_cluster/local_cluster.js';
+import { parseHostPort } from '../../../src/net/transport/port/host_port.js';
 import { pick, sendPackets, toPackets } from './packets.js';
 import { type ClusterIds, generators, type Protocol } from './requests.js';
 

@@ -1,5 +1,5 @@
 import type { Prng } from '../../../src/base/prng.js';
-import { frameMessage } from '../../../src/rpc/grpc_format.js';
+import { frameMessage } from '../../../src/net/rpc/grpc_format.js';
 import { pick } from './packets.js';
 
 /* Generates HTTP/2 frames (RFC 9113) without a library, because a library refuses to send most of them. */

@@ -1,9 +1,9 @@
 import type { Prng } from '../../../src/base/prng.js';
-import { encodeKey } from '../../../src/deno_kv/kv/key_codec.js';
-import * as deno from '../../../src/gen/skerry/deno/v1/kv_connect.js';
-import { frameMessage } from '../../../src/rpc/grpc_format.js';
-import { encodeFrameHeader, encodePreamble } from '../../../src/transport/frames/frame_format.js';
-import { encodeBatchRequest, OpKind } from '../../../src/wire/index.js';
+import { encodeKey } from '../../../src/frontends/deno_kv/kv/key_codec.js';
+import * as deno from '../../../src/net/gen/skerry/deno/v1/kv_connect.js';
+import { frameMessage } from '../../../src/net/rpc/grpc_format.js';
+import { encodeFrameHeader, encodePreamble } from '../../../src/net/transport/frames/frame_format.js';
+import { encodeBatchRequest, OpKind } from '../../../src/net/wire/index.js';
 import { MessageMaker } from '../message_maker.js';
 import { Mutator } from '../mutator.js';
 import { http2Requests, type Message, withOddHeaders } from './http2_input.js';

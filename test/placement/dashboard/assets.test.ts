@@ -8,7 +8,7 @@ t.test('every module that a page imports is served', async (t) => {
       ([, name = '']) => new URL(name, `http://dashboard${path}`).pathname,
     ),
   );
-  t.ok(imported.includes('/base/text_form/keys.js'));
+  t.ok(imported.includes('/model/text_form/keys.js'));
   t.strictSame(
     imported.filter((path) => !assets.has(path)),
     [],

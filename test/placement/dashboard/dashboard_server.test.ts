@@ -1,9 +1,9 @@
 import { request as httpRequest } from 'node:http';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import type { Overview, StoreList } from '../../../src/dashboard/responses.js';
-import { Permission } from '../../../src/gen/skerry/v1/access.js';
-import { parseHostPort } from '../../../src/transport/port/host_port.js';
+import type { Overview, StoreList } from '../../../src/model/dashboard_responses.js';
+import { Permission } from '../../../src/net/gen/skerry/v1/access.js';
+import { parseHostPort } from '../../../src/net/transport/port/host_port.js';
 import { startDashboardServer } from '../../../placement/dashboard/dashboard_server.js';
 import { dashboardService } from '../../../placement/dashboard/dashboard_service.js';
 import { GuardedWorld } from '../../access/support/guarded_world.js';

@@ -1,9 +1,9 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { machineLabelKey } from '../../../src/base/store_labels.js';
-import type { PageResponses, Page } from '../../../src/dashboard/responses.js';
-import { AdminService } from '../../../src/gen/skerry/v1/admin.js';
-import { DashboardService } from '../../../src/gen/skerry/v1/dashboard.js';
+import { machineLabelKey } from '../../../src/model/store_labels.js';
+import type { PageResponses, Page } from '../../../src/model/dashboard_responses.js';
+import { AdminService } from '../../../src/net/gen/skerry/v1/admin.js';
+import { DashboardService } from '../../../src/net/gen/skerry/v1/dashboard.js';
 import { rowsShownMax } from '../../../placement/limits.js';
 import { assertMatch } from '../../support/assertions.js';
 import { ScriptedCluster } from '../support/scripted_cluster.js';

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
-import type { MembersMeetRequest, MembersMeetResponse } from '../../../src/gen/skerry/v1/members.js';
-import { RpcError } from '../../../src/rpc/channel.js';
+import type { MembersMeetRequest, MembersMeetResponse } from '../../../src/net/gen/skerry/v1/members.js';
+import { RpcError } from '../../../src/net/rpc/channel.js';
 import type { Introduced } from '../../../placement/group/member_directories.js';
 import { MemberDirectories, handleIntroduction, introduce } from '../../../placement/group/member_directories.js';
 import type { MemberIdentity } from '../../../placement/group/member_directory.js';

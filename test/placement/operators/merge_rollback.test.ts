@@ -1,6 +1,6 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { failedPrecondition } from '../../../src/base/wire_errors.js';
+import { failedPrecondition } from '../../../src/model/wire_errors.js';
 import { mergeTimeoutMs, stepResendMs, stepTimeoutMsShort, rollbackTimeoutMs } from '../../../placement/limits.js';
 import type { Operator, OperatorPlan } from '../../../placement/operators/operator.js';
 import { outlivesLeader } from '../../../placement/operators/operator_journal.js';

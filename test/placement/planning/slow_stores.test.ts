@@ -4,7 +4,7 @@ import { ClusterState } from '../../../placement/state/cluster_state.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
 import { LeaderTable } from '../../../placement/view/leader_table.js';
 import { SlowStores } from '../../../placement/view/slow_stores.js';
-import { StoreReport } from '../../../src/gen/skerry/v1/placement.js';
+import { StoreReport } from '../../../src/net/gen/skerry/v1/placement.js';
 
 /** Reports a high sync latency for `slowIds` and zero for the others, for long enough to take effect. */
 function report(slow: SlowStores, slowIds: readonly number[], stores: number, fromMs: number): number {

@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { Client, credentials } from '@grpc/grpc-js';
 import { silentLogger } from '../../../src/base/logger.js';
-import { freePorts } from '../../../src/local_cluster/free_ports.js';
-import { AddressInUseError } from '../../../src/transport/port/host_port.js';
+import { freePorts } from '../../../src/tools/local_cluster/free_ports.js';
+import { AddressInUseError } from '../../../src/net/transport/port/host_port.js';
 import { placementConfigSchema } from '../../../placement/placement_config.js';
 import { PlacementServer } from '../../../placement/placement_server.js';
 

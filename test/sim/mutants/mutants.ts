@@ -5,7 +5,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'vote-for-any-log',
     area: 'core',
-    file: 'src/raft/election.js',
+    file: 'src/consensus/raft/election.js',
     find: 'const granted = free && core.log.isUpToDate(m.index, m.logTerm);',
     replace: 'const granted = free;',
     about: 'a vote goes to a candidate whose log lacks committed entries (Raft §5.4.1)',
@@ -14,7 +14,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'minority-commits',
     area: 'core',
-    file: 'src/raft/replication.js',
+    file: 'src/consensus/raft/replication.js',
     find: 'leadership.peers.quorumMatch()',
     replace: 'core.log.lastIndex()',
     about: 'a leader commits entries that only it has (Raft §5.3)',
@@ -23,7 +23,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'acknowledge-before-sync',
     area: 'durability',
-    file: 'src/multiraft/turn/turn_writer.js',
+    file: 'src/consensus/host/turn/turn_writer.js',
     find: 'if (this.#host.log.pendingSinceMs === null)',
     replace: 'if (true)',
     about: 'votes and entries count before they are on disk (INV-20)',
@@ -50,7 +50,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'writes-without-key-queues',
     area: 'sessions',
-    file: 'src/client/router/admission_control.js',
+    file: 'src/client/core/router/admission_control.js',
     find: '!this.#keyQueues.enter(operation.queueEntry)',
     replace: '(this.#keyQueues, false)',
     about:
@@ -97,7 +97,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'forget-who-is-gone',
     area: 'watches',
-    file: 'src/client/watch/watch_part.js',
+    file: 'src/client/core/watch/watch_part.js',
     find: 'const unseen = new Set(this.#known.keys());',
     replace: 'const unseen = new Set();',
     about: 'a watcher never learns of entries that were deleted while it was disconnected',
@@ -223,7 +223,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'lock-without-end',
     area: 'locks',
-    file: 'src/client/locks/lease.js',
+    file: 'src/client/recipes/locks/lease.js',
     find: 'return this.ttl * leaseHeldShare - this.#since(this.#oldest);',
     replace: 'return this.ttl * 10 - this.#since(this.#oldest);',
     about: 'a holder that was partitioned or paused continues as if it held its lock',
@@ -232,7 +232,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'lock-that-waits-for-its-timer',
     area: 'locks',
-    file: 'src/client/locks/lease.js',
+    file: 'src/client/recipes/locks/lease.js',
     find: 'aborted: { get: checkDeadline },',
     replace: 'aborted: { get: () => this.#hasEnded },',
     about: 'a holder continues after a stall until a timer reports that its lock is lost',
@@ -295,7 +295,7 @@ export const simMutants: readonly SimMutant[] = [
   {
     name: 'resumed-snapshot-stays-torn',
     area: 'history',
-    file: 'src/client/history/change_feed.js',
+    file: 'src/client/core/history/change_feed.js',
     find: 'position = yield* this.#alignSpans(position);',
     replace: '',
     about: 'an ordered feed that is resumed during its initial entries leaves half a transaction in its copy',

@@ -13,7 +13,7 @@ export const regressions: readonly Regression[] = [
   {
     name: 'learner-stays-idle',
     area: 'membership',
-    file: 'src/multiraft/replica/peer.js',
+    file: 'src/consensus/host/replica/peer.js',
     find: 'if (this.core.hasReady()) {\n            markReached(',
     replace: 'if (false) {\n            markReached(',
     about: 'a member that restarts alone as a learner never applies the entry that made it a voter',
@@ -73,7 +73,7 @@ export const regressions: readonly Regression[] = [
   {
     name: 'close-abandons-locks',
     area: 'transactions',
-    file: 'src/client/open_keyspace.js',
+    file: 'src/client/core/open_keyspace.js',
     find: 'await this.#client?.settled();',
     replace: '',
     about: 'a store that shuts down gracefully leaves the locks of its Redis clients behind',

@@ -1,5 +1,5 @@
 import { must } from '../../../src/base/assert.js';
-import { replicaKey } from '../../../src/engine/keys.js';
+import { replicaKey } from '../../../src/storage/keys.js';
 import { decodeReplicaRecord } from '../../../store/shard/replica_records.js';
 import { SafetyError } from '../verdict.js';
 import { catchMoment, expectRecovery, findLeader, type Stage, waitTimeoutMs } from './stage.js';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { noPhases } from '../../../src/base/request_phases.js';
+import { noPhases } from '../../../src/model/request_phases.js';
 import { CallbackClock, RequestTimer } from '../../../store/activity/request_timer.js';
 import { assertMatch } from '../../support/assertions.js';
 

@@ -1,7 +1,7 @@
 import t, { type Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { plainStamp } from '../../../src/wire/entry_codec.js';
-import { type Mutation, OpKind } from '../../../src/wire/kv_codec.js';
+import { plainStamp } from '../../../src/net/wire/entry_codec.js';
+import { type Mutation, OpKind } from '../../../src/net/wire/kv_codec.js';
 import { proposeAdmin } from '../../../store/shard/own_proposals.js';
 import { mergeClocks, ShardClock } from '../../../store/shard/shard_clock.js';
 import { assertMatch } from '../../support/assertions.js';

@@ -1,9 +1,9 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { anonymous } from '../../../src/base/identity.js';
-import { HistoryOp, HistoryResult } from '../../../src/gen/skerry/v1/history.js';
-import { decodeErrorResult, OpKind, ResultKind } from '../../../src/wire/kv_codec.js';
-import { encodeGenerated } from '../../../src/wire/generated_messages.js';
+import { anonymous } from '../../../src/model/identity.js';
+import { HistoryOp, HistoryResult } from '../../../src/net/gen/skerry/v1/history.js';
+import { decodeErrorResult, OpKind, ResultKind } from '../../../src/net/wire/kv_codec.js';
+import { encodeGenerated } from '../../../src/net/wire/generated_messages.js';
 import { set } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';
 

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { anonymous } from '../../../src/base/identity.js';
+import { anonymous } from '../../../src/model/identity.js';
 import { must } from '../../../src/base/assert.js';
-import { clusterMismatch, storeNotMatch } from '../../../src/base/wire_errors.js';
-import type { WireOp, WireResult } from '../../../src/wire/kv_codec.js';
+import { clusterMismatch, storeNotMatch } from '../../../src/model/wire_errors.js';
+import type { WireOp, WireResult } from '../../../src/net/wire/kv_codec.js';
 import {
   decodeBatchResponse,
   decodeErrorResult,
@@ -11,7 +11,7 @@ import {
   encodeValueResult,
   OpKind,
   ResultKind,
-} from '../../../src/wire/kv_codec.js';
+} from '../../../src/net/wire/kv_codec.js';
 import { BatchStream, type BatchTarget } from '../../../store/kv/batch_stream.js';
 import type { Caller } from '../../../store/kv/kv_call.js';
 import { DeadlineWheel } from '../../../store/kv/deadline_wheel.js';

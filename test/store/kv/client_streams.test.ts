@@ -4,24 +4,24 @@ import { must } from '../../../src/base/assert.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import type { Runtime } from '../../../src/base/runtime.js';
-import { encodePreamble } from '../../../src/transport/frames/frame_format.js';
-import { startGrpcServer } from '../../../src/transport/port/grpc_server.js';
-import { clientKeepalive, firstFrameBytesMax } from '../../../src/transport/limits.js';
-import { TcpTransport } from '../../../src/transport/frames/tcp_transport.js';
-import type { WireOp } from '../../../src/wire/kv_codec.js';
+import { encodePreamble } from '../../../src/net/transport/frames/frame_format.js';
+import { startGrpcServer } from '../../../src/net/transport/port/grpc_server.js';
+import { clientKeepalive, firstFrameBytesMax } from '../../../src/net/transport/limits.js';
+import { TcpTransport } from '../../../src/net/transport/frames/tcp_transport.js';
+import type { WireOp } from '../../../src/net/wire/kv_codec.js';
 import {
   decodeBatchResponse,
   encodeBatchRequest,
   encodeValueResult,
   OpKind,
   ResultKind,
-} from '../../../src/wire/kv_codec.js';
+} from '../../../src/net/wire/kv_codec.js';
 import type { BatchTarget } from '../../../store/kv/batch_stream.js';
 import { ClientStreams } from '../../../store/kv/client_streams.js';
 import { DeadlineWheel } from '../../../store/kv/deadline_wheel.js';
 import { streamReplyBytesMax } from '../../../store/limits.js';
 import { assertMatch } from '../../support/assertions.js';
-import { dialRaw, frame, RawStream } from '../../transport/support/raw.js';
+import { dialRaw, frame, RawStream } from '../../net/transport/support/raw.js';
 
 interface Owner {
   teardown(fn: () => unknown): unknown;

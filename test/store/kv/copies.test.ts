@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { EngineError } from '../../../src/engine/engine.js';
-import { RowUnpacker } from '../../../src/engine/packed_rows.js';
-import { type CopyOp, type CopyPage, encodeCopyOp, OpKind } from '../../../src/wire/kv_codec.js';
-import { decodeRow } from '../../../src/wire/row_codec.js';
+import { EngineError } from '../../../src/storage/engine.js';
+import { RowUnpacker } from '../../../src/storage/packed_rows.js';
+import { type CopyOp, type CopyPage, encodeCopyOp, OpKind } from '../../../src/net/wire/kv_codec.js';
+import { decodeRow } from '../../../src/net/wire/row_codec.js';
 import { copiesMax, copyIdleMs, copyPageBytesMax } from '../../../store/limits.js';
 import { assertMatch } from '../../support/assertions.js';
 import { set } from '../support/machine_driver.js';

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { Consistency } from '../../../src/gen/skerry/v1/kv.js';
-import type { Mutation } from '../../../src/wire/kv_codec.js';
-import { encodeKeyList, encodeScanOp, OpKind } from '../../../src/wire/kv_codec.js';
+import { Consistency } from '../../../src/net/gen/skerry/v1/kv.js';
+import type { Mutation } from '../../../src/net/wire/kv_codec.js';
+import { encodeKeyList, encodeScanOp, OpKind } from '../../../src/net/wire/kv_codec.js';
 import { existsBytesMax } from '../../../store/limits.js';
 import { assertMatch } from '../../support/assertions.js';
 import type { OpResult } from '../support/store_world.js';

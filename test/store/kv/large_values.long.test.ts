@@ -1,8 +1,8 @@
 import t from 'tap';
-import { anonymous } from '../../../src/base/identity.js';
+import { anonymous } from '../../../src/model/identity.js';
 import { commandOpsMax, keyBytesMax, valueBytesMax } from '../../../src/base/limits.js';
-import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
-import type { WireOp } from '../../../src/wire/kv_codec.js';
+import { TransactionStep } from '../../../src/net/gen/skerry/v1/kv.js';
+import type { WireOp } from '../../../src/net/wire/kv_codec.js';
 import {
   anyRevision,
   decodeErrorResult,
@@ -10,11 +10,11 @@ import {
   encodeWriteCommand,
   OpKind,
   ResultKind,
-} from '../../../src/wire/kv_codec.js';
-import { hostLimits } from '../../../src/multiraft/limits.js';
+} from '../../../src/net/wire/kv_codec.js';
+import { hostLimits } from '../../../src/consensus/host/limits.js';
 import { Load } from '../../../store/kv/store_admission.js';
 import type { KvService } from '../../../store/kv/kv_service.js';
-import { rowHeaderBytesMax } from '../../../src/wire/row_codec.js';
+import { rowHeaderBytesMax } from '../../../src/net/wire/row_codec.js';
 import { responseBytesMax, fetchBytesMax } from '../../../store/limits.js';
 import { set, swap, write } from '../support/machine_driver.js';
 import type { Caller } from '../../../store/kv/kv_call.js';

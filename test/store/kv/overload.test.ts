@@ -1,15 +1,15 @@
 import t from 'tap';
-import { anonymous } from '../../../src/base/identity.js';
+import { anonymous } from '../../../src/model/identity.js';
 import { must } from '../../../src/base/assert.js';
-import type { ServerIsBusy } from '../../../src/gen/skerry/v1/error.js';
-import type { WireOp, WriteCommand } from '../../../src/wire/kv_codec.js';
+import type { ServerIsBusy } from '../../../src/net/gen/skerry/v1/error.js';
+import type { WireOp, WriteCommand } from '../../../src/net/wire/kv_codec.js';
 import {
   decodeErrorResult,
   decodeWriteCommand,
   encodeWriteCommand,
   OpKind,
   ResultKind,
-} from '../../../src/wire/kv_codec.js';
+} from '../../../src/net/wire/kv_codec.js';
 import { healthyLink } from '../../../src/testing/simulated/memory_network/memory_network.js';
 import { Load } from '../../../store/kv/store_admission.js';
 import type { KvService } from '../../../store/kv/kv_service.js';

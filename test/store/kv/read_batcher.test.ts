@@ -1,10 +1,10 @@
 import t from 'tap';
-import { anonymous } from '../../../src/base/identity.js';
+import { anonymous } from '../../../src/model/identity.js';
 import { must } from '../../../src/base/assert.js';
-import { MemoryEngine } from '../../../src/engine/memory/memory_engine.js';
-import { Consistency } from '../../../src/gen/skerry/v1/kv.js';
-import { OpKind } from '../../../src/wire/kv_codec.js';
-import { decodeRow } from '../../../src/wire/row_codec.js';
+import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
+import { Consistency } from '../../../src/net/gen/skerry/v1/kv.js';
+import { OpKind } from '../../../src/net/wire/kv_codec.js';
+import { decodeRow } from '../../../src/net/wire/row_codec.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { RequestMeter } from '../../../store/activity/request_meter.js';
 import { KvCall, noKvCounts } from '../../../store/kv/kv_call.js';

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { anonymous } from '../../../src/base/identity.js';
-import { Consistency } from '../../../src/gen/skerry/v1/kv.js';
-import type { WireOp } from '../../../src/wire/kv_codec.js';
-import { encodeKeyList, OpKind, ResultKind } from '../../../src/wire/kv_codec.js';
+import { anonymous } from '../../../src/model/identity.js';
+import { Consistency } from '../../../src/net/gen/skerry/v1/kv.js';
+import type { WireOp } from '../../../src/net/wire/kv_codec.js';
+import { encodeKeyList, OpKind, ResultKind } from '../../../src/net/wire/kv_codec.js';
 import { assertMatch } from '../../support/assertions.js';
 import { set, swap } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';

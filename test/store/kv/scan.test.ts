@@ -1,10 +1,10 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { partitioningHash } from '../../../src/base/encoded_key.js';
+import { partitioningHash } from '../../../src/model/encoded_key.js';
 import { keyBytesMax } from '../../../src/base/limits.js';
-import { MemoryEngine } from '../../../src/engine/memory/memory_engine.js';
-import { Shard } from '../../../src/gen/skerry/v1/meta.js';
-import { encodeCopyOp, encodeScanOp, OpKind } from '../../../src/wire/kv_codec.js';
+import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
+import { Shard } from '../../../src/net/gen/skerry/v1/meta.js';
+import { encodeCopyOp, encodeScanOp, OpKind } from '../../../src/net/wire/kv_codec.js';
 import { scanStepRowsMax } from '../../../store/limits.js';
 import { ExpiryFilter } from '../../../store/kv/expiry_filter.js';
 import { scanShard } from '../../../store/kv/scan_shard.js';

@@ -1,12 +1,12 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { anonymous } from '../../../src/base/identity.js';
-import { clusterMismatch, keyLocked, permissionDenied, shardNotFound } from '../../../src/base/wire_errors.js';
-import { BatchOp, BatchRequest, BatchResponse, type BatchResult } from '../../../src/gen/skerry/v1/kv.js';
+import { anonymous } from '../../../src/model/identity.js';
+import { clusterMismatch, keyLocked, permissionDenied, shardNotFound } from '../../../src/model/wire_errors.js';
+import { BatchOp, BatchRequest, BatchResponse, type BatchResult } from '../../../src/net/gen/skerry/v1/kv.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
-import * as wire from '../../../src/wire/kv_codec.js';
-import { encodeRowHeader } from '../../../src/wire/row_codec.js';
-import { currentWireVersion } from '../../../src/wire/wire_version.js';
+import * as wire from '../../../src/net/wire/kv_codec.js';
+import { encodeRowHeader } from '../../../src/net/wire/row_codec.js';
+import { currentWireVersion } from '../../../src/net/wire/wire_version.js';
 import { BatchStream } from '../../../store/kv/batch_stream.js';
 import { DeadlineWheel } from '../../../store/kv/deadline_wheel.js';
 import { assertMatch, assertThrows } from '../../support/assertions.js';

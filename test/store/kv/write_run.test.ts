@@ -1,6 +1,6 @@
 import t from 'tap';
 import { followingWritesMax } from '../../../src/base/limits.js';
-import type { Mutation, WriteCommand } from '../../../src/wire/kv_codec.js';
+import type { Mutation, WriteCommand } from '../../../src/net/wire/kv_codec.js';
 import { assertMatch } from '../../support/assertions.js';
 import { del, delRange, set, write } from '../support/machine_driver.js';
 import { StoreWorld } from '../support/store_world.js';

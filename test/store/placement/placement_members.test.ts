@@ -1,19 +1,19 @@
 import t from 'tap';
-import type { TypedError } from '../../../src/base/wire_errors.js';
+import type { TypedError } from '../../../src/model/wire_errors.js';
 import {
   deadlineExceeded,
   failedPrecondition,
   placementUnavailable,
   serverIsBusy,
   undetermined,
-} from '../../../src/base/wire_errors.js';
+} from '../../../src/model/wire_errors.js';
 import { silentLogger } from '../../../src/base/logger.js';
-import { ShardRoute } from '../../../src/gen/skerry/v1/meta.js';
+import { ShardRoute } from '../../../src/net/gen/skerry/v1/meta.js';
 import {
   GetShardByIdRequest,
   GetShardByIdResponse,
   RegisterStoreRequest,
-} from '../../../src/gen/skerry/v1/placement.js';
+} from '../../../src/net/gen/skerry/v1/placement.js';
 import { PlacementCalls } from '../../../store/placement/placement_calls.js';
 import { PlacementRejection, Registration } from '../../../store/placement/registration.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';

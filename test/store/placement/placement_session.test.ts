@@ -1,20 +1,20 @@
 import type { ServerDuplexStream } from '@grpc/grpc-js';
 import t from 'tap';
 import { type Logger, silentLogger } from '../../../src/base/logger.js';
-import { MemoryEngine } from '../../../src/engine/memory/memory_engine.js';
+import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
 import { nodeRuntime } from '../../../src/base/node_runtime.js';
 import type { Runtime } from '../../../src/base/runtime.js';
-import { clusterMismatch } from '../../../src/base/wire_errors.js';
-import { MemberList } from '../../../src/gen/skerry/v1/members.js';
+import { clusterMismatch } from '../../../src/model/wire_errors.js';
+import { MemberList } from '../../../src/net/gen/skerry/v1/members.js';
 import {
   PlacementService,
   StoreReport,
   type StoreSessionRequest,
   StoreSessionResponse,
-} from '../../../src/gen/skerry/v1/placement.js';
-import type { StreamHandlers } from '../../../src/rpc/channel.js';
-import { dialGrpc } from '../../../src/rpc/grpc_channel.js';
-import { startGrpcServer } from '../../../src/transport/port/grpc_server.js';
+} from '../../../src/net/gen/skerry/v1/placement.js';
+import type { StreamHandlers } from '../../../src/net/rpc/channel.js';
+import { dialGrpc } from '../../../src/net/rpc/grpc_channel.js';
+import { startGrpcServer } from '../../../src/net/transport/port/grpc_server.js';
 import {
   PlacementCalls,
   type PlacementConnector,
@@ -26,7 +26,7 @@ import { KnownAddresses } from '../../../store/placement/known_addresses.js';
 import { ShardReports } from '../../../store/placement/shard_reports.js';
 import { startSilentServer } from '../../support/silent_server.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
-import { initialClusterVersion } from '../../../src/base/cluster_version.js';
+import { initialClusterVersion } from '../../../src/model/cluster_version.js';
 import { RecordedVersion } from '../../../store/placement/recorded_version.js';
 import { noActivity } from '../support/no_activity.js';
 

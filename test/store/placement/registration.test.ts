@@ -1,8 +1,8 @@
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
-import { clusterMismatch, failedPrecondition, type TypedError } from '../../../src/base/wire_errors.js';
-import { MemberList } from '../../../src/gen/skerry/v1/members.js';
-import { RegisterStoreRequest } from '../../../src/gen/skerry/v1/placement.js';
+import { clusterMismatch, failedPrecondition, type TypedError } from '../../../src/model/wire_errors.js';
+import { MemberList } from '../../../src/net/gen/skerry/v1/members.js';
+import { RegisterStoreRequest } from '../../../src/net/gen/skerry/v1/placement.js';
 import { addressTakenRetryMs } from '../../../store/limits.js';
 import { PlacementCalls } from '../../../store/placement/placement_calls.js';
 import { type PlacementRejection, Registration } from '../../../store/placement/registration.js';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { GroupStatus } from '../../../src/multiraft/host.js';
+import type { GroupStatus } from '../../../src/consensus/host/host.js';
 import { catchingUpShardsMax, partialSizeMin } from '../../../store/limits.js';
 import type { Replicas } from '../../../store/replicas/replicas.js';
 import { ShardReports } from '../../../store/placement/shard_reports.js';

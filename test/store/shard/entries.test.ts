@@ -1,7 +1,7 @@
 import t from 'tap';
-import { MemoryEngine } from '../../../src/engine/memory/memory_engine.js';
-import type { Check, Folding, Mutation } from '../../../src/wire/kv_codec.js';
-import { decodeRow, type DecodedRow } from '../../../src/wire/row_codec.js';
+import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
+import type { Check, Folding, Mutation } from '../../../src/net/wire/kv_codec.js';
+import { decodeRow, type DecodedRow } from '../../../src/net/wire/row_codec.js';
 import { ExpiryFilter } from '../../../store/kv/expiry_filter.js';
 import type { WriteOutcome } from '../../../store/shard/write_outcome.js';
 import { assertMatch } from '../../support/assertions.js';

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import fc from 'fast-check';
 import t from 'tap';
-import { ReplicaRecord, ReplicaState, SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
+import { ReplicaRecord, ReplicaState, SessionRecord } from '../../../src/net/gen/skerry/v1/kv.js';
 import {
   decodeReplicaRecord,
   encodeReplicaRecord,

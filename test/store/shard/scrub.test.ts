@@ -1,7 +1,7 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { dataKey, sessionRange } from '../../../src/engine/keys.js';
-import { encodeWriteCommand, OpKind } from '../../../src/wire/kv_codec.js';
+import { dataKey, sessionRange } from '../../../src/storage/keys.js';
+import { encodeWriteCommand, OpKind } from '../../../src/net/wire/kv_codec.js';
 import type { ScrubVerdict } from '../../../placement/scrub/verdict.js';
 import { assertMatch } from '../../support/assertions.js';
 import { del, set } from '../support/machine_driver.js';

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { recentRetryMsMax } from '../../../src/base/limits.js';
-import { WriteAges } from '../../../src/client/router/write_ages.js';
-import { SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
+import { WriteAges } from '../../../src/client/core/router/write_ages.js';
+import { SessionRecord } from '../../../src/net/gen/skerry/v1/kv.js';
 import { sessionIdleMs, sessionSweepMs } from '../../../store/limits.js';
 import { encodeSessionRecord } from '../../../store/shard/replica_records.js';
 import { mergeSessions } from '../../../store/shard/session_merge.js';
@@ -11,7 +11,7 @@ import { assertMatch } from '../../support/assertions.js';
 import { set } from '../support/machine_driver.js';
 import { first, retry, sessionsIn, took } from '../support/session_writes.js';
 import { StoreWorld } from '../support/store_world.js';
-import { CrashableCluster } from '../../salvage/support/crashed_cluster.js';
+import { CrashableCluster } from '../../tools/salvage/support/crashed_cluster.js';
 
 t.setTimeout(120_000);
 

@@ -1,20 +1,20 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { silentLogger } from '../../../src/base/logger.js';
-import { MemoryEngine } from '../../../src/engine/memory/memory_engine.js';
-import { AdminCommand } from '../../../src/gen/skerry/v1/kv.js';
-import type { ReplicaChecksum } from '../../../src/gen/skerry/v1/placement.js';
-import type { Command } from '../../../src/wire/entry_codec.js';
-import { EntryType } from '../../../src/raft/message.js';
-import { decodeInspected } from '../../../src/raftlog/opening/inspect_log.js';
-import { encodeEntryPayload, plainStamp } from '../../../src/wire/entry_codec.js';
+import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
+import { AdminCommand } from '../../../src/net/gen/skerry/v1/kv.js';
+import type { ReplicaChecksum } from '../../../src/net/gen/skerry/v1/placement.js';
+import type { Command } from '../../../src/net/wire/entry_codec.js';
+import { EntryType } from '../../../src/consensus/raft/message.js';
+import { decodeInspected } from '../../../src/consensus/log/opening/inspect_log.js';
+import { encodeEntryPayload, plainStamp } from '../../../src/net/wire/entry_codec.js';
 import { Checksums } from '../../../store/shard/checksums.js';
 import { checksumReportsMax } from '../../../store/limits.js';
 import { PlacementSession } from '../../../store/placement/placement_session.js';
 import { VirtualClock, VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { assertMatch } from '../../support/assertions.js';
 import { del, delRange, MachineDriver, set, split, testShard, write } from '../support/machine_driver.js';
-import { initialClusterVersion } from '../../../src/base/cluster_version.js';
+import { initialClusterVersion } from '../../../src/model/cluster_version.js';
 import { RecordedVersion } from '../../../store/placement/recorded_version.js';
 import { noActivity } from '../support/no_activity.js';
 

@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { Command } from '../../../src/wire/entry_codec.js';
+import type { Command } from '../../../src/net/wire/entry_codec.js';
 import { ShardKeys } from '../../../store/shard/shard_keys.js';
 import { ShardWrite } from '../../../store/shard/shard_write.js';
 import { assertThrows } from '../../support/assertions.js';

@@ -1,12 +1,12 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { commandOpsMax, keyBytesMax } from '../../../src/base/limits.js';
-import type { Engine, EngineBatch } from '../../../src/engine/engine.js';
-import { dataKey, dataRange } from '../../../src/engine/keys.js';
-import { MemoryEngine } from '../../../src/engine/memory/memory_engine.js';
-import { ReplicaState, TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
-import type { StagedSnapshot, StateSnapshot } from '../../../src/multiraft/host.js';
-import { decodeRow } from '../../../src/wire/row_codec.js';
+import type { Engine, EngineBatch } from '../../../src/storage/engine.js';
+import { dataKey, dataRange } from '../../../src/storage/keys.js';
+import { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
+import { ReplicaState, TransactionStep } from '../../../src/net/gen/skerry/v1/kv.js';
+import type { StagedSnapshot, StateSnapshot } from '../../../src/consensus/host/host.js';
+import { decodeRow } from '../../../src/net/wire/row_codec.js';
 import { toConfState } from '../../../store/shard/descriptor.js';
 import { snapshotChunkBytesMax } from '../../../store/limits.js';
 import { installShardSnapshot, RowTag, SnapshotFormatError } from '../../../store/snapshots/shard_snapshot.js';

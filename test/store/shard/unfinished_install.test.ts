@@ -1,11 +1,11 @@
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { Disk } from '../../../src/base/disk.js';
-import { replicaKey } from '../../../src/engine/keys.js';
-import { openLoadersMax } from '../../../src/engine/limits.js';
-import { ReplicaState } from '../../../src/gen/skerry/v1/kv.js';
-import type { Shard } from '../../../src/gen/skerry/v1/meta.js';
-import { StagedFileWriter } from '../../../src/multiraft/snapshots/staging.js';
+import { replicaKey } from '../../../src/storage/keys.js';
+import { openLoadersMax } from '../../../src/storage/limits.js';
+import { ReplicaState } from '../../../src/net/gen/skerry/v1/kv.js';
+import type { Shard } from '../../../src/net/gen/skerry/v1/meta.js';
+import { StagedFileWriter } from '../../../src/consensus/host/snapshots/staging.js';
 import { encodeReplicaRecord } from '../../../store/shard/replica_records.js';
 import { RowTag } from '../../../store/snapshots/shard_snapshot.js';
 import { assertMatch } from '../../support/assertions.js';

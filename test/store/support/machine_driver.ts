@@ -1,19 +1,19 @@
 import pLimit from 'p-limit';
 import { must } from '../../../src/base/assert.js';
-import { decodeRow } from '../../../src/wire/row_codec.js';
-import { partitioningRange } from '../../../src/base/encoded_key.js';
-import type { Engine } from '../../../src/engine/engine.js';
-import { locksRange, replicaKey, readSessionId, sessionRange } from '../../../src/engine/keys.js';
-import { AdminCommand, SessionRecord } from '../../../src/gen/skerry/v1/kv.js';
-import type { ReplicaRecord, SplitCommand } from '../../../src/gen/skerry/v1/kv.js';
-import { ReplicaRole, Shard } from '../../../src/gen/skerry/v1/meta.js';
-import type { Readiness } from '../../../src/multiraft/host.js';
-import { type Command, plainStamp } from '../../../src/wire/entry_codec.js';
-import { ApplyPass, overlayKey } from '../../../src/multiraft/turn/apply_pass.js';
-import type { ConfChange } from '../../../src/raft/confchange/conf_change.js';
-import type { ConfState } from '../../../src/raft/message.js';
-import type { Mutation, WriteCommand } from '../../../src/wire/kv_codec.js';
-import { encodeWriteCommand } from '../../../src/wire/kv_codec.js';
+import { decodeRow } from '../../../src/net/wire/row_codec.js';
+import { partitioningRange } from '../../../src/model/encoded_key.js';
+import type { Engine } from '../../../src/storage/engine.js';
+import { locksRange, replicaKey, readSessionId, sessionRange } from '../../../src/storage/keys.js';
+import { AdminCommand, SessionRecord } from '../../../src/net/gen/skerry/v1/kv.js';
+import type { ReplicaRecord, SplitCommand } from '../../../src/net/gen/skerry/v1/kv.js';
+import { ReplicaRole, Shard } from '../../../src/net/gen/skerry/v1/meta.js';
+import type { Readiness } from '../../../src/consensus/host/host.js';
+import { type Command, plainStamp } from '../../../src/net/wire/entry_codec.js';
+import { ApplyPass, overlayKey } from '../../../src/consensus/host/turn/apply_pass.js';
+import type { ConfChange } from '../../../src/consensus/raft/confchange/conf_change.js';
+import type { ConfState } from '../../../src/consensus/raft/message.js';
+import type { Mutation, WriteCommand } from '../../../src/net/wire/kv_codec.js';
+import { encodeWriteCommand } from '../../../src/net/wire/kv_codec.js';
 import { TtlIndex } from '../../../store/expiry/ttl_index.js';
 import type { ChecksumRequest } from '../../../store/shard/checksums.js';
 import { decodeReplicaRecord, initialPosition } from '../../../store/shard/replica_records.js';
@@ -22,7 +22,7 @@ import type { MergeHost, ShardHost, SplitChild } from '../../../store/shard/shar
 import { ShardStateMachine } from '../../../store/shard/shard_state_machine.js';
 import { LockTable } from '../../../store/transactions/lock_table.js';
 import type { WriteOutcome } from '../../../store/shard/write_outcome.js';
-import { supportedVersions } from '../../../src/base/cluster_version.js';
+import { supportedVersions } from '../../../src/model/cluster_version.js';
 
 /** Shard 1 of keyspace 1 by range ['', ''), with replicas 11, 12, 13 on stores 1, 2, 3. */
 export function testShard(change: Partial<Shard> = {}): Shard {

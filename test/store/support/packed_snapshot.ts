@@ -1,4 +1,4 @@
-import { packedBytes, packedEnd, packRows } from '../../../src/engine/packed_rows.js';
+import { packedBytes, packedEnd, packRows } from '../../../src/storage/packed_rows.js';
 
 /** The bytes of a snapshot with these rows of one tag. */
 export function packedSnapshot(tag: number, rows: readonly (readonly [string, string])[]): Buffer {

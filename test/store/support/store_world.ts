@@ -1,27 +1,27 @@
-import { anonymous } from '../../../src/base/identity.js';
+import { anonymous } from '../../../src/model/identity.js';
 import { must } from '../../../src/base/assert.js';
-import { hashSplitKeys, partitioningRange } from '../../../src/base/encoded_key.js';
+import { hashSplitKeys, partitioningRange } from '../../../src/model/encoded_key.js';
 import { silentLogger } from '../../../src/base/logger.js';
 import { Prng } from '../../../src/base/prng.js';
-import { CachedEngine } from '../../../src/engine/cached_engine.js';
-import { cacheBytesMin } from '../../../src/engine/limits.js';
-import type { MemoryEngine } from '../../../src/engine/memory/memory_engine.js';
-import type { LostRows } from '../../../src/engine/rocksdb/rebuild.js';
-import { AccessRules } from '../../../src/gen/skerry/v1/access.js';
-import { type Replica, ReplicaRole, Shard, Store as StoreInfo } from '../../../src/gen/skerry/v1/meta.js';
+import { CachedEngine } from '../../../src/storage/cached_engine.js';
+import { cacheBytesMin } from '../../../src/storage/limits.js';
+import type { MemoryEngine } from '../../../src/storage/memory/memory_engine.js';
+import type { LostRows } from '../../../src/storage/rocksdb/rebuild.js';
+import { AccessRules } from '../../../src/net/gen/skerry/v1/access.js';
+import { type Replica, ReplicaRole, Shard, Store as StoreInfo } from '../../../src/net/gen/skerry/v1/meta.js';
 import {
   type ReplicaChange,
   type ShardReport,
   type StoreCommand,
   type StoreSessionRequest,
   StoreSessionResponse,
-} from '../../../src/gen/skerry/v1/placement.js';
-import type { StreamHandlers } from '../../../src/rpc/channel.js';
-import { openRaftLog } from '../../../src/raftlog/raft_log.js';
+} from '../../../src/net/gen/skerry/v1/placement.js';
+import type { StreamHandlers } from '../../../src/net/rpc/channel.js';
+import { openRaftLog } from '../../../src/consensus/log/raft_log.js';
 import { logDirectory, Machine, type MachineEnvironment } from '../../../src/testing/machines/machine.js';
 import { MachineCluster } from '../../../src/testing/machines/machine_cluster.js';
 import { type MemoryNetwork, MemoryTransport } from '../../../src/testing/simulated/memory_network/memory_network.js';
-import { decodeRow } from '../../../src/wire/row_codec.js';
+import { decodeRow } from '../../../src/net/wire/row_codec.js';
 import {
   decodeErrorResult,
   decodeExistsResult,
@@ -35,7 +35,7 @@ import {
   ResultKind,
   type WireOp,
   type WriteCommand,
-} from '../../../src/wire/kv_codec.js';
+} from '../../../src/net/wire/kv_codec.js';
 import type { Caller } from '../../../store/kv/kv_call.js';
 import { PlacementCalls, type PlacementConnector } from '../../../store/placement/placement_calls.js';
 import { Store } from '../../../store/store.js';
@@ -43,7 +43,7 @@ import { write } from './machine_driver.js';
 import type { MemoryDisk } from '../../../src/testing/simulated/memory_disk.js';
 import { VirtualClock, type VirtualRuntime } from '../../../src/testing/simulated/virtual_runtime.js';
 import { RecordedVersion } from '../../../store/placement/recorded_version.js';
-import { supportedVersions } from '../../../src/base/cluster_version.js';
+import { supportedVersions } from '../../../src/model/cluster_version.js';
 
 const clusterId = 77;
 

@@ -1,4 +1,4 @@
-import { anonymous } from '../../../src/base/identity.js';
+import { anonymous } from '../../../src/model/identity.js';
 import {
   decodeBatchResponse,
   decodeErrorResult,
@@ -11,8 +11,8 @@ import {
   type ScanOp,
   type WireOp,
   type WireResult,
-} from '../../../src/wire/kv_codec.js';
-import { readTombstoneCause, decodeRow, readRevision } from '../../../src/wire/row_codec.js';
+} from '../../../src/net/wire/kv_codec.js';
+import { readTombstoneCause, decodeRow, readRevision } from '../../../src/net/wire/row_codec.js';
 import { BatchStream } from '../../../store/kv/batch_stream.js';
 import type { KvService } from '../../../store/kv/kv_service.js';
 

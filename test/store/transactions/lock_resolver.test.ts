@@ -2,15 +2,15 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { transactionMsMax } from '../../../src/base/limits.js';
 import { silentLogger } from '../../../src/base/logger.js';
-import { dataKey } from '../../../src/engine/keys.js';
-import { TransactionStep } from '../../../src/gen/skerry/v1/kv.js';
+import { dataKey } from '../../../src/storage/keys.js';
+import { TransactionStep } from '../../../src/net/gen/skerry/v1/kv.js';
 import {
   decodeOp,
   decodeWriteCommand,
   encodeResult,
   encodeWriteResult,
   ResultKind,
-} from '../../../src/wire/kv_codec.js';
+} from '../../../src/net/wire/kv_codec.js';
 import { PlacementCalls } from '../../../store/placement/placement_calls.js';
 import { LockResolver } from '../../../store/transactions/lock_resolver.js';
 import { StoreWorld } from '../support/store_world.js';

@@ -3,7 +3,7 @@ import { must } from '../../../src/base/assert.js';
 import { transactionMsMax } from '../../../src/base/limits.js';
 import type { SkerryClient } from '../../../src/client/index.js';
 import { SimWorld } from '../../client/support/sim_world.js';
-import { dataKey } from '../../../src/engine/keys.js';
+import { dataKey } from '../../../src/storage/keys.js';
 import { LockTable } from '../../../store/transactions/lock_table.js';
 
 function lockCount(world: SimWorld): number {

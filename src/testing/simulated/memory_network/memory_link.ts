@@ -1,7 +1,7 @@
 import type { Runtime } from '../../../base/runtime.js';
-import type { FrameListener, FrameStream, StreamClose } from '../../../transport/frames/frame_stream.js';
-import { streamBytesInFlightMax } from '../../../transport/limits.js';
-import { decodeEnvelope, encodeEnvelope } from '../../../wire/raft_codec.js';
+import type { FrameListener, FrameStream, StreamClose } from '../../../net/transport/frames/frame_stream.js';
+import { streamBytesInFlightMax } from '../../../net/transport/limits.js';
+import { decodeEnvelope, encodeEnvelope } from '../../../net/wire/raft_codec.js';
 import { Direction } from '../direction.js';
 
 type Packet =

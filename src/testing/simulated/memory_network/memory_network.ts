@@ -1,9 +1,9 @@
 import { assert } from '../../../base/assert.js';
 import type { Runtime } from '../../../base/runtime.js';
-import type { FrameStream, HostStreamKind, StreamClose } from '../../../transport/frames/frame_stream.js';
-import { silenceNoticedMs } from '../../../transport/limits.js';
+import type { FrameStream, HostStreamKind, StreamClose } from '../../../net/transport/frames/frame_stream.js';
+import { silenceNoticedMs } from '../../../net/transport/limits.js';
 import { healthyLink, MemoryLink, MemoryStream, type LinkPolicy } from './memory_link.js';
-import { StreamTransport, type StreamTransportOptions } from '../../../transport/stream_transport.js';
+import { StreamTransport, type StreamTransportOptions } from '../../../net/transport/stream_transport.js';
 
 export { healthyLink, type LinkPolicy };
 

@@ -1,0 +1,152 @@
+import session from 'express-session';
+import { type Entry, type Kv, SkerryError } from '../index.js';
+import { toExpiry } from './plain_write.js';
+
+export interface SkerryStoreOptions {
+  /** The TTL in milliseconds of a session whose cookie has no expiry. Default: one day. */
+  readonly ttl?: number;
+}
+
+const ttlMsDefault = 24 * 60 * 60 * 1000;
+
+type Done<T = void> = (error: unknown, result?: T) => void;
+
+/**
+ * A session store for express-session.
+ *
+ *     import session from 'express-session';
+ *     import { SkerryStore } from 'skerry/adapters/express-session';
+ *
+ *     const store = new SkerryStore(kv.at('sessions'));
+ *     app.use(session({ store, secret, resave: false, saveUninitialized: false }));
+ *
+ * Limitations of the express-session interface:
+ * - Concurrent requests of one session overwrite each other's changes, and the last to finish wins. Keep data
+ *   that must not be lost, such as a shopping cart, in separate entries.
+ * - If the codec rejects a session, it is saved as JSON.stringify() writes it, so NaN is read back as null.
+ * - A request that is still running when its session is destroyed recreates the session.
+ *
+ * In a hash keyspace, pass `kv.at('{sessions}')`, because `all()`, `length()` and `clear()` need the keys to
+ * share a hash tag.
+ */
+export class SkerryStore extends session.Store {
+  readonly #kv: Kv<session.SessionData>;
+  readonly #ttlMs: number;
+
+  constructor(kv: Kv, { ttl = ttlMsDefault }: SkerryStoreOptions = {}) {
+    super();
+    this.#kv = kv;
+    this.#ttlMs = ttl;
+  }
+
+  override get(id: string, done: (error: unknown, data?: session.SessionData | null) => void): void {
+    this.#invokeCallback(
+      this.#kv.get(id).then((entry) => (entry.revision === null ? null : decodeSession(entry))),
+      done,
+    );
+  }
+
+  override set(id: string, data: session.SessionData, done?: Done): void {
+    this.#invokeCallback(
+      this.#write(id, data, (ttlMs) => this.#kv.set(id, this.#storable(id, data), { expireIn: ttlMs })),
+      done,
+    );
+  }
+
+  /** Updates only the TTL and the cookie, so that it does not overwrite another request's changes. */
+  override touch(id: string, data: session.SessionData, done?: () => void): void {
+    this.#invokeCallback(
+      this.#write(id, data, (ttlMs) => this.#touch(id, data, ttlMs)),
+      done,
+    );
+  }
+
+  override destroy(id: string, done?: Done): void {
+    this.#invokeCallback(
+      this.#kv.delete(id).then(() => undefined),
+      done,
+    );
+  }
+
+  override all(done: Done<Record<string, session.SessionData>>): void {
+    this.#invokeCallback(this.#all(), done);
+  }
+
+  override length(done: Done<number>): void {
+    this.#invokeCallback(
+      this.#all().then((sessions) => Object.keys(sessions).length),
+      done,
+    );
+  }
+
+  override clear(done?: Done): void {
+    this.#invokeCallback(this.#kv.deleteRange({}), done);
+  }
+
+  /**
+   * The JSON codec rejects what JSON would change, such as NaN or a Buffer. Other session stores save such a
+   * session as JSON.stringify() writes it, and express-session reports a failure only after the response.
+   */
+  #storable(id: string, data: session.SessionData): session.SessionData {
+    try {
+      this.#kv.atomic().set(id, data);
+      return data;
+    } catch (error) {
+      if (!(error instanceof SkerryError) || error.details['reason'] !== 'CODEC') throw error;
+      return JSON.parse(JSON.stringify(data)) as session.SessionData;
+    }
+  }
+
+  /** Calls back outside the promise, so that an exception in the callback is not an unhandled rejection. */
+  #invokeCallback<T>(work: Promise<T>, done: Done<T> = () => undefined): void {
+    const { runtime } = this.#kv;
+    work.then(
+      (result) => runtime.nextTurn(() => done(null, result)),
+      (error: unknown) => runtime.nextTurn(() => done(error)),
+    );
+  }
+
+  async #all(): Promise<Record<string, session.SessionData>> {
+    const sessions: Record<string, session.SessionData> = {};
+    for await (const entry of this.#kv.list({})) sessions[String(entry.key)] = decodeSession(entry);
+    return sessions;
+  }
+
+  #touch(id: string, { cookie }: Partial<session.SessionData>, ttlMs: number): Promise<unknown> {
+    if (cookie === undefined || !hasNewMaxAge(cookie)) return this.#kv.touch(id, ttlMs);
+    return this.#kv.update(id, (stored) => stored && { ...stored, cookie }, { expireIn: ttlMs });
+  }
+
+  async #write(
+    id: string,
+    { cookie }: Partial<session.SessionData>,
+    live: (ttlMs: number) => Promise<unknown>,
+  ): Promise<void> {
+    // A browser-session cookie has a maxAge of null, or false if `expires` was set to false. A session
+    // returned by get() has no maxAge.
+    const maxAges = [cookie?.maxAge, cookie?.originalMaxAge];
+    const ttlMs = maxAges.find((ttl) => Number.isFinite(ttl)) ?? this.#ttlMs;
+    // A session that has already expired is deleted.
+    const { expireIn } = toExpiry(ttlMs);
+    await (expireIn === undefined ? this.#kv.delete(id) : live(expireIn));
+  }
+}
+
+/**
+ * Whether this request has changed the cookie's lifetime. The stored value cannot show that, because another
+ * request may also have changed it. The tolerance is needed because express-session resets the lifetime on
+ * each request, and may lose a few milliseconds.
+ */
+function hasNewMaxAge({ originalMaxAge, loadedMaxAge }: session.Cookie & { loadedMaxAge?: number }): boolean {
+  return loadedMaxAge !== undefined && Math.abs((originalMaxAge ?? 0) - loadedMaxAge) >= 1_000;
+}
+
+/** touch() usually updates only the entry's TTL, so the cookie's expiry is taken from the entry. */
+function decodeSession({ value, expiresAt }: Entry<session.SessionData>): session.SessionData {
+  const { cookie } = value as Partial<session.SessionData>;
+  if (cookie === undefined) return value;
+  // The Cookie class preserves this property, but does not serialize it.
+  Object.assign(cookie, { loadedMaxAge: cookie.originalMaxAge ?? 0 });
+  if (typeof cookie.originalMaxAge === 'number') Object.assign(cookie, { expires: new Date(expiresAt ?? 0) });
+  return value;
+}

@@ -1,0 +1,290 @@
+import { encodeKey, inRange, type KeySpan } from '../../model/encoded_key.js';
+import { type Runtime, type TimerHandle, within } from '../../base/runtime.js';
+import { errorMessage } from '../../base/thrown.js';
+import type { Keyspace } from '../../net/gen/skerry/v1/meta.js';
+import { abortedError, SkerryError } from '../errors.js';
+import { readyWaitMs, timeoutMsDefault } from '../limits.js';
+import { wheelTickMs, placementCallTimeoutMs } from '../../base/limits.js';
+import type { Lane, Operation } from './router/operation.js';
+import { LockReleaser } from './transactions/lock_releaser.js';
+import type { TransactionPort } from './transactions/steps.js';
+import type { TransactionId } from '../../net/gen/skerry/v1/kv.js';
+import type { StreamDial } from '../../net/rpc/channel.js';
+import type { OwnStore } from '../../net/rpc/own_store.js';
+import { PlacementClient, type PlacementOptions } from './connections/placement_client.js';
+import { Router } from './router/router.js';
+import type { RouterLimits, RouterPort, RouterStats } from './router/router_port.js';
+import type { CachedShard } from './router/shard_cache.js';
+import { Signals } from './abort_signals.js';
+import { StorePool, type StoreTraffic } from './connections/store_pool.js';
+import type { CloseCode } from './router/operation_errors.js';
+
+export interface CoreOptions extends PlacementOptions {
+  readonly keyspace: string;
+  readonly timeoutMs: number;
+  readonly connectTimeoutMs: number;
+  readonly limits: RouterLimits;
+  readonly dialStore: StreamDial;
+  readonly ownStore?: OwnStore | undefined;
+  readonly isRestore?: boolean | undefined;
+}
+
+/** A shard as recorded in the client's route cache, which may be slightly stale. */
+export interface KnownShard {
+  /** The encoded start key. The shard ends where the next one begins. */
+  readonly startKey: Buffer;
+  /** The leader's store, or 0 if it is unknown. */
+  readonly leaderStoreId: number;
+  /** The stores that have a replica. */
+  readonly storeIds: readonly number[];
+}
+
+export interface ClientStats extends RouterStats {
+  readonly stores: readonly StoreTraffic[];
+}
+
+/** Provides the router with I/O: connections and timers. An idle client has no timer running. */
+export class ClientCore implements RouterPort, TransactionPort {
+  readonly keyspace: Keyspace;
+  /** The first configured address of placement. It names the cluster in traces. */
+  readonly address: string;
+  readonly timeoutMs: number;
+  readonly runtime: Runtime;
+  /** True if placement's last response said that the keyspace does not exist. */
+  isDropped = false;
+  /** Called each time placement reports that the keyspace does not exist. */
+  onDropped: () => void = () => undefined;
+  readonly #placement: PlacementClient;
+  readonly #router: Router;
+  readonly #pool: StorePool;
+  readonly #ownStore: OwnStore | undefined;
+  readonly locks = new LockReleaser(this);
+  #lastTransactionNumber = 0;
+  readonly #signals = new Signals<Operation>((operation, reason) => this.#router.abort(operation, reason));
+  #timer: TimerHandle | null = null;
+  #closed = false;
+  #routesKnown = false;
+  #checkReady: () => void = () => undefined;
+
+  /** Finds the cluster and the keyspace, and subscribes to route changes. @throws SkerryError */
+  static async connect(options: CoreOptions): Promise<ClientCore> {
+    const deadlineMs = options.runtime.nowMs() + options.connectTimeoutMs;
+    const placement = await PlacementClient.connect(options, deadlineMs);
+    try {
+      await placement.checkWireVersion(deadlineMs);
+      const keyspace = await placement.keyspace(options.keyspace, deadlineMs, options.isRestore);
+      const core = new ClientCore(options, placement, keyspace);
+      await core.#ready(Math.min(readyWaitMs, deadlineMs - options.runtime.nowMs()));
+      return core;
+    } catch (error) {
+      placement.close();
+      throw error;
+    }
+  }
+
+  private constructor(options: CoreOptions, placement: PlacementClient, keyspace: Keyspace) {
+    this.keyspace = keyspace;
+    this.address = options.addresses[0] ?? '';
+    this.timeoutMs = options.timeoutMs;
+    this.runtime = options.runtime;
+    this.#placement = placement;
+    this.#ownStore = options.ownStore;
+    this.#router = new Router(keyspace, options.runtime, this, options.limits);
+    this.#router.session.trackAges(options.runtime);
+    this.#pool = new StorePool(placement.clusterId, options.runtime, options.dialStore, this.#router, options.token);
+    placement.watchRoutes(keyspace.keyspaceId, {
+      changed: (routes, stores, initialDone) => {
+        this.#pool.learn(stores);
+        this.#router.applyRoutes(routes);
+        this.isDropped = false;
+        this.#routesKnown ||= initialDone;
+        this.#checkReady();
+      },
+      dropped: () => this.#markDropped(),
+    });
+    this.#router.openSession();
+  }
+
+  #markDropped(): void {
+    this.isDropped = true;
+    this.onDropped();
+  }
+
+  /** Returns the keyspace that now has the name of this one. @throws SkerryError KEYSPACE_NOT_FOUND */
+  findKeyspaceByName(): Promise<Keyspace> {
+    return this.#placement.keyspace(this.keyspace.name, this.runtime.nowMs() + placementCallTimeoutMs);
+  }
+
+  /** Waits up to `waitMs` for the routes and a session. Whatever is still missing is fetched on demand. */
+  async #ready(waitMs: number): Promise<void> {
+    const ready = new Promise<void>((resolve) => {
+      this.#checkReady = () => {
+        if (this.#routesKnown && this.sessionId !== 0) resolve();
+      };
+    });
+    await within(this.runtime, waitMs, ready);
+  }
+
+  get clusterId(): number {
+    return this.#placement.clusterId;
+  }
+
+  get sessionId(): number {
+    return this.#router.session.id;
+  }
+
+  encodedKey(userKey: Buffer): Buffer {
+    return encodeKey(this.keyspace.partitioning, userKey);
+  }
+
+  shards(): KnownShard[] {
+    return this.#router.cache.shards.map(({ startKey, leaderStoreId, replicas }) => ({
+      startKey,
+      leaderStoreId,
+      storeIds: replicas.map(({ storeId }) => storeId),
+    }));
+  }
+
+  /** Returns the cached shard that contains a key, or null if there is none. */
+  findShard(userKey: Buffer): CachedShard | null {
+    return this.#router.cache.find(this.encodedKey(userKey));
+  }
+
+  /** Whether all these encoded keys are in one shard, according to the route cache. */
+  areInOneShard(keys: readonly Buffer[]): boolean {
+    const [first, ...others] = keys.map((key) =>
+      this.#router.cache.shards.findLastIndex((one) => one.startKey.compare(key) <= 0),
+    );
+    return others.every((shard) => shard === first);
+  }
+
+  findShardStart(key: Buffer): Buffer {
+    return this.#router.cache.find(key)?.startKey ?? key;
+  }
+
+  /** Returns the encoded start keys of the cached shards that begin inside a span. */
+  shardStarts({ startKey, endKey }: KeySpan): Buffer[] {
+    const starts = this.#router.cache.shards.map((shard) => shard.startKey);
+    return starts.filter((key) => key.compare(startKey) > 0 && inRange(key, startKey, endKey));
+  }
+
+  stats(): ClientStats {
+    return { ...this.#router.stats(), stores: this.#pool.traffic() };
+  }
+
+  /** See OwnStore. */
+  getNow(userKey: Buffer): Buffer | null | undefined {
+    return this.#ownStore?.getNow(this.keyspace.keyspaceId, userKey);
+  }
+
+  /** Submits an operation, which settles its own promise. */
+  submit(operation: Operation, signal?: AbortSignal, lane: Lane = 'queued'): void {
+    if (signal !== undefined) this.followSignal(operation, signal);
+    if (operation.done) return;
+    operation.lane = lane;
+    this.#router.submit(operation);
+    this.#armTimer();
+  }
+
+  newTransactionId(): TransactionId {
+    return { sessionId: this.sessionId, number: ++this.#lastTransactionNumber };
+  }
+
+  /** Returns the active cluster version. It asks placement only if the known version is below `requested`. */
+  clusterVersion(requested: number, deadlineMs: number): Promise<number> {
+    return this.#placement.activeVersion(requested, deadlineMs);
+  }
+
+  /** Aborts the operation when the signal fires. */
+  followSignal(operation: Operation, signal: AbortSignal): void {
+    if (signal.aborted) {
+      operation.state = 'done';
+      operation.reject(abortedError(signal.reason));
+      return;
+    }
+    this.#signals.register(operation, signal);
+  }
+
+  #armTimer(): void {
+    if (this.#timer !== null || this.#closed || this.#router.pending === 0) return;
+    this.#timer = this.runtime.after(wheelTickMs, () => {
+      // Responses that arrived while the event loop was blocked must be read before deadlines are checked.
+      const nowMs = this.runtime.nowMs();
+      this.runtime.nextTurn(() => {
+        this.#timer = null;
+        this.#router.advance(nowMs);
+        this.#armTimer();
+      });
+    });
+  }
+
+  send(storeId: number, operation: Operation): void {
+    this.#pool.send(storeId, operation);
+  }
+
+  connect(storeId: number): void {
+    this.#pool.connect(storeId);
+  }
+
+  nextTurn(fn: () => void): void {
+    this.runtime.nextTurn(fn);
+  }
+
+  withdraw(storeId: number, operation: Operation): void {
+    this.#pool.withdraw(storeId, operation);
+  }
+
+  listOutstanding(): Operation[] {
+    return this.#pool.listOutstanding();
+  }
+
+  lookUp(startKey: Buffer, endKey: Buffer): void {
+    const deadlineMs = this.runtime.nowMs() + placementCallTimeoutMs;
+    this.#placement.listRoutes(this.keyspace.keyspaceId, startKey, endKey, deadlineMs).then(
+      ({ routes, stores }) => {
+        if (this.#closed) return;
+        this.#pool.learn(stores);
+        this.#router.lookUpDone(routes);
+      },
+      (error: unknown) => {
+        if (this.#closed) return;
+        const isDropped = error instanceof SkerryError && error.code === 'KEYSPACE_NOT_FOUND';
+        if (isDropped) {
+          this.#router.keyspaceDropped(error.message);
+          this.#markDropped();
+        } else this.#router.lookUpDone([], errorMessage(error));
+      },
+    );
+  }
+
+  openSession(): void {
+    this.#placement.newSessionId(this.runtime.nowMs() + timeoutMsDefault).then(
+      (id) => {
+        if (this.#closed) return;
+        this.#router.sessionOpened(id);
+        this.#checkReady();
+      },
+      (error: unknown) => {
+        if (this.#closed) return;
+        // The placement service may recover, so keep trying. Waiting writes still time out at their
+        // deadlines.
+        if (error instanceof SkerryError && error.retryable) this.openSession();
+        else {
+          const isKnown = error instanceof SkerryError && error.code !== 'INVALID_ARGUMENT';
+          const unknown = new SkerryError('INTERNAL', 'could not open a session', { cause: error });
+          this.#router.sessionFailed(isKnown ? error : unknown);
+        }
+      },
+    );
+  }
+
+  /** Unfinished and later operations fail with this code and message. */
+  close(code: CloseCode = 'CLIENT_CLOSED', message = 'the client was closed'): void {
+    if (this.#closed) return;
+    this.#closed = true;
+    this.#timer?.cancel();
+    this.#router.close(code, message);
+    this.#pool.close();
+    this.#placement.close();
+  }
+}

@@ -1,0 +1,95 @@
+import type { OwnStore } from '../../net/rpc/own_store.js';
+import { checkOptionNames, validatePositiveInteger, validateTimeoutMs } from './arguments.js';
+import type { CoreOptions } from './client_core.js';
+import { checkedOptions, type ClusterOptions } from './connections/cluster_options.js';
+import { createStoreDial, type StoreProtocol } from './connections/dialling.js';
+import * as limits from '../limits.js';
+
+export interface ConnectOptions extends ClusterOptions {
+  /** The name of the keyspace. Default: `default`. */
+  readonly keyspace?: string | undefined;
+  /**
+   * If the keyspace is dropped and another one with its name is created, the client normally continues in the
+   * new one. With this option, it keeps failing with KEYSPACE_NOT_FOUND instead. Default: false.
+   */
+  readonly pinKeyspace?: boolean | undefined;
+  /** Opens a keyspace that is still being restored. Only a restore itself should set it. */
+  readonly isRestore?: boolean | undefined;
+  /** The timeout of connect() in milliseconds. Default: 10 s. */
+  readonly connectTimeoutMs?: number | undefined;
+  /** The maximum number of operations in flight. Further operations are queued. Default: 4,096. */
+  readonly inFlightOps?: number | undefined;
+  /** The maximum key and value bytes in flight. Default: 64 MiB. */
+  readonly inFlightBytes?: number | undefined;
+  /**
+   * The maximum bytes of queued operations, including 1 KiB of overhead each. Above this limit, operations
+   * fail with CLIENT_OVERLOADED. Default: 256 MiB.
+   */
+  readonly waitingBytes?: number | undefined;
+  /**
+   * The number of operations that may wait. If it is given, `waitingBytes` has no default limit, and
+   * `shedLoad` defaults to false.
+   * @deprecated Use `waitingBytes`, which bounds memory.
+   */
+  readonly waitingOps?: number | undefined;
+  /**
+   * By default, an operation fails immediately with CLIENT_OVERLOADED if calls have been arriving faster than
+   * the stores serve them for a fifth of its timeout, and those queued before it are expected to use up that
+   * timeout. If this is false, operations always wait until their deadline.
+   */
+  readonly shedLoad?: boolean | undefined;
+  /**
+   * The transport to stores. `tcp` (the default) sends frames over a plain connection. `grpc` sends the same
+   * frames in an HTTP/2 stream, for networks that allow nothing else.
+   */
+  readonly storeProtocol?: StoreProtocol | undefined;
+  /** Direct access to the local store, for a client that runs inside a store's process. */
+  readonly ownStore?: OwnStore | undefined;
+}
+
+export const connectOptionNames: ReadonlySet<string> = new Set([
+  'placement',
+  'keyspace',
+  'pinKeyspace',
+  'isRestore',
+  'timeoutMs',
+  'connectTimeoutMs',
+  'token',
+  'clusterId',
+  'inFlightOps',
+  'inFlightBytes',
+  'waitingBytes',
+  'waitingOps',
+  'shedLoad',
+  'storeProtocol',
+  'tls',
+  'runtime',
+  'dial',
+  'ownStore',
+]);
+
+/** Validates the options and fills in the defaults. @throws SkerryError INVALID_ARGUMENT */
+export function toCoreOptions(options: ConnectOptions): CoreOptions {
+  checkOptionNames(options, connectOptionNames);
+  const count = (value: number | undefined, field: string, fallback: number, max?: number): number =>
+    value === undefined ? fallback : validatePositiveInteger(value, field, max);
+  // eslint-disable-next-line @typescript-eslint/no-deprecated -- this implements the option
+  const waitingOps = count(options.waitingOps, 'waitingOps', Infinity);
+  const waitingBytesDefault = waitingOps === Infinity ? limits.waitingBytesMax : Infinity;
+  const checked = checkedOptions(options);
+  return {
+    ...checked,
+    keyspace: options.keyspace ?? 'default',
+    connectTimeoutMs: validateTimeoutMs(options.connectTimeoutMs ?? limits.timeoutMsDefault),
+    limits: {
+      inFlightOps: count(options.inFlightOps, 'inFlightOps', limits.inFlightOpsMax, limits.inFlightOpsLimit),
+      inFlightBytes: count(options.inFlightBytes, 'inFlightBytes', limits.inFlightBytesMax),
+      waitingBytes: count(options.waitingBytes, 'waitingBytes', waitingBytesDefault),
+      waitingOps,
+      shedLoad: options.shedLoad ?? waitingOps === Infinity,
+    },
+    dialStore: createStoreDial(options, checked.runtime),
+    ownStore: options.ownStore,
+    isRestore: options.isRestore,
+  };
+}

@@ -1,0 +1,55 @@
+import { assert } from '../../../base/assert.js';
+import { outstandingSlotsMax } from '../../limits.js';
+import type { Operation } from '../router/operation.js';
+
+/**
+ * The operations of one stream that are waiting for a response, keyed by id. An id combines a slot with its
+ * use count, so that a late response cannot be matched to the slot's next operation.
+ *
+ * This is not a Map because a Map that is constantly filled and emptied keeps its old tables linked, which
+ * promotes every operation to the garbage collector's old generation.
+ */
+export class OutstandingOperations {
+  readonly #operations: (Operation | null)[] = [];
+  readonly #uses: number[] = [];
+  readonly #free: number[] = [];
+
+  /** The id that the next put() will assign. */
+  get nextId(): number {
+    const slot = this.#free.at(-1) ?? this.#operations.length;
+    return ((this.#uses[slot] ?? 0) + 1) * outstandingSlotsMax + slot;
+  }
+
+  put(operation: Operation): void {
+    const slot = this.#free.pop() ?? this.#operations.length;
+    assert(slot < outstandingSlotsMax, 'admission control bounds the outstanding operations');
+    this.#operations[slot] = operation;
+    this.#uses[slot] = (this.#uses[slot] ?? 0) + 1;
+  }
+
+  /** Removes and returns the operation with this id, or null if it is no longer outstanding. */
+  take(id: number): Operation | null {
+    const slot = id % outstandingSlotsMax;
+    const operation = this.#operations[slot] ?? null;
+    if (operation === null || this.#uses[slot] !== Math.floor(id / outstandingSlotsMax)) return null;
+    this.#operations[slot] = null;
+    this.#free.push(slot);
+    return operation;
+  }
+
+  list(): Operation[] {
+    return this.#operations.filter((operation) => operation !== null);
+  }
+
+  /** Removes and returns all operations. */
+  clear(): Operation[] {
+    const all: Operation[] = [];
+    for (const [slot, operation] of this.#operations.entries()) {
+      if (operation === null) continue;
+      all.push(operation);
+      this.#operations[slot] = null;
+      this.#free.push(slot);
+    }
+    return all;
+  }
+}

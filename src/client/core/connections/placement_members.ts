@@ -1,0 +1,224 @@
+import { authorizationKey, formatAuthorization } from '../../../access/token.js';
+import { type Runtime, sleep } from '../../../base/runtime.js';
+import type { Error as ErrorReply } from '../../../net/gen/skerry/v1/error.js';
+import type { MemberList } from '../../../net/gen/skerry/v1/members.js';
+import { PlacementService } from '../../../net/gen/skerry/v1/placement.js';
+import type { Dial, Headers, RpcChannel, RpcMethod, RpcStream, StreamHandlers } from '../../../net/rpc/channel.js';
+import { RpcError } from '../../../net/rpc/channel.js';
+import { backoffMs } from '../../../base/backoff.js';
+import { MemberRotation } from '../../../net/rpc/member_rotation.js';
+import { closedError, SkerryError, withKeyspaceName } from '../../errors.js';
+import { memberConnectMs, retryDelays } from '../../limits.js';
+import { placementCallTimeoutMs } from '../../../base/limits.js';
+import { classifyFailure, retryTable, toSkerryError } from '../router/retry_table.js';
+
+/** The error field that every reply of the placement service has. */
+export interface TypedReply {
+  readonly error?: ErrorReply | undefined;
+}
+
+export interface CallLimits {
+  /** The deadline on the runtime's monotonic clock. */
+  readonly deadlineMs: number;
+  /** Whether the call is safe to retry even if an earlier attempt may have been applied. */
+  readonly repeatable: boolean;
+  /** The timeout of one attempt at one member. Only calls that wait for a change need to set it. */
+  readonly attemptMs?: number;
+}
+
+/**
+ * Sends calls to the members of the placement service. Any member accepts calls and forwards those that need
+ * the leader. A call therefore goes to the member that responded last, and fails over to the next one.
+ */
+export class PlacementMembers {
+  readonly #runtime: Runtime;
+  readonly #dial: Dial;
+  readonly #rotation: MemberRotation;
+  readonly #channels = new Map<string, RpcChannel>();
+  /** The authorization header, if there is a token. */
+  readonly #headers: Headers;
+  #closed = false;
+
+  constructor(addresses: readonly string[], runtime: Runtime, dial: Dial, token?: string) {
+    this.#headers = token === undefined ? {} : { [authorizationKey]: formatAuthorization(token) };
+    this.#rotation = new MemberRotation(addresses);
+    this.#runtime = runtime;
+    this.#dial = dial;
+  }
+
+  get addresses(): readonly string[] {
+    return this.#rotation.addresses;
+  }
+
+  /** The member that the next call goes to. */
+  get current(): string {
+    return this.#rotation.current;
+  }
+
+  /** Updates the member list, and closes the connections to removed members. */
+  learn(list: MemberList | undefined): void {
+    if (list === undefined) return;
+    this.#rotation.learn(list);
+    for (const [address, channel] of this.#channels) {
+      if (this.addresses.includes(address)) continue;
+      this.#channels.delete(address);
+      channel.close();
+    }
+  }
+
+  /** Makes one call to a given server, which may be a store. @throws SkerryError, RpcError */
+  async callServer<Request, Reply extends TypedReply>(
+    address: string,
+    method: RpcMethod<Request, Reply>,
+    request: Request,
+    timeoutMs: number,
+  ): Promise<Reply> {
+    const channel = this.#dial(address);
+    try {
+      const problem = await channel.connected(timeoutMs);
+      if (problem !== null) throw new RpcError('failed', problem);
+      const reply = await channel.unary(method, request, { timeoutMs, headers: this.#headers });
+      if (reply.error !== undefined) throw toSkerryError(reply.error);
+      return reply;
+    } finally {
+      channel.close();
+    }
+  }
+
+  /**
+   * Makes one call, trying one member after another until one responds.
+   * @throws SkerryError the error in the reply, PLACEMENT_UNAVAILABLE at the deadline, or UNDETERMINED if a
+   * call that is not safe to retry was interrupted.
+   */
+  async call<Request extends object, Reply extends TypedReply>(
+    method: RpcMethod<Request, Reply>,
+    request: Request,
+    limits: CallLimits,
+  ): Promise<Reply> {
+    const reasons = new Map<string, string>();
+    /** In the current round: the error from a member of another cluster, and whether an own one responded. */
+    let mismatch: ErrorReply | null = null;
+    let hasOwnResponse = false;
+    for (let failures = 0; !this.#closed; failures++) {
+      const remainingMs = limits.deadlineMs - this.#runtime.nowMs();
+      if (remainingMs <= 0) break;
+      const address = this.current;
+      const timeoutMs = Math.min(remainingMs, limits.attemptMs ?? placementCallTimeoutMs);
+      const outcome = await this.#attempt(address, method, request, timeoutMs);
+      if (outcome.reply !== null && outcome.reply.error === undefined) return outcome.reply;
+      if (outcome.reply?.error !== undefined) {
+        const error = outcome.reply.error;
+        const { action } = retryTable[classifyFailure(error)];
+        // Another cluster may have taken over the address of one member.
+        if (error.detail?.$case === 'clusterMismatch') mismatch = error;
+        else if (action === 'rotate' || action === 'backOff') hasOwnResponse = true;
+        else throw toSkerryError(withKeyspaceName(error, request));
+        reasons.set(address, error.message);
+      } else {
+        // An attempt with little time left fails for a less useful reason, so keep the earlier reason.
+        if (remainingMs >= memberConnectMs || !reasons.has(address)) reasons.set(address, outcome.reason);
+        if (outcome.written && !limits.repeatable) {
+          // Send the next call to another member, because this one may still be unresponsive.
+          this.rotate(address);
+          throw interruptedError(address, method.path, outcome.reason);
+        }
+      }
+      this.rotate(address);
+      if ((failures + 1) % this.addresses.length !== 0) continue;
+      if (mismatch !== null && !hasOwnResponse) throw toSkerryError(mismatch);
+      [mismatch, hasOwnResponse] = [null, false];
+      await sleep(this.#runtime, backoffMs(failures, retryDelays, this.#runtime.random()));
+    }
+    if (this.#closed) throw closedError();
+    throw unavailable(this.addresses, reasons);
+  }
+
+  /** Makes one attempt at the current member. Returns null if it fails or does not know the method. */
+  async tryCall<Request, Reply>(
+    method: RpcMethod<Request, Reply>,
+    request: Request,
+    deadlineMs: number,
+  ): Promise<Reply | null> {
+    const timeoutMs = Math.max(1, Math.min(deadlineMs - this.#runtime.nowMs(), placementCallTimeoutMs));
+    return (await this.#attempt(this.current, method, request, timeoutMs)).reply;
+  }
+
+  async #attempt<Request, Reply>(
+    address: string,
+    method: RpcMethod<Request, Reply>,
+    request: Request,
+    timeoutMs: number,
+  ): Promise<{ reply: Reply; reason: ''; written: true } | { reply: null; reason: string; written: boolean }> {
+    const channel = this.#channel(address);
+    const unreachable = await channel.connected(Math.min(timeoutMs, memberConnectMs));
+    if (unreachable !== null) return { reply: null, reason: unreachable, written: false };
+    try {
+      const reply = await channel.unary(method, request, { timeoutMs, headers: this.#headers });
+      return { reply, reason: '', written: true };
+    } catch (error) {
+      if (!(error instanceof RpcError)) throw error;
+      return { reply: null, reason: describeRpcError(error, method.path), written: true };
+    }
+  }
+
+  /** Opens a server stream at the current member. The caller must call rotate() if the stream fails. */
+  async stream<Request, Reply>(
+    method: RpcMethod<Request, Reply>,
+    request: Request,
+    handlers: StreamHandlers<Reply>,
+  ): Promise<RpcStream<never> | null> {
+    if (this.#isClosed()) return null;
+    const channel = this.#channel(this.current);
+    if ((await channel.connected(memberConnectMs)) !== null || this.#isClosed()) return null;
+    return channel.serverStream(method, request, handlers, this.#headers);
+  }
+
+  /** Moves on from a failed member. If several calls fail at the same member, only the first one rotates. */
+  rotate(from: string): void {
+    this.#rotation.leave(from);
+  }
+
+  // A method prevents type narrowing: close() may have been called during an await.
+  #isClosed(): boolean {
+    return this.#closed;
+  }
+
+  #channel(address: string): RpcChannel {
+    let channel = this.#channels.get(address);
+    if (channel === undefined) {
+      channel = this.#dial(address);
+      this.#channels.set(address, channel);
+    }
+    return channel;
+  }
+
+  close(): void {
+    this.#closed = true;
+    for (const channel of this.#channels.values()) channel.close();
+    this.#channels.clear();
+  }
+}
+
+function describeRpcError(error: RpcError, path: string): string {
+  if (error.failure !== 'unimplemented') return error.message;
+  // Every release supports this call, and a client makes it first.
+  if (path === PlacementService.getClusterInfo.path) return 'it is not a Skerry placement member';
+  return 'it runs an older release that does not support this call, and must be upgraded';
+}
+
+function interruptedError(address: string, path: string, reason: string): SkerryError {
+  const call = path.slice(path.lastIndexOf('/') + 1);
+  return new SkerryError(
+    'UNDETERMINED',
+    `${call} was interrupted at ${address} (${reason}) and may have been applied; check the result before you retry it`,
+  );
+}
+
+function unavailable(addresses: readonly string[], reasons: ReadonlyMap<string, string>): SkerryError {
+  const tried = addresses.map((a) => `${a} (${reasons.get(a) ?? 'not reached in time'})`).join(', ');
+  return new SkerryError(
+    'PLACEMENT_UNAVAILABLE',
+    `no placement member responded: ${tried}; check that they are running at these addresses`,
+    { retryable: true },
+  );
+}

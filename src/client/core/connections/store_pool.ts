@@ -1,0 +1,88 @@
+import type { Runtime } from '../../../base/runtime.js';
+import type { Store } from '../../../net/gen/skerry/v1/meta.js';
+import type { Operation } from '../router/operation.js';
+import type { Router } from '../router/router.js';
+import type { StreamDial } from '../../../net/rpc/channel.js';
+import { StoreConnection } from './store_connection.js';
+
+export interface StoreTraffic extends Readonly<StoreConnection['stats']> {
+  readonly storeId: number;
+  readonly address: string;
+}
+
+/** The connections to stores. They are opened on demand, at the latest addresses that placement reported. */
+export class StorePool {
+  readonly #clusterId: number;
+  readonly #token: string | undefined;
+  readonly #runtime: Runtime;
+  readonly #dial: StreamDial;
+  readonly #router: Router;
+  readonly #addresses = new Map<number, string>();
+  readonly #connections = new Map<number, StoreConnection>();
+
+  constructor(clusterId: number, runtime: Runtime, dial: StreamDial, router: Router, token?: string) {
+    this.#token = token;
+    this.#clusterId = clusterId;
+    this.#runtime = runtime;
+    this.#dial = dial;
+    this.#router = router;
+  }
+
+  /** Records store addresses. If an address has changed, the old connection is closed. */
+  learn(stores: readonly Store[]): void {
+    for (const { storeId, address } of stores) {
+      if (address === '') continue;
+      this.#addresses.set(storeId, address);
+      const connection = this.#connections.get(storeId);
+      if (connection !== undefined && connection.address !== address) {
+        this.#connections.delete(storeId);
+        this.#router.stores.forgetStore(storeId);
+        connection.close();
+      }
+    }
+  }
+
+  send(storeId: number, operation: Operation): void {
+    const connection = this.#connection(storeId);
+    if (connection !== null) connection.send(operation);
+    else {
+      // Deferred to the next tick, because the router is not reentrant.
+      this.#runtime.nextTurn(() => {
+        this.#router.stores.markUnreachable(storeId, this.#runtime.nowMs());
+        this.#router.handleFailure(operation, 'unreachable', `the address of store ${storeId} is not known`);
+      });
+    }
+  }
+
+  connect(storeId: number): void {
+    this.#connection(storeId)?.connect();
+  }
+
+  withdraw(storeId: number, operation: Operation): void {
+    this.#connections.get(storeId)?.withdraw(operation);
+  }
+
+  listOutstanding(): Operation[] {
+    return [...this.#connections.values()].flatMap((connection) => connection.listOutstanding());
+  }
+
+  traffic(): StoreTraffic[] {
+    return [...this.#connections.values()].map((c) => ({ storeId: c.storeId, address: c.address, ...c.stats }));
+  }
+
+  #connection(storeId: number): StoreConnection | null {
+    const known = this.#connections.get(storeId);
+    if (known !== undefined) return known;
+    const address = this.#addresses.get(storeId);
+    if (address === undefined) return null;
+    const target = { clusterId: this.#clusterId, storeId, address, token: this.#token };
+    const connection = new StoreConnection(target, this.#dial(address), this.#runtime, this.#router);
+    this.#connections.set(storeId, connection);
+    return connection;
+  }
+
+  close(): void {
+    for (const connection of this.#connections.values()) connection.close();
+    this.#connections.clear();
+  }
+}

@@ -1,0 +1,104 @@
+import { type Runtime, sleep } from '../../base/runtime.js';
+import { type Keyspace, KeyspaceState } from '../../net/gen/skerry/v1/meta.js';
+import { SkerryError, type SkerryErrorCode } from '../errors.js';
+import { keyspaceCheckMs } from '../limits.js';
+
+/** The placement calls that are needed to create a keyspace. */
+export interface KeyspaceCalls {
+  /** Gets the keyspace's policy, as an existence check. It needs no permission beyond those for create(). */
+  policy(): Promise<unknown>;
+  /** Sends the create request once, without retries. @throws SkerryError */
+  create(): Promise<Keyspace>;
+  list(): Promise<readonly Keyspace[]>;
+}
+
+export interface KeyspaceShape {
+  readonly name: string;
+  readonly partitioning: Keyspace['partitioning'];
+  /** 0 selects the default, here and in `shards`. */
+  readonly replicaCount: number;
+  readonly shards: number;
+  /** If true, the call resolves only when every shard has a leader. */
+  readonly wait: boolean;
+}
+
+/**
+ * Creates a keyspace, even if the connection is lost while the placement service is creating its shards,
+ * which may be thousands. The placement service continues on its own, and this function polls its progress.
+ *
+ *     create ──response──▶ done
+ *       │ interrupted: outcome unknown
+ *       ▼
+ *     poll ──exists (and is ready, with `wait`)──▶ done
+ *       ▲ ├──exists, not ready──▶ poll again
+ *       │ └──missing──▶ create again ──ALREADY_EXISTS: planned but not listed yet──▶ poll again
+ *
+ * After an attempt with an unknown outcome, a keyspace with the requested settings is assumed to be this
+ * caller's. A keyspace that existed before the call never is, because a restore would then overwrite it.
+ * @throws SkerryError the error in the response to the first attempt; ALREADY_EXISTS for a keyspace with
+ * different settings; UNDETERMINED at the deadline.
+ */
+export async function createKeyspace(
+  calls: KeyspaceCalls,
+  shape: KeyspaceShape,
+  runtime: Runtime,
+  deadlineMs: number,
+): Promise<Keyspace> {
+  // The placement service rejects this call, unless the keyspace has just been dropped.
+  if (await exists(calls)) return calls.create();
+  let unknown: SkerryError;
+  try {
+    return await calls.create();
+  } catch (error) {
+    if (!wasInterrupted(error)) throw error;
+    unknown = error;
+  }
+  while (runtime.nowMs() < deadlineMs) {
+    const found = await findOrCreate(calls, shape.name);
+    if (found !== null && !matchesShape(found, shape)) {
+      throw new SkerryError(
+        'ALREADY_EXISTS',
+        `keyspace ${JSON.stringify(shape.name)} already exists with different settings`,
+      );
+    }
+    if (found !== null && (!shape.wait || found.state === KeyspaceState.READY)) return found;
+    await sleep(runtime, keyspaceCheckMs);
+  }
+  throw unknown;
+}
+
+async function exists(calls: KeyspaceCalls): Promise<boolean> {
+  try {
+    await calls.policy();
+    return true;
+  } catch (error) {
+    // A user who may not read the policy may not create the keyspace either, and create() reports that.
+    const codes: readonly SkerryErrorCode[] = ['KEYSPACE_NOT_FOUND', 'PERMISSION_DENIED'];
+    if (error instanceof SkerryError && codes.includes(error.code)) return false;
+    throw error;
+  }
+}
+
+/**
+ * Returns null if the state is still unknown, or if an earlier attempt is still being planned, so that the
+ * name is taken but not listed.
+ */
+async function findOrCreate(calls: KeyspaceCalls, requested: string): Promise<Keyspace | null> {
+  try {
+    return (await calls.list()).find(({ name }) => name === requested) ?? (await calls.create());
+  } catch (error) {
+    if (wasInterrupted(error) || (error instanceof SkerryError && error.code === 'ALREADY_EXISTS')) return null;
+    throw error;
+  }
+}
+
+/** Whether the outcome is unknown or no member was reachable. The next poll resolves both cases. */
+function wasInterrupted(error: unknown): error is SkerryError {
+  return error instanceof SkerryError && (error.code === 'UNDETERMINED' || error.code === 'PLACEMENT_UNAVAILABLE');
+}
+
+function matchesShape(found: Keyspace, { partitioning, replicaCount, shards }: KeyspaceShape): boolean {
+  const sameReplicas = replicaCount === 0 || found.replicaCount === replicaCount;
+  const sameShards = shards === 0 || found.initialShards === shards;
+  return found.partitioning === partitioning && sameReplicas && sameShards;
+}

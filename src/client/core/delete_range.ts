@@ -1,0 +1,98 @@
+import { assert, must } from '../../base/assert.js';
+import { partitioningHash } from '../../model/encoded_key.js';
+import type { Mutation } from '../../net/wire/kv_codec.js';
+import type { KeyBounds } from './arguments.js';
+import {
+  type BatchContext,
+  batchWrite,
+  makeSplittable,
+  toBatchItem,
+  type BatchPart,
+  unwrapResults,
+} from './router/batch.js';
+import { SkerryError } from '../errors.js';
+import { deletedKeysMax, scanPageRowsDefault, timeoutMsMax } from '../limits.js';
+import { DeleteRangeOperation } from './router/operation.js';
+import { encodedRange, hasHashTag, scanPages } from './router/range_scan.js';
+
+/** Deletes a range shard by shard. Each completed part determines where the next one begins. */
+export async function deleteRange(context: BatchContext, bounds: KeyBounds): Promise<void> {
+  const { partitioning } = context.core.keyspace;
+  const range = encodedRange(partitioning, bounds);
+  if (range === null) return;
+  if (partitioning === partitioningHash && !hasHashTag(bounds.prefix)) {
+    await deleteFound(context, bounds);
+    return;
+  }
+  const { endKey } = range;
+  for (let { startKey } = range, parts = 0; ; parts++) {
+    const part = start(context, startKey, endKey, false);
+    context.core.submit(part.operation, context.signal, context.lane);
+    const end = await part.result.catch((error: unknown) => {
+      throw failureAfter(parts, error);
+    });
+    if (end.length === 0 || (endKey.length > 0 && end.compare(endKey) >= 0)) return;
+    assert(end.compare(startKey) > 0, 'each part of a range deletion advances the start key');
+    startKey = end;
+  }
+}
+
+/** Once a part has been deleted, the error must not claim that the call had no effect. */
+function failureAfter(parts: number, error: unknown): unknown {
+  if (parts === 0) return error;
+  const message = 'the range may have been only partly deleted: delete it again';
+  return new SkerryError('UNDETERMINED', message, { cause: error, details: { partsApplied: parts } });
+}
+
+/** Deletes one part and resolves with its end key. A part that turns out to span shards is split in two. */
+function start(context: BatchContext, startKey: Buffer, endKey: Buffer, whole: boolean): BatchPart<Buffer> {
+  const { deadlineMs, consistency } = context;
+  return makeSplittable<Buffer, DeleteRangeOperation>(
+    context,
+    (resolve, reject) => {
+      const init = { key: startKey, consistency, deadlineMs, bytes: startKey.length + endKey.length, reject };
+      return new DeleteRangeOperation(init, endKey, whole, resolve);
+    },
+    ({ key, end }, _groups, [first]) => {
+      const at = must(first, 'the shard of the start').endKey;
+      assert(at.length > 0, 'a shard follows');
+      return [start(context, key, at, true), start(context, at, end, true)];
+    },
+    (outcomes) => must(unwrapResults(outcomes).at(-1), 'the end of the remaining range'),
+  );
+}
+
+/** Scans for the keys and deletes them. A prefix without a hash tag is not a range in a hash keyspace. */
+async function deleteFound(context: BatchContext, bounds: KeyBounds): Promise<void> {
+  const { core, deadlineMs, signal, consistency } = context;
+  const pages = scanPages(core, {
+    ...bounds,
+    limit: Infinity,
+    reverse: false,
+    keysOnly: true,
+    pageSize: scanPageRowsDefault,
+    consistency,
+    time: { timeoutMs: timeoutMsMax, endMs: deadlineMs },
+    signal,
+  });
+  let keys: Buffer[] = [];
+  let parts = 0;
+  const flush = async (): Promise<void> => {
+    const items = keys.map((key) => toBatchItem<Mutation>(core, key, { kind: 'delete', key }));
+    keys = [];
+    if (items.length === 0) return;
+    await batchWrite(context, items);
+    parts++;
+  };
+  try {
+    for await (const rows of pages) {
+      for (const { key } of rows) {
+        keys.push(Buffer.from(key));
+        if (keys.length === deletedKeysMax) await flush();
+      }
+    }
+    await flush();
+  } catch (error) {
+    throw failureAfter(parts, error);
+  }
+}

@@ -1,0 +1,201 @@
+import { keyAfter, type KeySpan } from '../../../model/encoded_key.js';
+import { historyStepMs } from '../../../base/limits.js';
+import { asBuffer } from '../../../net/wire/generated_messages.js';
+import { readRevision } from '../../../net/wire/row_codec.js';
+import type { ClientCore } from '../client_core.js';
+import { SkerryError } from '../../errors.js';
+import { scanPageRowsDefault } from '../../limits.js';
+import { ChangeReader, type LoggedChange, type SpanPosition } from './change_reader.js';
+import { CursorCodec, type FeedPosition } from './feed_cursor.js';
+import {
+  type HistoryCallLimits,
+  callShards,
+  hasReason,
+  highest,
+  isTransient,
+  type Selection,
+  spanFrom,
+} from './history_calls.js';
+import { emptyBatchIntervalMs, historyTimeoutMsDefault, snapshotRetryDelays } from './limits.js';
+import { ReadSnapshot } from './read_snapshot.js';
+import { sleep } from '../../../base/runtime.js';
+
+export interface FeedRequest {
+  readonly selection: Selection;
+  /** A cursor or a revision. */
+  readonly after: string | undefined;
+  /** Whether a feed without `after` starts with the existing entries. */
+  readonly withSnapshot: boolean;
+  readonly isOrdered: boolean;
+  /** How long a shard may fail to respond, or Infinity. */
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal;
+}
+
+export interface FeedBatch {
+  readonly changes: readonly LoggedChange[];
+  readonly cursor: string;
+  /** True if the changes are existing entries from the initial snapshot. */
+  readonly isInitial: boolean;
+}
+
+/**
+ * A change feed with a cursor. It delivers the entries of a snapshot if they are wanted, and then the changes
+ * after the snapshot's revision.
+ *
+ * A feed that is interrupted during its snapshot takes a new one of the remaining keys. Each span of keys
+ * then continues from the revision of its own snapshot, so no change is skipped and no key goes back to an
+ * older value. An ordered feed first brings all spans to one revision, because a transaction between their
+ * revisions is in some of them and not in others.
+ */
+export class ChangeFeed {
+  readonly #core: ClientCore;
+  readonly #request: FeedRequest;
+  readonly #snapshots: Set<ReadSnapshot>;
+  readonly #cursors: CursorCodec;
+  readonly #limits: HistoryCallLimits;
+  /** Null until a feed that starts now has chosen its revision. */
+  #position: FeedPosition | null;
+
+  /** @throws SkerryError INVALID_ARGUMENT if the cursor does not belong to this feed */
+  constructor(core: ClientCore, request: FeedRequest, snapshots: Set<ReadSnapshot>) {
+    const { selection, after, withSnapshot, timeoutMs, signal } = request;
+    this.#core = core;
+    this.#request = request;
+    this.#snapshots = snapshots;
+    this.#cursors = new CursorCodec(core.clusterId, core.keyspace.keyspaceId, selection);
+    this.#limits = { time: { timeoutMs: Math.min(timeoutMs, historyTimeoutMsDefault), endMs: Infinity }, signal };
+    if (after !== undefined) this.#position = this.#cursors.decode(after);
+    else this.#position = withSnapshot ? { spans: [], snapshotFrom: selection.startKey } : null;
+  }
+
+  async *batches(): AsyncGenerator<FeedBatch, void, undefined> {
+    const { runtime } = this.#core;
+    let position = this.#position;
+    let isStarting = position?.snapshotFrom !== null;
+    if (position === null) position = await this.#retry(() => this.#startNow());
+    else if (position.snapshotFrom !== null) position = yield* this.#initialEntries(position);
+    if (this.#request.isOrdered && new Set(position.spans.map(({ after }) => after)).size > 1) {
+      position = yield* this.#alignSpans(position);
+      isStarting = true;
+    }
+    if (isStarting) yield { changes: [], cursor: this.#cursors.encode(position), isInitial: false };
+    const reader = this.#openReader(position, Infinity);
+    let yieldedAtMs = runtime.nowMs();
+    for await (const { changes } of reader.batches()) {
+      // A batch without changes keeps the consumer's cursor from expiring while its keys are not written.
+      const intervalMs = Math.min(emptyBatchIntervalMs, historyStepMs(reader.retainMs));
+      if (changes.length === 0 && runtime.nowMs() - yieldedAtMs < intervalMs) continue;
+      yieldedAtMs = runtime.nowMs();
+      yield {
+        changes,
+        cursor: this.#cursors.encode({ spans: reader.positions, snapshotFrom: null }),
+        isInitial: false,
+      };
+    }
+  }
+
+  #openReader({ spans }: FeedPosition, upTo: number): ChangeReader {
+    const { selection, isOrdered, timeoutMs, signal } = this.#request;
+    return new ChangeReader(this.#core, {
+      positions: spans,
+      prefix: selection.prefix,
+      isOrdered,
+      upTo,
+      timeoutMs,
+      signal,
+    });
+  }
+
+  /** Yields the changes that bring all spans to one revision, and returns that position. */
+  async *#alignSpans(start: FeedPosition): AsyncGenerator<FeedBatch, FeedPosition, undefined> {
+    // A cursor with many spans keeps only lower bounds of their revisions, so the shards are asked.
+    const upTo = Math.max(await this.#retry(() => this.#checkHistory()), ...start.spans.map(({ after }) => after));
+    const reader = this.#openReader(start, upTo);
+    const position = (): FeedPosition => ({ spans: reader.positions, snapshotFrom: null });
+    for await (const { changes } of reader.batches()) {
+      if (changes.length > 0) yield { changes, cursor: this.#cursors.encode(position()), isInitial: true };
+    }
+    return position();
+  }
+
+  /** Starts after every acknowledged write, and before every write that begins later. */
+  async #startNow(): Promise<FeedPosition> {
+    const { startKey, endKey } = this.#request.selection;
+    const after = await this.#checkHistory();
+    await callShards(this.#core, { startKey, endKey }, { $case: 'close', value: after }, this.#limits);
+    return { spans: [{ startKey, endKey, after }], snapshotFrom: null };
+  }
+
+  /** Fails early if a shard has no log or may not be read. Returns the highest revision of the shards. */
+  async #checkHistory(): Promise<number> {
+    const statuses = await callShards(
+      this.#core,
+      this.#request.selection,
+      { $case: 'status', value: true },
+      this.#limits,
+    );
+    if (statuses.every(({ logFrom }) => logFrom !== undefined))
+      return highest(statuses.map(({ revision }) => revision));
+    const { name } = this.#core.keyspace;
+    const message =
+      `keyspace ${name} keeps no history: ` + `turn it on with \`skerry keyspace history set ${name} --retain 24h\``;
+    throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'HISTORY_OFF' } });
+  }
+
+  /** Yields the existing entries, and returns the position from which the changes follow. */
+  async *#initialEntries(start: FeedPosition): AsyncGenerator<FeedBatch, FeedPosition, undefined> {
+    const { selection } = this.#request;
+    await this.#retry(() => this.#checkHistory());
+    let position = start;
+    while (position.snapshotFrom !== null) {
+      const earlier = position.spans;
+      const span: KeySpan = { startKey: position.snapshotFrom, endKey: selection.endKey };
+      const snapshot = await this.#retry(() => ReadSnapshot.open(this.#core, span, this.#limits, this.#snapshots));
+      const positionAt = (rest: KeySpan | null): FeedPosition => {
+        const done: SpanPosition = { ...span, endKey: rest?.startKey ?? span.endKey, after: snapshot.revision };
+        return { spans: [...earlier, done], snapshotFrom: rest?.startKey ?? null };
+      };
+      try {
+        const scan = {
+          ...span,
+          prefix: selection.prefix,
+          limit: Infinity,
+          pageSize: scanPageRowsDefault,
+          keysOnly: false,
+        };
+        for await (const rows of snapshot.pages(scan, this.#limits)) {
+          const last = rows.at(-1);
+          if (last === undefined) continue;
+          position = positionAt(spanFrom(keyAfter(last.key), span));
+          const changes = rows.map(({ key, row }): LoggedChange => {
+            return { type: 'set', revision: readRevision(asBuffer(row)), key: Buffer.from(key), row: Buffer.from(row) };
+          });
+          yield { changes, cursor: this.#cursors.encode(position), isInitial: true };
+        }
+        position = positionAt(null);
+      } catch (error) {
+        const mayRetry =
+          hasReason(error, 'SNAPSHOT_LOST') || (isTransient(error) && this.#request.timeoutMs === Infinity);
+        if (!mayRetry) throw error;
+      } finally {
+        void snapshot.close();
+      }
+    }
+    return position;
+  }
+
+  /** Waits for unavailable shards, up to the feed's timeout. */
+  async #retry<T>(work: () => Promise<T>): Promise<T> {
+    const { runtime } = this.#core;
+    const endMs = runtime.nowMs() + this.#request.timeoutMs;
+    for (;;) {
+      try {
+        return await work();
+      } catch (error) {
+        if (!isTransient(error) || runtime.nowMs() + snapshotRetryDelays.maxMs >= endMs) throw error;
+        await sleep(runtime, snapshotRetryDelays.maxMs);
+      }
+    }
+  }
+}

@@ -1,0 +1,119 @@
+import type { KeySpan } from '../../../model/encoded_key.js';
+import { HistoryOp, HistoryResult, ReadSnapshotOp, ReadSnapshotResult } from '../../../net/gen/skerry/v1/history.js';
+import { OpKind, ResultKind } from '../../../net/wire/kv_codec.js';
+import { decodeUnbounded, encodeGenerated, asBuffer } from '../../../net/wire/generated_messages.js';
+import { computeDeadlineMs, type TimeLimits } from '../arguments.js';
+import { forEachBounded } from '../bounded.js';
+import type { ClientCore } from '../client_core.js';
+import { SkerryError } from '../../errors.js';
+import { consistencyLinearizable, consistencyStale } from '../router/consistency.js';
+import { RepeatableOperation } from '../router/repeatable_operations.js';
+import { shardCallsMax } from './limits.js';
+
+/** Sends the operations of history.proto through the router. */
+
+export const noKey: Buffer = Buffer.alloc(0);
+export const wholeKeyspace: KeySpan = { startKey: noKey, endKey: noKey };
+
+/** A span of encoded keys, and the prefix of the user keys that are wanted in it. */
+export interface Selection extends KeySpan {
+  readonly prefix: Buffer;
+}
+
+export interface HistoryCallLimits {
+  readonly time: TimeLimits;
+  readonly signal: AbortSignal | undefined;
+}
+
+type ShardRequest = NonNullable<HistoryOp['request']>;
+
+/** Sends a request to the leader of the shard in which the span starts. */
+export async function callShard(
+  core: ClientCore,
+  { startKey, endKey, prefix = noKey }: KeySpan & { readonly prefix?: Buffer },
+  request: ShardRequest,
+  { time, signal }: HistoryCallLimits,
+): Promise<HistoryResult> {
+  const body = encodeGenerated(HistoryOp, { startKey, endKey, prefix, request });
+  const deadlineMs = computeDeadlineMs(time, core.runtime);
+  return new Promise<HistoryResult>((resolve, reject) => {
+    const init = { key: startKey, consistency: consistencyLinearizable, deadlineMs, bytes: 0, reject };
+    const accept = (result: Buffer): void => resolve(decodeUnbounded(HistoryResult, result));
+    const operation = new RepeatableOperation(init, OpKind.history, body, ResultKind.history, accept);
+    operation.isBackground = true;
+    core.submit(operation, signal, 'direct');
+  }).catch(explainOldStore);
+}
+
+/** Sends a request to one store. It fails immediately if the store is unreachable. */
+export async function callStore(
+  core: ClientCore,
+  storeId: number,
+  op: ReadSnapshotOp,
+  { time, signal }: HistoryCallLimits,
+): Promise<ReadSnapshotResult> {
+  const body = encodeGenerated(ReadSnapshotOp, op);
+  const deadlineMs = computeDeadlineMs(time, core.runtime);
+  return new Promise<ReadSnapshotResult>((resolve, reject) => {
+    const init = { key: asBuffer(op.startKey), consistency: consistencyStale, deadlineMs, bytes: body.length, reject };
+    const accept = (result: Buffer): void => resolve(decodeUnbounded(ReadSnapshotResult, result));
+    const operation = new RepeatableOperation(init, OpKind.readSnapshot, body, ResultKind.readSnapshot, accept);
+    operation.pinnedStoreId = storeId;
+    operation.isBackground = op.request?.$case !== 'read';
+    core.submit(operation, signal, operation.isBackground ? 'direct' : 'queued');
+  }).catch(explainOldStore);
+}
+
+/** Sends a request to every shard of a span. Each key is covered, however the shards split and merge. */
+export async function callShards(
+  core: ClientCore,
+  span: KeySpan,
+  request: ShardRequest,
+  limits: HistoryCallLimits,
+): Promise<HistoryResult[]> {
+  const results: HistoryResult[] = [];
+  await forEachBounded(divideByShards(core, span), shardCallsMax, async (part) => {
+    for (let rest: KeySpan | null = part; rest !== null;) {
+      const result = await callShard(core, rest, request, limits);
+      results.push(result);
+      rest = spanFrom(asBuffer(result.endKey), rest);
+    }
+  });
+  return results;
+}
+
+/** Divides a span at the shard boundaries that the client knows. */
+export function divideByShards(core: ClientCore, span: KeySpan): KeySpan[] {
+  const starts = [span.startKey, ...core.shardStarts(span)];
+  return starts.map((startKey, at) => ({ startKey, endKey: starts[at + 1] ?? span.endKey }));
+}
+
+/** Returns the rest of a span from a key on, or null if nothing is left. An empty key means the end. */
+export function spanFrom(key: Buffer, { endKey }: KeySpan): KeySpan | null {
+  const isOver = key.length === 0 || (endKey.length > 0 && key.compare(endKey) >= 0);
+  return isOver ? null : { startKey: Buffer.from(key), endKey };
+}
+
+export function highest(values: Iterable<number>): number {
+  let result = 0;
+  for (const value of values) result = Math.max(result, value);
+  return result;
+}
+
+/** Whether a request may succeed when it is sent again. */
+export function isTransient(error: unknown): boolean {
+  // A request for one particular store fails with these codes where other requests would find a new route.
+  const routeCodes = ['STORE_UNAVAILABLE', 'STALE_ROUTE', 'SHARD_NOT_FOUND'];
+  return error instanceof SkerryError && (error.retryable || routeCodes.includes(error.code));
+}
+
+export function hasReason(error: unknown, reason: string): boolean {
+  return error instanceof SkerryError && error.details['reason'] === reason;
+}
+
+/** A store of an earlier release reports these operations as malformed. */
+function explainOldStore(error: unknown): never {
+  if (!hasReason(error, 'MALFORMED') || (error as SkerryError).details['field'] !== 'op') throw error;
+  const message = 'a store is too old for snapshots and history: upgrade all servers, and see `skerry cluster version`';
+  throw new SkerryError('FAILED_PRECONDITION', message, { cause: error, details: { reason: 'VERSION_TOO_LOW' } });
+}

@@ -1,0 +1,282 @@
+import { backoffMs } from '../../../base/backoff.js';
+import { inRange, type KeySpan, rangesOverlap } from '../../../model/encoded_key.js';
+import { readSnapshotIdleMs } from '../../../base/limits.js';
+import { sleep, type TimerHandle, within } from '../../../base/runtime.js';
+import type { ReadSnapshotOp, ReadSnapshotResult, SnapshotRow } from '../../../net/gen/skerry/v1/history.js';
+import { asBuffer } from '../../../net/wire/generated_messages.js';
+import { computeDeadlineMs } from '../arguments.js';
+import type { ClientCore } from '../client_core.js';
+import { invalidArgument, SkerryError } from '../../errors.js';
+import {
+  type HistoryCallLimits,
+  callShards,
+  callStore,
+  hasReason,
+  highest,
+  isTransient,
+  noKey,
+  type Selection,
+  spanFrom,
+} from './history_calls.js';
+import { snapshotRetryDelays, snapshotStoreTimeoutMs, snapshotUnusedMsMax, slowStoreWaitMs } from './limits.js';
+
+export interface SnapshotScan extends Selection {
+  readonly limit: number;
+  readonly pageSize: number;
+  readonly keysOnly: boolean;
+}
+
+/** One store's part of the snapshot. */
+interface Source {
+  readonly storeId: number;
+  /** The spans that it can serve. Empty until it has sealed them, and after it has lost them. */
+  spans: readonly KeySpan[];
+}
+
+type StoreRequest = NonNullable<ReadSnapshotOp['request']>;
+const storeLimits: HistoryCallLimits = {
+  time: { timeoutMs: snapshotStoreTimeoutMs, endMs: Infinity },
+  signal: undefined,
+};
+
+/**
+ * A consistent snapshot of a key span at one revision. Stores keep no old values, so the snapshot is an
+ * engine view that is rolled forward:
+ *
+ * 1. Each leader reports a revision that covers every acknowledged write.
+ * 2. Every store with a replica in the span opens a view and starts collecting the later changes.
+ * 3. The snapshot's revision T is the highest revision so far. It is closed in every shard.
+ * 4. Each store seals its part: it keeps the collected changes up to T as an overlay on the view.
+ *
+ * Every replica that has been sealed holds the same entries, so reads continue at another one if a store
+ * fails. If a split or merge between steps 2 and 4 leaves some keys without a replica, all steps are
+ * repeated.
+ */
+export class ReadSnapshot {
+  revision = 0;
+  readonly #core: ClientCore;
+  readonly #span: KeySpan;
+  readonly #id: number;
+  /** The snapshots of the client that are open. */
+  readonly #registry: Set<ReadSnapshot>;
+  /** In the order of preference. */
+  #sources: Source[] = [];
+  #renewal: TimerHandle | null = null;
+  #usedAtMs: number;
+  /** Why reads fail, or null while the snapshot is open. */
+  #closeReason: SkerryError | null = null;
+
+  private constructor(core: ClientCore, span: KeySpan, registry: Set<ReadSnapshot>) {
+    this.#core = core;
+    this.#span = span;
+    this.#registry = registry;
+    this.#id = Math.floor(core.runtime.random() * Number.MAX_SAFE_INTEGER);
+    this.#usedAtMs = core.runtime.nowMs();
+  }
+
+  /** The time limit applies to the whole call. */
+  static async open(
+    core: ClientCore,
+    span: KeySpan,
+    limits: HistoryCallLimits,
+    registry: Set<ReadSnapshot>,
+  ): Promise<ReadSnapshot> {
+    const { runtime } = core;
+    const bounded = { ...limits, time: { ...limits.time, endMs: computeDeadlineMs(limits.time, runtime) } };
+    const statuses = await callShards(core, span, { $case: 'status', value: true }, bounded);
+    const acknowledged = highest(statuses.map(({ revision }) => revision));
+    for (let attempt = 0; ; attempt++) {
+      const snapshot = new ReadSnapshot(core, span, registry);
+      try {
+        await snapshot.#establish(acknowledged, bounded, slowStoreWaitMs * 2 ** attempt);
+        return snapshot;
+      } catch (error) {
+        void snapshot.close();
+        const pauseMs = backoffMs(attempt, snapshotRetryDelays, runtime.random());
+        if (!isTransient(error) || runtime.nowMs() + pauseMs >= bounded.time.endMs) throw error;
+        await sleep(runtime, pauseMs);
+      }
+    }
+  }
+
+  /** `waitMs` is how long the slowest stores may delay the snapshot, once the first has opened its view. */
+  async #establish(atLeast: number, limits: HistoryCallLimits, waitMs: number): Promise<void> {
+    const core = this.#core;
+    const failures: unknown[] = [];
+    const storeCall = { ...limits, time: { ...limits.time, timeoutMs: snapshotStoreTimeoutMs } };
+    const callSource = (source: Source, request: StoreRequest): Promise<ReadSnapshotResult | null> =>
+      this.#call(source, request, storeCall).catch((error: unknown) => (failures.push(error), null));
+    this.#sources = storesIn(core, this.#span).map((storeId) => ({ storeId, spans: [] }));
+    const opened = new Map<Source, number>();
+    const opening = this.#sources.map(async (source) => {
+      const result = await callSource(source, { $case: 'open', value: true });
+      if (result !== null) opened.set(source, result.revision);
+    });
+    await untilTrueOrAllDone(opening, () => opened.size > 0);
+    await within(core.runtime, Math.min(waitMs, snapshotStoreTimeoutMs), Promise.all(opening));
+    for (const source of this.#sources) if (!opened.has(source)) this.#drop(source);
+    if (opened.size === 0) throw cannotOpen(failures);
+    this.revision = highest([atLeast, ...opened.values()]);
+    await callShards(core, this.#span, { $case: 'close', value: this.revision }, limits);
+    const sealing = this.#sources.map(async (source) => {
+      const spans = (await callSource(source, { $case: 'seal', value: this.revision }))?.spans ?? [];
+      source.spans = spans.map(({ startKey, endKey }) => ({
+        startKey: Buffer.from(startKey),
+        endKey: Buffer.from(endKey),
+      }));
+      if (spans.length === 0) this.#drop(source);
+    });
+    // The remaining replicas are sealed in the background.
+    await untilTrueOrAllDone(sealing, () => this.#isCovered());
+    if (!this.#isCovered()) throw cannotOpen(failures);
+    this.#registry.add(this);
+    this.#renewal = core.runtime.every(readSnapshotIdleMs / 4, () => this.#renew());
+  }
+
+  /** Releases a store that has no part in the snapshot. If that fails, its idle timeout does it. */
+  #drop(source: Source): void {
+    this.#sources = this.#sources.filter((other) => other !== source);
+    void Promise.allSettled([this.#call(source, { $case: 'release', value: true }, storeLimits)]);
+  }
+
+  #isCovered(): boolean {
+    const spans = this.#sources.flatMap((source) => source.spans).sort((a, b) => a.startKey.compare(b.startKey));
+    let rest: KeySpan | null = this.#span;
+    for (const { startKey, endKey } of spans) {
+      if (rest !== null && inRange(rest.startKey, startKey, endKey)) rest = spanFrom(endKey, rest);
+    }
+    return rest === null;
+  }
+
+  /** Yields the rows of a span one page at a time, and prefetches the next page. Keys are encoded keys. */
+  async *pages(scan: SnapshotScan, limits: HistoryCallLimits): AsyncGenerator<readonly SnapshotRow[], void, undefined> {
+    const { startKey, endKey } = this.#span;
+    const endsInside = endKey.length === 0 || (scan.endKey.length > 0 && scan.endKey.compare(endKey) <= 0);
+    if (scan.startKey.compare(startKey) < 0 || !endsInside) {
+      throw invalidArgument(
+        'range',
+        'OUTSIDE_SNAPSHOT',
+        'the keys are outside the range for which the snapshot was taken',
+      );
+    }
+    let remaining = scan.limit;
+    const fetch = (span: KeySpan): Promise<ReadSnapshotResult> =>
+      this.#readPage({ ...scan, ...span }, Math.min(scan.pageSize, remaining), limits);
+    for (let pending: Promise<ReadSnapshotResult> | null = fetch(scan); pending !== null;) {
+      const { rows, nextKey }: ReadSnapshotResult = await pending;
+      remaining -= rows.length;
+      const rest: KeySpan | null = remaining > 0 ? spanFrom(asBuffer(nextKey), scan) : null;
+      pending = rest === null ? null : fetch(rest);
+      // The failure is reported when the page is awaited. The caller may stop before that.
+      pending?.catch(() => undefined);
+      yield rows;
+    }
+  }
+
+  async #readPage(scan: SnapshotScan, rows: number, limits: HistoryCallLimits): Promise<ReadSnapshotResult> {
+    const { runtime } = this.#core;
+    const endMs = computeDeadlineMs(limits.time, runtime);
+    for (let attempt = 0; ; attempt++) {
+      if (this.#closeReason !== null) throw this.#closeReason;
+      this.#usedAtMs = runtime.nowMs();
+      const [source, other] = this.#sources.filter(({ spans }) =>
+        spans.some(({ startKey, endKey }) => inRange(scan.startKey, startKey, endKey)),
+      );
+      if (source === undefined) throw snapshotLostError('the stores that held some of its keys were restarted');
+      const timeoutMs = other === undefined ? limits.time.timeoutMs : snapshotStoreTimeoutMs * (attempt + 1);
+      try {
+        return await this.#call(
+          source,
+          { $case: 'read', value: rows },
+          { ...limits, time: { timeoutMs, endMs } },
+          scan,
+        );
+      } catch (error) {
+        const pauseMs = backoffMs(attempt, snapshotRetryDelays, runtime.random());
+        if (hasReason(error, 'SNAPSHOT_LOST')) source.spans = [];
+        else if (!isTransient(error) || runtime.nowMs() + pauseMs >= endMs) throw error;
+        this.#sources = [...this.#sources.filter((one) => one !== source), source];
+        await sleep(runtime, pauseMs);
+      }
+    }
+  }
+
+  /** Releases the snapshot. A store that cannot be reached releases its part after an idle timeout. */
+  async close(reason = snapshotClosedError()): Promise<void> {
+    if (this.#closeReason !== null) return;
+    this.#closeReason = reason;
+    this.#renewal?.cancel();
+    this.#registry.delete(this);
+    await within(this.#core.runtime, slowStoreWaitMs, this.#notifyAll({ $case: 'release', value: true }));
+  }
+
+  #renew(): void {
+    if (this.#core.runtime.nowMs() - this.#usedAtMs < snapshotUnusedMsMax) {
+      void this.#notifyAll({ $case: 'renew', value: true });
+    } else void this.close(snapshotLostError(`it was not read for ${snapshotUnusedMsMax / 60_000} minutes`));
+  }
+
+  /** A failure is reported by the next read that needs this store. */
+  async #notifyAll(request: StoreRequest): Promise<void> {
+    await Promise.allSettled(this.#sources.map((source) => this.#call(source, request, storeLimits)));
+  }
+
+  #call(
+    { storeId }: Source,
+    request: StoreRequest,
+    limits: HistoryCallLimits,
+    scan?: SnapshotScan,
+  ): Promise<ReadSnapshotResult> {
+    const { startKey, endKey, prefix, keysOnly } = scan ?? { ...this.#span, prefix: noKey, keysOnly: false };
+    const { keyspaceId } = this.#core.keyspace;
+    const op = { snapshotId: this.#id, keyspaceId, startKey, endKey, prefix, keysOnly, request };
+    return callStore(this.#core, storeId, op, limits);
+  }
+}
+
+/**
+ * Returns the stores with a replica in the span, starting at a random one, so that snapshots spread their
+ * reads.
+ */
+function storesIn(core: ClientCore, { startKey, endKey }: KeySpan): number[] {
+  const shards = core.shards();
+  const overlapping = shards.filter((shard, at) =>
+    rangesOverlap(shard.startKey, shards[at + 1]?.startKey ?? noKey, startKey, endKey),
+  );
+  const storeIds = [...new Set(overlapping.flatMap((shard) => shard.storeIds))];
+  const first = Math.floor(core.runtime.random() * storeIds.length);
+  return [...storeIds.slice(first), ...storeIds.slice(0, first)];
+}
+
+/** Checks the condition whenever one of the promises resolves. None of them may reject. */
+function untilTrueOrAllDone(work: readonly Promise<void>[], condition: () => boolean): Promise<void> {
+  return new Promise((resolve) => {
+    const checked = work.map(async (one) => {
+      await one;
+      if (condition()) resolve();
+    });
+    void Promise.all(checked).then(() => resolve());
+  });
+}
+
+/** Returns the most informative reason why some keys have no replica in the snapshot. */
+function cannotOpen(failures: readonly unknown[]): unknown {
+  const isFull = (error: unknown): boolean => hasReason(error, 'TOO_MANY_SNAPSHOTS');
+  const final = failures.find((error) => !isTransient(error) && !isFull(error) && !hasReason(error, 'SNAPSHOT_LOST'));
+  if (final !== undefined) return final;
+  const full = failures.find(isFull);
+  if (full instanceof SkerryError) {
+    return new SkerryError('SERVER_BUSY', full.message, { retryable: true, details: full.details });
+  }
+  const message = 'the snapshot could not be opened because shards were changing or stores were unavailable: try again';
+  return new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true, cause: failures[0] });
+}
+
+function snapshotLostError(reason: string): SkerryError {
+  const message = `the snapshot is no longer available because ${reason}: take a new snapshot`;
+  return new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'SNAPSHOT_LOST' } });
+}
+
+function snapshotClosedError(): SkerryError {
+  return new SkerryError('FAILED_PRECONDITION', 'the snapshot was closed', { details: { reason: 'SNAPSHOT_CLOSED' } });
+}

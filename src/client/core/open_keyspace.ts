@@ -1,0 +1,83 @@
+import { backoffMs } from '../../base/backoff.js';
+import type { Logger } from '../../base/logger.js';
+import { type Runtime, sleep } from '../../base/runtime.js';
+import { AdminClient, type CreateKeyspaceOptions } from '../admin_client.js';
+import { SkerryError, type SkerryErrorCode } from '../errors.js';
+import { openDelays } from '../limits.js';
+import type { ConnectOptions } from './connect_options.js';
+import { KeyspaceClient } from './keyspace_client.js';
+
+export interface KeyspaceOptions extends ConnectOptions {
+  readonly keyspace: string;
+}
+
+/** Connects to a keyspace, and creates it if it is missing, which requires permission. @throws SkerryError */
+export async function openKeyspace(
+  options: KeyspaceOptions,
+  shape: CreateKeyspaceOptions = {},
+): Promise<KeyspaceClient> {
+  try {
+    return await KeyspaceClient.connect(options);
+  } catch (error) {
+    if (!isError(error, 'KEYSPACE_NOT_FOUND')) throw error;
+  }
+  const { placement, tls, dial, runtime, token, clusterId, keyspace } = options;
+  const admin = await AdminClient.connect({ placement, tls, dial, runtime, token, clusterId });
+  try {
+    await admin.createKeyspace(keyspace, { ...shape, wait: true });
+  } catch (error) {
+    // ALREADY_EXISTS means that another client created it first.
+    if (!isError(error, 'ALREADY_EXISTS')) throw error;
+  } finally {
+    admin.close();
+  }
+  return KeyspaceClient.connect(options);
+}
+
+function isError(error: unknown, code: SkerryErrorCode): boolean {
+  return error instanceof SkerryError && error.code === code;
+}
+
+/** Opens a keyspace for a server that may start before its cluster is ready. It retries until it succeeds. */
+export class KeyspaceOpener {
+  /** Never settles if close() is called before the keyspace is open. */
+  readonly opened: Promise<KeyspaceClient>;
+  #isClosed = false;
+  #client: KeyspaceClient | null = null;
+
+  constructor(options: KeyspaceOptions & { readonly runtime: Runtime }, shape: CreateKeyspaceOptions, logger: Logger) {
+    this.opened = new Promise((resolve) => {
+      void this.#open(options, shape, logger).then((opened) => {
+        this.#client = opened;
+        if (this.#isClosed) opened?.close();
+        else if (opened !== null) resolve(opened);
+      });
+    });
+  }
+
+  /**
+   * Waits for the locks of the last writes to be resolved, then closes. The caller must start no new writes.
+   */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#client?.settled();
+    this.#client?.close();
+  }
+
+  async #open(
+    options: KeyspaceOptions & { readonly runtime: Runtime },
+    shape: CreateKeyspaceOptions,
+    logger: Logger,
+  ): Promise<KeyspaceClient | null> {
+    const { runtime, keyspace } = options;
+    for (let attempt = 0; !this.#isClosed; attempt++) {
+      try {
+        return await openKeyspace(options, shape);
+      } catch (err) {
+        if (attempt % 10 === 1) logger.warn({ err, keyspace }, 'the keyspace cannot be used yet');
+        await sleep(runtime, backoffMs(attempt, openDelays, runtime.random()));
+      }
+    }
+    return null;
+  }
+}

@@ -1,0 +1,144 @@
+import type { Runtime } from '../../../base/runtime.js';
+import type { TimingWheel } from '../../../base/timing_wheel.js';
+import type { SkerryError } from '../../errors.js';
+import { ClientAdmission } from '../load/client_admission.js';
+import type { LoadControl } from '../load/load_control.js';
+import { type KeyQueueEntry, KeyQueues } from './key_queues.js';
+import { type Operation, WriteOperation } from './operation.js';
+import { overloadedError } from './operation_errors.js';
+import type { RouterLimits } from './router_port.js';
+import { SuspendableWrite } from './suspendable_write.js';
+
+/** The router's callbacks for admission control. */
+interface RouterCallbacks {
+  /** Starts an operation that has an in-flight slot and, if it is a write, heads the queues of its keys. */
+  start(operation: Operation): void;
+  fail(operation: Operation, error: SkerryError): void;
+}
+
+/**
+ * Client-side admission control. It limits the operations in flight, and sends writes to the same key one at
+ * a time.
+ *
+ *     enter() ─▶ in-flight slot ─▶ per-key queue ─▶ start ... leaveWrite() ─▶ admitQueued()
+ */
+export class AdmissionControl {
+  readonly #router: RouterCallbacks;
+  readonly #runtime: Pick<Runtime, 'nowMs'>;
+  readonly #load: LoadControl;
+  readonly #shedsLoad: boolean;
+  /** Times out each operation at its deadline. */
+  readonly #wheel: TimingWheel<Operation>;
+  /** Tracks the in-flight slots. The router reports when an operation waits for anything but a response. */
+  readonly admission: ClientAdmission<Operation>;
+  readonly #keyQueues = new KeyQueues<KeyQueueEntry<WriteOperation>>();
+  /** True while admitQueued() runs. Slots that are freed meanwhile are filled by the same loop. */
+  #isAdmitting = false;
+
+  constructor(
+    router: RouterCallbacks,
+    runtime: Pick<Runtime, 'nowMs'>,
+    load: LoadControl,
+    wheel: TimingWheel<Operation>,
+    { inFlightBytes, waitingBytes, waitingOps = Infinity, shedLoad = true }: RouterLimits,
+  ) {
+    this.#router = router;
+    this.#runtime = runtime;
+    this.#load = load;
+    this.#shedsLoad = shedLoad;
+    this.#wheel = wheel;
+    this.admission = new ClientAdmission(load.window, inFlightBytes, waitingBytes, waitingOps);
+  }
+
+  /** Admits or queues an operation. Returns an error if neither is possible. */
+  enter(operation: Operation): SkerryError | null {
+    const nowMs = this.#runtime.nowMs();
+    const rejection = this.#shedsLoad ? this.#load.checkQueueDelay(operation, this.admission, nowMs) : null;
+    if (rejection !== null) return rejection;
+    const entry = this.admission.enter(operation);
+    if (entry === 'refused') {
+      this.#load.recordQueueFull(nowMs);
+      return overloadedError(this.admission.isQueueFull ? 'waitingOpsMax' : 'waitingBytesMax', 0);
+    }
+    this.#wheel.add(operation, operation.deadlineMs);
+    if (entry === 'admitted') this.#begin(operation);
+    else this.#load.waiting.begin(nowMs);
+    return null;
+  }
+
+  /** Fails the operation and returns true if it has too little time left. */
+  wouldMissDeadline(operation: Operation, nowMs: number): boolean {
+    const error = this.#load.checkRemainingTime(operation, nowMs);
+    if (error !== null) this.#router.fail(operation, error);
+    return error !== null;
+  }
+
+  /** Admits a part of an already admitted operation, without waiting for a slot. */
+  add(part: Operation): void {
+    if (!part.isBackground) this.admission.add(part);
+    this.#wheel.add(part, part.deadlineMs);
+  }
+
+  /** Replaces a write by its parts in the queues of its keys. */
+  divide(original: WriteOperation, groups: readonly (readonly number[])[], parts: readonly WriteOperation[]): void {
+    if (original.usesKeyQueues)
+      this.#keyQueues.divide(
+        original.queueEntry,
+        groups,
+        parts.map((part) => part.queueEntry),
+      );
+  }
+
+  /** Yields the writes that wait only for this one and for each other, in order. */
+  *successors(write: WriteOperation): Generator<WriteOperation, void> {
+    for (const entry of this.#keyQueues.successors(write.queueEntry)) yield entry.write;
+  }
+
+  /** Removes a write from the queues of its keys, so that later writes can start. */
+  leaveKeyQueues(write: WriteOperation): void {
+    this.#keyQueues.leave(write.queueEntry);
+  }
+
+  /**
+   * Frees a finished write's slot, and its queue positions unless it is suspended. The caller must then call
+   * admitQueued().
+   */
+  leaveWrite(write: WriteOperation): void {
+    if (!(write instanceof SuspendableWrite && write.isSuspended)) this.leaveKeyQueues(write);
+    this.leave(write);
+  }
+
+  /** Frees a finished operation's slot. The caller must then call admitQueued(). */
+  leave(operation: Operation): void {
+    if (!operation.isBackground) this.admission.leave(operation);
+  }
+
+  /** Starts the queued operations that can run now. Those with too little time left fail instead. */
+  admitQueued(): void {
+    if (this.#isAdmitting) return;
+    this.#isAdmitting = true;
+    const nowMs = this.#runtime.nowMs();
+    for (;;) {
+      const write = this.#keyQueues.next()?.write ?? null;
+      const next = write ?? this.admission.next();
+      if (next === null) break;
+      if (next.done || this.wouldMissDeadline(next, nowMs)) continue;
+      if (write === null) this.#begin(next);
+      else this.#router.start(write);
+    }
+    this.#isAdmitting = false;
+    if (this.admission.waiting === 0) this.#load.waiting.end(nowMs);
+  }
+
+  /** Stops starting queued operations. */
+  close(): void {
+    this.#isAdmitting = true;
+  }
+
+  #begin(operation: Operation): void {
+    const waits =
+      operation instanceof WriteOperation && operation.usesKeyQueues && !this.#keyQueues.enter(operation.queueEntry);
+    if (waits) this.admission.park(operation);
+    else this.#router.start(operation);
+  }
+}

@@ -1,0 +1,202 @@
+import { assert } from '../../../base/assert.js';
+import { keyQueueSlots } from '../../limits.js';
+
+const slotMask = keyQueueSlots - 1;
+
+/** A write's node in the queue of one key. All fields except `key` and `holder` are private to the queue. */
+export interface KeyNode {
+  /** The encoded key. */
+  readonly key: Buffer;
+  /** The write that owns this node. */
+  readonly holder: QueuedWrite;
+  /** The hash of the key, or -1 if the node is not in a queue. */
+  keyHash: number;
+  /** The head node of the next key in the same hash slot. */
+  nextKey: KeyNode | null;
+  /** The previous node in the queue. In the head node, it points to the tail. */
+  previous: KeyNode | null;
+  following: KeyNode | null;
+}
+
+/** A write's entry is also the node for its first key, so that a single-key write needs only one object. */
+export interface QueuedWrite extends KeyNode {
+  readonly moreKeys: readonly Buffer[];
+  moreKeyNodes: readonly KeyNode[] | null;
+  /** The number of queues in which another write is ahead of this one. */
+  blockedQueues: number;
+}
+
+/** The queue positions of a write. */
+export class KeyQueueEntry<
+  W extends { readonly key: Buffer; readonly moreKeys: readonly Buffer[] },
+> implements QueuedWrite {
+  readonly write: W;
+  readonly key: Buffer;
+  readonly holder = this;
+  keyHash = -1;
+  nextKey: KeyNode | null = null;
+  previous: KeyNode | null = null;
+  following: KeyNode | null = null;
+  moreKeyNodes: readonly KeyNode[] | null = null;
+  blockedQueues = 0;
+
+  constructor(write: W) {
+    this.write = write;
+    this.key = write.key;
+  }
+
+  get moreKeys(): readonly Buffer[] {
+    return this.write.moreKeys;
+  }
+}
+
+/**
+ * Orders a client's writes to the same key: each starts only when the earlier ones have finished. A later
+ * write therefore cannot overtake an earlier one, even if an attempt backs off, is redirected, or is delayed
+ * in the network.
+ *
+ * This is a hash table of intrusive linked lists. A write joins the queues of all its keys in one step, so
+ * writes cannot deadlock.
+ */
+export class KeyQueues<T extends QueuedWrite> {
+  /** The head nodes of the queues, by hash slot. */
+  readonly #heads: (KeyNode | null)[] = new Array<KeyNode | null>(keyQueueSlots).fill(null);
+  /** Queued writes that can start now. They share no key, so they may start in any order. */
+  readonly #ready: T[] = [];
+
+  /**
+   * Queues a write. Returns false if it must wait for an earlier write, in which case next() returns it
+   * later.
+   */
+  enter(write: T): boolean {
+    this.#queue(write);
+    if (write.moreKeys.length > 0) {
+      write.moreKeyNodes = write.moreKeys.map((key) => createNode(key, write));
+      for (const node of write.moreKeyNodes) this.#queue(node);
+    }
+    return write.blockedQueues === 0;
+  }
+
+  /** Returns the next queued write that can start, or null. */
+  next(): T | null {
+    return this.#ready.pop() ?? null;
+  }
+
+  /**
+   * Yields the writes that are queued behind this one for its first key, in order. It stops at a write that
+   * also waits for a write other than its predecessor.
+   */
+  *successors(write: T): Generator<T, void> {
+    let previous: QueuedWrite = write;
+    const followsPrevious = ({ previous: ahead }: KeyNode): boolean => ahead === null || ahead.holder === previous;
+    for (let node = write.following; node !== null; node = node.following) {
+      const { holder } = node;
+      if (!followsPrevious(holder) || holder.moreKeyNodes?.every(followsPrevious) === false) return;
+      yield holder as T;
+      previous = holder;
+    }
+  }
+
+  /** Removes a write that has finished and can no longer be applied. The call is idempotent. */
+  leave(write: T): void {
+    this.#dequeue(write);
+    for (const node of write.moreKeyNodes ?? []) this.#dequeue(node);
+    write.moreKeyNodes = null;
+  }
+
+  /** Replaces a started write by its parts. Each group contains indexes into [key, ...moreKeys]. */
+  divide(write: T, groups: readonly (readonly number[])[], parts: readonly T[]): void {
+    assert(write.blockedQueues === 0, 'a write is divided only after it has started');
+    const nodes = [write, ...(write.moreKeyNodes ?? [])];
+    for (const [at, part] of parts.entries()) {
+      const own = [part, ...part.moreKeys.map((key) => createNode(key, part))];
+      part.moreKeyNodes = own.slice(1);
+      for (const [i, index] of (groups[at] ?? []).entries()) {
+        const [from, to] = [nodes[index], own[i]];
+        assert(from !== undefined && to !== undefined, 'a part has the keys of its group');
+        this.#replaceHead(from, to);
+      }
+    }
+  }
+
+  #queue(node: KeyNode): void {
+    const hash = hashKey(node.key);
+    const first = this.#findHead(hash, node.key);
+    const last = first?.previous ?? null;
+    if (first === null || last === null) {
+      const slot = hash & slotMask;
+      node.keyHash = hash;
+      node.nextKey = this.#heads[slot] ?? null;
+      node.previous = node;
+      this.#heads[slot] = node;
+      return;
+    }
+    // An atomic batch may contain the same key twice.
+    if (last.holder === node.holder) return;
+    node.keyHash = hash;
+    last.following = node;
+    node.previous = last;
+    first.previous = node;
+    node.holder.blockedQueues++;
+  }
+
+  #dequeue(node: KeyNode): void {
+    const { keyHash, previous, following } = node;
+    if (keyHash < 0 || previous === null) return;
+    if (previous.following === null) {
+      this.#replaceHead(node, following);
+      if (following !== null && --following.holder.blockedQueues === 0) this.#ready.push(following.holder as T);
+      return;
+    }
+    previous.following = following;
+    const next = following ?? this.#findHead(keyHash, node.key);
+    assert(next !== null, 'a queue with a waiting write has a head');
+    next.previous = previous;
+    clear(node);
+  }
+
+  /** Replaces the head node of a key by a new node, by its successor, or by nothing. */
+  #replaceHead(node: KeyNode, by: KeyNode | null): void {
+    const { keyHash, nextKey, previous, following } = node;
+    const slot = keyHash & slotMask;
+    let before = this.#heads[slot] ?? null;
+    if (before === node) this.#heads[slot] = by ?? nextKey;
+    else {
+      while (before !== null && before.nextKey !== node) before = before.nextKey;
+      assert(before !== null, 'the head node of a key is in the table');
+      before.nextKey = by ?? nextKey;
+    }
+    clear(node);
+    if (by === null) return;
+    by.keyHash = keyHash;
+    by.nextKey = nextKey;
+    by.previous = previous === node ? by : previous;
+    if (by === following) return;
+    by.following = following;
+    if (following !== null) following.previous = by;
+  }
+
+  #findHead(hash: number, key: Buffer): KeyNode | null {
+    let first = this.#heads[hash & slotMask] ?? null;
+    while (first !== null && (first.keyHash !== hash || !first.key.equals(key))) first = first.nextKey;
+    return first;
+  }
+}
+
+function createNode(key: Buffer, holder: QueuedWrite): KeyNode {
+  return { key, holder, keyHash: -1, nextKey: null, previous: null, following: null };
+}
+
+function clear(node: KeyNode): void {
+  node.keyHash = -1;
+  node.nextKey = null;
+  node.previous = null;
+  node.following = null;
+}
+
+/** FNV-1a, folded to 30 bits so that the result is a non-negative small integer in V8. */
+function hashKey(key: Buffer): number {
+  let hash = 0x811c9dc5;
+  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ (key[i] ?? 0), 0x01000193);
+  return (hash ^ (hash >>> 15)) & 0x3fffffff;
+}

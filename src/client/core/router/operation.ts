@@ -1,0 +1,312 @@
+import { assert } from '../../../base/assert.js';
+import { lastKeyBelow } from '../../../model/encoded_key.js';
+import type { Error as ErrorReply } from '../../../net/gen/skerry/v1/error.js';
+import {
+  decodeWriteResult,
+  encodeWriteCommand,
+  type Mutation,
+  OpKind,
+  ResultKind,
+  type WireOp,
+  type WireResult,
+  type WriteCommand,
+  type WriteResult,
+} from '../../../net/wire/kv_codec.js';
+import { mayBeInRun, writesSameKeys } from '../../../net/wire/write_run_rules.js';
+import type { SkerryError } from '../../errors.js';
+import { writeFramingBytesMax } from '../../limits.js';
+import { KeyQueueEntry } from './key_queues.js';
+import type { FailureKind } from './retry_table.js';
+import { type Session, SessionEntry } from './session.js';
+import type { CachedShard, ShardCache } from './shard_cache.js';
+import type { WheelEntry } from '../../../base/timing_wheel.js';
+
+/**
+ * An Operation represents one call from submission to completion, across all attempts. To allocate only one
+ * object and one promise per read, it also serves as the wire message (BatchOp) and the timing wheel entry.
+ *
+ *     waiting ─▶ routing ⇄ sent ─▶ done
+ *                   ▲         │
+ *                   └ backoff ┘
+ *
+ *     waiting   for an in-flight slot, the session id, or an earlier write to its key
+ *     routing   waiting for a route lookup
+ *     backoff   backing off before the next attempt
+ *
+ * A write that does not fit into one shard can be `suspended` instead of `sent` (suspendable_write.ts).
+ */
+type OperationState = 'waiting' | 'routing' | 'backoff' | 'sent' | 'suspended' | 'done';
+
+/**
+ * How an operation passes the queues of its own client.
+ *
+ *     queued   it waits for an in-flight slot, and a write waits for the earlier writes to its keys
+ *     direct   it skips both, because it belongs to admitted work or the queued operations may wait for it
+ *     noWait   as `direct`, and it fails on a locked key, because its submitter holds locks
+ */
+export type Lane = 'queued' | 'direct' | 'noWait';
+
+/** The failure of the last attempt. It becomes the cause of the final error. */
+export interface LastFailure {
+  readonly kind: FailureKind;
+  readonly storeId: number;
+  readonly message: string;
+}
+
+export const noKeys: readonly Buffer[] = [];
+const noBody: Buffer = Buffer.alloc(0);
+
+export interface OperationInit {
+  /** The encoded key by which the operation is routed. */
+  readonly key: Buffer;
+  readonly consistency: number;
+  /** The deadline on the runtime's monotonic clock. */
+  readonly deadlineMs: number;
+  /** Key and value bytes, for the limit on bytes in flight. */
+  readonly bytes: number;
+  readonly reject: (error: SkerryError) => void;
+}
+
+export abstract class Operation implements WireOp, WheelEntry {
+  abstract readonly kind: OpKind;
+
+  // Wire fields, which are set for each attempt.
+  id = 0;
+  shardId = 0;
+  confVer = 0;
+  version = 0;
+  timeoutMs = 0;
+  readonly consistency: number;
+  readonly allowForward = false;
+  body: Buffer = noBody;
+
+  // Timing wheel fields.
+  wheelNext: WheelEntry | null = null;
+  wheelPrevious: WheelEntry | null = null;
+  dueTick = -1;
+
+  readonly key: Buffer;
+  readonly deadlineMs: number;
+  readonly bytes: number;
+  readonly reject: (error: SkerryError) => void;
+
+  state: OperationState = 'waiting';
+  lane: Lane = 'queued';
+  /** True while it counts as in flight. */
+  admitted = false;
+  parked = false;
+  /** True if a store may hold it for long. It then takes no in-flight slot and is no latency sample. */
+  isBackground = false;
+  /** If not 0, only this store can serve it, and it fails if the store is unreachable. */
+  pinnedStoreId = 0;
+  /** The number of attempts so far. */
+  attempts = 0;
+  /** The route of the current attempt. */
+  shard: CachedShard | null = null;
+  storeId = 0;
+  /** True from the time the attempt is written to a stream until its response arrives. */
+  written = false;
+  /** When the current attempt was written, on the runtime's monotonic clock. */
+  writtenMs = 0;
+  /** True once an attempt has ended with an unknown outcome. */
+  maybeApplied = false;
+  /** The number of backoffs so far. */
+  backoffs = 0;
+  /** The number of attempts since the last backoff. */
+  attemptsSinceBackoff = 0;
+  /** Whether to look up the route after the backoff, even if one is cached. */
+  needsRouteLookup = false;
+  lastFailure: LastFailure | null = null;
+  /** Stops listening to the caller's signal. */
+  detach: (() => void) | null = null;
+  /**
+   * Creates the parts that replace this operation if its keys span shards. Each group belongs to one shard
+   * and contains indexes into [key, ...moreKeys]. It is null for an operation that must not be split.
+   */
+  divide: ((groups: readonly (readonly number[])[], shards: readonly CachedShard[]) => Operation[]) | null = null;
+
+  constructor(init: OperationInit) {
+    this.key = init.key;
+    this.consistency = init.consistency;
+    this.deadlineMs = init.deadlineMs;
+    this.bytes = init.bytes;
+    this.reject = init.reject;
+  }
+
+  /** Encoded keys besides `key`. The operation is sent whole only if all keys are in one shard. */
+  moreKeys: readonly Buffer[] = noKeys;
+
+  get done(): boolean {
+    return this.state === 'done';
+  }
+
+  /** Returns the target shard, or null if it is not in the cache. */
+  locate(cache: ShardCache): CachedShard | null {
+    return cache.find(this.key);
+  }
+
+  /** Whether it can be sent as one command to the shard that locate() has returned. */
+  fitsInto(shard: CachedShard, cache: ShardCache): boolean {
+    for (const key of this.moreKeys) if (cache.find(key) !== shard) return false;
+    return true;
+  }
+
+  /** Sets `body` for the current attempt. */
+  abstract encode(session: Session): void;
+
+  /** Passes the result to the caller. Returns false if the result has the wrong kind. @throws WireError */
+  abstract accept(kind: ResultKind, body: Buffer): boolean;
+}
+
+/** The fields of a write command other than its mutations and session data. */
+export type WriteConditions = Pick<
+  WriteCommand,
+  'checks' | 'report' | 'transaction' | 'rangeEnd' | 'after' | 'reservation'
+>;
+const noConditions: WriteConditions = Object.freeze({});
+
+/** Copies a small value, so that it does not keep its whole frame in memory. */
+export function detached(value: Buffer): Buffer {
+  return value.length * 2 >= value.buffer.byteLength ? value : Buffer.from(value);
+}
+
+/** The writes that are sent together with one attempt of an earlier write. See write_run.ts. */
+export interface AttemptRun {
+  readonly batchedWrites: readonly WriteOperation[];
+  /** The outcomes of the first batched writes, from the store's response. The others were not applied. */
+  outcomes: readonly (WriteResult | ErrorReply)[];
+  /** Reads the outcomes from a RunResult, and returns the result of the first write. @throws WireError */
+  unpack(body: Buffer): WireResult | null;
+  end(isUncertain: boolean): void;
+  separate(): void;
+}
+
+/** A write. Its session and its per-key queues keep their state in separate entries. */
+export class WriteOperation extends Operation {
+  readonly kind = OpKind.write;
+  readonly sessionEntry: SessionEntry<WriteOperation> = new SessionEntry(this);
+  readonly queueEntry: KeyQueueEntry<WriteOperation> = new KeyQueueEntry(this);
+  /** The writes that follow it in the attempt that is in flight. */
+  run: AttemptRun | null = null;
+  /** True while it is in flight in the run of an earlier write. */
+  isBatched = false;
+  /** If true, this write does not start a run. */
+  isSentAlone = false;
+  /** Whether it waits for the client's earlier writes to its keys. */
+  readonly usesKeyQueues: boolean = true;
+  readonly #mutations: readonly Mutation[];
+  readonly #conditions: WriteConditions;
+  /** Passes the result to the caller. The result may also come from its owner or a write run. */
+  readonly resolve: (result: WriteResult) => void;
+
+  constructor(
+    init: OperationInit,
+    moreKeys: readonly Buffer[],
+    mutations: readonly Mutation[],
+    resolve: (result: WriteResult) => void,
+    conditions = noConditions,
+  ) {
+    super(init);
+    this.moreKeys = moreKeys;
+    this.#mutations = mutations;
+    this.#conditions = conditions;
+    this.resolve = resolve;
+  }
+
+  get mutations(): readonly Mutation[] {
+    return this.#mutations;
+  }
+
+  get conditions(): WriteConditions {
+    return this.#conditions;
+  }
+
+  get followingWrites(): readonly Buffer[] | undefined {
+    return this.run?.batchedWrites.map(({ body }) => body);
+  }
+
+  /** Whether this write may be in a run that `first` begins. See write_run_rules.ts. */
+  canRunWith(first: WriteOperation): boolean {
+    if (this.sessionEntry.partOf.length > 0 || !writesSameKeys(this.mutations, first.mutations)) return false;
+    return mayBeInRun(this.mutations, this.conditions);
+  }
+
+  /** An upper bound for the size of the encoded command. */
+  get encodedBytesMax(): number {
+    return this.bytes + writeFramingBytesMax * (this.mutations.length + (this.conditions.checks?.length ?? 0));
+  }
+
+  override encode(session: Session): void {
+    const ackedBelow = session.ackedBelow(this.shardId);
+    const { sequence, partOf } = this.sessionEntry;
+    assert(sequence > 0 && ackedBelow <= sequence, 'a write is outstanding in the shard that it is sent to');
+    this.body = encodeWriteCommand({
+      sessionId: session.id,
+      sequence,
+      ackedBelow,
+      retry: this.maybeApplied,
+      isRecent: this.maybeApplied && session.isRecent(this.sessionEntry),
+      mutations: this.mutations,
+      partOf,
+      ...this.conditions,
+    });
+  }
+
+  override accept(kind: ResultKind, body: Buffer): boolean {
+    if (kind !== ResultKind.write) return false;
+    const result = decodeWriteResult(body);
+    if (this.run !== null && result.followingRevisions !== undefined) {
+      const applied = { applied: true, current: null, failedChecks: [], findings: [] };
+      this.run.outcomes = result.followingRevisions.map((revision) => ({ ...applied, revision }));
+    }
+    this.resolve(result.current === null ? result : { ...result, current: detached(result.current) });
+    return true;
+  }
+}
+
+/**
+ * Deletes the encoded keys from `key` up to a bound. The first attempt clamps the range to the end of its
+ * shard. Retries delete exactly that range, in parts if the shard has split.
+ */
+export class DeleteRangeOperation extends WriteOperation {
+  /** A range deletion joins no per-key queues, because its keys are unknown. */
+  override readonly usesKeyQueues = false;
+  #end: Buffer;
+  /** The end of the range as requested, if it was clamped. */
+  #rangeEnd: Buffer | null = null;
+
+  /**
+   * An empty `end` means the end of the keyspace. With `whole`, the range is not clamped. `resolve`
+   * receives the end of the range that was deleted.
+   */
+  constructor(init: OperationInit, end: Buffer, whole: boolean, resolve: (end: Buffer) => void) {
+    super(init, whole ? [lastKeyBelow(end)] : noKeys, [], () => resolve(this.#end));
+    this.#end = end;
+  }
+
+  get end(): Buffer {
+    return this.#end;
+  }
+
+  override get mutations(): readonly Mutation[] {
+    return [{ kind: 'deleteRange', key: this.key, end: this.#end }];
+  }
+
+  /** The store needs the whole requested range to authorize the deletion. */
+  override get conditions(): WriteConditions {
+    return this.#rangeEnd === null ? super.conditions : { rangeEnd: this.#rangeEnd };
+  }
+
+  override encode(session: Session): void {
+    if (this.moreKeys.length === 0) {
+      assert(this.shard !== null, 'an operation that is sent has a route');
+      const { endKey } = this.shard;
+      if (endKey.length > 0 && (this.#end.length === 0 || endKey.compare(this.#end) < 0)) {
+        this.#rangeEnd = this.#end;
+        this.#end = endKey;
+      }
+      this.moreKeys = [lastKeyBelow(this.#end)];
+    }
+    super.encode(session);
+  }
+}

@@ -1,0 +1,168 @@
+import type { Error as ErrorReply } from '../../../net/gen/skerry/v1/error.js';
+import { flattenDetails, SkerryError, type SkerryErrorCode } from '../../errors.js';
+import { type LastFailure, type Operation, WriteOperation } from './operation.js';
+import type { OverloadRejection } from '../load/overload_budget.js';
+import { retryTable } from './retry_table.js';
+import { plural } from '../../../base/plural.js';
+import { keyspaceRateLimit } from '../../../model/wire_errors.js';
+
+/** Builds the errors that callers receive for failed operations. */
+
+/** Omits the stack trace, which would show only the router and costs 30 times as much as the rest. */
+function withoutStack(make: () => SkerryError): SkerryError {
+  const { stackTraceLimit } = Error;
+  Error.stackTraceLimit = 0;
+  try {
+    return make();
+  } finally {
+    Error.stackTraceLimit = stackTraceLimit;
+  }
+}
+
+/** Whether an attempt of a write was sent and its outcome is unknown. */
+export function isUncertain(operation: Operation): boolean {
+  if (!(operation instanceof WriteOperation)) return false;
+  return operation.maybeApplied || operation.written || operation.isBatched;
+}
+
+function toFailureCause(failure: LastFailure | null): SkerryError | undefined {
+  if (failure === null) return undefined;
+  const { code, action } = retryTable[failure.kind];
+  return new SkerryError(code, failure.message === '' ? failure.kind : failure.message, {
+    retryable: action !== 'fail',
+    details: { kind: failure.kind, storeId: failure.storeId },
+  });
+}
+
+const waitDescriptions: Readonly<Record<Operation['state'], string>> = {
+  waiting: 'it was still waiting for an in-flight slot or for an earlier write to its key',
+  routing: 'it was still waiting for its route; are the placement members reachable?',
+  backoff: 'no store could serve it; run skerry cluster health for details',
+  sent: 'it was waiting for a response',
+  suspended: 'its keys span several shards, and not all of them had responded',
+  done: 'it had already finished',
+};
+
+/**
+ * Builds the error for an operation that has timed out or is about to. It says whether the outcome is known.
+ */
+function timeoutError(operation: Operation, what: string): SkerryError {
+  const uncertain = isUncertain(operation);
+  const outcome = uncertain ? 'the write may or may not take effect' : 'it did not take effect';
+  return withoutStack(
+    () =>
+      new SkerryError(uncertain ? 'UNDETERMINED' : 'DEADLINE_EXCEEDED', `${what}; ${outcome}`, {
+        cause: toFailureCause(operation.lastFailure),
+        retryable: !uncertain,
+        details: { attempts: operation.attempts },
+      }),
+  );
+}
+
+/** The error for a write that timed out before the client had a session. */
+export function noSessionError(operation: Operation): SkerryError {
+  const cause = 'the first write of a client needs a session from placement, which did not provide one';
+  return timeoutError(operation, `timed out: ${cause} (a majority of the placement members must be running)`);
+}
+
+function describeLastFailure({ lastFailure: failure }: Operation): string {
+  return failure === null ? '' : ` (last, store ${failure.storeId}: ${failure.kind}, ${failure.message})`;
+}
+
+export function deadlineError(operation: Operation): SkerryError {
+  const last = describeLastFailure(operation);
+  return timeoutError(
+    operation,
+    `timed out after ${plural(operation.attempts, 'attempt')}: ${waitDescriptions[operation.state]}${last}`,
+  );
+}
+
+/** The error for an operation that is not sent or retried, because a response would arrive too late. */
+export function tooLateError(operation: Operation, leftMs: number, neededMs: number): SkerryError {
+  const left = Math.max(0, Math.round(leftMs));
+  const last = describeLastFailure(operation);
+  return timeoutError(
+    operation,
+    `not sent: ${left} ms are left and responses currently take at least ${Math.ceil(neededMs)} ms${last}`,
+  );
+}
+
+/** The error for abort() and close(). details.maybeApplied says whether a write may have been applied. */
+export function abandonedError(
+  operation: Operation,
+  code: 'ABORTED' | CloseCode,
+  message: string,
+  cause: unknown,
+): SkerryError {
+  return new SkerryError(code, message, { cause, details: { maybeApplied: isUncertain(operation) } });
+}
+
+/** Why a router accepts no more operations: its client was closed, or has moved to a recreated keyspace. */
+export type CloseCode = 'CLIENT_CLOSED' | 'KEYSPACE_NOT_FOUND';
+
+/** The error for a failure that the retry table does not retry. */
+export function finalError(
+  operation: Operation,
+  code: SkerryErrorCode,
+  reply: ErrorReply | null,
+  message: string,
+): SkerryError {
+  const details = reply === null ? {} : flattenDetails(reply);
+  const text = message === '' ? code : message;
+  const error = new SkerryError(code, text, { details });
+  // Earlier attempts of an invalid request were rejected too, unless its validity depends on a store's clock.
+  const isNever = code === 'INVALID_ARGUMENT' && details['reason'] !== 'REVISION_TOO_LATE';
+  if (!isUncertain(operation) || code === 'UNDETERMINED' || isNever) return error;
+  return new SkerryError('UNDETERMINED', `an earlier attempt may have been applied, and its retry failed: ${text}`, {
+    cause: error,
+    details,
+  });
+}
+
+/** The error for an operation that must run in a single shard, but whose keys span several. */
+export function keysInSeveralShardsError(operation: Operation): SkerryError {
+  const error = new SkerryError('INVALID_ARGUMENT', 'the keys now span several shards', {
+    details: { field: 'mutations', reason: 'KEYS_IN_SEVERAL_SHARDS' },
+  });
+  if (!isUncertain(operation)) return error;
+  return new SkerryError('UNDETERMINED', 'the shard was split while the outcome of an atomic batch was unknown', {
+    cause: error,
+  });
+}
+
+const busyCauses: ReadonlyMap<string, string> = new Map([
+  [
+    'clock_unverified',
+    'a store rejects writes with a TTL until a majority of the stores agrees on the time (see `skerry cluster health`)',
+  ],
+  [keyspaceRateLimit, 'the keyspace has reached its request rate limit (see `skerry keyspace limits show`)'],
+]);
+
+/** The error for an operation that an overloaded store did not apply. */
+export function busyError(operation: Operation, { limit, retryAfterMs }: OverloadRejection): SkerryError {
+  const cause = busyCauses.get(limit) ?? `a store has reached its limit ${limit}`;
+  const message = `${cause}: try again in ${retryAfterMs} ms; it did not take effect`;
+  const details = { kind: 'serverIsBusy', limit, retryAfterMs, attempts: operation.attempts };
+  return withoutStack(() => new SkerryError('SERVER_BUSY', message, { retryable: true, details }));
+}
+
+/** The error for a write that is not sent, because too many abandoned writes to its shard may still apply. */
+export function blockedError(): SkerryError {
+  const message =
+    'too many writes to this shard got no response while an older write with a longer timeout is still ' +
+    'being retried; await or abort that write';
+  const details = { limit: 'unsettledWrites' };
+  return withoutStack(() => new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details }));
+}
+
+/** The error for an operation that is not sent, because too many others are queued in this client. */
+export function overloadedError(
+  limit: 'waitingBytesMax' | 'waitingOpsMax' | 'waitingMarginMs',
+  waitMs: number,
+): SkerryError {
+  const message =
+    limit !== 'waitingMarginMs'
+      ? 'too many operations are queued in this client; await some of them'
+      : `the operations queued in this client would take ${Math.ceil(waitMs)} ms; await some of them`;
+  return withoutStack(() => new SkerryError('CLIENT_OVERLOADED', message, { retryable: true, details: { limit } }));
+}

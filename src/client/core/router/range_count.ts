@@ -1,0 +1,54 @@
+import { type KeySpan, partitioningHash } from '../../../model/encoded_key.js';
+import { scanRowsMax } from '../../../base/limits.js';
+import { countRowsBelow } from '../../../net/wire/kv_codec.js';
+import type { KeyBounds, TimeLimits } from '../arguments.js';
+import { forEachBounded } from '../bounded.js';
+import type { ClientCore } from '../client_core.js';
+import { countedShardsMax } from '../../limits.js';
+import type { Lane } from './operation.js';
+import { encodedRange, fetchPage, rangeAfter } from './range_scan.js';
+
+interface CountRequest extends KeyBounds {
+  /** Unless it is empty, only user keys below this one are counted. */
+  readonly below: Buffer;
+  readonly consistency: number;
+  /** The timeout of each page, and the deadline of the whole count. */
+  readonly time: TimeLimits;
+  readonly signal: AbortSignal | undefined;
+  readonly lane?: Lane;
+}
+
+/**
+ * Counts the entries of a range, several shards at a time. Each request is a page of a scan that the store
+ * counts instead of returning it, so its work is bounded.
+ */
+export async function countRows(core: ClientCore, request: CountRequest): Promise<number> {
+  const { partitioning } = core.keyspace;
+  const { below } = request;
+  // In an ordered keyspace, the keys above the bound need not be read at all.
+  const end = request.end.length === 0 && partitioning !== partitioningHash ? below : request.end;
+  const range = encodedRange(partitioning, { ...request, end });
+  return range === null ? 0 : countSpan(core, request, range);
+}
+
+/** Counts the entries in a span of encoded keys. */
+export async function countSpan(
+  core: ClientCore,
+  request: Omit<CountRequest, 'start' | 'end' | 'fullScan'>,
+  range: KeySpan,
+): Promise<number> {
+  const { below } = request;
+  const starts = [range.startKey, ...core.shardStarts(range)];
+  const spans = starts.map((startKey, at) => ({ startKey, endKey: starts[at + 1] ?? range.endKey }));
+  const pages = { ...request, reverse: false, keysOnly: true, pageSize: scanRowsMax, countBelow: below };
+  let count = 0;
+  await forEachBounded(spans, countedShardsMax, async (span) => {
+    for (let remaining: KeySpan | null = span; remaining !== null;) {
+      const page = await fetchPage(core, pages, remaining, Infinity);
+      // A store of an earlier release returns the keys instead of their number.
+      count += (page.count ?? 0) + countRowsBelow(page.rows, below);
+      remaining = rangeAfter(page, remaining, false);
+    }
+  });
+  return count;
+}

@@ -1,0 +1,488 @@
+import { assert } from '../../../base/assert.js';
+import type { Runtime } from '../../../base/runtime.js';
+import type { Error as ErrorReply } from '../../../net/gen/skerry/v1/error.js';
+import type { Keyspace, ShardRoute } from '../../../net/gen/skerry/v1/meta.js';
+import { decodeErrorResult, ResultKind, WireError } from '../../../net/wire/kv_codec.js';
+import { backoffMs } from '../../../base/backoff.js';
+import { consistencyLinearizable } from './consistency.js';
+import { SkerryError, withKeyspaceName } from '../../errors.js';
+import { AdmissionControl } from './admission_control.js';
+import { redirectsMax, retryDelays } from '../../limits.js';
+import { LoadControl } from '../load/load_control.js';
+import type { OverloadRejection } from '../load/overload_budget.js';
+import { RouteLookups } from './route_lookups.js';
+import { type Operation, WriteOperation } from './operation.js';
+import {
+  busyError,
+  type CloseCode,
+  finalError,
+  abandonedError,
+  isUncertain,
+  keysInSeveralShardsError,
+} from './operation_errors.js';
+import { idempotentPolicy, type OperationPolicy } from './operation_policy.js';
+import { type FailureKind, classifyFailure, retryTable } from './retry_table.js';
+import { learnRoutes, canRetryImmediately, namesUnknownLeader } from './route_updates.js';
+import type { RouterLimits, RouterPort, RouterStats } from './router_port.js';
+import type { Session } from './session.js';
+import { SessionWrites } from './session_writes.js';
+import { ShardCache } from './shard_cache.js';
+import { StoreChoice } from './store_choice.js';
+import { StrandedWrites } from './stranded_writes.js';
+import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js';
+import { WritePolicy } from './write_policy.js';
+import { TimingWheel } from '../../../base/timing_wheel.js';
+
+/**
+ * The router manages an operation from submission to completion: it chooses the store, handles failures,
+ * schedules retries and enforces the deadline. It is a state machine without I/O, promises or timers. Events
+ * arrive as method calls, and it acts through a RouterPort, which client_core.ts or a simulator implements.
+ *
+ *     submit ─▶ admission ─▶ key queue ─▶ dispatch ─▶ port.send ─▶ response / failure ─▶ update routes
+ *                                            │           ─▶ retry table ─▶ dispatch, back off or fail
+ *                                            └ no route: port.lookUp ─▶ lookUpDone
+ *
+ * It sends only operations that fit into one shard. Any other is divided, or returned to its owner
+ * (suspendable_write.ts). What only writes need is in write_policy.ts.
+ */
+export class Router implements SuspendingRouter {
+  readonly cache: ShardCache;
+  /** Connections report here whether their store is reachable. */
+  readonly stores: StoreChoice;
+  readonly #keyspace: Keyspace;
+  readonly #port: RouterPort;
+  readonly #runtime: Pick<Runtime, 'nowMs' | 'random'>;
+  readonly #load: LoadControl;
+  readonly #admissionControl: AdmissionControl;
+  readonly #writes: SessionWrites;
+  readonly #wheel: TimingWheel<Operation>;
+  readonly #idempotentPolicy: OperationPolicy;
+  readonly #writePolicy: WritePolicy;
+  readonly #routeLookups: RouteLookups;
+  readonly #stranded: StrandedWrites;
+  /** Creates the error for new operations. It is null while the router is open. */
+  #closedError: (() => SkerryError) | null = null;
+  #retries = 0;
+  readonly #failures: Partial<Record<FailureKind, number>> = {};
+
+  constructor(keyspace: Keyspace, runtime: Pick<Runtime, 'nowMs' | 'random'>, port: RouterPort, limits: RouterLimits) {
+    this.cache = new ShardCache(keyspace.keyspaceId);
+    this.#keyspace = keyspace;
+    this.#port = port;
+    this.#runtime = runtime;
+    this.#load = new LoadControl(limits.inFlightOps);
+    this.stores = new StoreChoice((storeId) => port.connect(storeId));
+    this.#stranded = new StrandedWrites(this.cache, this.stores, port);
+    this.#wheel = new TimingWheel(runtime.nowMs());
+    const callbacks = {
+      start: (operation: Operation) => this.#start(operation),
+      fail: (operation: Operation, error: SkerryError) => this.#fail(operation, error),
+    };
+    this.#admissionControl = new AdmissionControl(callbacks, runtime, this.#load, this.#wheel, limits);
+    const admissionControl = this.#admissionControl;
+    this.#writes = new SessionWrites(
+      this.cache,
+      () => port.openSession(),
+      (write) => admissionControl.leaveWrite(write),
+    );
+    this.#idempotentPolicy = idempotentPolicy((operation) => admissionControl.leave(operation));
+    this.#writePolicy = new WritePolicy({
+      runtime,
+      admissionControl,
+      writes: this.#writes,
+      load: this.#load,
+      // Abandoned writes may use half of the in-flight slots. The rest is kept for shards that respond.
+      abandonedMax: Math.ceil(limits.inFlightOps / 2),
+      finish: (write) => this.#finish(write),
+    });
+    this.#routeLookups = new RouteLookups((startKey, endKey) => port.lookUp(startKey, endKey));
+  }
+
+  /** The number of unfinished operations. While there are any, advance() must be called on every tick. */
+  get pending(): number {
+    return this.#wheel.size;
+  }
+
+  stats(): RouterStats {
+    return {
+      inFlight: this.#admissionControl.admission.inFlight,
+      waiting: this.#admissionControl.admission.waiting,
+      retries: this.#retries,
+      lookUps: this.#routeLookups.count,
+      failures: { ...this.#failures },
+    };
+  }
+
+  /** Submits an operation. It is settled exactly once, at its deadline at the latest. */
+  submit(operation: Operation): void {
+    if (operation.lane !== 'queued' && this.#closedError === null) {
+      this.#admissionControl.add(operation);
+      this.#start(operation);
+      return;
+    }
+    const rejection = this.#closedError?.() ?? this.#admissionControl.enter(operation);
+    if (rejection === null) return;
+    operation.state = 'done';
+    operation.detach?.();
+    this.#port.nextTurn(() => operation.reject(rejection));
+  }
+
+  #start(operation: Operation): void {
+    if (!this.#policyFor(operation).hold(operation)) this.#dispatch(operation);
+  }
+
+  #policyFor(operation: Operation): OperationPolicy {
+    return operation instanceof WriteOperation ? this.#writePolicy : this.#idempotentPolicy;
+  }
+
+  get session(): Session {
+    return this.#writes.session;
+  }
+
+  /** Requests a session id, unless a request is already in flight. */
+  openSession(): void {
+    this.#writes.open();
+  }
+
+  sessionOpened(sessionId: number): void {
+    for (const operation of this.#writes.completeOpen(sessionId)) if (!operation.done) this.#start(operation);
+  }
+
+  /** Fails the writes that are waiting for a session that could not be opened. The next write tries again. */
+  sessionFailed(error: SkerryError): void {
+    for (const operation of this.#writes.completeOpen(null)) if (!operation.done) this.#fail(operation, error);
+  }
+
+  /** Sends the operation to the store that should serve it, or looks up its route first. */
+  #dispatch(operation: Operation): void {
+    const shard = operation.locate(this.cache);
+    if (shard === null) {
+      this.#lookUp(operation);
+      return;
+    }
+    if (!operation.fitsInto(shard, this.cache)) {
+      this.#divide(operation);
+      return;
+    }
+    const error = this.#policyFor(operation).onRouted(operation, shard.shardId);
+    if (error !== null) {
+      this.#rejectRetryable(operation, error);
+      return;
+    }
+    const storeId = operation.pinnedStoreId || this.stores.choose(shard, operation, this.#runtime.nowMs());
+    if (storeId === 0) {
+      this.#lookUp(operation);
+      return;
+    }
+    const rejection = this.#load.checkOverload(storeId, operation, this.#runtime.nowMs());
+    if (rejection !== null) {
+      this.#waitForStore(operation, rejection);
+      return;
+    }
+    this.#admissionControl.admission.unpark(operation);
+    operation.shard = shard;
+    operation.storeId = storeId;
+    operation.state = 'sent';
+    operation.written = false;
+    if (operation.attempts > 0) this.#retries++;
+    operation.attempts++;
+    operation.attemptsSinceBackoff++;
+    this.#port.send(storeId, operation);
+  }
+
+  /** Replaces an operation that does not fit into one shard by one part per shard, if it allows that. */
+  #divide(operation: Operation): void {
+    const groups = this.cache.group([operation.key, ...operation.moreKeys]);
+    if (groups === null) {
+      this.#lookUp(operation);
+      return;
+    }
+    const indexes = [...groups.values()];
+    if (operation.divide === null) {
+      if (operation instanceof SuspendableWrite && !operation.maybeApplied) {
+        this.#writePolicy.suspend(operation);
+        operation.onSuspended(indexes, this);
+      } else this.#fail(operation, keysInSeveralShardsError(operation));
+      return;
+    }
+    const parts = operation.divide(indexes, [...groups.keys()]);
+    this.#policyFor(operation).onDivided(operation, indexes, parts);
+    for (const part of parts) {
+      this.#admissionControl.add(part);
+      // If one signal aborts several batches, this one can start before its abort is processed. Its parts are
+      // then already done.
+      if (part.done) this.#finish(part);
+      else this.#dispatch(part);
+    }
+    // This must come last: until the parts are registered in the session, the original operation holds back
+    // the shards' low watermarks.
+    this.#finish(operation);
+  }
+
+  resume(write: SuspendableWrite): void {
+    assert(write.isSuspended, 'only a suspended write is resumed');
+    if (write.done) this.finishSuspended(write);
+    else {
+      write.isSuspended = false;
+      this.#dispatch(write);
+    }
+  }
+
+  finishSuspended(write: SuspendableWrite, error?: SkerryError): void {
+    assert(write.isSuspended, 'a suspended write is returned once');
+    write.isSuspended = false;
+    if (write.done) {
+      this.#admissionControl.leaveKeyQueues(write);
+      this.#admissionControl.admitQueued();
+      return;
+    }
+    if (error !== undefined) write.reject(error);
+    this.#finish(write);
+  }
+
+  /**
+   * Sets the wire fields when a connection is about to write the operation. Returns false if it must not be
+   * written, because it has finished or because its route changed and it was dispatched again.
+   */
+  prepare(operation: Operation, id: number, nowMs: number): boolean {
+    if (operation.state !== 'sent') return false;
+    const shard = operation.shard;
+    assert(shard !== null, 'an operation that is sent has a route');
+    if (this.cache.byId(shard.shardId) !== shard) {
+      this.#dispatch(operation);
+      return false;
+    }
+    if (this.#admissionControl.wouldMissDeadline(operation, nowMs)) return false;
+    operation.id = id;
+    operation.shardId = shard.shardId;
+    operation.confVer = shard.confVer;
+    operation.version = shard.version;
+    operation.timeoutMs = Math.max(1, Math.ceil(operation.deadlineMs - nowMs));
+    this.#policyFor(operation).beginAttempt(operation, nowMs);
+    operation.encode(this.session);
+    operation.written = true;
+    operation.writtenMs = nowMs;
+    return true;
+  }
+
+  /** Handles a store's response to the current attempt. */
+  handleResponse(operation: Operation, kind: ResultKind, body: Buffer): void {
+    if (operation.state !== 'sent') return;
+    operation.written = false;
+    let reply: ErrorReply | null = null;
+    let problem = 'the client cannot decode the response';
+    try {
+      if (kind === ResultKind.run) {
+        const own = this.#policyFor(operation).unpackRun(operation, body);
+        if (own !== null) ({ kind, body } = own);
+      }
+      if (kind === ResultKind.error) reply = withKeyspaceName(decodeErrorResult(body), this.#keyspace);
+      else if (operation.accept(kind, body)) {
+        this.#load.recordServed(operation, this.#runtime.nowMs());
+        this.#learnFromSuccess(operation);
+        this.#policyFor(operation).attemptSucceeded(operation);
+        this.#finish(operation);
+        return;
+      }
+    } catch (error) {
+      if (!(error instanceof WireError)) throw error;
+      problem += `: ${error.message}`;
+    }
+    if (reply === null) this.#handle(operation, 'unknown', null, problem);
+    else this.#handle(operation, classifyFailure(reply), reply, reply.message);
+  }
+
+  /** Handles an attempt that gets no response because the connection was lost or could not be opened. */
+  handleFailure(operation: Operation, kind: 'connectionLost' | 'unreachable', message: string): void {
+    if (operation.state !== 'sent') return;
+    operation.written = false;
+    this.#handle(operation, kind, null, message);
+  }
+
+  #learnFromSuccess(operation: Operation): void {
+    const shard = operation.shard;
+    if (shard !== null && operation.consistency <= consistencyLinearizable && shard.leaderStoreId === 0) {
+      this.cache.applyLeader(shard.shardId, operation.storeId, shard.term);
+    }
+  }
+
+  #handle(operation: Operation, kind: FailureKind, reply: ErrorReply | null, message: string): void {
+    const { action, certain, code } = retryTable[kind];
+    this.#failures[kind] = (this.#failures[kind] ?? 0) + 1;
+    operation.lastFailure = { kind, storeId: operation.storeId, message };
+    if (this.#policyFor(operation).attemptFailed(operation, kind, reply)) {
+      this.#backOff(operation, 0, false);
+      return;
+    }
+    if (!certain) operation.maybeApplied = true;
+    learnRoutes(this.cache, this.#writes, operation, kind, reply);
+    switch (action) {
+      case 'fail':
+        this.#fail(operation, finalError(operation, code, reply, message));
+        return;
+      case 'redirect':
+        if (canRetryImmediately(this.cache, this.stores, operation, kind)) this.#dispatch(operation);
+        else this.#backOff(operation, 0, namesUnknownLeader(operation, reply));
+        return;
+      case 'refresh':
+        if (operation.pinnedStoreId !== 0) this.#fail(operation, finalError(operation, code, reply, message));
+        else if (canRetryImmediately(this.cache, this.stores, operation, kind)) this.#dispatch(operation);
+        else if (operation.attemptsSinceBackoff <= redirectsMax && reply !== null) this.#lookUp(operation);
+        else this.#backOff(operation, 0, true);
+        return;
+      case 'backOff':
+      case 'rotate':
+        if (operation.lane === 'noWait' && reply?.detail?.$case === 'keyLocked') {
+          this.#fail(operation, finalError(operation, code, reply, message));
+          return;
+        }
+        if (reply?.detail?.$case !== 'serverIsBusy') this.#backOff(operation, 0, false);
+        else {
+          this.#load.recordRejection(operation, reply.detail.value, this.#runtime.nowMs());
+          this.#waitForStore(operation, reply.detail.value);
+        }
+    }
+  }
+
+  /**
+   * Backs off before the next attempt. With `needsRouteLookup`, the route is looked up again before the
+   * retry.
+   */
+  #backOff(operation: Operation, atLeastMs: number, needsRouteLookup: boolean): void {
+    const pauseMs = Math.max(atLeastMs, backoffMs(operation.backoffs, retryDelays, this.#runtime.random()));
+    operation.backoffs++;
+    operation.attemptsSinceBackoff = 0;
+    operation.needsRouteLookup = needsRouteLookup;
+    operation.state = 'backoff';
+    this.#wheel.remove(operation);
+    this.#wheel.add(operation, Math.min(this.#runtime.nowMs() + pauseMs, operation.deadlineMs));
+    // An operation that a busy store asked to retry later stays in the window, because it is still load on
+    // that store. One that is waiting for a leader or a route leaves the window.
+    if (atLeastMs > 0) return;
+    this.#admissionControl.admission.park(operation);
+    this.#admissionControl.admitQueued();
+  }
+
+  /**
+   * Retries after the overloaded store's retry delay, or fails the operation if there is no time for that.
+   */
+  #waitForStore(operation: Operation, rejection: OverloadRejection): void {
+    if (operation.maybeApplied || this.#runtime.nowMs() + rejection.retryAfterMs < operation.deadlineMs) {
+      this.#backOff(operation, rejection.retryAfterMs, false);
+      return;
+    }
+    this.#rejectRetryable(operation, busyError(operation, rejection));
+  }
+
+  /** Fails an operation that had no effect and that the caller may retry. */
+  #rejectRetryable(operation: Operation, error: SkerryError): void {
+    // Deferred, so that a caller that retries immediately cannot starve the reading of responses.
+    this.#port.nextTurn(() => operation.reject(error));
+    this.#finish(operation);
+  }
+
+  #lookUp(operation: Operation): void {
+    operation.state = 'routing';
+    operation.needsRouteLookup = false;
+    this.#policyFor(operation).onRouteLost(operation);
+    this.#admissionControl.admission.park(operation);
+    this.#routeLookups.enqueue(operation);
+    this.#admissionControl.admitQueued();
+  }
+
+  /**
+   * Completes a lookup. Operations that still have no route back off and retry, with `problem` as the
+   * recorded reason. If the lookup failed, the cached routes are still used, because they may be correct.
+   */
+  lookUpDone(routes: readonly ShardRoute[], problem = 'the placement service knows no shard for the key yet'): void {
+    this.applyRoutes(routes);
+    for (const operation of this.#routeLookups.finishLookup()) {
+      if (operation.state !== 'routing') continue;
+      if (operation.locate(this.cache) !== null) this.#dispatch(operation);
+      else {
+        operation.lastFailure = { kind: 'placementUnavailable', storeId: 0, message: problem };
+        this.#backOff(operation, 0, false);
+      }
+    }
+    this.#routeLookups.startNext();
+  }
+
+  /**
+   * Completes a lookup by failing its operations. A new keyspace with the same name is a different keyspace.
+   */
+  keyspaceDropped(message: string): void {
+    const text = `${message}; the keyspace was dropped`;
+    for (const operation of this.#routeLookups.finishLookup()) {
+      if (operation.state === 'routing') this.#fail(operation, finalError(operation, 'KEYSPACE_NOT_FOUND', null, text));
+    }
+    this.#routeLookups.startNext();
+  }
+
+  /** Adds routes from a lookup or a push to the cache. */
+  applyRoutes(routes: readonly ShardRoute[]): void {
+    for (const route of routes) this.#writes.unassign(this.cache.applyRoute(route));
+  }
+
+  /**
+   * Advances the time, which resumes operations after their backoff and fails those past their deadline. Call
+   * it only after all responses that arrived by `nowMs` have been passed to handleResponse(). Otherwise an
+   * operation could time out although its response has arrived.
+   */
+  advance(nowMs: number): void {
+    this.#wheel.advance(nowMs, (operation) => {
+      if (nowMs >= operation.deadlineMs) {
+        this.#load.recordTimeout(operation, nowMs);
+        this.#fail(operation, this.#policyFor(operation).timeoutError(operation));
+        return;
+      }
+      this.#wheel.add(operation, operation.deadlineMs);
+      if (operation.state !== 'backoff') return;
+      if (operation.needsRouteLookup) this.#lookUp(operation);
+      else this.#dispatch(operation);
+    });
+    for (const write of this.#stranded.find(nowMs)) this.#retryAtNewLeader(write);
+    // New routes may have released an abandoned write, which unblocks the next write to its key.
+    this.#admissionControl.admitQueued();
+  }
+
+  /**
+   * The old leader's attempt may still commit. The retry has the same sequence number, so only one applies.
+   */
+  #retryAtNewLeader(write: Operation): void {
+    this.#port.withdraw(write.storeId, write);
+    write.written = false;
+    this.#handle(write, 'undetermined', null, 'the store lost the leadership before it responded');
+  }
+
+  abort(operation: Operation, reason: unknown): void {
+    if (!operation.done) this.#fail(operation, abandonedError(operation, 'ABORTED', 'aborted by the caller', reason));
+  }
+
+  /** Fails all unfinished operations and accepts no new ones. */
+  close(code: CloseCode = 'CLIENT_CLOSED', message = 'the client was closed'): void {
+    this.#closedError = () => new SkerryError(code, message);
+    this.#admissionControl.close();
+    for (const operation of this.#wheel.clear()) {
+      operation.reject(abandonedError(operation, code, message, undefined));
+      operation.state = 'done';
+      operation.detach?.();
+    }
+  }
+
+  #fail(operation: Operation, error: SkerryError): void {
+    const isAbandoned = isUncertain(operation);
+    operation.reject(error);
+    this.#finish(operation, isAbandoned);
+  }
+
+  /** `isAbandoned` means that the operation is a write that may still reach a store. */
+  #finish(operation: Operation, isAbandoned = false): void {
+    if (operation.written) this.#port.withdraw(operation.storeId, operation);
+    operation.state = 'done';
+    operation.detach?.();
+    this.#wheel.remove(operation);
+    this.#routeLookups.forget(operation);
+    this.#policyFor(operation).release(operation, isAbandoned);
+    this.#admissionControl.admitQueued();
+  }
+}

@@ -1,0 +1,28 @@
+import type { SkerryError } from '../../errors.js';
+import { WriteOperation } from './operation.js';
+import type { KeyGroups } from './operation_policy.js';
+
+/** The two ways in which the owner of a suspended write returns it to the router. */
+export interface SuspendingRouter {
+  /** Routes the write again, which may suspend it again. Nothing of it may have been applied. */
+  resume(write: SuspendableWrite): void;
+  /** Finishes the write. `error` goes to the caller, unless it already has a result. */
+  finishSuspended(write: SuspendableWrite, error?: SkerryError): void;
+}
+
+/**
+ * A write that its owner carries out by other means if it does not fit into one shard. The router then
+ * suspends it: it sends nothing, but still enforces the deadline and keeps the write at the head of the
+ * queues of its keys.
+ *
+ * For example, a client writes {a, z} and then a. While the owner commits {a, z}, the second write waits. It
+ * keeps waiting if the caller of the first one times out, because the commit may still be under way. It
+ * starts when the owner calls finishSuspended().
+ */
+export abstract class SuspendableWrite extends WriteOperation {
+  /** True until the owner returns the write, even if its caller has already received an error. */
+  isSuspended = false;
+
+  /** Takes the write over. Each group belongs to one shard. */
+  abstract onSuspended(groups: KeyGroups, router: SuspendingRouter): void;
+}

@@ -1,0 +1,160 @@
+import type { Runtime } from '../../../base/runtime.js';
+import type { Error as ErrorReply } from '../../../net/gen/skerry/v1/error.js';
+import type { WireResult } from '../../../net/wire/kv_codec.js';
+import type { SkerryError } from '../../errors.js';
+import type { LoadControl } from '../load/load_control.js';
+import type { AdmissionControl } from './admission_control.js';
+import type { AttemptRun, WriteOperation } from './operation.js';
+import { deadlineError, finalError, blockedError, noSessionError } from './operation_errors.js';
+import type { KeyGroups, OperationPolicy } from './operation_policy.js';
+import { classifyFailure, type FailureKind, retryTable } from './retry_table.js';
+import type { SessionWrites } from './session_writes.js';
+import type { SuspendableWrite } from './suspendable_write.js';
+import { WriteRun } from './write_run.js';
+
+/** The parts of the router that the write policy uses. */
+interface WritePolicyContext {
+  readonly runtime: Pick<Runtime, 'nowMs'>;
+  readonly writes: SessionWrites;
+  readonly admissionControl: AdmissionControl;
+  readonly load: LoadControl;
+  /** The limit on abandoned writes, above which new writes to their shards are rejected. */
+  readonly abandonedMax: number;
+  /** Finishes a write that already has its result. */
+  finish(write: WriteOperation): void;
+}
+
+/**
+ * The policy for writes, which adds the following to routing and retries:
+ *
+ * - Deduplication. A write gets a sequence number of the session, and keeps it while an attempt may have been
+ *   applied (session.ts).
+ * - Ordering. A write keeps its place in the queues of its keys until it can no longer be applied
+ *   (key_queues.ts).
+ * - Batching. The writes that are queued behind it are sent with it (write_run.ts).
+ */
+export class WritePolicy implements OperationPolicy<WriteOperation> {
+  readonly #context: WritePolicyContext;
+  readonly #writes: SessionWrites;
+  readonly #admissionControl: AdmissionControl;
+
+  constructor(context: WritePolicyContext) {
+    this.#context = context;
+    this.#writes = context.writes;
+    this.#admissionControl = context.admissionControl;
+  }
+
+  hold(write: WriteOperation): boolean {
+    return this.#writes.waitForSession(write);
+  }
+
+  timeoutError(write: WriteOperation): SkerryError {
+    const lacksSession = write.state === 'waiting' && this.#writes.session.id === 0;
+    return lacksSession ? noSessionError(write) : deadlineError(write);
+  }
+
+  onRouteLost(write: WriteOperation): void {
+    if (write.sessionEntry.sequence > 0) this.#writes.assign(write);
+  }
+
+  /** The owner's own operations take sequence numbers and count towards the window instead of the write. */
+  suspend(write: SuspendableWrite): void {
+    this.#writes.renumber(write);
+    write.state = 'suspended';
+    write.isSuspended = true;
+    this.#admissionControl.admission.park(write);
+  }
+
+  onDivided(original: WriteOperation, groups: KeyGroups, parts: readonly WriteOperation[]): void {
+    this.#admissionControl.divide(original, groups, parts);
+    if (!original.maybeApplied) return;
+    // Both halves of a split inherit the deduplication state of the original write, so each can check its
+    // part.
+    const { partOf, sequence } = original.sessionEntry;
+    for (const part of parts) {
+      part.sessionEntry.partOf = [...partOf, sequence];
+      part.maybeApplied = true;
+      this.#writes.session.number(part.sessionEntry);
+    }
+  }
+
+  onRouted(write: WriteOperation, shardId: number): SkerryError | null {
+    const isNew = write.attempts === 0 && !write.maybeApplied;
+    if (isNew && this.#writes.session.isBlocked(shardId, this.#context.abandonedMax)) return blockedError();
+    this.#writes.assignToShard(write, shardId);
+    return null;
+  }
+
+  beginAttempt(write: WriteOperation, nowMs: number): void {
+    if (write.queueEntry.following === null) return;
+    write.run = WriteRun.begin(write, this.#admissionControl.successors(write), this.#writes, nowMs);
+  }
+
+  unpackRun(write: WriteOperation, body: Buffer): WireResult | null {
+    return write.run?.unpack(body) ?? null;
+  }
+
+  attemptSucceeded(write: WriteOperation): void {
+    const run = takeRun(write);
+    if (run === null) return;
+    this.#completeBatchedWrites(run);
+    if (run.outcomes.length === 0) run.separate();
+    run.end(false);
+  }
+
+  attemptFailed(write: WriteOperation, kind: FailureKind, reply: ErrorReply | null): boolean {
+    const { action, certain } = retryTable[kind];
+    const isExpiredUnapplied = kind === 'sessionExpired' && !write.maybeApplied;
+    const run = takeRun(write);
+    if (run !== null) {
+      this.#completeBatchedWrites(run);
+      run.end(!certain);
+      if (action === 'fail' && !isExpiredUnapplied && run.outcomes.length === 0) run.separate();
+      if (reply?.detail?.$case === 'invalidArgument' && reply.detail.value.field === 'following_writes') {
+        // A store of an earlier release accepts only sets and deletes in a run, and has applied nothing.
+        write.isSentAlone = true;
+        return true;
+      }
+    }
+    // No attempt can have been applied, but the shard has evicted the sequence number because too many later
+    // writes were applied meanwhile. The retry needs a new one.
+    if (isExpiredUnapplied) this.#writes.renumber(write);
+    return isExpiredUnapplied;
+  }
+
+  /** Completes the batched writes for which the store has returned an outcome. */
+  #completeBatchedWrites({ batchedWrites, outcomes }: AttemptRun): void {
+    const nowMs = this.#context.runtime.nowMs();
+    for (const [at, outcome] of outcomes.entries()) {
+      const batched = batchedWrites[at];
+      if (batched === undefined || batched.done) continue;
+      batched.isBatched = false;
+      if ('applied' in outcome) batched.resolve(outcome);
+      else batched.reject(finalError(batched, retryTable[classifyFailure(outcome)].code, outcome, outcome.message));
+      this.#context.load.waiting.recordResponse(nowMs);
+      this.#context.finish(batched);
+    }
+  }
+
+  /**
+   * An abandoned write keeps its in-flight slot and its queue positions until it can no longer be applied.
+   */
+  release(write: WriteOperation, isAbandoned: boolean): void {
+    takeRun(write)?.end(true);
+    this.#writes.forget(write);
+    if (isAbandoned) {
+      this.#admissionControl.admission.park(write);
+      this.#writes.session.abandon(write.sessionEntry);
+    } else {
+      this.#writes.session.remove(write.sessionEntry);
+      this.#admissionControl.leaveWrite(write);
+    }
+  }
+}
+
+/** Detaches the run of the attempt that has just ended. */
+function takeRun(write: WriteOperation): AttemptRun | null {
+  const { run } = write;
+  write.run = null;
+  return run;
+}

@@ -1,0 +1,127 @@
+import { interactiveTransactionVersion } from '../../../model/cluster_version.js';
+import { commandBytesMax, commandOpsMax } from '../../../base/limits.js';
+import type { Check, Mutation, WriteResult } from '../../../net/wire/kv_codec.js';
+import { forEachBounded } from '../bounded.js';
+import { invalidArgument, SkerryError } from '../../errors.js';
+import { transactionKeysMax, validatedRangesMax } from '../../limits.js';
+import { mutationBytes } from '../mutations.js';
+import { type BatchContext, toBatchItem } from '../router/batch.js';
+import { atomicWrite } from './commit_operation.js';
+import { commandWeight } from './commit_plan.js';
+import type { RangeRead } from './range_reads.js';
+import { checkTransactionSize } from './write_buffer.js';
+
+export interface CommitRequest {
+  readonly mutations: readonly Mutation[];
+  readonly checks: readonly Check[];
+  readonly ranges?: readonly RangeRead[];
+  readonly report?: boolean | undefined;
+  /** The revision of the commit will be greater than this one. */
+  readonly after?: number | undefined;
+  /** Identifies the transaction's place in the leaders' wait queues (reservation.ts), if it has one. */
+  readonly reservation?: number | undefined;
+  /**
+   * On a cluster without range locks, validate ranges by reading them again instead of failing. This misses
+   * an entry that is created and deleted in between.
+   */
+  readonly allowUnlockedRanges?: boolean | undefined;
+}
+
+const conflict: WriteResult = { applied: false, current: null, revision: 0, failedChecks: [], findings: [] };
+
+/**
+ * Applies the mutations atomically if the checks pass and the ranges are unchanged. A write that fits into
+ * one command and one shard is sent as it is. All others use two-phase commit.
+ * @throws SkerryError
+ */
+export async function commitAtomically(context: BatchContext, request: CommitRequest): Promise<WriteResult> {
+  const { core } = context;
+  const { mutations, checks, report = false, after = 0, reservation = 0 } = request;
+  const ranges = request.ranges?.filter(({ covered }) => covered !== null) ?? [];
+  const items = [
+    ...mutations.map((mutation) => toBatchItem(core, mutation.key, mutation, mutationBytes(mutation))),
+    ...checks.map(({ key }) => toBatchItem(core, key, null)),
+  ];
+  if (items.length + ranges.length === 0) return { ...conflict, applied: true };
+  const conditions = { checks, report, after, reservation };
+  const isLarge = isLargeCommit(request);
+  if (!isLarge && ranges.length === 0) return atomicWrite(context, items, conditions);
+
+  checkLimits(request);
+  if (ranges.length === 0) {
+    // Waiting for the version here would let the caller's next write to one of the keys overtake this one.
+    return atomicWrite(context, items, conditions, { isLarge, checkVersion: () => checkLargeWriteVersion(context) });
+  }
+  const version = await core.clusterVersion(interactiveTransactionVersion, context.deadlineMs);
+  if (version < interactiveTransactionVersion) {
+    if (isLarge || request.allowUnlockedRanges !== true) throw versionError(isLarge, version);
+    return (await areUnchanged(context, ranges)) ? commitAtomically(context, { ...request, ranges: [] }) : conflict;
+  }
+  // A row that expires under the transaction's own range lock would block the validation until its deadline.
+  const validation: BatchContext = { ...context, lane: 'noWait' };
+  return atomicWrite(context, items, conditions, {
+    isLarge,
+    rangeLocks: {
+      spans: ranges.flatMap(({ covered }) => covered ?? []),
+      entries: ranges.reduce((sum, { entries }) => sum + entries, 0),
+      validate: () => areUnchanged(validation, ranges),
+    },
+  });
+}
+
+/** Whether the write does not fit into one command. */
+export function isLargeCommit({ mutations, checks }: CommitRequest): boolean {
+  return mutations.length + checks.length > commandOpsMax || commandWeight(mutations, checks) > commandBytesMax;
+}
+
+async function areUnchanged(context: BatchContext, ranges: readonly RangeRead[]): Promise<boolean> {
+  let changed = 0;
+  await forEachBounded(ranges, validatedRangesMax, async (range) => {
+    if (changed === 0 && !(await range.isUnchanged(context))) changed++;
+  });
+  return changed === 0;
+}
+
+function checkLimits({ mutations, checks }: CommitRequest): void {
+  checkTransactionSize(
+    mutations.length,
+    mutations.reduce((sum, mutation) => sum + mutationBytes(mutation), 0),
+  );
+  checkItemsPerKey(mutations, checks);
+  if (checks.length <= transactionKeysMax) return;
+  const message = `a write can check at most ${transactionKeysMax} keys: read a range in a transaction instead`;
+  throw invalidArgument('checks', 'BATCH_TOO_LARGE', message);
+}
+
+/** All mutations and checks of one key are sent in one command. */
+function checkItemsPerKey(mutations: readonly Mutation[], checks: readonly Check[]): void {
+  const usage = new Map<string, { count: number; bytes: number }>();
+  const add = (key: Buffer, bytes: number): void => {
+    const name = key.toString('latin1');
+    const used = usage.get(name) ?? { count: 0, bytes: 0 };
+    usage.set(name, used);
+    used.bytes += bytes;
+    if (++used.count <= commandOpsMax && used.bytes <= commandBytesMax) return;
+    const limit = `${commandOpsMax} mutations and checks, and ${commandBytesMax} bytes`;
+    throw invalidArgument('mutations', 'BATCH_TOO_LARGE', `one key of an atomic write can have at most ${limit}`);
+  };
+  for (const mutation of mutations) add(mutation.key, commandWeight([mutation], []));
+  for (const { key } of checks) add(key, key.length);
+}
+
+async function checkLargeWriteVersion({ core, deadlineMs }: BatchContext): Promise<void> {
+  const version = await core.clusterVersion(interactiveTransactionVersion, deadlineMs);
+  if (version < interactiveTransactionVersion) throw versionError(true, version);
+}
+
+function versionError(isLarge: boolean, version: number): SkerryError {
+  const needs = `needs cluster version ${interactiveTransactionVersion}, but the cluster has version ${version}`;
+  const remedy = 'upgrade all servers (docs/upgrading.md)';
+  if (isLarge) {
+    const what = `an atomic write of more than ${commandOpsMax} keys or ${commandBytesMax} bytes`;
+    return invalidArgument('mutations', 'BATCH_TOO_LARGE', `${what} ${needs}: split it, or ${remedy}`);
+  }
+  return new SkerryError('FAILED_PRECONDITION', `a range read in a transaction ${needs}: ${remedy}`, {
+    details: { reason: 'VERSION_TOO_LOW' },
+  });
+}

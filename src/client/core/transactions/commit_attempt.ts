@@ -1,0 +1,321 @@
+import { assert } from '../../../base/assert.js';
+import { backoffMs } from '../../../base/backoff.js';
+import { lastKeyBelow } from '../../../model/encoded_key.js';
+import { commandOpsMax, transactionMsMax } from '../../../base/limits.js';
+import { sleep } from '../../../base/runtime.js';
+import type { CommitStep, TransactionId } from '../../../net/gen/skerry/v1/kv.js';
+import type { MutationResult, WriteResult } from '../../../net/wire/kv_codec.js';
+import { commitFromResult, type TransactionStatus } from '../../../net/wire/transaction_status.js';
+import { forEachBounded } from '../bounded.js';
+import { SkerryError } from '../../errors.js';
+import { largePreparesMax, retryDelays, resolveTimeoutMs } from '../../limits.js';
+import { WriteOperation } from '../router/operation.js';
+import {
+  type CommitPart,
+  type CommitPlan,
+  coveringSpan,
+  estimateLifetimeMs,
+  planRangeLocks,
+  type PrefixedSpan,
+  type RangeLocks,
+  type WriteContent,
+} from './commit_plan.js';
+import type { LockReleaser } from './lock_releaser.js';
+import { checkTransactionStatus, encodeStep, type ProtocolStep, stepInit, type TransactionPort } from './steps.js';
+
+export type AttemptOutcome =
+  | { readonly kind: 'completed'; readonly result: WriteResult }
+  | { readonly kind: 'failed'; readonly error: SkerryError }
+  /** The attempt had no effect. If the primary rejected the commit as late, `clock` is its revision. */
+  | { readonly kind: 'retry'; readonly clock: number };
+
+interface PartResult {
+  readonly part: CommitPart;
+  readonly result: WriteResult;
+}
+
+const retry: AttemptOutcome = Object.freeze({ kind: 'retry', clock: 0 });
+
+/**
+ * One attempt of two-phase commit, which makes a write atomic across shards and commands (INV-49).
+ *
+ *     lock and validate the ranges ─▶ prepare the secondaries ─▶ commit the primary ─▶ reply ─▶ resolve locks
+ *                  │ changed range, failed check or lock conflict        │
+ *                  └───────────────────── roll back ◀────────────────────┘
+ *
+ * The commit of the primary part is the commit point. An attempt never waits for a lock while it holds
+ * locks, so deadlocks are impossible. A transaction without a primary part only reads: it takes its locks,
+ * confirms that it still has them, and rolls back.
+ */
+export class CommitAttempt {
+  readonly #port: TransactionPort;
+  readonly #locks: LockReleaser;
+  readonly #write: WriteOperation;
+  readonly #content: WriteContent;
+  readonly #plan: CommitPlan;
+  /** The fields that all steps share. A lifetime is sent only if it differs from the default. */
+  readonly #head: { readonly id: TransactionId; readonly primaryKey: Buffer; readonly lifetimeMs?: number };
+  readonly #clock: number;
+  /** The parts and ranges that may be locked, because a step was sent for them. */
+  readonly #sentParts: CommitPart[] = [];
+  readonly #sentRanges: PrefixedSpan[] = [];
+  readonly #results: PartResult[] = [];
+  /** The lowest and the highest revision of the locks. */
+  #earliest = Infinity;
+  #latest = 0;
+  /** The last step that was sent. */
+  #lastStep: WriteOperation | null = null;
+
+  constructor(
+    port: TransactionPort,
+    locks: LockReleaser,
+    write: WriteOperation,
+    content: WriteContent,
+    plan: CommitPlan,
+    clock: number,
+  ) {
+    this.#port = port;
+    this.#locks = locks;
+    this.#write = write;
+    this.#content = content;
+    this.#plan = plan;
+    this.#clock = clock;
+    const lifetimeMs = estimateLifetimeMs(content);
+    const head = { id: port.newTransactionId(), primaryKey: plan.primaryKey };
+    this.#head = lifetimeMs > transactionMsMax ? { ...head, lifetimeMs } : head;
+  }
+
+  async run(): Promise<AttemptOutcome> {
+    const { checkVersion, rangeLocks, whileLocked } = this.#content;
+    const { primary } = this.#plan;
+    try {
+      if (checkVersion !== undefined) await checkVersion();
+      if (rangeLocks !== undefined && !(await this.#lockRanges(rangeLocks))) return await this.#rollBack(conflict([]));
+      const rejected = await this.#prepare();
+      if (rejected.length > 0) return await this.#rollBack(conflict(rejected));
+      if (this.#write.done) return await this.#rollBack(retry);
+      if (primary === null) {
+        await whileLocked?.();
+        // No lock resolver can have removed a lock of a transaction that may still commit.
+        const { kind } = await this.#status(this.#write.deadlineMs);
+        return await this.#rollBack(kind === 'pending' ? applied(this.#earliest, []) : retry);
+      }
+    } catch (error) {
+      return this.#rollBack(classifyError(error));
+    }
+    return this.#commit(primary);
+  }
+
+  /** Returns whether the ranges are unchanged. They stay so until their locks are released. */
+  async #lockRanges({ spans, validate }: RangeLocks): Promise<boolean> {
+    await this.#forEach(planRangeLocks(this.#port, spans), async (ranges) => {
+      const keys = ranges.flatMap(({ startKey, endKey }) => [startKey, lastKeyBelow(endKey)]);
+      this.#sentRanges.push(...ranges);
+      const value = { ...this.#head, clock: this.#clock, ranges };
+      this.#locked(await this.#send(keys, null, { $case: 'lockRanges', value }));
+    });
+    return validate();
+  }
+
+  /** Returns the parts whose conditions failed. They take precedence over errors. */
+  async #prepare(): Promise<PartResult[]> {
+    const rejected: PartResult[] = [];
+    const value = { ...this.#head, clock: this.#clock };
+    try {
+      await this.#forEach(this.#plan.secondaries, async (part) => {
+        if (rejected.length > 0 || this.#write.done) return;
+        this.#sentParts.push(part);
+        const result = await this.#sendPart(part, { $case: 'prepare', value });
+        (result.applied ? this.#results : rejected).push({ part, result });
+        if (result.applied) this.#locked(result);
+      });
+    } catch (error) {
+      if (rejected.length === 0) throw error;
+    }
+    return rejected;
+  }
+
+  /**
+   * Runs all steps concurrently, or a few at a time for a large write. It throws the first error after the
+   * started steps have finished.
+   */
+  async #forEach<T>(items: readonly T[], send: (item: T) => Promise<void>): Promise<void> {
+    if (this.#content.isLarge === true) return forEachBounded(items, largePreparesMax, send);
+    const failed = (await Promise.allSettled(items.map(send))).find((one) => one.status === 'rejected');
+    if (failed !== undefined) throw failed.reason;
+  }
+
+  #locked({ revision }: WriteResult): void {
+    this.#earliest = Math.min(this.#earliest, revision);
+    this.#latest = Math.max(this.#latest, revision);
+  }
+
+  async #commit(primary: CommitPart): Promise<AttemptOutcome> {
+    assert(this.#latest > 0, 'a two-phase commit has taken a lock');
+    const value = { ...this.#head, earliest: this.#earliest, latest: this.#latest, ...this.#recordedKeys() };
+    this.#write.maybeApplied = true;
+    let result: WriteResult;
+    try {
+      result = await this.#sendPart(primary, { $case: 'commit', value });
+    } catch (error) {
+      if (mayHaveApplied(error)) return this.#findOutcome(primary, error);
+      this.#write.maybeApplied = false;
+      return this.#rollBack(classifyError(error));
+    }
+    const commit = commitFromResult(result);
+    if (commit.kind === 'committed') {
+      this.#results.push({ part: primary, result });
+      return this.#committed(commit.revision);
+    }
+    this.#write.maybeApplied = false;
+    return this.#rollBack(
+      commit.kind === 'late' ? { kind: 'retry', clock: commit.clock } : conflict([{ part: primary, result }]),
+    );
+  }
+
+  /** The commit record says where the write locks are. Read locks do not depend on the outcome. */
+  #recordedKeys(): Pick<CommitStep, 'keys' | 'span'> {
+    const keys = this.#sentParts.flatMap(({ writtenKeys }) => writtenKeys);
+    if (this.#content.isLarge !== true || keys.length === 0) {
+      assert(keys.length <= commandOpsMax, 'the keys of a small write fit into its commit record');
+      return { keys };
+    }
+    return { keys: [], span: coveringSpan(keys.map((key) => this.#port.encodedKey(key))) };
+  }
+
+  /** The locks are resolved in the background. A request that hits one waits briefly at the store. */
+  #committed(revision: number): AttemptOutcome {
+    assert(revision > this.#latest, 'a transaction commits above the revisions of its locks');
+    const { id, primaryKey } = this.#head;
+    const written = this.#keyGroups('writtenKeys');
+    if (written.length > 0) void this.#locks.finish(id, primaryKey, written, revision);
+    void this.#releaseReadLocks(revision, revision);
+    const findings: MutationResult[] = [];
+    for (const { part, result } of this.#results) {
+      for (const [at, mutationResult] of result.findings.entries()) {
+        findings[part.mutationIndexes[at] ?? 0] = { ...mutationResult, counter: Buffer.from(mutationResult.counter) };
+      }
+    }
+    return applied(revision, findings);
+  }
+
+  /**
+   * Determines the outcome after the response to the commit was lost. The primary shard knows it, or decides
+   * it after a timeout. This method polls the primary until the write is abandoned. Meanwhile the write stays
+   * in its per-key queues, so that it cannot be applied after a later write to its keys.
+   *
+   * After that, the stores preserve the order: the primary rejects a commit that arrives after the next
+   * write, and the other keys stay locked until their stores learn the outcome.
+   */
+  async #findOutcome(primary: CommitPart, error: SkerryError): Promise<AttemptOutcome> {
+    const unknown = { kind: 'failed', error } as const;
+    const { runtime } = this.#port;
+    for (let pauses = 0; !this.#isAbandoned(); pauses++) {
+      try {
+        const latestMs = runtime.nowMs() + resolveTimeoutMs;
+        const status = await this.#status(this.#write.done ? latestMs : Math.min(latestMs, this.#write.deadlineMs));
+        if (status.kind === 'committed') {
+          const outcome = this.#committed(status.revision);
+          // The results of the primary's mutations were lost with the response.
+          return this.#content.report && primary.mutations.length > 0 ? unknown : outcome;
+        }
+        // There is no record, but there may have been one that a store has resolved. The read locks are
+        // therefore released at the commit deadline, which is the highest revision that a commit can have.
+        const deadline = this.#earliest + (this.#head.lifetimeMs ?? transactionMsMax) * 1000;
+        if (status.kind === 'expired') return await this.#rollBack(unknown, deadline);
+      } catch (failure) {
+        if (failure instanceof SkerryError && failure.code === 'CLIENT_CLOSED') return unknown;
+      }
+      await sleep(runtime, backoffMs(pauses, retryDelays, runtime.random()));
+    }
+    return unknown;
+  }
+
+  #status(deadlineMs: number): Promise<TransactionStatus> {
+    return checkTransactionStatus(this.#port, { ...this.#head, revision: this.#earliest, clock: 0 }, deadlineMs);
+  }
+
+  /**
+   * Whether the caller has received an error and the shard's low watermark has passed the commit (see
+   * Session).
+   */
+  #isAbandoned(): boolean {
+    return this.#write.done && this.#lastStep?.sessionEntry.node === null;
+  }
+
+  #sendPart(part: CommitPart, step: ProtocolStep): Promise<WriteResult> {
+    const keys = [...part.writtenKeys, ...part.checkedKeys].map((key) => this.#port.encodedKey(key));
+    return this.#send(keys, part, step);
+  }
+
+  /**
+   * Sends a step to the shard of these encoded keys. Like every write, it is deduplicated by the session.
+   * Rejects with a SkerryError.
+   */
+  #send(keys: readonly Buffer[], part: CommitPart | null, step: ProtocolStep): Promise<WriteResult> {
+    const { report, reservation } = this.#content;
+    const [key = this.#write.key, ...moreKeys] = keys;
+    return new Promise((resolve, reject) => {
+      const conditions = { checks: part?.checks ?? [], report, reservation, transaction: encodeStep(step) };
+      const init = stepInit(key, this.#write.deadlineMs, reject);
+      this.#lastStep = new WriteOperation(init, moreKeys, part?.mutations ?? [], resolve, conditions);
+      this.#port.submit(this.#lastStep, undefined, 'noWait');
+    });
+  }
+
+  /** Only a retry waits for the rollback, because it would conflict with the locks. */
+  async #rollBack(outcome: AttemptOutcome, clock = 0): Promise<AttemptOutcome> {
+    const written = this.#locks.resolveLocks(this.#head.id, this.#keyGroups('writtenKeys'), 0);
+    const read = this.#releaseReadLocks(0, clock);
+    if (outcome.kind === 'retry') await Promise.all([written, read]);
+    return outcome;
+  }
+
+  /**
+   * The shards advance their revisions past `clock`, so a later write of a key gets a higher revision than
+   * the transaction that read it. Releasing a range also resolves the write locks in it, with `revision`.
+   */
+  async #releaseReadLocks(revision: number, clock: number): Promise<void> {
+    const { id } = this.#head;
+    await Promise.all([
+      this.#locks.resolveLocks(id, this.#keyGroups('checkedKeys'), clock),
+      this.#locks.releaseRanges(id, this.#sentRanges, revision, clock),
+    ]);
+  }
+
+  /** Returns the locked keys in groups that one step can resolve. */
+  #keyGroups(kind: 'writtenKeys' | 'checkedKeys'): (readonly Buffer[])[] {
+    const groups = this.#sentParts.map((part) => part[kind]).filter((keys) => keys.length > 0);
+    return this.#content.isLarge === true || groups.length === 0 ? groups : [groups.flat()];
+  }
+}
+
+function applied(revision: number, findings: readonly MutationResult[]): AttemptOutcome {
+  return { kind: 'completed', result: { applied: true, current: null, revision, failedChecks: [], findings } };
+}
+
+/** Builds the outcome for failed checks, a failed compare-and-swap or a changed range. */
+function conflict(rejected: readonly PartResult[]): AttemptOutcome {
+  const failedChecks = rejected
+    .flatMap(({ part, result }) => result.failedChecks.flatMap((at) => part.checkIndexes[at] ?? []))
+    .sort((a, b) => a - b);
+  const current = rejected.find(({ result }) => result.current !== null)?.result.current ?? null;
+  return { kind: 'completed', result: { applied: false, current, revision: 0, failedChecks, findings: [] } };
+}
+
+/** Decides whether to retry after an error that left nothing applied. */
+function classifyError(error: unknown): AttemptOutcome {
+  if (!(error instanceof SkerryError)) throw error;
+  const { code, details } = error;
+  const isTransient =
+    code === 'KEY_LOCKED' ||
+    // A split or merge happened during the transaction.
+    details['reason'] === 'KEYS_IN_SEVERAL_SHARDS' ||
+    // A prepare step got no response, so nothing was committed.
+    code === 'UNDETERMINED';
+  return isTransient ? retry : { kind: 'failed', error };
+}
+
+function mayHaveApplied(error: unknown): error is SkerryError {
+  return error instanceof SkerryError && (error.code === 'UNDETERMINED' || error.details['maybeApplied'] === true);
+}

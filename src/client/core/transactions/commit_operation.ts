@@ -1,0 +1,73 @@
+import type { Mutation, WriteResult } from '../../../net/wire/kv_codec.js';
+import { additionalKeys, type BatchContext, type BatchItem, createInit } from '../router/batch.js';
+import type { OperationInit, WriteConditions, WriteOperation } from '../router/operation.js';
+import type { KeyGroups } from '../router/operation_policy.js';
+import type { CachedShard, ShardCache } from '../router/shard_cache.js';
+import { SuspendableWrite, type SuspendingRouter } from '../router/suspendable_write.js';
+import type { CommitExtras } from './commit_plan.js';
+import { Coordinator, type CoordinatorPort } from './coordinator.js';
+
+const noExtras: CommitExtras = Object.freeze({});
+
+/**
+ * An atomic write. If it fits into one command for one shard, the router sends it like any other write.
+ * Otherwise the router suspends it, and a coordinator commits it in two phases. Either way it has the same
+ * place among the client's writes to its keys.
+ */
+export class CommitOperation extends SuspendableWrite {
+  readonly #port: CoordinatorPort;
+  readonly #extras: CommitExtras;
+  #coordinator: Coordinator | null = null;
+
+  constructor(
+    port: CoordinatorPort,
+    init: OperationInit,
+    moreKeys: readonly Buffer[],
+    mutations: readonly Mutation[],
+    resolve: (result: WriteResult) => void,
+    conditions: WriteConditions,
+    extras = noExtras,
+  ) {
+    super(init, moreKeys, mutations, resolve, conditions);
+    this.#port = port;
+    this.#extras = extras;
+  }
+
+  /** A large write and one with range locks need two-phase commit even in one shard. */
+  get #isOneCommand(): boolean {
+    return this.#extras.isLarge !== true && this.#extras.rangeLocks === undefined;
+  }
+
+  override fitsInto(shard: CachedShard, cache: ShardCache): boolean {
+    return this.#isOneCommand && super.fitsInto(shard, cache);
+  }
+
+  override canRunWith(first: WriteOperation): boolean {
+    return this.#isOneCommand && super.canRunWith(first);
+  }
+
+  override onSuspended(groups: KeyGroups, router: SuspendingRouter): void {
+    if (this.#coordinator === null) {
+      const { checks = [], report = false, after = 0, reservation = 0 } = this.conditions;
+      const content = { mutations: this.mutations, checks, report, after, reservation, ...this.#extras };
+      this.#coordinator = new Coordinator(this.#port, router, this, content);
+    }
+    void this.#coordinator.attempt(groups);
+  }
+}
+
+/** Writes atomically, by two-phase commit if necessary. `items` lists the mutations, then the checks. */
+export function atomicWrite(
+  context: BatchContext,
+  items: readonly BatchItem<Mutation | null>[],
+  conditions: WriteConditions,
+  extras?: CommitExtras,
+): Promise<WriteResult> {
+  return new Promise((resolve, reject) => {
+    const { core, signal, lane } = context;
+    const mutations = items.map(({ content }) => content).filter((content) => content !== null);
+    const init = createInit(context, items, reject);
+    const write = new CommitOperation(core, init, additionalKeys(items), mutations, resolve, conditions, extras);
+    core.submit(write, signal, lane);
+  });
+}

@@ -1,0 +1,199 @@
+import { keyAfter, type KeySpan } from '../../../model/encoded_key.js';
+import type { FootprintRange } from '../../../model/footprint.js';
+import {
+  keyBytesMax,
+  lockedRangesMax,
+  transactionLifetimeMsMax,
+  transactionMsMax,
+  fullEntryReadBytes,
+} from '../../../base/limits.js';
+import { type Check, type Mutation, needsFullEntry } from '../../../net/wire/kv_codec.js';
+import * as limits from '../../limits.js';
+import { mutationBytes } from '../mutations.js';
+import type { TransactionPort } from './steps.js';
+
+/** A span of encoded keys. In a hash keyspace, it contains only the user keys with `prefix`. */
+export interface PrefixedSpan extends KeySpan {
+  readonly prefix: Buffer;
+}
+
+export function toFootprintRange({ startKey, endKey, prefix }: PrefixedSpan): FootprintRange {
+  return { start: startKey.toString('latin1'), end: endKey.toString('latin1'), prefix: prefix.toString('latin1') };
+}
+
+/** The ranges that a transaction has read. They are locked and validated before anything is prepared. */
+export interface RangeLocks {
+  readonly spans: readonly PrefixedSpan[];
+  /** The number of entries that `validate` reads. */
+  readonly entries: number;
+  /** Returns whether the ranges are unchanged. It runs while they are locked. */
+  readonly validate: () => Promise<boolean>;
+}
+
+/** The optional features of a two-phase commit. */
+export interface CommitExtras {
+  /** True if the write does not fit into one command, so that a shard's part may need several. */
+  readonly isLarge?: boolean;
+  /** Runs before the first step, and rejects if the cluster does not support the write. */
+  readonly checkVersion?: () => Promise<void>;
+  readonly rangeLocks?: RangeLocks;
+  /** The read of a read-only transaction, which runs while its keys are locked. */
+  readonly whileLocked?: () => Promise<void>;
+}
+
+/** The content of a write. The operation's [key, ...moreKeys] lists the mutations' keys, then the checks'. */
+export interface WriteContent extends CommitExtras {
+  readonly mutations: readonly Mutation[];
+  readonly checks: readonly Check[];
+  readonly report: boolean;
+  /** The commit revision will be greater than this one. */
+  readonly after: number;
+  /** Identifies the transaction's place in the leaders' wait queues (reservation.ts), or 0 if it has none. */
+  readonly reservation: number;
+}
+
+/** One command of a write, with the indexes of its mutations and checks in the whole write. */
+export interface CommitPart {
+  readonly mutations: readonly Mutation[];
+  readonly checks: readonly Check[];
+  /** The keys that this part writes, and those that it only checks. */
+  readonly writtenKeys: readonly Buffer[];
+  readonly checkedKeys: readonly Buffer[];
+  readonly mutationIndexes: readonly number[];
+  readonly checkIndexes: readonly number[];
+}
+
+export interface CommitPlan {
+  /** The part whose commit step is the commit point. It is null if the transaction only holds locks. */
+  readonly primary: CommitPart | null;
+  readonly primaryKey: Buffer;
+  /** The parts that are prepared. */
+  readonly secondaries: readonly CommitPart[];
+}
+
+/** Each group holds the indexes of one shard's items. */
+export function planCommit(content: WriteContent, groups: readonly (readonly number[])[]): CommitPlan {
+  if (content.mutations.length + content.checks.length === 0) {
+    return { primary: null, primaryKey: routingKeyFor(content.rangeLocks?.spans[0]), secondaries: [] };
+  }
+  const chunks = content.isLarge === true ? groups.flatMap((group) => splitGroup(content, group)) : groups;
+  const parts = chunks.map((chunk) => buildPart(content, chunk));
+  const written = parts.filter(({ mutations }) => mutations.length > 0);
+  const candidates = written.length > 0 ? written : parts;
+  // Every lock stores the primary key, so a large transaction takes the shortest one. Otherwise the part with
+  // the most mutations is the best choice, because the primary's mutations need no locks.
+  const primary = candidates.reduce((best, part) => {
+    if (content.isLarge === true) return shortestKey(part).length < shortestKey(best).length ? part : best;
+    return part.mutations.length > best.mutations.length ? part : best;
+  });
+  const primaryKey = shortestKey(primary);
+  if (content.whileLocked !== undefined) return { primary: null, primaryKey, secondaries: parts };
+  return { primary, primaryKey, secondaries: parts.filter((part) => part !== primary) };
+}
+
+/** Returns a valid user key. In an ordered keyspace, it is in the shard where the span starts. */
+function routingKeyFor(span: KeySpan | undefined): Buffer {
+  return span === undefined || span.startKey.length === 0 ? Buffer.of(0) : span.startKey.subarray(0, keyBytesMax);
+}
+
+/** Cuts the spans at the shard boundaries in the route cache, and returns the ranges of each step. */
+export function planRangeLocks(routes: TransactionPort, spans: readonly PrefixedSpan[]): PrefixedSpan[][] {
+  const byShard = new Map<string, PrefixedSpan[]>();
+  const steps: PrefixedSpan[][] = [];
+  for (const span of spans) {
+    const starts = [span.startKey, ...routes.shardStarts(span)];
+    for (const [at, startKey] of starts.entries()) {
+      const shard = routes.findShardStart(startKey).toString('latin1');
+      let step = byShard.get(shard);
+      if (step === undefined || step.length === lockedRangesMax) {
+        step = [];
+        byShard.set(shard, step);
+        steps.push(step);
+      }
+      step.push({ startKey, endKey: starts[at + 1] ?? span.endKey, prefix: span.prefix });
+    }
+  }
+  return steps;
+}
+
+/** Returns the smallest span that contains these encoded keys. */
+export function coveringSpan(keys: readonly Buffer[]): PrefixedSpan {
+  const startKey = keys.reduce((least, key) => (key.compare(least) < 0 ? key : least));
+  const lastKey = keys.reduce((most, key) => (key.compare(most) > 0 ? key : most));
+  return { startKey, endKey: keyAfter(lastKey), prefix: Buffer.alloc(0) };
+}
+
+/** The size that counts toward the limit of one command. */
+export function commandWeight(mutations: readonly Mutation[], checks: readonly Check[]): number {
+  let bytes = 0;
+  for (const mutation of mutations) bytes += mutationWeight(mutation);
+  for (const { key } of checks) bytes += key.length;
+  return bytes;
+}
+
+/** Returns how long the transaction may hold its locks, or 0 for the default. */
+export function estimateLifetimeMs({ mutations, checks, isLarge, rangeLocks }: WriteContent): number {
+  if (isLarge !== true && rangeLocks === undefined) return 0;
+  const workMs =
+    (mutations.length + checks.length + (rangeLocks?.spans.length ?? 0)) * limits.lifetimeMsPerKey +
+    commandWeight(mutations, checks) * limits.lifetimeMsPerByte +
+    (rangeLocks?.entries ?? 0) * limits.lifetimeMsPerScannedKey;
+  return Math.min(transactionMsMax + Math.floor(workMs), transactionLifetimeMsMax);
+}
+
+function mutationWeight(mutation: Mutation): number {
+  return Math.max(mutationBytes(mutation), needsFullEntry(mutation) ? fullEntryReadBytes : 0);
+}
+
+/** Splits a shard's items into commands that apply quickly. All items of a key stay in one command. */
+function splitGroup({ mutations, checks }: WriteContent, group: readonly number[]): number[][] {
+  const byKey = new Map<string, { readonly indexes: number[]; bytes: number }>();
+  for (const at of group) {
+    const mutation = mutations[at];
+    const name = (mutation ?? checks[at - mutations.length])?.key.toString('latin1') ?? '';
+    const item = byKey.get(name) ?? { indexes: [], bytes: 0 };
+    item.indexes.push(at);
+    item.bytes += mutation === undefined ? name.length : mutationWeight(mutation);
+    byKey.set(name, item);
+  }
+  const chunks: number[][] = [];
+  let bytes = 0;
+  for (const item of byKey.values()) {
+    const last = chunks.at(-1);
+    bytes += item.bytes;
+    if (
+      last !== undefined &&
+      last.length + item.indexes.length <= limits.preparedKeysMax &&
+      bytes <= limits.preparedBytesMax
+    ) {
+      last.push(...item.indexes);
+    } else {
+      chunks.push(item.indexes);
+      bytes = item.bytes;
+    }
+  }
+  return chunks;
+}
+
+function buildPart({ mutations, checks }: WriteContent, group: readonly number[]): CommitPart {
+  const mutationIndexes = group.filter((at) => at < mutations.length);
+  const checkIndexes = group.filter((at) => at >= mutations.length).map((at) => at - mutations.length);
+  const ownMutations = mutationIndexes.flatMap((at) => mutations[at] ?? []);
+  const ownChecks = checkIndexes.flatMap((at) => checks[at] ?? []);
+  const written = new Map(ownMutations.map(({ key }) => [key.toString('latin1'), key]));
+  const checked = new Map(ownChecks.map(({ key }) => [key.toString('latin1'), key]));
+  for (const name of written.keys()) checked.delete(name);
+  return {
+    mutations: ownMutations,
+    checks: ownChecks,
+    writtenKeys: [...written.values()],
+    checkedKeys: [...checked.values()],
+    mutationIndexes,
+    checkIndexes,
+  };
+}
+
+function shortestKey({ writtenKeys, checkedKeys }: CommitPart): Buffer {
+  const keys = writtenKeys.length > 0 ? writtenKeys : checkedKeys;
+  return keys.reduce((shortest, key) => (key.length < shortest.length ? key : shortest));
+}

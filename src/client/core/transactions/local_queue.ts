@@ -1,0 +1,112 @@
+import type { Footprint } from '../../../model/footprint.js';
+import type { Runtime, TimerHandle } from '../../../base/runtime.js';
+import { Claim, WaitQueue } from '../../../model/wait_queue.js';
+import { Signals } from '../abort_signals.js';
+import { abortedError, closedError, SkerryError } from '../../errors.js';
+import { localQueueCheckMs, localHoldMsMax, waitingTransactionsMax } from '../../limits.js';
+import type { BatchContext } from '../router/batch.js';
+
+interface Waiter {
+  readonly claim: Claim;
+  readonly deadlineMs: number;
+  readonly reject: (error: SkerryError) => void;
+  detach: (() => void) | null;
+}
+
+/**
+ * Serializes the conflicting transactions of one client, so that they do not invalidate each other. A claim
+ * is a transaction's in-memory latch on its keys.
+ *
+ * A claim expires after localHoldMsMax if others are waiting, unless it is extended. A callback that waits
+ * for another transaction on the same key therefore causes a conflict, not a deadlock.
+ */
+export class LocalQueue {
+  readonly #runtime: Runtime;
+  readonly #queue = new WaitQueue();
+  readonly #waiters = new Set<Waiter>();
+  /** The time at which each claim expires. */
+  readonly #holdDeadlines = new Map<Claim, number>();
+  readonly #signals = new Signals<Waiter>((waiter, cause) => this.#fail(waiter, abortedError(cause)));
+  /** Runs only while there are waiters. */
+  #timer: TimerHandle | null = null;
+
+  constructor(runtime: Runtime) {
+    this.#runtime = runtime;
+  }
+
+  /** Returns a claim if no waiting is needed, and otherwise null. */
+  tryEnter(footprint: Footprint): Claim | null {
+    if (this.#queue.blocks(footprint)) return null;
+    const claim = new Claim(footprint, () => undefined);
+    this.#queue.add(claim);
+    this.#holdDeadlines.set(claim, this.#runtime.nowMs() + localHoldMsMax);
+    return claim;
+  }
+
+  /** Waits for a claim. @throws SkerryError DEADLINE_EXCEEDED, ABORTED, CLIENT_OVERLOADED, CLIENT_CLOSED */
+  enter(footprint: Footprint, { deadlineMs, signal }: Pick<BatchContext, 'deadlineMs' | 'signal'>): Promise<Claim> {
+    return new Promise((resolve, reject) => {
+      if (signal?.aborted === true) throw abortedError(signal.reason);
+      if (this.#waiters.size >= waitingTransactionsMax) {
+        const message = `${waitingTransactionsMax} transactions of this client are waiting for keys: retry later`;
+        throw new SkerryError('CLIENT_OVERLOADED', message, { retryable: true });
+      }
+      const begin = (): void => {
+        this.#forget(waiter);
+        this.#holdDeadlines.set(waiter.claim, this.#runtime.nowMs() + localHoldMsMax);
+        resolve(waiter.claim);
+      };
+      const waiter: Waiter = { claim: new Claim(footprint, begin), deadlineMs, reject, detach: null };
+      if (this.#queue.add(waiter.claim)) {
+        begin();
+        return;
+      }
+      this.#waiters.add(waiter);
+      if (signal !== undefined) this.#signals.register(waiter, signal);
+      this.#timer ??= this.#runtime.every(localQueueCheckMs, () => this.#checkTimes());
+    });
+  }
+
+  extend(claim: Claim, untilMs: number): void {
+    if (this.#holdDeadlines.has(claim)) this.#holdDeadlines.set(claim, untilMs);
+  }
+
+  leave(claim: Claim): void {
+    this.#holdDeadlines.delete(claim);
+    this.#queue.release(claim);
+  }
+
+  /** The number of transactions that read this key and have a claim or are waiting for one. */
+  readers(name: string): number {
+    return this.#queue.readers(name);
+  }
+
+  close(): void {
+    const error = closedError();
+    for (const waiter of [...this.#waiters].reverse()) this.#fail(waiter, error);
+  }
+
+  #checkTimes(): void {
+    const nowMs = this.#runtime.nowMs();
+    for (const waiter of this.#waiters) if (waiter.deadlineMs <= nowMs) this.#fail(waiter, contentionError());
+    for (const [claim, deadlineMs] of this.#holdDeadlines) if (deadlineMs <= nowMs) this.leave(claim);
+  }
+
+  #fail(waiter: Waiter, error: SkerryError): void {
+    this.#forget(waiter);
+    this.#queue.release(waiter.claim);
+    waiter.reject(error);
+  }
+
+  #forget(waiter: Waiter): void {
+    waiter.detach?.();
+    if (!this.#waiters.delete(waiter) || this.#waiters.size > 0) return;
+    this.#timer?.cancel();
+    this.#timer = null;
+  }
+}
+
+export function contentionError(): SkerryError {
+  const message = 'the transaction timed out because other writes kept changing its keys: raise timeoutMs';
+  return new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true });
+}

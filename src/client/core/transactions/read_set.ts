@@ -1,0 +1,168 @@
+import { type FootprintRange, rangeContains } from '../../../model/footprint.js';
+import { commandOpsMax, scanBytesMax } from '../../../base/limits.js';
+import type { Check } from '../../../net/wire/kv_codec.js';
+import { decodeRow, type DecodedRow } from '../../../net/wire/row_codec.js';
+import { invalidArgument, type SkerryError } from '../../errors.js';
+import { transactionKeysMax, transactionRangesMax, transactionReadBytesMax } from '../../limits.js';
+import { type BatchContext, batchGet, toBatchItem } from '../router/batch.js';
+import { getOperation } from '../router/repeatable_operations.js';
+import { type PrefixedSpan, toFootprintRange } from './commit_plan.js';
+import { CountedRange, type RangeRead } from './range_reads.js';
+import type { CachedShard } from '../router/shard_cache.js';
+
+interface FetchedKey {
+  readonly key: Buffer;
+  readonly row: DecodedRow | null;
+}
+
+/** The read set of a transaction. Keys are indexed by their encoded form as latin1 strings. */
+export class ReadSet {
+  /** The keys that the commit validates. */
+  readonly keys = new Map<string, FetchedKey>();
+  readonly ranges: RangeRead[] = [];
+  /** The number of store responses that the reads came from. A single response is a consistent snapshot. */
+  responses = 0;
+  roundTrips = 0;
+  hasAssumedRows = false;
+  readonly #context: BatchContext;
+  /** Also contains prefetched keys that the transaction has not used. */
+  readonly #fetched = new Map<string, FetchedKey>();
+  #assumedCounts: readonly CountedRange[] = [];
+  #bytes = 0;
+
+  constructor(context: BatchContext) {
+    this.#context = context;
+  }
+
+  toMapKey(key: Buffer): string {
+    return this.#context.core.encodedKey(key).toString('latin1');
+  }
+
+  /** Supplies a row that the client already knows. It may be out of date, so it is always validated. */
+  assume(key: Buffer, row: DecodedRow | null): void {
+    this.#fetched.set(this.toMapKey(key), { key, row });
+    this.responses = Infinity;
+    this.hasAssumedRows = true;
+  }
+
+  /** Supplies the counts of an earlier attempt. Like all counts, they are validated if they are used. */
+  assumeCounts(counts: readonly CountedRange[]): void {
+    this.#assumedCounts = counts;
+  }
+
+  /** Counts the entries of a span. The caller adds the result to the read set. */
+  async count(span: PrefixedSpan, below: Buffer): Promise<CountedRange> {
+    const assumed = this.#assumedCounts.find((count) => count.matches(span, below));
+    if (assumed === undefined) return CountedRange.read(this.#context, span, below);
+    this.hasAssumedRows = true;
+    return assumed;
+  }
+
+  async prefetch(keys: readonly Buffer[]): Promise<void> {
+    const missing = keys.filter((key) => !this.#fetched.has(this.toMapKey(key)));
+    if (missing.length === 0) return;
+    if (this.#fetched.size + missing.length > transactionKeysMax) throw tooManyReads(`${transactionKeysMax} keys`);
+    const rows = await this.fetch(missing);
+    for (const [at, key] of missing.entries()) {
+      const name = this.toMapKey(key);
+      // If two reads of a key overlap, the first result stands, so that reads are repeatable.
+      if (this.#fetched.has(name)) continue;
+      const row = rows[at] ?? null;
+      this.#bytes += key.length + (row?.value.length ?? 0);
+      if (this.#bytes > transactionReadBytesMax) throw tooManyReads(`${transactionReadBytesMax} bytes by key`);
+      this.#fetched.set(name, { key, row });
+    }
+  }
+
+  /** Adds a prefetched key to the read set and returns its row. */
+  use(name: string): DecodedRow | null {
+    const fetched = this.#fetched.get(name);
+    if (fetched !== undefined) this.keys.set(name, fetched);
+    return fetched?.row ?? null;
+  }
+
+  /** Reads rows from the stores without remembering them. */
+  async fetch(keys: readonly Buffer[]): Promise<(DecodedRow | null)[]> {
+    this.roundTrips++;
+    const { rows, isSnapshot } = await this.#fetchRows(keys);
+    this.responses += isSnapshot ? 1 : Infinity;
+    return rows;
+  }
+
+  addRange(range: RangeRead): void {
+    if (this.ranges.length === transactionRangesMax) throw tooManyReads(`${transactionRangesMax} ranges`);
+    this.ranges.push(range);
+  }
+
+  checks(): Check[] {
+    return Array.from(this.keys.values(), ({ key, row }) => ({ key, revision: row?.revision ?? 0 }));
+  }
+
+  /** Whether one of these keys, in the form of toMapKey(), was read or is in a range that was. */
+  includesAny(names: readonly string[]): boolean {
+    const ranges = this.footprintRanges(false);
+    return names.some((name) => this.keys.has(name) || ranges.some((range) => rangeContains(range, name)));
+  }
+
+  /** With `whole`, the result includes the parts of ranges that a scan has not reached. */
+  footprintRanges(whole: boolean): FootprintRange[] {
+    return this.ranges.flatMap(({ requested, covered }) => (whole ? requested : covered) ?? []).map(toFootprintRange);
+  }
+
+  /**
+   * Determines without locks whether the reads were all current at one point in time. Returns null if only
+   * locks can tell.
+   *
+   * An entry with the same revision in two reads was unchanged between them. That does not hold for a missing
+   * entry, which may have been created and deleted, unless the second read is itself a snapshot.
+   */
+  async isConsistent(): Promise<boolean | null> {
+    if (this.responses <= 1) return true;
+    if (this.ranges.length > 0) return null;
+    const checks = this.checks();
+    if (checks.length === 0) return true;
+    const keys = checks.map(({ key }) => key);
+    const hasMissing = checks.some(({ revision }) => revision === 0);
+    if (hasMissing && keys.length > 1 && this.#commonShard(keys) === null) return null;
+    const { rows, isSnapshot } = await this.#fetchRows(keys);
+    if (checks.some(({ revision }, at) => (rows[at]?.revision ?? 0) !== revision)) return false;
+    return !hasMissing || isSnapshot ? true : null;
+  }
+
+  /** `isSnapshot` is true if the rows certainly came in one response. A split or merge changes the route. */
+  async #fetchRows(keys: readonly Buffer[]): Promise<{ rows: (DecodedRow | null)[]; isSnapshot: boolean }> {
+    const shard = keys.length === 1 || keys.length > commandOpsMax ? null : this.#commonShard(keys);
+    const rows = await fetchRows(this.#context, keys);
+    if (shard === null) return { rows, isSnapshot: keys.length === 1 };
+    const bytes = rows.reduce((sum, row) => sum + (row?.value.length ?? 0), 0);
+    return { rows, isSnapshot: bytes <= scanBytesMax && this.#commonShard(keys) === shard };
+  }
+
+  #commonShard(keys: readonly Buffer[]): CachedShard | null {
+    const [first = null, ...others] = keys.map((key) => this.#context.core.findShard(key));
+    return others.every((shard) => shard === first) ? first : null;
+  }
+}
+
+async function fetchRows(context: BatchContext, keys: readonly Buffer[]): Promise<(DecodedRow | null)[]> {
+  const { core, consistency, deadlineMs, signal, lane } = context;
+  const [first] = keys;
+  if (first !== undefined && keys.length === 1) {
+    return new Promise((resolve, reject) => {
+      const init = { key: core.encodedKey(first), consistency, deadlineMs, bytes: first.length, reject };
+      const operation = getOperation(init, first, (row) => resolve([row === null ? null : decodeRow(row)]));
+      core.submit(operation, signal, lane);
+    });
+  }
+  const distinct = new Map(keys.map((key) => [key.toString('latin1'), toBatchItem(core, key, key)]));
+  const found = new Map<string, DecodedRow>();
+  for (const { key, row } of await batchGet(context, [...distinct.values()])) {
+    found.set(key.toString('latin1'), decodeRow(Buffer.from(row)));
+  }
+  return keys.map((key) => found.get(key.toString('latin1')) ?? null);
+}
+
+function tooManyReads(limit: string): SkerryError {
+  const message = `a transaction can read at most ${limit}: split it, or read a snapshot instead`;
+  return invalidArgument('keys', 'BATCH_TOO_LARGE', message);
+}

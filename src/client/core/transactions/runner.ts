@@ -1,0 +1,314 @@
+import { backoffMs } from '../../../base/backoff.js';
+import { decodeKey } from '../../../model/encoded_key.js';
+import {
+  coarsenFootprint,
+  coversReads,
+  type Footprint,
+  footprintSize,
+  mergeFootprints,
+} from '../../../model/footprint.js';
+import { reservedKeysMax } from '../../../base/limits.js';
+import { sleep } from '../../../base/runtime.js';
+import type { Claim } from '../../../model/wait_queue.js';
+import type { MutationResult } from '../../../net/wire/kv_codec.js';
+import type { ClientCore } from '../client_core.js';
+import { SkerryError } from '../../errors.js';
+import * as limits from '../../limits.js';
+import type { BatchContext } from '../router/batch.js';
+import { commitAtomically, type CommitRequest, isLargeCommit } from './commit.js';
+import { ContentionPolicy } from './contention_policy.js';
+import { contentionError, LocalQueue } from './local_queue.js';
+import type { CountedRange } from './range_reads.js';
+import { type RawTransaction, TransactionAttempt } from './raw_transaction.js';
+import { Reservation } from './reservation.js';
+import { type CallbackHistory, RunningCallbacks } from './running_callbacks.js';
+import type { BufferedMutation } from './write_buffer.js';
+
+/** The result of a committed transaction. */
+export interface Committed<T> {
+  /** What the callback returned. */
+  readonly value: T;
+  /** The revision of the writes, or 0 if there were none. */
+  readonly revision: number;
+  /** With `report`, the result for each written key, in the order of their first mutations. */
+  readonly findings: readonly MutationResult[];
+}
+
+export interface TransactionRequest<T> extends Pick<CommitRequest, 'report' | 'after' | 'allowUnlockedRanges'> {
+  readonly body: (transaction: RawTransaction) => T | Promise<T>;
+  /** Keys that the transaction is known to read and write. */
+  readonly keys: readonly Buffer[];
+  readonly context: BatchContext;
+  /** If set, each read and each commit of ordinary size fails after this time, before the deadline. */
+  readonly requestTimeoutMs?: number | undefined;
+  /**
+   * True if the callback is a frontend's and never waits for another transaction. Its first claim need not
+   * expire, and it is not checked for the mistakes of applications.
+   */
+  readonly isIndependent?: boolean | undefined;
+}
+
+export interface RunnerOptions {
+  /** Tests turn the policy off, to check the runner without its shortcuts. Default: true. */
+  readonly usesContentionPolicy?: boolean;
+}
+
+/** The state that a transaction keeps from one attempt to the next. */
+interface Progress extends CallbackHistory {
+  /** What the earlier attempts read and wrote, or null if nothing is known yet. */
+  footprint: Footprint | null;
+  claim: Claim | null;
+  reservation: Reservation | null;
+  /** The number of attempts that failed although they had a local claim from their start. */
+  remoteConflicts: number;
+  /** The counts of the first attempt, until the second has used them. */
+  counts: readonly CountedRange[];
+}
+
+/**
+ * Runs transactions with optimistic concurrency control, and retries them on conflict. A retry does not race
+ * again. It first waits for the keys that the failed attempt used:
+ *
+ * 1. After any conflict, it queues behind the other transactions of this client (local_queue.ts).
+ * 2. After a conflict with another client, it also reserves the keys at their leaders (reservation.ts).
+ *
+ * Both queues are first-come, first-served, so a transaction normally needs at most three attempts.
+ * contention_policy.ts saves some of them.
+ */
+export class TransactionRunner {
+  readonly core: ClientCore;
+  readonly #local: LocalQueue;
+  readonly #callbacks: RunningCallbacks;
+  readonly #policy: ContentionPolicy | null;
+
+  constructor(core: ClientCore, { usesContentionPolicy = true }: RunnerOptions) {
+    this.core = core;
+    this.#local = new LocalQueue(core.runtime);
+    this.#callbacks = new RunningCallbacks(core.runtime);
+    this.#policy = usesContentionPolicy ? new ContentionPolicy(core.runtime, this.#local) : null;
+  }
+
+  async run<T>(request: TransactionRequest<T>): Promise<Committed<T>> {
+    const { runtime } = this.core;
+    const names = new Set(request.keys.map((key) => this.core.encodedKey(key).toString('latin1')));
+    const footprint = names.size === 0 ? null : { reads: names, ranges: [], writes: names };
+    const progress: Progress = {
+      footprint,
+      claim: null,
+      reservation: null,
+      remoteConflicts: 0,
+      counts: [],
+      selfConflict: null,
+    };
+    this.checkWrite(request.keys, (key) => key);
+    try {
+      for (;;) {
+        await this.#waitForKeys(progress, request);
+        const hadClaim = progress.claim !== null;
+        // The writes that wait for a reservation may fill the client's queues.
+        const context: BatchContext = { ...request.context, lane: progress.reservation === null ? 'queued' : 'direct' };
+        const transaction = new TransactionAttempt(withRequestTimeout(context, request.requestTimeoutMs));
+        const beganMs = runtime.nowMs();
+        const counts = this.#policy?.mayReuseCounts(beganMs) === true ? progress.counts : [];
+        progress.counts = [];
+        transaction.reads.assumeCounts(counts);
+        const committed = await this.#attempt(transaction, progress, { ...request, context });
+        if (committed !== null) return committed;
+        if (runtime.nowMs() >= context.deadlineMs) throw contentionError();
+        if (counts.some(({ hasChanged }) => hasChanged)) {
+          // The count changed before this transaction had its claim, so it keeps the claim and counts again.
+          this.#policy?.pauseCountReuse();
+          continue;
+        }
+        if (progress.footprint === null) progress.counts = this.#policy?.findReusableCounts(transaction) ?? [];
+        this.#learnFromConflict(transaction, progress, hadClaim, runtime.nowMs() - beganMs);
+        const pauses = progress.remoteConflicts - limits.conflictsWithoutBackoffMax;
+        if (pauses > 0) await sleep(runtime, backoffMs(pauses - 1, limits.lockDelays, runtime.random()));
+      }
+    } finally {
+      this.#release(progress);
+    }
+  }
+
+  /** See RunningCallbacks.checkWrite(). */
+  checkWrite<T>(writes: readonly T[], keyOf: (write: T) => Buffer): void {
+    if (!this.#callbacks.hasPaused) return;
+    this.#callbacks.checkWrite(writes.map((write) => this.core.encodedKey(keyOf(write)).toString('latin1')));
+  }
+
+  close(): void {
+    this.#local.close();
+    this.#callbacks.close();
+  }
+
+  async #waitForKeys<T>(progress: Progress, { context, isIndependent = false }: TransactionRequest<T>): Promise<void> {
+    const { footprint } = progress;
+    if (footprint === null) return;
+    const { deadlineMs, signal } = context;
+    progress.claim ??= await this.#local.enter(coarsenFootprint(footprint, reservedKeysMax), context);
+    if (progress.reservation !== null || (progress.remoteConflicts === 0 && !this.#isContended(footprint))) return;
+    // Before its first conflict a transaction keeps others waiting only briefly, because its callback may be
+    // waiting for one of them.
+    const isRenewed = isIndependent || progress.remoteConflicts > 0;
+    if (isRenewed) this.#local.extend(progress.claim, deadlineMs);
+    // Written keys count as read, because the write locks of others would block the commit.
+    const exclusive = { ...footprint, reads: new Set([...footprint.reads, ...footprint.writes]) };
+    progress.reservation = await Reservation.acquire(this.core, exclusive, {
+      deadlineMs,
+      signal,
+      isRenewed,
+      returnRow: footprint.reads.size === 1,
+    });
+  }
+
+  /** Returns null after a conflict. */
+  async #attempt<T>(
+    transaction: TransactionAttempt,
+    progress: Progress,
+    request: TransactionRequest<T>,
+  ): Promise<Committed<T> | null> {
+    const { body, context, report, after, allowUnlockedRanges } = request;
+    const { reads, requirements } = transaction;
+    const reservation = progress.reservation?.number;
+    const commit = (more: Partial<CommitRequest>): ReturnType<typeof commitAtomically> => {
+      const base = { mutations: [], checks: reads.checks(), ranges: reads.ranges, reservation, allowUnlockedRanges };
+      const merged = { ...base, ...more };
+      return commitAtomically(
+        isLargeCommit(merged) ? context : withRequestTimeout(context, request.requestTimeoutMs),
+        merged,
+      );
+    };
+    const validate = async (): Promise<boolean> => (await reads.isConsistent()) ?? (await commit({})).applied;
+
+    await this.#prefetch(transaction, progress);
+    let value: T;
+    let mutations: BufferedMutation[];
+    try {
+      value = await (request.isIndependent === true
+        ? body(transaction)
+        : this.#callbacks.run(body, transaction, progress, context));
+      transaction.end();
+      mutations = await transaction.mutations();
+    } catch (error) {
+      transaction.end();
+      // The exception may be the result of reads that are not a consistent snapshot.
+      if (isFatal(error) || (await validate())) throw error;
+      return null;
+    }
+    if (mutations.length + requirements.length === 0) {
+      return (await validate()) ? { value, revision: 0, findings: [] } : null;
+    }
+    this.checkWrite(mutations, ({ key }) => key);
+    if (progress.footprint === null && !this.#mayCommitFirstAttempt(transaction, progress)) return null;
+    const checks = [...requirements, ...reads.checks()];
+    const { applied, revision, findings, failedChecks } = await commit({ mutations, checks, report, after });
+    const unmet = failedChecks.map((at) => requirements[at]).find((one) => one !== undefined);
+    if (unmet !== undefined) throw unmet.error();
+    if (!applied) return null;
+    // The leader has already ended the reservation of a write to one key.
+    if (
+      checks.length === 1 &&
+      mutations.length === 1 &&
+      isSameKey(checks[0], mutations[0]) &&
+      reads.ranges.length === 0 &&
+      progress.reservation?.isForOneKey === true
+    ) {
+      progress.reservation.forget();
+    }
+    const isHandedOver = reservation === undefined && this.#policy?.handOver(transaction, mutations, revision) === true;
+    if (isHandedOver && checks.length > 1) {
+      // The requests that resolve this commit's locks are sent on the next tick. The successor needs no read,
+      // so its commit would otherwise overtake them and hit the locks.
+      await new Promise<void>((resolve) => this.core.runtime.nextTurn(resolve));
+    }
+    return { value, revision: mutations.length === 0 ? 0 : revision, findings };
+  }
+
+  /** Fetches the keys of the last attempt together, which shortens the time for which others must wait. */
+  async #prefetch({ reads }: TransactionAttempt, { footprint, reservation }: Progress): Promise<void> {
+    if (footprint === null || footprint.reads.size > limits.prefetchedKeysMax) return;
+    for (const name of footprint.reads) {
+      const known = this.#policy?.takeRow(name);
+      if (known !== undefined && reservation === null) reads.assume(known.key, known.row);
+    }
+    const { partitioning } = this.core.keyspace;
+    const granted = reservation?.takeRow();
+    if (granted !== undefined) reads.assume(decodeKey(partitioning, granted.encodedKey), granted.row);
+    if (footprint.reads.size === 1) return;
+    await reads.prefetch(Array.from(footprint.reads, (name) => decodeKey(partitioning, Buffer.from(name, 'latin1'))));
+  }
+
+  /** A commit is not even sent if others are known to compete for its keys, because it would likely fail. */
+  #mayCommitFirstAttempt(transaction: TransactionAttempt, progress: Progress): boolean {
+    const footprint = transaction.footprint(false);
+    const isBlind = footprint.reads.size + footprint.ranges.length === 0;
+    if (isBlind || footprintSize(footprint) > reservedKeysMax) return true;
+    progress.claim = this.#isContended(footprint) ? null : this.#local.tryEnter(footprint);
+    return progress.claim !== null;
+  }
+
+  #learnFromConflict(transaction: TransactionAttempt, progress: Progress, hadClaim: boolean, attemptMs: number): void {
+    // If the end of a scan keeps moving, the rest of its range is reserved too.
+    const used = transaction.footprint(progress.remoteConflicts >= limits.conflictsWithoutBackoffMax);
+    if (hadClaim) {
+      progress.remoteConflicts++;
+      this.#policy?.markContended(used, attemptMs);
+    }
+    const known = progress.footprint;
+    if (known === null) progress.footprint = used;
+    else if (!coversReads(known, used)) {
+      // Waiting for more keys while holding some could deadlock.
+      this.#release(progress);
+      progress.footprint = mergeFootprints(known, used);
+    } else if (progress.remoteConflicts !== limits.conflictsWithoutBackoffMax) {
+      // The reservation may have expired, or was lost in a leader change or a split. The exception is the
+      // attempt after it was granted, which can still conflict with a write that was already in the log.
+      progress.reservation?.release();
+      progress.reservation = null;
+    }
+  }
+
+  #release(progress: Progress): void {
+    const { reservation, claim } = progress;
+    progress.reservation = null;
+    progress.claim = null;
+    reservation?.release();
+    if (claim === null) return;
+    this.#local.leave(claim);
+    this.#policy?.dropUnwantedRows(claim.footprint);
+  }
+
+  #isContended(footprint: Footprint): boolean {
+    return this.#policy?.isContended(footprint) ?? false;
+  }
+}
+
+/** Returns a context whose deadline is `timeoutMs` after the start of each request, at the latest. */
+function withRequestTimeout(context: BatchContext, timeoutMs: number | undefined): BatchContext {
+  if (timeoutMs === undefined) return context;
+  const { core, consistency, signal, lane } = context;
+  return {
+    core,
+    consistency,
+    signal,
+    lane,
+    get deadlineMs() {
+      return Math.min(context.deadlineMs, core.runtime.nowMs() + timeoutMs);
+    },
+  };
+}
+
+function isSameKey(one?: { readonly key: Buffer }, other?: { readonly key: Buffer }): boolean {
+  return one !== undefined && other?.key.equals(one.key) === true;
+}
+
+/**
+ * Whether an error of the client makes validation pointless, because it or a retry would fail in the same
+ * way.
+ */
+function isFatal(error: unknown): boolean {
+  if (!(error instanceof SkerryError)) return false;
+  const { reason } = error.details;
+  if (reason === 'MISSING_AWAIT' || reason === 'NESTED_WRITE') return true;
+  return ['DEADLINE_EXCEEDED', 'ABORTED', 'CLIENT_CLOSED'].includes(error.code);
+}

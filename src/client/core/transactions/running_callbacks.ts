@@ -1,0 +1,165 @@
+import { drainMicrotasks } from '../../../base/real_time.js';
+import type { Runtime, TimerHandle } from '../../../base/runtime.js';
+import { Signals } from '../abort_signals.js';
+import { findCallerFrames, nameFrame } from '../caller_frames.js';
+import { abortedError, closedError, invalidArgument, SkerryError } from '../../errors.js';
+import { callbackCheckMs, callbackGraceMs, pausedCallbacksCheckedMax } from '../../limits.js';
+import type { BatchContext } from '../router/batch.js';
+import type { TransactionAttempt } from './raw_transaction.js';
+
+/** What a transaction remembers of its callbacks from one attempt to the next. */
+export interface CallbackHistory {
+  /** The first attempt whose callback wrote, outside the transaction, a key that the attempt had read. */
+  selfConflict: TransactionAttempt | null;
+}
+
+interface Callback {
+  /** The name under which the callback's caller appears in a stack trace. */
+  readonly frameName: string;
+  readonly attempt: TransactionAttempt;
+  readonly history: CallbackHistory;
+  readonly deadlineMs: number;
+  readonly reject: (error: unknown) => void;
+  detach: (() => void) | null;
+}
+
+/**
+ * Runs the transaction callbacks of an application, and keeps three mistakes from doing harm:
+ *
+ * - A callback that never returns ends at the deadline, at its signal, or when the client is closed.
+ * - A callback that returns while one of its reads is in flight has lost an `await`, and the writes that
+ *   follow the read would be missing from the commit.
+ * - A callback that writes through the client instead of the transaction conflicts with itself. Once is
+ *   harmless, as when it creates a missing entry. If a retry does so again, no attempt would ever commit.
+ *
+ * A write is attributed to a callback by a stack trace, which is taken only if a paused callback has read its
+ * key.
+ */
+export class RunningCallbacks {
+  readonly #runtime: Runtime;
+  readonly #running = new Map<string, Callback>();
+  /** The callbacks that have read something and are not waiting for another read. */
+  readonly #paused = new Set<Callback>();
+  readonly #signals = new Signals<Callback>((callback, cause) => callback.reject(abortedError(cause)));
+  /** Runs only while there are callbacks. */
+  #timer: TimerHandle | null = null;
+  #isClosed = false;
+
+  constructor(runtime: Runtime) {
+    this.#runtime = runtime;
+  }
+
+  /**
+   * Resolves with the result of `body` if the attempt may commit.
+   * @throws whatever `body` throws, or SkerryError DEADLINE_EXCEEDED, ABORTED, CLIENT_CLOSED or
+   * INVALID_ARGUMENT
+   */
+  async run<T>(
+    body: (attempt: TransactionAttempt) => T | Promise<T>,
+    attempt: TransactionAttempt,
+    history: CallbackHistory,
+    { deadlineMs, signal }: Pick<BatchContext, 'deadlineMs' | 'signal'>,
+  ): Promise<T> {
+    if (this.#isClosed) throw closedError();
+    if (signal?.aborted === true) throw abortedError(signal.reason);
+    const call = async (): Promise<T> => {
+      const value = await body(attempt);
+      // A function that was not awaited may be between two of its calls.
+      await drainMicrotasks();
+      if (attempt.readsInFlight === 0) return value;
+      attempt.abandon();
+      throw missingAwaitError();
+    };
+    const frameName = nameFrame(call);
+    try {
+      return await new Promise<T>((resolve, reject) => {
+        const callback: Callback = { frameName, attempt, history, deadlineMs, reject, detach: null };
+        this.#add(callback, signal);
+        call().then(resolve, reject);
+      });
+    } finally {
+      this.#remove(frameName);
+    }
+  }
+
+  /** Whether checkWrite() has anything to check. */
+  get hasPaused(): boolean {
+    return this.#paused.size > 0;
+  }
+
+  /**
+   * Must be called before a write of these keys is sent, in the call chain of the write's caller.
+   * @throws SkerryError INVALID_ARGUMENT NESTED_WRITE
+   */
+  checkWrite(names: readonly string[]): void {
+    const conflicts = ({ attempt }: Callback): boolean => attempt.reads.includesAny(names);
+    if (this.#paused.size <= pausedCallbacksCheckedMax && ![...this.#paused].some(conflicts)) return;
+    for (const frameName of findCallerFrames()) {
+      const callback = this.#running.get(frameName);
+      if (callback === undefined || !conflicts(callback)) continue;
+      callback.history.selfConflict ??= callback.attempt;
+      if (callback.history.selfConflict === callback.attempt) continue;
+      const error = nestedWriteError();
+      // The transaction fails even if its callback does not await the write.
+      callback.reject(error);
+      throw error;
+    }
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const callback of this.#running.values()) callback.reject(closedError());
+  }
+
+  #add(callback: Callback, signal: AbortSignal | undefined): void {
+    this.#running.set(callback.frameName, callback);
+    callback.attempt.onReadsInFlight = (count) => {
+      if (count === 0) this.#paused.add(callback);
+      else this.#paused.delete(callback);
+    };
+    if (signal !== undefined) this.#signals.register(callback, signal);
+    this.#timer ??= this.#runtime.every(callbackCheckMs, () => this.#checkDeadlines());
+  }
+
+  #remove(frameName: string): void {
+    const callback = this.#running.get(frameName);
+    if (callback === undefined) return;
+    callback.detach?.();
+    callback.attempt.onReadsInFlight = null;
+    this.#running.delete(frameName);
+    this.#paused.delete(callback);
+    if (this.#running.size > 0) return;
+    this.#timer?.cancel();
+    this.#timer = null;
+  }
+
+  #checkDeadlines(): void {
+    const nowMs = this.#runtime.nowMs();
+    for (const { attempt, deadlineMs, reject } of this.#running.values()) {
+      // A read fails at the deadline by itself, and its error names the cause.
+      if (nowMs >= deadlineMs + (attempt.readsInFlight > 0 ? callbackGraceMs : 0)) reject(callbackTimeoutError());
+    }
+  }
+}
+
+function missingAwaitError(): SkerryError {
+  const message =
+    'the callback returned while a read of its transaction was in flight, so nothing was written: ' +
+    'await every call, and use for...of or Promise.all() instead of forEach(async ...)';
+  return invalidArgument('body', 'MISSING_AWAIT', message);
+}
+
+function nestedWriteError(): SkerryError {
+  const message =
+    'the callback writes a key that it has read through the client or a nested transaction, so it conflicts ' +
+    'with itself in every attempt: write through its `tx` instead. The transaction was not committed, but ' +
+    'such writes of its first attempt were applied';
+  return invalidArgument('body', 'NESTED_WRITE', message);
+}
+
+function callbackTimeoutError(): SkerryError {
+  const message =
+    'the callback of the transaction did not return in time, so nothing was written: ' +
+    'move slow calls out of it, or raise timeoutMs';
+  return new SkerryError('DEADLINE_EXCEEDED', message, { retryable: true, details: { reason: 'CALLBACK_TIMEOUT' } });
+}

@@ -1,0 +1,322 @@
+import { toMapKey } from '../../../model/encoded_key.js';
+import type { Runtime, TimerHandle } from '../../../base/runtime.js';
+import { validateWholeNumber } from '../../core/arguments.js';
+import { closedError, invalidArgument, SkerryError } from '../../errors.js';
+import {
+  leaseEarlyRenewalEntriesMin,
+  leaseEntriesMax,
+  leaseHeldShare,
+  leaseRenewalShare,
+  leaseTtlMsMax,
+  leaseTtlMsMin,
+  releaseTimeoutMs,
+} from '../../limits.js';
+import type { KeyspaceClient } from '../../core/keyspace_client.js';
+import type { ClientMutation } from '../../core/mutations.js';
+
+/** A reading of both clocks. The monotonic clock stops during a suspend, and the wall clock can be set. */
+interface ClockReading {
+  readonly nowMs: number;
+  readonly wallMs: number;
+}
+
+interface LeasedEntry {
+  readonly key: Buffer;
+  readonly revision: number;
+  /** The send time of the last write that is known to have set the entry's expiry. */
+  readonly sent: ClockReading;
+}
+
+/** The leases that a client keeps alive. They are released when it closes. */
+export class OpenLeases extends Set<Lease> {
+  /** True once the client is closing. No new lease can then be created. */
+  isClosed = false;
+  /** The lease of each leased key. Locks are not listed, because deleting a lock must abort its holder. */
+  readonly byKey = new Map<string, Lease>();
+
+  /** This client has deleted or replaced a key at this revision, so an older entry leaves its lease. */
+  replaced(key: Buffer, revision: number): void {
+    if (this.byKey.size === 0) return;
+    const name = toMapKey(key);
+    this.byKey.get(name)?.forget(name, revision);
+  }
+
+  /** Returns a function to call once the keys that `includes` selects have been deleted. */
+  beginDeletion(includes: (key: Buffer) => boolean): () => void {
+    const entries = [...new Set(this.byKey.values())].flatMap((lease) => lease.entries);
+    const deleted = entries.filter(({ key }) => includes(key));
+    return () => deleted.forEach(({ key, revision }) => this.replaced(key, revision + 1));
+  }
+}
+
+/** The dependencies of a lease. */
+export interface LeaseHost {
+  readonly client: KeyspaceClient;
+  readonly runtime: Runtime;
+  readonly leases: OpenLeases;
+}
+
+/**
+ * Keeps entries alive by renewing their TTL. They expire soon after this process exits or is disconnected
+ * (INV-57).
+ *
+ *     write sent ├── renewal ── renewal ── ... ──┤ signal fires     ┤ ttl: the entry expires
+ *                0          1/4        2/4          3/4
+ *
+ * The holder measures the TTL from the time that it sent a renewal, so the lease always ends here before it
+ * ends at the store. The last quarter is the margin for the cluster time, which may run slightly fast while a
+ * store adjusts its clock.
+ *
+ * After an event loop stall, other code can run before the overdue timers. The signal therefore checks the
+ * clock whenever it is read. A suspend of the machine is detected through the wall clock, so setting that
+ * clock forward also ends leases.
+ *
+ * A renewal is one small write per entry, conditional on the entry's revision. The writes for one shard share
+ * a frame and a Raft log entry.
+ */
+export class Lease implements AsyncDisposable {
+  /** How many milliseconds the entries live without a renewal. */
+  readonly ttl: number;
+  readonly #host: LeaseHost;
+  /** Describes the lease in error messages. */
+  readonly #title: string;
+  readonly #endsWithEntry: boolean;
+  readonly #entries = new Map<string, LeasedEntry>();
+  readonly #renewing = new Set<LeasedEntry>();
+  /** The number of writes in flight for each key. */
+  readonly #writing = new Map<string, number>();
+  /** Keys that have an entry or a write in flight. */
+  #size = 0;
+  #addedSinceRenewal = 0;
+  readonly #controller = new AbortController();
+  #hasEnded = false;
+  /** Why the last renewal failed. It becomes the cause of the signal's reason. */
+  #failure: SkerryError | undefined;
+  /** A lower bound for the last renewal time of every entry. */
+  #oldest: ClockReading = never;
+  readonly #renewals: TimerHandle;
+  #end: TimerHandle | null = null;
+
+  /**
+   * A lease on `one entry` ends when that entry is deleted or replaced. A lease on `many entries` only drops
+   * the entry.
+   */
+  constructor(host: LeaseHost, ttl: number, title: string, on: 'one entry' | 'many entries') {
+    if (host.leases.isClosed) throw closedError();
+    this.#host = host;
+    this.ttl = ttl;
+    this.#title = title;
+    this.#endsWithEntry = on === 'one entry';
+    this.#renewals = host.runtime.every(ttl * leaseRenewalShare, () => this.#renewAll());
+    host.leases.add(this);
+    const checkDeadline = (): boolean => this.#checkDeadline();
+    const { signal } = this.#controller;
+    Object.defineProperties(signal, {
+      aborted: { get: checkDeadline },
+      throwIfAborted: {
+        value: () => {
+          if (checkDeadline()) throw signal.reason;
+        },
+      },
+    });
+  }
+
+  /** Aborted when the lease is lost, before any of its entries can have expired, or when it is released. */
+  get signal(): AbortSignal {
+    this.#checkDeadline();
+    return this.#controller.signal;
+  }
+
+  /**
+   * Registers a write that attaches these keys to the lease. When the write finishes, call the returned
+   * function with its revision, or with null if it failed. An entry that a failed write created anyway
+   * expires by itself. An entry whose write completes after the lease has ended is deleted, and the client's
+   * close() waits for that.
+   * @throws SkerryError FAILED_PRECONDITION if the lease has ended; INVALID_ARGUMENT if it is full
+   */
+  begin(keys: readonly Buffer[]): (revision: number | null) => void {
+    const title = this.#title;
+    if (this.#checkDeadline()) {
+      const message = `${title} has ended: create a new one and write its entries again`;
+      throw new SkerryError('FAILED_PRECONDITION', message, { details: { reason: 'LEASE_OVER' } });
+    }
+    const names = keys.map(toMapKey);
+    if (this.#size + names.filter((name) => !this.#counts(name)).length > leaseEntriesMax) {
+      // Other clients may have deleted entries. A renewal finds that out, so that a retry can succeed.
+      if (this.#renewing.size === 0) this.#renewAll();
+      throw invalidArgument(
+        'lease',
+        'LEASE_FULL',
+        `${title} has ${leaseEntriesMax} entries, which is the limit: use several leases`,
+      );
+    }
+    for (const name of names) this.#countWrite(name, 1);
+    const sent = this.#readClocks();
+    let end = (): void => undefined;
+    void this.#host.client.track(new Promise<void>((resolve) => (end = resolve)));
+    return (revision) => {
+      if (revision !== null) for (const key of keys) this.#retain({ key, revision, sent });
+      for (const name of names) this.#countWrite(name, -1);
+      // A lease that fills up quickly is renewed early, to drop the entries that other clients have deleted.
+      if (this.#addedSinceRenewal >= Math.max(leaseEarlyRenewalEntriesMin, leaseEntriesMax - this.#size)) {
+        this.#renewAll();
+      }
+      end();
+    };
+  }
+
+  /** @internal */
+  get entries(): readonly { readonly key: Buffer; readonly revision: number }[] {
+    return [...this.#entries.values()];
+  }
+
+  /** @internal Drops the entry of a key if it is older than `revision`. */
+  forget(name: string, revision = Infinity): void {
+    if ((this.#entries.get(name)?.revision ?? Infinity) >= revision) return;
+    this.#entries.delete(name);
+    if (!this.#counts(name)) this.#size--;
+    const { byKey } = this.#host.leases;
+    if (byKey.get(name) === this) byKey.delete(name);
+  }
+
+  #counts(name: string): boolean {
+    return this.#entries.has(name) || this.#writing.has(name);
+  }
+
+  #countWrite(name: string, change: 1 | -1): void {
+    if (!this.#counts(name)) {
+      this.#size++;
+      this.#addedSinceRenewal++;
+    }
+    const writes = (this.#writing.get(name) ?? 0) + change;
+    if (writes > 0) this.#writing.set(name, writes);
+    else this.#writing.delete(name);
+    if (!this.#counts(name)) this.#size--;
+  }
+
+  /** Ends the lease and deletes its entries. If no store responds, the entries are left to expire. */
+  async release(): Promise<void> {
+    const entries = [...this.#entries.values()];
+    this.#finish('was released');
+    await Promise.all(entries.map((entry) => this.#delete(entry)));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+
+  #delete(entry: LeasedEntry): Promise<unknown> {
+    return this.#host.client.track(this.#write(entry, { type: 'delete', key: entry.key }, releaseTimeoutMs));
+  }
+
+  #retain(entry: LeasedEntry): void {
+    if (this.#hasEnded) return void this.#delete(entry);
+    const name = toMapKey(entry.key);
+    this.#entries.set(name, entry);
+    if (!this.#endsWithEntry) this.#host.leases.byKey.set(name, this);
+    if (entry.sent.nowMs < this.#oldest.nowMs || entry.sent.wallMs < this.#oldest.wallMs) {
+      this.#oldest = earliest([this.#oldest, entry.sent]);
+      this.#armDeadline();
+    }
+    // The response was slow, so a renewal is already due.
+    if (this.#since(entry.sent) >= this.ttl * leaseRenewalShare) void this.#renew(entry);
+  }
+
+  #renewAll(): void {
+    this.#addedSinceRenewal = 0;
+    if (this.#checkDeadline()) return;
+    for (const entry of this.#entries.values()) void this.#renew(entry);
+  }
+
+  async #renew(entry: LeasedEntry): Promise<void> {
+    if (this.#renewing.has(entry)) return;
+    this.#renewing.add(entry);
+    const sent = this.#readClocks();
+    const { key } = entry;
+    const leftMs = this.ttl * leaseHeldShare - this.#since(entry.sent);
+    const exists = await this.#write(entry, { type: 'touch', key, expireInMs: this.ttl }, leftMs);
+    this.#renewing.delete(entry);
+    // Meanwhile this process may have set the entry again.
+    if (this.#entries.get(toMapKey(key)) !== entry || exists === null) return;
+    this.#failure = undefined;
+    if (exists) this.#retain({ ...entry, sent });
+    else if (this.#endsWithEntry) this.#finish('was revoked: its entry was deleted or replaced');
+    else this.forget(toMapKey(key));
+  }
+
+  /** Returns whether the entry still had its revision, or null if the write failed. */
+  async #write(entry: LeasedEntry, mutation: ClientMutation, leftMs: number): Promise<boolean | null> {
+    const timeoutMs = Math.max(1, Math.ceil(leftMs));
+    try {
+      const { client } = this.#host;
+      const request = { checks: [entry], mutations: [mutation] };
+      // A release must not overtake the writes that were made under the lock.
+      const written =
+        mutation.type === 'touch' ? client.writeUrgently(request, { timeoutMs }) : client.write(request, { timeoutMs });
+      return (await written).ok;
+    } catch (error) {
+      if (!(error instanceof SkerryError)) throw error;
+      if (error.code === 'CLIENT_CLOSED') this.#finish('ended because its client was closed');
+      this.#failure = error;
+      return null;
+    }
+  }
+
+  /** Returns whether the lease has ended. It ends the lease first if an entry is close to expiring. */
+  #checkDeadline(): boolean {
+    if (this.#hasEnded || this.#leftMs() > 0) return this.#hasEnded;
+    this.#oldest = earliest([...this.#entries.values()].map(({ sent }) => sent));
+    if (this.#leftMs() <= 0) this.#finish('could not be renewed in time');
+    return this.#hasEnded;
+  }
+
+  #finish(how: string): void {
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
+    this.#host.leases.delete(this);
+    this.#renewals.cancel();
+    this.#end?.cancel();
+    for (const name of this.#entries.keys()) this.forget(name);
+    this.#controller.abort(new SkerryError('ABORTED', `${this.#title} ${how}`, { cause: this.#failure }));
+  }
+
+  #armDeadline(): void {
+    this.#end?.cancel();
+    this.#end = null;
+    const leftMs = this.#leftMs();
+    if (this.#hasEnded || leftMs === Infinity) return;
+    this.#end = this.#host.runtime.after(leftMs, () => {
+      if (!this.#checkDeadline()) this.#armDeadline();
+    });
+  }
+
+  /** A lower bound for the milliseconds until the lease ends. Renewals may have extended it. */
+  #leftMs(): number {
+    return this.ttl * leaseHeldShare - this.#since(this.#oldest);
+  }
+
+  #since({ nowMs, wallMs }: ClockReading): number {
+    const now = this.#readClocks();
+    return Math.max(now.nowMs - nowMs, now.wallMs - wallMs);
+  }
+
+  #readClocks(): ClockReading {
+    const { runtime } = this.#host;
+    return { nowMs: runtime.nowMs(), wallMs: runtime.wallMs() };
+  }
+}
+
+const never: ClockReading = { nowMs: Infinity, wallMs: Infinity };
+
+/** Returns the minimum of each clock separately. */
+function earliest(readings: readonly ClockReading[]): ClockReading {
+  return readings.reduce(
+    (a, b) => ({ nowMs: Math.min(a.nowMs, b.nowMs), wallMs: Math.min(a.wallMs, b.wallMs) }),
+    never,
+  );
+}
+
+/** @throws SkerryError INVALID_ARGUMENT */
+export function validateTtl(ttl: number): number {
+  return validateWholeNumber(ttl, 'ttl', leaseTtlMsMin, leaseTtlMsMax);
+}

@@ -1,0 +1,48 @@
+import type { DelayBounds } from '../../../base/backoff.js';
+
+/** The size of an encoded message. It is rewritten with every delivery and every renewal. */
+export const messageBytesMax = 1024 * 1024;
+/** The longest delay of a message or a retry, ten years. A longer one is most likely a mistake in units. */
+export const messageDelayMsMax = 10 * 365 * 24 * 60 * 60 * 1000;
+/** The number of characters of a handler's error message that are stored with the message. */
+export const failureTextMax = 1_000;
+/**
+ * The notification keys of a queue. Writes to one key wait for each other, so this is also the number of
+ * enqueues that one client can have in a Raft round.
+ */
+export const notificationKeysMax = 256;
+
+/** The number of messages that one consumer may handle concurrently. */
+export const concurrencyMax = 10_000;
+/** The visibility timeout. A shorter one would expire during every Raft election. */
+export const visibilityTimeoutMsMin = 1_000;
+export const visibilityTimeoutMsDefault = 30_000;
+export const visibilityTimeoutMsMax = 24 * 60 * 60 * 1000;
+/** The fraction of the visibility timeout after which a lease is renewed. One renewal may fail. */
+export const renewalShare = 1 / 3;
+/** The default retry policy. Its attempts span between four and nine minutes. */
+export const attemptsDefault = 10;
+export const redeliveryDelays: DelayBounds = { firstMs: 1_000, maxMs: 5 * 60 * 1000 };
+/** The attempts are stored in 32 bits. */
+export const attemptsMax = 2 ** 32 - 1;
+
+/**
+ * How long a stop() that a handler has called waits for that handler. The consumer cannot tell whether the
+ * handler is awaiting it or is still at work.
+ */
+export const ownHandlerWaitMs = 5_000;
+
+/** The interval at which a consumer polls its queue without a notification. */
+export const pollIntervalMs = 5_000;
+/** The backoff of a consumer that cannot reach its queue. */
+export const pollRetryDelays: DelayBounds = { firstMs: 100, maxMs: 5_000 };
+/** The number of messages that a consumer claims in one poll. */
+export const claimsMax = 100;
+/** The number of keys from which a consumer chooses. It is one page of a scan. */
+export const candidatesMax = 2_000;
+/** The largest number of candidates per claim. It is reached with about a hundred busy consumers. */
+export const spreadMax = 128;
+/** The share of lost claims at which the spread is stable. A lower one would need larger scans. */
+export const lostClaimsTarget = 0.25;
+/** How long an idle consumer may hold back a poll, per unit of spread. It is about one write. */
+export const pollJitterMs = 2;

@@ -1,0 +1,239 @@
+import { toError } from '../../../base/thrown.js';
+import {
+  checkOptionNames,
+  noOptions,
+  type OperationOptions,
+  type ReadOptions,
+  readOptionNames,
+  validatePositiveInteger,
+  validateWholeNumber,
+  writeOptionNames,
+} from '../../core/arguments.js';
+import { rejectGenerator } from '../../core/callbacks.js';
+import { closedError, invalidArgument, SkerryError } from '../../errors.js';
+import type { Scope } from '../../kv/entry.js';
+import { copyKey, type Key, type KeyPart, toParts } from '../../kv/key_codec.js';
+import { isUnreadable } from '../../kv/unreadable.js';
+import * as limits from './limits.js';
+import { decodeMessage, encodeMessage, type StoredMessage } from './message_codec.js';
+import { QueueConsumer } from './queue_consumer.js';
+import { newMessageId, QueueLayout, type QueueMutation } from './queue_layout.js';
+import { validateBackoff, validateDelay, withRetryPolicy } from './retry_policy.js';
+import type { ConsumeOptions, Consumer, EnqueueOptions, ListedMessage, MessageHandler, QueueMessage } from './types.js';
+
+const delayOptionNames: ReadonlySet<string> = new Set(['delay']);
+const enqueueOptionNames: ReadonlySet<string> = new Set([...delayOptionNames, ...writeOptionNames]);
+const listOptionNames: ReadonlySet<string> = new Set(['limit', ...readOptionNames]);
+const consumeOptionNames: ReadonlySet<string> = new Set([
+  'concurrency',
+  'visibilityTimeout',
+  'renew',
+  'maxAttempts',
+  'backoff',
+  'deadLetter',
+  'onError',
+]);
+
+/**
+ * These bytes follow the name. They differ from all type codes of key parts, so a longer name cannot contain
+ * them.
+ */
+const messagesTag = Buffer.from('m');
+const notificationsTag = Buffer.from('n');
+
+/**
+ * A durable queue with at-least-once delivery. It needs no setup, and its messages are not visible as
+ * entries. Messages are encoded and validated like the values of the Kv that returned the queue. See
+ * docs/queues.md.
+ */
+export class Queue<T = unknown> {
+  /** The name, relative to the subspace of the queue. */
+  readonly name: readonly KeyPart[];
+  readonly #scope: Scope;
+  readonly #prefix: Buffer;
+  readonly #layout: QueueLayout;
+
+  /** Use Kv.queue(). */
+  constructor(scope: Scope, name: Key) {
+    this.#prefix = scope.keys.queuePrefix(name);
+    this.name = toParts(copyKey(name));
+    this.#scope = scope;
+    this.#layout = new QueueLayout(
+      Buffer.concat([this.#prefix, messagesTag]),
+      Buffer.concat([this.#prefix, notificationsTag]),
+      limits.notificationKeysMax,
+    );
+  }
+
+  /** The default destination of messages that have no attempts left. Its name is `[...name, 'dead']`. */
+  get deadLetters(): Queue<T> {
+    return new Queue(this.#scope, [...this.name, 'dead']);
+  }
+
+  /** Adds a message, and resolves with its id once it is durable on a majority of the replicas. */
+  async enqueue(value: T, options: EnqueueOptions & OperationOptions = noOptions): Promise<string> {
+    checkOptionNames(options, enqueueOptionNames);
+    const { delay, ...call } = options;
+    const id = newMessageId();
+    await this.#scope.client.write({ mutations: this.toMutations(value, { delay }, id) }, call);
+    return id.toString('hex');
+  }
+
+  /** @internal Returns the mutations that enqueue a message, without sending anything. */
+  toMutations(value: T, options: EnqueueOptions = noOptions, id = newMessageId()): QueueMutation[] {
+    checkOptionNames(options, delayOptionNames);
+    const delayMs = validateDelay(options.delay ?? 0, 'delay');
+    if (value === null || value === undefined) {
+      throw invalidArgument('value', 'VALUE_MISSING', `a message must not be ${String(value)}`);
+    }
+    const stored = this.#scope.values.encode(value);
+    if (stored.value.length > limits.messageBytesMax) {
+      const problem = `the message has ${stored.value.length} bytes, and at most ${limits.messageBytesMax} are allowed`;
+      throw invalidArgument('value', 'VALUE_TOO_LARGE', `${problem}: store the data in an entry and enqueue its key`);
+    }
+    const nowMs = this.#scope.runtime.wallMs();
+    const message = encodeMessage({ ...stored, failures: 0, enqueuedAtMs: nowMs, lastError: '' }, false);
+    return this.#layout.enqueue(id, nowMs + delayMs, message);
+  }
+
+  /**
+   * Handles messages until the consumer is stopped or the client is closed. All consumers of a queue share
+   * its messages. A message is delivered again if its handler throws or its process dies.
+   */
+  consume(handler: MessageHandler<T>, options: ConsumeOptions = noOptions): Consumer {
+    checkOptionNames(options, consumeOptionNames);
+    const { client, runtime, consumers } = this.#scope;
+    const { concurrency = 1, visibilityTimeout = limits.visibilityTimeoutMsDefault, renew = true } = options;
+    const { maxAttempts = limits.attemptsDefault, backoff, onError = warn } = options;
+    for (const [field, provided] of Object.entries({ handler, onError })) {
+      if (typeof provided !== 'function') throw invalidArgument(field, 'WRONG_TYPE', `${field} must be a function`);
+      rejectGenerator(provided, field);
+    }
+    const policy = {
+      maxAttempts: validatePositiveInteger(maxAttempts, 'maxAttempts', limits.attemptsMax),
+      backoff: backoff === undefined ? undefined : validateBackoff(backoff),
+      deadLetters: this.#deadLetterLayout(options.deadLetter),
+    };
+    const { visibilityTimeoutMsMin, visibilityTimeoutMsMax } = limits;
+    const notify = (error: unknown, messageId?: string): void => {
+      try {
+        // An asynchronous onError fails by rejecting.
+        Promise.resolve((onError as (...args: unknown[]) => unknown)(error, messageId)).catch((thrown: unknown) =>
+          consumer.fail(thrown),
+        );
+      } catch (thrown) {
+        consumer.fail(thrown);
+      }
+    };
+    const consumer = new QueueConsumer<StoredMessage>({
+      client,
+      runtime,
+      layout: this.#layout,
+      format: withRetryPolicy(policy, runtime),
+      concurrency: validatePositiveInteger(concurrency, 'concurrency', limits.concurrencyMax),
+      visibilityTimeoutMs: validateWholeNumber(
+        visibilityTimeout,
+        'visibilityTimeout',
+        visibilityTimeoutMsMin,
+        visibilityTimeoutMsMax,
+      ),
+      renew,
+      handle: async (stored, id, signal) => {
+        try {
+          await handler({ ...toEnvelope(stored, id), value: this.#scope.values.decode(stored) as T, signal });
+        } catch (error) {
+          notify(error, id.toString('hex'));
+          throw error;
+        }
+      },
+      warn: notify,
+    });
+    if (this.#scope.leases.isClosed) throw closedError();
+    consumers.add(consumer);
+    const done = consumer.run().finally(() => consumers.delete(consumer));
+    const stop = (): Promise<void> => {
+      consumer.stop();
+      return consumer.isCalledByHandler() ? Promise.race([done, consumer.waitForOtherHandlers()]) : done;
+    };
+    return { done, stop, [Symbol.asyncDispose]: stop };
+  }
+
+  /** Counts the messages, including those that are delayed or being handled. It is not a snapshot. */
+  async count(options: ReadOptions = noOptions): Promise<number> {
+    checkOptionNames(options, readOptionNames);
+    return this.#scope.client.count({ ...options, prefix: this.#layout.messagePrefix });
+  }
+
+  /**
+   * Lists the messages in the order of their due times, without claiming them. A message whose value cannot
+   * be decoded is listed with an `error`, and reading its `value` throws that error.
+   */
+  async *list(
+    options: ReadOptions & { readonly limit?: number | undefined } = noOptions,
+  ): AsyncGenerator<ListedMessage<T>, void, undefined> {
+    checkOptionNames(options, listOptionNames);
+    const layout = this.#layout;
+    for await (const { key, value } of this.#scope.client.scan({ ...options, prefix: layout.messagePrefix })) {
+      const { message, isLeased } = decodeMessage(value);
+      const listed = { ...toEnvelope(message, layout.readId(key)), dueAt: layout.readDueMs(key), isLeased };
+      yield this.#withValue(listed, message);
+    }
+  }
+
+  /** Deletes all messages and everything else that the queue stores, except for its dead letters. */
+  async clear(options?: OperationOptions): Promise<void> {
+    const { messagePrefix, notificationPrefix } = this.#layout;
+    for (const prefix of [messagePrefix, notificationPrefix]) await this.#scope.client.deleteRange({ prefix }, options);
+  }
+
+  #deadLetterLayout(name: Key | null | undefined): QueueLayout | null {
+    if (name === null) return null;
+    const queue = name === undefined ? this.deadLetters : new Queue(this.#scope, name);
+    if (!queue.#prefix.equals(this.#prefix)) return queue.#layout;
+    throw invalidArgument('deadLetter', 'SAME_QUEUE', 'deadLetter must name another queue');
+  }
+
+  #withValue(listed: Omit<ListedMessage<T>, 'value'>, stored: StoredMessage): ListedMessage<T> {
+    try {
+      return { ...listed, value: this.#scope.values.decode(stored) as T };
+    } catch (cause) {
+      if (!isUnreadable(cause)) throw cause;
+      const message = `cannot read the message ${listed.id}: ${cause.message}`;
+      const error = new SkerryError(cause.code, message, { cause, details: { ...cause.details, id: listed.id } });
+      // The property is not enumerable, so that the message can still be printed and serialized.
+      const get = (): never => {
+        throw error;
+      };
+      return Object.defineProperty({ ...listed, error }, 'value', { get }) as ListedMessage<T>;
+    }
+  }
+}
+
+function toEnvelope(stored: StoredMessage, id: Buffer): Omit<QueueMessage<never>, 'value'> {
+  return {
+    id: id.toString('hex'),
+    attempt: stored.failures + 1,
+    enqueuedAt: stored.enqueuedAtMs,
+    lastError: stored.lastError === '' ? null : stored.lastError,
+  };
+}
+
+/** Returns the mutations that enqueue a message. A queue that is given by name belongs to `scope`. */
+export function enqueueMutations(
+  scope: Scope,
+  queue: Key | Queue,
+  value: unknown,
+  options?: EnqueueOptions,
+): QueueMutation[] {
+  const target = queue instanceof Queue ? queue : new Queue(scope, queue);
+  return target.toMutations(value, options);
+}
+
+function warn(error: unknown, messageId?: string): void {
+  const subject =
+    messageId === undefined
+      ? 'a queue consumer has failed and will retry'
+      : `the handler of message ${messageId} has failed`;
+  const { message, stack = '' } = toError(error);
+  process.emitWarning(`${subject}: ${message}`, { detail: stack });
+}

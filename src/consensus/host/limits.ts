@@ -1,0 +1,104 @@
+import { commandBytesMax } from '../../base/limits.js';
+import { assert } from '../../base/assert.js';
+import { engineValueBytesMax } from '../../storage/limits.js';
+import { logBytesHardMaxDefault, nearlyFullShare } from '../log/limits.js';
+
+/** The host's limits (INV-63) and what happens at each. test/consensus/host/limits.test.ts tests this. */
+
+/** The limits that tests can override. */
+export const hostLimits = Object.freeze({
+  /** Bytes of pending commands per group. Further proposals are rejected as `busy`. */
+  groupProposalBytes: 64 * 1024 * 1024,
+  /** Pending commands per group, which bounds memory for tiny commands. Further proposals are `busy`. */
+  groupProposals: 32_768,
+  /** Bytes of pending commands across all groups. Further proposals are `busy`. */
+  hostProposalBytes: 256 * 1024 * 1024,
+  /** Pending commands across all groups. Further proposals are `busy`. */
+  hostProposals: 262_144,
+  /** The commands of one turn are batched into entries of up to this size. A single command may be larger. */
+  entryBytes: 1024 * 1024,
+  /** Pending reads per group. Further reads fail as `busy`. */
+  groupReads: 65_536,
+  /** Read rounds in flight per group. Further reads wait until a round completes. */
+  groupReadRounds: 4,
+  /** Bytes of entries per apply pass, which blocks the event loop. The rest waits for the next pass. */
+  applyBatchBytes: 8 * 1024 * 1024,
+  /** Entries per apply pass, for the same reason. */
+  applyBatchEntries: 8_192,
+  /** Bytes of values that one apply pass reads. Above it, the pass evaluates fewer entries. */
+  applyReadBytes: 64 * 1024 * 1024,
+  /**
+   * The number of ticks for which the engine may hold an unwritten batch of client commands. After a crash,
+   * the held entries are applied again from the log.
+   */
+  heldTicks: 10,
+  /** Engine batches in flight. At the limit, committed entries wait. */
+  applyBatchesInFlight: 2,
+  /** Unsynced bytes in the log. Above it, appends from other hosts are dropped, which slows their leaders. */
+  unsyncedBytes: 256 * 1024 * 1024,
+  /**
+   * Bytes of writes that a critically full disk still accepts, because deletes may follow them in the log.
+   * Further writes are dropped. The limit is a quarter of the default reserve that such a disk has left.
+   */
+  criticalBacklogBytes: 32 * 1024 * 1024,
+  /** Concurrent outgoing snapshots, each of which holds an engine view and uses I/O. Others are queued. */
+  snapshotsSending: 4,
+  /** Queued outgoing snapshots. Further ones are reported as failed, and the core retries later. */
+  snapshotSendQueue: 64,
+  /** Concurrent incoming snapshots. Further offers are rejected, and their senders retry later. */
+  snapshotsReceiving: 8,
+  /** Forwarded requests that await a response. At the limit, forward() rejects. */
+  forwardsOutstanding: 16_384,
+  /** Forwarded requests being served. Further ones are dropped, and their senders time out. */
+  forwardsServing: 16_384,
+  /** Early campaigns per tick after a host failure, to avoid an election storm (INV-65). */
+  earlyCampaignsPerTick: 512,
+  /** Groups woken per tick after a host failure, for the same reason (INV-65). */
+  wakesPerTick: 512,
+});
+
+export type HostLimits = Readonly<Record<keyof typeof hostLimits, number>>;
+
+/** Bytes of entries in flight to one follower. At the limit, the leader waits for acknowledgements. */
+export const inflightBytesMax = 32 * 1024 * 1024;
+/** Bytes of committed entries that a core delivers before it waits for them to be applied. */
+export const applyingBytesMax = 4 * 1024 * 1024;
+/**
+ * The size of a peer's cache of hosts for replicas that its state machine does not know. The cache is cleared
+ * when it is full.
+ */
+export const learnedHostsMax = 32;
+/** If one entry reads too many bytes, only this prefix of each value is kept, unless it is needed whole. */
+export const valueHeaderBytes = 64;
+/**
+ * Keys per engine read in an apply pass. More keys take several reads. The engine's limit is 4 times this.
+ */
+export const prefetchKeysMax = 4_096;
+/** The backoff before retrying a read that the engine rejected as busy. */
+export const prefetchRetryMs = 5;
+/** Ranges of one group's log being loaded from disk for slow followers. Further loads wait. */
+export const groupLogLoadsMax = 4;
+/** The maximum size of a chunk in a staged file. A file with a larger chunk is rejected. */
+export const stagedChunkBytesMax = 32 * 1024 * 1024;
+/** Bytes of a staged file that are received but not yet written. Above it, the sender waits. */
+export const stagedUnwrittenBytesMax = 2 * 1024 * 1024;
+/** A staged file is synced in the background each time it has grown by this many bytes. */
+export const stagedSyncBytes = 16 * 1024 * 1024;
+/** Bytes per read when installing a staged file: four chunks of the usual size with their headers. */
+export const stagedReadBytes = 1024 * 1024 + 4 * 1024;
+/** Leadership transfers attempted per tick for a stalled or full disk. Each one scans a group's members. */
+export const transfersPerTickMax = 256;
+/** The number of groups that compaction checks before it yields to the event loop. */
+export const compactionSliceGroupsMax = 256;
+
+assert(commandBytesMax <= hostLimits.groupProposalBytes, 'the largest command fits the limits of an idle group');
+assert(
+  hostLimits.groupProposalBytes <= hostLimits.hostProposalBytes,
+  'the limits of one group are within those of the host',
+);
+assert(
+  (hostLimits.hostProposalBytes + hostLimits.unsyncedBytes) * 1.5 <= logBytesHardMaxDefault * (1 - nearlyFullShare),
+  'the entries in flight still fit when the log starts rejecting proposals',
+);
+assert(engineValueBytesMax <= hostLimits.applyReadBytes, 'any one value can be read');
+assert(hostLimits.entryBytes <= hostLimits.applyBatchBytes, 'a common entry fits an engine batch');

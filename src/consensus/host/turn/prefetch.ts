@@ -1,0 +1,67 @@
+import { assert } from '../../../base/assert.js';
+import { sleep } from '../../../base/runtime.js';
+import { EngineError } from '../../../storage/engine.js';
+import type { HostContext } from '../host_context.js';
+import { prefetchKeysMax, prefetchRetryMs, valueHeaderBytes } from '../limits.js';
+import { type Overlay, overlayKey } from './apply_pass.js';
+
+type Source = Pick<HostContext, 'engine' | 'runtime'>;
+
+/** Reads the values that a pass needs. Returns null if they exceed `bytesMax` in total. */
+export async function readKeys(from: Source, keys: readonly Buffer[], bytesMax: number): Promise<Overlay | null> {
+  const overlay: Overlay = new Map();
+  let bytesLeft = bytesMax;
+  for (let start = 0; start < keys.length; start += prefetchKeysMax) {
+    const part = keys.slice(start, start + prefetchKeysMax);
+    const values = await readValues(from, part, bytesLeft);
+    if (values === null) return null;
+    for (const [at, key] of part.entries()) {
+      const value = values[at] ?? null;
+      overlay.set(overlayKey(key), value);
+      bytesLeft -= value?.length ?? 0;
+    }
+  }
+  return overlay;
+}
+
+/**
+ * Reads any number of values, at most `bytesMax` at a time. It keeps only the first valueHeaderBytes of each
+ * value, except for the keys in `whole`.
+ */
+export async function readHeads(
+  from: Source,
+  keys: readonly Buffer[],
+  bytesMax: number,
+  whole: ReadonlySet<string> = new Set(),
+): Promise<Overlay> {
+  const values = keys.length <= prefetchKeysMax ? await readValues(from, keys, bytesMax) : null;
+  if (values === null) {
+    assert(keys.length > 1, 'any one value can be read');
+    const middle = keys.length >> 1;
+    const first = await readHeads(from, keys.slice(0, middle), bytesMax, whole);
+    return new Map([...first, ...(await readHeads(from, keys.slice(middle), bytesMax, whole))]);
+  }
+  const heads = keys.map((key, at): [string, Buffer | null] => {
+    const name = overlayKey(key);
+    const value = values[at] ?? null;
+    // Copy the value, because it is a view that would keep the whole response buffer alive.
+    return [name, value && Buffer.from(whole.has(name) ? value : value.subarray(0, valueHeaderBytes))];
+  });
+  return new Map(heads);
+}
+
+/**
+ * Retries while the engine is busy, because applying must not fail. Returns null if `bytesMax` is exceeded.
+ */
+async function readValues({ engine, runtime }: Source, keys: readonly Buffer[], bytesMax: number) {
+  for (;;) {
+    try {
+      return await engine.getMany(keys, bytesMax);
+    } catch (error) {
+      if (!(error instanceof EngineError)) throw error;
+      if (error.code === 'tooLarge') return null;
+      if (error.code !== 'busy') throw error;
+      await sleep(runtime, prefetchRetryMs);
+    }
+  }
+}

@@ -1,0 +1,150 @@
+import { createHash } from 'node:crypto';
+import type { AuthResult } from '../../access/authenticator.js';
+import type { KeyspacePermissions } from '../../access/permissions.js';
+import * as wire from '../../net/gen/skerry/deno/v1/kv_connect.js';
+import { atomicWrite, type DenoWrite } from './data/atomic_write.js';
+import { denoMessagesPrefix } from '../../net/wire/frontend_rows.js';
+import { checkRanges, checkWatchedKeys, checkWrite } from './data/request_limits.js';
+import { type ReadRange, readSnapshot, type Source } from './data/snapshot_read.js';
+import { DenoKvError, encodeVersionstamp } from './data/values.js';
+import { watchKeys } from './data/watch_keys.js';
+import { HttpError } from './http_error.js';
+import { metadataMs } from './limits.js';
+import { decodeRanges, toWireEntry, decodeWrite } from './messages.js';
+
+/**
+ * Returns the caller's current permissions, or null if it is unrestricted.
+ * @throws HttpError
+ */
+export type DatabasePermissions = () => KeyspacePermissions | null;
+
+/** The data path endpoints for all protocol versions. The second one serves eventually consistent reads. */
+export const dataPath = '/data';
+export const eventualPath = '/eventual';
+
+/** Returns the id of a database in the UUID format that the protocol requires. */
+export function computeDatabaseId({ client }: Source): string {
+  const hex = createHash('sha256').update(`${client.clusterId}/${client.keyspaceId}`).digest('hex');
+  return [hex.slice(0, 8), hex.slice(8, 12), hex.slice(12, 16), hex.slice(16, 20), hex.slice(20, 32)].join('-');
+}
+
+/** Handles the metadata exchange, which gives a client the protocol version and the endpoints. */
+export function describe(database: Source, token: string, body: Buffer): string {
+  const version = [3, 2].find((one) => supportedVersions(body).includes(one));
+  if (version === undefined) throw new HttpError(400, 'this server supports only versions 2 and 3 of KV Connect');
+  return JSON.stringify({
+    version,
+    databaseId: computeDatabaseId(database),
+    endpoints: [
+      { url: dataPath, consistency: 'strong' },
+      { url: eventualPath, consistency: 'eventual' },
+    ],
+    // Return the caller's own token, which is authenticated again on each request.
+    token,
+    expiresAt: new Date(database.runtime.wallMs() + metadataMs).toISOString(),
+  });
+}
+
+function supportedVersions(body: Buffer): readonly unknown[] {
+  // Version 1 clients send no body.
+  if (body.length === 0) return [];
+  try {
+    const request = JSON.parse(body.toString('utf8')) as { readonly supportedVersions?: unknown } | null;
+    if (Array.isArray(request?.supportedVersions)) return request.supportedVersions;
+  } catch {
+    // Reported below.
+  }
+  throw new HttpError(400, 'the metadata exchange requires a JSON body with a `supportedVersions` list');
+}
+
+export async function snapshotRead(
+  database: Source,
+  permissions: DatabasePermissions,
+  body: Buffer,
+  isEventual: boolean,
+): Promise<Uint8Array> {
+  const ranges = decodeRanges(decodeBody(wire.SnapshotRead, body));
+  checkRanges(ranges);
+  const { read = null } = permissions() ?? {};
+  // The npm package `@deno/kv` gets a key by reading the first entry at or after it. That entry may be one
+  // that the caller cannot read, so the results are filtered.
+  const mayRead = ({ start, end, limit }: ReadRange): boolean =>
+    read === null || read.hasRange(start, end) || (limit === 1 && read.has(start));
+  if (!ranges.every(mayRead)) throw permissionError('read');
+  const found = await readSnapshot(database, ranges, isEventual ? { consistency: 'stale' } : {});
+  return wire.SnapshotReadOutput.encode({
+    ranges: found.map((entries) => ({
+      values: entries.filter(({ key }) => read === null || read.has(key)).map(toWireEntry),
+    })),
+    readDisabled: false,
+    readIsStronglyConsistent: !isEventual,
+    status: wire.ReadStatus.SUCCESS,
+  }).finish();
+}
+
+export async function write(database: Source, permissions: DatabasePermissions, body: Buffer): Promise<Uint8Array> {
+  const request = decodeWrite(decodeBody(wire.AtomicWrite, body));
+  checkWrite(request, database.runtime.wallMs());
+  authorizeWrite(request, permissions());
+  const result = await atomicWrite(database, request);
+  return wire.AtomicWriteOutput.encode({
+    status: result.ok ? wire.WriteStatus.SUCCESS : wire.WriteStatus.CHECK_FAILURE,
+    versionstamp: result.ok ? encodeVersionstamp(result.revision) : Buffer.alloc(0),
+    failedChecks: result.ok ? [] : [...result.failedChecks],
+  }).finish();
+}
+
+function authorizeWrite({ checks, mutations, messages }: DenoWrite, permissions: KeyspacePermissions | null): void {
+  if (permissions === null) return;
+  if (!checks.every(({ key }) => permissions.read.has(key) || permissions.write.has(key)))
+    throw permissionError('read');
+  const undelivered = messages.flatMap(({ keysIfUndelivered }) => keysIfUndelivered.map((key) => Buffer.from(key)));
+  const written = [...mutations.map(({ key }) => key), ...undelivered, ...messages.map(() => denoMessagesPrefix)];
+  if (!written.every((key) => permissions.write.has(key))) throw permissionError('write');
+}
+
+/** Yields the states of the watched keys as length-prefixed messages. */
+export async function* watch(
+  database: Source,
+  permissions: DatabasePermissions,
+  body: Buffer,
+  signal: AbortSignal,
+): AsyncGenerator<Uint8Array, void, undefined> {
+  const keys = decodeBody(wire.Watch, body).keys.map(({ key }) => Buffer.from(key));
+  checkWatchedKeys(keys);
+  for await (const entries of watchKeys(database, keys, signal)) {
+    const { read = null } = permissions() ?? {};
+    if (read !== null && !keys.every((key) => read.has(key))) throw permissionError('read');
+    // Always send all entries, because Deno treats one that is omitted as unchanged as if it were deleted.
+    const outputs = entries.map((entry) => ({
+      changed: true,
+      entryIfChanged: entry === null ? undefined : toWireEntry(entry),
+    }));
+    yield addLengthPrefix(wire.WatchOutput.encode({ status: wire.ReadStatus.SUCCESS, keys: outputs }).finish());
+  }
+}
+
+/** Adds the length prefix. An empty message is a keepalive. */
+export function addLengthPrefix(message: Uint8Array): Buffer {
+  const length = Buffer.alloc(4);
+  length.writeUInt32LE(message.length);
+  return Buffer.concat([length, message]);
+}
+
+/** The error for an authenticated caller that lacks a grant. */
+function permissionError(grant: 'read' | 'write'): HttpError {
+  return new HttpError(403, `this user needs the ${grant} grant for these keys`);
+}
+
+export function resolvePermissions({ error, permissions }: AuthResult, keyspaceId: number): KeyspacePermissions | null {
+  if (error !== undefined) throw new HttpError(401, error.message);
+  return permissions === null ? null : permissions.forKeyspace(keyspaceId);
+}
+
+function decodeBody<T>(type: { readonly decode: (bytes: Uint8Array) => T }, body: Buffer): T {
+  try {
+    return type.decode(body);
+  } catch (error) {
+    throw new DenoKvError(`the body is not a valid KV Connect message: ${String(error)}`);
+  }
+}

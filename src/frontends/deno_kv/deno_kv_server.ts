@@ -1,0 +1,206 @@
+import type { Writable } from 'node:stream';
+import type { AuthResult, Credentials } from '../../access/authenticator.js';
+import { parseBearerToken, hashToken } from '../../access/token.js';
+import type { Logger } from '../../base/logger.js';
+import { type Runtime, within } from '../../base/runtime.js';
+import { type KeyspaceOptions, KeyspaceOpener } from '../../client/core/open_keyspace.js';
+import { type HttpExchange, startHttpExchanges } from '../../net/transport/port/http_exchanges.js';
+import type { SocketServer } from '../../net/transport/port/socket_server.js';
+import { getSocketIdentity, checkPeerCertificate, type ServerTls } from '../../net/transport/port/tls_acceptor.js';
+import type { Source } from './data/snapshot_read.js';
+import * as calls from './deno_kv_calls.js';
+import { HttpError, serviceUnavailable, toHttpError } from './http_error.js';
+import { arrivingBytesMax, closeGraceMs, openWaitMs, requestBytesMax, requestMsMax, watchPingMs } from './limits.js';
+
+export interface DenoKvServerOptions {
+  /** The host:port to listen on. Port 0 picks a free port. */
+  readonly address: string;
+  readonly tls: ServerTls | null;
+  /** How to reach the cluster, and the keyspace of the database. It is created if it does not exist. */
+  readonly cluster: KeyspaceOptions;
+  readonly admit: (caller: Credentials) => AuthResult;
+  readonly runtime: Runtime;
+  readonly logger: Logger;
+}
+
+/** A store's KV Connect listener. Requests wait up to openWaitMs for the cluster and then fail with 503. */
+export class DenoKvServer {
+  readonly #options: DenoKvServerOptions;
+  readonly #server: SocketServer;
+  readonly #keyspace: KeyspaceOpener;
+  /**
+   * The id changes when the keyspace is dropped and restored, but connected clients keep sending the old one.
+   */
+  readonly #databaseIds = new Set<string>();
+  readonly #database: Promise<Source>;
+  /** Aborts the watches when the server closes. */
+  readonly #abortController = new AbortController();
+  /** The requests in progress. */
+  readonly #running = new Set<Promise<void>>();
+  /** The buffered bytes of partially received requests. */
+  #arrivingBytes = 0;
+
+  private constructor(options: DenoKvServerOptions, server: SocketServer) {
+    const { cluster, runtime, logger } = options;
+    this.#options = options;
+    this.#server = server;
+    this.#keyspace = new KeyspaceOpener({ ...cluster, runtime }, {}, logger);
+    this.#database = this.#keyspace.opened.then((client) => {
+      logger.info({ address: this.address, keyspace: cluster.keyspace }, 'serving Deno KV clients');
+      return { client, runtime, latest: 0 };
+    });
+  }
+
+  /** @throws AddressInUseError, BindError */
+  static async start(options: DenoKvServerOptions): Promise<DenoKvServer> {
+    const server = await startHttpExchanges(options, (exchange) => one.#accept(exchange));
+    const one: DenoKvServer = new DenoKvServer(options, server);
+    return one;
+  }
+
+  /** host:port */
+  get address(): string {
+    return this.#server.address;
+  }
+
+  /**
+   * Waits up to closeGraceMs for requests in progress, because clients would retry an applied write if its
+   * connection broke.
+   */
+  async close(): Promise<void> {
+    this.#abortController.abort();
+    await within(this.#options.runtime, closeGraceMs, Promise.all(this.#running));
+    await this.#server.close();
+    await this.#keyspace.close();
+  }
+
+  #accept(exchange: HttpExchange): void {
+    const handled = this.#handleRequest(exchange)
+      .catch((error: unknown) => {
+        const { status, message } = toHttpError(error);
+        // Once a stream has started, it can only be aborted. The client then retries.
+        if (exchange.hasResponded()) exchange.cut();
+        else exchange.respond(status, 'text/plain; charset=utf-8').end(`${message}\n`);
+      })
+      .then(() => exchange.closed);
+    this.#running.add(handled);
+    void handled.then(() => this.#running.delete(handled));
+  }
+
+  async #handleRequest(exchange: HttpExchange): Promise<void> {
+    const { socket, url } = exchange;
+    const token = this.#parseToken(exchange);
+    const database = await within(this.#options.runtime, openWaitMs, this.#database);
+    if (database === null) throw new HttpError(serviceUnavailable, 'this store is not connected to its cluster yet');
+    if (this.#abortController.signal.aborted) throw new HttpError(serviceUnavailable, 'this store is shutting down');
+    const caller = { identity: getSocketIdentity(socket), tokenHash: hashToken(token) };
+    const permissions: calls.DatabasePermissions = () =>
+      calls.resolvePermissions(this.#options.admit(caller), database.client.keyspaceId);
+    permissions();
+    this.#databaseIds.add(calls.computeDatabaseId(database));
+    const body = await this.#read(exchange);
+    const [path = ''] = url.split('?');
+    const [, endpoint, call] = /^(\/[a-z]+)(\/[a-z_]+)$/.exec(path) ?? [];
+    const isEventual = endpoint === calls.eventualPath;
+    if (!isEventual && endpoint !== calls.dataPath) {
+      const metadata = calls.describe(database, token, body);
+      exchange.respond(200, 'application/json').end(metadata);
+      return;
+    }
+    checkHeaders(exchange, this.#databaseIds);
+    switch (call) {
+      case '/snapshot_read':
+        send(exchange, await calls.snapshotRead(database, permissions, body, isEventual));
+        return;
+      case '/atomic_write':
+        send(exchange, await calls.write(database, permissions, body));
+        return;
+      case '/watch':
+        return this.#stream(exchange, (signal) => calls.watch(database, permissions, body, signal));
+      default:
+        throw new HttpError(404, 'unknown endpoint; KV Connect has snapshot_read, atomic_write and watch');
+    }
+  }
+
+  /** @throws HttpError */
+  #parseToken({ socket, method, headers }: HttpExchange): string {
+    const rejection = checkPeerCertificate(socket, this.#options.tls);
+    if (rejection !== null) throw new HttpError(403, rejection);
+    // Browsers send an Origin header. A web page must not reach a store that trusts all local clients.
+    if (headers.origin !== undefined) throw new HttpError(403, 'KV Connect does not accept requests from web pages');
+    if (method !== 'POST') throw new HttpError(405, 'KV Connect accepts only POST requests');
+    const token = parseBearerToken(headers.authorization ?? '');
+    if (token === null || token === '')
+      throw new HttpError(401, 'KV Connect requires the header `authorization: Bearer …`');
+    return token;
+  }
+
+  /** Reads the request body. An oversized body is drained, so that the client receives the error. */
+  async #read({ body, cut }: HttpExchange): Promise<Buffer> {
+    const late = this.#options.runtime.after(requestMsMax, cut);
+    const chunks: Buffer[] = [];
+    let bytes = 0;
+    try {
+      for await (const chunk of body.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
+        bytes += chunk.length;
+        this.#arrivingBytes += chunk.length;
+        if (bytes > requestBytesMax) throw new HttpError(413, `a request can have at most ${requestBytesMax} bytes`);
+        if (this.#arrivingBytes > arrivingBytesMax)
+          throw new HttpError(serviceUnavailable, 'this store is receiving too much data; retry later');
+        chunks.push(chunk);
+      }
+      return Buffer.concat(chunks);
+    } finally {
+      late.cancel();
+      this.#arrivingBytes -= bytes;
+      body.resume();
+    }
+  }
+
+  async #stream(exchange: HttpExchange, frames: (signal: AbortSignal) => AsyncIterable<Uint8Array>): Promise<void> {
+    const disconnected = new AbortController();
+    const { signal } = disconnected;
+    void exchange.closed.then(() => disconnected.abort());
+    // Abort the stream, because it would never end if the client does not read. The client then retries.
+    this.#abortController.signal.addEventListener('abort', () => exchange.cut(), { signal });
+    let response: Writable | null = null;
+    const ping = this.#options.runtime.every(watchPingMs, () => {
+      if (response?.writableNeedDrain === false) response.write(calls.addLengthPrefix(Buffer.alloc(0)));
+    });
+    try {
+      for await (const frame of frames(signal)) {
+        response ??= exchange.respond(200, 'application/octet-stream');
+        // Backpressure: changes are coalesced in the store while the client does not read.
+        if (!response.write(frame)) await waitForDrain(response);
+      }
+    } catch (error) {
+      if (!signal.aborted) throw error;
+    } finally {
+      ping.cancel();
+      disconnected.abort();
+    }
+    response?.end();
+  }
+}
+
+function send(exchange: HttpExchange, message: Uint8Array): void {
+  exchange.respond(200, 'application/x-protobuf').end(message);
+}
+
+function waitForDrain(response: Writable): Promise<void> {
+  return new Promise((resolve) => {
+    const end = (): void => {
+      response.off('drain', end).off('close', end);
+      resolve();
+    };
+    response.once('drain', end).once('close', end);
+  });
+}
+
+function checkHeaders({ headers }: HttpExchange, databaseIds: ReadonlySet<string>): void {
+  const version = headers['x-denokv-version'];
+  if (version !== '2' && version !== '3') throw new HttpError(400, 'x-denokv-version must be 2 or 3');
+  if (!databaseIds.has(String(headers['x-denokv-database-id']))) {
+    throw new HttpError(400, 'the database id does not match; open the database again');
+  }
+}

@@ -1,0 +1,532 @@
+import type { Identity } from '../../model/identity.js';
+import { redactSecrets } from '../../base/redact.js';
+import { checkArity, type RedisCommand, extractKeys, noKeys, type Waiting, toKeyword } from './commands/command.js';
+import { sessionCommands } from './commands/session.js';
+import { areaStart, slots as slotCount, distinctSlots } from './data/rows.js';
+import {
+  type Frontend,
+  type OpenTransaction,
+  RedisSession,
+  type SessionCommand,
+  type TransactionPart,
+} from './frontend.js';
+import {
+  awaitedKeysMax,
+  heldBytesMax,
+  pipelineMax,
+  unauthenticatedUnreadBytesMax,
+  transactionBytesMax,
+  pendingRequestBytesMax,
+  unreadBytesMax,
+  unreadRepliesMax,
+} from './limits.js';
+import { peerCommand } from './peers.js';
+import { CommandFormError, queued, RedisError, type Reply, Shaped } from './protocol/reply.js';
+import { ReplyWriter } from './protocol/reply_writer.js';
+import { estimateRequestBytes, type Request, RequestParser } from './protocol/request_parser.js';
+import { toErrorReply, type Task } from './slot_queues.js';
+import { waitElsewhere } from './waiters.js';
+
+/** The part of a socket that a connection uses. */
+export interface ClientSocket {
+  /** The number of written bytes that are still buffered in this process. */
+  readonly writableLength: number;
+  readonly remoteAddress?: string | undefined;
+  readonly remotePort?: number | undefined;
+  readonly localAddress?: string | undefined;
+  readonly localPort?: number | undefined;
+  write(bytes: Buffer): boolean;
+  pause(): void;
+  resume(): void;
+  /** Closes the socket after all data has been sent. */
+  end(): void;
+  destroy(): void;
+}
+
+/** An entry in the queue of replies, which are sent in request order. */
+interface PendingReply {
+  protocol: number;
+  /** The size of the request, plus that of the reply once it is known. */
+  bytes: number;
+  /** undefined until the reply is known. */
+  reply: Reply | undefined;
+  /** Starts an exclusive request when this entry reaches the front of the queue. */
+  begin: (() => void) | null;
+  /** Set for a request with a known command, unless it was rejected. */
+  call: Call | null;
+}
+
+/** The details of a request for the statistics and the slow log. */
+interface Call {
+  readonly name: string;
+  readonly request: Request;
+  /** When it began to run, on the monotonic clock. It is null for a command that may block. */
+  beganMs: number | null;
+}
+
+/**
+ * A client connection. Replies are sent in request order. Pipelined requests for different slots may run
+ * concurrently. An exclusive request, such as EXEC, SCAN or a blocking command, starts after all earlier
+ * requests have their replies, and later requests wait for it. Scripts keep their place in the pipeline too.
+ */
+export class Connection extends RedisSession {
+  readonly address: string;
+  readonly localAddress: string;
+  readonly #socket: ClientSocket;
+  readonly #parser = new RequestParser(() => {
+    // An AUTH earlier in the same chunk may authenticate the client.
+    this.handleHeld();
+    this.grants();
+  });
+  readonly #writer = new ReplyWriter();
+  #pendingReplies: PendingReply[] = [];
+  #pendingBytes = 0;
+  /** Received requests that wait for an exclusive request to finish, or for the client to read replies. */
+  #held: Request[] = [];
+  /** The protocol error that follows the held requests. No further input is parsed. */
+  #malformed: RedisError | null = null;
+  #runsExclusively = false;
+  /** The pending tasks of submitOrdered(). */
+  #orderedTasks = 0;
+  #isPaused = false;
+  #willFlush = false;
+  #isEnded = false;
+  /** True once the connection accepts no more requests. */
+  #isOver = false;
+  #isClosed = false;
+  /** Cancels the blocked command, if there is one. */
+  #cancelWait: (() => void) | null = null;
+
+  constructor(frontend: Frontend, id: number, socket: ClientSocket, identity: Identity) {
+    super(frontend, id, identity);
+    this.#socket = socket;
+    this.address = formatAddress(socket.remoteAddress, socket.remotePort);
+    this.localAddress = formatAddress(socket.localAddress, socket.localPort);
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  get isBlocked(): boolean {
+    return this.#cancelWait !== null;
+  }
+
+  get unsentBytes(): number {
+    return this.#socket.writableLength;
+  }
+
+  receive(chunk: Buffer): void {
+    this.frontend.statistics.inputBytes += chunk.length;
+    if (this.#isOver || this.#malformed !== null) return;
+    // Replies that are available synchronously are flushed before this method returns.
+    const isPlanned = this.#willFlush;
+    this.#willFlush = true;
+    try {
+      for (const request of this.#parser.read(chunk)) this.#held.push(request);
+    } catch (error) {
+      this.#malformed = toErrorReply(error);
+    }
+    this.handleHeld();
+    this.#willFlush = isPlanned;
+    if (!isPlanned) this.#flush();
+  }
+
+  /** Handles the end of the client's input. Received requests still run, but none of them may block. */
+  onInputEnd(): void {
+    this.#isEnded = true;
+    if (this.#cancelWait !== null) this.#socket.destroy();
+    else this.handleHeld();
+  }
+
+  /** Handles the close of the socket. */
+  onClose(): void {
+    this.#isOver = true;
+    this.#isClosed = true;
+    this.#held = [];
+    this.#pendingReplies = [];
+    this.#cancelWait?.();
+    this.unsubscribe();
+  }
+
+  finish(): void {
+    this.#isOver = true;
+    // Held requests and further input are discarded.
+    this.handleHeld();
+    this.#flushSoon();
+  }
+
+  /** Queues a Pub/Sub message ahead of the replies that are still pending. */
+  push(message: Reply): void {
+    const maySubscribe = this.maySubscribe();
+    if (this.#socket.writableLength > unreadBytesMax || !maySubscribe) {
+      const reason = maySubscribe ? 'does not read its messages' : 'is no longer permitted to subscribe';
+      this.#disconnect(`disconnected a subscriber that ${reason}`);
+      return;
+    }
+    const next = this.#pendingReplies.findIndex(({ reply }) => reply === undefined);
+    const pending: PendingReply = { protocol: this.protocol, bytes: 0, reply: message, begin: null, call: null };
+    this.#pendingReplies.splice(next === -1 ? this.#pendingReplies.length : next, 0, pending);
+    this.#flushSoon();
+  }
+
+  kill(): void {
+    this.#socket.destroy();
+    this.onClose();
+  }
+
+  #disconnect(message: string): void {
+    this.frontend.logger.warn({ client: this.id, unread: this.#socket.writableLength }, message);
+    this.kill();
+  }
+
+  /** Handles the held requests and applies backpressure. It is also called when the socket drains. */
+  handleHeld(): void {
+    let taken = 0;
+    for (let request = this.#held[0]; request !== undefined && this.#mayHandleMore(); request = this.#held[taken]) {
+      taken++;
+      this.#handle(request);
+    }
+    if (taken > 0) this.#held = this.#held.slice(taken);
+    if (this.#isOver) this.#held = [];
+    if ((this.#malformed !== null || this.#isEnded) && this.#held.length === 0 && !this.#isOver) {
+      if (this.#malformed !== null) this.#settle(this.#enqueueReply([]), this.#malformed);
+      this.finish();
+    }
+    // While a command is blocked, keep reading up to a limit, because that is the only way to notice a
+    // disconnect. Otherwise pause immediately, so that the end of the input cannot overtake held requests
+    // and lose them.
+    const isFull = this.#cancelWait === null ? this.#held.length > 0 : sumRequestBytes(this.#held) > heldBytesMax;
+    if (isFull === this.#isPaused) return;
+    this.#isPaused = isFull;
+    if (isFull) this.#socket.pause();
+    else this.#socket.resume();
+  }
+
+  #mayHandleMore(): boolean {
+    const hasMany = this.#pendingReplies.length >= pipelineMax || this.#pendingBytes >= pendingRequestBytesMax;
+    return !this.#runsExclusively && !this.#isOver && !hasMany && this.#socket.writableLength <= unreadBytesMax;
+  }
+
+  #handle(request: Request): void {
+    const args = request.slice(1);
+    const pending = this.#enqueueReply(request);
+    const name = toKeyword(request[0]);
+    this.activeAtMs = this.frontend.runtime.nowMs();
+    if (this.frontend.commands[name] !== undefined || (name !== peerCommand && sessionCommands[name] !== undefined)) {
+      this.lastCommand = name;
+      pending.call = { name, request, beganMs: this.activeAtMs };
+    }
+    try {
+      if (this.isInSubscribedMode && !subscribedModeCommands.test(name)) throw subscribedModeError(name);
+      // Inside MULTI, prefer the variant of a command that can be part of a transaction.
+      const isPart = this.transaction !== null && this.frontend.commands[name] !== undefined;
+      const session = isPart ? undefined : sessionCommands[name];
+      if (session !== undefined) this.#runSession(name, session, args, pending);
+      else this.#runOnKeys(name, args, pending);
+    } catch (error) {
+      if (this.transaction !== null) {
+        this.transaction.isBroken = true;
+        this.transaction.commands.length = 0;
+      }
+      if (pending.call !== null) this.frontend.statistics.addRejection(name);
+      pending.call = null;
+      this.#settle(pending, toErrorReply(error));
+    }
+  }
+
+  #runOnKeys(name: string, args: Request, pending: PendingReply): void {
+    const command = this.frontend.commands[name];
+    if (command === undefined) throw unknownCommandError(name, args);
+    checkArity(name, command, args);
+    if (this.transaction !== null) {
+      const part = { name, command: deferArgumentError(command, args), args };
+      this.authorize(name, command, extractKeys(part.command, args));
+      this.#queueInTransaction(this.transaction, part, pending);
+      return;
+    }
+    const keys = extractKeys(command, args);
+    this.authorize(name, command, keys);
+    const slots = distinctSlots(keys);
+    // The slot map that cluster clients receive describes database 0.
+    if (this.frontend.redirects && keys.length > 0 && this.database === 0) this.#redirect(slots);
+    const { waiting } = command;
+    if (waiting !== undefined && waiting.timeoutMs(args) !== null) {
+      if (keys.length > awaitedKeysMax)
+        throw new RedisError(`ERR a client can block on at most ${awaitedKeysMax} keys`);
+      const take: Waiting['take'] = (...found) => {
+        // The client's grants may have been revoked while it was blocked.
+        this.authorize(name, command, keys);
+        return waiting.take(...found);
+      };
+      if (pending.call !== null) pending.call.beganMs = null;
+      const authorized = { ...waiting, take };
+      this.#scheduleExclusive(pending, () =>
+        this.#waitFor((settle) => this.frontend.waiters.wait(authorized, args, keys, settle, this.database)),
+      );
+      return;
+    }
+    const isSingle = command.readRow !== undefined || command.put !== undefined;
+    const task: Omit<Task, 'settle'> = {
+      keys: command.access === 'write' || command.isBlind === true ? [] : keys,
+      slots,
+      database: this.database,
+      isReadOnly: command.access === 'read',
+      run: (found) => command.run(found, args, this),
+      scriptArgs: command.isScript === true ? args : undefined,
+      single: isSingle ? { command, args } : undefined,
+    };
+    const { queues } = this.frontend;
+    if (command.readsOtherKeys?.(args) === true) {
+      this.#scheduleExclusive(pending, () => new Promise((settle) => queues.submit({ ...task, settle })));
+    } else if (this.#orderedTasks > 0) this.#submitOrdered(task, pending);
+    else if (command.isScript === true) this.#afterEarlier(pending, () => this.#submitOrdered(task, pending));
+    else queues.submit({ ...task, settle: (reply) => this.#settle(pending, reply) });
+  }
+
+  /**
+   * A script may use keys that it does not declare, so its slot queues cannot keep it in order with the
+   * rest of the pipeline. It therefore also joins a queue of the connection, and so do the commands behind
+   * it.
+   */
+  #submitOrdered(task: Omit<Task, 'settle'>, pending: PendingReply): void {
+    this.#orderedTasks++;
+    this.frontend.queues.submit({
+      ...task,
+      slots: [...task.slots, slotCount + this.id],
+      isOrdered: true,
+      single: undefined,
+      settle: (reply) => {
+        this.#orderedTasks--;
+        this.#settle(pending, reply);
+      },
+    });
+  }
+
+  /** Starts a request once all earlier ones have their replies. Later requests wait only for its start. */
+  #afterEarlier(pending: PendingReply, start: () => void): void {
+    if (this.#pendingReplies[0] === pending) {
+      start();
+      return;
+    }
+    this.#runsExclusively = true;
+    // The flush that sends the earlier replies calls this, and then continues with the later requests.
+    pending.begin = () => {
+      this.#runsExclusively = false;
+      start();
+    };
+  }
+
+  /**
+   * Queues a command until EXEC.
+   * @throws RedisError
+   */
+  #queueInTransaction(transaction: OpenTransaction, part: TransactionPart, pending: PendingReply): void {
+    transaction.bytes += pending.bytes;
+    if (transaction.bytes > transactionBytesMax) {
+      throw new RedisError(`ERR a transaction can have at most ${transactionBytesMax} bytes; split it into several`);
+    }
+    // Copy the arguments, because a view would retain the whole received chunk.
+    if (!transaction.isBroken) transaction.commands.push({ ...part, args: part.args.map((arg) => Buffer.from(arg)) });
+    this.#settle(pending, queued);
+  }
+
+  /**
+   * Redirects a Redis Cluster client to the store that leads the slot. If the slot spans shards, the shard
+   * with its key rows counts. While the leader is unknown, this store serves the request, so a moving shard
+   * causes delays but no errors.
+   * @throws RedisError MOVED
+   */
+  #redirect([slot, other]: readonly number[]): void {
+    if (slot === undefined || other !== undefined) return;
+    const { client, nodes } = this.frontend;
+    const leader = client.leaderOf(areaStart(slot, 0));
+    const address = leader === nodes.own.storeId ? null : nodes.findAddress(leader);
+    if (address !== null) throw new RedisError(`MOVED ${slot} ${address}`);
+  }
+
+  #runSession(name: string, command: SessionCommand, args: Request, pending: PendingReply): void {
+    checkArity(name, command, args);
+    if (command.allowsUnauthenticated !== true) this.grants();
+    const run = (): Reply | Promise<Reply> => {
+      if (command.access !== undefined) this.requireKeyspaceGrant(command.access);
+      return command.run(this, args);
+    };
+    if (this.transaction !== null && command.inTransaction !== 'now') {
+      if (command.inTransaction === undefined) throw new RedisError(`ERR ${name} inside MULTI is not allowed`);
+      const part: RedisCommand = { arity: command.arity, keys: noKeys, access: 'read', run };
+      this.#queueInTransaction(this.transaction, { name, command: part, args }, pending);
+      return;
+    }
+    if (command.isExclusive === true) {
+      this.#scheduleExclusive(pending, run);
+      return;
+    }
+    const reply = run();
+    // HELLO also changes the protocol of its own reply.
+    pending.protocol = this.protocol;
+    if (reply instanceof Promise) void reply.catch(toErrorReply).then((settled) => this.#settle(pending, settled));
+    else this.#settle(pending, reply);
+  }
+
+  /** Runs an exclusive request once all earlier ones have their replies. Later requests wait for it. */
+  #scheduleExclusive(pending: PendingReply, run: () => Reply | Promise<Reply>): void {
+    this.#runsExclusively = true;
+    pending.begin = () => void this.#runExclusive(pending, run);
+    this.#flush();
+  }
+
+  /** Runs a blocking command. `begin` returns a function that cancels it when the client disconnects. */
+  async #waitFor(begin: (settle: (reply: Reply) => void) => () => void): Promise<Reply> {
+    try {
+      return await new Promise((settle) => {
+        this.#cancelWait = begin(settle);
+        if (this.#isEnded) this.#socket.destroy();
+        else this.handleHeld();
+      });
+    } finally {
+      this.#cancelWait = null;
+    }
+  }
+
+  async #runExclusive(pending: PendingReply, run: () => Reply | Promise<Reply>): Promise<void> {
+    let reply: Reply;
+    await Promise.resolve();
+    if (this.#isClosed) return;
+    if (typeof pending.call?.beganMs === 'number') pending.call.beganMs = this.frontend.runtime.nowMs();
+    try {
+      const result = run();
+      // Avoid a needless await, so that messages cannot overtake the reply to SUBSCRIBE.
+      reply = result instanceof Promise ? await result : result;
+    } catch (error) {
+      reply = toErrorReply(error);
+    }
+    if (reply === waitElsewhere) {
+      this.#socket.end();
+      return;
+    }
+    this.#runsExclusively = false;
+    this.#settle(pending, reply);
+    this.handleHeld();
+  }
+
+  #enqueueReply(request: Request): PendingReply {
+    const pending: PendingReply = {
+      protocol: this.protocol,
+      bytes: estimateRequestBytes(request),
+      reply: undefined,
+      begin: null,
+      call: null,
+    };
+    this.#pendingBytes += pending.bytes;
+    this.#pendingReplies.push(pending);
+    return pending;
+  }
+
+  #record({ name, request, beganMs }: Call, hasFailed: boolean): void {
+    const { runtime, statistics, settings, slowLog } = this.frontend;
+    const nowMs = runtime.nowMs();
+    const durationMs = nowMs - (beganMs ?? nowMs);
+    statistics.addCall(name, durationMs, hasFailed, nowMs);
+    if (durationMs < settings.slowMsMin) return;
+    const command = { atMs: runtime.wallMs(), durationMs, request, clientAddress: this.address, clientName: this.name };
+    slowLog.add(name, command, settings.slowLogLength);
+  }
+
+  #settle(pending: PendingReply, reply: Reply): void {
+    if (pending.call !== null) this.#record(pending.call, reply instanceof RedisError);
+    if (reply instanceof RedisError) this.frontend.statistics.addError(reply);
+    if (this.#isClosed) return;
+    pending.reply = reply;
+    const unreadBytes = this.#socket.writableLength + this.#pendingBytes;
+    const isUnauthenticated =
+      unreadBytes > unauthenticatedUnreadBytesMax && this.frontend.admit(this.credentials).error !== undefined;
+    if (unreadBytes > unreadRepliesMax || isUnauthenticated) {
+      this.#disconnect('disconnected a client that does not read its replies');
+      return;
+    }
+    const bytes = estimateReplyBytes(reply);
+    pending.bytes += bytes;
+    this.#pendingBytes += bytes;
+    if (pending === this.#pendingReplies[0]) this.#flushSoon();
+  }
+
+  /** Batches the replies of one event-loop task into one flush. */
+  #flushSoon(): void {
+    if (this.#willFlush) return;
+    this.#willFlush = true;
+    this.frontend.runtime.nextTurn(() => {
+      this.#willFlush = false;
+      this.#flush();
+    });
+  }
+
+  #flush(): void {
+    let sent = 0;
+    for (const { protocol, bytes, reply } of this.#pendingReplies) {
+      if (reply === undefined) break;
+      this.#pendingBytes -= bytes;
+      this.#writer.protocol = protocol;
+      this.#writer.write(reply);
+      sent++;
+    }
+    if (sent > 0) this.#pendingReplies = this.#pendingReplies.slice(sent);
+    for (const bytes of this.#writer.take()) {
+      this.frontend.statistics.outputBytes += bytes.length;
+      this.#socket.write(bytes);
+    }
+    const next = this.#pendingReplies[0];
+    const begin = next?.begin ?? null;
+    if (next !== undefined) next.begin = null;
+    begin?.();
+    if (next === undefined && this.#isOver) this.#socket.end();
+    else if (sent > 0) this.handleHeld();
+  }
+}
+
+/**
+ * Some commands must parse their arguments to find their keys. If that fails inside MULTI, the error belongs
+ * in the reply to EXEC, and the other commands still run.
+ */
+function deferArgumentError(command: RedisCommand, args: Request): RedisCommand {
+  try {
+    extractKeys(command, args);
+    return command;
+  } catch (error) {
+    if (!(error instanceof RedisError) || error instanceof CommandFormError) throw error;
+    return { ...command, keys: noKeys, run: () => Promise.reject(error) };
+  }
+}
+
+function formatAddress(host = '', port = 0): string {
+  return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
+}
+
+function sumRequestBytes(requests: readonly Request[]): number {
+  return requests.reduce((sum, request) => sum + estimateRequestBytes(request), 0);
+}
+
+/** Estimates the size of a reply from its values, the only parts that can be large. */
+function estimateReplyBytes(reply: Reply): number {
+  if (Buffer.isBuffer(reply)) return reply.length;
+  const content = reply instanceof Shaped ? reply.content : reply;
+  const parts: readonly Reply[] = Array.isArray(content) ? content : [];
+  return parts.reduce<number>((sum, one) => sum + estimateReplyBytes(one), 0);
+}
+
+/** The commands that a subscribed RESP2 client may send. */
+const subscribedModeCommands = /^([PS]?(UN)?SUBSCRIBE|PING|QUIT|RESET)$/;
+
+function subscribedModeError(name: string): RedisError {
+  return new RedisError(
+    `ERR Can't execute '${name.toLowerCase().slice(0, 128)}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / ` +
+      'RESET are allowed in this context',
+  );
+}
+
+function unknownCommandError(name: string, args: Request): RedisError {
+  const begin = args.map((arg) => `'${redactSecrets(arg.toString('latin1', 0, 128))}' `).join('');
+  return new RedisError(
+    `ERR unknown command '${redactSecrets(name.slice(0, 128))}', with args beginning with: ${begin.slice(0, 128)}`,
+  );
+}

@@ -1,0 +1,251 @@
+import type { AuthResult, Credentials } from '../../access/authenticator.js';
+import type { KeyspacePermissions, Permissions } from '../../access/permissions.js';
+import type { Identity } from '../../model/identity.js';
+import type { Logger } from '../../base/logger.js';
+import type { Runtime } from '../../base/runtime.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import { audiences, type Channels } from './channels.js';
+import type { RedisCaller, RedisCommand, Commands } from './commands/command.js';
+import type { Cursors } from './cursors.js';
+import type { Keys } from './data/keys.js';
+import { distinctSlots } from './data/rows.js';
+import type { KeyCensus } from './monitoring/key_census.js';
+import type { SlowLog } from './monitoring/slow_log.js';
+import type { Statistics } from './monitoring/statistics.js';
+import type { Nodes } from './nodes.js';
+import type { Notifier } from './notifications/notifier.js';
+import type { Peers } from './peers.js';
+import { RedisError, type Reply } from './protocol/reply.js';
+import type { Request } from './protocol/request_parser.js';
+import type { Scripts } from './scripts/scripts.js';
+import type { Settings } from './settings.js';
+import type { SlotQueues } from './slot_queues.js';
+import type { BlockedClients } from './waiters.js';
+
+/** The state that all connections to a store's Redis port share. */
+export interface Frontend {
+  readonly runtime: Runtime;
+  readonly logger: Logger;
+  /** A client of the keyspace that holds the Redis data. */
+  readonly client: KeyspaceClient;
+  /** The commands on keys, by name. */
+  readonly commands: Commands;
+  readonly scripts: Scripts;
+  readonly queues: SlotQueues;
+  readonly waiters: BlockedClients;
+  readonly cursors: Cursors;
+  readonly nodes: Nodes;
+  readonly channels: Channels;
+  readonly peers: Peers;
+  readonly settings: Settings;
+  readonly notifier: Notifier;
+  readonly statistics: Statistics;
+  readonly slowLog: SlowLog;
+  readonly census: KeyCensus;
+  /** Returns the active cluster version. */
+  readonly clusterVersion: () => number;
+  readonly connections: ReadonlyMap<RedisSession, unknown>;
+  /** Whether clients are redirected to the store that leads a slot, as in Redis Cluster. */
+  readonly redirects: boolean;
+  /** The time at which the port opened, in milliseconds since the Unix epoch. */
+  readonly sinceMs: number;
+  /** Authenticates a caller and returns its current permissions. */
+  readonly admit: (caller: Credentials) => AuthResult;
+}
+
+export interface TransactionPart {
+  readonly name: string;
+  readonly command: RedisCommand;
+  readonly args: Request;
+}
+
+/** The commands queued between MULTI and EXEC. */
+export interface OpenTransaction {
+  readonly commands: TransactionPart[];
+  /** The total size of the queued requests. */
+  bytes: number;
+  /** True if a command was rejected, which makes EXEC fail. */
+  isBroken: boolean;
+}
+
+/** The state and permissions of a connection, as commands see them. connection.ts adds the I/O. */
+export abstract class RedisSession implements RedisCaller {
+  readonly frontend: Frontend;
+  readonly id: number;
+  /** Milliseconds since the Unix epoch. */
+  readonly sinceMs: number;
+  name = '';
+  /** The client library, as CLIENT SETINFO names it. */
+  readonly library = { name: '', version: '' };
+  /** The latest known command, and the time of the latest request on the monotonic clock. */
+  lastCommand: string | null = null;
+  activeAtMs: number;
+  /** True if the client is another store. */
+  isPeer = false;
+  /** RESP2 or RESP3. */
+  protocol = 2;
+  database = 0;
+  transaction: OpenTransaction | null = null;
+  /** The revisions of the watched keys, with 0 for a key that did not exist. */
+  readonly watched = new Map<string, { readonly database: number; readonly key: Buffer; readonly revision: number }>();
+  readonly subscriptions = {
+    channel: new Map<string, Buffer>(),
+    pattern: new Map<string, Buffer>(),
+    shard: new Map<string, Buffer>(),
+  };
+  credentials: Credentials;
+  readonly #identity: Identity;
+  /** The credentials and permissions against which the subscriptions were last authorized. */
+  #listensWith: { readonly credentials: Credentials; readonly grants: Permissions | null };
+
+  constructor(frontend: Frontend, id: number, identity: Identity) {
+    this.frontend = frontend;
+    this.id = id;
+    this.sinceMs = frontend.runtime.wallMs();
+    this.activeAtMs = frontend.runtime.nowMs();
+    this.#identity = identity;
+    this.credentials = { identity, tokenHash: null };
+    this.#listensWith = { credentials: this.credentials, grants: null };
+  }
+
+  /** The host:port of the client's end of the connection, and of the store's end. */
+  abstract readonly address: string;
+  abstract readonly localAddress: string;
+  abstract readonly isClosed: boolean;
+  /** True while the client waits in a blocking command. */
+  abstract readonly isBlocked: boolean;
+  /** The size of the output that the client has yet to read. */
+  abstract readonly unsentBytes: number;
+
+  /** Sends a Pub/Sub message. A client that does not read its messages is disconnected. */
+  abstract push(message: Reply): void;
+
+  /** Stops reading requests and closes the connection after the last reply. */
+  abstract finish(): void;
+
+  /** Closes the connection immediately. Writes that are in progress may still be applied. */
+  abstract kill(): void;
+
+  get isSubscribed(): boolean {
+    const { channel, pattern, shard } = this.subscriptions;
+    return channel.size + pattern.size + shard.size > 0;
+  }
+
+  /** The name of the authenticated user, or `default` if there is none. */
+  get user(): string {
+    return this.frontend.admit(this.credentials).permissions?.user ?? 'default';
+  }
+
+  /** True for a subscribed RESP2 client. It may send few commands, because replies look like messages. */
+  get isInSubscribedMode(): boolean {
+    return this.protocol === 2 && this.isSubscribed;
+  }
+
+  /** Restores the state of a new connection. */
+  reset(): void {
+    this.name = '';
+    this.protocol = 2;
+    this.database = 0;
+    this.transaction = null;
+    this.watched.clear();
+    this.unsubscribe();
+    this.credentials = { identity: this.#identity, tokenHash: null };
+  }
+
+  protected unsubscribe(): void {
+    for (const audience of audiences) {
+      const names = this.subscriptions[audience];
+      for (const name of names.values()) this.frontend.channels.leave(audience, name, this);
+      names.clear();
+    }
+  }
+
+  /**
+   * Returns the client's permissions, or null if it is unrestricted.
+   * @throws RedisError NOAUTH
+   */
+  grants(): KeyspacePermissions | null {
+    const { error, permissions } = this.frontend.admit(this.credentials);
+    if (error !== undefined) throw new RedisError('NOAUTH Authentication required.');
+    return permissions === null ? null : permissions.forKeyspace(this.frontend.client.keyspaceId);
+  }
+
+  /** @throws RedisError NOPERM */
+  authorize(
+    name: string,
+    { access, readsAllKeys }: Pick<RedisCommand, 'access' | 'readsAllKeys'>,
+    keys: readonly Buffer[],
+  ): void {
+    if (readsAllKeys === true) this.requireKeyspaceGrant('read');
+    const grants = this.grants();
+    if (grants === null) return;
+    const mayRead = access === 'write' || keys.every((key) => grants.read.has(key));
+    const mayWrite = access === 'read' || keys.every((key) => grants.write.has(key));
+    if (mayRead && mayWrite) return;
+    const grant = mayRead ? 'write' : 'read';
+    throw new RedisError(
+      `NOPERM No permissions to access a key: '${name.toLowerCase()}' requires the ${grant} grant for it`,
+    );
+  }
+
+  /** @throws RedisError NOPERM unless the client has this grant for the whole keyspace */
+  requireKeyspaceGrant(grant: 'read' | 'write'): void {
+    const grants = this.grants();
+    if (grants !== null && !grants[grant].isAll) {
+      throw new RedisError(`NOPERM this command requires the ${grant} grant for the whole keyspace`);
+    }
+  }
+
+  /** @throws RedisError NOPERM unless the client has the admin grant for the keyspace */
+  requireAdmin(name: string): void {
+    if (this.grants()?.admin === false)
+      throw new RedisError(`NOPERM '${name}' requires the admin grant for the keyspace`);
+  }
+
+  /** Returns whether the current permissions allow all of the client's subscriptions. */
+  protected maySubscribe(): boolean {
+    const { credentials, subscriptions } = this;
+    const listensWith = this.#listensWith;
+    const { error, permissions } = this.frontend.admit(credentials);
+    if (error !== undefined) return false;
+    // A change of permissions creates a new object, so the same object needs no second check.
+    if (permissions === null || (permissions === listensWith.grants && credentials === listensWith.credentials))
+      return true;
+    this.#listensWith = { credentials, grants: permissions };
+    const { read } = permissions.forKeyspace(this.frontend.client.keyspaceId);
+    const names = [...subscriptions.channel.values(), ...subscriptions.shard.values()];
+    return names.every((name) => read.has(name)) && (subscriptions.pattern.size === 0 || read.isAll);
+  }
+
+  /** Runs a task on the slots of these keys, without batching it with other commands. */
+  onKeys(keys: readonly Buffer[], run: (found: Keys) => Reply | Promise<Reply>): Promise<Reply> {
+    return new Promise((settle) => {
+      this.frontend.queues.submit({
+        keys: [],
+        slots: distinctSlots(keys),
+        database: this.database,
+        isExclusive: true,
+        run,
+        settle,
+      });
+    });
+  }
+}
+
+/** A command about the connection, the server or the whole keyspace. */
+export interface SessionCommand {
+  readonly arity: number;
+  /** True if unauthenticated clients may run it. */
+  readonly allowsUnauthenticated?: boolean;
+  /** Whether it runs immediately inside MULTI or is queued until EXEC. If unset, it is rejected there. */
+  readonly inTransaction?: 'now' | 'queued';
+  /**
+   * True if it is exclusive: it waits for all earlier requests of the connection, and later ones wait for it.
+   */
+  readonly isExclusive?: boolean;
+  /** The grant that the caller needs for the whole keyspace. */
+  readonly access?: 'read' | 'write';
+  readonly run: (session: RedisSession, args: Request) => Reply | Promise<Reply>;
+}
+
+export type SessionCommands = Readonly<Record<string, SessionCommand>>;

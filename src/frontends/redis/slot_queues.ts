@@ -1,0 +1,293 @@
+import { toMapKey } from '../../model/encoded_key.js';
+import type { Runtime } from '../../base/runtime.js';
+import { must } from '../../base/assert.js';
+import { keyspaceRateLimit } from '../../model/wire_errors.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import { SkerryError, type SkerryErrorCode } from '../../client/index.js';
+import type { RedisCommand } from './commands/command.js';
+import { type BatchedCommand, RowTransaction, type RowTransactionOptions } from './data/row_transaction.js';
+import { Keys } from './data/keys.js';
+import { keyRow, keyRowIn, type RedisRow } from './data/rows.js';
+import { checkWritable } from './data/version_checks.js';
+import { commandMsMax, redisKeyBytesMax, requestMsMax, sharedCommandsMax } from './limits.js';
+import { ok, RedisError, type Reply } from './protocol/reply.js';
+import type { Request } from './protocol/request_parser.js';
+
+/** The errors that one command of a batch can cause by itself. */
+const commandErrorCodes: ReadonlySet<SkerryErrorCode> = new Set(['INVALID_ARGUMENT', 'QUOTA_EXCEEDED']);
+
+interface SingleRow {
+  readonly command: Pick<RedisCommand, 'readRow' | 'put'>;
+  readonly args: Request;
+}
+
+/** The tasks of one transaction, and the slots that it keeps busy. */
+interface Batch {
+  readonly tasks: Task[];
+  readonly slots: Set<number>;
+}
+
+/** A blind write of one row. */
+interface Put {
+  readonly key: Buffer;
+  readonly row: RedisRow;
+  /** Called once, with null if the write is durable. */
+  readonly done: (error: SkerryError | null) => void;
+}
+
+/** A command, or several commands that are applied atomically. */
+export interface Task extends BatchedCommand {
+  /** The keys that the task is known to read. They are prefetched. */
+  readonly keys: readonly Buffer[];
+  /** The queues that the task joins. A number above those of the slots stands for a connection. */
+  readonly slots: readonly number[];
+  /** The database in which the task starts. Default: 0. */
+  readonly database?: number;
+  /** True if the task must not be batched with others. */
+  readonly isExclusive?: boolean;
+  /** True for a script or a command behind one. Such tasks share a batch if they have a queue in common. */
+  readonly isOrdered?: boolean;
+  /** True if the task is known not to write. */
+  readonly isReadOnly?: boolean;
+  readonly run: (keys: Keys) => Reply | Promise<Reply>;
+  /** Set for a command on the single row of its first argument, which may take the fast path. */
+  readonly single?: SingleRow | undefined;
+  /** Called once. */
+  readonly settle: (reply: Reply) => void;
+}
+
+export interface SlotQueuesOptions extends Pick<RowTransactionOptions, 'discard' | 'buildIndex'> {
+  readonly client: KeyspaceClient;
+  readonly runtime: Runtime;
+  /** Returns the active cluster version. */
+  readonly clusterVersion: () => number;
+}
+
+/**
+ * Schedules the commands of a store's Redis clients. Commands for one slot run in arrival order, and commands
+ * for different slots run concurrently.
+ *
+ * While a slot waits for the cluster, further commands for it queue up and then run as one batch. Each sees
+ * the effects of the earlier ones, one write commits them all, and they reply once it is durable. A counter
+ * that a thousand clients increment therefore takes only a few writes. Commands with the same several slots
+ * are batched too, and so are scripts that have a slot in common, such as those of a job queue.
+ *
+ * A batch is one transaction of the client. If another store has changed one of its keys, the batch reserves
+ * those keys at their leaders and runs again. Commands for the same keys that arrive while it
+ * waits join the batch, so that one reservation serves all clients of this store.
+ */
+export class SlotQueues {
+  readonly #options: SlotQueuesOptions;
+  readonly #waiting = new Map<number, Task[]>();
+  readonly #busy = new Set<number>();
+  #puts: Put[] = [];
+
+  constructor(options: SlotQueuesOptions) {
+    this.#options = options;
+  }
+
+  submit(task: Task): void {
+    const { single, slots } = task;
+    const first = must(slots[0], 'a task has a slot');
+    if (single !== undefined && this.#runNow(single, first, task)) return;
+    for (const slot of slots) {
+      const queue = this.#waiting.get(slot);
+      if (queue === undefined) this.#waiting.set(slot, [task]);
+      else queue.push(task);
+    }
+    this.#start(first);
+  }
+
+  /** Tries the fast path for a single-row command on an idle slot. Errors fall back to the normal path. */
+  #runNow({ command: { readRow, put }, args }: SingleRow, slot: number, { database = 0, settle }: Task): boolean {
+    const [key] = args;
+    if (key === undefined || key.length > redisKeyBytesMax || this.#busy.has(slot) || this.#waiting.has(slot))
+      return false;
+    const { client, runtime } = this.#options;
+    const rowKey = keyRowIn(slot, key, database);
+    const found = readRow && client.getEntryNow(rowKey);
+    let reply: Reply | undefined;
+    let row: RedisRow | null | undefined;
+    try {
+      if (found !== undefined) reply = readRow?.(found, args, runtime.wallMs());
+      row = put?.(args, runtime.wallMs());
+      if (row) checkWritable(database, this.#options.clusterVersion());
+    } catch {
+      return false;
+    }
+    if (reply !== undefined) settle(reply instanceof Buffer ? Buffer.from(reply) : reply);
+    else if (row !== undefined && row !== null) this.#putNow(slot, rowKey, row, settle);
+    else return false;
+    return true;
+  }
+
+  #putNow(slot: number, key: Buffer, row: RedisRow, settle: Task['settle']): void {
+    this.#busy.add(slot);
+    const done = (error: SkerryError | null): void => {
+      this.#busy.delete(slot);
+      settle(error === null ? ok : toErrorReply(error));
+      this.#start(slot);
+    };
+    if (this.#puts.push({ key, row, done }) === 1) this.#options.runtime.nextTurn(() => this.#sendPuts());
+  }
+
+  /**
+   * Sends the blind writes of one event-loop task as one batch per shard, which costs little more than a
+   * single write. An unavailable shard does not delay the others. The keys are distinct, because each write
+   * keeps its slot busy.
+   */
+  #sendPuts(): void {
+    const { client } = this.#options;
+    const shards = new Map<number, Put[]>();
+    for (const put of this.#puts) {
+      const shardId = client.shardOf(put.key);
+      const puts = shards.get(shardId);
+      if (puts === undefined) shards.set(shardId, [put]);
+      else puts.push(put);
+    }
+    this.#puts = [];
+    for (const puts of shards.values()) {
+      const end = (error: SkerryError | null): void => {
+        for (const { done } of puts) done(error);
+      };
+      client.batchWrite(puts.map(({ key, row }) => ({ type: 'set', key, ...row }))).then(() => end(null), end);
+    }
+  }
+
+  /** Starts the next task or batch on a slot, if it can run. */
+  #start(slot: number): void {
+    const first = this.#waiting.get(slot)?.[0];
+    const batch: Batch = { tasks: [], slots: new Set() };
+    if (first === undefined || !this.#tryAdd(batch, first)) return;
+    this.#fill(batch, () => true);
+    void this.#run(batch.tasks, false, () => this.#extendBatch(batch)).then((replies) => {
+      for (const one of batch.slots) this.#busy.delete(one);
+      for (const [at, task] of batch.tasks.entries()) task.settle(replies[at] ?? null);
+      for (const one of batch.slots) this.#start(one);
+    });
+  }
+
+  /**
+   * Moves a task into a batch if it is next on all its slots. That cannot deadlock, because a task joins all
+   * its queues atomically.
+   */
+  #tryAdd({ tasks, slots }: Batch, task: Task): boolean {
+    const isNext = (slot: number): boolean =>
+      this.#waiting.get(slot)?.[0] === task && (slots.has(slot) || !this.#busy.has(slot));
+    if (!task.slots.every(isNext)) return false;
+    for (const slot of task.slots) {
+      slots.add(slot);
+      this.#busy.add(slot);
+      const queue = this.#waiting.get(slot) ?? [];
+      queue.shift();
+      if (queue.length === 0) this.#waiting.delete(slot);
+    }
+    tasks.push(task);
+    return true;
+  }
+
+  /** Moves waiting tasks into a batch, and returns whether there were any. */
+  #fill(batch: Batch, isWanted: (task: Task) => boolean): boolean {
+    const { tasks } = batch;
+    const count = tasks.length;
+    const first = must(tasks[0], 'a batch has a task');
+    const addNext = (slot: number): boolean => {
+      const next = this.#waiting.get(slot)?.[0];
+      return next !== undefined && mayShareBatch(first, next) && isWanted(next) && this.#tryAdd(batch, next);
+    };
+    while (tasks.length < sharedCommandsMax && tasks.at(-1)?.slots.some(addNext) === true);
+    return tasks.length > count;
+  }
+
+  /**
+   * Adds the tasks that have arrived while a batch waited for its keys. A command for another key stays,
+   * because the batch would have to release its keys and queue for that key too. Scripts do join, because
+   * those of a job queue each have a key of their own, for which nothing else competes.
+   */
+  #extendBatch(batch: Batch): boolean {
+    let rows: Set<string> | null = null;
+    const isKnown = (row: Buffer): boolean =>
+      (rows ??= new Set(batch.tasks.flatMap(knownRows).map(toMapKey))).has(toMapKey(row));
+    return this.#fill(batch, (task) => task.isOrdered === true || knownRows(task).every(isKnown));
+  }
+
+  /** Never rejects: every task gets a reply. `extend` may append to `tasks` before each attempt. */
+  async #run(tasks: readonly Task[], writesAhead = false, extend?: () => boolean): Promise<Reply[]> {
+    try {
+      return await this.#transact(tasks, writesAhead, extend);
+    } catch (error) {
+      const isClusterError = error instanceof SkerryError && !commandErrorCodes.has(error.code);
+      if (!isClusterError && tasks.length > 1) return this.#runEach(tasks);
+      const isTooLarge = error instanceof SkerryError && error.details['reason'] === 'BATCH_TOO_LARGE';
+      return isTooLarge && !writesAhead ? this.#run(tasks, true) : tasks.map(() => toErrorReply(error));
+    }
+  }
+
+  /** Runs the tasks of an uncommitted batch one by one, so that a failing task does not fail the others. */
+  async #runEach(tasks: readonly Task[]): Promise<Reply[]> {
+    const replies: Reply[] = [];
+    for (const task of tasks) replies.push(...(await this.#run([task])));
+    return replies;
+  }
+
+  async #transact(tasks: readonly Task[], writesAhead: boolean, extend?: () => boolean): Promise<Reply[]> {
+    const { client, runtime, discard, buildIndex } = this.#options;
+    const clusterVersion = this.#options.clusterVersion();
+    const transactionOptions = {
+      discard,
+      buildIndex,
+      clusterVersion,
+      writeAheadClient: writesAhead ? client : undefined,
+    };
+    const isReadOnly = tasks.every((task) => task.isReadOnly === true);
+    const { value } = await client.transaction(
+      async (transaction) => {
+        // The client may have read the keys before the new tasks arrived.
+        if (!isReadOnly && extend?.() === true) transaction.requireValidation();
+        const tx = new RowTransaction(transaction, transactionOptions);
+        const rows = tasks.flatMap(knownRows);
+        if (rows.length > 0) await tx.load(rows);
+        const replies: Reply[] = [];
+        for (const [at, task] of tasks.entries()) {
+          tx.begin(tasks.slice(at + 1));
+          const keys = new Keys(tx, runtime, task.database);
+          replies.push(await tx.runAtomically(() => task.run(keys)));
+        }
+        await tx.flush();
+        tx.end();
+        return { tx, replies };
+      },
+      {
+        // A batch that only reads does not queue for its keys unless it has had a conflict.
+        keys: isReadOnly ? undefined : tasks.flatMap(knownRows),
+        timeoutMs: commandMsMax,
+        requestTimeoutMs: requestMsMax,
+        isIndependent: true,
+      },
+    );
+    value.tx.runEffects();
+    return value.replies;
+  }
+}
+
+/** Skips oversized keys. They are rejected when their command accesses them. */
+function knownRows({ keys, database = 0 }: Task): Buffer[] {
+  return keys.filter(({ length }) => length <= redisKeyBytesMax).map((key) => keyRow(key, database));
+}
+
+/** The tasks of a batch fail together if a shard is unavailable, so most must have the same slots. */
+function mayShareBatch(first: Task, next: Task): boolean {
+  if (first.isExclusive === true || next.isExclusive === true) return false;
+  if (first.isOrdered === true && next.isOrdered === true) return true;
+  return first.slots.length === next.slots.length && first.slots.every((slot, at) => slot === next.slots[at]);
+}
+
+/** Converts any error to an error reply. */
+export function toErrorReply(error: unknown): RedisError {
+  if (error instanceof RedisError) return error;
+  if (!(error instanceof SkerryError)) return new RedisError(`ERR internal error: ${String(error)}`);
+  if (error.code === 'QUOTA_EXCEEDED') return new RedisError(`OOM command not allowed: ${error.message}`);
+  if (error.details['limit'] === keyspaceRateLimit) return new RedisError(`TRYAGAIN ${error.message}`);
+  const kinds: Partial<Record<SkerryErrorCode, string>> = { UNDETERMINED: 'UNDETERMINED', INVALID_ARGUMENT: 'ERR' };
+  return new RedisError(`${kinds[error.code] ?? 'CLUSTERDOWN'} ${error.message}`);
+}

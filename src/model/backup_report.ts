@@ -1,0 +1,58 @@
+/**
+ * The outcome of the last backup to a destination. It is stored in the metadata table for `cluster health`
+ * and metrics.
+ */
+export interface BackupReport {
+  /** Milliseconds since the Unix epoch. */
+  readonly endedAtMs: number;
+  /** Null if the backup is complete. */
+  readonly problem: string | null;
+  /** When the last complete backup to this destination ended, or 0 if there is none. */
+  readonly succeededAtMs: number;
+}
+
+/** The progress of the continuous archive at a destination. */
+export interface ArchiveReport {
+  /** All archived keyspaces can be restored up to this time, in milliseconds since the Unix epoch. */
+  readonly archivedToMs: number;
+}
+
+/** The key prefixes of the reports. The destination follows them. */
+export const backupReportPrefix = 'skerry/backup/';
+export const archiveReportPrefix = 'skerry/archive/';
+
+/**
+ * The key prefix of the markers of restores (src/tools/backup/restore_claim.ts). The keyspace's name follows
+ * it.
+ */
+export const restoreMarkerPrefix = 'skerry/restore/';
+
+/** Returns whether a marker belongs to an incomplete restore of the keyspace with this id. */
+export function marksIncompleteRestore(value: Buffer, id: number): boolean {
+  const { keyspaceId, isComplete } = parseFields(value);
+  return isComplete === false && (keyspaceId === 0 || keyspaceId === id);
+}
+
+/** Parses a report. Returns null if the value is not one. */
+export function readBackupReport(value: Buffer): BackupReport | null {
+  const { endedAtMs, problem, succeededAtMs } = parseFields(value);
+  if (typeof endedAtMs !== 'number' || (problem !== null && typeof problem !== 'string')) return null;
+  if (typeof succeededAtMs === 'number') return { endedAtMs, problem, succeededAtMs };
+  // The reports of earlier releases describe only the last attempt.
+  return { endedAtMs, problem, succeededAtMs: problem === null ? endedAtMs : 0 };
+}
+
+/** Parses a report. Returns null if the value is not one. */
+export function readArchiveReport(value: Buffer): ArchiveReport | null {
+  const { archivedToMs } = parseFields(value);
+  return typeof archivedToMs === 'number' ? { archivedToMs } : null;
+}
+
+/** Any client may write to the metadata table, so a value that is not a JSON object just has no fields. */
+function parseFields(value: Buffer): Readonly<Record<string, unknown>> {
+  try {
+    return { ...(JSON.parse(value.toString('utf8')) as object) };
+  } catch {
+    return {};
+  }
+}

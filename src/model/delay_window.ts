@@ -1,0 +1,126 @@
+import { assert } from '../base/assert.js';
+
+export interface DelayWindowLimits {
+  /** The target latency, in milliseconds. The window shrinks while latency stays above it. */
+  readonly targetMs: number;
+  /** How often the window is adjusted, in milliseconds. */
+  readonly intervalMs: number;
+  /** The minimum window. This many operations in flight are never treated as a queue. */
+  readonly opsMin: number;
+  /** The initial window. */
+  readonly opsFirst: number;
+  readonly opsMax: number;
+  /** How much the window grows in an interval that meets the target. */
+  readonly growthOps: number;
+}
+
+/**
+ * An adaptive concurrency limit based on latency, with additive increase and multiplicative decrease.
+ *
+ * - The window halves when even the fastest operation of an interval exceeded the target. That indicates a
+ *   standing queue (CoDel, RFC 8289 §3.1) rather than one slow shard.
+ * - It halves the number of operations that were actually in flight, not a limit that was never reached.
+ * - Afterwards it measures only newer operations, because older ones reflect the previous window.
+ * - It never shrinks below its minimum, regardless of latency.
+ * - It doubles while latency is below a quarter of the target, so that it recovers quickly after overload.
+ *
+ * The class is pure, and the caller passes in the time.
+ */
+export class DelayWindow {
+  readonly #limits: DelayWindowLimits;
+  #opsMax: number;
+  #ops = 0;
+  #opsPeak = 0;
+  #fastestMs = Infinity;
+  #delayMs = 0;
+  /** Operations that started before this time are not measured. */
+  #countedFromMs = -Infinity;
+  #decidedMs = -Infinity;
+
+  constructor(limits: DelayWindowLimits) {
+    assert(
+      limits.opsMin >= 1 &&
+        limits.opsMin <= limits.opsFirst &&
+        limits.opsFirst <= limits.opsMax &&
+        limits.growthOps >= 1,
+      'the limits of a window are positive and in order',
+    );
+    assert(limits.targetMs > 0 && limits.intervalMs > 0, 'the target and interval of a window are positive');
+    this.#limits = limits;
+    this.#opsMax = limits.opsFirst;
+  }
+
+  /** How many operations may be in flight now. */
+  get opsMax(): number {
+    return this.#opsMax;
+  }
+
+  /** The highest value that opsMax can reach. */
+  get opsLimit(): number {
+    return this.#limits.opsMax;
+  }
+
+  get ops(): number {
+    return this.#ops;
+  }
+
+  /** The latency of the fastest operation in the last interval, in milliseconds. */
+  get delayMs(): number {
+    return this.#delayMs;
+  }
+
+  /** Whether the latency of the last interval was below a quarter of the target. */
+  get isUncongested(): boolean {
+    return this.#delayMs * 4 < this.#limits.targetMs;
+  }
+
+  get hasCapacity(): boolean {
+    return this.#ops < this.#opsMax;
+  }
+
+  /** Counts an operation as in flight, even if the window is full. */
+  enter(): void {
+    this.#ops++;
+    if (this.#ops > this.#opsPeak) this.#opsPeak = this.#ops;
+  }
+
+  /** Counts an operation as finished. If its latency is a valid sample, also call observe(). */
+  leave(): void {
+    assert(this.#ops > 0, 'an operation that completes was admitted');
+    this.#ops--;
+  }
+
+  observe(beganMs: number, nowMs: number): void {
+    if (beganMs < this.#countedFromMs) return;
+    this.#fastestMs = Math.min(this.#fastestMs, nowMs - beganMs);
+    if (this.#decidedMs === -Infinity) this.#decidedMs = beganMs;
+    if (nowMs - this.#decidedMs >= this.#limits.intervalMs) this.#decide(nowMs);
+  }
+
+  #decide(nowMs: number): void {
+    const { targetMs, opsMax, growthOps } = this.#limits;
+    this.#delayMs = this.#fastestMs;
+    if (this.#delayMs > targetMs) {
+      this.#shrink(nowMs);
+      return;
+    }
+    const grown = this.isUncongested ? this.#opsMax * 2 : this.#opsMax + growthOps;
+    this.#opsMax = Math.min(opsMax, grown);
+    this.#begin(nowMs);
+  }
+
+  #shrink(nowMs: number): void {
+    const inFlight = Math.min(this.#opsMax, this.#opsPeak);
+    if (inFlight > this.#limits.opsMin) {
+      this.#opsMax = Math.max(this.#limits.opsMin, Math.floor(inFlight / 2));
+      this.#countedFromMs = nowMs;
+    }
+    this.#begin(nowMs);
+  }
+
+  #begin(nowMs: number): void {
+    this.#fastestMs = Infinity;
+    this.#opsPeak = this.#ops;
+    this.#decidedMs = nowMs;
+  }
+}

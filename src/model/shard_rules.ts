@@ -1,0 +1,33 @@
+import { type Replica, ReplicaRole, type Shard } from '../net/gen/skerry/v1/meta.js';
+
+/*
+ * Rules about shard descriptors on which stores and placement must agree. Placement uses them to plan a
+ * change, and the store checks them again when it applies the change.
+ */
+
+/** True while the shard is between entering and leaving a joint configuration. */
+export function isJointShard(shard: Shard): boolean {
+  return shard.replicas.some((r) => r.role !== ReplicaRole.VOTER && r.role !== ReplicaRole.LEARNER);
+}
+
+/** Returns the shard's replica on a store. A shard has at most one replica per store. */
+export function replicaOn(shard: Shard, storeId: number): Replica | undefined {
+  return shard.replicas.find((r) => r.storeId === storeId);
+}
+
+/** True if the range of `left` ends where the range of `right` begins. */
+export function isLeftNeighbour(left: Shard, right: Shard): boolean {
+  return left.endKey.length > 0 && Buffer.compare(left.endKey, right.startKey) === 0;
+}
+
+export type MergePrecondition = 'notMerging' | 'neighbours' | 'onlyVoters' | 'sameStores';
+
+/** Returns the first precondition of a merge that two shards do not meet, or null if they can be merged. */
+export function unmetMergePrecondition(source: Shard, target: Shard): MergePrecondition | null {
+  if (source.merge?.into !== undefined || target.merge?.into !== undefined) return 'notMerging';
+  if (source.keyspaceId !== target.keyspaceId || source.shardId === target.shardId) return 'neighbours';
+  if (!isLeftNeighbour(source, target) && !isLeftNeighbour(target, source)) return 'neighbours';
+  if ([...source.replicas, ...target.replicas].some((r) => r.role !== ReplicaRole.VOTER)) return 'onlyVoters';
+  if (source.replicas.length !== target.replicas.length) return 'sameStores';
+  return source.replicas.every((r) => replicaOn(target, r.storeId) !== undefined) ? null : 'sameStores';
+}

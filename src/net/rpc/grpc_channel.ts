@@ -1,0 +1,327 @@
+import { type ClientHttp2Session, connect as connectHttp2, constants, type IncomingHttpHeaders } from 'node:http2';
+import { connect, type Socket } from 'node:net';
+import { frameBytesMax } from '../../base/limits.js';
+import type { Runtime, TimerHandle } from '../../base/runtime.js';
+import { errorMessage } from '../../base/thrown.js';
+import { describeError, type TlsDialler } from '../tls/tls_dialler.js';
+import type { Dial, Headers, RpcChannel, RpcMethod, RpcStream, StreamHandlers, UnaryOptions } from './channel.js';
+import { RpcError } from './channel.js';
+import { frameMessage, MessageParser, parseStatus, type GrpcStatus } from './grpc_format.js';
+import { protectSession } from './http2_workarounds.js';
+import {
+  closeGraceMs,
+  connectAttemptMs,
+  idlePingIntervalMs,
+  pingIntervalMs,
+  pingTimeoutMs,
+  receiveWindowBytes,
+} from './limits.js';
+
+type ChannelRuntime = Pick<Runtime, 'nextTurn' | 'after'>;
+
+/** Returns a Dial for gRPC channels. They are unencrypted if `tls` is null. */
+export function dialGrpc(runtime: ChannelRuntime, tls: TlsDialler | null = null): Dial {
+  return (address) => new GrpcChannel(address, runtime, tls);
+}
+
+/** A gRPC client built directly on node:http2. */
+class GrpcChannel implements RpcChannel {
+  readonly #address: string;
+  readonly #runtime: ChannelRuntime;
+  readonly #tls: TlsDialler | null;
+  #connection: Connection | null = null;
+  #closed = false;
+
+  constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null) {
+    this.#address = address;
+    this.#runtime = runtime;
+    this.#tls = tls;
+  }
+
+  connected(timeoutMs: number): Promise<string | null> {
+    const connection = this.#currentConnection();
+    return new Promise((resolve) => {
+      const timer = this.#runtime.after(timeoutMs, () => {
+        resolve(`no connection to ${this.#address} within ${Math.round(timeoutMs)} ms`);
+      });
+      void connection.ready.then((problem) => {
+        timer.cancel();
+        resolve(problem);
+      });
+    });
+  }
+
+  unary<Request, Reply>(method: RpcMethod<Request, Reply>, request: Request, options: UnaryOptions): Promise<Reply> {
+    const { timeoutMs } = options;
+    return new Promise((resolve, reject) => {
+      // Serialization can throw, so it happens before there is a stream to clean up.
+      const bytes = method.requestSerialize(request);
+      let reply: Reply | null = null;
+      const call = this.#currentConnection().call(method, options.headers, {
+        message: (message) => (reply = message),
+        onStatus: ({ code, message }) => {
+          timer.cancel();
+          if (code !== 0) reject(new RpcError(code === unimplemented ? 'unimplemented' : 'failed', message));
+          else if (reply === null) reject(new RpcError('failed', 'the server sent an empty response'));
+          else resolve(reply);
+        },
+      });
+      const timer = this.#runtime.after(timeoutMs, () => {
+        reject(new RpcError('deadline', `no response from ${this.#address} within ${Math.round(timeoutMs)} ms`));
+        call.cancel();
+      });
+      call.end(bytes);
+    });
+  }
+
+  serverStream<Request, Reply>(
+    method: RpcMethod<Request, Reply>,
+    request: Request,
+    handlers: StreamHandlers<Reply>,
+    headers?: Headers,
+  ): RpcStream<never> {
+    const bytes = method.requestSerialize(request);
+    const call = this.#openStream(method, handlers, headers);
+    call.end(bytes);
+    return { write: () => true, cancel: () => call.cancel() };
+  }
+
+  duplex<Request, Reply>(method: RpcMethod<Request, Reply>, handlers: StreamHandlers<Reply>): RpcStream<Request> {
+    const call = this.#openStream(method, handlers, undefined);
+    return { write: (request) => call.write(method.requestSerialize(request)), cancel: () => call.cancel() };
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#connection?.close();
+  }
+
+  #openStream<Reply>(
+    method: RpcMethod<never, Reply>,
+    handlers: StreamHandlers<Reply>,
+    headers: Headers | undefined,
+  ): Call {
+    return this.#currentConnection().call(method, headers, {
+      message: (reply) => handlers.frame(reply),
+      drained: () => handlers.drained?.(),
+      onStatus: ({ code, message }) => handlers.closed(code === 0 ? 'the other side ended the stream' : message),
+    });
+  }
+
+  /** Returns the current connection, replacing it first if it no longer accepts calls. */
+  #currentConnection(): Connection {
+    if (this.#connection !== null && (this.#closed || !this.#connection.isExhausted)) return this.#connection;
+    this.#connection?.close();
+    this.#connection = new Connection(this.#address, this.#runtime, this.#tls);
+    if (this.#closed) this.#connection.close();
+    return this.#connection;
+  }
+}
+
+const unimplemented = 12;
+const unavailable = 14;
+
+interface CallHandlers<Reply> {
+  message(reply: Reply): void;
+  drained?(): void;
+  /** Called once, unless the call was cancelled. */
+  onStatus(status: GrpcStatus): void;
+}
+
+interface Call {
+  /** If it returns false, wait for drained() before the next write. */
+  write(message: Buffer): boolean;
+  end(message: Buffer): void;
+  cancel(): void;
+}
+
+/**
+ * One HTTP/2 connection, including the attempt to establish it.
+ *
+ * Every path ends in destroy(), which destroys the socket itself. Node.js only half-closes the socket of a
+ * session and then waits for a pending connect, for unsent bytes, or for the server to close its side. A
+ * faulty network can delay each of these indefinitely, and the session emits no 'close' event until then.
+ */
+class Connection {
+  /** Resolves to null once the connection works, or to the reason why it failed. */
+  readonly ready: Promise<string | null>;
+  readonly #address: string;
+  readonly #runtime: ChannelRuntime;
+  readonly #socket: Socket;
+  readonly #session: ClientHttp2Session;
+  #resolveReady: (problem: string | null) => void = () => undefined;
+  #state: 'connecting' | 'open' | 'draining' | 'destroyed' = 'connecting';
+  #reason: string | null = null;
+  /** For each open call, the function that reports its end. */
+  readonly #calls = new Set<() => void>();
+  /** The only timer: the connect timeout, the next ping, the ping timeout or the grace period. */
+  #timer: TimerHandle | null = null;
+  /** Whether the timer waits for the next ping of an idle connection. */
+  #isIdle = false;
+
+  constructor(address: string, runtime: ChannelRuntime, tls: TlsDialler | null) {
+    this.#address = address;
+    this.#runtime = runtime;
+    this.ready = new Promise((resolve) => (this.#resolveReady = resolve));
+    const isAddress = URL.canParse(`http://${address}`);
+    if (!isAddress) this.#reason = 'its address is not host:port';
+    // Nothing listens on port 0, so a malformed address (from a member list, for example) fails like a
+    // refused connection.
+    const url = new URL(isAddress ? `http://${address}` : 'http://127.0.0.1:0');
+    const host = url.hostname.replace(/^\[|\]$/g, '');
+    const port = Number(url.port === '' ? 80 : url.port);
+    this.#socket = tls === null ? connect({ host, port, noDelay: true }) : tls.connect(host, port);
+    // The session reports a failure only after the socket has closed, and not at all once it is destroyed.
+    this.#socket.on('error', (error) => this.#destroy(describeError(error)));
+    this.#socket.once('close', () => this.#destroy('the connection was closed'));
+    this.#session = connectHttp2(url, {
+      createConnection: () => this.#socket,
+      settings: { enablePush: false, initialWindowSize: receiveWindowBytes },
+    });
+    protectSession(this.#session);
+    this.#schedule(connectAttemptMs, () => this.#destroy(`${connectAttemptMs} ms without a response`));
+    this.#session.on('error', (error: Error) => this.#destroy(describeError(error)));
+    this.#session.once('connect', () => {
+      // Node.js also emits this event on a destroyed session.
+      if (!this.#session.destroyed) this.#session.setLocalWindowSize(receiveWindowBytes);
+    });
+    this.#session.once('remoteSettings', () => this.#handleOpen());
+    this.#session.once('goaway', () => this.#drain('the server is shutting down the connection'));
+    this.#session.once('close', () => this.#destroy('the connection was closed'));
+  }
+
+  /** True if new calls need a new connection. */
+  get isExhausted(): boolean {
+    return this.#state === 'draining' || this.#state === 'destroyed' || this.#session.closed || this.#session.destroyed;
+  }
+
+  /** Closes the connection. Calls in flight have closeGraceMs to finish. */
+  close(): void {
+    this.#drain('the channel was closed');
+  }
+
+  call<Reply>(
+    { path, responseDeserialize }: RpcMethod<never, Reply>,
+    headers: Headers | undefined,
+    handlers: CallHandlers<Reply>,
+  ): Call {
+    let isFinished = false;
+    let status: GrpcStatus | null = null;
+    const end = (): void => {
+      if (isFinished) return;
+      isFinished = true;
+      handlers.onStatus(status ?? { code: unavailable, message: this.#reason ?? 'the other side aborted the call' });
+    };
+    if (this.isExhausted) {
+      this.#runtime.nextTurn(end);
+      return { write: () => true, end: () => undefined, cancel: () => void (isFinished = true) };
+    }
+    const stream = this.#session.request({
+      ...headers,
+      [constants.HTTP2_HEADER_METHOD]: 'POST',
+      [constants.HTTP2_HEADER_PATH]: path,
+      'content-type': 'application/grpc',
+      te: 'trailers',
+    });
+    const parser = new MessageParser(frameBytesMax);
+    const deliver = (reply: Reply): void => {
+      if (!isFinished) handlers.message(reply);
+    };
+    const recordStatus = (received: IncomingHttpHeaders): void => void (status ??= parseStatus(received));
+    this.#calls.add(end);
+    if (this.#state === 'open' && this.#isIdle) this.#schedulePing();
+    stream.on('response', recordStatus);
+    stream.on('trailers', recordStatus);
+    stream.on('error', (error: Error) => {
+      status ??= { code: unavailable, message: this.#reason ?? describeError(error) };
+    });
+    stream.on('drain', () => {
+      if (!isFinished) handlers.drained?.();
+    });
+    stream.on('data', (chunk: Buffer) => {
+      if (isFinished) return;
+      let replies: Reply[] = [];
+      try {
+        replies = parser.push(chunk).map(responseDeserialize);
+      } catch (error) {
+        // The peer does not use this protocol.
+        status = { code: unavailable, message: errorMessage(error) };
+        stream.close(constants.NGHTTP2_CANCEL);
+        end();
+      }
+      replies.forEach(deliver);
+    });
+    stream.once('end', () => {
+      // The server has finished the call and ignores anything more that the client sends.
+      if (!stream.closed) stream.close();
+      end();
+    });
+    stream.once('close', () => {
+      end();
+      this.#calls.delete(end);
+      if (this.#state === 'draining' && this.#calls.size === 0) this.#destroy('the connection was closed');
+    });
+    return {
+      write: (message) => isFinished || stream.writableEnded || stream.write(frameMessage(message)),
+      end: (message) => stream.end(frameMessage(message)),
+      cancel: () => {
+        isFinished = true;
+        stream.close(constants.NGHTTP2_CANCEL);
+      },
+    };
+  }
+
+  #handleOpen(): void {
+    if (this.#state !== 'connecting') return;
+    this.#state = 'open';
+    this.#schedulePing();
+    this.#resolveReady(null);
+  }
+
+  /** Accepts no more calls, and destroys the connection once the open ones have ended. */
+  #drain(reason: string): void {
+    if (this.#state === 'draining') return;
+    if (this.#state !== 'open' || this.#calls.size === 0) {
+      this.#destroy(reason);
+      return;
+    }
+    this.#state = 'draining';
+    this.#schedule(closeGraceMs, () => this.#destroy(reason));
+  }
+
+  #destroy(reason: string): void {
+    if (this.#state === 'destroyed') return;
+    this.#state = 'destroyed';
+    this.#reason ??= reason;
+    this.#timer?.cancel();
+    this.#session.destroy();
+    this.#resolveReady(`no connection to ${this.#address}: ${this.#reason}`);
+    // This may be a callback of the session's native code, which still uses the socket.
+    this.#runtime.nextTurn(() => {
+      this.#socket.destroy();
+      for (const end of this.#calls) end();
+    });
+  }
+
+  /**
+   * Pings often while calls are open, and rarely otherwise. The end of a call does not postpone the next
+   * ping, because calls with short timeouts would then keep using a dead connection.
+   */
+  #schedulePing(): void {
+    this.#isIdle = this.#calls.size === 0;
+    this.#schedule(this.#isIdle ? idlePingIntervalMs : pingIntervalMs, () => {
+      this.#isIdle = false;
+      this.#schedule(pingTimeoutMs, () => this.#destroy('no response to a ping'));
+      // Node.js may have destroyed the session without having reported it yet.
+      if (this.#session.destroyed) return;
+      this.#session.ping((error) => {
+        if (error === null && this.#state === 'open') this.#schedulePing();
+      });
+    });
+  }
+
+  #schedule(delayMs: number, fn: () => void): void {
+    this.#timer?.cancel();
+    this.#timer = this.#runtime.after(delayMs, fn);
+  }
+}

@@ -1,0 +1,46 @@
+import { TLSSocket } from 'node:tls';
+import type { Identity } from '../../../model/identity.js';
+import type { TlsDialler } from '../../tls/tls_dialler.js';
+import { clientKeepalive, unauthenticatedKeepalive, unfinishedBytesMax } from '../limits.js';
+import { dial } from '../port/host_port.js';
+import type { FramesAcceptor } from '../port/port_listener.js';
+import { StreamTransport, type StreamTransportOptions } from '../stream_transport.js';
+import { parseStreamKind, UnfinishedBytes } from './frame_format.js';
+import { TcpStream } from './tcp_stream.js';
+
+/**
+ * The production transport, which sends frames over TCP on the port that also serves gRPC. Each stream has
+ * its own connection, so that a snapshot never blocks Raft messages.
+ */
+export class TcpTransport extends StreamTransport {
+  readonly #unfinished = new UnfinishedBytes(unfinishedBytesMax);
+
+  /** @param tls the dialler for connections to other hosts, or null for unencrypted connections */
+  constructor(options: StreamTransportOptions, tls: TlsDialler | null = null) {
+    super(options, (_hostId, address, kind) => new TcpStream(dial(address, tls), kind, options.runtime));
+  }
+
+  /** Returns the connection handler for this host's port. Without `acceptClient`, it rejects clients. */
+  acceptor(acceptClient?: (stream: TcpStream, identity: Identity) => void): FramesAcceptor {
+    return (socket, preamble, identity) => {
+      const kind = parseStreamKind(preamble);
+      // The stream itself rejects an unknown preamble and replies with its own version. Clients are treated
+      // as unauthenticated only with TLS, because a plain connection carries no identity.
+      const isAnonymous = socket instanceof TLSSocket && identity.kind === 'anonymous';
+      const stream =
+        kind === 'client'
+          ? new TcpStream(
+              socket,
+              kind,
+              this.runtime,
+              isAnonymous ? unauthenticatedKeepalive : clientKeepalive,
+              this.#unfinished,
+            )
+          : new TcpStream(socket, kind ?? 'exchange', this.runtime);
+      if (kind === 'exchange') this.acceptExchange(stream);
+      else if (kind === 'snapshot') this.acceptSnapshot(stream);
+      else if (kind === 'client' && acceptClient !== undefined) acceptClient(stream, identity);
+      else if (kind === 'client') stream.destroy('this server does not serve client operations');
+    };
+  }
+}

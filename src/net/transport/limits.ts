@@ -1,0 +1,180 @@
+import { assert } from '../../base/assert.js';
+import type { DelayBounds } from '../../base/backoff.js';
+import {
+  commandBytesMax,
+  commandOpsMax,
+  frameBytesMax,
+  keyBytesMax,
+  tokenBytesMax,
+  valueBytesMax,
+} from '../../base/limits.js';
+import { frameItemsMax } from '../wire/limits.js';
+
+/**
+ * The bytes queued for one host, enough for several frames. Excess messages are dropped, and Raft resends
+ * them.
+ */
+export const outboxBytesMax = 64 * 1024 * 1024;
+/** The messages queued for one host. It allows one or two for every shard of a large store. */
+export const outboxMessagesMax = 131_072;
+/** The size at which a new envelope is started. It leaves space for framing below frameBytesMax. */
+export const envelopeBytesMax = 32 * 1024 * 1024;
+/** The bytes written but not yet accepted by the kernel. Above this limit, messages wait in the outbox. */
+export const streamBytesInFlightMax = 1024 * 1024;
+/** The hosts that may be connected concurrently. It exceeds the number of stores in a cluster. */
+export const peersMax = 1024;
+
+/**
+ * The HTTP/2 window for client streams and connections. It lets a large frame pass without waiting for
+ * credit.
+ */
+export const flowControlWindowBytes = 4 * 1024 * 1024;
+/** Streams that one client connection may have open at a time. */
+export const concurrentStreamsMax = 10_000;
+/**
+ * The maximum number of varints in a gRPC request, including tags and lengths. A request is decoded before it
+ * is authenticated, and a two-byte element can expand to a hundred bytes. The largest batch has about twenty
+ * varints per operation.
+ */
+export const requestNumbersMax = 32 * commandOpsMax;
+/** The same limit for a streamed message, such as a store's report of all its replicas. */
+export const streamedNumbersMax = 2 * frameItemsMax;
+/**
+ * The memory budget for the requests of open gRPC calls, and separately for their responses. It holds dozens
+ * of the largest messages. Streamed messages are not counted.
+ */
+export const openRequestsBytesMax: number = 512 * 1024 * 1024;
+
+/** The gRPC server's keepalive settings. They allow for clients that stall longer than a store does. */
+export const serverKeepaliveTimeMs = 1_000;
+export const serverKeepaliveTimeoutMs = 3_000;
+/** After this many keepalive intervals without a byte, the server destroys the socket of a gRPC client. */
+export const serverSilentIntervalsMax = 6;
+
+/** The initial and maximum backoff between connection attempts. The delay doubles each time, with jitter. */
+export const reconnectDelays: DelayBounds = { firstMs: 50, maxMs: 500 };
+/**
+ * The backoff after a rejected hello. A wrong cluster id or version is unlikely to be fixed within seconds.
+ */
+export const rejectedRetryMs = 5_000;
+/** The time allowed from the start of a connection until the peer's hello arrives. */
+export const handshakeTimeoutMs = 2_000;
+/** How long a connection may be queued for its TLS handshake during a burst of connections. */
+export const handshakeWaitMsMax = 1_000;
+/** The interval at which a server checks for newly revoked keys. */
+export const revocationCheckMs = 1_000;
+/** The connections whose protocol is not yet known. Above this limit, the oldest one is closed. */
+export const unknownConnectionsMax = 1_024;
+/** The maximum length of the chain from a server's certificate to a trusted CA. */
+export const certificateChainMax = 5;
+/**
+ * The file descriptors that clients may not use, as a fraction of the process limit and as a minimum count.
+ */
+export const descriptorsReservedShare = 0.25;
+export const descriptorsReservedMin = 64;
+/** The minimum interval between warnings that connections are rejected for lack of file descriptors. */
+export const rejectionLogMs = 60_000;
+/** The size limit for the first frame from an unidentified host, which is a hello or a snapshot header. */
+export const firstFrameBytesMax = 1024 * 1024;
+/**
+ * The frame size limit for a client without a certificate or valid token. A store may have thousands of them.
+ */
+export const unauthenticatedFrameBytesMax = 4 * 1024;
+
+/** The keepalive settings and the initial frame size limit for one end of a connection. */
+export interface KeepaliveSettings {
+  /** Each end sends something at least every two intervals. */
+  readonly intervalMs: number;
+  /** The peer is considered disconnected after this many intervals without a byte. */
+  readonly silentIntervalsMax: number;
+  readonly firstFrameBytesMax: number;
+}
+
+/** Hosts time out after 0.7 s, which is shorter than any election timeout. */
+export const hostKeepalive: KeepaliveSettings = { intervalMs: 100, silentIntervalsMax: 7, firstFrameBytesMax };
+/** The maximum time that a host needs to detect a silent peer. */
+export const silenceNoticedMs = hostKeepalive.intervalMs * (hostKeepalive.silentIntervalsMax + 1);
+/** A store times out its clients after 4 s. It has thousands, and their event loops may stall for longer. */
+export const clientKeepalive: KeepaliveSettings = {
+  intervalMs: 500,
+  silentIntervalsMax: 8,
+  firstFrameBytesMax: frameBytesMax,
+};
+/** The settings for a client that has not presented a token yet. */
+export const unauthenticatedKeepalive: KeepaliveSettings = {
+  ...clientKeepalive,
+  firstFrameBytesMax: unauthenticatedFrameBytesMax,
+};
+/** A client times out a store after 1.5 to 2 s, by which time other replicas have become leaders. */
+export const storeKeepalive: KeepaliveSettings = { ...clientKeepalive, silentIntervalsMax: 3 };
+
+/**
+ * The memory budget for incomplete client frames across all connections. It holds at least two of the
+ * largest.
+ */
+export const unfinishedBytesMax: number = 256 * 1024 * 1024;
+/** The connections to the metrics port, which only a few scrapers use. */
+export const metricsConnectionsMax = 256;
+/** The timeout for a TLS handshake, the request headers or a complete request on an HTTP port. */
+export const httpRequestMsMax = 5_000;
+/** The concurrent requests on one HTTP/2 connection. The client queues any further ones. */
+export const httpStreamsMax = 256;
+/** The interval at which an HTTP/2 connection of the Deno KV port is checked. */
+export const httpCheckIntervalMs = 1_000;
+/**
+ * The consecutive checks without a byte after which a client is pinged, and after which it is disconnected.
+ */
+export const httpSilentChecksBeforePing = 15;
+export const httpSilentChecksMax = 45;
+/** The idle time after which TCP keepalive probes start. A dead client is detected some seconds later. */
+export const clientKeepaliveMs = 60_000;
+/**
+ * How long a closing connection is kept so that its last bytes, such as a rejection reason, are delivered.
+ */
+export const lingerMs = 1_000;
+
+/** Larger chunks are rejected. The limit fits the largest row with its framing. */
+export const snapshotChunkBytesMax = 9 * 1024 * 1024;
+/** Bytes of chunks that were sent and not yet acknowledged as staged. A single chunk may always be sent. */
+export const snapshotWindowBytes = 4 * 1024 * 1024;
+/** The default rate limit for all outgoing snapshots of a host combined. */
+export const snapshotBytesPerSecondDefault = 64 * 1024 * 1024;
+/** The burst allowed after an idle period, expressed as milliseconds at the configured rate. */
+export const snapshotBurstMs = 20;
+/** A snapshot stream fails if it makes no progress for this long. */
+export const snapshotIdleTimeoutMs = 30_000;
+/** How long a sender keeps its view of the shard open while it waits for the receiver to reconnect. */
+export const snapshotResumeWaitMs = 20_000;
+/** The interval at which the waiting sender checks whether the receiver is connected. */
+export const snapshotResumePauseMs = 200;
+/** The sender aborts after this many consecutive streams without progress. */
+export const snapshotResumesWithoutProgressMax = 4;
+/** How long the receiver keeps a partial snapshot so that the transfer can resume. */
+export const snapshotParkedMs = 30_000;
+/**
+ * The partial snapshots that are kept before the oldest is dropped. It is below the limit on concurrent
+ * incoming snapshots, so that new transfers can still start.
+ */
+export const snapshotsParkedMax = 2;
+/** The maximum length of an error message that is sent to the peer. */
+export const failureTextMax = 500;
+
+/** A stopping server waits this long for calls in progress, then aborts them. */
+export const serverCloseGraceMs = 1_000;
+
+assert(commandBytesMax + valueBytesMax <= envelopeBytesMax, 'an envelope fits the largest command plus one value');
+assert(envelopeBytesMax * 2 <= frameBytesMax, 'an envelope of the largest size, one message over, fits a frame');
+assert(envelopeBytesMax <= outboxBytesMax, 'the outbox holds at least one envelope');
+assert(valueBytesMax + keyBytesMax < snapshotChunkBytesMax, 'the largest row fits a chunk');
+assert(snapshotChunkBytesMax < frameBytesMax, 'a chunk fits a frame');
+assert(snapshotResumeWaitMs + handshakeTimeoutMs < snapshotParkedMs, 'a partial snapshot outlasts the sender wait');
+assert(2 * hostKeepalive.intervalMs < silenceNoticedMs / 3, 'the silence timeout tolerates late pings');
+assert(firstFrameBytesMax > 4 * keyBytesMax && firstFrameBytesMax <= frameBytesMax, 'a shard with its bounds fits');
+assert(unauthenticatedFrameBytesMax > 2 * tokenBytesMax, 'a token fits with its framing');
+assert(handshakeWaitMsMax * 2 <= handshakeTimeoutMs, 'a queued connection has time for its handshake');
+assert(frameBytesMax * 2 <= unfinishedBytesMax, 'the largest frame fits beside a second one');
+assert(
+  serverSilentIntervalsMax * serverKeepaliveTimeMs > serverKeepaliveTimeMs + serverKeepaliveTimeoutMs,
+  'a client has the whole keepalive timeout to acknowledge a ping',
+);
+assert(reconnectDelays.maxMs * 2 <= rejectedRetryMs, 'the backoff increases');

@@ -1,0 +1,157 @@
+import type { Socket } from 'node:net';
+import {
+  Metadata,
+  Server,
+  ServerCredentials,
+  ServerInterceptingCall,
+  status,
+  type ChannelOptions,
+  type ServerInterceptor,
+  type ServiceDefinition,
+  type UntypedServiceImplementation,
+} from '@grpc/grpc-js';
+import { HealthImplementation } from 'grpc-health-check';
+import { frameBytesMax } from '../../../base/limits.js';
+import { silentLogger } from '../../../base/logger.js';
+import { nodeRuntime } from '../../../base/node_runtime.js';
+import type { Runtime } from '../../../base/runtime.js';
+import {
+  concurrentStreamsMax,
+  serverCloseGraceMs,
+  serverKeepaliveTimeMs,
+  serverKeepaliveTimeoutMs,
+  serverSilentIntervalsMax,
+} from '../limits.js';
+import { ConnectionGuard } from './connection_guard.js';
+import { type CallLabeler, tuneSessions } from './http2_sessions.js';
+import { type FramesAcceptor, PortListener, type PortListenerOptions } from './port_listener.js';
+import { addReflection } from './reflection.js';
+import { limitHealthAndReflection, limitOpenCalls, limitRequests } from './request_bounds.js';
+import { getCallIdentity } from './tls_acceptor.js';
+
+export interface GrpcService {
+  readonly definition: ServiceDefinition;
+  readonly implementation: UntypedServiceImplementation;
+}
+
+/** `runtime` defaults to the real clock. The listener applies `tls` only if `address` is a string. */
+export interface GrpcServerOptions extends Partial<PortListenerOptions> {
+  /** The initial health status. Default: true. */
+  readonly isServing?: boolean;
+  /** Either host:port, where port 0 selects a free port, or a listener that is already bound. */
+  readonly address: string | PortListener;
+  readonly services: readonly GrpcService[];
+  /**
+   * The paths of server-only methods. Without TLS, servers cannot be identified, so any caller may use them.
+   */
+  readonly serverOnlyMethods?: readonly string[];
+  /** Handles frame protocol connections on the same port. By default they are closed. */
+  readonly acceptFrames?: FramesAcceptor;
+  /** It is not called if the internals of grpc-js have changed, so a missing label must be safe. */
+  readonly labelCall?: CallLabeler;
+  /** The time in milliseconds that close() allows for calls in progress. */
+  readonly closeGraceMs?: number;
+}
+
+export interface GrpcServer {
+  readonly port: number;
+  readonly server: Server;
+  /** Sets the health status of the server ('') and of each of its services. */
+  setServing(serving: boolean): void;
+  /** Rejects new calls immediately and aborts the remaining ones after the grace period. It is idempotent. */
+  close(): Promise<void>;
+}
+
+const serverOptions: ChannelOptions = {
+  'grpc.max_receive_message_length': frameBytesMax,
+  'grpc.max_send_message_length': frameBytesMax,
+  'grpc.keepalive_time_ms': serverKeepaliveTimeMs,
+  'grpc.keepalive_timeout_ms': serverKeepaliveTimeoutMs,
+  'grpc.max_concurrent_streams': concurrentStreamsMax,
+  'grpc.enable_channelz': 0,
+};
+
+/**
+ * Starts a gRPC server with the given services plus health and reflection. The transport can share the port,
+ * because the first bytes of a connection identify its protocol.
+ * @throws AddressInUseError, BindError
+ */
+export async function startGrpcServer(options: GrpcServerOptions): Promise<GrpcServer> {
+  const { address, services, serverOnlyMethods = [], tls = null } = options;
+  const { runtime = nodeRuntime(), logger = silentLogger, closeGraceMs = serverCloseGraceMs } = options;
+  // Health and reflection use fully qualified names, such as `skerry.v1.Kv`.
+  const serviceNames = services.flatMap(({ definition }) => Object.values(definition)[0]?.path.split('/')[1] ?? []);
+  const healthNames = ['', ...serviceNames];
+  const interceptors = [limitOpenCalls(), limitHealthAndReflection(healthNames)];
+  if (tls !== null) interceptors.push(denyNonServers(new Set(serverOnlyMethods)));
+  const server = new Server({ ...serverOptions, interceptors });
+  for (const { definition, implementation } of services) server.addService(limitRequests(definition), implementation);
+  const health = new HealthImplementation();
+  const setServing = (serving: boolean): void => {
+    for (const name of healthNames) health.setStatus(name, serving ? 'SERVING' : 'NOT_SERVING');
+  };
+  setServing(options.isServing ?? true);
+  health.addToServer(server);
+  addReflection(server, [...serviceNames, 'grpc.health.v1.Health']);
+  const injector = server.createConnectionInjector(ServerCredentials.createInsecure());
+  if (!tuneSessions(server, new ConnectionGuard(logger), options.labelCall))
+    logger.warn({}, 'cannot configure the HTTP/2 servers of grpc-js; open calls are not limited');
+  const listener =
+    typeof address === 'string' ? await new PortListener({ runtime, logger, tls }).listen(address) : address;
+  listener.serve({
+    acceptFrames: options.acceptFrames ?? ((socket): void => void socket.destroy()),
+    acceptOther: (socket) => {
+      destroyWhenSilent(socket, runtime);
+      injector.injectConnection(socket);
+    },
+  });
+  let closing: Promise<void> | null = null;
+  const close = (): Promise<void> => {
+    setServing(false);
+    return (closing ??= shutDown(server, listener, runtime, closeGraceMs));
+  };
+  return { port: listener.port, server, setServing, close };
+}
+
+/**
+ * Destroys a connection on which nothing arrives, although a live client acknowledges the keepalive pings.
+ * grpc-js closes the session, but Node.js keeps the socket until the client has read all bytes or, after a
+ * GOAWAY, has closed its side. Intervals are counted, so a pause of this process does not count as silence.
+ */
+function destroyWhenSilent(socket: Socket, runtime: Runtime): void {
+  let { bytesRead } = socket;
+  let silentIntervals = 0;
+  const timer = runtime.every(serverKeepaliveTimeMs, () => {
+    silentIntervals = socket.bytesRead === bytesRead ? silentIntervals + 1 : 0;
+    bytesRead = socket.bytesRead;
+    if (silentIntervals >= serverSilentIntervalsMax) socket.destroy();
+  });
+  socket.once('close', () => timer.cancel());
+}
+
+/** Denies server-only methods to callers that do not have a server certificate. */
+function denyNonServers(serverOnlyMethods: ReadonlySet<string>): ServerInterceptor {
+  return ({ path }, call) => {
+    if (!serverOnlyMethods.has(path) || getCallIdentity(call).kind === 'server')
+      return new ServerInterceptingCall(call);
+    const details = 'only servers may do this; their certificates name their role (skerry://store)';
+    const reject = (): void => call.sendStatus({ code: status.PERMISSION_DENIED, details, metadata: new Metadata() });
+    return new ServerInterceptingCall(call, { start: (next) => next({ onReceiveMetadata: reject }) });
+  };
+}
+
+/**
+ * Lets clients finish their calls, and destroys all remaining connections after the grace period. The
+ * transport closes the connections of hosts.
+ */
+async function shutDown(server: Server, listener: PortListener, runtime: Runtime, graceMs: number): Promise<void> {
+  const timer = runtime.after(graceMs, () => {
+    server.forceShutdown();
+    listener.destroySockets();
+  });
+  const closed = listener.close();
+  // The callback never runs if a session is destroyed but has not reported it, so the sockets mark the end.
+  server.tryShutdown(() => undefined);
+  await closed;
+  timer.cancel();
+}

@@ -1,0 +1,108 @@
+import type { Server } from '@grpc/grpc-js';
+import { EventEmitter } from 'node:events';
+import {
+  constants,
+  type IncomingHttpHeaders,
+  type ServerHttp2Session,
+  type ServerHttp2Stream,
+  type Settings,
+} from 'node:http2';
+import { realTimers } from '../../../base/real_time.js';
+import { FramingError, UnfinishedBytes } from '../frames/frame_format.js';
+import { flowControlWindowBytes, unfinishedBytesMax } from '../limits.js';
+import type { ConnectionGuard } from './connection_guard.js';
+
+/** May add headers to a call before gRPC reads them. `settings` are those of the client's connection. */
+export type CallLabeler = (headers: IncomingHttpHeaders, settings: Settings | undefined) => void;
+
+/**
+ * Guards the sessions of a gRPC server, enlarges their receive windows, limits the memory of incomplete
+ * messages, and rejects compressed messages. grpc-js has no options for this (`grpc-node.flow_control_window`
+ * applies to clients), and with the HTTP/2 default of 64 KiB a large frame would stall waiting for credit.
+ *
+ * The HTTP/2 servers are private to grpc-js, so they are accessed defensively. Returns false if they are not
+ * found, in which case the server runs without these settings. Call this after creating a connection
+ * injector.
+ */
+export function tuneSessions(server: Server, guard: ConnectionGuard, labelCall?: CallLabeler): boolean {
+  const unfinished = new UnfinishedBytes(unfinishedBytesMax);
+  const inner: unknown = Reflect.get(server, 'http2Servers');
+  if (!(inner instanceof Map) || inner.size === 0) return false;
+  for (const http2Server of inner.keys() as Iterable<unknown>) {
+    if (!(http2Server instanceof EventEmitter)) return false;
+    http2Server.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
+      refuseCompression(stream, headers);
+      labelCall?.(headers, stream.session?.remoteSettings);
+    });
+    http2Server.on('session', (session: ServerHttp2Session) => {
+      guard.guardSession(session);
+      session.settings({ initialWindowSize: flowControlWindowBytes });
+      session.setLocalWindowSize(flowControlWindowBytes);
+      boundCalls(session, unfinished);
+    });
+  }
+  return true;
+}
+
+/** A gRPC message starts with a flags byte and the length of its content. */
+const headerBytes = 5;
+
+/**
+ * Counts the bytes of incomplete gRPC messages across all calls of a connection, because grpc-js buffers a
+ * message until it is complete. A call that exceeds the limit fails with RESOURCE_EXHAUSTED.
+ */
+export function boundCalls(session: ServerHttp2Session, unfinished: UnfinishedBytes): void {
+  let connectionTotal = 0;
+  const count = (bytes: number): void => {
+    connectionTotal += bytes;
+    unfinished.add(bytes, connectionTotal);
+  };
+  session.on('stream', (stream: ServerHttp2Stream) => {
+    const message = new MessageBytes();
+    stream.on('data', (chunk: Buffer) => {
+      try {
+        count(message.push(chunk));
+      } catch (error) {
+        if (!(error instanceof FramingError)) throw error;
+        // Deferred, because Node 20 may hang if a stream is closed during a read (nodejs/node#52952).
+        realTimers.immediate(() => stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM));
+      }
+    });
+    stream.once('close', () => count(-message.held));
+  });
+}
+
+/** Tracks the message that a call is currently receiving. */
+class MessageBytes {
+  /** The bytes of the message that have arrived so far. */
+  held = 0;
+  readonly #header = Buffer.alloc(headerBytes);
+
+  /** Consumes a chunk and returns the change in `held`. */
+  push(chunk: Buffer): number {
+    const before = this.held;
+    for (let at = 0; at < chunk.length;) {
+      const isHead = this.held < headerBytes;
+      const bytes = Math.min((isHead ? headerBytes : this.#messageBytes()) - this.held, chunk.length - at);
+      if (isHead) chunk.copy(this.#header, this.held, at, at + bytes);
+      this.held += bytes;
+      at += bytes;
+      if (this.held >= headerBytes && this.held === this.#messageBytes()) this.held = 0;
+    }
+    return this.held - before;
+  }
+
+  #messageBytes(): number {
+    return headerBytes + this.#header.readUInt32BE(1);
+  }
+}
+
+/**
+ * With compression, a few bytes could expand to megabytes. grpc-js rejects an encoding that it does not know,
+ * and must not advertise the ones that it does.
+ */
+function refuseCompression(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+  if (headers['grpc-encoding'] !== undefined) headers['grpc-encoding'] = 'compression; send requests uncompressed';
+  const respond = stream.respond.bind(stream);
+  stream.respond = (sent, options) => respond({ ...sent, 'grpc-accept-encoding': 'identity' }, options);
+}

@@ -1,0 +1,255 @@
+import type { RowRange } from './keys.js';
+
+/**
+ * The interface of a key-value storage engine.
+ *
+ * Ordering: calls on one engine take effect in the order in which they are made. A read issued after write()
+ * sees that write even if its promise has not settled, so a turn's applies and reads need not wait for each
+ * other.
+ *
+ * Durability: write() resolves when the batch is visible and atomic with respect to a process crash, but
+ * before it is on disk. sync() resolves when all earlier writes are on disk. A failed write or sync is fatal:
+ * the engine latches the error and rejects every later call with it. After a machine crash, the data consists
+ * of the last sync plus a prefix of the later batches. Each batch is atomic, even with deleteRange.
+ *
+ * Keys are 1 to 8192 bytes long. Keys that start with a zero byte are reserved for the engine. Range bounds
+ * may be any bytes up to that length. All rejections are EngineErrors.
+ */
+export interface Engine {
+  /** False once the engine has failed or close() was called. */
+  readonly usable: boolean;
+  /** Statistics of the value cache, or null if this engine has none. */
+  readonly cacheStats: CacheStats | null;
+  newBatch(): EngineBatch;
+  /**
+   * The bytes of batches whose write() has not settled. Callers that do not await their writes must apply
+   * backpressure as it grows. Above writeBacklogBytesMax (limits.ts), the engine fails with the fatal error
+   * `stalled`.
+   */
+  readonly writeBacklogBytes: number;
+  /** Applies the batch atomically. The engine takes ownership of the batch; do not use it again. */
+  write(batch: EngineBatch): Promise<void>;
+  /**
+   * Makes the batch's operations visible to reads without writing it yet. The caller still owns the batch,
+   * and may add operations and hold it again. Only one batch can be held at a time.
+   *
+   * Returns false if the caller must write() the batch now, because it is full or the engine has no cache.
+   * Otherwise the engine calls `flush` if a later call depends on the batch, and the caller must then write()
+   * it synchronously.
+   */
+  hold(batch: EngineBatch, flush: () => void): boolean;
+  /** Makes the holder write the held batch, if there is one. */
+  writeHeld(): void;
+  /** A durability barrier over all earlier writes. */
+  sync(): Promise<void>;
+  /**
+   * Returns the result of getMany() synchronously if all keys are cached, and null otherwise. The values are
+   * views that are valid only until the next write(), hold(), getMany() or await. Copy them to keep them.
+   */
+  getNow(keys: readonly Buffer[], bytesMax?: number): (Buffer | null)[] | null;
+  /**
+   * Returns one value per key, in the order given, with null for absent keys. They are views into one
+   * buffer, so copy any that you keep for long. Rejects with `tooLarge` above `bytesMax` (default
+   * getManyBytesMax).
+   */
+  getMany(keys: readonly Buffer[], bytesMax?: number): Promise<(Buffer | null)[]>;
+  /**
+   * Returns one consistent page of [start, end). An empty `end` means unbounded. A scan that skips many
+   * tombstones lets later calls run first, and may see their writes.
+   */
+  scan(options: RangeScan): Promise<RangePage>;
+  /**
+   * Like scan() over data rows, but returns the page as the response to a client. The storage thread encodes
+   * it, so the event loop does no work per row.
+   */
+  scanEncoded(options: EncodedScan): Promise<EncodedPage>;
+  /**
+   * Opens a consistent snapshot that includes all writes issued before this call. The caller must close it.
+   * Rejects with `tooManyViews` if openViewsMax are open. A view's reads may settle after later engine calls.
+   */
+  openView(): Promise<EngineView>;
+  /**
+   * Opens a bulk loader for packed rows (packed_rows.ts). The target ranges must be empty, and must not be
+   * written to until the loader is finished or closed. Rejects with `busy` if openLoadersMax are open.
+   */
+  openLoader(targets: readonly LoadTarget[]): Promise<EngineLoader>;
+  /**
+   * Estimates the size of [start, end). Each call scans only a bounded slice (size_map.ts). With `thorough`,
+   * it scans after smaller changes, so that repeated calls follow the size closely.
+   */
+  approximateSize(start: Buffer, end: Buffer, thorough?: boolean): Promise<RangeSize>;
+  diskBytes(): Promise<number>;
+  /**
+   * Reclaims the disk space of deleted rows in the background. Call it periodically. It writes up to one
+   * write buffer, and is nearly free if there is nothing to reclaim. With `isSpaceLow`, it also reclaims
+   * small amounts.
+   */
+  reclaimSpace(isSpaceLow: boolean): Promise<void>;
+  close(): Promise<void>;
+}
+
+export interface CacheStats {
+  /** The number of point reads that hit and missed the cache. */
+  readonly hits: number;
+  readonly misses: number;
+  readonly entries: number;
+  readonly bytes: number;
+}
+
+export interface RangeSize {
+  /** The uncompressed bytes of keys and values. */
+  readonly bytes: number;
+  readonly keys: number;
+  /**
+   * True if the whole range has been counted since the engine was opened. Otherwise the figures are a lower
+   * bound that grows with each call. A small range is complete and exact on the first call.
+   */
+  readonly complete: boolean;
+  /**
+   * A position that divides `bytes` into about equal parts, which need not be the key of a row. It is present
+   * only for large ranges, and only if the engine knows one without a scan.
+   */
+  readonly middle?: Buffer;
+}
+
+/** An atomic write batch. Keys and values are copied immediately, so their buffers may be reused. */
+export interface EngineBatch {
+  /** Whether the value cache should keep the values of subsequent operations. Initially true. */
+  keep: boolean;
+  readonly count: number;
+  /** Bytes of keys and values so far. */
+  readonly bytes: number;
+  /** Stores `value`, prefixed with `head` if given. */
+  put(key: Buffer, value: Buffer, head?: Buffer): void;
+  delete(key: Buffer): void;
+  /**
+   * Deletes [start, end) at this position in the batch, atomically with the other operations. An empty `end`
+   * means unbounded. It is cheap, but a batch with a range of more than deleteRangePointsMax keys is written
+   * twice (batch_applier.ts), so keep bulk writes out of such a batch.
+   */
+  deleteRange(start: Buffer, end: Buffer): void;
+}
+
+export interface RangeScan extends RowRange {
+  readonly limit: number;
+  /**
+   * The page ends once it holds this many bytes, or once cutPageBytesMax bytes of truncated values were read
+   * for it. At least one row is returned if the range has any.
+   */
+  readonly maxBytes: number;
+  readonly reverse: boolean;
+  /** Truncates each value to this many bytes. 0 returns only keys. By default, values are not truncated. */
+  readonly valueBytesMax?: number;
+}
+
+export interface Row {
+  readonly key: Buffer;
+  readonly value: Buffer;
+}
+
+export interface RangePage {
+  readonly rows: readonly Row[];
+  /** True if there may be more rows. The next page may still be empty. */
+  readonly more: boolean;
+}
+
+export interface EncodedScan extends RangeScan {
+  /** The offset of the user key in the engine keys of the range. */
+  readonly userKeyAt: number;
+}
+
+export interface EncodedPage {
+  /** A RowsResult (src/net/wire/read_codec.ts). It includes expired rows. */
+  readonly body: Buffer;
+  /** True if a row of the page has an expiry. */
+  readonly mayExpire: boolean;
+}
+
+/** A consistent snapshot of the engine, unaffected by later writes. */
+export interface EngineView {
+  /** Scans forwards only. */
+  scan(options: Omit<RangeScan, 'reverse'>): Promise<RangePage>;
+  /** Returns a page of rows in packed form, without the closing count (packed_rows.ts). */
+  pack(options: PackOptions): Promise<PackedPage>;
+  close(): Promise<void>;
+}
+
+export interface PackOptions extends Pick<RangeScan, 'start' | 'end' | 'limit' | 'maxBytes'> {
+  /** The tag written before each row. */
+  readonly tag: number;
+  /** The length of the key prefix to omit, at most 9 bytes. */
+  readonly skip: number;
+  readonly chunkBytes: number;
+}
+
+export interface PackedPage {
+  readonly chunks: readonly Buffer[];
+  readonly rows: number;
+  /** Where the next page starts, or null if this is the last page. */
+  readonly next: Buffer | null;
+}
+
+/** The destination of packed rows with one tag. Each key gets `prefix` and must then be in [start, end). */
+export interface LoadTarget extends RowRange {
+  readonly tag: number;
+  /** At most 9 bytes. */
+  readonly prefix: Buffer;
+  /** The required length of the rows' keys. By default, any length is accepted. */
+  readonly keyBytes?: number | undefined;
+}
+
+/**
+ * Bulk-loads rows into the engine. Each write() is ordered with the engine's other calls and is visible when
+ * it resolves. Loading is not atomic: until finish() and a sync(), a crash may leave any part of the rows.
+ */
+export interface EngineLoader {
+  /**
+   * Loads the next chunk, which may end mid-row. Malformed data rejects with a non-fatal `corruption` error
+   * and closes the loader.
+   */
+  write(chunk: Buffer): Promise<void>;
+  /**
+   * Resolves with the row count once all rows are visible. Rejects with `corruption` if the closing count is
+   * missing or wrong.
+   */
+  finish(): Promise<number>;
+  /** Aborts the load. Rows that were already written remain. */
+  close(): Promise<void>;
+}
+
+/**
+ * Why an engine call failed.
+ *
+ *   unsupported   no RocksDB binding loads here, or the data directory belongs to another binding
+ *   locked        another process has the directory open
+ *   corruption    a file is corrupt, or packed rows are malformed or out of range
+ *   io            a file system error (full disk, failed sync, missing permissions)
+ *   closed        the engine, view or loader is closed
+ *   busy          too many reads are queued or loaders are open; retry later
+ *   tooManyViews  openViewsMax views are open
+ *   tooLarge      the values of one getMany exceed its byte limit
+ *   stalled       the write backlog exceeded writeBacklogBytesMax (fatal)
+ *   died          the storage thread exited unexpectedly (fatal)
+ */
+export type EngineErrorCode =
+  'unsupported' | 'locked' | 'corruption' | 'io' | 'closed' | 'busy' | 'tooManyViews' | 'tooLarge' | 'stalled' | 'died';
+
+/**
+ * Returns true if a read hit corrupt rows. The engine keeps running, but the replica that owns them cannot.
+ */
+export function isCorruptionError(error: unknown): boolean {
+  return error instanceof EngineError && error.code === 'corruption' && !error.fatal;
+}
+
+/** The error type of all engine calls. After a `fatal` error, the engine accepts only close(). */
+export class EngineError extends Error {
+  override readonly name = 'EngineError';
+  readonly code: EngineErrorCode;
+  readonly fatal: boolean;
+
+  constructor(code: EngineErrorCode, message: string, options: { fatal?: boolean; cause?: unknown } = {}) {
+    super(message, options);
+    this.code = code;
+    this.fatal = options.fatal ?? false;
+  }
+}

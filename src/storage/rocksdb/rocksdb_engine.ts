@@ -1,0 +1,328 @@
+import { Worker } from 'node:worker_threads';
+import { assert, must } from '../../base/assert.js';
+import {
+  type EncodedPage,
+  type EncodedScan,
+  type Engine,
+  type EngineBatch,
+  EngineError,
+  type EngineLoader,
+  type EngineView,
+  type LoadTarget,
+  type RangePage,
+  type RangeScan,
+  type RangeSize,
+  type Row,
+} from '../engine.js';
+import {
+  engineKeyBytesMax,
+  getManyBytesMax,
+  getManyKeysMax,
+  messageBytesMax,
+  messagesInFlightMax,
+  readBacklogMax,
+  rowSlabBytes,
+  writeBacklogBytesMax,
+} from '../limits.js';
+import { OpBatch } from '../op_batch.js';
+import { assertScan } from '../scan_options.js';
+import { UncachedEngine } from '../uncached_engine.js';
+import type { BindingName } from './load_binding.js';
+import type { StorageSettings } from './rocksdb_binding.js';
+import {
+  type StorageCall,
+  transferList,
+  packBuffers,
+  type Replies,
+  type StorageReply,
+  type StorageRequest,
+  type StorageOpenError,
+  unpackBuffers,
+  unpackPage,
+} from './rocksdb_protocol.js';
+
+export interface RocksdbEngineOptions extends StorageSettings {
+  /** Defaults to the first binding that loads. Servers pass the binding of their data directory. */
+  readonly binding?: BindingName | undefined;
+  /** Default writeBacklogBytesMax. */
+  readonly writeBacklogBytesMax?: number;
+  /** Default readBacklogMax. */
+  readonly readBacklogMax?: number;
+  /** Called once, when a write or sync failed or the storage thread died. The store must exit. */
+  onFatal(error: Error): void;
+}
+
+/** Rejects with EngineError `locked`, `corruption`, `unsupported` or `io`. */
+export async function openRocksdbEngine(options: RocksdbEngineOptions): Promise<Engine> {
+  const { binding, path, cacheBytes, writeBufferBytes, compression, backgroundJobs } = options;
+  const worker = new Worker(new URL('./storage_thread.js', import.meta.url), {
+    workerData: { binding, path, cacheBytes, writeBufferBytes, compression, backgroundJobs },
+    name: 'skerry-storage',
+  });
+  await waitUntilOpen(worker, path);
+  return new RocksdbEngine(worker, options);
+}
+
+const corruptionRemedy =
+  '; start this store on an empty data directory: it joins as a new store, and the lost replicas are re-created';
+
+/** Waits until the storage thread has opened the database. On failure, rejects after the thread exits. */
+function waitUntilOpen(worker: Worker, path: string): Promise<void> {
+  let failure = new EngineError('died', `the storage thread of ${path} exited before it opened the engine`);
+  return new Promise((resolve, reject) => {
+    worker.once('exit', () => reject(failure));
+    worker.once('error', (cause: Error) => {
+      failure = new EngineError('died', `the storage thread of ${path} failed: ${cause.message}`, { cause });
+    });
+    worker.once('message', (rejection: StorageOpenError | null) => {
+      const remedy = rejection?.code === 'corruption' ? corruptionRemedy : '';
+      if (rejection === null) resolve();
+      else
+        failure = new EngineError(rejection.code, `cannot open the engine at ${path}: ${rejection.message}${remedy}`);
+    });
+  });
+}
+
+interface Pending {
+  /** The request's contribution to the write and read backlogs. */
+  readonly writeBytes: number;
+  readonly isRead: boolean;
+  onReply: (reply: StorageReply) => void;
+  fail: (error: EngineError) => void;
+}
+
+const noop = (): void => undefined;
+const emptyBuffer = Buffer.alloc(0);
+
+/**
+ * The main thread's side of the RocksDB engine. Each call packs its request immediately, so callers may reuse
+ * their buffers. Requests are sent in order, with at most one message per event loop iteration and at most
+ * messagesInFlightMax in flight.
+ */
+class RocksdbEngine extends UncachedEngine implements Engine {
+  readonly #worker: Worker;
+  readonly #options: RocksdbEngineOptions;
+  #out: { readonly request: StorageRequest; readonly bytes: number }[] = [];
+  readonly #pending = new Map<number, Pending>();
+  #lastId = 0;
+  #inFlight = 0;
+  #flushPlanned = false;
+  #sentThisTick = false;
+  #readBacklog = 0;
+  #idle: () => void = noop;
+  #hasDied = false;
+
+  constructor(worker: Worker, options: RocksdbEngineOptions) {
+    super(rowSlabBytes, true, (error) => options.onFatal(error));
+    this.#worker = worker;
+    this.#options = options;
+    worker.on('message', ({ replies, isHandled }: Replies) => {
+      for (const reply of replies) this.#handleReply(reply);
+      if (isHandled) this.#inFlight--;
+      this.#flush();
+    });
+    worker.on('error', (error: Error) => {
+      this.latch(new EngineError('died', `the storage thread failed: ${error.message}`, { fatal: true, cause: error }));
+    });
+    worker.on('exit', () => {
+      // After close(), the thread replies to all requests before it exits.
+      if (this.closing === null || this.#pending.size > 0)
+        this.latch(new EngineError('died', 'the storage thread exited unexpectedly', { fatal: true }));
+    });
+  }
+
+  write(batch: EngineBatch): Promise<void> {
+    assert(batch instanceof OpBatch, 'the batch belongs to this engine');
+    batch.seal();
+    if (this.writeBacklogBytes + batch.bytes > (this.#options.writeBacklogBytesMax ?? writeBacklogBytesMax)) {
+      const message = `${this.writeBacklogBytes} bytes of writes are queued for the storage thread`;
+      this.latch(new EngineError('stalled', message, { fatal: true }));
+    }
+    const parts = batch.parts.map(({ slab, start, end }) => ({ memory: slab.bytes.buffer, start, end }));
+    const call = { kind: 'write', hasRanges: batch.hasRanges, parts } as const;
+    return this.#request(call, null, () => batch.release(), { writeBytes: batch.bytes, isRead: false });
+  }
+
+  sync(): Promise<void> {
+    return this.#request({ kind: 'sync' }, null, noop, { writeBytes: 0, isRead: false });
+  }
+
+  getMany(keys: readonly Buffer[], bytesMax = getManyBytesMax): Promise<(Buffer | null)[]> {
+    assert(keys.length <= getManyKeysMax, 'a getMany has at most getManyKeysMax keys');
+    return this.#request({ kind: 'getMany', bytesMax }, keys, ({ packed }) => unpackBuffers(packed));
+  }
+
+  scan(options: RangeScan): Promise<RangePage> {
+    return this.#scanView(0, options);
+  }
+
+  scanEncoded(options: EncodedScan): Promise<EncodedPage> {
+    assertScan(options);
+    const { start, end, ...limits } = options;
+    return this.#request({ kind: 'scanEncoded', limits }, [start, end], ({ numbers, packed }) => ({
+      body: Buffer.from(must(packed, 'the body of a page')),
+      mayExpire: numbers?.[0] === 1,
+    }));
+  }
+
+  async openView(): Promise<EngineView> {
+    const view = await this.#request({ kind: 'openView' }, null, ({ id }) => id);
+    return {
+      scan: (options) => this.#scanView(view, { ...options, reverse: false }),
+      pack: ({ start, end, chunkBytes, ...limits }) => {
+        assertScan({ start, end, ...limits, reverse: false });
+        return this.#request({ kind: 'pack', view, limits }, [start, end], (reply) => unpackPage(reply, chunkBytes));
+      },
+      close: () => this.#release({ kind: 'closeView', view }),
+    };
+  }
+
+  async openLoader(targets: readonly LoadTarget[]): Promise<EngineLoader> {
+    const call = { kind: 'openLoader', targets: targets.map(({ tag, keyBytes }) => ({ tag, keyBytes })) } as const;
+    const bounds = targets.flatMap(({ prefix, start, end }) => [prefix, start, end]);
+    const loader = await this.#request(call, bounds, ({ id }) => id);
+    return {
+      write: (chunk) =>
+        this.#request({ kind: 'load', loader }, [chunk], noop, { writeBytes: chunk.length, isRead: false }),
+      finish: () => this.#request({ kind: 'finishLoader', loader }, null, ({ numbers }) => numbers?.[0] ?? 0),
+      close: () => this.#release({ kind: 'closeLoader', loader }),
+    };
+  }
+
+  approximateSize(start: Buffer, end: Buffer, thorough = false): Promise<RangeSize> {
+    assert(start.length <= engineKeyBytesMax && end.length <= engineKeyBytesMax, 'range bounds are engine keys');
+    const call = { kind: 'size', thorough } as const;
+    return this.#request(call, [start, end], ({ numbers: [bytes = 0, keys = 0, complete] = [], packed }) => {
+      const size = { bytes, keys, complete: complete === 1 };
+      const [middle = null] = unpackBuffers(packed);
+      return middle === null ? size : { ...size, middle };
+    });
+  }
+
+  diskBytes(): Promise<number> {
+    return this.#request({ kind: 'diskBytes' }, null, ({ numbers }) => numbers?.[0] ?? 0);
+  }
+
+  async reclaimSpace(isSpaceLow: boolean): Promise<void> {
+    while (await this.#request({ kind: 'reclaim', isSpaceLow }, null, ({ numbers }) => numbers?.[0] === 1));
+  }
+
+  /** Waits for all pending requests, so that nothing uses the database while it is being closed. */
+  protected async finish(): Promise<void> {
+    if (this.#pending.size > 0) await new Promise<void>((resolve) => (this.#idle = resolve));
+    if (this.#hasDied) return;
+    const exited = new Promise<void>((resolve) => this.#worker.once('exit', () => resolve()));
+    const closed = new Promise<void>((resolve, reject) => {
+      const pending = { writeBytes: 0, isRead: false, onReply: () => resolve(), fail: reject };
+      this.#register({ kind: 'close' }, null, pending);
+    });
+    await Promise.race([closed, exited]);
+    await exited;
+  }
+
+  #scanView(view: number, options: RangeScan): Promise<RangePage> {
+    assertScan(options);
+    const { start, end, ...limits } = options;
+    return this.#request({ kind: 'scan', view, limits }, [start, end], ({ numbers, packed }) => {
+      const buffers = unpackBuffers(packed);
+      const rows: Row[] = [];
+      for (let i = 0; i < buffers.length; i += 2)
+        rows.push({ key: buffers[i] ?? emptyBuffer, value: buffers[i + 1] ?? emptyBuffer });
+      return { rows, more: numbers?.[0] === 1 };
+    });
+  }
+
+  /** Closes a view or loader. After a failure or close(), the storage thread closes all of them itself. */
+  #release(call: StorageCall): Promise<void> {
+    if (!this.usable) return Promise.resolve();
+    return this.#request(call, null, noop, { writeBytes: 0, isRead: false });
+  }
+
+  #request<T>(
+    call: StorageCall,
+    buffers: readonly Buffer[] | null,
+    onReply: (reply: StorageReply) => T,
+    cost: Pick<Pending, 'writeBytes' | 'isRead'> = { writeBytes: 0, isRead: true },
+  ): Promise<T> {
+    const rejection = this.unavailableError() ?? (cost.isRead ? this.#overload() : null);
+    if (rejection !== null) return Promise.reject(rejection);
+    return new Promise<T>((resolve, reject) => {
+      this.#register(call, buffers, { ...cost, onReply: (reply) => resolve(onReply(reply)), fail: reject });
+    });
+  }
+
+  #overload(): EngineError | null {
+    if (this.#readBacklog < (this.#options.readBacklogMax ?? readBacklogMax)) return null;
+    return new EngineError('busy', `${this.#readBacklog} reads are queued for the storage thread`);
+  }
+
+  #register(call: StorageCall, buffers: readonly Buffer[] | null, pending: Pending): void {
+    // 0 is never used as an id, because view 0 means a scan without a view.
+    const id = this.#lastId === 0xffffffff ? 1 : this.#lastId + 1;
+    assert(!this.#pending.has(id), 'the id of a pending request is not reused');
+    this.#lastId = id;
+    this.#pending.set(id, pending);
+    this.writeBacklogBytes += pending.writeBytes;
+    if (pending.isRead) this.#readBacklog++;
+    const request: StorageRequest = buffers === null ? { id, call } : { id, call, packed: packBuffers(buffers) };
+    this.#out.push({ request, bytes: pending.writeBytes + (request.packed?.byteLength ?? 0) });
+    this.#planFlush();
+  }
+
+  /**
+   * Schedules a send as a microtask. After the first send of an event loop iteration, requests wait for its
+   * end.
+   */
+  #planFlush(): void {
+    if (this.#flushPlanned || this.#sentThisTick) return;
+    this.#flushPlanned = true;
+    queueMicrotask(() => {
+      this.#flushPlanned = false;
+      this.#flush();
+    });
+  }
+
+  #flush(): void {
+    if (this.#out.length === 0 || this.#sentThisTick || this.#inFlight >= messagesInFlightMax) return;
+    let count = 0;
+    for (let bytes = 0; count < this.#out.length && bytes < messageBytesMax; count++)
+      bytes += this.#out[count]?.bytes ?? 0;
+    const requests = this.#out.splice(0, count).map(({ request }) => request);
+    this.#worker.postMessage(requests, transferList(requests));
+    this.#inFlight++;
+    this.#sentThisTick = true;
+    setImmediate(() => {
+      this.#sentThisTick = false;
+      this.#flush();
+    });
+  }
+
+  #handleReply(reply: StorageReply): void {
+    const pending = this.#pending.get(reply.id);
+    assert(pending !== undefined, 'a reply matches a pending request');
+    this.#pending.delete(reply.id);
+    this.writeBacklogBytes -= pending.writeBytes;
+    if (pending.isRead) this.#readBacklog--;
+    if (reply.error === undefined) {
+      pending.onReply(reply);
+    } else {
+      const { fatal, code, message } = reply.error;
+      const error = new EngineError(code, message, { fatal });
+      if (fatal) this.latch(error);
+      pending.fail(this.failure ?? error);
+    }
+    // Release the callbacks, because stale Map tables may retain this object (see "Garbage" in
+    // src/consensus/host/index.ts).
+    pending.onReply = pending.fail = noop;
+    if (this.#pending.size === 0) this.#idle();
+  }
+
+  protected override latch(error: EngineError): void {
+    super.latch(error);
+    if (error.code !== 'died') return;
+    this.#hasDied = true;
+    for (const pending of this.#pending.values()) pending.fail(error);
+    this.#pending.clear();
+    this.#idle();
+  }
+}

@@ -1,0 +1,225 @@
+import { isBelow, keyAfter } from '../../model/encoded_key.js';
+import type { EmptySpans } from '../empty_spans.js';
+import type { RangePage, RangeScan, Row } from '../engine.js';
+import { rowBounds, type RowRange } from '../keys.js';
+import {
+  scanHoldMs,
+  scanStepBytes,
+  scanStepRows,
+  sizePiecesMax,
+  sizeSliceBytes,
+  sizeSliceRows,
+  slowStepMs,
+  viewSliceBytes,
+  viewSliceRows,
+} from '../limits.js';
+import { measure, PageRows } from '../scan_options.js';
+import type { CountedSlice } from '../size_map.js';
+import type { CursorRows, Database, ViewCursor } from './rocksdb_binding.js';
+
+const emptyBuffer = Buffer.alloc(0);
+const noop = (): void => undefined;
+/** The assumed minimum read throughput for values, so that large values are not mistaken for tombstones. */
+const valueBytesPerMs = 256 * 1024;
+
+interface RangeSlice {
+  readonly rows: readonly Row[];
+  /** Where to continue: the new start, or the new end in reverse. Null if the range is finished. */
+  readonly next: Buffer | null;
+}
+
+/**
+ * Reads ranges of the live data synchronously. It never blocks the thread for long: it skips tombstones in
+ * steps and returns after a time limit, possibly without any row (empty_spans.ts).
+ */
+export class RangeReader {
+  readonly #db: Pick<Database, 'openCursor'>;
+  readonly #emptySpans: EmptySpans;
+  readonly #nowMs: () => number;
+
+  constructor(db: Pick<Database, 'openCursor'>, emptySpans: EmptySpans, nowMs: () => number) {
+    this.#db = db;
+    this.#emptySpans = emptySpans;
+    this.#nowMs = nowMs;
+  }
+
+  read(options: RangeScan): RangeSlice {
+    const { reverse } = options;
+    const page = new PageRows(options);
+    let { start, end } = rowBounds(options.start, options.end);
+    let nowMs = this.#nowMs();
+    /** The time spent skipping tombstones. */
+    let lostMs = 0;
+    /**
+     * The key and time since which no row was found. `isWide` is true if a checkpoint was crossed since then.
+     */
+    let from = reverse ? end : start;
+    let fromMs = nowMs;
+    let isWide = false;
+    /** The number of rows that are still to be read one at a time, and the slow batches so far. */
+    let singleRows = 0;
+    let slowBatches = 0;
+    const foundNone = (to: Buffer, valueBytes: number): void => {
+      const tookMs = nowMs - fromMs - valueBytes / valueBytesPerMs;
+      if (isWide || tookMs >= slowStepMs)
+        this.#emptySpans.recordEmpty(reverse ? to : from, reverse ? from : to, tookMs, isWide);
+      if (isWide) lostMs += tookMs;
+      isWide = false;
+    };
+    for (;;) {
+      if (reverse) end = this.#emptySpans.skipDown(end);
+      else start = this.#emptySpans.skipUp(start);
+      const isDone = Buffer.compare(start, end) >= 0;
+      if (isDone || (isWide && lostMs + nowMs - fromMs >= scanHoldMs)) {
+        const edge = reverse ? end : start;
+        foundNone(edge, 0);
+        return { rows: page.rows, next: isDone ? null : edge };
+      }
+      const low = reverse ? this.#emptySpans.stopDown(start, end) : start;
+      const high = reverse ? end : this.#emptySpans.stopUp(start, end);
+      const values = options.valueBytesMax !== 0;
+      const cursor = this.#db.openCursor({ start: low, end: high, reverse, values, stepBytes: scanStepBytes });
+      let wasSlow = false;
+      try {
+        // The first row is read alone, because a run of tombstones most often precedes it.
+        for (let count = 1; ; count = singleRows-- > 0 ? 1 : Math.min(page.rowsLeft + 1, scanStepRows)) {
+          const { rows: flat, finished } = cursor.read(count);
+          nowMs = this.#nowMs();
+          wasSlow = count > 1 && nowMs - fromMs - sumLengths(flat) / valueBytesPerMs >= slowStepMs;
+          const [first, firstValue = emptyBuffer] = flat;
+          if (wasSlow || first === undefined) break;
+          if (count === 1) foundNone(reverse ? keyAfter(first) : first, firstValue.length);
+          let key = first;
+          for (let i = 0; i < flat.length; i += 2) {
+            key = flat[i] ?? emptyBuffer;
+            if (page.isFull) return { rows: page.rows, next: reverse ? keyAfter(key) : key };
+            page.add(key, flat[i + 1] ?? emptyBuffer);
+          }
+          from = reverse ? key : keyAfter(key);
+          fromMs = nowMs;
+          if (finished) break;
+        }
+      } finally {
+        cursor.close();
+      }
+      if (wasSlow) {
+        // A batch does not show where its tombstones are, so its rows are read again one at a time. A
+        // garbage collection also makes a batch slow, so batching resumes, but later after each slow batch.
+        singleRows = scanStepRows * 2 ** slowBatches++;
+        fromMs = nowMs;
+        if (reverse) end = from;
+        else start = from;
+        continue;
+      }
+      isWide = true;
+      if (reverse) end = low;
+      else start = high;
+    }
+  }
+}
+
+function sumLengths(buffers: CursorRows['rows']): number {
+  return buffers.reduce((sum, buffer) => sum + (buffer?.length ?? 0), 0);
+}
+
+/** Counts a bounded slice of [start, end), continuing past runs of tombstones. */
+export function countSlice(reader: RangeReader, start: Buffer, end: Buffer, slices: number): CountedSlice {
+  let limit = slices * sizeSliceRows;
+  let maxBytes = slices * sizeSliceBytes;
+  const rows: Row[] = [];
+  let next: Buffer | null = start;
+  for (let piece = 1; piece <= sizePiecesMax && next !== null && limit > 0 && maxBytes > 0; piece++) {
+    const read: RangeSlice = reader.read({ start: next, end, limit, maxBytes, reverse: false });
+    rows.push(...read.rows);
+    limit -= read.rows.length;
+    maxBytes -= measure(read.rows).bytes;
+    ({ next } = read);
+  }
+  return { ...measure(rows), next };
+}
+
+/** Rows buffered from a cursor. The page for [start, end) continues with them at index `from`. */
+interface Slice extends CursorRows, RowRange {
+  readonly from: number;
+}
+
+/**
+ * A consistent view. Pages are read one at a time, in slices, without blocking writes.
+ */
+export class RocksdbView {
+  readonly #cursor: ViewCursor;
+  /** The empty spans as of the view's creation. */
+  readonly #emptySpans: EmptySpans;
+  /** Rows that were read beyond the last page. The next page usually begins with them. */
+  #leftover: Slice | null = null;
+  /** The slice after `leftover`, which is read while a sequential reader handles its last page. */
+  #ahead: Promise<CursorRows> | null = null;
+  #last: Promise<unknown> = Promise.resolve();
+
+  constructor(db: Database, emptySpans: EmptySpans) {
+    this.#emptySpans = emptySpans.copy();
+    this.#cursor = db.openView(viewSliceBytes);
+  }
+
+  scan(options: RangeScan): Promise<RangePage> {
+    const page = this.#last.then(() => this.#page(options));
+    // The next page waits for this one, but a failure rejects only its own call.
+    this.#last = page.then(noop, noop);
+    return page;
+  }
+
+  /** Closes the view after the pages that were requested so far. */
+  async close(): Promise<void> {
+    await this.#last;
+    await this.#discardAhead();
+    this.#cursor.close();
+  }
+
+  /** Waits until the cursor is idle. A failure is ignored, because no page needs those rows. */
+  async #discardAhead(): Promise<void> {
+    await this.#ahead?.catch(noop);
+    this.#ahead = null;
+  }
+
+  /** Returns the next slice. With `readsAhead`, it starts to read the one after it, unless the range ends. */
+  async #nextSlice(rows: number, end: Buffer, readsAhead: boolean): Promise<CursorRows> {
+    const pending = this.#ahead ?? this.#cursor.read(rows);
+    this.#ahead = null;
+    const slice = await pending;
+    if (readsAhead && !slice.finished && isBelow(slice.rows.at(-2) ?? end, end)) {
+      this.#ahead = this.#cursor.read(rows);
+      // The page that needs the slice reports its failure.
+      this.#ahead.catch(noop);
+    }
+    return slice;
+  }
+
+  async #page(options: RangeScan): Promise<RangePage> {
+    const { limit } = options;
+    const { start, end } = rowBounds(options.start, options.end);
+    const page = new PageRows(options);
+    const { rows } = page;
+    let slice = this.#leftover?.start.equals(start) === true && this.#leftover.end.equals(end) ? this.#leftover : null;
+    this.#leftover = null;
+    const isSequential = slice !== null;
+    if (!isSequential) {
+      await this.#discardAhead();
+      this.#cursor.seek(this.#emptySpans.skipUp(start), end);
+    }
+    for (;;) {
+      const count = Math.min(limit - rows.length + 1, viewSliceRows);
+      const { rows: flat, finished } = slice ?? (await this.#nextSlice(count, end, isSequential));
+      for (let i = slice?.from ?? 0; i < flat.length; i += 2) {
+        const key = flat[i] ?? emptyBuffer;
+        if (!isBelow(key, end)) return { rows, more: false };
+        if (page.isFull) {
+          this.#leftover = { rows: flat, from: i, finished, start: keyAfter(rows.at(-1)?.key ?? emptyBuffer), end };
+          return { rows, more: true };
+        }
+        page.add(key, flat[i + 1] ?? emptyBuffer);
+      }
+      if (finished) return { rows, more: false };
+      slice = null;
+    }
+  }
+}

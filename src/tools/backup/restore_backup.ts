@@ -1,0 +1,237 @@
+import { endOfPrefix, inRange } from '../../model/encoded_key.js';
+import { forEachBounded } from '../../client/core/bounded.js';
+import { hasReason } from '../../client/core/history/history_calls.js';
+import type { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import { type CreateKeyspaceOptions, SkerryError } from '../../client/index.js';
+import { PlacementPolicy } from '../../net/gen/skerry/v1/admin.js';
+import type { BackupCluster } from './backup_cluster.js';
+import { BackupError, type BackupTarget } from './backup_target.js';
+import { readChunk } from './chunk.js';
+import { chunksInFlightMax, requestTimeoutMs } from './limits.js';
+import type { SavedKeyspace } from './manifest.js';
+import { readMarker, RestoreClaim, type RestoreMarker, type StoredMarker } from './restore_claim.js';
+import { type EntryOptions, listPlannedChunks, restoreEntries } from './restore_entries.js';
+import type { RestorePlan } from './restore_plan.js';
+
+/** Checks a restore, creates its keyspace, and continues one that was interrupted. */
+
+export interface RestoreOptions extends EntryOptions {
+  /** The name of the keyspace to create. */
+  readonly name: string;
+  /** If true, restores the keyspace's placement policy, and not only its replica count. */
+  readonly policies: boolean;
+  /** Replaces the saved number of replicas. */
+  readonly replicas?: number | undefined;
+  /** If false, the quota and the rate limit are not restored. */
+  readonly limits?: boolean | undefined;
+  readonly log: (text: string) => void;
+}
+
+/** What a restore finds under its keyspace's name. */
+interface Destination {
+  /**
+   *     free        no keyspace has the name
+   *     taken       a keyspace that applications may use has it
+   *     restored    an earlier run has completed the same restore
+   *     resumable   an earlier run of the same restore was interrupted
+   *     abandoned   an interrupted restore of something else has left a hidden keyspace
+   */
+  readonly state: 'free' | 'taken' | 'restored' | 'resumable' | 'abandoned';
+  /** Null if the user may not use the metadata table. */
+  readonly stored: StoredMarker | null;
+}
+
+function describeSource({ backup, keyspace, revision }: RestorePlan, { prefix }: RestoreOptions): string {
+  return [backup.name, keyspace.name, revision, prefix?.toString('hex') ?? ''].join(' ');
+}
+
+export async function inspectDestination(
+  cluster: BackupCluster,
+  plan: RestorePlan,
+  options: RestoreOptions,
+): Promise<Destination> {
+  const stored = await readMarker(cluster, options.name);
+  const existing = (await cluster.admin.listKeyspaces()).find(({ name }) => name === options.name);
+  const marker = stored?.marker ?? null;
+  if (existing === undefined) return { state: 'free', stored };
+  // The earlier run stopped while it created the keyspace, unless somebody else created it afterwards.
+  if (marker?.keyspaceId === 0)
+    return { state: (await isEmpty(cluster, options.name)) ? 'abandoned' : 'taken', stored };
+  if (marker?.keyspaceId !== existing.keyspaceId) return { state: 'taken', stored };
+  const isSame = marker.source === describeSource(plan, options);
+  if (marker.isComplete) return { state: isSame ? 'restored' : 'taken', stored };
+  return { state: isSame ? 'resumable' : 'abandoned', stored };
+}
+
+async function isEmpty(cluster: BackupCluster, name: string): Promise<boolean> {
+  const client = await cluster.connect(name, { isRestore: true });
+  try {
+    return (await client.scan({ keysOnly: true, limit: 1, timeoutMs: requestTimeoutMs }).next()).done === true;
+  } finally {
+    client.close();
+  }
+}
+
+/** `remedies` lists further ones, each followed by a comma and a space. */
+export function keyspacesExist(taken: readonly { name: string; savedName: string }[], remedies = ''): SkerryError {
+  const names = taken.map(({ name }) => JSON.stringify(name)).join(', ');
+  const problem = taken.length === 1 ? `keyspace ${names} already exists` : `keyspaces ${names} already exist`;
+  const rename = `restore under another name with --keyspace ${taken[0]?.savedName ?? ''} --as NAME`;
+  return new SkerryError('ALREADY_EXISTS', `${problem}: ${rename}, ${remedies}or drop the existing one first`);
+}
+
+/** Checks that the cluster can hold the new keyspace. @throws SkerryError */
+export async function checkPlacement(
+  { admin }: BackupCluster,
+  plan: RestorePlan,
+  options: RestoreOptions,
+): Promise<void> {
+  try {
+    await admin.planKeyspace(options.name, toCreateOptions(plan.keyspace, options));
+  } catch (error) {
+    if (!(error instanceof SkerryError) || error.code !== 'FAILED_PRECONDITION') throw error;
+    const remedy = options.policies ? '; to restore it without its placement policy, omit --policies' : '';
+    const message = `keyspace ${options.name} cannot be created: ${error.message}${remedy}`;
+    throw new SkerryError(error.code, message, { details: error.details, cause: error });
+  }
+}
+
+/** Reads every file that the restore needs. @throws BackupError DAMAGED */
+export async function checkFiles(target: BackupTarget, plan: RestorePlan, options: EntryOptions): Promise<void> {
+  try {
+    await forEachBounded(listPlannedChunks(plan, options.prefix), chunksInFlightMax, async ({ chunk, nameChunk }) => {
+      await readChunk(target, chunk, nameChunk);
+      options.progress(chunk.bytes);
+    });
+  } catch (error) {
+    if (!(error instanceof BackupError) || error.code !== 'DAMAGED') throw error;
+    const problem = `keyspace ${plan.keyspace.name} cannot be restored from backup ${plan.backup.name}`;
+    throw new BackupError('DAMAGED', `${problem}: ${error.message}; name another backup, or use --exclude`, error);
+  }
+}
+
+/** The keyspace is pre-split as in the backup, so that all stores share the load from the start. */
+function toCreateOptions(
+  { isHash, replicas, policy, shards }: SavedKeyspace,
+  options: RestoreOptions,
+): CreateKeyspaceOptions {
+  const { prefix = Buffer.alloc(0) } = options;
+  const starts = shards.slice(1).map(({ start }) => Buffer.from(start, 'base64'));
+  const splitKeys = starts.filter((key) => inRange(key, prefix, endOfPrefix(prefix)));
+  const saved = PlacementPolicy.decode(Buffer.from(policy, 'base64'));
+  const voters = options.replicas ?? saved.voters;
+  return {
+    ...(options.policies
+      ? { policy: { ...saved, voters, spreadOver: Math.min(saved.spreadOver, voters) } }
+      : { replicas: options.replicas ?? replicas }),
+    ...(isHash ? { shards: shards.length } : { splitKeys }),
+  };
+}
+
+/**
+ * Restores a keyspace into a new one, which clients cannot open until it is complete. Returns its number of
+ * entries. Call removeMarkers() when all keyspaces of a command have been restored.
+ * @throws BackupError, SkerryError ALREADY_EXISTS
+ */
+export async function restoreKeyspace(
+  cluster: BackupCluster,
+  target: BackupTarget,
+  plan: RestorePlan,
+  options: RestoreOptions,
+): Promise<number> {
+  const { name, log } = options;
+  const { state, stored } = await inspectDestination(cluster, plan, options);
+  if (state === 'taken') throw keyspacesExist([{ name, savedName: plan.keyspace.name }]);
+  const earlier = stored?.marker ?? null;
+  if (state === 'restored') {
+    log(`an earlier run has already restored ${name}`);
+    return earlier?.entries ?? 0;
+  }
+  const fresh = {
+    isComplete: false,
+    source: describeSource(plan, options),
+    restoredUpTo: '',
+    entriesUpTo: '',
+    entries: 0,
+  };
+  const claim = new RestoreClaim(
+    cluster,
+    name,
+    state === 'free' || earlier === null ? { ...fresh, keyspaceId: 0 } : earlier,
+  );
+  if (stored !== null) await claim.take(stored, log);
+  else log(`without the metadata grant, this restore cannot hide ${name} from clients, and cannot be continued`);
+  try {
+    if (state === 'resumable') log(`continuing the interrupted restore of ${name}`);
+    else await createKeyspace(cluster, plan, options, claim, state === 'abandoned' ? fresh : null);
+    const client = await cluster.connect(name, { isRestore: true });
+    try {
+      claim.marker.entries = await restoreEntries({
+        ...options,
+        runtime: cluster.runtime,
+        client,
+        target,
+        plan,
+        claim,
+      });
+      await restoreSettings(cluster, client, plan.keyspace, options);
+    } finally {
+      client.close();
+    }
+    claim.marker.isComplete = true;
+    await claim.flush();
+    return claim.marker.entries;
+  } finally {
+    await claim.release();
+  }
+}
+
+/** `replacement` is the progress to start again from, if an abandoned keyspace must be dropped first. */
+async function createKeyspace(
+  { admin }: BackupCluster,
+  plan: RestorePlan,
+  options: RestoreOptions,
+  claim: RestoreClaim,
+  replacement: Partial<RestoreMarker> | null,
+): Promise<void> {
+  const { name } = options;
+  if (replacement !== null) {
+    options.log(`dropping the incomplete keyspace ${name} that an interrupted restore has left`);
+    await admin.dropKeyspace(name);
+    Object.assign(claim.marker, replacement, { keyspaceId: 0 });
+    await claim.flush();
+  }
+  try {
+    const created = await admin.createKeyspace(name, { ...toCreateOptions(plan.keyspace, options), wait: true });
+    claim.marker.keyspaceId = created.keyspaceId;
+  } catch (error) {
+    // The marker must not hide a keyspace that somebody else creates.
+    if (error instanceof SkerryError && error.code !== 'UNDETERMINED' && !error.retryable) await claim.release(true);
+    throw error;
+  }
+  await claim.flush();
+}
+
+/** These come last, because limits would throttle the restore, and a history would store it twice. */
+async function restoreSettings(
+  { admin }: BackupCluster,
+  client: KeyspaceClient,
+  saved: SavedKeyspace,
+  { name, limits = true, log }: RestoreOptions,
+): Promise<void> {
+  const restore = async (what: string, change: Promise<unknown>): Promise<void> => {
+    try {
+      await change;
+      log(`restored the ${what} of ${name}`);
+    } catch (error) {
+      const isRefused = error instanceof SkerryError && error.code === 'PERMISSION_DENIED';
+      if (!isRefused && !hasReason(error, 'VERSION_TOO_LOW')) throw error;
+      log(`could not restore the ${what} of ${name}: ${(error as SkerryError).message}`);
+    }
+  };
+  if (limits && saved.limits !== undefined) await restore('limits', admin.setKeyspaceLimits(name, saved.limits));
+  // A copy under another name is usually temporary, and a continuous backup should not archive it.
+  if (name === saved.name && saved.retainMs !== undefined) {
+    await restore('history retention', client.history.setRetention(saved.retainMs, { timeoutMs: requestTimeoutMs }));
+  }
+}

@@ -1,0 +1,175 @@
+import { createPublicKey, generateKeyPair, randomBytes, X509Certificate } from 'node:crypto';
+import { appendFile, mkdir, readFile } from 'node:fs/promises';
+import { isIP } from 'node:net';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { identityUri, type Identity } from '../../model/identity.js';
+import { realWallMs } from '../../base/real_time.js';
+import { replaceFile } from '../../base/replace_file.js';
+import { hasCode } from '../../base/thrown.js';
+import { normalizeHost } from './host_names.js';
+
+/**
+ * Development certificates, signed by a CA whose private key is stored in the same directory:
+ *
+ *     ca.pem, ca-key.pem          the CA
+ *     store.pem, store-key.pem    shared by all stores (placement.pem: by all placement members)
+ *     user-NAME.pem, ...          a client certificate
+ *     revoked.pem                 certificates whose keys have leaked, initially empty
+ */
+export interface Certificates {
+  readonly directory: string;
+  /** The host names and addresses of the servers. If it is empty, only user certificates are created. */
+  readonly hosts: readonly string[];
+  readonly users: readonly string[];
+  /** The validity period from now. Zero or less creates expired certificates. */
+  readonly days: number;
+}
+
+interface Pair {
+  readonly cert: string;
+  readonly key: string;
+}
+
+/** Returns the paths of a certificate and its key. */
+export function certificatePaths(directory: string, name: string): Pair {
+  return { cert: join(directory, `${name}.pem`), key: join(directory, `${name}-key.pem`) };
+}
+
+export function revokedPath(directory: string): string {
+  return join(directory, 'revoked.pem');
+}
+
+/** The loopback names and addresses. */
+export const loopbackNames: readonly string[] = Object.freeze(['localhost', '127.0.0.1', '::1']);
+
+const dayMs = 86_400_000;
+const caValidityDays = 3_650;
+const keyBits = 2_048;
+/** RFC 5280, appendix A. A longer name is cut, because only the URI identifies its owner. */
+const commonNameLengthMax = 64;
+
+/** Writes certificates signed by the directory's CA. An existing CA and existing keys are reused. */
+export async function writeCertificates({ directory, hosts, users, days }: Certificates): Promise<string[]> {
+  const hostNames = hosts.map(toAltName);
+  await mkdir(directory, { recursive: true });
+  const ca = await loadOrCreateCa(directory);
+  const roles = hosts.length === 0 ? [] : (['store', 'placement'] as const);
+  const subjects: Subject[] = [
+    ...roles.map((role): Subject => ({ name: role, identity: { kind: 'server', role } })),
+    ...users.map((name): Subject => ({ name: `user-${name}`, identity: { kind: 'user', name } })),
+  ];
+  for (const { name, identity } of subjects) {
+    const altNames = [{ type: 6, value: identityUri(identity) }, ...(identity.kind === 'server' ? hostNames : [])];
+    const extensions = [
+      { name: 'basicConstraints', cA: false, critical: true },
+      { name: 'keyUsage', digitalSignature: true, keyEncipherment: true, critical: true },
+      { name: 'extKeyUsage', clientAuth: true, serverAuth: identity.kind === 'server' },
+      { name: 'subjectAltName', altNames },
+    ];
+    const key = await loadOrCreateKey(directory, name);
+    await replaceFile(
+      certificatePaths(directory, name).cert,
+      await issueCertificate({ name, days, extensions, key, ca }),
+    );
+  }
+  // Creates the file if it is missing, and otherwise leaves it unchanged.
+  await appendFile(revokedPath(directory), '');
+  return ['ca', ...subjects.map(({ name }) => name)].map((name) => certificatePaths(directory, name).cert);
+}
+
+/** Returns the hosts that the directory's server certificate names, if it has one. */
+export async function readCertificateHosts(directory: string): Promise<string[]> {
+  const cert = await readIfExists(certificatePaths(directory, 'store').cert);
+  const names = cert === null ? '' : (new X509Certificate(cert).subjectAltName ?? '');
+  return [...names.matchAll(/(?:DNS|IP Address):([^,]+)/g)].flatMap(([, host = '']) => normalizeHost(host) ?? []);
+}
+
+interface Subject {
+  readonly name: string;
+  readonly identity: Exclude<Identity, { kind: 'anonymous' }>;
+}
+
+function toAltName(text: string): object {
+  const host = normalizeHost(text);
+  if (host === null) throw new Error(`"${text}" is neither a host name nor an IP address`);
+  return isIP(host) === 0 ? { type: 2, value: host } : { type: 7, ip: host };
+}
+
+async function loadOrCreateCa(directory: string): Promise<Pair> {
+  const key = await loadOrCreateKey(directory, 'ca');
+  const file = certificatePaths(directory, 'ca').cert;
+  const known = await readIfExists(file);
+  if (known !== null) return { cert: known, key };
+  const extensions = [
+    { name: 'basicConstraints', cA: true, critical: true },
+    { name: 'keyUsage', keyCertSign: true, cRLSign: true, critical: true },
+  ];
+  const name = `Skerry development authority ${randomBytes(4).toString('hex')}`;
+  const cert = await issueCertificate({ name, days: caValidityDays, extensions, key, ca: null });
+  await replaceFile(file, cert);
+  return { cert, key };
+}
+
+async function loadOrCreateKey(directory: string, name: string): Promise<string> {
+  const file = certificatePaths(directory, name).key;
+  const known = await readIfExists(file);
+  if (known !== null) return known;
+  const { privateKey } = await promisify(generateKeyPair)('rsa', { modulusLength: keyBits });
+  const key = privateKey.export({ type: 'pkcs1', format: 'pem' }).toString();
+  await replaceFile(file, key, { mode: 0o600 });
+  return key;
+}
+
+async function readIfExists(file: string): Promise<string | null> {
+  try {
+    return await readFile(file, 'utf8');
+  } catch (error) {
+    if (hasCode(error, 'ENOENT')) return null;
+    throw error;
+  }
+}
+
+interface Request {
+  readonly name: string;
+  readonly days: number;
+  readonly extensions: readonly object[];
+  readonly key: string;
+  /** The signing CA, or null for a self-signed certificate. */
+  readonly ca: Pair | null;
+}
+
+/** @returns the certificate as PEM */
+async function issueCertificate({ name, days, extensions, key, ca }: Request): Promise<string> {
+  // Imported lazily, because loading it takes as long as a typical command.
+  const { default: forge } = await import('node-forge');
+  const { asn1, pki, util } = forge;
+  const certificate = pki.createCertificate();
+  certificate.publicKey = pki.publicKeyFromPem(createPublicKey(key).export({ type: 'spki', format: 'pem' }).toString());
+  // A leading 1 keeps the number positive and its encoding minimal, as DER requires.
+  certificate.serialNumber = `1${randomBytes(16).toString('hex').slice(1)}`;
+  const endMs = realWallMs() + days * dayMs;
+  // Backdated by a day to allow for clock skew.
+  certificate.validity.notBefore = new Date(Math.min(realWallMs(), endMs) - dayMs);
+  certificate.validity.notAfter = new Date(endMs);
+  // The default string type, PrintableString, has neither _ nor @.
+  const subject = [{ name: 'commonName', value: name.slice(0, commonNameLengthMax), valueTagClass: asn1.Type.UTF8 }];
+  certificate.setSubject(subject);
+  const issuer = ca === null ? certificate : pki.certificateFromPem(ca.cert);
+  // The parser returns the bytes of a UTF8String, which the encoder would encode a second time.
+  certificate.setIssuer(
+    issuer.subject.attributes.map((one) =>
+      one.valueTagClass === asn1.Type.UTF8 ? { ...one, value: util.decodeUtf8(one.value) } : one,
+    ),
+  );
+  // Verifiers compare this identifier with the one in the CA's certificate, however that was derived.
+  const statedId = issuer.getExtension('subjectKeyIdentifier')?.subjectKeyIdentifier;
+  const keyIdentifier = util.hexToBytes(statedId ?? issuer.generateSubjectKeyIdentifier().toHex());
+  certificate.setExtensions([
+    ...extensions,
+    { name: 'subjectKeyIdentifier' },
+    { name: 'authorityKeyIdentifier', keyIdentifier },
+  ]);
+  certificate.sign(pki.privateKeyFromPem(ca?.key ?? key), forge.md.sha256.create());
+  return pki.certificateToPem(certificate).replaceAll('\r', '');
+}

@@ -1,0 +1,218 @@
+import { Command, InvalidArgumentError, Option } from 'commander';
+import { parseDuration } from '../../base/duration_text.js';
+import type { BackupCluster } from '../backup/backup_cluster.js';
+import { nodeRuntime } from '../../base/node_runtime.js';
+import { KeyspaceClient } from '../../client/core/keyspace_client.js';
+import {
+  AdminClient,
+  connect,
+  MetaClient,
+  SkerryClient,
+  type ClientTls,
+  type ConnectOptions,
+  type Kv,
+} from '../../client/index.js';
+import { CommandError, exitCodes } from './command_errors.js';
+import type { Format } from './output.js';
+
+/** The connection options that all commands share. This file also opens and closes their clients. */
+export interface CommonOptions {
+  readonly placement?: string;
+  readonly tls?: boolean;
+  readonly tlsCa?: string;
+  readonly tlsCert?: string;
+  readonly tlsKey?: string;
+  readonly tlsServername?: string;
+  readonly keyspace?: string;
+  readonly token?: string;
+  readonly output: Format;
+  readonly timeout: number;
+}
+
+/**
+ * Returns a parser for whole numbers of at least `min`. It throws InvalidArgumentError, which commander
+ * reports as a usage error.
+ */
+export function wholeNumber(min: number, max = Infinity): (text: string) => number {
+  return (text) => {
+    const value = Number(text);
+    if (!/^\d+$/.test(text) || !Number.isSafeInteger(value) || value < min) {
+      throw new InvalidArgumentError(`It must be a whole number of at least ${min}.`);
+    }
+    if (value > max) throw new InvalidArgumentError(`It must be at most ${max}.`);
+    return value;
+  };
+}
+
+/** Parses a duration such as 90d into milliseconds. */
+export function duration(text: string): number {
+  const durationMs = parseDuration(text);
+  if (durationMs === null) throw new InvalidArgumentError('It must be a number followed by m, h or d, such as 90d.');
+  return durationMs;
+}
+
+export function addCommonOptions(program: Command): Command {
+  return program
+    .addOption(new Option('--placement <members>', 'placement members as host:port,host:port').env('SKERRY_PLACEMENT'))
+    .addOption(
+      new Option('--token <token>', 'access token; prefer the environment variable, which other users cannot see').env(
+        'SKERRY_TOKEN',
+      ),
+    )
+    .addOption(
+      new Option('--tls-ca <file>', 'connect with TLS, and verify servers against these CA certificates').env(
+        'SKERRY_TLS_CA',
+      ),
+    )
+    .addOption(new Option('--tls-cert <file>', 'client certificate').env('SKERRY_TLS_CERT'))
+    .addOption(
+      new Option(
+        '--tls-key <file>',
+        'private key of the client certificate; if it is encrypted, set SKERRY_TLS_PASSPHRASE',
+      ).env('SKERRY_TLS_KEY'),
+    )
+    .addOption(
+      new Option('--tls-servername <name>', 'name to expect in server certificates instead of the host').env(
+        'SKERRY_TLS_SERVERNAME',
+      ),
+    )
+    .addOption(new Option('--tls', 'connect with TLS, using --tls-ca or the CAs that Node.js trusts').env('SKERRY_TLS'))
+    .addOption(new Option('--output <format>', 'how to print results').choices(['table', 'json']).default('table'))
+    .option('--timeout <ms>', 'timeout of one operation', wholeNumber(1), 10_000);
+}
+
+export function keyspaceOption(): Option {
+  return new Option('--keyspace <name>', 'keyspace to use').default('default').env('SKERRY_KEYSPACE');
+}
+
+export function commonOptions(command: Command): CommonOptions {
+  const options = command.optsWithGlobals<CommonOptions>();
+  // Commander turns a flag on if its variable exists, whatever the value is.
+  const isFromEnvironment = command.getOptionValueSourceWithGlobals('tls') === 'env';
+  const isOff = isFromEnvironment && /^(|0|false|no|off)$/i.test(process.env['SKERRY_TLS'] ?? '');
+  return isOff ? { ...options, tls: false } : options;
+}
+
+function resolvePlacement(options: CommonOptions): string {
+  if (options.placement === undefined || options.placement === '') {
+    throw new CommandError(
+      exitCodes.usage,
+      'no placement members specified: pass --placement host:port or set SKERRY_PLACEMENT',
+    );
+  }
+  return options.placement;
+}
+
+/** Any of the TLS options enables TLS. */
+function resolveTls({ tls = false, tlsCa, tlsCert, tlsKey, tlsServername }: CommonOptions): ClientTls | undefined {
+  // An empty environment variable counts as unset.
+  const given = [tlsCa, tlsCert, tlsKey, tlsServername].map((text) => (text === '' ? undefined : text));
+  if (!tls && given.every((text) => text === undefined)) return undefined;
+  const [ca, cert, key, servername] = given;
+  // The passphrase has no flag, because other users can see a command line.
+  return { ca, cert, key, servername, passphrase: process.env['SKERRY_TLS_PASSPHRASE'] };
+}
+
+function connectionOptions(options: CommonOptions): Pick<ConnectOptions, 'placement' | 'token' | 'timeoutMs' | 'tls'> {
+  const { token, timeout: timeoutMs } = options;
+  return { placement: resolvePlacement(options), token, timeoutMs, tls: resolveTls(options) };
+}
+
+/**
+ * Returns the variables that pass this connection on to a child command, which also inherits the environment.
+ */
+export function buildEnvironment(options: CommonOptions): Record<string, string> {
+  const { tls, tlsCa, tlsCert, tlsKey, tlsServername, token } = options;
+  const given = {
+    TLS: tls === true ? 'true' : undefined,
+    TLS_CA: tlsCa,
+    TLS_CERT: tlsCert,
+    TLS_KEY: tlsKey,
+    TLS_SERVERNAME: tlsServername,
+    TOKEN: token,
+  };
+  const variables = Object.entries(given).flatMap(([name, value]) =>
+    value === undefined ? [] : [[`SKERRY_${name}`, value]],
+  );
+  return { SKERRY_PLACEMENT: resolvePlacement(options), ...(Object.fromEntries(variables) as Record<string, string>) };
+}
+
+/** Runs `use` with a client, and closes the client afterwards even if `use` fails. */
+async function withClosing<C extends { close(): void | Promise<void> }, T>(
+  connected: Promise<C>,
+  use: (client: C) => Promise<T>,
+): Promise<T> {
+  const client = await connected;
+  try {
+    return await use(client);
+  } finally {
+    await client.close();
+  }
+}
+
+export async function withClient<T>(command: Command, use: (client: SkerryClient) => Promise<T>): Promise<T> {
+  return withClosing(SkerryClient.connect({ ...connectOptions(command), shedLoad: false }), async (client) => {
+    const result = await use(client);
+    await client.settled();
+    return result;
+  });
+}
+
+export async function withKv<T>(command: Command, use: (kv: Kv) => Promise<T>): Promise<T> {
+  return withClosing(connect(connectOptions(command)), use);
+}
+
+function connectOptions(command: Command): ConnectOptions {
+  const options = commonOptions(command);
+  const { keyspace, timeout: connectTimeoutMs } = options;
+  return { ...connectionOptions(options), keyspace, connectTimeoutMs };
+}
+
+/** For commands that work with several keyspaces, or with the whole cluster. */
+export async function withCluster<T>(command: Command, use: (cluster: BackupCluster) => Promise<T>): Promise<T> {
+  const connect: BackupCluster['connect'] = (keyspace, options) =>
+    KeyspaceClient.connect({ ...connectOptions(command), ...options, keyspace, pinKeyspace: true, shedLoad: false });
+  return withAdmin(command, (admin) =>
+    withMeta(command, (meta) => use({ admin, meta, runtime: nodeRuntime(), connect })),
+  );
+}
+
+export async function withAdmin<T>(command: Command, use: (admin: AdminClient) => Promise<T>): Promise<T> {
+  return withClosing(AdminClient.connect(connectionOptions(commonOptions(command))), use);
+}
+
+export async function withMeta<T>(command: Command, use: (meta: MetaClient) => Promise<T>): Promise<T> {
+  return withClosing(MetaClient.connect(connectionOptions(commonOptions(command))), use);
+}
+
+/** A command that opens a client for its action and closes it afterwards. */
+export class ClientCommand<Client> extends Command {
+  readonly #withClient: (command: Command, use: (client: Client) => Promise<void>) => Promise<void>;
+
+  constructor(name: string, connected: (command: Command, use: (client: Client) => Promise<void>) => Promise<void>) {
+    super(name);
+    this.#withClient = connected;
+  }
+
+  /** Like action(), but passes the client before the arguments. Commander does not type the arguments. */
+  run(use: (client: Client, ...args: never[]) => Promise<void>): this {
+    return this.action((...args) => this.#withClient(this, (client) => use(client, ...(args as never[]))));
+  }
+}
+
+/** Creates a command group, such as `store`, with its subcommands. */
+export function noun(name: string, description: string, verbs: readonly Command[]): Command {
+  return verbs.reduce((all, verb) => all.addCommand(verb), new Command(name).description(description));
+}
+
+export function adminCommand(name: string): ClientCommand<AdminClient> {
+  return new ClientCommand(name, withAdmin);
+}
+
+export function metadataCommand(name: string): ClientCommand<MetaClient> {
+  return new ClientCommand(name, withMeta);
+}
+
+export function keysCommand(name: string): ClientCommand<SkerryClient> {
+  return new ClientCommand<SkerryClient>(name, withClient).addOption(keyspaceOption());
+}

@@ -1,0 +1,139 @@
+import { readFile } from 'node:fs/promises';
+import { Command } from 'commander';
+import type { PlacementPolicy } from '../../../net/gen/skerry/v1/admin.js';
+import { type Keyspace, KeyspaceState, Partitioning } from '../../../net/gen/skerry/v1/meta.js';
+import { adminCommand, noun, wholeNumber, withAdmin } from '../command_context.js';
+import { CommandError, exitCodes } from '../command_errors.js';
+import { parseKeyArgument } from '../key_arguments.js';
+import { type Column, message, enumName, print, printRows } from '../output.js';
+import { historyCommand } from './history_command.js';
+import { limitsCommand } from './limits_command.js';
+
+export function keyspaceView({ replicaCount, ...keyspace }: Keyspace) {
+  return {
+    ...keyspace,
+    partitioning: enumName(Partitioning, keyspace.partitioning),
+    replicas: replicaCount,
+    state: enumName(KeyspaceState, keyspace.state),
+  };
+}
+
+const columns: readonly Column<ReturnType<typeof keyspaceView>>[] = [
+  { title: 'ID', value: (k) => k.keyspaceId },
+  { title: 'NAME', value: (k) => k.name },
+  { title: 'PARTITIONING', value: (k) => k.partitioning },
+  { title: 'REPLICAS', value: (k) => k.replicas },
+  { title: 'STATE', value: (k) => k.state },
+  { title: 'INITIAL SHARDS', value: (k) => k.initialShards },
+];
+
+interface CreateFlags {
+  readonly shards?: number;
+  readonly hash?: boolean;
+  readonly range?: boolean;
+  readonly splitKey: string[];
+  readonly replicas?: number;
+  readonly policy?: string;
+  readonly plan?: boolean;
+  readonly wait: boolean;
+}
+
+export function keyspaceCommand(): Command {
+  const create = adminCommand('create')
+    .description('create a keyspace and its shards')
+    .argument('<name>')
+    .option('--hash', 'spread the keys evenly by their hash, instead of keeping them in order')
+    .option('--range', 'deprecated: keep the keys in order, which is the default')
+    .option('--shards <count>', 'hash shards (default 16); implies --hash', wholeNumber(1))
+    .option(
+      '--split-key <key>',
+      'first key of an additional shard of an ordered keyspace; may be repeated',
+      (key, all: string[]) => [...all, key],
+      [],
+    )
+    .option('--replicas <count>', 'replicas of each shard (default 3)', wholeNumber(1))
+    .option('--policy <path>', 'YAML file with the placement policy (see keyspace policy)')
+    .option('--plan', 'create nothing; show which stores would get its shards')
+    .option('--no-wait', 'do not wait until every shard has a leader')
+    .run(async (admin, name: string, flags: CreateFlags) => {
+      const options = {
+        shards: flags.shards,
+        hash: flags.hash,
+        range: flags.range,
+        splitKeys: flags.splitKey.length > 0 ? flags.splitKey.map((key) => parseKeyArgument(key)) : undefined,
+        replicas: flags.replicas,
+        policy: flags.policy === undefined ? undefined : await readPolicy(flags.policy),
+        wait: flags.wait,
+      };
+      if (flags.plan === true) {
+        const changes = await admin.planKeyspace(name, options);
+        await print({ plan: true, changes }, `${changes.join('\n')}\n`);
+        message('nothing was created');
+        return;
+      }
+      const keyspace = await admin.createKeyspace(name, options);
+      message(`keyspace ${name} was created`);
+      await printRows([keyspaceView(keyspace)], columns);
+    });
+  const list = adminCommand('list')
+    .description('list keyspaces')
+    .run(async (admin) => printRows((await admin.listKeyspaces()).map(keyspaceView), columns));
+  const drop = new Command('drop')
+    .description('permanently delete a keyspace and all of its keys')
+    .argument('<name>')
+    .requiredOption('--confirm <name>', 'repeat the keyspace name to confirm')
+    .action((name: string, { confirm }: { readonly confirm: string }, command: Command) => {
+      if (confirm !== name) throw new CommandError(exitCodes.usage, `--confirm must repeat the name: ${name}`);
+      return withAdmin(command, async (admin) => {
+        const keyspace = await admin.dropKeyspace(name);
+        message(`keyspace ${name} was dropped; the stores are now deleting its keys`);
+        // The reply describes the keyspace as it was before the drop.
+        await printRows([{ ...keyspaceView(keyspace), state: 'dropped' }], columns);
+      });
+    });
+  const verbs = [create, drop, list, policyCommand(), historyCommand(), limitsCommand()];
+  return noun('keyspace', 'create, list and drop keyspaces, and set their policies, history and limits', verbs);
+}
+
+function policyCommand(): Command {
+  const set = adminCommand('set')
+    .description("set a keyspace's policy from a YAML file")
+    .argument('<keyspace>')
+    .requiredOption('--file <path>', 'the policy')
+    .option('--plan', 'change nothing; show what would change')
+    .run(async (admin, keyspace: string, flags: { file: string; plan?: boolean }) => {
+      const plan = flags.plan ?? false;
+      const changes = await admin.setKeyspacePolicy(keyspace, await readPolicy(flags.file), plan);
+      await print({ plan, changes }, changes.length === 0 ? 'nothing to change\n' : `${changes.join('\n')}\n`);
+      message(plan ? 'nothing was changed' : `the policy of ${keyspace} is now in effect`);
+    });
+  const get = adminCommand('get')
+    .description("show a keyspace's policy")
+    .argument('<keyspace>')
+    .run(async (admin, keyspace: string) => {
+      // The schema and YAML libraries are slow to load, and only the policy commands need them.
+      const { policyView } = await import('../placement_policy.js');
+      const { stringify } = await import('yaml');
+      const view = policyView(await admin.getKeyspacePolicy(keyspace));
+      await print(view, stringify(view));
+    });
+  return noun('policy', 'manage the number and placement of the replicas of a keyspace', [set, get]);
+}
+
+/** @throws CommandError with a line per problem */
+async function readPolicy(path: string): Promise<PlacementPolicy> {
+  const { PolicyError, parsePolicy } = await import('../placement_policy.js');
+  const { decodeYaml } = await import('../../../base/config/yaml_text.js');
+  let text: string;
+  try {
+    text = decodeYaml(await readFile(path));
+  } catch (error) {
+    throw new CommandError(exitCodes.usage, `cannot read ${path}: ${(error as Error).message}`);
+  }
+  try {
+    return parsePolicy(text);
+  } catch (error) {
+    if (!(error instanceof PolicyError)) throw error;
+    throw new CommandError(exitCodes.usage, `${path}: ${error.message}`);
+  }
+}

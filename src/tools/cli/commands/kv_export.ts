@@ -1,0 +1,86 @@
+import { pipeline } from 'node:stream/promises';
+import type { Command } from 'commander';
+import { replaceFile } from '../../../base/replace_file.js';
+import type { KeyEntry, SkerryClient } from '../../../client/index.js';
+import { isLock } from '../../../client/recipes/locks/is_lock.js';
+import { entryToJson } from '../byte_text.js';
+import { keysCommand } from '../command_context.js';
+import { parsePrefixArgument, type SyntaxFlags, withLiteralOption } from '../key_arguments.js';
+import { exportChunkCharacters, exportPageRows, importLineBytesMax } from '../limits.js';
+import { ProgressBar } from '../output.js';
+import { onStopSignal } from '../stop_signals.js';
+
+/**
+ * `skerry kv export` writes one JSON object per line: {"key": ..., "value": ...}. A binary record has
+ * "encoding": "base64". The command streams, so its memory use does not depend on the size of the data.
+ */
+
+interface ExportFlags extends SyntaxFlags {
+  readonly prefix?: string;
+}
+
+/** Yields the lines of an export, skipping locks. */
+export async function* readLines(entries: AsyncIterable<KeyEntry>, base64 = false): AsyncGenerator<string> {
+  for await (const entry of entries) {
+    if (isLock(entry)) continue;
+    const line = JSON.stringify(entryToJson(entry, base64));
+    // JSON escapes a control character as six characters, but in base64 every entry fits the line limit.
+    yield `${line.length > importLineBytesMax ? JSON.stringify(entryToJson(entry, true)) : line}\n`;
+  }
+}
+
+async function exportTo(client: SkerryClient, file: string | undefined, flags: ExportFlags): Promise<void> {
+  const progress = new ProgressBar('records exported', 0);
+  // In this command, --base64 applies only to the output.
+  const prefix =
+    flags.prefix === undefined ? undefined : parsePrefixArgument(flags.prefix, { ...flags, base64: false });
+  const entries = client.scan({ prefix, fullScan: true, pageSize: exportPageRows });
+  const lines = async function* (): AsyncGenerator<string> {
+    for await (const line of readLines(entries, flags.base64)) {
+      yield line;
+      progress.add(1);
+    }
+  };
+  if (file === undefined) await pipeline(lines, process.stdout, { end: false });
+  else await writeExportFile(client, file, lines());
+  progress.finish();
+}
+
+/** An export that fails or is interrupted leaves the previous file unchanged, and no temporary one. */
+async function writeExportFile(client: SkerryClient, file: string, lines: AsyncIterable<string>): Promise<void> {
+  const received: NodeJS.Signals[] = [];
+  const stopped = new AbortController();
+  const removeHandlers = onStopSignal((signal) => {
+    received.push(signal);
+    // A second signal ends the process at once, even if it is blocked on a pipe.
+    removeHandlers();
+    stopped.abort();
+    client.close();
+  });
+  try {
+    await replaceFile(file, joinLines(lines), { mode: 0o600, signal: stopped.signal });
+  } finally {
+    removeHandlers();
+    for (const signal of received) process.kill(process.pid, signal);
+  }
+}
+
+async function* joinLines(lines: AsyncIterable<string>): AsyncGenerator<string> {
+  let chunk = '';
+  for await (const line of lines) {
+    chunk += line;
+    if (chunk.length < exportChunkCharacters) continue;
+    yield chunk;
+    chunk = '';
+  }
+  yield chunk;
+}
+
+export function exportCommand(): Command {
+  return withLiteralOption(keysCommand('export'))
+    .description('write all records as lines of {"key": "...", "value": "..."}')
+    .argument('[file]', 'default: standard output')
+    .option('--prefix <prefix>', 'only keys that begin with this prefix; a hash keyspace is scanned in full')
+    .option('--base64', 'write every key and value in base64')
+    .run((client, file: string | undefined, flags: ExportFlags) => exportTo(client, file, flags));
+}

@@ -1,0 +1,93 @@
+import { isUtf8 } from 'node:buffer';
+import { codecTags, type ParsedValue, parseValue } from '../../../model/text_form/values.js';
+import { formatKey } from '../../../model/text_form/keys.js';
+import { type SkerryClient, SkerryError } from '../../../client/index.js';
+import { CommandError, exitCodes } from '../command_errors.js';
+import { decodeVerbatim, type SyntaxFlags } from '../key_arguments.js';
+import { message } from '../output.js';
+import { standardInput } from '../standard_input.js';
+import { chosenTag, type CodecFlags, codecName, describeV8, encodeContent, type TaggedValue } from '../value_codecs.js';
+
+/** Decides which bytes `kv set` stores, and with which codec. */
+
+export interface ValueFlags extends SyntaxFlags, CodecFlags {
+  readonly stdin?: boolean;
+}
+
+/**
+ * An entry keeps its codec unless the flags or the value name another one. Otherwise writing back a JSON
+ * `false` would give the application a Buffer. A value that the entry's codec cannot hold is stored as bytes,
+ * which released scripts rely on.
+ * @throws CommandError if the chosen codec does not accept the value
+ */
+export async function resolveValue(
+  client: SkerryClient,
+  key: Buffer,
+  argument: string | undefined,
+  flags: ValueFlags,
+): Promise<TaggedValue> {
+  const given = await readValue(argument, flags);
+  const chosen = chosenTag(flags);
+  const current = chosen === undefined ? await readCurrent(client, key) : null;
+  // `kv get` prints the stored bytes, and those can look like a text form by coincidence.
+  if (current?.value.equals(typeof given === 'string' ? Buffer.from(given) : given) === true) return current;
+  const parsed: ParsedValue = typeof given === 'string' ? parseValue(given) : { bytes: given };
+  const content = Buffer.from(parsed.bytes);
+  if (parsed.tag !== undefined) {
+    checkNamedCodec(parsed, chosen);
+    return { value: content, tag: parsed.tag };
+  }
+  const tag = chosen ?? current?.tag ?? codecTags.bytes;
+  // `kv get --base64` prints the stored bytes of a counter, not its digits.
+  if (tag === codecTags.counter && flags.base64 === true && content.length === 8) return { value: content, tag };
+  const isUnknown = chosen === undefined && tag > codecTags.counter;
+  const value = isUnknown ? 'cannot be checked against it' : encodeContent(content, tag);
+  if (typeof value !== 'string') return { value, tag };
+  if (chosen !== undefined) throw new CommandError(exitCodes.usage, `the value ${value}; nothing was written`);
+  const problem = `${formatKey(key)} has the codec ${codecName(tag)}, and the new value ${value}`;
+  const remedy = 'to choose the codec, pass --codec, such as --codec text or --codec bytes';
+  message(`warning: ${problem}, so it is stored as bytes; ${remedy}`);
+  return { value: content, tag: codecTags.bytes };
+}
+
+/** Returns a string if the value is in the text form, and otherwise its bytes. */
+async function readValue(argument: string | undefined, flags: ValueFlags): Promise<string | Buffer> {
+  if (argument !== undefined) {
+    if (flags.stdin === true) throw new CommandError(exitCodes.usage, 'specify either a value or --stdin');
+    return decodeVerbatim(argument, flags) ?? argument;
+  }
+  const input = await standardInput();
+  if (flags.stdin === true) {
+    if (!isUtf8(input)) {
+      throw new CommandError(exitCodes.usage, 'standard input is not UTF-8 text: omit --stdin to store its bytes');
+    }
+    const line = input.toString().replace(/\r?\n$/, '');
+    return decodeVerbatim(line, flags) ?? line;
+  }
+  if (flags.base64 === true && /^[A-Za-z0-9+/]+={0,2}\s*$/.test(input.toString('latin1'))) {
+    message('warning: standard input is stored unchanged; to decode it as base64, add --stdin');
+  }
+  return input;
+}
+
+/** Returns null if there is no entry, or if the user may only write it. */
+async function readCurrent(client: SkerryClient, key: Buffer): Promise<TaggedValue | null> {
+  try {
+    const entry = await client.getEntry(key);
+    return entry === null ? null : { value: entry.value, tag: entry.tag };
+  } catch (error) {
+    if (error instanceof SkerryError && error.code === 'PERMISSION_DENIED') return null;
+    throw error;
+  }
+}
+
+function checkNamedCodec({ bytes, tag, description }: ParsedValue, chosen: number | undefined): void {
+  if (chosen !== undefined && chosen !== tag) {
+    const remedy = 'omit --codec, or pass --literal to store this text';
+    throw new CommandError(exitCodes.usage, `the value names another codec than ${codecName(chosen)}: ${remedy}`);
+  }
+  if (description !== undefined && description !== describeV8(Buffer.from(bytes))) {
+    const remedy = 'only the bytes are stored, so change such a value from a program';
+    throw new CommandError(exitCodes.usage, `the description in v8(...) does not match the bytes: ${remedy}`);
+  }
+}

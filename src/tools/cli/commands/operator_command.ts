@@ -1,0 +1,56 @@
+import type { Command } from 'commander';
+import { type Operator, OperatorState } from '../../../net/gen/skerry/v1/admin.js';
+import { adminCommand, noun, wholeNumber } from '../command_context.js';
+import { type Column, enumName, printRows } from '../output.js';
+
+export type OperatorView = ReturnType<typeof operatorView>;
+
+/** An operator as the CLI prints it. `endedAgeMs` is null while it is running. */
+export function operatorView(operator: Operator) {
+  return { ...operator, state: enumName(OperatorState, operator.state), endedAgeMs: operator.endedAgeMs ?? null };
+}
+
+export const operatorColumns: readonly Column<OperatorView>[] = [
+  { title: 'OPERATOR', value: (o) => o.operatorId },
+  { title: 'SHARD', value: (o) => o.shardId },
+  { title: 'KIND', value: (o) => o.kind },
+  { title: 'STATE', value: (o) => o.state },
+  { title: 'STEP', value: (o) => `${Math.min(o.currentStep + 1, o.steps.length)}/${o.steps.length}` },
+  { title: 'AGE', value: (o) => `${(o.ageMs / 1000).toFixed(1)} s` },
+  { title: 'BY', value: (o) => o.source },
+  { title: 'STEPS', value: (o) => o.steps.join('; ') },
+  { title: 'REASON', value: (o) => o.reason },
+];
+
+/** Finished operators show the time since they ended, instead of their step and age. */
+const historyColumns: readonly Column<OperatorView>[] = [
+  ...operatorColumns.filter(({ title }) => title !== 'STEP' && title !== 'AGE'),
+  { title: 'ENDED', value: (o) => `${((o.endedAgeMs ?? 0) / 1000).toFixed(1)} s ago` },
+];
+
+export function operatorCommand(): Command {
+  const list = adminCommand('list')
+    .description('list running operators')
+    .option('--history', 'also list finished operators')
+    .run(async (admin, flags: { history?: boolean }) => {
+      const operators = await admin.listOperators(flags.history ?? false);
+      await printRows(operators.map(operatorView), operatorColumns);
+    });
+  const history = adminCommand('history')
+    .description('list the most recently finished operators')
+    .option('--shard <shard>', 'only operators of this shard, and merges with it', wholeNumber(1))
+    .run(async (admin, flags: { shard?: number }) => {
+      const operators = (await admin.listOperators(true, flags.shard ?? 0)).map(operatorView);
+      const ended = operators.filter(({ endedAgeMs }) => endedAgeMs !== null);
+      await printRows(ended, historyColumns);
+    });
+  const cancel = adminCommand('cancel')
+    .description('stop an operator at its current step; a merge in progress is rolled back')
+    .argument('<operator>', 'operator id', wholeNumber(1))
+    .option('--no-wait', 'do not wait until a merge is rolled back')
+    .run(async (admin, operatorId: number, flags: { wait: boolean }) => {
+      const operator = await admin.cancelOperator(operatorId, flags.wait);
+      await printRows([operatorView(operator)], operatorColumns);
+    });
+  return noun('operator', 'list and cancel operators', [list, history, cancel]);
+}

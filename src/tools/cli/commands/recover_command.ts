@@ -1,0 +1,97 @@
+import { type Command, InvalidArgumentError } from 'commander';
+import type { Keyspace } from '../../../net/gen/skerry/v1/meta.js';
+import type { ShardRecovery, ShardRecoveryStatus, UnrecoverableShard } from '../../../net/gen/skerry/v1/recover.js';
+import { adminCommand, noun } from '../command_context.js';
+import { CommandError, exitCodes } from '../command_errors.js';
+import { message, printJson, printRows, wantsJson, type Column } from '../output.js';
+import { recoverPlacementCommand } from './recover_placement_command.js';
+import { plural } from '../../../base/plural.js';
+
+/** `skerry recover` recovers shards that have permanently lost their quorum. Recovery is never automatic. */
+
+/** The columns that both tables share. Keyspaces are shown by name. */
+function shardColumns(keyspaces: readonly Keyspace[]): readonly Column<ShardRecovery | UnrecoverableShard>[] {
+  const names = new Map(keyspaces.map(({ keyspaceId, name }) => [keyspaceId, name]));
+  return [
+    { title: 'SHARD', value: (s) => s.shardId },
+    { title: 'KEYSPACE', value: (s) => names.get(s.keyspaceId) ?? s.keyspaceId },
+  ];
+}
+
+const recoveryColumns: readonly Column<ShardRecovery>[] = [
+  { title: 'VOTERS LEFT', value: (r) => `${r.votersLeft}/${r.voters}` },
+  { title: 'KEEPS', value: (r) => `replica ${r.replicaId} on store ${r.storeId}` },
+  { title: 'LOG ENDS AT', value: (r) => `term ${r.lastTerm} index ${r.lastIndex}` },
+  {
+    title: 'LOSES',
+    value: (r) =>
+      r.missingEntriesMin === 0 ? 'unknown' : `${plural(r.missingEntriesMin, 'entry', 'entries')} or more`,
+  },
+];
+
+const unrecoverableColumns: readonly Column<UnrecoverableShard>[] = [
+  { title: 'NOT RECOVERED', value: (u) => u.reason },
+];
+
+const statusColumns: readonly Column<ShardRecoveryStatus>[] = [
+  { title: 'SHARD', value: (s) => s.shardId },
+  { title: 'REPLICA', value: (s) => s.replicaId },
+  { title: 'STORE', value: (s) => s.storeId },
+  { title: 'WAITS FOR', value: (s) => (s.detail === '' ? '-' : s.detail) },
+];
+
+/** @throws InvalidArgumentError, which commander reports as a usage error */
+function storeIds(text: string): number[] {
+  if (!/^\d+(,\d+)*$/.test(text)) throw new InvalidArgumentError('It must be a list of store ids, such as 3,4.');
+  return text.split(',').map(Number);
+}
+
+function deadStoresOption<C extends Command>(command: C): C {
+  return command.requiredOption('--dead-stores <ids>', 'ids of the permanently lost stores, such as 3,4', storeIds);
+}
+
+export function recoverCommand(): Command {
+  const plan = deadStoresOption(adminCommand('plan'))
+    .description('show which shards lost their majority, and what can be recovered')
+    .run(async (admin, flags: { deadStores: number[] }) => {
+      const found = await admin.planRecovery(flags.deadStores);
+      if (wantsJson()) {
+        await printJson(found);
+        return;
+      }
+      const columns = shardColumns(await admin.listKeyspaces());
+      await printRows(found.shards, [...columns, ...recoveryColumns]);
+      if (found.unrecoverable.length > 0) await printRows(found.unrecoverable, [...columns, ...unrecoverableColumns]);
+      message(
+        `plan ${found.planId}: recovers ${plural(found.shards.length, 'shard')}, ` +
+          `cannot recover ${found.unrecoverable.length}`,
+      );
+      message(
+        'writes that only the dead stores have will be lost, and these stores can never rejoin; to apply the plan:',
+      );
+      const repeatedFlags = `--dead-stores ${flags.deadStores.join(',')} --plan ${found.planId}`;
+      message(`  skerry recover apply ${repeatedFlags} --confirm "${found.confirmation}"`);
+    });
+  const apply = deadStoresOption(adminCommand('apply'))
+    .description('apply a plan: permanently remove the dead stores and continue with the remaining replicas')
+    .requiredOption('--plan <id>', 'id of the plan, as `recover plan` printed it')
+    .requiredOption('--confirm <text>', 'the sentence that `recover plan` asks for')
+    .option('--wait', 'wait until every shard of the plan has a leader')
+    .run(async (admin, flags: { deadStores: number[]; plan: string; confirm: string; wait?: boolean }) => {
+      const { deadStores, plan: planId, confirm, wait = false } = flags;
+      const { shards, underWay } = await admin.applyRecovery(deadStores, planId, confirm, wait);
+      if (wantsJson()) await printJson({ shards, underWay });
+      message(`recovering ${plural(shards, 'shard')}, ${underWay} of them not finished: see skerry recover status`);
+      if (wait && underWay > 0)
+        throw new CommandError(exitCodes.unavailable, `${plural(underWay, 'shard has', 'shards have')} no leader yet`);
+    });
+  const status = adminCommand('status')
+    .description('list the shards that are being recovered')
+    .run(async (admin) => printRows(await admin.recoveryStatus(), statusColumns));
+  return noun('recover', 'recover shards, or the placement service, after the permanent loss of a majority', [
+    plan,
+    apply,
+    status,
+    recoverPlacementCommand(),
+  ]);
+}

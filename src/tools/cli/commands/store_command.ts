@@ -1,0 +1,175 @@
+import { setTimeout } from 'node:timers/promises';
+import { type Command, Option } from 'commander';
+import type { AdminClient } from '../../../client/index.js';
+import type { GetDrainResponse } from '../../../net/gen/skerry/v1/admin.js';
+import { type Store, StoreState } from '../../../net/gen/skerry/v1/meta.js';
+import { adminCommand, noun, wholeNumber } from '../command_context.js';
+import { CommandError, exitCodes } from '../command_errors.js';
+import { plural } from '../../../base/plural.js';
+import { drainCheckMs, drainReportMs } from '../limits.js';
+import { formatSize, type Column, message, enumName, print, printRows } from '../output.js';
+import { storeInspectCommand } from './store_inspect.js';
+import { storeSalvageCommand } from './store_salvage.js';
+import { whyCommand } from './why_command.js';
+
+export type StoreView = ReturnType<typeof storeView>;
+
+export function storeView({ replicaCount, leaderCount, ...store }: Store) {
+  return {
+    ...store,
+    state: enumName(StoreState, store.state),
+    labels: Object.fromEntries(store.labels.map(({ key, value }) => [key, value])),
+    replicas: replicaCount,
+    leaders: leaderCount,
+  };
+}
+
+export const storeColumns: readonly Column<StoreView>[] = [
+  { title: 'STORE', value: (s) => s.storeId },
+  { title: 'ADDRESS', value: (s) => s.address },
+  { title: 'STATE', value: (s) => (s.diskFull ? `${s.state}, disk full` : s.state) },
+  { title: 'LEADERS', value: (s) => s.leaders },
+  { title: 'REPLICAS', value: (s) => s.replicas },
+  { title: 'USED', value: (s) => formatSize(s.usedBytes) },
+  { title: 'CAPACITY', value: (s) => formatSize(s.capacityBytes) },
+  { title: 'HEARTBEAT', value: (s) => (s.lastHeartbeatAgeMs < 0 ? '-' : `${s.lastHeartbeatAgeMs} ms ago`) },
+  {
+    title: 'LABELS',
+    value: (s) =>
+      Object.entries(s.labels)
+        .map(([key, value]) => `${key}=${value}`)
+        .join(','),
+  },
+];
+
+function drainView(drain: GetDrainResponse) {
+  const { store, leaders, replicas, bytes, measured, replicasPerS, bytesPerS, remainingMs } = drain;
+  return {
+    storeId: store?.storeId ?? 0,
+    state: enumName(StoreState, store?.state ?? StoreState.UNSPECIFIED),
+    leaders,
+    replicas,
+    bytes,
+    // The rates are null until they have been measured for long enough.
+    replicasPerS: measured ? replicasPerS : null,
+    bytesPerS: measured ? bytesPerS : null,
+    remainingMs: remainingMs ?? null,
+  };
+}
+
+const drainColumns: readonly Column<ReturnType<typeof drainView>>[] = [
+  { title: 'STORE', value: (d) => d.storeId },
+  { title: 'STATE', value: (d) => d.state },
+  { title: 'LEADERS', value: (d) => d.leaders },
+  { title: 'REPLICAS', value: (d) => d.replicas },
+  { title: 'BYTES', value: (d) => formatSize(d.bytes) },
+  { title: 'REPLICAS/S', value: (d) => d.replicasPerS?.toFixed(2) ?? 'unknown' },
+  { title: 'BYTES/S', value: (d) => (d.bytesPerS === null ? 'unknown' : formatSize(d.bytesPerS)) },
+  { title: 'TIME LEFT', value: (d) => (d.remainingMs === null ? 'unknown' : `${Math.ceil(d.remainingMs / 1_000)} s`) },
+];
+
+interface DrainFlags {
+  readonly dryRun?: boolean;
+  readonly cancel?: boolean;
+  readonly leadersOnly?: boolean;
+  readonly status?: boolean;
+  readonly wait?: boolean;
+}
+
+/** Resolves a store id or address to a store id. */
+async function resolveStoreId(admin: AdminClient, provided: string): Promise<number> {
+  if (/^[1-9]\d*$/.test(provided)) return Number(provided);
+  const store = (await admin.listStores()).find(
+    ({ address, state }) => address === provided && state !== StoreState.TOMBSTONE,
+  );
+  if (store === undefined) throw new CommandError(exitCodes.notFound, `no store has the id or the address ${provided}`);
+  return store.storeId;
+}
+
+/** Reports what is left from time to time, and what holds the drain back if nothing has moved. */
+async function waitUntilDrained(admin: AdminClient, storeId: number, leadersOnly: boolean): Promise<void> {
+  let reported = { left: '', atMs: performance.now() };
+  for (let polls = 0; ; polls++) {
+    if (polls > 0) await setTimeout(drainCheckMs);
+    const { leaders, replicas } = await admin.getDrain(storeId);
+    if (leaders === 0 && (leadersOnly || replicas === 0)) return;
+    if (performance.now() - reported.atMs < drainReportMs) continue;
+    const left = `${plural(leaders, 'leader')}${leadersOnly ? '' : ` and ${plural(replicas, 'replica')}`} left`;
+    const decisions = left === reported.left ? await admin.whyStore(storeId) : [];
+    const reasons = decisions.filter(({ wants, heldBy }) => wants !== '' && heldBy !== '').map(({ detail }) => detail);
+    message([left, ...new Set(reasons)].join('; '));
+    reported = { left, atMs: performance.now() };
+  }
+}
+
+/** Describes the next step after a completed drain. */
+function describeNextStep(storeId: number, leadersOnly: boolean): string {
+  const next = leadersOnly ? `later: skerry store drain ${storeId} --cancel` : `then: skerry store remove ${storeId}`;
+  return `store ${storeId} may be stopped; ${next}`;
+}
+
+export function storeCommand(): Command {
+  const list = adminCommand('list')
+    .description('list stores')
+    .run(async (admin) => printRows((await admin.listStores()).map(storeView), storeColumns));
+  const drain = adminCommand('drain')
+    .description('move all replicas off a store')
+    .argument('<store>', 'store id, or its host:port')
+    .option(
+      '--leaders-only',
+      'for maintenance: move only the leaders; with --cancel: end maintenance, but not a full drain',
+    )
+    .option('--wait', 'wait until the replicas or leaders have moved')
+    .option('--cancel', 'cancel the drain and return the store to service')
+    .addOption(
+      new Option('--dry-run', 'only check the drain, and print its risks').conflicts([
+        'leadersOnly',
+        'cancel',
+        'status',
+      ]),
+    )
+    .option('--status', 'show what is left on the store, and how long the rest may take')
+    .run(async (admin, provided: string, flags: DrainFlags) => {
+      const storeId = await resolveStoreId(admin, provided);
+      if (flags.status === true) {
+        const drain = drainView(await admin.getDrain(storeId));
+        await printRows([drain], drainColumns);
+        if (drain.state === 'draining' && drain.replicas === 0) message(describeNextStep(storeId, false));
+        return;
+      }
+      if (flags.dryRun === true) {
+        const plan = await admin.planDrain(storeId);
+        const lines = [
+          `${plural(plan.replicas, 'replica')} would move`,
+          ...plan.warnings.map((text) => `warning: ${text}`),
+        ];
+        await print(plan, `${lines.join('\n')}\n`);
+        return;
+      }
+      const store = storeView(await admin.drainStore(storeId, flags.cancel ?? false, flags.leadersOnly ?? false));
+      if (flags.wait === true && flags.cancel !== true) {
+        await waitUntilDrained(admin, storeId, flags.leadersOnly ?? false);
+        message(describeNextStep(storeId, flags.leadersOnly ?? false));
+        return;
+      }
+      await printRows([store], storeColumns);
+      message(`store ${storeId} is ${store.state}`);
+      if (flags.cancel === true) return;
+      message(`to see the progress: skerry store drain ${storeId} --status`);
+      message(`to see what it is waiting for: skerry store why ${storeId}`);
+    });
+  const remove = adminCommand('remove')
+    .description('permanently remove a stopped or lost store; it must hold no replicas')
+    .argument('<store>', 'store id', wholeNumber(1))
+    .run(async (admin, storeId: number) => {
+      await admin.removeStore(storeId);
+      message(`store ${storeId} is removed; its data directory cannot join again`);
+    });
+  const reason = whyCommand('store', (admin, id) => admin.whyStore(id));
+  const verbs = [list, drain, remove, reason, storeInspectCommand(), storeSalvageCommand()];
+  return noun(
+    'store',
+    'list, drain and remove stores; inspect or salvage the data directories of stopped stores',
+    verbs,
+  );
+}

@@ -1,0 +1,19 @@
+import type { Command } from 'commander';
+import type { AdminClient } from '../../../client/index.js';
+import type { Decision } from '../../../net/gen/skerry/v1/admin.js';
+import { adminCommand, wholeNumber } from '../command_context.js';
+import { printRows, type Column } from '../output.js';
+
+const columns: readonly Column<Decision>[] = [
+  { title: 'BY', value: (d) => d.by },
+  { title: 'WANTS', value: (d) => (d.wants === '' ? 'nothing' : d.wants) },
+  { title: 'HELD BACK BY', value: (d) => (d.heldBy === '' ? '-' : d.detail) },
+  { title: 'LOOKS AGAIN', value: (d) => `within ${(d.looksAgainMs / 1000).toFixed(1)} s` },
+];
+
+export function whyCommand(noun: string, explain: (admin: AdminClient, id: number) => Promise<Decision[]>): Command {
+  return adminCommand('why')
+    .description(`explain what placement wants to do with a ${noun}, what prevents it, and when it tries again`)
+    .argument(`<${noun}>`, `${noun} id`, wholeNumber(1))
+    .run(async (admin, id: number) => printRows(await explain(admin, id), columns));
+}

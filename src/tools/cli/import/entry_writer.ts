@@ -1,0 +1,120 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { type SkerryClient, SkerryError } from '../../../client/index.js';
+import {
+  importBytesInFlightMax,
+  importFirstWindow,
+  importRejectedMsMax,
+  importRetryMs,
+  importSlowWriteMs,
+  transferInFlightMax,
+} from '../limits.js';
+import type { ImportReport } from './import_report.js';
+import type { ImportedEntry } from './record_mapping.js';
+
+/**
+ * Writes the entries of an import as fast as the cluster accepts them. The window of writes in flight grows
+ * while they are fast, and is halved when they are slow or rejected, for example at a rate limit.
+ */
+export class EntryWriter {
+  readonly #client: Pick<SkerryClient, 'set'>;
+  readonly #report: ImportReport;
+  readonly #count: () => void;
+  readonly #failures: unknown[] = [];
+  readonly #rejected: ImportedEntry[] = [];
+  /** The last entry of each key that is being written. A rejected entry must not overwrite a later one. */
+  readonly #latest = new Map<string, ImportedEntry>();
+  #window = importFirstWindow;
+  #halvedAtMs = 0;
+  #progressAtMs = performance.now();
+  #writes = 0;
+  #bytes = 0;
+  #wake = (): void => undefined;
+
+  /** `count` is called for each entry that was written. */
+  constructor(client: Pick<SkerryClient, 'set'>, report: ImportReport, count: () => void) {
+    this.#client = client;
+    this.#report = report;
+    this.#count = count;
+  }
+
+  /** After an error, it waits for the writes that were sent. */
+  async writeAll(entries: AsyncIterable<ImportedEntry>): Promise<void> {
+    try {
+      for await (const entry of entries) {
+        if (this.#latest.size === 0) this.#progressAtMs = performance.now();
+        this.#latest.set(entry.key.toString('latin1'), entry);
+        void this.#write(entry);
+        while (!this.#hasRoom() && this.#failures.length === 0) await this.#nextCompletion();
+        if (this.#failures.length > 0) break;
+      }
+    } finally {
+      while (this.#writes > 0) await this.#nextCompletion();
+    }
+    if (this.#failures.length > 0) throw this.#failures[0];
+  }
+
+  #hasRoom(): boolean {
+    return this.#writes < this.#window && this.#bytes < importBytesInFlightMax;
+  }
+
+  #nextCompletion(): Promise<void> {
+    return new Promise((resolve) => (this.#wake = resolve));
+  }
+
+  async #write(entry: ImportedEntry): Promise<void> {
+    const name = entry.key.toString('latin1');
+    this.#writes++;
+    this.#bytes += entry.value.length;
+    if (!(await this.#attempt(entry))) this.#rejected.push(entry);
+    else if (this.#latest.get(name) === entry) this.#latest.delete(name);
+    this.#writes--;
+    this.#bytes -= entry.value.length;
+    this.#retryRejected();
+    this.#wake();
+  }
+
+  #retryRejected(): void {
+    while (this.#hasRoom() && this.#failures.length === 0) {
+      const entry = this.#rejected.shift();
+      if (entry === undefined) return;
+      if (this.#latest.get(entry.key.toString('latin1')) === entry) void this.#write(entry);
+      else this.#count();
+    }
+  }
+
+  /** Returns false if the entry had no effect and should be sent again. */
+  async #attempt({ line, key, value, tag, expiresAt }: ImportedEntry): Promise<boolean> {
+    const expiry = expiresAt === undefined ? {} : { expireInMs: expiresAt - Date.now() };
+    if ((expiry.expireInMs ?? Infinity) <= 0) {
+      this.#report.note('expired', line);
+      return true;
+    }
+    const startMs = performance.now();
+    try {
+      await this.#client.set(key, value, { tag, ...expiry });
+      this.#progressAtMs = performance.now();
+      if (this.#progressAtMs - startMs > importSlowWriteMs) this.#slowDown(startMs);
+      else this.#window = Math.min(this.#window + 1, transferInFlightMax);
+      this.#count();
+    } catch (error) {
+      if (isOverload(error) && performance.now() - this.#progressAtMs < importRejectedMsMax) {
+        this.#slowDown(startMs);
+        await sleep(importRetryMs);
+        return false;
+      }
+      this.#failures.push(error);
+    }
+    return true;
+  }
+
+  /** Writes that began before the last reduction say nothing about the current window. */
+  #slowDown(startMs: number): void {
+    if (startMs < this.#halvedAtMs) return;
+    this.#halvedAtMs = performance.now();
+    this.#window = Math.ceil(this.#window / 2);
+  }
+}
+
+function isOverload(error: unknown): boolean {
+  return error instanceof SkerryError && (error.code === 'SERVER_BUSY' || error.code === 'CLIENT_OVERLOADED');
+}

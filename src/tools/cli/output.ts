@@ -1,0 +1,176 @@
+import { escapeUnprintable } from '../../model/text_form/literals.js';
+
+/**
+ * Data goes to standard output, and human-readable messages go to standard error. Both may contain users'
+ * text, so this file escapes the characters that a terminal would interpret.
+ */
+
+export type Format = 'table' | 'json';
+
+/** A process runs only one command, so the format can be global. */
+let format: Format = 'table';
+
+export function printAs(wanted: Format): void {
+  format = wanted;
+}
+
+export function wantsJson(): boolean {
+  return format === 'json';
+}
+
+export interface Column<Row> {
+  readonly title: string;
+  readonly value: (row: Row) => string | number;
+}
+
+/** Escapes unprintable characters other than line feeds and tabs. JSON keeps its meaning. */
+export function escapeLines(text: string): string {
+  return text.replace(/[^\n\t]+/g, escapeUnprintable);
+}
+
+/** Writes to standard output without escaping, respecting backpressure from a slow reader. */
+export async function writeRaw(text: string | Buffer): Promise<void> {
+  if (process.stdout.write(text)) return;
+  await new Promise((resolve) => process.stdout.once('drain', resolve));
+}
+
+export function write(text: string): Promise<void> {
+  return writeRaw(escapeLines(text));
+}
+
+/**
+ * Writes the raw bytes of a value. A terminal gets text and a newline, so that the prompt does not hide it.
+ */
+export function writeValue(value: Buffer): Promise<void> {
+  if (!process.stdout.isTTY) return writeRaw(value);
+  return write(`${value.toString().replaceAll('\r\n', '\n')}${value.at(-1) === 0x0a ? '' : '\n'}`);
+}
+
+export function message(text: string): void {
+  process.stderr.write(`${escapeLines(text)}\n`);
+}
+
+export async function printJson(value: unknown): Promise<void> {
+  await write(`${JSON.stringify(value, null, 2)}\n`);
+}
+
+export async function print(value: unknown, text: string): Promise<void> {
+  if (wantsJson()) await printJson(value);
+  else await write(text);
+}
+
+/** Prints rows as an aligned table, or unchanged as JSON. */
+export function printRows<Row>(rows: readonly Row[], columns: readonly Column<Row>[]): Promise<void> {
+  return print(rows, table(rows, columns));
+}
+
+/** Prints one object as JSON, or as lines of name and value. */
+export function printOne<Row>(row: Row, columns: readonly Column<Row>[]): Promise<void> {
+  const width = Math.max(...columns.map((c) => c.title.length));
+  return print(row, columns.map(({ title, value }) => `${title.padEnd(width)}  ${formatCell(value(row))}\n`).join(''));
+}
+
+/** A line break in a cell would look like another row. */
+function formatCell(value: string | number): string {
+  return escapeUnprintable(String(value));
+}
+
+export function table<Row>(rows: readonly Row[], columns: readonly Column<Row>[]): string {
+  const cells = [columns.map((c) => c.title), ...rows.map((row) => columns.map((c) => formatCell(c.value(row))))];
+  const widths = columns.map((_, i) => Math.max(...cells.map((line) => line[i]?.length ?? 0)));
+  const lines = cells.map((line) =>
+    line
+      .map((cell, i) => cell.padEnd(widths[i] ?? 0))
+      .join('  ')
+      .trimEnd(),
+  );
+  return `${lines.join('\n')}\n`;
+}
+
+export function formatSize(bytes: number): string {
+  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
+  let value = bytes;
+  let unit = 0;
+  while (value >= 1024 && unit < units.length - 1) {
+    value /= 1024;
+    unit++;
+  }
+  return `${unit === 0 ? value : value.toFixed(1)} ${units[unit] ?? ''}`;
+}
+
+/** Formats events per second. A decimal keeps a low rate from looking like none. */
+export function formatRate(perSecond: number): string {
+  return perSecond >= 0.05 && perSecond < 9.95 ? perSecond.toFixed(1) : perSecond.toFixed(0);
+}
+
+/** Formats the name of a generated enum value for display: INCOMING_VOTER becomes incoming-voter. */
+export function enumName(values: Readonly<Record<string, number>>, value: number): string {
+  const name = Object.keys(values).find((key) => values[key] === value);
+  return name === undefined ? `unknown-${value}` : name.toLowerCase().replaceAll('_', '-');
+}
+
+/** Formats a duration in its two largest units, such as `45 s`, `3 min 20 s` or `2 h 5 min`. */
+export function formatDuration(ms: number): string {
+  const seconds = Math.ceil(ms / 1000);
+  if (seconds < 60) return `${seconds} s`;
+  const minutes = Math.floor(seconds / 60);
+  return minutes < 60 ? `${minutes} min ${seconds % 60} s` : `${Math.floor(minutes / 60)} h ${minutes % 60} min`;
+}
+
+const redrawMs = 100;
+const logLineMs = 10_000;
+const barWidth = 20;
+/** Below this share of the work, the startup time would dominate the estimate. */
+const estimateShareMin = 0.01;
+
+/**
+ * Shows progress on standard error: a live bar with the estimated time left on a terminal, and otherwise a
+ * line every ten seconds.
+ */
+export class ProgressBar {
+  readonly #what: string;
+  readonly #total: number;
+  readonly #startMs = performance.now();
+  readonly #live = process.stderr.isTTY;
+  #done = 0;
+  #drawnMs = this.#live ? 0 : this.#startMs;
+
+  constructor(what: string, total: number) {
+    this.#what = what;
+    this.#total = total;
+  }
+
+  /** `fraction` is the completed share of the work, if the caller knows it better than the count implies. */
+  add(count: number, fraction?: number): void {
+    this.#done += count;
+    const nowMs = performance.now();
+    if (nowMs - this.#drawnMs < (this.#live ? redrawMs : logLineMs)) return;
+    this.#drawnMs = nowMs;
+    const line = this.#line(fraction ?? (this.#total > 0 ? this.#done / this.#total : null));
+    if (!this.#live) {
+      message(line);
+      return;
+    }
+    // A line that wraps cannot be overwritten. A terminal of unknown size reports 0 columns.
+    const { columns } = process.stderr;
+    process.stderr.write(`\r${columns > 0 ? line.slice(0, columns - 1) : line}\u001b[K`);
+  }
+
+  #line(fraction: number | null): string {
+    const elapsedMs = Math.max(1, performance.now() - this.#startMs);
+    const rate = Math.round((this.#done * 1000) / elapsedMs);
+    const counts = `${this.#done.toLocaleString('en')} ${this.#what}, ${rate.toLocaleString('en')}/s`;
+    if (fraction === null) return counts;
+    const share = Math.min(1, fraction);
+    const bar = '#'.repeat(Math.round(share * barWidth)).padEnd(barWidth);
+    const left =
+      share >= estimateShareMin && share < 1 ? ` ${formatDuration((elapsedMs * (1 - share)) / share)} left,` : '';
+    return `[${bar}] ${Math.floor(share * 100)}%,${left} ${counts}`;
+  }
+
+  finish(): void {
+    if (this.#live) process.stderr.write('\r\u001b[K');
+    const seconds = (performance.now() - this.#startMs) / 1000;
+    message(`${this.#line(null)} (${seconds.toFixed(1)} s)`);
+  }
+}

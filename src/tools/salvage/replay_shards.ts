@@ -1,0 +1,82 @@
+import { toConfState, getEpoch } from '../../../store/shard/descriptor.js';
+import { type CommitPoint, findCommitPoint } from './commit_point.js';
+import type { StoppedReplica, StoppedStore } from './stopped_store.js';
+
+/** A replica that has applied as much of its log as possible. */
+export interface ReplayedReplica extends StoppedReplica {
+  /** Why it may lack acknowledged writes, or null if it has them all. */
+  readonly lag: string | null;
+}
+
+/**
+ * Orders replicas with overlapping ranges, the most advanced first. Epochs order those of different shards.
+ */
+export function byProgress({ machine: a }: StoppedReplica, { machine: b }: StoppedReplica): number {
+  const [first, second] = [getEpoch(a.shard), getEpoch(b.shard)];
+  const byEpoch = second.version - first.version || second.confVer - first.confVer;
+  return byEpoch || b.applied.term - a.applied.term || b.applied.index - a.applied.index;
+}
+
+/**
+ * Applies the committed entries of every replica. This takes several rounds, because splits create replicas,
+ * merges wait for their sources, and membership changes alter which entries count as committed.
+ */
+export async function replayShards(
+  stores: readonly StoppedStore[],
+  unwritable: ReadonlySet<StoppedStore>,
+): Promise<ReplayedReplica[]> {
+  for (;;) {
+    const points = findCommitPoints(stores.flatMap((store) => store.replicas()));
+    const advanced = await Promise.all(
+      stores
+        .filter((store) => !unwritable.has(store))
+        .map(async (store) => {
+          let hasAdvanced = false;
+          for (const [replica, point] of points) {
+            if (replica.store === store && (await store.replay(replica, point.indexIn(replica.log))))
+              hasAdvanced = true;
+          }
+          return hasAdvanced;
+        }),
+    );
+    if (advanced.includes(true)) continue;
+    const lags = new Map([...points].map(([replica, point]) => [replica.machine, describeLag(replica, point)]));
+    return [...points.keys()].map((replica) => {
+      const { machine, store } = replica;
+      const into = machine.shard.merge?.into;
+      if (into === undefined) return { ...replica, lag: lags.get(machine) ?? null };
+      // Once a merge is committed, the writes to the source's keys are in the log of its target.
+      const target = store.host.machine(into.shardId);
+      const isTargetCurrent = target !== undefined && lags.get(target) === null;
+      const merged = isTargetCurrent ? null : `it may have been merged into shard ${into.shardId}`;
+      return { ...replica, lag: lags.get(machine) ?? merged };
+    });
+  }
+}
+
+function findCommitPoints(replicas: readonly StoppedReplica[]): Map<StoppedReplica, CommitPoint> {
+  const shards = new Map<number, StoppedReplica[]>();
+  for (const replica of replicas) {
+    const { shardId } = replica.machine;
+    shards.set(shardId, [...(shards.get(shardId) ?? []), replica]);
+  }
+  const points = new Map<StoppedReplica, CommitPoint>();
+  for (const group of shards.values()) {
+    const latest = group.reduce((a, b) => (byProgress(a, b) <= 0 ? a : b));
+    const logs = new Map(group.map(({ machine, log }) => [machine.replicaId, log]));
+    const point = findCommitPoint(logs, toConfState(latest.machine.shard));
+    for (const replica of group) points.set(replica, point);
+  }
+  return points;
+}
+
+function describeLag({ machine, blocker }: StoppedReplica, point: CommitPoint): string | null {
+  const { index } = machine.applied;
+  if (index < point.index) {
+    const lag = `it has applied the log up to entry ${index} of ${point.index}`;
+    return blocker === null ? lag : `${lag}: ${blocker}`;
+  }
+  if (!point.mayBeBehind) return null;
+  const storeIds = machine.shard.replicas.map(({ storeId }) => storeId).sort((a, b) => a - b);
+  return `the Raft logs of a majority of its stores (${storeIds.join(', ')}) are absent or corrupt`;
+}

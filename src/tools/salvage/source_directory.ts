@@ -1,0 +1,147 @@
+import { existsSync, readdirSync, readFileSync, readlinkSync, realpathSync, statSync } from 'node:fs';
+import { basename, dirname, join, resolve, sep } from 'node:path';
+import { z } from 'zod';
+import { storagePaths } from '../../../placement/group/member_directory.js';
+import { findDirectoryHolder } from '../../../store/directory_lock.js';
+import { supportedVersions } from '../../model/cluster_version.js';
+import { hasCode } from '../../base/thrown.js';
+import { needsMigration } from '../../compat/directories.js';
+import { format1 } from '../../compat/migration.js';
+import { type BindingName, bindingNames } from '../../storage/rocksdb/load_binding.js';
+import { currentFormat, type DirectoryFormat } from './directory_format.js';
+import { SalvageError } from './salvage_error.js';
+
+/** The data directory of a stopped store or placement member. */
+export interface SourceDirectory {
+  readonly kind: 'store' | 'placement';
+  readonly path: string;
+  /** The store id or member id. It is 0 for a store that never registered. */
+  readonly id: number;
+  /** The cluster id of a store. A member has it in its engine, so this is 0. */
+  readonly clusterId: number;
+  readonly format: DirectoryFormat;
+  readonly binding: BindingName | undefined;
+  readonly enginePath: string;
+  readonly logPath: string;
+  /** The names, sizes and modification times of its files when it was identified. */
+  readonly fingerprint: string;
+}
+
+/** The fields that the identity files of all releases have in common. */
+const engineBinding = z.enum(bindingNames).optional();
+const storeIdentity = z.object({
+  formatVersion: z.int(),
+  clusterId: z.int(),
+  storeId: z.int(),
+  engineBinding,
+  clusterVersion: z.object({ required: z.int() }).optional(),
+});
+const memberIdentity = z.object({
+  memberId: z.int(),
+  directoryId: z.string().optional(),
+  recoveredGeneration: z.int().optional(),
+  engineBinding,
+});
+
+/** Identifies a directory by its identity file. @throws SalvageError */
+export function identifyDirectory(path: string): SourceDirectory {
+  const identity = readIdentity(path);
+  const source = { ...identity, path, fingerprint: computeFingerprint(identity) };
+  const pid = (source.kind === 'store' ? findDirectoryHolder(path) : null) ?? findEngineHolder(source.enginePath);
+  if (pid !== null) throw new SalvageError('IN_USE', `${path} is in use by process ${pid}: stop it first`);
+  return source;
+}
+
+/** Detects a server that this machine cannot see, such as one in another container. @throws SalvageError */
+export function checkUnchanged({ path, fingerprint, ...paths }: SourceDirectory): void {
+  if (computeFingerprint(paths) === fingerprint) return;
+  throw new SalvageError('IN_USE', `${path} changed while it was read: stop its server, and run the command again`);
+}
+
+/** Rejects an output path inside a source directory. @throws SalvageError */
+export function checkOutside(output: string, sources: readonly SourceDirectory[]): void {
+  const inside = sources.find(({ path }) =>
+    `${resolveRealPath(output)}${sep}`.startsWith(`${resolveRealPath(path)}${sep}`),
+  );
+  if (inside === undefined) return;
+  throw new SalvageError('INVALID', `${output} is inside the data directory ${inside.path}: choose another path`);
+}
+
+function readIdentity(path: string): Omit<SourceDirectory, 'path' | 'fingerprint'> {
+  if (existsSync(join(path, 'identity.json'))) {
+    const member = parseFile(join(path, 'identity.json'), memberIdentity);
+    const { memberId, engineBinding: binding } = member;
+    const format = needsMigration('placement', member) ? format1 : currentFormat;
+    return { kind: 'placement', id: memberId, clusterId: 0, format, binding, ...storagePaths(path, member) };
+  }
+  if (!existsSync(join(path, 'identity'))) {
+    const message = `${path} is not the data directory of a store or placement member: it has no identity file`;
+    throw new SalvageError('NOT_FOUND', message);
+  }
+  const identity = parseFile(join(path, 'identity'), storeIdentity);
+  const version = identity.clusterVersion?.required ?? 1;
+  if (version > supportedVersions.max) {
+    throw new SalvageError('UNREADABLE', `${path} has cluster version ${version}: use the release that wrote it`);
+  }
+  const { storeId: id, clusterId, engineBinding: binding } = identity;
+  return {
+    kind: 'store',
+    id,
+    clusterId,
+    format: needsMigration('store', identity) ? format1 : currentFormat,
+    binding,
+    enginePath: join(path, 'engine'),
+    logPath: join(path, 'raftlog'),
+  };
+}
+
+function parseFile<T>(path: string, schema: z.ZodType<T>): T {
+  const text = readFileSync(path, 'utf8');
+  try {
+    return schema.parse(JSON.parse(text));
+  } catch {
+    throw new SalvageError(
+      'UNREADABLE',
+      `${path} is corrupt: repair it as docs/salvage.md shows, or omit the directory`,
+    );
+  }
+}
+
+function computeFingerprint({ enginePath, logPath }: Pick<SourceDirectory, 'enginePath' | 'logPath'>): string {
+  const folders = [enginePath, logPath].filter((one) => existsSync(one));
+  const files = folders.flatMap((folder) => readdirSync(folder).map((name) => join(folder, name)));
+  return files
+    .sort()
+    .map((file) => {
+      const stats = statSync(file, { throwIfNoEntry: false });
+      return `${file} ${stats?.size ?? 0} ${stats?.mtimeMs ?? 0}`;
+    })
+    .join('\n');
+}
+
+/** Returns a process that has the engine's lock file open. Placement members have no other lock. */
+function findEngineHolder(enginePath: string): number | null {
+  const lock = resolveRealPath(join(enginePath, 'LOCK'));
+  for (const pid of ifVisible(() => readdirSync('/proc')) ?? []) {
+    if (!/^\d+$/.test(pid)) continue;
+    const descriptors = ifVisible(() => readdirSync(`/proc/${pid}/fd`)) ?? [];
+    if (descriptors.some((fd) => ifVisible(() => readlinkSync(`/proc/${pid}/fd/${fd}`)) === lock)) return Number(pid);
+  }
+  return null;
+}
+
+/** Returns null for a process that has exited or belongs to another user, and on systems without /proc. */
+function ifVisible<T>(read: () => T): T | null {
+  try {
+    return read();
+  } catch (error) {
+    if (['ENOENT', 'ESRCH', 'EACCES', 'EPERM'].some((code) => hasCode(error, code))) return null;
+    throw error;
+  }
+}
+
+/** Resolves the symbolic links in the part of a path that exists. */
+function resolveRealPath(path: string): string {
+  const absolute = resolve(path);
+  return existsSync(absolute) ? realpathSync(absolute) : join(resolveRealPath(dirname(absolute)), basename(absolute));
+}

@@ -1,0 +1,36 @@
+import t from 'tap';
+import { must } from '../../../src/base/assert.js';
+import { SimWorld } from '../support/sim_world.js';
+
+/* A leader that is cut off from the other servers, but not from the client, holds the writes it accepts. */
+
+for (const hasPlacement of [true, false]) {
+  const title = `writes that a deposed leader holds move to its successor, ${hasPlacement ? 'with' : 'without'} placement`;
+  t.test(title, async (t) => {
+    const world = await SimWorld.start({});
+    const { clock, cluster } = world;
+    const client = await world.connect();
+    t.teardown(() => client.close());
+    const increment = () =>
+      client.write({ mutations: [{ type: 'fold', key: 'counter', by: 'sum', operand: 1n }] }).then(() => clock.nowMs);
+    await world.resolve(increment());
+    const leader = world.leaderOf(must(world.shardIds()[0], 'a shard'));
+    if (!hasPlacement) for (const member of cluster.placements) member.kill();
+    const peers = [...cluster.stores, ...cluster.placements].filter(({ name }) => name !== leader.name);
+    // The followers still get the next entries, so a retry that was not deduplicated would count twice.
+    for (const { name } of peers) cluster.net.cut(name, leader.name);
+    const held = Promise.all([increment(), increment(), increment()]);
+    await clock.advance(20);
+    for (const { name } of peers) cluster.net.cut(leader.name, name);
+
+    const others: Promise<number>[] = [];
+    for (let at = 0; at < 100; at++) {
+      others.push(client.set(`other/${at}`, '').then(() => clock.nowMs));
+      await clock.advance(50);
+    }
+    const servedAgainMs = Math.min(...(await world.resolve(Promise.all(others))));
+    const lateMs = Math.max(...(await world.resolve(held))) - servedAgainMs;
+    t.ok(lateMs < 100, `they completed ${lateMs} ms after the shard's first other write`);
+    t.equal((await world.resolve(client.get('counter')))?.readBigInt64BE(), 4n, 'each was applied once');
+  });
+}

@@ -1,0 +1,3 @@
+import { runFile, withHarper } from '../support/harper_runs.js';
+
+runFile('compat/harper_directories.ts', withHarper);

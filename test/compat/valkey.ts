@@ -1,0 +1,78 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { startCluster } from '../../src/testing/index.js';
+import { serveRedis } from '../frontends/redis/support.js';
+
+/**
+ * Runs Valkey's own test suite against a cluster in this process:
+ *
+ *     node dist/test/compat/valkey.js FOLDER [UNIT...]
+ *
+ * FOLDER has the sources of Valkey; nothing is fetched. It needs tclsh. docs/redis.md has the
+ * results.
+ */
+const defaultUnits = [
+  ...['string', 'incr', 'hash', 'set', 'list', 'list-2', 'list-3', 'zset'].map((type) => `type/${type}`),
+  ...['expire', 'keyspace', 'scan', 'sort', 'multi', 'scripting', 'pubsub', 'protocol'],
+];
+
+/** Tests that need replicas, the internals of a Redis process, or a server that they start themselves. */
+const tags = '-needs:repl -needs:debug -external:skip';
+
+/**
+ * The store has its own settings and does not support functions. So that the suite continues, CONFIG SET is
+ * replaced by another command with the same reply.
+ */
+function adapt(folder: string): void {
+  const change = (file: string, from: string, to: string): void => {
+    const path = join(folder, file);
+    const text = readFileSync(path, 'utf8');
+    if (!text.includes(from)) throw new Error(`${file} is not as expected: it lacks ${from}`);
+    writeFileSync(path, text.replace(from, to));
+  };
+  const dispatch = 'proc ::valkey::__dispatch__raw__ {id method argv} {';
+  const isSetting = '[string equal -nocase $method config] && [string equal -nocase [lindex $argv 0] set]';
+  change('tests/support/valkey.tcl', dispatch, `${dispatch}\n    if {${isSetting}} { set method select; set argv 0 }`);
+  change('tests/unit/scripting.tcl', 'foreach is_eval {0 1}', 'foreach is_eval {1}');
+}
+
+async function runUnit(folder: string, port: number, unit: string): Promise<void> {
+  const address = ['--host', '127.0.0.1', '--port', String(port), '--baseport', String(port + 1)];
+  const flags = ['--singledb', '--ignore-encoding', '--ignore-digest', '--durable', '--tags', tags];
+  const all = ['tests/test_helper.tcl', ...address, ...flags, '--single', `unit/${unit}`];
+  const suite = spawn('tclsh', all, { cwd: folder, stdio: ['ignore', 'pipe', 'inherit'] });
+  const ended = once(suite, 'exit');
+  let passed = 0;
+  const failed = new Set<string>();
+  for await (const line of createInterface({ input: suite.stdout })) {
+    // Remove the colour codes.
+    const [, outcome, name = ''] = /^\[(\w+)\]: (.*)/.exec(line.replaceAll(/\x1b\[[\d;]*m/g, '')) ?? [];
+    if (outcome === 'ok') passed++;
+    else if (outcome === 'err' || outcome === 'exception') failed.add(name.replace(/ in tests\/unit.*/, ''));
+  }
+  await ended;
+  console.log(`${unit}: ${passed} passed, ${failed.size} failed`);
+  for (const name of failed) console.log(`  ${name}`);
+}
+
+const [source, ...units] = process.argv.slice(2);
+if (source === undefined) {
+  console.error('usage: node dist/test/compat/valkey.js FOLDER [UNIT...]');
+  process.exit(2);
+}
+const folder = mkdtempSync(join(tmpdir(), 'skerry-valkey-'));
+const cluster = await startCluster();
+const server = await serveRedis(cluster, 1);
+try {
+  cpSync(join(source, 'tests'), join(folder, 'tests'), { recursive: true });
+  adapt(folder);
+  for (const unit of units.length > 0 ? units : defaultUnits) await runUnit(folder, server.port, unit);
+} finally {
+  await server.close();
+  await cluster.stop();
+  rmSync(folder, { recursive: true });
+}

@@ -1,3 +1,0 @@
-import { runFile, withHarper } from '../support/harper_runs.js';
-
-runFile('compatibility/harper_directories.ts', withHarper);

@@ -1,0 +1,135 @@
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { copyFileSync, existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { fileURLToPath } from 'node:url';
+import { parseArgs } from 'node:util';
+import { Redis } from 'ioredis';
+import { must } from '../../../../src/base/assert.js';
+import { packageRoot } from '../../../../src/base/package_root.js';
+import { startLocalCluster } from '../../../../src/tools/local_cluster/local_cluster.js';
+import { startValkey } from '../valkey_server.js';
+import { LoadBalancer } from './load_balancer.js';
+
+/**
+ * Runs programs that were written for Redis against three store processes behind a load balancer.
+ * docs/testing.md describes the options.
+ *
+ * A program reads REDIS_URL, SCALE (a factor for its amount of work) and FAULT (`none` or `kill`). It prints
+ * the line HALFWAY in the middle of its work, which is when a store is killed. It checks its own results, and
+ * exits with 0 if they are right.
+ */
+const sources = join(packageRoot, 'test/frontends/redis/programs');
+const environment = join(packageRoot, '.build/redis-programs');
+const python = join(environment, 'bin/python');
+/** This timeout only detects a program that hangs. */
+const programMsMax = 30 * 60_000;
+
+const programs: Readonly<Record<string, readonly [string, ...string[]]>> = {
+  rq: [python, 'rq_jobs.py'],
+  celery: [python, 'celery_tasks.py'],
+  django: [python, 'django_cache.py'],
+  'flask-limiter': [python, 'flask_limits.py'],
+  'consumer-group': [python, 'consumer_group.py'],
+  bullmq: [process.execPath, fileURLToPath(new URL('bullmq_jobs.js', import.meta.url))],
+};
+
+/** The servers behind the load balancer. */
+interface Servers {
+  readonly balancer: LoadBalancer;
+  /** Causes the fault, and returns a function that repairs it. */
+  kill(): Promise<() => Promise<void>>;
+  stop(): Promise<void>;
+}
+
+async function startStores(): Promise<Servers> {
+  const cluster = await startLocalCluster({ stores: 3, redis: true });
+  const portOf = (address = ''): number => Number(address.split(':').at(-1));
+  const balancer = await LoadBalancer.start(() => cluster.redisUrls.map(portOf));
+  const kill: Servers['kill'] = async () => {
+    const stores = cluster.stores.map((store) => ({ store, load: balancer.connectionsTo(portOf(store.ready.redis)) }));
+    const { store, load } = must(stores.sort((a, b) => b.load - a.load)[0], 'there are stores');
+    await store.kill();
+    console.log(`  killed ${store.name}, which had ${load} of the program's connections`);
+    return () => store.start();
+  };
+  return { balancer, kill, stop: () => cluster.stop() };
+}
+
+/** A single Valkey shows what the programs do without Skerry. Its fault is the loss of all connections. */
+async function startReference(): Promise<Servers> {
+  const valkey = await startValkey();
+  const balancer = await LoadBalancer.start(() => [valkey.port]);
+  const kill: Servers['kill'] = async () => {
+    balancer.disconnectAll();
+    return () => Promise.resolve();
+  };
+  return { balancer, kill, stop: () => valkey.stop() };
+}
+
+function installPythonPackages(): void {
+  const [wanted, installed] = [join(sources, 'requirements.txt'), join(environment, 'requirements.txt')];
+  if (existsSync(installed) && readFileSync(installed).equals(readFileSync(wanted))) return;
+  for (const [program = '', ...args] of [
+    ['python3', '-m', 'venv', environment],
+    [python, '-m', 'pip', 'install', '--quiet', '--no-compile', '--requirement', wanted],
+  ]) {
+    const { status, error } = spawnSync(program, args, { stdio: 'inherit' });
+    if (status !== 0) throw new Error(`${program} ${args.join(' ')} failed`, { cause: error });
+  }
+  copyFileSync(wanted, installed);
+}
+
+/** Returns true if the program passed. */
+async function runProgram(servers: Servers, name: string, fault: string, scale: string): Promise<boolean> {
+  const url = `redis://127.0.0.1:${servers.balancer.port}`;
+  const redis = new Redis(url);
+  await redis.flushall().finally(() => redis.disconnect());
+  const [program, ...args] = must(programs[name], 'the name was checked');
+  const variables = { REDIS_URL: url, SCALE: scale, FAULT: fault, PYTHONPYCACHEPREFIX: join(environment, 'cache') };
+  console.log(`${name}, fault: ${fault}`);
+  const startMs = performance.now();
+  const child = spawn(program, args, {
+    cwd: sources,
+    env: { ...process.env, ...variables },
+    stdio: ['ignore', 'pipe', 'inherit'],
+    timeout: programMsMax,
+  });
+  const exited = once(child, 'exit');
+  let repair: (() => Promise<void>) | null = null;
+  for await (const line of createInterface({ input: child.stdout })) {
+    if (line !== 'HALFWAY') console.log(`  ${line}`);
+    else if (fault === 'kill') repair ??= await servers.kill();
+  }
+  await exited;
+  const hasPassed = child.exitCode === 0 && (fault === 'none' || repair !== null);
+  console.log(`  ${hasPassed ? 'passed' : 'FAILED'} after ${((performance.now() - startMs) / 1000).toFixed(1)} s`);
+  await repair?.();
+  return hasPassed;
+}
+
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
+  options: { scale: { type: 'string' }, fault: { type: 'string' }, valkey: { type: 'boolean' } },
+});
+const names = positionals.length > 0 ? positionals : Object.keys(programs);
+const faults = ['none', 'kill'].filter((fault) => fault === (values.fault ?? fault));
+const { scale = '1' } = values;
+if (names.some((name) => programs[name] === undefined) || faults.length === 0 || !(Number(scale) > 0)) {
+  const choices = Object.keys(programs).join(' | ');
+  console.error(`usage: npm run redis-programs -- [${choices}]... [--scale FACTOR] [--fault none|kill] [--valkey]`);
+  process.exit(2);
+}
+if (names.some((name) => programs[name]?.[0] === python)) installPythonPackages();
+const servers = await (values.valkey === true ? startReference() : startStores());
+const results: boolean[] = [];
+try {
+  for (const name of names) for (const fault of faults) results.push(await runProgram(servers, name, fault, scale));
+} finally {
+  servers.balancer.close();
+  await servers.stop();
+}
+const passed = results.filter(Boolean).length;
+console.log(`${passed} passed, ${results.length - passed} failed`);
+process.exitCode = passed === results.length ? 0 : 1;

@@ -1,0 +1,91 @@
+import t from 'tap';
+import type { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
+import type { Keys } from '../../../src/frontends/redis/data/keys.js';
+import { keyRow, distinctSlots } from '../../../src/frontends/redis/data/rows.js';
+import { argumentBytesMax, redisKeyBytesMax } from '../../../src/frontends/redis/limits.js';
+import { RedisError, type Reply } from '../../../src/frontends/redis/protocol/reply.js';
+import type { Task } from '../../../src/frontends/redis/slot_queues.js';
+import { assertMatch } from '../../support/assertions.js';
+import { queuesFor } from './support.js';
+
+t.test('a failing command does not fail the others in its batch', async (t) => {
+  const { queues } = await queuesFor(t);
+  const counter = Buffer.from('{a}');
+  const run = (key: Buffer, work: (keys: Keys) => Reply | Promise<Reply>): Promise<Reply> =>
+    new Promise((settle) => queues.submit({ keys: [key], slots: distinctSlots([counter]), run: work, settle }));
+  const count = (): Promise<Reply> =>
+    run(counter, async (keys) => {
+      const next = Number((await keys.string(counter))?.value ?? 0) + 1;
+      keys.setString(counter, Buffer.from(String(next)));
+      return next;
+    });
+  const tooLong = Buffer.concat([counter, Buffer.alloc(redisKeyBytesMax)]);
+  // The first command runs immediately, and the others are batched behind it.
+  const replies = await Promise.all([
+    count(),
+    count(),
+    run(tooLong, async (keys) => (await keys.string(tooLong))?.value ?? null),
+    count(),
+    run(counter, (keys) => {
+      keys.setString(counter, Buffer.from('100'));
+      throw new RangeError('a fault of ours');
+    }),
+    count(),
+  ]);
+  t.strictSame(replies, [
+    1,
+    2,
+    new RedisError('ERR the key has 4095 bytes; at most 4092 are allowed'),
+    3,
+    new RedisError('ERR internal error: RangeError: a fault of ours'),
+    4,
+  ]);
+});
+
+t.test('a command that exceeds the size of a transaction does not fail the others in its batch', async (t) => {
+  const { queues } = await queuesFor(t);
+  const slots = distinctSlots([Buffer.from('{k}')]);
+  const write = (count: number, value: Buffer): Promise<Reply> => {
+    const run: Task['run'] = (keys) => {
+      for (let at = 0; at < count; at++) keys.setString(Buffer.from(`{k}${at}`), value);
+      return count;
+    };
+    return new Promise((settle) => queues.submit({ keys: [], slots, run, settle }));
+  };
+  const [small, large] = [Buffer.from('x'), Buffer.alloc(argumentBytesMax)];
+  // The first command runs immediately, and the others are batched behind it.
+  const replies = await Promise.all([write(1, small), write(2, small), write(11, large), write(3, small)]);
+  assertMatch(t, replies, [1, 2, { message: /^ERR a transaction can change at most \d+ bytes/ }, 3]);
+});
+
+t.test('commands that arrive while a batch waits for its keys join it, and do not read the past', async (t) => {
+  const key = Buffer.from('key');
+  const attempts = new Set<unknown>();
+  const late: Promise<Reply>[] = [];
+  let writeElsewhere: (() => Promise<void>) | null = null;
+  const { queues } = await queuesFor(t, (client) => {
+    const transaction: KeyspaceClient['transaction'] = (body, options) =>
+      client.transaction(async (attempt) => {
+        // This stands for the rows that the client reads before it runs the callback.
+        await attempt.prefetch([keyRow(key, 0)]);
+        await writeElsewhere?.();
+        return body(attempt);
+      }, options);
+    writeElsewhere = async () => {
+      writeElsewhere = null;
+      await client.set(keyRow(key, 0), 'new');
+      late.push(read(), read());
+    };
+    return { transaction } as unknown as KeyspaceClient;
+  });
+  const run: Task['run'] = async (keys) => {
+    attempts.add(keys.tx);
+    return (await keys.string(key))?.value.toString() ?? null;
+  };
+  const read = (): Promise<Reply> =>
+    new Promise((settle) => queues.submit({ keys: [key], slots: distinctSlots([key]), run, settle }));
+  await read();
+  const attemptsOfFirst = attempts.size;
+  t.strictSame(await Promise.all(late), ['new', 'new']);
+  t.equal(attempts.size, attemptsOfFirst, 'the late commands needed no transaction of their own');
+});

@@ -1,0 +1,96 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Redis } from 'ioredis';
+import type { Test } from 'tap';
+import { unrestricted } from '../../../src/access/authenticator.js';
+import { supportedVersions } from '../../../src/model/cluster_version.js';
+import { silentLogger } from '../../../src/base/logger.js';
+import { nodeRuntime } from '../../../src/base/node_runtime.js';
+import { KeyspaceClient } from '../../../src/client/core/keyspace_client.js';
+import { evenSplitKeys } from '../../../src/frontends/redis/data/rows.js';
+import { RedisServer, type RedisServerOptions } from '../../../src/frontends/redis/index.js';
+import { shardsFirst } from '../../../src/frontends/redis/limits.js';
+import { SlotQueues } from '../../../src/frontends/redis/slot_queues.js';
+import { BlockedClients } from '../../../src/frontends/redis/waiters.js';
+import { startCluster, type TestCluster } from '../../../src/testing/index.js';
+import { createUnreplicatedKeyspace } from '../../support/keyspaces.js';
+
+export interface RedisCluster {
+  readonly cluster: TestCluster;
+  /** The Redis ports of the stores. */
+  readonly ports: readonly number[];
+  /** Connects a client, by default to the first port. It is disconnected when the test ends. */
+  readonly connect: (port?: number) => Redis;
+}
+
+const clusterVersion = (): number => supportedVersions.max;
+
+/** Starts a Redis listener on a real port for a store of an in-process cluster. */
+export function serveRedis(
+  { connection, stores }: TestCluster,
+  storeId: number,
+  options: Partial<RedisServerOptions> = {},
+): Promise<RedisServer> {
+  const ownStore = stores.find(({ id }) => id === storeId)?.ownStore;
+  return RedisServer.start({
+    address: '127.0.0.1:0',
+    tls: null,
+    cluster: { ...connection, keyspace: 'redis', ownStore },
+    admit: () => unrestricted,
+    storeId,
+    advertiseAddress: '127.0.0.1:0',
+    redirects: false,
+    clusterVersion,
+    runtime: connection.runtime ?? nodeRuntime(),
+    logger: silentLogger,
+    ...options,
+  });
+}
+
+/** Creates the command queues on an in-process cluster. `seen` can wrap the client that they use. */
+export async function queuesFor(
+  t: Test,
+  seen = (client: KeyspaceClient): KeyspaceClient => client,
+  logger = silentLogger,
+): Promise<{ readonly queues: SlotQueues; readonly waiters: BlockedClients; readonly client: KeyspaceClient }> {
+  const cluster = await startCluster({ stores: 1 });
+  const runtime = nodeRuntime();
+  const client = await KeyspaceClient.connect({ ...cluster.connection, runtime });
+  t.teardown(async () => {
+    client.close();
+    await cluster.stop();
+  });
+  const queues = new SlotQueues({ client: seen(client), runtime, clusterVersion, discard: () => undefined });
+  return { client, queues, waiters: new BlockedClients(client, queues, runtime, logger) };
+}
+
+/**
+ * Starts an in-process cluster whose stores serve Redis, and waits until they discover each other. The data
+ * is replicated only with three stores.
+ */
+export async function redisFor(t: Test, options: Partial<RedisServerOptions> = {}, stores = 1): Promise<RedisCluster> {
+  const cluster = await startCluster({ stores });
+  const clients: Redis[] = [];
+  const servers: RedisServer[] = [];
+  t.teardown(async () => {
+    for (const client of clients) client.disconnect();
+    for (const server of servers) await server.close();
+    await cluster.stop();
+  });
+  if (stores < 3) await createUnreplicatedKeyspace(cluster, 'redis', { splitKeys: evenSplitKeys(shardsFirst) });
+  for (const { id } of cluster.stores) {
+    const server = await serveRedis(cluster, id, options);
+    servers.push(server);
+  }
+  const ports = servers.map(({ port }) => port);
+  const connect = (port = ports[0] ?? 0): Redis => {
+    const client = new Redis({ port, host: '127.0.0.1', maxRetriesPerRequest: 0 });
+    clients.push(client);
+    return client;
+  };
+  for (const client of ports.map((port) => connect(port))) {
+    const knowsAll = async (): Promise<boolean> =>
+      (await client.cluster('INFO')).includes(`cluster_known_nodes:${stores}\r`);
+    while (!(await knowsAll())) await sleep(20);
+  }
+  return { cluster, ports, connect };
+}

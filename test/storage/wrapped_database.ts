@@ -1,0 +1,16 @@
+import type { Database } from '../../src/storage/rocksdb/rocksdb_binding.js';
+
+/** Returns the database with some of its methods replaced. */
+export function wrapDatabase(db: Database, replaced: Partial<Database>): Database {
+  return {
+    getMany: db.getMany.bind(db),
+    newBatch: db.newBatch.bind(db),
+    deleteRange: db.deleteRange.bind(db),
+    openCursor: db.openCursor.bind(db),
+    openView: db.openView.bind(db),
+    prepareFlush: db.prepareFlush.bind(db),
+    compactionState: db.compactionState.bind(db),
+    close: db.close.bind(db),
+    ...replaced,
+  };
+}

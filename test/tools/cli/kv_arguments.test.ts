@@ -1,0 +1,86 @@
+import t from 'tap';
+import { resolveValue, type ValueFlags } from '../../../src/tools/cli/commands/kv_value.js';
+import { resolveKey } from '../../../src/tools/cli/key_arguments.js';
+import { formatStoredValue } from '../../../src/tools/cli/value_codecs.js';
+import { must } from '../../../src/base/assert.js';
+import { type Codec, codecs } from '../../../src/client/index.js';
+import { KeyCodec } from '../../../src/client/kv/key_codec.js';
+import { startCluster } from '../../../src/testing/index.js';
+
+const cluster = await startCluster();
+t.teardown(() => cluster.stop());
+const kv = await cluster.connect();
+const { raw } = kv;
+const key = Buffer.from('k');
+const custom: Codec<string> = { ...codecs.text, tag: 16 };
+
+async function store<T>(codec: Codec<T>, value: T): Promise<string> {
+  const stored = { value: Buffer.from(codec.encode(value)), tag: codec.tag };
+  await raw.set(key, stored.value, { tag: stored.tag });
+  return formatStoredValue(stored);
+}
+
+/** Returns what the application reads after `kv set`. */
+async function set(argument: string, flags: ValueFlags = {}): Promise<unknown> {
+  const { value, tag } = await resolveValue(raw, key, argument, flags);
+  return must(
+    [...Object.values(codecs), custom].find((codec) => codec.tag === tag),
+    'a known codec',
+  ).decode(value);
+}
+
+t.test('a value that kv scan printed can be written back over another value of its codec', async (t) => {
+  const cases: [Codec<unknown>, unknown, unknown][] = [
+    [codecs.json, false, true],
+    [codecs.json, 'a\nb', { a: 1 }],
+    [codecs.text, 'text("a")', 'b'],
+    [codecs.bytes, Buffer.of(0, 255), Buffer.of(1)],
+    [codecs.counter, 12_345_678n, 1n],
+    [codecs.v8, new Map([['a, b', new Date(0)]]), 1],
+    [custom, 'a\n', 'b'],
+  ];
+  for (const [codec, value, other] of cases) {
+    const printed = await store(codec, value);
+    await store(codec, other);
+    t.strictSame(await set(printed), value, printed);
+  }
+  t.match(await store(codecs.v8, new Set([2n])), /^v8\(Set\(1\) \{ 2n \}, 0xff[0-9a-f]+\)$/);
+  await t.rejects(set((await store(codecs.v8, 1)).replace('1', '2')), /does not match the bytes/);
+});
+
+t.test('a value that the codec of the entry cannot hold is stored as bytes, unless a flag names a codec', async (t) => {
+  const cases: [Codec<unknown>, unknown][] = [
+    [codecs.json, 1],
+    [codecs.counter, 1n],
+    [codecs.v8, 1],
+    [custom, '1'],
+  ];
+  for (const [codec, value] of cases) {
+    await store(codec, value);
+    t.strictSame(await set('hello'), Buffer.from('hello'));
+    t.strictSame(await set('hello', { codec: codecs.text.tag }), 'hello');
+  }
+  await t.rejects(set('null', { json: true }), /null, which cannot be stored/);
+  await t.rejects(set(String(2n ** 63n), { codec: codecs.counter.tag }), /at most 64 bits/);
+});
+
+t.test('a new entry has bytes, and what kv get printed is never parsed as a text form', async (t) => {
+  await raw.delete(key);
+  t.strictSame(await set('false'), Buffer.from('false'));
+  t.strictSame(await set('false', { json: true }), false);
+  t.strictSame(await set('bytes(0x00)', { literal: true }), Buffer.from('bytes(0x00)'));
+  await store(codecs.text, 'bytes(0x00)');
+  t.strictSame(await set('bytes(0x00)'), 'bytes(0x00)');
+});
+
+t.test('an existing string key that looks like a tuple keeps its meaning', async (t) => {
+  const text = '["user",7]';
+  const [string, tuple] = [Buffer.from(text), KeyCodec.whole.encode(['user', 7])];
+  t.strictSame(await resolveKey(raw, text, {}), tuple);
+  t.strictSame(await resolveKey(raw, text, { literal: true }), string);
+  await kv.set(text, 1);
+  t.strictSame(await resolveKey(raw, text, {}), string);
+  await kv.set(['user', 7], 1);
+  await t.rejects(resolveKey(raw, text, {}), /write text\(".+"\) or tuple\("user",7\)/);
+  t.strictSame(await resolveKey(raw, 'tuple("user",7)', {}), tuple);
+});
