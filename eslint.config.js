@@ -1,9 +1,19 @@
 // The lint rules that enforce the architecture: which directories are pure, and which imports are allowed.
 import tseslint from 'typescript-eslint';
+import { layers } from './scripts/layers.js';
 
-const pureFolders = ['src/base', 'src/consensus/raft', 'src/net/wire', 'placement/state', 'placement/planning'];
+const pureFolders = [
+  'src/base',
+  'src/model',
+  'src/consensus/raft',
+  'src/net/wire',
+  'placement/state',
+  'placement/planning',
+];
 /** Files in pure directories that are exempt, because they are the boundary to the environment. */
 const boundaryFiles = [
+  'src/base/config/load_config.ts',
+  'src/base/config/yaml_text.ts',
   'src/base/node_runtime.ts',
   'src/base/package_root.ts',
   'src/base/real_time.ts',
@@ -63,32 +73,30 @@ const ownProcessFiles = [
 
 const native = ['^@nxtedition/rocksdb', '^rocksdb$'];
 const io = ['^node:', '^@grpc/', '^pino', '^prom-client', ...native];
-
+const grpc = ['^@grpc/'];
 /**
- * Forbids imports in a directory. ESLint applies only the last configuration that matches a file, because a
- * rule's options replace earlier ones. A nested directory must therefore repeat the restrictions of its
- * parent.
+ * The packages that each directory must not import. ESLint applies only the last entry that matches a file, so
+ * a nested directory follows its parent and repeats its restrictions.
  */
-function wall(folder, forbidden, files = [`${folder}/**/*.ts`]) {
-  const patterns = [...(pureFolders.includes(folder) ? io : []), ...forbidden];
-  if (folder !== 'src/testing') patterns.push(...up('testing'));
-  return {
-    files,
-    ignores: boundaryFiles,
-    rules: {
-      'no-restricted-imports': [
-        'error',
-        {
-          patterns: patterns.map((name) => ({
-            regex: name,
-            message: `${folder} must not import this (ARCHITECTURE.md, "Modules").`,
-          })),
-        },
-      ],
-    },
-  };
-}
-const up = (...names) => names.map((name) => `(^|/)${name}/`);
+const forbiddenPackages = [
+  [['src', 'store', 'placement'], native],
+  [['src/storage'], grpc],
+  [
+    ['src/access', 'src/net/rpc', 'src/consensus', 'src/client', 'src/frontends'],
+    [...grpc, ...native],
+  ],
+  [[...pureFolders, 'src/client/adapters'], io],
+  [['src/tools/dashboard', 'src/model/text_form'], ['^[^.]']],
+].map(([folders, names]) => ({
+  files: folders.map((folder) => `${folder}/**/*.{ts,tsx}`),
+  ignores: [...boundaryFiles, 'src/client/adapters/opentelemetry.ts'],
+  rules: {
+    'no-restricted-imports': [
+      'error',
+      { patterns: names.map((regex) => ({ regex, message: 'This layer must not depend on the package.' })) },
+    ],
+  },
+}));
 
 const javaScript = '**/*.{js,mjs,cjs}';
 const javaScriptRules = [
@@ -133,7 +141,7 @@ const looseAssertions = [
 export default tseslint.config(
   {
     files: ['**/*.{ts,tsx}'],
-    plugins: { skerry: { rules: { 'hash-private': hashPrivate } } },
+    plugins: { skerry: { rules: { 'hash-private': hashPrivate, layers } } },
     rules: { 'skerry/hash-private': 'error' },
   },
   { ignores: ['dist/**', '.build/**', '.tap/**', 'node_modules/**', 'src/net/gen/**', 'bench-results/**'] },
@@ -184,79 +192,8 @@ export default tseslint.config(
     ignores: boundaryFiles,
     rules: { 'no-restricted-syntax': ['error', ...noIo], 'no-restricted-globals': ['error', ...noGlobals] },
   },
-  wall(
-    'src/base',
-    up('raft', 'raftlog', 'engine', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement', 'wire'),
-  ),
-  wall(
-    'src/consensus/raft',
-    up('raftlog', 'engine', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement', 'gen', 'wire'),
-  ),
-  wall('src/net/wire', up('raftlog', 'engine', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement')),
-  wall('src/access', [
-    '^@grpc/',
-    ...native,
-    ...up('raft', 'raftlog', 'engine', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement', 'wire', 'rpc'),
-  ]),
-  wall(
-    'src/net/tls',
-    up('raft', 'raftlog', 'engine', 'rpc', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement', 'wire'),
-  ),
-  wall('src/net/rpc', [
-    '^@grpc/',
-    ...native,
-    ...up('raft', 'raftlog', 'engine', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement', 'wire'),
-  ]),
-  wall('src/consensus/log', [
-    '^@grpc/',
-    ...native,
-    ...up('engine', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement'),
-  ]),
-  wall('src/storage', [
-    '^@grpc/',
-    ...up('raft', 'raftlog', 'transport', 'multiraft', 'client', 'cli', 'store', 'placement'),
-  ]),
-  wall('src/net/transport', [
-    ...native,
-    ...up('raftlog', 'engine', 'multiraft', 'config', 'client', 'cli', 'store', 'placement'),
-  ]),
-  wall('src/consensus/host', ['^@grpc/', ...native, ...up('client', 'cli', 'store', 'placement')]),
-  wall('src/client', [
-    '^@grpc/',
-    ...native,
-    ...up('raft', 'raftlog', 'engine', 'multiraft', 'cli', 'store', 'placement'),
-  ]),
-  wall('src/tools/backup', [...native, ...up('raft', 'raftlog', 'multiraft', 'cli', 'store', 'placement')]),
-  wall('src/tools/salvage', [...native, ...up('cli')]),
-  wall('src/client/adapters', [
-    ...io,
-    ...up('raft', 'raftlog', 'engine', 'transport', 'multiraft', 'cli', 'store', 'placement', 'wire', 'rpc', 'base'),
-  ]),
-  wall('src/frontends/redis', [
-    '^@grpc/',
-    ...native,
-    ...up('raft', 'raftlog', 'engine', 'multiraft', 'cli', 'store', 'placement', 'wire', 'rpc'),
-  ]),
-  wall('src/frontends/deno_kv', [
-    '^@grpc/',
-    ...native,
-    ...up('raft', 'raftlog', 'engine', 'multiraft', 'cli', 'store', 'placement', 'rpc'),
-  ]),
-  wall('src/tools/cli', [...native, ...up('raft', 'engine', 'multiraft', 'placement/state')]),
-  wall('store', ['^@nxtedition/rocksdb', ...up('client', 'cli', 'salvage', 'placement/state')]),
-  wall('placement', ['^@nxtedition/rocksdb', ...up('client', 'cli', 'salvage', 'store')]),
-  ...['placement/state', 'placement/planning'].map((folder) =>
-    wall(folder, up('client', 'cli', 'store', 'clock', 'group', 'leader', 'members', 'services')),
-  ),
-  wall('src/tools/local_cluster', [
-    ...native,
-    ...up('raft', 'raftlog', 'engine', 'multiraft', 'cli', 'store', 'placement'),
-  ]),
-  wall('src/testing', [...native, ...up('cli')]),
-  // Browsers load the dashboard without bundling, so it may import only its own files, vendor/ and the text
-  // form.
-  wall('src/tools/dashboard', ['^[^.]', '^\\.\\.(?!/base/text_form/)'], ['src/tools/dashboard/**/*.{ts,tsx}']),
-  wall('src/model/text_form', ['^[^.]', '^\\.\\.']),
+  { files: ['{src,store,placement}/**/*.{ts,tsx}'], rules: { 'skerry/layers': 'error' } },
+  ...forbiddenPackages,
   {
     files: ['src/tools/dashboard/**/*.{ts,tsx}'],
     rules: {

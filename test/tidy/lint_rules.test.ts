@@ -1,4 +1,4 @@
-import { resolve } from 'node:path';
+import { dirname, relative, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { Linter } from 'eslint';
 import t from 'tap';
@@ -8,16 +8,17 @@ import tseslint from 'typescript-eslint';
  * Tests each architectural restriction in eslint.config.js with code that violates it. Only these rules run,
  * without type information.
  */
-const wallRules = ['no-restricted-imports', 'no-restricted-syntax', 'no-restricted-globals'];
+const wallRules = ['skerry/layers', 'no-restricted-imports', 'no-restricted-syntax', 'no-restricted-globals'];
 
 const { default: config } = (await import(pathToFileURL(resolve('eslint.config.js')).href)) as {
   default: readonly Linter.Config[];
 };
 const rules = config
   .filter(({ files }) => files !== undefined)
-  .map(({ files, ignores, rules = {} }): Linter.Config => ({
+  .map(({ files, ignores, plugins = {}, rules = {} }): Linter.Config => ({
     ...(files === undefined ? {} : { files }),
     ...(ignores === undefined ? {} : { ignores }),
+    plugins,
     rules: Object.fromEntries(Object.entries(rules).filter(([name]) => wallRules.includes(name))),
   }));
 const linter = new Linter({ configType: 'flat' });
@@ -27,41 +28,89 @@ function broken(filename: string, code: string): (string | null)[] {
   return linter.verify(code, rules, { filename }).map(({ ruleId, message }) => ruleId ?? message);
 }
 
-const forbiddenImports: Readonly<Record<string, readonly string[]>> = {
-  'src/base': ['node:fs', 'pino', '../raft/core.js', '../wire/reader.js', '../../store/store.js'],
-  'src/consensus/raft': ['node:fs', '../gen/skerry/v1/kv.js', '../wire/reader.js', '../raftlog/raft_log.js'],
-  'src/net/wire': ['node:net', '../multiraft/host.js', '../transport/transport.js'],
-  'src/access': ['@grpc/grpc-js', '../wire/reader.js', '../../store/store.js'],
-  'src/net/tls': ['../rpc/channel.js', '../transport/transport.js'],
-  'src/net/rpc': ['@grpc/grpc-js', '../transport/transport.js', '../client/errors.js'],
-  'src/consensus/log': ['@grpc/grpc-js', '../engine/engine.js', '../multiraft/host.js'],
-  'src/storage': ['@grpc/grpc-js', '../raftlog/raft_log.js', '../../store/store.js'],
-  'src/net/transport': [
-    '@nxtedition/rocksdb',
-    '../multiraft/host.js',
-    '../config/run_server.js',
-    '../../placement/limits.js',
-  ],
-  'src/consensus/host': ['@nxtedition/rocksdb', '@grpc/grpc-js', '../../store/store.js'],
-  'src/client': ['@grpc/grpc-js', '../raft/core.js', '../../store/store.js'],
-  'src/tools/local_cluster': ['../cli/output.js', '../testing/index.js', '../../store/store.js'],
-  'src/testing': ['rocksdb', '../cli/playground/command.js'],
-  'src/tools/dashboard': ['preact', 'node:fs', '../base/assert.js', '../gen/skerry/v1/admin.js'],
-  'src/tools/cli': ['rocksdb', '../testing/index.js', '../engine/engine.js', '../../placement/state/commands.js'],
-  store: ['@nxtedition/rocksdb', '../src/testing/index.js', '../src/client/index.js', '../placement/state/commands.js'],
-  placement: ['@nxtedition/rocksdb', '../src/client/index.js', '../store/store.js'],
-  'placement/state': ['node:fs', '@grpc/grpc-js', '../../store/store.js', '../services/unary.js'],
-  'placement/planning': ['node:fs', 'prom-client', '../../src/client/index.js', '../leader/leader_work.js'],
+const forbiddenPackages: Readonly<Record<string, readonly string[]>> = {
+  'src/base': ['node:fs', 'pino'],
+  'src/model': ['node:fs'],
+  'src/consensus/raft': ['node:fs'],
+  'src/consensus/log': ['@grpc/grpc-js'],
+  'src/consensus/host': ['@nxtedition/rocksdb', '@grpc/grpc-js'],
+  'src/storage': ['@grpc/grpc-js'],
+  'src/access': ['@grpc/grpc-js'],
+  'src/net/wire': ['node:net'],
+  'src/net/rpc': ['@grpc/grpc-js'],
+  'src/net/transport': ['@nxtedition/rocksdb'],
+  'src/client': ['@grpc/grpc-js'],
+  'src/testing': ['rocksdb'],
+  'src/tools/dashboard': ['preact', 'node:fs'],
+  'src/tools/cli': ['rocksdb'],
+  store: ['@nxtedition/rocksdb'],
+  placement: ['@nxtedition/rocksdb'],
+  'placement/state': ['node:fs', '@grpc/grpc-js'],
+  'placement/planning': ['node:fs', 'prom-client'],
 };
 
+const aboveKernel = [
+  'src/client',
+  'src/frontends/redis',
+  'src/frontends/deno_kv',
+  'src/tools/cli',
+  'src/tools/backup',
+  'src/tools/dashboard',
+  'src/compat',
+  'src/compat/format1',
+  'src/testing',
+];
+const forbiddenFolders: Readonly<Record<string, readonly string[]>> = {
+  'src/base': ['src/model', 'src/consensus/raft', 'src/net/wire', 'store'],
+  'src/consensus/raft': ['src/net/gen', 'src/net/wire', 'src/consensus/log'],
+  'src/consensus/log': ['src/storage', 'src/consensus/host'],
+  'src/consensus/host': [...aboveKernel, 'store'],
+  'src/storage': [...aboveKernel, 'src/consensus/log', 'store'],
+  'src/access': ['src/net/wire', 'store'],
+  'src/net/wire': ['src/consensus/host', 'src/net/transport'],
+  'src/net/tls': ['src/net/rpc', 'src/net/transport'],
+  'src/net/rpc': ['src/net/transport', 'src/client'],
+  'src/net/transport': [...aboveKernel, 'src/consensus/host', 'src/server', 'placement'],
+  'src/client': ['src/consensus/raft', 'src/frontends/redis', 'src/compat', 'store'],
+  'src/testing': ['src/tools/cli'],
+  'src/tools/local_cluster': ['src/tools/cli', 'src/testing', 'store'],
+  'src/tools/dashboard': ['src/base', 'src/net/gen'],
+  'src/tools/cli': ['src/testing', 'src/storage', 'placement/state'],
+  store: [...aboveKernel, 'placement/state'],
+  placement: [...aboveKernel, 'store'],
+  'placement/state': ['store', 'placement/services'],
+  'placement/planning': ['src/client', 'placement/leader'],
+};
+
+const filesIn = (folder: string): string[] => [`${folder}/file.ts`, `${folder}/inner/deeper/file.ts`];
+const specifier = (file: string, target: string): string => `./${relative(dirname(file), target)}`;
+
 t.test('a directory and its subdirectories cannot import from higher layers', async (t) => {
-  for (const [folder, names] of Object.entries(forbiddenImports)) {
-    for (const name of names) {
-      for (const file of [`${folder}/file.ts`, `${folder}/inner/deeper/file.ts`]) {
-        t.strictSame(broken(file, `import { x } from '${name}'; x();`), ['no-restricted-imports'], `${file}: ${name}`);
-      }
+  for (const [folder, targets] of Object.entries(forbiddenFolders)) {
+    for (const file of filesIn(folder)) {
+      const accepted = targets.filter(
+        (target) => !broken(file, `import '${specifier(file, `${target}/a.js`)}';`).includes('skerry/layers'),
+      );
+      t.strictSame(accepted, [], file);
+      t.strictSame(broken(file, "import './other.js';"), [], `${file}: its own`);
     }
-    t.strictSame(broken(`${folder}/file.ts`, "import { x } from './other.js'; x();"), [], `${folder}: its own`);
+  }
+  for (const [folder, names] of Object.entries(forbiddenPackages)) {
+    for (const file of filesIn(folder)) {
+      for (const name of names)
+        t.strictSame(broken(file, `import '${name}';`), ['no-restricted-imports'], `${file}: ${name}`);
+    }
+  }
+});
+
+t.test('the kernel of a store reaches earlier releases only through the hooks, in any form of import', async (t) => {
+  const file = 'store/kv/file.ts';
+  for (const form of ["import 'PATH';", "import('PATH');", "export * from 'PATH';", "export { a } from 'PATH';"]) {
+    const check = (target: string): unknown => broken(file, form.replace('PATH', specifier(file, target)));
+    for (const hook of ['connections', 'directories']) t.strictSame(check(`src/compat/${hook}.js`), [], form);
+    for (const other of ['compat/migration', 'compat/wire1/translator', 'frontends/redis/index']) {
+      t.strictSame(check(`src/${other}.js`), ['skerry/layers'], `${form} ${other}`);
+    }
   }
 });
 
@@ -75,7 +124,14 @@ const impure = {
 };
 
 t.test('pure folders have no clock, randomness, timer or promise', async (t) => {
-  const pure = ['src/base', 'src/consensus/raft/log', 'src/net/wire', 'placement/state', 'placement/planning'];
+  const pure = [
+    'src/base',
+    'src/model',
+    'src/consensus/raft/log',
+    'src/net/wire',
+    'placement/state',
+    'placement/planning',
+  ];
   const directories = ['checkers', 'schedulers', 'rules'].map((directory) => `placement/planning/${directory}`);
   for (const folder of [...pure, ...directories]) {
     for (const [code, rule] of Object.entries(impure)) {

@@ -1,0 +1,90 @@
+// The layers of ARCHITECTURE.md, and the lint rule that enforces them.
+import { dirname, join, relative, sep } from 'node:path';
+
+const root = join(import.meta.dirname, '..');
+
+const contract = ['src/base', 'src/model', 'src/net/gen'];
+const codecs = [...contract, 'src/net/wire'];
+const network = [...codecs, 'src/net/tls', 'src/net/rpc', 'src/net/transport', 'src/access'];
+const kernel = [...network, 'src/consensus', 'src/storage'];
+/** The only files of src/compat that servers may import. */
+const serverHooks = ['src/compat/connections.js', 'src/compat/directories.js'];
+const server = [...kernel, 'src/server', ...serverHooks];
+const servers = [...server, 'store', 'placement'];
+const placementCore = [...kernel, 'placement/state', 'placement/limits.js', 'placement/typed_failure.js'];
+
+/**
+ * What each directory or file may import besides itself. The longest path that matches a file applies, and a
+ * file that matches none may import nothing.
+ */
+const allowedImports = {
+  'src/base': [],
+  'src/model': contract,
+  'src/model/text_form': [],
+  'src/consensus/raft': ['src/base'],
+  'src/net/wire': [...contract, 'src/consensus/raft'],
+  'src/consensus/log': [...codecs, 'src/consensus/raft'],
+  'src/storage': codecs,
+  'src/access': contract,
+  'src/net/tls': contract,
+  'src/net/rpc': [...contract, 'src/net/tls'],
+  'src/net/transport': [...network, 'src/consensus/raft'],
+  'src/consensus/host': kernel,
+  'src/server': kernel,
+  store: server,
+  // This file assembles the process, and is the only part of a store that knows the frontends.
+  'store/store_server.ts': [...server, 'store', 'src/frontends/redis/index.js', 'src/frontends/deno_kv/index.js'],
+  placement: server,
+  'placement/state': [...placementCore, 'placement/planning/rules/placement_rules.js', 'placement/scrub/verdict.js'],
+  'placement/planning': [...placementCore, 'placement/view', 'placement/operators'],
+  'src/client': network,
+  'src/client/index.ts': [...network, 'src/client', 'src/compat/deprecated_types.js'],
+  'src/client/adapters': ['src/model/text_form', 'src/client'],
+  'src/client/adapters/opentelemetry.ts': [...contract, 'src/client'],
+  'src/frontends/redis': [
+    ...contract,
+    'src/access',
+    'src/net/tls',
+    'src/net/transport',
+    'src/client',
+    'src/net/wire/frontend_rows.js',
+  ],
+  'src/frontends/deno_kv': [...codecs, 'src/access', 'src/net/transport', 'src/client'],
+  'src/tools/backup': [...network, 'src/storage', 'src/client'],
+  'src/tools/certificates': contract,
+  'src/tools/local_cluster': [...contract, 'src/client', 'src/tools/certificates'],
+  'src/tools/salvage': [...servers, 'src/tools/backup', 'src/compat/migration.js'],
+  'src/tools/cli': [...network, 'src/consensus/log', 'src/client', 'src/tools', 'store', 'placement'],
+  // Browsers load the dashboard without bundling, and placement serves only these other files.
+  'src/tools/dashboard': ['src/model/text_form', 'src/model/dashboard_responses.js'],
+  'src/compat': [...servers, 'src/client', 'src/tools/salvage'],
+  'src/compat/connections.ts': [...codecs, 'src/compat/wire1'],
+  'src/compat/directories.ts': contract,
+  'src/compat/wire1': codecs,
+  'src/testing': [...servers, 'src/client', 'src/tools/local_cluster'],
+};
+
+/** Exceptions to the table above. The command line reaches placement's state only through its services. */
+const forbiddenImports = { 'src/tools/cli': ['placement/state'] };
+
+const isWithin = (path, prefix) => path === prefix || path.startsWith(`${prefix}/`);
+const fromRoot = (path) => relative(root, path).split(sep).join('/');
+const modules = Object.keys(allowedImports).sort((a, b) => b.length - a.length);
+
+/** Checks static, dynamic and type-only imports, and re-exports. */
+export const layers = {
+  create(context) {
+    const module = modules.find((prefix) => isWithin(fromRoot(context.filename), prefix));
+    const allowed = module === undefined ? [] : [module, ...allowedImports[module]];
+    const forbidden = forbiddenImports[module] ?? [];
+    const check = ({ source }) => {
+      if (typeof source?.value !== 'string' || !source.value.startsWith('.')) return;
+      const target = fromRoot(join(dirname(context.filename), source.value));
+      const covers = (prefix) => isWithin(target, prefix);
+      if (allowed.some(covers) && !forbidden.some(covers)) return;
+      const message = `${module ?? 'A file outside all layers'} must not import ${target} (scripts/layers.js).`;
+      context.report({ node: source, message });
+    };
+    return { 'ImportDeclaration, ImportExpression, ExportAllDeclaration, ExportNamedDeclaration, TSImportType': check };
+  },
+};
