@@ -75,8 +75,8 @@ const native = ['^@nxtedition/rocksdb', '^rocksdb$'];
 const io = ['^node:', '^@grpc/', '^pino', '^prom-client', ...native];
 const grpc = ['^@grpc/'];
 /**
- * The packages that each directory must not import. ESLint applies only the last entry that matches a file, so
- * a nested directory follows its parent and repeats its restrictions.
+ * The packages that each directory must not import. ESLint applies only the last entry that matches a file,
+ * so a nested directory follows its parent and repeats its restrictions.
  */
 const forbiddenPackages = [
   [['src', 'store', 'placement'], native],

@@ -177,7 +177,7 @@ t.test('bad requests get a typed error that says how to fix them', async (t) => 
   });
 });
 
-t.test('the client refuses bad arguments before it sends anything', async (t) => {
+t.test('the client rejects bad arguments before it sends anything', async (t) => {
   const codes = async (promise: Promise<unknown>): Promise<string> =>
     promise.then(
       () => 'resolved',

@@ -80,7 +80,7 @@ void t.test('without nxtedition, servers select harper and keep it', async (t) =
   await without('@harperfast/rocksdb-js', () =>
     assertRefused(t, serversOf(cluster), packageRoot, /belongs to the RocksDB binding "harper".*is not installed/),
   );
-  await t.test(`${release} refuses the member's directory`, requiresRelease(release), async (t) => {
+  await t.test(`${release} rejects the member's directory`, requiresRelease(release), async (t) => {
     const message = /not the identity of a placement member of this version/;
     await assertRefused(t, cluster.placements, await buildRelease(release), message);
   });
@@ -105,7 +105,7 @@ void t.test(`a new store prefers nxtedition, and can be rolled back to ${release
   t.equal(await valueAfterRestart(cluster, old), 'kept');
 });
 
-void t.test(`${release} refuses a store on harper even at its own cluster version`, needsBoth, async (t) => {
+void t.test(`${release} rejects a store on harper even at its own cluster version`, needsBoth, async (t) => {
   const old = await buildRelease(release);
   process.env['SKERRY_STORE_ENGINE_BINDING'] = 'harper';
   const cluster = await stoppedCluster(t, old, packageRoot).finally(

@@ -117,7 +117,7 @@ t.test('a cluster of 45cd09f is migrated', requiresRelease('45cd09f'), async (t)
   await Promise.all(servers.map((server) => server.kill('SIGKILL')));
   for (const name of keyspaces) Object.assign(expected.entries[name] ?? {}, { last: 'acknowledged' });
 
-  await t.test('the current servers refuse its directories and name the command', async (t) => {
+  await t.test('the current servers reject its directories and name the command', async (t) => {
     root = packageRoot;
     for (const server of servers.slice(-2)) {
       await t.rejects(server.start(), /ended with code [1-9][^]*written by the release 45cd09f.*skerry store salvage/);

@@ -161,7 +161,7 @@ void t.test('a recorder keeps completed and pending operations, and omits defini
   t.throws(() => recorder.end(write, { kind: 'set' }, 9), /answered twice/);
 });
 
-void t.test('a history that contradicts itself is refused', async (t) => {
+void t.test('a history that contradicts itself is rejected', async (t) => {
   const [operation] = historyOf([set('a', 5, 6)]);
   if (operation === undefined) throw new Error('one operation was made');
   t.throws(() => operationsByKey([operation, operation]), /two operations have the id 1/);

@@ -219,7 +219,7 @@ t.test('a removed replica is destroyed only when no power failure can make its v
   await world.close();
 });
 
-t.test('a replica that is being destroyed refuses a snapshot', async (t) => {
+t.test('a replica that is being destroyed rejects a snapshot', async (t) => {
   const world = await StoreWorld.withShard(3);
   const { replicas } = world.store(3).store;
   const { shard, replicaId } = must(replicas.machine(shardId), 'a replica');

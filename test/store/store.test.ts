@@ -135,7 +135,7 @@ t.test('a write may change a counter or expiry only once, and its partOf list is
   await world.close();
 });
 
-t.test('an empty key is refused in a keyspace that could hold it', async (t) => {
+t.test('an empty key is rejected in a keyspace that could hold it', async (t) => {
   const world = await StoreWorld.withShard();
   t.strictSame(await world.get(1, ''), { error: 'invalidArgument KEY_EMPTY' });
   t.strictSame(await world.write(1, [set('', '1')]), { error: 'invalidArgument KEY_EMPTY' });

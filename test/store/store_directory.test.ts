@@ -18,7 +18,7 @@ t.test('a new directory gets a persistent identity and counts its starts', async
   second.close();
 });
 
-t.test('a directory that is open is refused, also within one process', async (t) => {
+t.test('a directory that is open is rejected, also within one process', async (t) => {
   const path = join(t.testdir(), 'data');
   const open = StoreDirectory.open(path);
   assertThrows(t, () => StoreDirectory.open(path), {

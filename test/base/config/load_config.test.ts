@@ -116,7 +116,7 @@ t.test('the variables that Kubernetes sets for Skerry Services are ignored', asy
   }
 });
 
-t.test('an unknown flag is refused', async (t) => {
+t.test('an unknown flag is rejected', async (t) => {
   assertThrows(t, () => load(['--data-dirr', 'x']), { code: 'commander.unknownOption' });
 });
 

@@ -132,7 +132,7 @@ t.test('a failed connection attempt reports the reason', async (t) => {
   t.match(await closed.connected(waitMs), /the channel was closed/);
 });
 
-t.test('a host that serves no clients refuses them with the reason', async (t) => {
+t.test('a host that serves no clients rejects them with the reason', async (t) => {
   const host = await startHost({ hostId: 1 });
   t.teardown(() => host.stop());
   const channel = channelTo(t, host.address);

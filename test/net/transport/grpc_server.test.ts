@@ -123,7 +123,7 @@ t.test('the server advertises the large flow control window', async (t) => {
   t.equal(session.state.remoteWindowSize, flowControlWindowBytes, 'per connection');
 });
 
-t.test('close lets a call in progress finish and refuses new ones', async (t) => {
+t.test('close lets a call in progress finish and rejects new ones', async (t) => {
   const inProgress = new Latch<() => void>();
   const server = await startGrpcServer({
     address: '127.0.0.1:0',

@@ -16,7 +16,7 @@ t.test('hosts with equal Raft timing accept each other', (t) => {
   t.end();
 });
 
-t.test('hosts whose Raft timing differs refuse each other, and say what to do', (t) => {
+t.test('hosts whose Raft timing differs reject each other, and say what to do', (t) => {
   for (const change of [{ tickMs: 20 }, { electionTicks: 5 }, { leases: false }]) {
     const refused = { reason: 'timingMismatch', message: /host 1 has raft\.tick_ms .* give host 1 the settings/ };
     assertMatch(t, checkDialler(host(2), helloTo(host(1, change), 2)), refused);

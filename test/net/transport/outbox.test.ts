@@ -100,7 +100,7 @@ t.test('a full envelope is followed by another, in order', (t) => {
   t.end();
 });
 
-t.test('a message that fits no frame is refused, the largest that does is sent', (t) => {
+t.test('a message that fits no frame is rejected, the largest that does is sent', (t) => {
   const outbox = new FrameQueue();
   t.notOk(outbox.addMessage({ groupId: 1, message: appendMessage(1, Buffer.alloc(frameBytesMax)) }));
   t.ok(outbox.addMessage({ groupId: 1, message: appendMessage(1, Buffer.alloc(frameBytesMax - 2048)) }));

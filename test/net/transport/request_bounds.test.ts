@@ -88,7 +88,7 @@ t.test('the largest legal requests pass', async (t) => {
   assertMatch(t, received, [{ mutations: { length: commandOpsMax } }, { splitKeys: { length: hashShardsMax } }]);
 });
 
-t.test('compressed requests are refused: a few bytes could become many megabytes', async (t) => {
+t.test('compressed requests are rejected: a few bytes could become many megabytes', async (t) => {
   let received = 0;
   const server = await serve(t, () => received++);
   const bytes = Buffer.alloc(1024 * 1024);

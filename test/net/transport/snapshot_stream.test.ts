@@ -98,7 +98,7 @@ t.test('an interrupted snapshot can resume on another stream', async (t) => {
   for (const { call } of [second, other, last]) call.close();
 });
 
-t.test('streams with a wrong hello, or with none, are refused', async (t) => {
+t.test('streams with a wrong hello, or with none, are rejected', async (t) => {
   const b = await startHost({ hostId: 2 });
   t.teardown(() => b.stop());
   const refused: [SnapshotFrame, RegExp][] = [

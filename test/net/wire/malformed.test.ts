@@ -127,7 +127,7 @@ t.test('numbers are read back exactly, in as few bytes as protobuf needs', (t) =
   t.end();
 });
 
-t.test('numbers beyond 2^53 - 1 or ten bytes are refused, padded ones are read', (t) => {
+t.test('numbers beyond 2^53 - 1 or ten bytes are rejected, padded ones are read', (t) => {
   const read = (...array: number[]): number => new Reader(Buffer.from(array)).varint();
   t.equal(read(0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f), Number.MAX_SAFE_INTEGER);
   assertThrows(t, () => read(0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10), { name: 'WireError' }, '2^53');
@@ -141,14 +141,14 @@ t.test('numbers beyond 2^53 - 1 or ten bytes are refused, padded ones are read',
   t.end();
 });
 
-t.test('a frame with more elements than the limit is refused', (t) => {
+t.test('a frame with more elements than the limit is rejected', (t) => {
   const keys = (count: number): Buffer => Buffer.alloc(count * 2, Buffer.from([(1 << 3) | 2, 0]));
   t.equal(wire.decodeKeyList(keys(1000)).length, 1000);
   assertThrows(t, () => wire.decodeKeyList(keys(frameItemsMax + 1)), { name: 'WireError', message: /elements/ });
   t.end();
 });
 
-t.test('a frame with more operations than the limit is refused', (t) => {
+t.test('a frame with more operations than the limit is rejected', (t) => {
   const ops = (count: number): Buffer => Buffer.alloc(count * 2, Buffer.from([(3 << 3) | 2, 0]));
   t.equal(wire.decodeBatchRequest(ops(frameOpsMax)).ops.length, frameOpsMax);
   assertThrows(t, () => wire.decodeBatchRequest(ops(frameOpsMax + 1)), { name: 'WireError', message: /operations/ });

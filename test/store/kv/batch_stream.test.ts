@@ -121,7 +121,7 @@ t.test('every operation of a frame for another cluster or store is rejected', as
   t.strictSame(cases, ['clusterMismatch', 'clusterMismatch', 'storeNotMatch']);
 });
 
-t.test('an operation without a shard is refused', async (t) => {
+t.test('an operation without a shard is rejected', async (t) => {
   const harness = new Harness();
   harness.stream.frame(encodeBatchRequest(7, 1, [{ ...emptyOp, id: 4, shardId: 0 }]));
   await harness.passEnds();

@@ -183,7 +183,7 @@ t.test('a silent client is disconnected after the keepalive timeout', async (t) 
   await closed;
 });
 
-t.test('a client above the connection limit is refused until another disconnects', async (t) => {
+t.test('a client above the connection limit is rejected until another disconnects', async (t) => {
   const port = await Port.open(t, nodeRuntime(), 2);
   const [first, second] = [port.dial(t), port.dial(t)];
   for (const stream of [first, second]) {

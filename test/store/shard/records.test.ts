@@ -63,7 +63,7 @@ t.test('the replica record encoder matches the generated code at any position', 
   );
 });
 
-t.test('a record of another format version is refused', async (t) => {
+t.test('a record of another format version is rejected', async (t) => {
   const bytes = Buffer.from(ReplicaRecord.encode(ReplicaRecord.fromPartial({ formatVersion: 9 })).finish());
   t.throws(() => decodeReplicaRecord(bytes), /format version 9; this version reads 1/);
 });

@@ -231,7 +231,7 @@ t.test(
   },
 );
 
-t.test('a split is refused at another epoch, outside of the range, and without an id for every replica', async (t) => {
+t.test('a split is rejected at another epoch, outside of the range, and without an id for every replica', async (t) => {
   const driver = new MachineDriver(new MemoryEngine(), testShard({ startKey: Buffer.from('c') }));
   const refused = async (change: object): Promise<unknown> =>
     (await driver.entry(split({ ...splitAtM, ...change })))[0];
@@ -331,7 +331,7 @@ t.test('adding a learner and swapping a voter by joint consensus update the role
   assertMatch(t, await recordOf(driver.engine, 1), { shard: { epoch: { confVer: 4, version: 1 } } });
 });
 
-t.test('a membership change of another epoch, or one that roles cannot express, is refused', async (t) => {
+t.test('a membership change of another epoch, or one that roles cannot express, is rejected', async (t) => {
   const driver = new MachineDriver(new MemoryEngine());
   const add = [{ type: ConfChangeType.AddLearnerNode, replicaId: 14 }];
   const refused = (c: ConfChange): boolean => !driver.machine.acceptConfChange(c);

@@ -204,7 +204,7 @@ t.test('a quoted column name may contain a line break', async (t) => {
   ]);
 });
 
-t.test('a line of very many small parts is refused', async (t) => {
+t.test('a line of very many small parts is rejected', async (t) => {
   const inChunks = (text: string): Buffer[] => (text.match(/[^]{1,65536}/g) ?? []).map((chunk) => Buffer.from(chunk));
   const cases = [
     ['17,'.repeat(200_000), /has no CSV header .*"17", …: name the columns/],

@@ -157,7 +157,7 @@ t.test('a value with a promise or an iterator is rejected instead of being store
   t.strictSame(await balances(), [100, 0, { then: 'later', next: 2 }]);
 });
 
-t.test('a generator function is refused as a callback or a handler, because it would never run', async (t) => {
+t.test('a generator function is rejected as a callback or a handler, because it would never run', async (t) => {
   function* body(): Generator<number> {
     yield 1;
   }
