@@ -1,3 +1,4 @@
+/* eslint-disable @typescript-eslint/no-deprecated -- these tests cover the deprecated getEntryNow() */
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { SkerryClient } from '../../../src/client/index.js';
