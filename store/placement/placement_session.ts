@@ -73,8 +73,9 @@ export class PlacementSession {
     this.#timers = [
       runtime.every(reportIntervalMs, () => {
         reports.checkProgress();
+        // The store's report describes the shards that it leads, so placement must know of their changes first.
+        this.#flush();
         this.#send({ store: storeReport(), activity: activity.take() });
-        this.#scheduleFlush();
       }),
       runtime.every(catchUpCheckMs, () => {
         reports.checkCatchingUp();
@@ -238,6 +239,8 @@ export class PlacementSession {
     this.#checksums = [];
     const { shards, noLongerLed } = this.#options.reports.take(sessionFrameShardsMax);
     const count = shards.length + noLongerLed.length + results.length + checksums.length;
+    // Health would otherwise miss a shard with a wrong time until its new leader's next periodic report.
+    if (this.#options.reports.isAnyAhead(shards)) this.reportNow();
     if (count > 0) this.#send({ shards, noLongerLed, results, checksums });
     const { audit } = this.#options;
     if (audit.hasUnsent) this.#send({ rangeDeletes: { records: audit.take() } });

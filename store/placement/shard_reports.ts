@@ -17,6 +17,7 @@ import {
 } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import type { ShardStateMachine } from '../shard/shard_state_machine.js';
+import { clockProblemMs } from '../clock/limits.js';
 import { ShardLoads } from './shard_loads.js';
 
 /** How much a shard's size must change to be reported again. */
@@ -175,6 +176,11 @@ export class ShardReports {
     }
     for (const shardId of unsettled) this.#dirty.add(shardId);
     return delta;
+  }
+
+  /** Whether the time of one of these shards is ahead, which the store's report counts. */
+  isAnyAhead(reports: readonly ShardReport[]): boolean {
+    return reports.some(({ shard }) => (this.#replicas.machine(shard?.shardId ?? 0)?.aheadMs() ?? 0) > clockProblemMs);
   }
 
   #storeSize(shardId: number, size: ShardSize): void {

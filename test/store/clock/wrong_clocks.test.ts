@@ -96,6 +96,35 @@ for (const withRestart of [false, true]) {
 
 {
   const world = await start();
+  await world.test(t, 'health keeps reporting a shard that is ahead while its leadership moves', async (t, kv) => {
+    restart(world, yearMs);
+    await kv.set('a', 1, { expireIn: 25_000 });
+    // The stores start, and therefore report, at different times of a second.
+    for (const machine of world.cluster.stores) {
+      restart(world, 0, [machine]);
+      await world.pass(300);
+    }
+    await world.pass(6_000);
+    const admin = await world.cluster.admin();
+    const shardId = must(world.shardIds()[0], 'a shard');
+    const healthyAfter: string[] = [];
+    for (const { storeId } of [...world.cluster.stores, ...world.cluster.stores]) {
+      await admin.transferLeader({ shardId, storeId, wait: false });
+      for (let waitedMs = 0; waitedMs < 1_500; waitedMs += 20) {
+        await world.pass(20);
+        const { cures, shardsWithoutLeader } = await admin.clusterStatus();
+        const isReported = shardsWithoutLeader > 0 || cures.includes('skerry cluster repair-time');
+        if (!isReported) healthyAfter.push(`${waitedMs} ms after the move to store ${storeId}`);
+      }
+      t.equal(world.leaderOf(shardId).storeId, storeId);
+    }
+    admin.close();
+    t.strictSame(healthyAfter, []);
+  });
+}
+
+{
+  const world = await start();
   await world.test(t, 'one command repairs a time that is two years ahead', async (t, kv) => {
     await kv.set('a/session', 1, { expireIn: hourMs });
     await kv.set('a/long', 1, { expireIn: 5 * yearMs });

@@ -199,6 +199,7 @@ t.test('unsent checksums are queued up to a limit, and the oldest are dropped', 
       },
     } as never,
     reports: {
+      isAnyAhead: () => false,
       reset: () => undefined,
       held: () => [],
       take: () => ({ shards: [], noLongerLed: [] }),
