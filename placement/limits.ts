@@ -221,9 +221,12 @@ export const recoveryCallsMax = 16;
 export const recoveryCallTimeoutMs = 15_000;
 /** How many bytes of a surviving member's log are read at a time. */
 export const survivorLogBytesMax = 4 * 1024 * 1024;
-/** How many stores a starting member asks whether it was replaced, and how many milliseconds it waits. */
-export const generationCheckStoresMax = 8;
+/** How many stores a member asks at a time whether it was replaced. The next check asks the next ones. */
+export const generationCheckStoresMax = 64;
+/** The interval and the timeout of that check, in milliseconds. */
 export const generationCheckMs = 2_000;
+/** How long a store's response counts. A check that waits for an unreachable store delays the next one. */
+export const generationConfirmedMs = 3 * generationCheckMs;
 /**
  * How long a request waits for a repetition of that check. A client's call has more time.
  */

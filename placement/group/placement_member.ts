@@ -141,6 +141,7 @@ export class PlacementMember {
     this.generationCheck = new GenerationCheck({
       ...options,
       state: () => machine.state,
+      view: () => this.#work?.view ?? null,
       superseded: () => this.#supersede(),
     });
     this.#mirror = new LeaderMirror({

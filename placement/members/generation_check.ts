@@ -3,50 +3,68 @@ import type { Runtime, TimerHandle } from '../../src/base/runtime.js';
 import { toError } from '../../src/base/thrown.js';
 import { PlacementRecoveryService } from '../../src/net/gen/skerry/v1/placement_recovery.js';
 import type { Dial } from '../../src/net/rpc/channel.js';
-import { generationCheckDelayMs, generationCheckMs, generationCheckStoresMax } from '../limits.js';
+import {
+  generationCheckDelayMs,
+  generationCheckMs,
+  generationCheckStoresMax,
+  generationConfirmedMs,
+} from '../limits.js';
 import type { ClusterState } from '../state/cluster_state.js';
+import type { StoreRecord } from '../state/state_records.js';
+import type { ClusterView } from '../view/cluster_view.js';
 import { callOnce } from './member_connections.js';
 
 export interface GenerationCheckOptions {
   readonly runtime: Runtime;
   readonly dialStore: Dial;
   readonly state: () => ClusterState;
+  /** The view of this member while it leads, and otherwise null. */
+  readonly view: () => Pick<ClusterView, 'isPresent'> | null;
   /** Called when a store reports a later generation, except during start(). */
   readonly superseded: () => void;
   readonly fatal: (error: Error) => void;
 }
 
 /**
- * Asks some stores whether a recovery has replaced this member's group (INV-58). A majority of old members
- * would otherwise elect a leader and serve clients until the new leader's next notice.
+ * Asks the stores whether a recovery has replaced this member's group (INV-58). A majority of old members
+ * would otherwise keep a leader and serve clients until the new leader's next notice.
  *
- * A member asks before it serves. It serves even if the stores do not respond, since placement may start
- * before them, but it is then in doubt and keeps asking until most of them have responded. A minority is not
- * enough, because the stores at the site of the old members may have missed the recovery too.
+ * A store confirms the member's generation by reporting in a session, or by responding to a check.
+ *
+ * - A member asks when it starts. It serves even if the stores do not respond, since placement may start
+ *   before them, but keeps asking until most of them have confirmed.
+ * - A leader keeps asking the stores that do not report to it, since a partition may be hiding a recovery.
+ * - A member is in doubt while at most half of the stores confirm. A minority is not enough, because the
+ *   stores at the site of the old members may have missed the recovery too.
  */
 export class GenerationCheck {
   readonly #options: GenerationCheckOptions;
-  /** The addresses of the stores that have responded without a later generation. */
-  readonly #responded = new Set<string>();
-  /** Runs while the member is in doubt. */
-  #timer: TimerHandle | null = null;
+  readonly #timer: TimerHandle;
+  /** When each store last responded without a later generation, on the monotonic clock. */
+  readonly #confirmedAtMs = new Map<number, number>();
+  /** The position at which the next check continues, if there are too many stores for one. */
+  #cursor = 0;
+  /** True from a first check that left the member in doubt until most stores have confirmed. */
+  #isStarting = false;
   #isRepeating = false;
   #nextCheck: Promise<void> | null = null;
   #isClosed = false;
 
   constructor(options: GenerationCheckOptions) {
     this.#options = options;
+    this.#timer = options.runtime.every(generationCheckMs, () => {
+      if (this.#isStarting || options.view() !== null) this.repeat();
+    });
   }
 
   get isInDoubt(): boolean {
-    return this.#timer !== null;
+    return (this.#isStarting || this.#options.view() !== null) && !this.#doMostConfirm();
   }
 
   /** Makes the first check. Returns false if the member has been superseded. */
   async start(): Promise<boolean> {
     if ((await Promise.all(this.#askStores())).includes(true)) return false;
-    if (!this.#isClosed && !this.#haveMostResponded())
-      this.#timer = this.#options.runtime.every(generationCheckMs, () => this.repeat());
+    this.#isStarting = !this.#doMostConfirm();
     return true;
   }
 
@@ -73,7 +91,7 @@ export class GenerationCheck {
 
   close(): void {
     this.#isClosed = true;
-    this.#endDoubt();
+    this.#timer.cancel();
   }
 
   async #check(): Promise<void> {
@@ -81,38 +99,44 @@ export class GenerationCheck {
     try {
       // One store's report is proof, so it does not wait for the stores that cannot be reached.
       await Promise.all(this.#askStores().map(async (reply) => (await reply) && superseded()));
-      if (this.#haveMostResponded()) this.#endDoubt();
+      this.#isStarting &&= !this.#doMostConfirm();
     } catch (error) {
       fatal(toError(error));
     }
   }
 
-  #endDoubt(): void {
-    this.#timer?.cancel();
-    this.#timer = null;
-  }
-
-  #addresses(): string[] {
+  #stores(): StoreRecord[] {
     const { clusterVersion, stores } = this.#options.state();
     if (clusterVersion.required < placementRecoveryVersion) return [];
-    return stores.addresses().slice(-generationCheckStoresMax);
+    return stores.withoutTombstones().filter(({ address }) => address !== '');
   }
 
-  #haveMostResponded(): boolean {
-    const addresses = this.#addresses();
-    const responded = addresses.filter((address) => this.#responded.has(address));
-    return addresses.length === 0 || 2 * responded.length > addresses.length;
+  #isReporting(storeId: number): boolean {
+    return this.#options.view()?.isPresent(storeId) ?? false;
   }
 
-  /** Each result is true if its store reports a later generation. */
+  #doMostConfirm(): boolean {
+    const sinceMs = this.#options.runtime.nowMs() - generationConfirmedMs;
+    const stores = this.#stores();
+    const confirming = stores.filter(
+      ({ storeId }) => this.#isReporting(storeId) || (this.#confirmedAtMs.get(storeId) ?? -Infinity) >= sinceMs,
+    );
+    return stores.length === 0 || 2 * confirming.length > stores.length;
+  }
+
+  /** Asks the stores that do not report, in rotation. A result is true if its store has a later generation. */
   #askStores(): Promise<boolean>[] {
-    const { dialStore, state } = this.#options;
-    return this.#addresses().map(async (address) => {
+    const { runtime, dialStore, state } = this.#options;
+    const silent = this.#stores().filter(({ storeId }) => !this.#isReporting(storeId));
+    const from = this.#cursor < silent.length ? this.#cursor : 0;
+    this.#cursor = from + generationCheckStoresMax;
+    const chosen = [...silent.slice(from), ...silent.slice(0, from)].slice(0, generationCheckStoresMax);
+    return chosen.map(async ({ storeId, address }) => {
       const method = PlacementRecoveryService.describeStore;
       const reply = await callOnce(dialStore(address), method, { withCatalog: false }, generationCheckMs);
       if (reply?.store?.clusterId !== state().clusterId) return false;
       if ((reply.memberList?.generation ?? 0) > state().generation) return true;
-      this.#responded.add(address);
+      this.#confirmedAtMs.set(storeId, runtime.nowMs());
       return false;
     });
   }

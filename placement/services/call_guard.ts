@@ -4,8 +4,9 @@ import type { AuthResult } from '../../src/access/authenticator.js';
 import { serverNumber } from '../../src/access/session_owner.js';
 import { authorizationKey } from '../../src/access/token.js';
 import { anonymous, type Identity } from '../../src/model/identity.js';
-import type { TypedError } from '../../src/model/wire_errors.js';
+import { placementUnavailable, type TypedError } from '../../src/model/wire_errors.js';
 import type { Headers } from '../../src/net/rpc/channel.js';
+import { generationKey } from '../../src/net/rpc/member_rotation.js';
 import { getCallIdentity, hashCallToken } from '../../src/net/transport/port/tls_acceptor.js';
 import { redactRequest } from '../audit_log.js';
 import type { PlacementMember } from '../group/placement_member.js';
@@ -64,6 +65,20 @@ export function authorizeRequest(
   );
 }
 
+/** Returns the newest generation of the placement group that a client knows, or 0. */
+export function callerGeneration({ metadata }: Pick<GuardedCall, 'metadata'>): number {
+  const generation = Number(metadata.get(generationKey)[0]);
+  return Number.isSafeInteger(generation) ? generation : 0;
+}
+
+/** A store or client that knows a later generation of the group must try another member (INV-58). */
+export function findGenerationError(member: PlacementMember, generation = 0): TypedError | null {
+  if (generation <= member.state.generation) return null;
+  member.suspectGeneration(generation);
+  const message = `this member has not taken part in the recovery of placement that began generation ${generation}`;
+  return { ...placementUnavailable(''), message };
+}
+
 /**
  * Writes an administrative call to the audit log. A forwarded call is logged by the member that received it.
  */
@@ -87,10 +102,13 @@ export function auditCall(
   });
 }
 
-/** The headers that pass the caller's credentials to the leader in a forwarded call. */
+/** The headers that pass the caller's credentials and generation to the leader in a forwarded call. */
 export function headersFor(call: GuardedCall): Headers {
   const [authorization] = call.metadata.get(authorizationKey);
-  const caller = { [callerKey]: JSON.stringify(getCallIdentity(call)) };
+  const caller = {
+    [callerKey]: JSON.stringify(getCallIdentity(call)),
+    [generationKey]: String(callerGeneration(call)),
+  };
   return authorization === undefined ? caller : { ...caller, [authorizationKey]: authorization.toString() };
 }
 

@@ -29,14 +29,13 @@ import type { WatchSink } from '../leader/route_feed.js';
 import { redirect, closingFrame, type StoreSession } from '../leader/store_sessions.js';
 import { rejectArgument, TypedFailure } from '../typed_failure.js';
 import { keyspaceToWire, buildRoute, storeToWire } from './convert.js';
-import { identifyCaller, isForwarded, authorizeRequest } from './call_guard.js';
+import { identifyCaller, isForwarded, authorizeRequest, callerGeneration, findGenerationError } from './call_guard.js';
 import { isBeingRestored } from '../view/backup_reports.js';
 import {
   checkGeneration,
   checkOwner,
   checkRegistration,
   findForeignStoreError,
-  findGenerationError,
   findStoreError,
   findTimingError,
   findVersionError,
@@ -223,6 +222,7 @@ function watchRoutes(
   const rejection =
     denied() ??
     findClusterError(member.state.clusterId, clusterId) ??
+    findGenerationError(member, callerGeneration(call)) ??
     (mirror && member.leading === null ? placementUnavailable(member.leaderAddress()) : null) ??
     (keyspaceId !== 0 && visible(member.state.keyspaces.get(keyspaceId)) === undefined
       ? keyspaceNotFound('', keyspaceId)
@@ -272,7 +272,7 @@ function storeSession(
       const rejection =
         authorizeRequest(member, PlacementService.storeSession.path, frame, identifyCaller(member, call)) ??
         findForeignStoreError(member, work, frame) ??
-        findGenerationError(member, frame) ??
+        findGenerationError(member, frame.generation) ??
         findStoreError(member, frame.storeId) ??
         (frame.store === undefined ? null : findVersionError(member, frame.storeId, frame.store)) ??
         findTimingError(member, work, frame.storeId, frame.store?.raftTiming);

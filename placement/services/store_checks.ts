@@ -10,6 +10,7 @@ import type { LeaderWork } from '../leader/leader_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { storeRemoved } from '../state/store_table.js';
 import { rejectPrecondition, rejectArgument, TypedFailure } from '../typed_failure.js';
+import { findGenerationError } from './call_guard.js';
 import { findClusterError } from './unary.js';
 
 /* The checks that a store must pass to register or to open a session. */
@@ -83,20 +84,8 @@ export function findForeignStoreError(
   return rejection;
 }
 
-type GenerationEvidence = Pick<StoreSessionRequest, 'generation'>;
-
-/** A store that knows a later generation of the group must try another member. */
-export function findGenerationError(
-  member: PlacementMember,
-  { generation = 0 }: GenerationEvidence,
-): TypedError | null {
-  if (generation <= member.state.generation) return null;
-  member.suspectGeneration(generation);
-  return placementUnavailable('');
-}
-
-export function checkGeneration(member: PlacementMember, request: GenerationEvidence): void {
-  const rejection = findGenerationError(member, request);
+export function checkGeneration(member: PlacementMember, request: Pick<StoreSessionRequest, 'generation'>): void {
+  const rejection = findGenerationError(member, request.generation);
   if (rejection !== null) throw new TypedFailure(rejection);
 }
 

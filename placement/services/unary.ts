@@ -17,6 +17,8 @@ import type { PlacementMember } from '../group/placement_member.js';
 import { TypedFailure } from '../typed_failure.js';
 import {
   auditCall,
+  callerGeneration,
+  findGenerationError,
   identifyCaller,
   headersFor,
   isForwarded,
@@ -156,7 +158,10 @@ async function forward<Q, A extends UnaryReply>(
 /** People call these services with generic tools, and may omit the cluster id. */
 const administrativeCalls = /^\/skerry\.v1\.(Admin\/|Access\/|Recover\/|Members\/(List|Add|Remove)$)/;
 
-/** Rejects requests for another cluster. Requests without a cluster id (GetClusterInfo) are allowed. */
+/**
+ * Rejects requests for another cluster or a later generation. Requests without a cluster id (GetClusterInfo)
+ * are allowed.
+ */
 async function checkCluster(path: string, request: object, ctx: UnaryContext): Promise<void> {
   if (!('clusterId' in request) || typeof request.clusterId !== 'number') return;
   const { member } = ctx;
@@ -166,7 +171,9 @@ async function checkCluster(path: string, request: object, ctx: UnaryContext): P
     await catchUp(ctx);
   }
   const isOmitted = request.clusterId === 0 && administrativeCalls.test(path);
-  const error = findClusterError(member.state.clusterId, isOmitted ? member.state.clusterId : request.clusterId);
+  const error =
+    findClusterError(member.state.clusterId, isOmitted ? member.state.clusterId : request.clusterId) ??
+    findGenerationError(member, callerGeneration(ctx));
   if (error !== null) throw new TypedFailure(error);
 }
 

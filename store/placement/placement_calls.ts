@@ -4,7 +4,6 @@ import { placementCallTimeoutMs } from '../../src/base/limits.js';
 import type { Logger } from '../../src/base/logger.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
-import type { MemberList } from '../../src/net/gen/skerry/v1/members.js';
 import {
   type BootstrapResponse,
   type GetShardByIdRequest,
@@ -24,8 +23,6 @@ const limits = { timeoutMs: placementCallTimeoutMs };
 
 /** Chooses the placement member to contact next, and the backoff before that. */
 export class PlacementCalls extends MemberRotation {
-  /** The newest generation of the placement group that this store knows. Earlier ones are ignored. */
-  generation = 0;
   readonly #runtime: Runtime;
   readonly #foreignLoggedAtMs = new Map<string, number>();
   #failures = 0;
@@ -33,11 +30,6 @@ export class PlacementCalls extends MemberRotation {
   constructor(addresses: readonly string[], runtime: Runtime) {
     super(addresses);
     this.#runtime = runtime;
-  }
-
-  override learn(list: MemberList): void {
-    super.learn(list);
-    this.generation = Math.max(this.generation, list.generation ?? 0);
   }
 
   /** Resets the backoff. The current member stays selected. */

@@ -1,11 +1,15 @@
 import { placementMembersMax } from '../../base/limits.js';
 import type { MemberList } from '../gen/skerry/v1/members.js';
 
+/** The gRPC metadata key with the newest generation of the placement group that a client knows (INV-58). */
+export const generationKey = 'skerry-generation';
+
 /** Tracks the addresses of the placement members and chooses the member for the next call. */
 export class MemberRotation {
   readonly #configured: readonly string[];
   #addresses: readonly string[];
   #version = 0;
+  #generation = 0;
   #index = 0;
   /** The leader from the latest redirect. It is tried before the other members. */
   #leader = '';
@@ -30,6 +34,11 @@ export class MemberRotation {
     return this.#version;
   }
 
+  /** The newest generation of the placement group that a member list has named. */
+  get generation(): number {
+    return this.#generation;
+  }
+
   /** The address of the member that receives the next call. */
   get current(): string {
     return this.#leader !== '' ? this.#leader : (this.#addresses[this.#index % this.#addresses.length] ?? '');
@@ -41,6 +50,7 @@ export class MemberRotation {
    * work.
    */
   learn(list: MemberList): void {
+    this.#generation = Math.max(this.#generation, list.generation ?? 0);
     if (list.version < this.#version) return;
     this.#version = list.version;
     const { current } = this;

@@ -20,11 +20,15 @@ function fromStores({ runtime, dial, store, member }: WholeCluster, seed = store
   return { runtime, dial, seeds: [seed], found: null, member: { memberId: 1, address: member(0).name } };
 }
 
-/** Stops all members, recovers `target` with whatever its disk holds, and waits until it leads. */
-async function recover(world: WholeCluster, target: PlacementMachine): Promise<PlacementRecoveryPlan> {
+/** Stops the members, recovers `target` with whatever its disk holds, and waits until it leads. */
+async function recover(
+  world: WholeCluster,
+  target: PlacementMachine,
+  stopped = world.cluster.placements,
+): Promise<PlacementRecoveryPlan> {
   const { cluster, clock } = world;
   for (const machine of cluster.placements) {
-    machine.kill();
+    if (stopped.includes(machine)) machine.kill();
     if (machine !== target) Object.assign(machine, { wasRemoved: true, isLost: true });
   }
   await clock.advance(1_000);
@@ -37,7 +41,7 @@ async function recover(world: WholeCluster, target: PlacementMachine): Promise<P
     done: ({ plan }) => void plans.push(plan),
   };
   target.boot();
-  await clock.until(() => cluster.placementLeader() !== null, 'the recovered member leads');
+  await clock.until(() => (target.member?.leading ?? null) !== null, 'the recovered member leads');
   return must(plans[0], 'a plan');
 }
 
@@ -202,11 +206,64 @@ for (const isWriting of [true, false]) {
   });
 }
 
+/** Recovers the third member while the other two keep running behind a partition. Returns their leader. */
+async function recoverBehindPartition(world: WholeCluster): Promise<PlacementMachine> {
+  const { cluster, clock, member } = world;
+  cutOldMembers(world, [member(2), ...cluster.running().map(({ machine }) => machine)]);
+  member(2).kill();
+  await clock.until(() => cluster.running().every(({ store }) => !store.session.connected), 'the sessions end');
+  await recover(world, member(2), [member(2)]);
+  await clock.advance(15_000);
+  return must(
+    [member(0), member(1)].find((machine) => machine.member?.leading !== null),
+    'an old leader',
+  );
+}
+
+for (const isWriting of [true, false]) {
+  const outcome = isWriting ? 'acknowledges no write' : 'stops without any request';
+  t.test(`an old leader that never restarted ${outcome} once it can reach a store`, async (t) => {
+    const world = await startWholeCluster(t, { stores: 3, placements: 3 });
+    const { cluster, clock, runtime, dial, member } = world;
+    const leader = await recoverBehindPartition(world);
+    const client = await clock.resolve(MetaClient.connect({ placement: [leader.name], runtime, dial }));
+    cluster.net.healAll();
+    cutOldMembers(world, [member(2)]);
+    if (isWriting) {
+      // The write fails, or fails over to the recovered member.
+      const [outcome] = await clock.resolve(Promise.allSettled([client.set('key', 'value')]));
+      const isKept = must(member(2).member, 'a member').state.metadata.get('key') !== undefined;
+      t.equal(outcome.status, isKept ? 'fulfilled' : 'rejected');
+    }
+    await clock.advance(2 * generationCheckMs);
+    t.equal(leader.state, 'down');
+  });
+}
+
+t.test('old members that reach no store reject a client that knows of the recovery', async (t) => {
+  const world = await startWholeCluster(t, { stores: 3, placements: 3 });
+  const { cluster, clock, runtime, dial, member } = world;
+  const leader = await recoverBehindPartition(world);
+  const placement = [member(2), member(0), member(1)].map(({ name }) => name);
+  const client = await clock.resolve(MetaClient.connect({ placement, runtime, dial }));
+  cluster.net.cut('client', member(2).name);
+  const rejected = { code: 'PLACEMENT_UNAVAILABLE', message: /has not taken part in the recovery/ };
+  await assertRejects(t, clock.resolve(client.get('key')), rejected);
+  // A write that went to the unreachable member is not retried, so the next one goes to an old member.
+  for (const value of ['a', 'b'])
+    await assertRejects(t, clock.resolve(client.set('key', value)), { name: 'SkerryError' });
+  t.equal(
+    must(leader.member, 'a running member, since a client alone cannot stop it').state.metadata.get('key'),
+    undefined,
+  );
+});
+
 t.test('a restarted member serves without its stores, and stops asking once most have responded', async (t) => {
   const world = await startWholeCluster(t, { stores: 3, placements: 1 });
   const { clock, member, store } = world;
   const { generationCheck } = must(member(0).member, 'a member');
   for (const at of [0, 1]) store(at).kill();
+  await clock.advance(5_000);
   t.equal(await clock.resolve(generationCheck.start()), true);
   await t.resolves(clock.resolve((await meta(world)).set('key', 'value')));
   t.equal(generationCheck.isInDoubt, true);
@@ -222,6 +279,9 @@ t.test('a store and a keyspace that only absent stores know of are not deleted',
   store(3).retire();
   await clock.advance(5_000);
   const { keyspaceId } = await admin((a) => a.createKeyspace('unseen', { replicas: 2, wait: true }));
+  const orphaned = await world.connect('unseen');
+  await clock.resolve(orphaned.set('order', 'paid'));
+  orphaned.close();
   const newStoreId = store(3).storeId;
   const replicas = (): number =>
     cluster
@@ -253,6 +313,9 @@ t.test('a store and a keyspace that only absent stores know of are not deleted',
   assertMatch(t, (await recover(world, member(0))).keyspaces, adopted);
   await clock.advance(5_000);
   t.strictSame(await orphanWarnings(), []);
+  const adoptedClient = await world.connect(`recovered-${keyspaceId}`);
+  t.equal((await clock.resolve(adoptedClient.get('order')))?.toString(), 'paid', 'its entries are readable');
+  await t.resolves(clock.resolve(adoptedClient.set('order', 'shipped')));
 
   member(0).loseDisk();
   assertMatch(t, (await recover(world, member(0))).keyspaces, [{ name: 'sim' }, { name: `recovered-${keyspaceId}` }]);

@@ -6,7 +6,7 @@ import { PlacementService } from '../../../net/gen/skerry/v1/placement.js';
 import type { Dial, Headers, RpcChannel, RpcMethod, RpcStream, StreamHandlers } from '../../../net/rpc/channel.js';
 import { RpcError } from '../../../net/rpc/channel.js';
 import { backoffMs } from '../../../base/backoff.js';
-import { MemberRotation } from '../../../net/rpc/member_rotation.js';
+import { generationKey, MemberRotation } from '../../../net/rpc/member_rotation.js';
 import { closedError, SkerryError, withKeyspaceName } from '../../errors.js';
 import { memberConnectMs, retryDelays } from '../../limits.js';
 import { placementCallTimeoutMs } from '../../../base/limits.js';
@@ -35,8 +35,8 @@ export class PlacementMembers {
   readonly #dial: Dial;
   readonly #rotation: MemberRotation;
   readonly #channels = new Map<string, RpcChannel>();
-  /** The authorization header, if there is a token. */
-  readonly #headers: Headers;
+  /** The token, if there is one, and the generation, once placement has been recovered. */
+  #headers: Headers;
   #closed = false;
 
   constructor(addresses: readonly string[], runtime: Runtime, dial: Dial, token?: string) {
@@ -59,6 +59,8 @@ export class PlacementMembers {
   learn(list: MemberList | undefined): void {
     if (list === undefined) return;
     this.#rotation.learn(list);
+    const { generation } = this.#rotation;
+    if (generation > 0) this.#headers = { ...this.#headers, [generationKey]: String(generation) };
     for (const [address, channel] of this.#channels) {
       if (this.addresses.includes(address)) continue;
       this.#channels.delete(address);
