@@ -21,6 +21,7 @@ const workloads: Readonly<Record<string, string>> = {
   'redis-hot-key': 'one Redis list through three stores and through one',
   groups: 'the cost of active and idle shards',
   failover: 'the time from kill -9 of a store until all shards accept writes',
+  'slow-store': 'one store with a slow disk, network or CPU, compared with etcd',
   rebalance: 'adding one store and draining another',
   growth: 'throughput, latency, memory and restart time as a store fills',
   restart: 'the startup time of a store with many shards',

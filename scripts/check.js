@@ -1,5 +1,5 @@
 // Runs the static checks: formatting, protos, types, lint, packaging and generated code.
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -44,6 +44,11 @@ async function checkGeneratedCode() {
 
 async function checkAllButLint() {
   await check('format', ['npx', 'prettier', '--check', '--log-level', 'warn', '.']);
+  const cSources = execFileSync('git', ['ls-files', 'bench/*.c'], { encoding: 'utf8' }).trim().split('\n');
+  // These programs use system calls that only Linux has.
+  if (process.platform === 'linux') {
+    await check('C', ['cc', '-fsyntax-only', '-Wall', '-Wextra', '-Wpedantic', '-Werror', ...cSources]);
+  }
   await check('protos', ['npx', 'buf', 'lint']);
   // The compiler reuses the results of the last build for the files that have not changed.
   await check('types', [...tsc, '-p', 'tsconfig.json', '--noEmit']);

@@ -15,6 +15,13 @@ import { scrape } from './prometheus_text.js';
 /** The keyspace that the benchmarks use. */
 export const keyspace = 'bench';
 
+interface BenchClusterOptions extends Pick<
+  LocalClusterOptions,
+  'stores' | 'tls' | 'redis' | 'storeFlags' | 'storeEnvironment'
+> {
+  readonly nodeOptions?: string;
+}
+
 /** Stores (three by default) and a placement member in separate processes, with helpers for benchmarks. */
 export class BenchCluster implements AsyncDisposable {
   readonly local: LocalCluster;
@@ -25,11 +32,12 @@ export class BenchCluster implements AsyncDisposable {
   }
 
   /** Starts the cluster. `nodeOptions` is appended to NODE_OPTIONS for the stores. */
-  static async start(
-    options: Pick<LocalClusterOptions, 'stores' | 'tls' | 'redis'> & { readonly nodeOptions?: string } = {},
-  ): Promise<BenchCluster> {
+  static async start(options: BenchClusterOptions = {}): Promise<BenchCluster> {
     const { nodeOptions = '', ...cluster } = options;
-    const storeEnvironment = { NODE_OPTIONS: `${process.env['NODE_OPTIONS'] ?? ''} ${nodeOptions}` };
+    const storeEnvironment = {
+      ...options.storeEnvironment,
+      NODE_OPTIONS: `${process.env['NODE_OPTIONS'] ?? ''} ${nodeOptions}`,
+    };
     return new BenchCluster(await startLocalCluster({ ...cluster, storeEnvironment }));
   }
 

@@ -23,3 +23,6 @@ export const signalMs = 100;
 export const settleSeconds = 0.3;
 /** The maximum number of lines in docs/benchmarks.md. */
 export const pageLinesMax = 240;
+/** The intervals at which a failover and the marking of a slow store are polled for, in milliseconds. */
+export const failoverPollMs = 50;
+export const slowMarkPollMs = 250;

@@ -85,7 +85,7 @@ export class Systems implements AsyncDisposable {
     const etcd = await startEtcdTarget();
     this.#cleanups.push(() => etcd.stop());
     const generator = await this.#startGoGenerator('etcd', [etcd.leaderAddress]);
-    return { name: etcd.name, generators: [generator], serverPids: etcd.pids };
+    return { name: etcd.name, generators: [generator], serverPids: etcd.members.map(({ pid }) => pid) };
   }
 
   /** Starts three members of the server in bench/go/dragonboat, and its pipelining Go client. */

@@ -21,7 +21,22 @@ const connections = 4;
 
 export interface EtcdTarget extends WatchedTarget {
   readonly leaderAddress: string;
-  readonly pids: readonly number[];
+  readonly members: readonly EtcdMember[];
+  /** Sends SIGKILL to every member without waiting. */
+  killNow(): void;
+}
+
+interface EtcdMember {
+  readonly pid: number;
+  readonly address: string;
+  readonly peerPort: number;
+}
+
+interface EtcdOptions {
+  /** A command that runs each member. */
+  readonly launcher?: readonly string[];
+  /** Returns the group id of the process of a member. */
+  readonly groupIdOf?: (index: number) => number;
 }
 
 /**
@@ -30,10 +45,10 @@ export interface EtcdTarget extends WatchedTarget {
  * the leader, which is the fastest route in etcd.
  * @throws UsageError if etcd is not installed
  */
-export async function startEtcdTarget(): Promise<EtcdTarget> {
+export async function startEtcdTarget(options: EtcdOptions = {}): Promise<EtcdTarget> {
   const binary = await requireEtcd();
   for (let attempt = 1; ; attempt++) {
-    const cluster = new EtcdCluster(binary, await mkdtemp(join(tmpdir(), 'etcd-bench-')));
+    const cluster = new EtcdCluster(binary, await mkdtemp(join(tmpdir(), 'etcd-bench-')), options);
     try {
       await cluster.start();
       return cluster;
@@ -80,11 +95,12 @@ class EtcdCluster implements EtcdTarget {
   readonly #clients: EtcdClient[] = [];
   #leader: EtcdClient | null = null;
   #failure: string | null = null;
-  readonly #onExit = (): void => {
-    for (const member of this.#members) member.kill('SIGKILL');
-  };
+  #ports: readonly number[] = [];
+  readonly #options: EtcdOptions;
+  readonly #onExit = (): void => this.killNow();
 
-  constructor(binary: string, dataDir: string) {
+  constructor(binary: string, dataDir: string, options: EtcdOptions) {
+    this.#options = options;
     this.#binary = binary;
     this.dataDir = dataDir;
   }
@@ -94,6 +110,7 @@ class EtcdCluster implements EtcdTarget {
     const { stdout } = await promisify(execFile)(this.#binary, ['--version'], { env: withoutEtcdSettings() });
     this.name = `etcd ${/etcd Version:\s*(\S+)/.exec(stdout)?.[1] ?? 'of unknown version'}`;
     const ports = await freePorts(6);
+    this.#ports = ports;
     const urls = ports.map((port) => `http://127.0.0.1:${port}`);
     const peers = urls.slice(3);
     const cluster = peers.map((url, i) => `m${i + 1}=${url}`).join(',');
@@ -103,8 +120,16 @@ class EtcdCluster implements EtcdTarget {
     this.leaderAddress = `127.0.0.1:${ports[this.#clients.indexOf(this.#leader)] ?? 0}`;
   }
 
-  get pids(): number[] {
-    return this.#members.map((member) => member.pid ?? 0);
+  get members(): EtcdMember[] {
+    return this.#members.map(({ pid = 0 }, index) => ({
+      pid,
+      address: `127.0.0.1:${this.#ports[index] ?? 0}`,
+      peerPort: this.#ports[3 + index] ?? 0,
+    }));
+  }
+
+  killNow(): void {
+    for (const member of this.#members) member.kill('SIGKILL');
   }
 
   put(key: string, value: Buffer): Promise<void> {
@@ -161,8 +186,10 @@ class EtcdCluster implements EtcdTarget {
       ...['--listen-peer-urls', peer, '--initial-advertise-peer-urls', peer],
       ...['--initial-cluster', cluster, '--initial-cluster-state', 'new', '--initial-cluster-token', 'skerry-bench'],
     ];
+    const [command = '', ...args] = [...(this.#options.launcher ?? []), this.#binary, ...flags];
     // Linux shares CPU time among sessions, so each member gets its own, as Skerry's servers do.
-    const child = spawn(this.#binary, flags, {
+    const child = spawn(command, args, {
+      gid: this.#options.groupIdOf?.(number - 1),
       detached: true,
       stdio: ['ignore', 'pipe', 'pipe'],
       env: withoutEtcdSettings(),
