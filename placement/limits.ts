@@ -144,11 +144,39 @@ export const reclaimDelayMs = 5 * 60_000;
 export const replicaBaseBytes = 4 * 1024 * 1024;
 /** A store whose wall clock differs from most others by more milliseconds than this should not lead. */
 export const clockToleranceMs = 10_000;
-/** A store is slow if its p99 sync latency has been at least `slowSyncUs` for `slowAfterMs`. */
-export const slowSyncUs = 1_000_000;
-export const slowAfterMs = 30_000;
-/** A slow store is healthy again after this many milliseconds below half of that latency. */
-export const healthyAfterMs = 2 * 60_000;
+/** A store is slow only if a delay is this many times the median of the other stores. */
+export const outlierFactor = 5;
+/**
+ * Smaller delays never make a store slow: the mean event loop lag and table read in milliseconds, and the
+ * share of late round trips. For syncs, see `slowDiskSyncMs`.
+ */
+export const slowLoopLagMs = 10;
+export const slowReadMs = 20;
+export const lateShareMin = 0.03;
+/** A delay must show in this many reports, which cover this many milliseconds. A hiccup does not. */
+export const slowSamplesMin = 3;
+export const slowAfterMs = 2_500;
+/** How many milliseconds a measurement counts. A store with little load does not have one in every report. */
+export const delayMemoryMs = 30_000;
+/** Round trips are summed over this many milliseconds, because few of them are late even on a lossy link. */
+export const linkWindowMs = 8_000;
+/** An event loop delay of this many milliseconds makes round trips late without any loss. */
+export const loopPauseMs = 50;
+/** If a store uses this much of a core, its event loop lags because of load, which a transfer only moves. */
+export const busyCpuCores = 0.7;
+/** The event loop lag of a starting store is ignored for this many milliseconds, while it catches up. */
+export const storeWarmUpMs = 10_000;
+/** The interval at which stores are compared, in milliseconds. */
+export const slowCheckMs = 500;
+/** The fraction of the stores that may be marked as slow, although one of two always may. */
+export const slowStoresShareMax = 1 / 3;
+/** A slow store is healthy again after `healthyAfterMs` below this fraction of the thresholds. */
+export const recoveryThresholdScale = 0.5;
+export const healthyAfterMs: number = 30_000;
+/** Each relapse within `relapseWithinMs` of a recovery multiplies that period, up to `healthyAfterMsMax`. */
+export const relapseFactor = 4;
+export const relapseWithinMs = 30 * 60_000;
+export const healthyAfterMsMax = 60 * 60_000;
 /** A store that reconnects `flapsMax` times within `flapsWithinMs` is flapping, and gets no leaders. */
 export const flapsMax = 3;
 export const flapsWithinMs = 10 * 60_000;

@@ -92,15 +92,29 @@ export function placementRegistry(member: PlacementMember): Registry {
     () => Object.entries(member.leading?.scrubber.counts ?? {}).map(([outcome, count]) => [{ outcome }, count]),
     ['outcome'],
   );
+  storeMetrics(createMeter(registry, 'skerry_placement'), member);
+  keyspaceMetrics(createMeter(registry, 'skerry_placement'), member);
+  limitMetrics(createMeter(registry, 'skerry_placement'), member);
+  return registry;
+}
+
+function storeMetrics({ gauge }: Meter, member: PlacementMember): void {
   gauge(
     'store_replicas',
     'Replicas by store and role. A leader also counts as a voter.',
     () => replicasByStore(member),
     ['store', 'role'],
   );
-  keyspaceMetrics(createMeter(registry, 'skerry_placement'), member);
-  limitMetrics(createMeter(registry, 'skerry_placement'), member);
-  return registry;
+  gauge(
+    'store_slow',
+    '1 for each store that is marked as slow, by cause. Only the leader has these series.',
+    () =>
+      (member.leading?.view.slowStores.list() ?? []).map(({ storeId, cause }) => [
+        { store: String(storeId), cause },
+        1,
+      ]),
+    ['store', 'cause'],
+  );
 }
 
 /** Only the leader has these series. Its counters start at zero in each leadership term. */

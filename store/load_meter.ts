@@ -1,6 +1,7 @@
 import { BucketCounts } from '../src/base/bucket_counts.js';
 import { delayBoundsMs } from '../src/model/delay_buckets.js';
 import type { StoreLoad } from '../src/net/gen/skerry/v1/placement.js';
+import type { LoopLag } from './event_loop_lag.js';
 import type { KvCounters } from './kv/kv_call.js';
 
 /** Reports within this interval repeat the previous figures, because a shorter sample would be noisy. */
@@ -26,20 +27,20 @@ export class LoadMeter {
     this.#before = this.#readTotals(nowMs);
   }
 
-  /**
-   * Returns undefined until the first interval has passed. For `lagP99Us`, see StoreParts.eventLoopLagP99Us.
-   */
-  report(nowMs: number, lagP99Us: () => number): StoreLoad | undefined {
+  /** Returns undefined until the first interval has passed. For `takeLag`, see StoreParts.eventLoopLag. */
+  report(nowMs: number, takeLag: (() => LoopLag) | undefined): StoreLoad | undefined {
     const before = this.#before;
     const elapsedMs = nowMs - before.atMs;
     if (elapsedMs < measureMsMin) return this.#last;
     const now = this.#readTotals(nowMs);
     this.#before = now;
+    const lag = takeLag?.();
     this.#last = {
       readsPerS: ((now.reads - before.reads) * 1_000) / elapsedMs,
       writesPerS: ((now.writes - before.writes) * 1_000) / elapsedMs,
       writeBuckets: now.writeBuckets.map((count, n) => count - (before.writeBuckets[n] ?? 0)),
-      eventLoopLagP99Us: lagP99Us(),
+      eventLoopLagP99Us: lag?.p99Us ?? 0,
+      eventLoopLagMeanUs: lag?.meanUs,
     };
     return this.#last;
   }

@@ -10,6 +10,7 @@ import { ActivityReports } from './activity/activity_reports.js';
 import { slowRequestMsDefault } from './activity/limits.js';
 import { RangeDeleteAudit } from './activity/range_delete_audit.js';
 import { RequestMeter } from './activity/request_meter.js';
+import { RoundTrips } from './activity/round_trips.js';
 import { ClusterClock, withClusterTime } from './clock/cluster_clock.js';
 import { clockCheckMs, shardClockScanMs } from './clock/limits.js';
 import { RepairPreparation } from './clock/repair_preparation.js';
@@ -90,7 +91,8 @@ export class Store {
     });
     const clock = (this.clock = new ClusterClock(runtime, parts.uptimeMs, () => this.addresses.otherStoreIds()));
     const clusterRuntime = (this.clusterRuntime = withClusterTime(runtime, clock));
-    this.multi = this.#makeHost(parts);
+    const roundTrips = new RoundTrips(runtime, clock);
+    this.multi = this.#makeHost(parts, roundTrips);
     this.#repairs = new RepairPreparation({
       ...parts,
       retryHeld: () => this.multi.retryHeld(),
@@ -126,7 +128,12 @@ export class Store {
     const lockConflict = lockResolver.conflict.bind(lockResolver);
     const meter = new RequestMeter(runtime, logger, parts.slowRequestMs ?? slowRequestMsDefault);
     const audit = new RangeDeleteAudit({ runtime, logger, access, recorded: () => this.session.rangeDeleted() });
-    this.activity = new ActivityReports({ ...parts, meter, changeLogs: () => this.logRetention.listLogs() });
+    this.activity = new ActivityReports({
+      ...parts,
+      meter,
+      roundTrips,
+      changeLogs: () => this.logRetention.listLogs(),
+    });
     this.kv = new KvService({ ...parts, clock, replicas, access, meter, audit, lockConflict, forward, fatal });
     this.#reports = new ShardReports(replicas, runtime);
     this.addresses = new KnownAddresses({ ...parts, storesChanged: (removedIds) => clock.storesChanged(removedIds) });
@@ -233,14 +240,14 @@ export class Store {
     this.kv.deadlines.stop();
   }
 
-  #makeHost(parts: StoreParts): MultiRaft<WriteOutcome> {
+  #makeHost(parts: StoreParts, clock: RoundTrips): MultiRaft<WriteOutcome> {
     return new MultiRaft({
       ...parts,
       hostId: parts.storeId,
       log: parts.raftLog,
       ...(parts.raft === undefined ? {} : { options: parts.raft }),
       callbacks: {
-        clock: this.clock,
+        clock,
         addsData: entryAddsData,
         unknownGroup: (fromHost, groupId, message) => this.replicas.unknownGroup(fromHost, groupId, message),
         acceptSnapshot: (groupId, head, stagedBytes) =>
@@ -256,7 +263,7 @@ export class Store {
   }
 
   #report(): StoreReport {
-    const { incarnation, raftLog, capacityBytes, registration, raft, runtime, eventLoopLagP99Us } = this.#parts;
+    const { incarnation, raftLog, capacityBytes, registration, raft, runtime, eventLoopLag } = this.#parts;
     const { diskStalled } = this.multi.stats();
     return {
       capacityBytes: capacityBytes === 0 ? this.diskWatch.totalBytes : capacityBytes,
@@ -280,7 +287,7 @@ export class Store {
       rates: this.kv.limiters.report(),
       supportedVersions,
       clusterVersion: this.#parts.clusterVersion.current,
-      load: this.kv.load.report(runtime.nowMs(), eventLoopLagP99Us ?? ((): number => 0)),
+      load: this.kv.load.report(runtime.nowMs(), eventLoopLag),
     };
   }
 

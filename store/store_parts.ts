@@ -2,6 +2,7 @@ import type { LostRows } from '../src/storage/rocksdb/rebuild.js';
 import type { MultiRaftConfig } from '../src/consensus/host/host_context.js';
 import type { MultiRaftOptionsInput } from '../src/consensus/host/options.js';
 import type { RaftLog } from '../src/consensus/log/raft_log.js';
+import type { LoopLag } from './event_loop_lag.js';
 import type { PlacementCalls, PlacementConnector } from './placement/placement_calls.js';
 import type { RecordedVersion } from './placement/recorded_version.js';
 import type { Registration } from './placement/registration.js';
@@ -32,8 +33,8 @@ export interface StoreParts extends Pick<
   readonly capacityBytes: number;
   readonly diskReserveBytes: number;
   readonly raft?: MultiRaftOptionsInput;
-  /** The 99th percentile of event loop delay since the last call, in microseconds. Optional. */
-  readonly eventLoopLagP99Us?: () => number;
+  /** The event loop delay since the last call. Optional. */
+  readonly eventLoopLag?: () => LoopLag;
   /** The processor time of the process so far, in microseconds, and its resident memory. Optional. */
   readonly processUsage?: () => { readonly cpuUs: number; readonly residentBytes: number };
   /** The duration from which a request counts as slow, or 0 to record none. Optional. */

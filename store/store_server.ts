@@ -17,7 +17,7 @@ import { dialGrpc } from '../src/net/rpc/grpc_channel.js';
 import { type GrpcServer, startGrpcServer } from '../src/net/transport/port/grpc_server.js';
 import { PortListener } from '../src/net/transport/port/port_listener.js';
 import { TcpTransport } from '../src/net/transport/frames/tcp_transport.js';
-import { EventLoopLag } from './event_loop_lag.js';
+import { EventLoopLag, type LoopLag } from './event_loop_lag.js';
 import { ClientStreams } from './kv/client_streams.js';
 import { StoreDirectoryError } from './directory_errors.js';
 import { StoreDirectory } from './store_directory.js';
@@ -186,7 +186,7 @@ export class StoreServer {
       diskReserveBytes: config.diskReserveBytes,
       lostRows: readLostRows(directory.enginePath),
       raft: diskStallMs === undefined ? raft : { ...raft, diskStallMs },
-      eventLoopLagP99Us: eventLoopLag(),
+      eventLoopLag: eventLoopLag(),
       processUsage,
       slowRequestMs: config.slowRequestMs,
       certificateExpiresAtMs: () => this.#tls?.accepting.files.overdueMs() ?? 0,
@@ -299,12 +299,12 @@ function processUsage(): { cpuUs: number; residentBytes: number } {
   return { cpuUs: user + system, residentBytes: process.memoryUsage.rss() };
 }
 
-/** Returns a function that reads the 99th percentile of the event loop lag since its last call. */
-function eventLoopLag(): () => number {
+/** Returns a function that reads the event loop lag since its last call. */
+function eventLoopLag(): () => LoopLag {
   const lag = new EventLoopLag();
   return () => {
-    const lagUs = lag.percentileUs(99);
+    const measured = { p99Us: lag.percentileUs(99), meanUs: lag.meanUs() };
     lag.reset();
-    return lagUs;
+    return measured;
   };
 }

@@ -39,6 +39,12 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations: { summary: 'a sync on {{ $labels.instance }} takes {{ $value | humanizeDuration }}' }
+      # The delay covers a brief fault and the shortest stable period after it.
+      - alert: SkerryStoreSlow
+        expr: max by (store, cause) (skerry_placement_store_slow) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: 'store {{ $labels.store }} is marked as slow; the cause is {{ $labels.cause }}' }
       - alert: SkerryClockJumped
         expr: increase(skerry_clock_jumps_total[10m]) > 0
         labels: { severity: warning }

@@ -20,6 +20,7 @@ import { type Decision, explainShard, explainStore } from '../planning/explain.j
 import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { findSlowCauses } from '../services/activity_findings.js';
 import { examineCluster, findWarnings } from '../services/cluster_status.js';
+import type { SlowCause } from '../state/slow_marks.js';
 import type { StoreRecord } from '../state/state_records.js';
 import { rejectArgument } from '../typed_failure.js';
 import { buildHotKeys, buildSlowList } from './activity_pages.js';
@@ -94,11 +95,19 @@ function buildStoreList({ member, work }: PageContext, { find = '' }: PageQuery)
   return { stores: matching.slice(0, rowsShownMax), matching: matching.length };
 }
 
+const slowRemarks: Readonly<Record<SlowCause, string>> = {
+  cpu: 'it is short of CPU',
+  disk: 'its disk is slow',
+  reads: 'its table reads are slow',
+  network: 'its network loses packets',
+};
+
 function buildStoreRow({ view, activity }: PageContext['work'], store: StoreRecord): StoreRow {
   const { storeId, address, labels } = store;
   const report = view.report(storeId);
   const isConnected = view.isReachable(storeId);
   const summary = activity.summarize(storeId);
+  const slowCause = view.slowStores.get(storeId)?.cause;
   return {
     storeId,
     address,
@@ -119,7 +128,8 @@ function buildStoreRow({ view, activity }: PageContext['work'], store: StoreReco
       ...(isConnected || !view.isWarmedUp() ? [] : [describeSilence(view.heartbeatAgeMs(storeId))]),
       ...(report?.diskFull === true ? ['its disk is full'] : []),
       ...(view.isStalled(storeId) ? ['its disk does not sync'] : []),
-      ...(view.isSlow(storeId) || (summary?.syncMs ?? 0) >= slowDiskSyncMs ? ['its disk is slow'] : []),
+      ...(slowCause !== 'disk' && (summary?.syncMs ?? 0) >= slowDiskSyncMs ? [slowRemarks.disk] : []),
+      ...(slowCause === undefined ? [] : [`marked as slow: ${slowRemarks[slowCause]}`]),
       ...(view.clockErrorS(storeId) === 0 ? [] : ['its clock is wrong']),
       ...(view.isFlapping(storeId) ? ['it disconnects repeatedly'] : []),
       ...((report?.quarantinedCount ?? 0) > 0 ? ['it has replicas that lost data'] : []),
@@ -144,6 +154,7 @@ function buildStoreDetail({ member, work }: PageContext, query: PageQuery): Stor
     uptimeMs: activity?.uptimeMs ?? null,
     residentBytes: activity?.residentBytes ?? null,
     samples: selectSamples(work.history.stores.get(storeId), query),
+    roundTrips: work.view.slowStores.delays.listLinks(storeId, work.view.nowMs),
     shards: listHostedShards(work, storeId),
     wishes: listPendingChanges(work, explainStore(work.planner.explainContext(), store)),
   };

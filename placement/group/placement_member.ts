@@ -33,6 +33,7 @@ import { RemovalWatch } from '../members/removal_watch.js';
 import { RouteFeed } from '../leader/route_feed.js';
 import type { ClusterState } from '../state/cluster_state.js';
 import type { CommandOutcome } from '../state/commands.js';
+import { slowMarksKey } from '../state/slow_marks.js';
 import type { StateChanges } from '../state/state_changes.js';
 import { Waiters } from './waiters.js';
 import { TypedFailure } from '../typed_failure.js';
@@ -425,6 +426,9 @@ export class PlacementMember {
       return;
     }
     for (const storeId of changes.stores) this.feed.storeChanged(storeId);
+    if (changes.metadata.has(slowMarksKey)) {
+      for (const { storeId } of this.state.stores.all()) this.feed.storeChanged(storeId);
+    }
     for (const shardId of changes.shards) this.feed.routeChanged(shardId);
     for (const keyspaceId of changes.keyspaces) this.#publishNewShards(keyspaceId);
     if (changes.members.size > 0) this.#followMembers();

@@ -14,7 +14,7 @@ import type { StoreTimes } from '../view/cluster_view.js';
 const recordName = 'settings';
 export const settingsKey = clusterRecordPrefix + recordName;
 
-export const activities = ['balancing', 'splits', 'merges'] as const;
+export const activities = ['balancing', 'splits', 'merges', 'evictions'] as const;
 export type Activity = (typeof activities)[number];
 
 /** The end of a pause that lasts until it is reset. It is the latest time that a Date can hold. */
@@ -28,6 +28,7 @@ const schema = z.object({
     balancing: pause('the balancing of replicas and leaders'),
     splits: pause('automatic splits'),
     merges: pause('automatic merges'),
+    evictions: pause('the transfer of leaders away from slow stores'),
   }),
   storeDownMs: z
     .int()
@@ -61,7 +62,7 @@ export class ClusterSettings {
     this.#state = state;
     this.#wallMs = wallMs;
     this.#storeDisconnectMs = times.storeDisconnectMs;
-    const none = { pause: { balancing: 0, splits: 0, merges: 0 }, snapshotBytesPerSecond: 0 };
+    const none = { pause: { balancing: 0, splits: 0, merges: 0, evictions: 0 }, snapshotBytesPerSecond: 0 };
     this.#configured = { ...none, storeDownMs: times.storeDownMs, limits, shards: sizes };
     this.values = this.#configured;
     this.reload();

@@ -19,6 +19,7 @@ import {
   loadSampleMs,
   inconsistenciesMax,
   shardsPerCommandMax,
+  slowCheckMs,
 } from '../limits.js';
 import { CatalogFeed, type LogPosition } from './catalog_feed.js';
 import { ClusterSettings, settingsKey } from './cluster_settings.js';
@@ -48,6 +49,7 @@ import type { PlacementCommand, ScrubResult } from '../state/commands.js';
 import type { OperatorRecord } from '../state/operator_records.js';
 import { epochIsNewer } from '../state/state_records.js';
 import { Scrubber } from '../scrub/scrubber.js';
+import { SlowStoreWatch } from './slow_store_watch.js';
 import { type SessionSink, type StoreSession, StoreSessions } from './store_sessions.js';
 import { TypedFailure } from '../typed_failure.js';
 
@@ -114,6 +116,7 @@ export class LeaderWork {
   readonly #descriptors: LogQueue<Shard>;
   readonly #ids: IdPool;
   readonly #eventWatch: EventWatch;
+  readonly #slowStoreWatch: SlowStoreWatch;
   readonly #journal: OperatorJournal;
   readonly #scrubResults: LogQueue<ScrubResult>;
   readonly #timers: TimerHandle[] = [];
@@ -146,6 +149,7 @@ export class LeaderWork {
     };
     this.events = new EventLog(state().metadata, wallMs, toLog);
     this.#eventWatch = new EventWatch(this.view, this.events);
+    this.#slowStoreWatch = new SlowStoreWatch(this.view, this.events, toLog);
     this.#descriptors = new LogQueue({
       ...toLog,
       toCommand: (shards) => ({ kind: 'updateShards', shards }),
@@ -195,6 +199,7 @@ export class LeaderWork {
     this.#resumeOperators();
     this.#timers.push(
       runtime.every(settings.patrolIntervalMs, () => this.#tick()),
+      runtime.every(slowCheckMs, () => this.#checkSlowStores()),
       runtime.every(settings.scheduleIntervalMs, () => this.#schedule()),
       runtime.every(allowanceIntervalMs, () => this.#updateAllowances()),
       runtime.every(loadSampleMs, () => this.#sampleLoad()),
@@ -229,6 +234,7 @@ export class LeaderWork {
     }
     if (frame.activity !== undefined) {
       this.activity.record(storeId, frame.activity, frame.store?.load);
+      this.view.slowStores.delays.record(storeId, frame.activity, frame.store?.load, this.view.nowMs);
       this.slowRequests.record(storeId, frame.store?.incarnation ?? 0, frame.activity.slowRequests);
     }
     if (frame.rangeDeletes !== undefined) this.#auditRangeDeletes(storeId, frame.rangeDeletes.records);
@@ -327,6 +333,7 @@ export class LeaderWork {
     const { limits, shards, storeDownMs, snapshotBytesPerSecond } = this.settings.values;
     this.planner.configure({ limits, sizes: shards });
     this.view.times = { storeDisconnectMs: this.view.times.storeDisconnectMs, storeDownMs };
+    this.view.areEvictionsPaused = this.settings.isPaused('evictions');
     this.sessions.setSnapshotRate(snapshotBytesPerSecond);
   }
 
@@ -362,6 +369,7 @@ export class LeaderWork {
     this.#closed = true;
     for (const timer of this.#timers) timer.cancel();
     for (const queue of [this.#descriptors, this.#journal, this.#scrubResults, this.events]) queue.close();
+    this.#slowStoreWatch.close();
     this.sessions.endAll(leaderAddress);
   }
 
@@ -390,6 +398,12 @@ export class LeaderWork {
 
   #updateAllowances(): void {
     if (this.allowances.update()) this.sessions.allowancesChanged();
+  }
+
+  #checkSlowStores(): void {
+    this.view.setTime(this.#options.runtime.nowMs());
+    this.view.areEvictionsPaused = this.settings.isPaused('evictions');
+    this.#slowStoreWatch.check();
   }
 
   #schedule(): void {

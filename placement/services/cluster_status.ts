@@ -4,6 +4,7 @@ import type { LeaderWork } from '../leader/leader_work.js';
 import type { PlacementMember } from '../group/placement_member.js';
 import { describeBlockingReason } from '../planning/blocking_reason.js';
 import { differenceLine } from '../scrub/verdict.js';
+import { describeSlowMark } from '../state/slow_marks.js';
 import { backupReports, isBeingRestored } from '../view/backup_reports.js';
 import { countUnhealthyShards, type UnhealthyShards } from '../view/shard_health.js';
 import { keyspaceToWire, storeToWire } from './convert.js';
@@ -60,11 +61,22 @@ export function findWarnings({ state }: PlacementMember, work: LeaderWork | null
       ? []
       : [
           ...findPauseWarnings(work),
+          ...findProbationWarnings(work),
           ...findZoneWarnings(work.view),
           ...findLimitWarnings(work),
           ...findOrphanWarnings(work),
         ]),
   ];
+}
+
+function findProbationWarnings({ view: { slowStores } }: LeaderWork): HealthWarning[] {
+  return slowStores
+    .list()
+    .filter(({ storeId }) => slowStores.isOnProbation(storeId))
+    .map((mark) => ({
+      problem: `store ${mark.storeId} was slow (${mark.cause}), and stays marked until it has been stable for a while`,
+      command: `skerry events --store ${mark.storeId}`,
+    }));
 }
 
 function findOrphanWarnings({ orphans, view }: LeaderWork): HealthWarning[] {
@@ -232,6 +244,8 @@ function findStoreIssues({ state }: PlacementMember, work: LeaderWork | null): H
     }
     if (report.diskFull) add('has a full disk: delete data, or add a store', 'skerry kv delete --prefix PREFIX');
     if (report.diskStalled) add('has a disk that does not sync', `skerry store drain ${storeId}`);
+    const mark = view.slowStores.isOnProbation(storeId) ? undefined : view.slowStores.get(storeId);
+    if (mark !== undefined) add(`is marked as slow: it ${describeSlowMark(mark)}`, `skerry store drain ${storeId}`);
     const clockErrorS = view.clockErrorS(storeId);
     const isAhead = clockErrorS > 0 ? 'ahead of' : 'behind';
     if (clockErrorS !== 0) add(`has a clock that is ${Math.abs(clockErrorS)} s ${isAhead} the others`, 'timedatectl');

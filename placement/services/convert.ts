@@ -6,6 +6,7 @@ import type { LeaderTable } from '../view/leader_table.js';
 import { isFinished, type Operator, type OperatorState } from '../operators/operator.js';
 import { describeStep } from '../operators/step.js';
 import type { ClusterState } from '../state/cluster_state.js';
+import { readSlowMarks } from '../state/slow_marks.js';
 import type { KeyspaceRecord, ShardRecord, StoreRecord } from '../state/state_records.js';
 
 /** Converts state records and observations to protobuf messages. */
@@ -29,6 +30,8 @@ export function buildRoute(shard: ShardRecord, leaders: LeaderTable): ShardRoute
 /** Without a view, the fields that only the leader observes are left at their defaults. */
 export function storeToWire(store: StoreRecord, state: ClusterState, view: ClusterView | null): Store {
   const report = view?.report(store.storeId);
+  const marks = view?.slowStores.list() ?? readSlowMarks(state.metadata);
+  const slowCause = marks.find(({ storeId }) => storeId === store.storeId)?.cause;
   return {
     storeId: store.storeId,
     address: store.address,
@@ -42,6 +45,7 @@ export function storeToWire(store: StoreRecord, state: ClusterState, view: Clust
     engine: store.engine,
     lastHeartbeatAgeMs: Math.round(view?.heartbeatAgeMs(store.storeId) ?? -1),
     diskFull: report?.diskFull ?? false,
+    ...(slowCause && { slowCause }),
   };
 }
 

@@ -6,6 +6,7 @@ import { type PlacementRules, plainRules } from '../planning/rules/placement_rul
 import { SlowStores } from './slow_stores.js';
 import { WallClocks } from './wall_clocks.js';
 import type { ClusterState } from '../state/cluster_state.js';
+import { readSlowMarks } from '../state/slow_marks.js';
 import type { KeyspaceRecord, ShardRecord, StoredStoreState, StoreRecord } from '../state/state_records.js';
 import { epochIsNewer } from '../state/state_records.js';
 import { StoreUsage, type Usage } from './store_use.js';
@@ -66,7 +67,10 @@ const missedReportsMax = 2;
 export class ClusterView {
   readonly #getState: () => ClusterState;
   readonly leaders: LeaderTable;
+  readonly slowStores: SlowStores;
   times: StoreTimes;
+  /** True while an administrator lets slow stores keep their leaders. */
+  areEvictionsPaused = false;
   readonly #sinceMs: number;
   #now: number;
   readonly #observations = new Map<number, StoreObservation>();
@@ -76,7 +80,6 @@ export class ClusterView {
   /** The quarantined replicas and their locations, by replica id. Replica ids are never reused. */
   readonly #quarantined = new Map<number, { readonly storeId: number; readonly shardId: number }>();
   readonly #use = new StoreUsage();
-  readonly #slow = new SlowStores();
   readonly #clocks = new WallClocks();
   readonly #disks = new DiskPressure();
   readonly #flapping = new FlappingStores();
@@ -93,6 +96,7 @@ export class ClusterView {
     this.times = options.times;
     this.#sinceMs = options.sinceMs;
     this.#now = options.sinceMs;
+    this.slowStores = new SlowStores(readSlowMarks(this.state.metadata), options.sinceMs);
   }
 
   get state(): ClusterState {
@@ -115,7 +119,7 @@ export class ClusterView {
   /** Called when a store is registered, changed or removed. A new store's heartbeat timeout starts now. */
   trackStore(storeId: number): void {
     if (this.state.wasRemoved(storeId)) {
-      this.#slow.forget(storeId);
+      this.slowStores.forget(storeId);
       this.#disks.forget(storeId);
       this.#clocks.forget(storeId);
     }
@@ -127,7 +131,6 @@ export class ClusterView {
     if (this.#observations.has(storeId) && !this.isConnected(storeId))
       this.#flapping.recordReconnect(storeId, this.#now);
     this.#observations.set(storeId, { report, atMs: this.#now, sessionEndedAtMs: null });
-    this.#slow.record(storeId, report.fsyncP99Us, this.#now);
     this.#disks.recordReport(storeId, report, this.#use.on(storeId).bytes, this.#now);
     if (report.wallMs !== 0) this.#clocks.record(storeId, report.wallMs, this.#now);
     const named = new Set(report.quarantined.map((r) => r.replicaId));
@@ -367,13 +370,13 @@ export class ClusterView {
   }
 
   /**
-   * Whether the store can accept leaders: it accepts replicas, is not flapping, and has a healthy disk and
-   * clock.
+   * Whether the store can accept leaders: it accepts replicas, is neither slow nor flapping, and has a
+   * healthy disk and clock.
    */
   acceptsLeaders(store: StoreRecord): boolean {
     const { storeId } = store;
     if (!this.acceptsReplicas(store) || this.isStalled(storeId)) return false;
-    return !this.#slow.has(storeId) && !this.isFlapping(storeId) && this.#clocks.estimateError(storeId) === 0;
+    return !this.isTooSlowToLead(storeId) && !this.isFlapping(storeId) && this.#clocks.estimateError(storeId) === 0;
   }
 
   /** The bytes that the store can use, or 0 if that is not known. */
@@ -406,9 +409,13 @@ export class ClusterView {
     return Math.round(this.#clocks.estimateError(storeId) / 1_000);
   }
 
-  /** True when the store's disk has been slow for a while. */
-  isSlow(storeId: number): boolean {
-    return this.#slow.has(storeId);
+  isTooSlowToLead(storeId: number): boolean {
+    return !this.areEvictionsPaused && this.slowStores.get(storeId) !== undefined;
+  }
+
+  judgeSlowStores(): void {
+    const storeIds = this.state.stores.withoutTombstones().map(({ storeId }) => storeId);
+    this.slowStores.judge(storeIds, (storeId) => this.isConnected(storeId), this.#now);
   }
 
   storeState(store: StoreRecord): StoreState {

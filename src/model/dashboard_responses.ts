@@ -129,9 +129,18 @@ export interface StoreDetail {
   readonly uptimeMs: number | null;
   readonly residentBytes: number | null;
   readonly samples: readonly Sample[];
+  readonly roundTrips: readonly RoundTripRow[];
   /** The busiest shards that have a replica on the store. */
   readonly shards: readonly HostedShard[];
   readonly wishes: readonly PendingChange[];
+}
+
+/** The round trips of the last few seconds to another store. */
+export interface RoundTripRow {
+  readonly storeId: number;
+  readonly meanMs: number;
+  /** The share that took much longer than the shortest one, as after a lost packet. */
+  readonly lateShare: number;
 }
 
 export interface HostedShard extends ShardRow {

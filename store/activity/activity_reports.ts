@@ -3,9 +3,11 @@ import type { ChangeLogUse, RequestCounts, ScopedCounts, StoreActivity } from '.
 import type { StoreParts } from '../store_parts.js';
 import { activityIntervalMsMin, hottestReportedMax, keyspacesReportedMax } from './limits.js';
 import type { RequestMeter } from './request_meter.js';
+import type { RoundTrips } from './round_trips.js';
 
 interface ActivitySources extends Pick<StoreParts, 'runtime' | 'raftLog' | 'processUsage'> {
   readonly meter: RequestMeter;
+  readonly roundTrips: Pick<RoundTrips, 'take'>;
   readonly changeLogs: () => ChangeLogUse[];
 }
 
@@ -40,7 +42,7 @@ export class ActivityReports {
 
   /** Ends the interval and reports it. Returns undefined if the interval is still too short. */
   take(): StoreActivity | undefined {
-    const { runtime, meter, changeLogs } = this.#sources;
+    const { runtime, meter, roundTrips, changeLogs } = this.#sources;
     const before = this.#before;
     if (runtime.nowMs() - before.atMs < activityIntervalMsMin) return undefined;
     const now = (this.#before = this.#read());
@@ -65,6 +67,7 @@ export class ActivityReports {
       residentBytes: now.residentBytes,
       uptimeMs: Math.round(now.atMs - this.#startedMs),
       changeLogs: changeLogs().slice(0, keyspacesReportedMax),
+      delays: { engineReadUs: meter.engineReads.takeMeanUs(), peers: roundTrips.take() },
     };
   }
 

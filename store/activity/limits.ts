@@ -27,3 +27,13 @@ export const activityIntervalMsMin = 500;
 
 /** Range deletes that wait for placement to write them to the audit log. Older ones go to the server log. */
 export const unauditedDeletesMax = 4_096;
+
+/** The stores whose round trips are reported. */
+export const peersReportedMax = 64;
+/**
+ * A round trip is late if it exceeds the shortest one by this many milliseconds. It is above normal jitter,
+ * and well below TCP's minimum retransmission timeout of 200 ms.
+ */
+export const lateRoundTripMs = 50;
+/** Engine reads that return more bytes are not timed, because their size explains their duration. */
+export const timedReadBytesMax = 256 * 1024;

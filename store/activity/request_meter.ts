@@ -7,6 +7,7 @@ import type { Runtime } from '../../src/base/runtime.js';
 import type { TypedError } from '../../src/model/wire_errors.js';
 import type { RequestCounts, RequestPhases, ScopedCounts } from '../../src/net/gen/skerry/v1/activity.js';
 import { contentBytes, decodeScanOp, OpKind, type WireOp } from '../../src/net/wire/kv_codec.js';
+import { EngineReadTimer } from './engine_read_timer.js';
 import { KeySampler, type MeasuredShard } from './key_sampler.js';
 import { CallbackClock } from './request_timer.js';
 import { type SlowRequestDetails, SlowRequestLog } from './slow_request_log.js';
@@ -63,6 +64,7 @@ export class RequestMeter {
   readonly clock: CallbackClock;
   readonly keys = new KeySampler();
   readonly slowLog: SlowRequestLog;
+  readonly engineReads: EngineReadTimer;
   /** The latencies of reads and the durations of lock waits since the store started, in milliseconds. */
   readonly reads = new BucketCounts(delayBoundsMs);
   readonly lockWaits = new BucketCounts(delayBoundsMs);
@@ -74,6 +76,7 @@ export class RequestMeter {
   #cachedReads = 0;
 
   constructor(runtime: Runtime, logger: Logger, slowRequestMs: number) {
+    this.engineReads = new EngineReadTimer(runtime);
     this.slowLog = new SlowRequestLog(runtime, logger, slowRequestMs);
     this.clock = new CallbackClock(runtime, () => {
       if (this.#cachedReads > 0) this.reads.add(this.clock.elapsedMs(), this.#cachedReads);

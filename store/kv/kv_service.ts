@@ -97,7 +97,7 @@ export class KvService {
       if (machine.isMerging || !machine.shardKeys.contains(key)) return null;
       return this.#reads.cachedRows(linearizableGet, machine, group, [key])?.[0] ?? null;
     });
-    this.#batcher = new ReadBatcher(replicas, options.fatal);
+    this.#batcher = new ReadBatcher(replicas, options.meter.engineReads, options.fatal);
     this.watches = new Watches(replicas, access, this.admission);
     this.#reads = new KvReads(runtime, replicas, this, this.#batcher);
     const revisionBounds = new RevisionBounds(options.clock, options.clusterVersion);

@@ -7,6 +7,7 @@ import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
 import type { Group, ReadFailure } from '../../src/consensus/host/host.js';
 import { OpKind } from '../../src/net/wire/kv_codec.js';
 import { rowHeaderBytesMax } from '../../src/net/wire/row_codec.js';
+import type { EngineReadTimer } from '../activity/engine_read_timer.js';
 import { busyRetryAfterMs, existsBytesMax, fetchBytesMax, fetchesInFlightMax, scansInFlightMax } from '../limits.js';
 import type { Replicas } from '../replicas/replicas.js';
 import { findKeysBlocker, findRowsBlocker } from '../transactions/visibility.js';
@@ -31,6 +32,7 @@ import { leaderError } from './wrong_replica.js';
  */
 export class ReadBatcher {
   readonly #replicas: Pick<Replicas, 'engine' | 'reportCorruption'>;
+  readonly #timer: EngineReadTimer;
   readonly #fatal: (error: unknown) => void;
   /** Reads that wait for the end of their frame, by group. */
   #batched = new Map<Group, ShardRead[]>();
@@ -43,7 +45,12 @@ export class ReadBatcher {
     begin: async ([read]) => read?.finish([], read.call.machine.timeUs),
   });
 
-  constructor(replicas: Pick<Replicas, 'engine' | 'reportCorruption'>, fatal: (error: unknown) => void) {
+  constructor(
+    replicas: Pick<Replicas, 'engine' | 'reportCorruption'>,
+    timer: EngineReadTimer,
+    fatal: (error: unknown) => void,
+  ) {
+    this.#timer = timer;
     this.#replicas = replicas;
     this.#fatal = fatal;
   }
@@ -116,7 +123,9 @@ export class ReadBatcher {
     const bytesMax = reads[0]?.call.op.kind === OpKind.exists ? existsBytesMax : fetchBytesMax;
     const clocks = reads.map(({ call }) => call.machine.timeUs);
     try {
+      const startedMs = this.#timer.start();
       const values = keys.length === 0 ? [] : await this.#replicas.engine.getMany(keys, bytesMax);
+      this.#timer.finish(startedMs, values);
       let at = 0;
       for (const [index, read] of reads.entries()) {
         const from = at;

@@ -111,6 +111,20 @@ tests:
       - { expr: *firing, eval_time: 0s, exp_samples: [] }
       - { expr: *firing, eval_time: 1m, exp_samples: [{ labels: '{alertname="SkerryDiskStalled"}', value: 1 }] }
 
+  - name: SkerryStoreSlow
+    interval: 1m
+    input_series:
+      - { series: 'skerry_placement_store_slow{instance="p1",store="2",cause="network"}', values: 1+0x30 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 30s, exp_samples: [] }
+      - { expr: *firing, eval_time: 2m, exp_samples: [{ labels: '{alertname="SkerryStoreSlow"}', value: 1 }] }
+    alert_rule_test:
+      - alertname: SkerryStoreSlow
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { severity: warning, store: '2', cause: network }
+            exp_annotations: { summary: store 2 is marked as slow; the cause is network }
+
   - name: SkerryDiskSlow
     interval: 1m
     input_series:

@@ -78,6 +78,7 @@ t.test('a slow request names its phase and its cause', async (t) => {
   const shardId = must(world.shardIds()[0], 'a shard');
   const leader = world.leaderOf(shardId);
   const followers = world.cluster.stores.filter((machine) => machine !== leader);
+  await world.resolve(admin.setSettings({ 'pause.evictions': 'true' }));
 
   await world.test(t, 'none in a healthy cluster', async (t, kv) => {
     await repeat(world, 3_000, 50, (n) => kv.set('key', n));

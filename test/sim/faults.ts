@@ -29,6 +29,7 @@ export class Faults {
   readonly #addressPrng: Prng;
   #lateKeyspaces = 0;
   readonly #sleepPrng: Prng;
+  readonly #lossPrng: Prng;
   readonly #clockPrng: Prng;
   readonly #clocks: ClockFaults;
   /** The operators whose cancellation has been requested. */
@@ -50,6 +51,7 @@ export class Faults {
     this.#keyspacePrng = new Prng(plan.keyspaceSeed);
     this.#addressPrng = new Prng(plan.addressSeed);
     this.#sleepPrng = new Prng(plan.sleepSeed);
+    this.#lossPrng = new Prng(plan.lossSeed);
     this.#clockPrng = new Prng(plan.clockSeed);
     this.#placement = new PlacementChanges(cluster, plan.placementSeed);
   }
@@ -82,6 +84,7 @@ export class Faults {
     if (name === 'createKeyspace') return this.#keyspacePrng;
     if (name === 'copyAddress') return this.#addressPrng;
     if (name === 'sleep') return this.#sleepPrng;
+    if (name === 'losePackets') return this.#lossPrng;
     if (name === 'stepClock') return this.#clockPrng;
     return isPlacementFault(name) ? this.#placement : this.#prng;
   }
@@ -112,6 +115,16 @@ export class Faults {
     const loss = prng.chance(0.5) ? 0.2 * prng.random() : 0;
     cluster.net.setConditions(delayMs, loss);
     this.#note(`network: up to ${delayMs} ms, ${(loss * 100).toFixed(1)}% lost`);
+    return true;
+  }
+
+  losePackets(): boolean {
+    const { machines, net } = this.#cluster;
+    const { name } = this.#anyOf(machines, this.#lossPrng);
+    const percent = this.#lossPrng.int(1, 20);
+    net.setPacketLoss(name, percent / 100);
+    this.#note(`${name} loses ${percent}% of its packets`);
+    this.#later(this.#lossPrng.int(1_000, 10_000), () => net.setPacketLoss(name, 0));
     return true;
   }
 

@@ -36,6 +36,7 @@ export interface Plan {
   readonly addressSeed: number;
   /** Seeds which machines are suspended and for how long. */
   readonly sleepSeed: number;
+  readonly lossSeed: number;
   /** The number of watching clients. */
   readonly watchers: number;
   readonly watcherSeed: number;
@@ -99,6 +100,7 @@ export const faultNames = [
   'copyAddress',
   'sleep',
   'stepClock',
+  'losePackets',
 ] as const;
 export type FaultName = (typeof faultNames)[number];
 
@@ -135,6 +137,7 @@ const fullRates: Readonly<Record<FaultName, number>> = {
   copyAddress: 0.02,
   sleep: 0.05,
   stepClock: 0.05,
+  losePackets: 0.02,
 };
 
 /**
@@ -147,6 +150,7 @@ const lateFaults: readonly FaultName[] = [
   'copyAddress',
   'sleep',
   'stepClock',
+  'losePackets',
 ];
 export const isLateFault = (name: FaultName): boolean => lateFaults.includes(name) || isPlacementFault(name);
 export const isPlacementFault = (name: FaultName): boolean =>
@@ -186,6 +190,8 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
   rates.copyAddress = addresses.chance(0.6) ? 0 : fullRates.copyAddress;
   const sleeps = new Prng(seed * 214_013 + 7);
   rates.sleep = sleeps.chance(0.5) ? 0 : fullRates.sleep * (0.3 + 0.7 * sleeps.random());
+  const losses = new Prng(seed * 1_664_525 + 29);
+  rates.losePackets = losses.chance(0.6) ? 0 : fullRates.losePackets;
   const watchers = new Prng(seed * 16_807 + 102);
   const transactors = new Prng(seed * 48_271 + 34);
   const expiring = new Prng(seed * 69_621 + 63);
@@ -216,6 +222,7 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
     keyspaceSeed: keyspaces.nextU32(),
     addressSeed: addresses.nextU32(),
     sleepSeed: sleeps.nextU32(),
+    lossSeed: losses.nextU32(),
     watchers: watchers.chance(0.6) ? watchers.int(1, 3) : 0,
     watcherSeed: watchers.nextU32(),
     transactors: transactors.chance(0.6) ? transactors.int(2, 4) : 0,

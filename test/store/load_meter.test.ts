@@ -1,5 +1,6 @@
 import t from 'tap';
 import { delayAtQuantile } from '../../src/model/delay_buckets.js';
+import type { LoopLag } from '../../store/event_loop_lag.js';
 import { noKvCounts } from '../../store/kv/kv_call.js';
 import { LoadMeter } from '../../store/load_meter.js';
 import { assertMatch } from '../support/assertions.js';
@@ -7,14 +8,14 @@ import { assertMatch } from '../support/assertions.js';
 t.test('a report covers the load since the previous one', async (t) => {
   const counters = { ...noKvCounts };
   const meter = new LoadMeter(counters, 1_000);
-  const lag = (): number => 7;
+  const lag = (): LoopLag => ({ p99Us: 7, meanUs: 2 });
   t.equal(meter.report(1_100, lag), undefined, 'it has hardly begun');
   counters.reads += 30;
   counters.scans += 10;
   counters.writes += 20;
   for (let n = 0; n < 20; n++) meter.writes.add(3);
   const first = meter.report(3_000, lag);
-  assertMatch(t, first, { readsPerS: 20, writesPerS: 10, eventLoopLagP99Us: 7 });
+  assertMatch(t, first, { readsPerS: 20, writesPerS: 10, eventLoopLagP99Us: 7, eventLoopLagMeanUs: 2 });
   t.equal(delayAtQuantile(first?.writeBuckets ?? [], 0.99), 4);
   t.equal(meter.report(3_001, lag), first, 'a report shortly afterwards repeats the figures');
   const idle = meter.report(4_000, lag);

@@ -13,7 +13,7 @@ import type { PlanningContext } from '../planning_context.js';
  *
  * - stores that are being drained, so that requests leave them before their replicas do;
  * - stores in maintenance, which keep their replicas;
- * - stores with a slow disk;
+ * - stores that are much slower than the others (view/slow_stores.ts);
  * - stores whose clock is wrong (view/wall_clocks.ts).
  */
 export function evictLeaders({ view, operators, limits, loads }: PlanningContext): OperatorPlan[] {
@@ -42,5 +42,5 @@ export function evictionReason(view: ClusterView, store: StoreRecord): string | 
   if (store.state === 'draining') return `store ${store.storeId} is being drained`;
   if (store.state === 'maintenance') return `store ${store.storeId} is in maintenance`;
   if (view.clockErrorS(store.storeId) !== 0) return `the clock of store ${store.storeId} is wrong`;
-  return view.isSlow(store.storeId) ? `the disk of store ${store.storeId} is slow` : null;
+  return view.isTooSlowToLead(store.storeId) ? `store ${store.storeId} is slow` : null;
 }

@@ -13,13 +13,14 @@ const stallBreaksAfterMs = 1_000;
 /**
  * The cluster's three networks: Raft between stores, Raft between placement members, and RPC. A cut link
  * applies to all three. The network conditions are the delay, loss, duplication and reordering of single
- * frames.
+ * frames. Packet loss instead affects the links of one machine, and shows as TCP shows it, as stalls.
  */
 export class SimNet {
   readonly storeRaft: MemoryNetwork;
   readonly placementRaft: MemoryNetwork;
   readonly rpc: MemoryRpc;
   readonly #cuts = new Set<string>();
+  readonly #packetLosses = new Map<Name, number>();
   /** The Raft network and host id of each machine. */
   readonly #hosts = new Map<Name, { readonly network: MemoryNetwork; readonly hostId: number }>();
   readonly #runtimes = new Map<MemoryNetwork, Map<number, VirtualRuntime>>();
@@ -37,6 +38,7 @@ export class SimNet {
       runtime: this.runtime,
       isCut: (from, to) => this.#cuts.has(`${from}>${to}`),
       delayMs: () => this.#conditions.minDelayMs + this.#conditions.delayMs * this.#prng.random(),
+      packetLoss: (from, to) => Math.max(this.#packetLosses.get(from) ?? 0, this.#packetLosses.get(to) ?? 0),
     });
   }
 
@@ -98,7 +100,14 @@ export class SimNet {
     this.placementRaft.setDefaultPolicy(policy);
   }
 
+  /** Sets the share of packets that are lost on the way to and from a machine. */
+  setPacketLoss(name: Name, share: number): void {
+    if (share === 0) this.#packetLosses.delete(name);
+    else this.#packetLosses.set(name, share);
+  }
+
   resetConditions(): void {
+    this.#packetLosses.clear();
     this.setConditions(normalConditions.delayMs, normalConditions.loss);
   }
 
@@ -109,6 +118,14 @@ export class SimNet {
         const host = this.#runtimes.get(network)?.get(hostId);
         if (host === undefined) receive();
         else host.run(receive);
+      },
+      packetLoss: (from, to) => {
+        let highest = 0;
+        for (const [name, share] of this.#packetLosses) {
+          const host = this.#hosts.get(name);
+          if (host?.network === network && [from, to].includes(host.hostId)) highest = Math.max(highest, share);
+        }
+        return highest;
       },
     });
     this.#runtimes.set(network, new Map());

@@ -29,6 +29,8 @@ interface MemoryRpcOptions {
   isCut(from: string, to: string): boolean;
   /** Returns the latency of a packet, in ms. */
   delayMs(from: string, to: string): number;
+  /** Returns the share of packets that TCP must retransmit. The default is none. */
+  packetLoss?(from: string, to: string): number;
 }
 
 interface RpcService {
@@ -130,7 +132,12 @@ class Connection {
     this.host = host;
     this.#onBreak = onBreak;
     const direction = (a: string, b: string): Direction =>
-      new Direction({ runtime: net.runtime, isCut: () => net.isCut(a, b), delayMs: () => net.delayMs(a, b) });
+      new Direction({
+        runtime: net.runtime,
+        isCut: () => net.isCut(a, b),
+        delayMs: () => net.delayMs(a, b),
+        packetLoss: () => net.packetLoss?.(a, b) ?? 0,
+      });
     this.#outbound = direction(from, to);
     this.#inbound = direction(to, from);
     this.#watchContact();

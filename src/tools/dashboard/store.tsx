@@ -2,7 +2,16 @@ import type { StoreDetail } from '../../model/dashboard_responses.js';
 import { bytes, count, duration, milliseconds, percent, plural, rate } from './format.js';
 import { keyText } from './key_text.js';
 import { LoadCharts } from './load_charts.js';
-import { type Figure, Figures, KeyspaceLink, ShardLink, StoreState, Table, PendingChanges } from './parts.js';
+import {
+  type Figure,
+  Figures,
+  KeyspaceLink,
+  ShardLink,
+  StoreLink,
+  StoreState,
+  Table,
+  PendingChanges,
+} from './parts.js';
 import { Fragment, h, type VNode } from './vendor/preact.js';
 import { linkTo, type View } from './view.js';
 
@@ -29,6 +38,7 @@ export const store: View<'store'> = {
           samples={detail.samples}
           names={['requests', 'reads', 'writes', 'delays', 'cpu', 'memory']}
         />
+        <RoundTrips {...detail} />
         <Shards {...detail} />
         {detail.wishes.length > 0 && (
           <details>
@@ -51,6 +61,25 @@ function listFigures({ store: row, version, engine, uptimeMs, residentBytes }: S
     ['Sync latency', 'mean', milliseconds(row.syncMs)],
     ['Disk used', `of ${bytes(row.capacityBytes)}`, bytes(row.usedBytes)],
   ];
+}
+
+function RoundTrips({ roundTrips }: StoreDetail): VNode {
+  return (
+    <>
+      <h3>Round trips to other stores</h3>
+      <Table
+        label="Round trips"
+        rows={roundTrips}
+        keyOf={({ storeId }) => storeId}
+        none="The store has reported no round trips."
+        columns={[
+          { title: 'To', cell: ({ storeId }) => <StoreLink id={storeId} /> },
+          { title: 'Mean', isNumber: true, cell: ({ meanMs }) => milliseconds(meanMs) },
+          { title: 'Late', isNumber: true, cell: ({ lateShare }) => percent(lateShare) },
+        ]}
+      />
+    </>
+  );
 }
 
 function Shards({ store: { replicas, leaders }, shards }: StoreDetail): VNode {

@@ -44,6 +44,18 @@ t.test('an unreachable store gets no reads until it has reconnected', (t) => {
   t.end();
 });
 
+t.test('a slow store gets follower reads only if no other store is reachable', (t) => {
+  const { stores, ask } = choice();
+  const askAll = (): Set<number> => new Set(Array.from({ length: 8 }, () => ask(consistencyFollower, 0)));
+  for (const storeId of [1, 2, 3]) stores.markConnected(storeId);
+  stores.setSlow(1, true);
+  t.strictSame(askAll(), new Set([2, 3]));
+  t.equal(ask(consistencyLinearizable, 0), 1, 'it is still the leader');
+  for (const storeId of [2, 3]) stores.markUnreachable(storeId, 0);
+  t.strictSame(askAll(), new Set([1]));
+  t.end();
+});
+
 t.test('an unreachable leader gets no writes until it has reconnected, and other voters are tried', (t) => {
   const { stores, dialled, ask } = choice();
   stores.markUnreachable(1, 0);

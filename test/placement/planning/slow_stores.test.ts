@@ -1,73 +1,168 @@
 import t from 'tap';
-import { slowAfterMs, slowSyncUs, healthyAfterMs } from '../../../placement/limits.js';
-import { ClusterState } from '../../../placement/state/cluster_state.js';
-import { ClusterView } from '../../../placement/view/cluster_view.js';
-import { LeaderTable } from '../../../placement/view/leader_table.js';
+import { healthyAfterMs, relapseFactor } from '../../../placement/limits.js';
 import { SlowStores } from '../../../placement/view/slow_stores.js';
-import { StoreReport } from '../../../src/net/gen/skerry/v1/placement.js';
+import { StoreActivity } from '../../../src/net/gen/skerry/v1/activity.js';
+import { StoreLoad } from '../../../src/net/gen/skerry/v1/placement.js';
 
-/** Reports a high sync latency for `slowIds` and zero for the others, for long enough to take effect. */
-function report(slow: SlowStores, slowIds: readonly number[], stores: number, fromMs: number): number {
-  const untilMs = fromMs + Math.max(slowAfterMs, healthyAfterMs);
-  for (const nowMs of [fromMs, untilMs]) {
-    for (let storeId = 1; storeId <= stores; storeId++)
-      slow.record(storeId, slowIds.includes(storeId) ? slowSyncUs : 0, nowMs);
+/** What a store measures in each second. `null` means that it has nothing to measure. */
+interface Condition {
+  readonly syncMs?: number | null;
+  readonly readMs?: number | null;
+  readonly lagMs?: number;
+  readonly cpuCores?: number;
+  readonly roundTripMs?: number;
+  /** Of the ten round trips on each of its links, or only on that to `lateTo`. */
+  readonly late?: number;
+  readonly lateTo?: number;
+  readonly isOld?: boolean;
+}
+type Conditions = Readonly<Record<number, Condition>>;
+
+class Cluster {
+  readonly slow = new SlowStores([], 0);
+  storeIds: number[];
+  #nowMs = 0;
+
+  constructor(stores: number) {
+    this.storeIds = Array.from({ length: stores }, (_, i) => i + 1);
+    this.run(20);
   }
-  return untilMs;
+
+  /** Lets the stores report for some seconds, and returns the marks that they then have. */
+  run(seconds: number, conditions: Conditions = {}): string[] {
+    for (let second = 0; second < seconds; second++) {
+      this.#nowMs += 1_000;
+      for (const storeId of this.storeIds) this.#report(storeId, conditions);
+      this.slow.judge(this.storeIds, () => true, this.#nowMs);
+    }
+    return this.slow.list().map(({ storeId, cause }) => `${storeId} ${cause}`);
+  }
+
+  secondsUntilReleased(conditions: Conditions = {}): number {
+    let seconds = 1;
+    while (this.run(1, conditions).length > 0 && seconds < 10_000) seconds++;
+    return seconds;
+  }
+
+  #report(storeId: number, conditions: Conditions): void {
+    const { syncMs = 2, readMs = 1, lagMs = 1, cpuCores = 0.2, isOld = false } = conditions[storeId] ?? {};
+    const late = (from: number, to: number): number => {
+      const { late: count = 0, lateTo = to } = conditions[from] ?? {};
+      return lateTo === to ? count : 0;
+    };
+    const peers = this.storeIds
+      .filter((peerId) => peerId !== storeId)
+      .map((peerId) => ({
+        storeId: peerId,
+        count: 10,
+        lateCount: Math.max(late(storeId, peerId), late(peerId, storeId)),
+        meanUs: 1_000 * Math.max(conditions[storeId]?.roundTripMs ?? 1, conditions[peerId]?.roundTripMs ?? 1),
+      }));
+    const toUs = (ms: number | null): number | undefined => (ms === null ? undefined : ms * 1_000);
+    const activity = StoreActivity.create({
+      intervalMs: 1_000,
+      uptimeMs: this.#nowMs,
+      cpuUs: cpuCores * 1e6,
+      syncUs: toUs(syncMs),
+      delays: isOld ? undefined : { engineReadUs: toUs(readMs), peers },
+    });
+    const load = StoreLoad.create({ eventLoopLagMeanUs: lagMs * 1_000, eventLoopLagP99Us: 2 * lagMs * 1_000 });
+    this.slow.delays.record(storeId, activity, load, this.#nowMs);
+  }
 }
 
-const found = (slow: SlowStores, stores: number): number[] =>
-  Array.from({ length: stores }, (_, i) => i + 1).filter((storeId) => slow.has(storeId));
+const slowDisk = { syncMs: 300 };
+const faults = {
+  disk: slowDisk,
+  reads: { readMs: 40 },
+  network: { late: 1 },
+  // A starved process is late in everything.
+  cpu: { lagMs: 60, syncMs: 400, readMs: 200, late: 5 },
+};
 
-t.test('a store is slow after a period of high sync latency, and healthy after a longer period of low latency', (t) => {
-  const slow = new SlowStores();
-  const nowMs = report(slow, [2], 3, 0);
-  t.strictSame(found(slow, 3), [2]);
-  report(slow, [], 3, nowMs);
-  t.strictSame(found(slow, 3), []);
-  t.end();
+for (const [cause, fault] of Object.entries(faults)) {
+  t.test(`the cause ${cause} marks one store within seconds, but neither a hiccup nor the whole cluster`, async (t) => {
+    const cluster = new Cluster(3);
+    t.strictSame(cluster.run(2, { 2: fault }), [], 'a hiccup');
+    t.strictSame(cluster.run(10), []);
+    t.strictSame(cluster.run(60, { 1: fault, 2: fault, 3: fault }), [], 'all stores');
+    t.strictSame(cluster.run(60, { 1: fault, 2: fault }), [], 'a majority');
+    t.strictSame(cluster.run(10), []);
+    t.strictSame(cluster.run(3, { 2: fault }), [`2 ${cause}`]);
+    t.strictSame(cluster.run(600, { 2: fault }), [`2 ${cause}`], 'the mark lasts as long as the fault');
+    t.notOk(cluster.slow.isOnProbation(2));
+  });
+}
+
+const harmless: Readonly<Record<string, Conditions>> = {
+  'a distant store': { 1: { roundTripMs: 80 }, 2: { roundTripMs: 30 } },
+  'one lossy link, for which either end may be to blame': { 1: { late: 3, lateTo: 2 } },
+  'a disk that is slower than the others but still fast': { 1: { syncMs: 50 } },
+  'an uneven overload': { 1: { lagMs: 60, syncMs: 150 }, 2: { lagMs: 20, syncMs: 40 }, 3: { lagMs: 5 } },
+  'a store that is busy with a hot shard': { 1: { lagMs: 60, cpuCores: 1, syncMs: 120, readMs: 100, late: 3 } },
+  'the only store that reads': { 1: { readMs: 40 }, 2: { readMs: null }, 3: { readMs: null } },
+  'a store of an earlier release': { 1: { ...slowDisk, isOld: true } },
+};
+
+for (const [name, conditions] of Object.entries(harmless)) {
+  t.test(`no mark for ${name}`, async (t) => {
+    const cluster = new Cluster(3);
+    cluster.run(40, { 1: { readMs: null }, 2: { readMs: null }, 3: { readMs: null } });
+    for (let second = 0; second < 60; second++) t.strictSame(cluster.run(1, conditions), []);
+  });
+}
+
+t.test('at most a third of the stores are marked, or one of two', async (t) => {
+  t.strictSame(new Cluster(1).run(9, { 1: slowDisk }), []);
+  t.strictSame(new Cluster(2).run(9, { 1: slowDisk }), ['1 disk']);
+  t.strictSame(new Cluster(4).run(9, { 1: slowDisk, 2: slowDisk }), []);
+  t.strictSame(new Cluster(6).run(9, { 1: faults.network, 2: faults.network }), ['1 network', '2 network']);
+  const cluster = new Cluster(6);
+  t.strictSame(cluster.run(9, { 1: slowDisk, 2: slowDisk }), ['1 disk', '2 disk']);
+  t.strictSame(cluster.run(9, { 1: slowDisk, 2: slowDisk, 3: faults.reads }), ['1 disk', '2 disk']);
+  cluster.storeIds = [1, 2, 3];
+  t.strictSame(cluster.run(1, { 1: slowDisk, 2: slowDisk }), ['1 disk'], 'also after the cluster has shrunk');
 });
 
-t.test('if many stores are slow, none counts as slow, so that leaders do not concentrate on the others', (t) => {
-  const slow = new SlowStores();
-  let nowMs = report(slow, [1, 2, 3], 4, 0);
-  t.strictSame(found(slow, 4), [], 'three of four');
-  nowMs = report(slow, [1, 2], 4, nowMs);
-  t.strictSame(found(slow, 4), [], 'two of four');
-  report(slow, [1], 4, nowMs);
-  t.strictSame(found(slow, 4), [1], 'one is worth leaving');
-  const six = new SlowStores();
-  report(six, [1, 2], 6, 0);
-  t.strictSame(found(six, 6), [1, 2], 'and so are two of six');
-  t.end();
-});
-
-t.test('with one or two stores, one may be slow', (t) => {
-  const slow = new SlowStores();
-  report(slow, [1], 2, 0);
-  t.strictSame(found(slow, 2), [1]);
-  t.end();
-});
-
-t.test('a slow store that was removed does not keep the next one from counting as slow', (t) => {
-  const state = new ClusterState();
-  const times = { storeDisconnectMs: 1_000, storeDownMs: 10_000 };
-  const view = new ClusterView({ state: () => state, leaders: new LeaderTable(), times, sinceMs: 0 });
-  for (const address of ['a:1', 'b:1', 'c:1', 'd:1']) {
-    const rest = { labels: [], version: '1', engine: 'memory', directoryId: address };
-    t.ok(state.apply({ kind: 'registerStore', storeId: 0, address, ...rest }).ok);
+t.test('the stable period begins when the fault ends, and grows with each relapse', async (t) => {
+  const cluster = new Cluster(3);
+  for (const relapses of [0, 1, 2]) {
+    t.strictSame(cluster.run(100, { 1: slowDisk }), ['1 disk']);
+    t.equal(cluster.secondsUntilReleased(), (healthyAfterMs / 1_000) * relapseFactor ** relapses);
   }
-  const reportSlow = (storeId: number): void => {
-    for (const waitMs of [0, slowAfterMs]) {
-      view.setTime(view.nowMs + waitMs);
-      view.storeHeartbeat(storeId, StoreReport.create({ fsyncP99Us: slowSyncUs }));
-    }
-  };
-  reportSlow(1);
-  t.ok(view.isSlow(1));
-  t.ok(state.apply({ kind: 'removeStore', storeId: 1 }).ok);
-  view.trackStore(1);
-  reportSlow(2);
-  t.ok(view.isSlow(2));
-  t.end();
+  cluster.run(3_600);
+  cluster.run(5, { 1: slowDisk });
+  t.equal(cluster.secondsUntilReleased(), healthyAfterMs / 1_000, 'relapses are forgotten');
+});
+
+t.test('a store just below the threshold keeps its mark', async (t) => {
+  const cluster = new Cluster(3);
+  cluster.run(5, { 1: slowDisk });
+  t.strictSame(cluster.run(600, { 1: { syncMs: 80 } }), ['1 disk']);
+});
+
+t.test('a store that is slow only while it leads is rarely given leaders', async (t) => {
+  const cluster = new Cluster(3);
+  let leadingSeconds = 0;
+  for (let second = 0; second < 4 * 3_600; second++) {
+    const isLeading = cluster.slow.get(1) === undefined;
+    if (isLeading) leadingSeconds++;
+    cluster.run(1, { 1: isLeading ? faults.reads : { readMs: null } });
+  }
+  t.equal(leadingSeconds, 7 * 3, 'seven attempts in four hours');
+});
+
+t.test('a store on probation gives way to another fault, but not to load that it has passed on', async (t) => {
+  const cluster = new Cluster(3);
+  cluster.run(5, { 1: faults.cpu });
+  t.strictSame(cluster.run(60, { 2: faults.cpu }), ['1 cpu']);
+  t.ok(cluster.slow.isOnProbation(1));
+  t.strictSame(cluster.run(5, { 3: slowDisk }), ['3 disk']);
+});
+
+t.test('a slow store that was removed does not keep the next one from being marked', async (t) => {
+  const cluster = new Cluster(4);
+  t.strictSame(cluster.run(5, { 1: slowDisk }), ['1 disk']);
+  cluster.storeIds = [2, 3, 4];
+  t.strictSame(cluster.run(5, { 2: slowDisk }), ['2 disk']);
 });

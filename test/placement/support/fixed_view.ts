@@ -3,7 +3,6 @@ import { Partitioning, ReplicaRole } from '../../../src/net/gen/skerry/v1/meta.j
 import { StoreReport } from '../../../src/net/gen/skerry/v1/placement.js';
 import { ClusterView } from '../../../placement/view/cluster_view.js';
 import { LeaderTable } from '../../../placement/view/leader_table.js';
-import { slowAfterMs, slowSyncUs } from '../../../placement/limits.js';
 import { OperatorTable } from '../../../placement/operators/operator_table.js';
 import {
   type MoveLimits,
@@ -13,6 +12,8 @@ import {
 } from '../../../placement/planning/planning_settings.js';
 import { PlanningContext } from '../../../placement/planning/planning_context.js';
 import type { PlacementRules } from '../../../placement/planning/rules/placement_rules.js';
+import { slowAfterMs, slowDiskSyncMs, slowSamplesMin } from '../../../placement/limits.js';
+import { StoreActivity } from '../../../src/net/gen/skerry/v1/activity.js';
 import { ClusterState } from '../../../placement/state/cluster_state.js';
 import type { ShardRecord, StoredStoreState } from '../../../placement/state/state_records.js';
 import { storeLoads } from '../../../placement/view/store_loads.js';
@@ -91,9 +92,11 @@ export function fixedView(spec: ViewSpec): FixedView {
   const state = new ClusterState();
   const view = new ClusterView({ state: () => state, leaders: new LeaderTable(), times, sinceMs: 0 });
   spec.stores.forEach((store, i) => restoreStore(state, i + 1, store));
-  const heard = spec.stores.flatMap((store, i) =>
-    heartbeatTimes(store).map((atMs) => ({ atMs, storeId: i + 1, store })),
-  );
+  const heard = spec.stores.map((store, i) => ({
+    atMs: nowMs - (silenceMs[store.state ?? 'up'] ?? 0),
+    storeId: i + 1,
+    store,
+  }));
   // The view's clock cannot go backwards.
   heard.sort((a, b) => a.atMs - b.atMs);
   for (const { atMs, storeId, store } of heard) {
@@ -101,6 +104,7 @@ export function fixedView(spec: ViewSpec): FixedView {
     heartbeat(view, storeId, store);
   }
   view.setTime(nowMs);
+  view.judgeSlowStores();
   const keyspaceIds = new Set([1, ...spec.shards.map((shard) => shard.keyspace ?? 1)]);
   for (const keyspaceId of keyspaceIds) {
     state.keyspaces.put({
@@ -133,11 +137,6 @@ function nextOf(shards: readonly ShardSpec[], at: number): number {
   return shards.findIndex((shard, i) => i > at && (shard.keyspace ?? 1) === (shards[at]?.keyspace ?? 1));
 }
 
-function heartbeatTimes({ state = 'up', slow = false }: StoreSpec): number[] {
-  const last = nowMs - (silenceMs[state] ?? 0);
-  return slow ? [last - slowAfterMs, last] : [last];
-}
-
 function restoreStore(state: ClusterState, storeId: number, spec: StoreSpec): void {
   const { state: given = 'up', labels = {} } = spec;
   state.stores.put({
@@ -157,12 +156,14 @@ function heartbeat(view: ClusterView, storeId: number, spec: StoreSpec): void {
     capacityBytes: spec.capacity ?? 1_000,
     usedBytes: spec.used ?? 0,
     diskFull: spec.diskFull ?? false,
-    fsyncP99Us: spec.slow === true ? slowSyncUs : 0,
     diskStalled: spec.diskStalled ?? false,
     wallMs: view.nowMs + (spec.clockAheadMs ?? 0),
     reportIntervalMs,
     address: `s${storeId}`,
   });
+  const syncUs = (spec.slow === true ? slowDiskSyncMs : 1) * 1_000;
+  const activity = StoreActivity.create({ intervalMs: slowAfterMs, syncUs, delays: {} });
+  for (let i = 0; i < slowSamplesMin; i++) view.slowStores.delays.record(storeId, activity, undefined, view.nowMs);
   if (spec.state === 'lost') view.sessionEnded(storeId);
 }
 

@@ -8,6 +8,7 @@ import {
   soleMemberRestarts,
   storeHasOldConfiguration,
 } from './member_scenarios.js';
+import { storeLosesPackets } from './network_scenarios.js';
 import { mergeWithLostSource, moveToHungStore, watcherMissesDelete, writesBehindSplit } from './shard_scenarios.js';
 import { createStage } from './stage.js';
 import { leaderClockLags, repairAfterWrongTime, restartDuringRepair, revisionRunsAhead } from './time_scenarios.js';
@@ -30,6 +31,7 @@ const scenarios = {
   writesAreTorn,
   memberIsDestroyed,
   leaderDiskStalls,
+  storeLosesPackets,
   writesBehindSplit,
   repairAfterWrongTime,
   moveToHungStore,

@@ -10,6 +10,7 @@ import { RequestMeter } from '../../../store/activity/request_meter.js';
 import { KvCall, noKvCounts } from '../../../store/kv/kv_call.js';
 import { DeadlineWheel } from '../../../store/kv/deadline_wheel.js';
 import { FetchQueue, type ShardRead } from '../../../store/kv/fetch_queue.js';
+import { EngineReadTimer } from '../../../store/activity/engine_read_timer.js';
 import { ReadBatcher } from '../../../store/kv/read_batcher.js';
 import type { ShardGroup } from '../../../store/shard/write_outcome.js';
 import { StoreAdmission } from '../../../store/kv/store_admission.js';
@@ -22,7 +23,10 @@ t.test('reads that are fetched together complete together', async (t) => {
   const runtime = new VirtualRuntime(new VirtualClock(), 1);
   const deadlines = new DeadlineWheel(runtime);
   const { engine, machine } = driver;
-  const batcher = new ReadBatcher({ engine, reportCorruption: () => undefined }, (error) => t.fail(String(error)));
+  const timer = new EngineReadTimer({ nowMs: () => 0 });
+  const batcher = new ReadBatcher({ engine, reportCorruption: () => undefined }, timer, (error) =>
+    t.fail(String(error)),
+  );
   const counters = { ...noKvCounts };
   const context = {
     admission: new StoreAdmission(),

@@ -21,7 +21,7 @@ const skipTerminal = spawnSync('script', ['--version']).error !== undefined && '
 const hotKey = '["product", 42]';
 
 t.test('a hot key and a slow disk are found on real processes', async (t) => {
-  // Without balancing, the slow store keeps leading its shard.
+  // Without balancing and evictions, the slow store keeps leading its shard.
   const cluster = await clusterFor(t, {
     storeEnvironment: slowDiskEnvironment(400),
     placementFlags: ['--balance=false'],
@@ -44,6 +44,7 @@ t.test('a hot key and a slow disk are found on real processes', async (t) => {
       if (first.route?.leaderStoreId === slowId) return true;
       return admin.transferLeader({ shardId: shardId(first), storeId: slowId, wait: true });
     });
+  await cluster.withAdmin((admin) => admin.setSettings({ 'pause.evictions': 'true' }));
   await cluster.withAdmin(leadFirstShard);
 
   let isRunning = true;
@@ -127,7 +128,8 @@ t.test('a hot key and a slow disk are found on real processes', async (t) => {
       .filter({ hasText: slowDisk })
       .getByRole('link', { name: `store ${slowId}` })
       .click();
-    await page.getByText('its disk is slow').waitFor();
+    await page.getByText('marked as slow: its disk is slow').waitFor();
+    await page.getByRole('region', { name: 'Round trips' }).getByRole('row').nth(2).waitFor();
     t.match(await page.locator('.figures').innerText(), /Version\s+\d.*Uptime\s+\d.*CPU\s+\d+%.*Memory\s+\d/s);
     await page.getByRole('link', { name: 'Its slow requests' }).click();
     await page.getByRole('region', { name: 'Slow requests' }).getByText(cause).first().waitFor();

@@ -28,9 +28,10 @@ export class StorePool {
     this.#router = router;
   }
 
-  /** Records store addresses. If an address has changed, the old connection is closed. */
+  /** Records store addresses and slow stores. If an address has changed, the old connection is closed. */
   learn(stores: readonly Store[]): void {
-    for (const { storeId, address } of stores) {
+    for (const { storeId, address, slowCause } of stores) {
+      this.#router.stores.setSlow(storeId, slowCause !== undefined);
       if (address === '') continue;
       this.#addresses.set(storeId, address);
       const connection = this.#connections.get(storeId);

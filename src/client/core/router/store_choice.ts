@@ -19,7 +19,8 @@ interface StoreState {
 
 /**
  * Chooses the store for an attempt. Writes and linearizable reads go to the leader, or to one voter after
- * another while the leader is unknown. Follower and stale reads are balanced over the connected stores.
+ * another while the leader is unknown. Follower and stale reads are balanced over the connected stores,
+ * except those that placement has marked as slow.
  *
  * Operations are not used to probe an unreachable store, because they would wait for seconds if packets are
  * dropped. Instead, the client reconnects in the background when an operation could have used the store.
@@ -27,6 +28,7 @@ interface StoreState {
  */
 export class StoreChoice {
   readonly #storeStates = new Map<number, StoreState>();
+  readonly #slowStoreIds = new Set<number>();
   readonly #connect: (storeId: number) => void;
   #rotation = 0;
 
@@ -55,6 +57,11 @@ export class StoreChoice {
   recordResponse(storeId: number): void {
     const storeState = this.#storeStates.get(storeId);
     if (storeState !== undefined) storeState.delayMs = 0;
+  }
+
+  setSlow(storeId: number, isSlow: boolean): void {
+    if (isSlow) this.#slowStoreIds.add(storeId);
+    else this.#slowStoreIds.delete(storeId);
   }
 
   /** Discards the state of a store whose address has changed. */
@@ -88,7 +95,8 @@ export class StoreChoice {
       if (isLost || (!needsLeader && !isConnected)) this.#scheduleReconnect(storeId, nowMs);
       let rank = storeId === leader ? 1 : 0;
       if (!isLost && storeId === operation.storeId) rank = 2;
-      else if (!isLost) rank = isConnected && !needsLeader ? 4 : 3;
+      else if (!isLost) rank = isConnected && !needsLeader ? 5 : 4;
+      if (rank > 3 && !needsLeader && this.#slowStoreIds.has(storeId)) rank = 3;
       if (rank > bestRank) [best, bestRank] = [storeId, rank];
     }
     return best;

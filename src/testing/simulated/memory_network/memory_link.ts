@@ -37,6 +37,7 @@ interface LinkWorld {
   /** Returns true while this direction is cut. */
   isCut(): boolean;
   policy(): LinkPolicy;
+  packetLoss(): number;
 }
 
 /**
@@ -59,7 +60,12 @@ export class MemoryLink {
       const { delayMinMs, delayMaxMs } = world.policy();
       return delayMinMs + (delayMaxMs - delayMinMs) * world.runtime.random();
     };
-    this.#direction = new Direction({ runtime: world.runtime, isCut: () => world.isCut(), delayMs });
+    this.#direction = new Direction({
+      runtime: world.runtime,
+      isCut: () => world.isCut(),
+      delayMs,
+      packetLoss: () => world.packetLoss(),
+    });
   }
 
   /** Connects the two ends. `deliver` receives the packets, and `from` is notified of their arrival. */

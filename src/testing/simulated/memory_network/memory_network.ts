@@ -30,6 +30,8 @@ interface MemoryNetworkOptions {
   readonly policy?: LinkPolicy;
   /** Delivers packets to a host. The simulator delays delivery while the host's event loop is paused. */
   readonly deliver?: (hostId: number, receive: () => void) => void;
+  /** Returns the share of packets between two hosts that TCP must retransmit. The default is none. */
+  readonly packetLoss?: (from: number, to: number) => number;
 }
 
 const lostContact: StreamClose = { kind: 'failed', reason: 'no data was received before the timeout' };
@@ -42,6 +44,7 @@ const lostContact: StreamClose = { kind: 'failed', reason: 'no data was received
 export class MemoryNetwork {
   readonly #runtime: Runtime;
   readonly #deliver: (hostId: number, receive: () => void) => void;
+  readonly #packetLoss: (from: number, to: number) => number;
   #policy: LinkPolicy;
   readonly #policies = new Map<string, LinkPolicy>();
   readonly #cuts = new Set<string>();
@@ -51,6 +54,7 @@ export class MemoryNetwork {
   constructor(options: MemoryNetworkOptions) {
     this.#runtime = options.runtime;
     this.#deliver = options.deliver ?? ((_hostId, receive): void => receive());
+    this.#packetLoss = options.packetLoss ?? ((): number => 0);
     this.#policy = options.policy ?? healthyLink;
   }
 
@@ -165,6 +169,7 @@ export class MemoryNetwork {
       runtime: this.#runtime,
       isCut: () => this.#isCut(from, to),
       policy: () => this.#policies.get(direction(from, to)) ?? this.#policy,
+      packetLoss: () => this.#packetLoss(from, to),
     };
   }
 

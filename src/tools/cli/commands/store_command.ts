@@ -27,7 +27,11 @@ export function storeView({ replicaCount, leaderCount, ...store }: Store) {
 export const storeColumns: readonly Column<StoreView>[] = [
   { title: 'STORE', value: (s) => s.storeId },
   { title: 'ADDRESS', value: (s) => s.address },
-  { title: 'STATE', value: (s) => (s.diskFull ? `${s.state}, disk full` : s.state) },
+  {
+    title: 'STATE',
+    value: (s) =>
+      [s.state, s.diskFull && 'disk full', s.slowCause && `slow (${s.slowCause})`].filter(Boolean).join(', '),
+  },
   { title: 'LEADERS', value: (s) => s.leaders },
   { title: 'REPLICAS', value: (s) => s.replicas },
   { title: 'USED', value: (s) => formatSize(s.usedBytes) },

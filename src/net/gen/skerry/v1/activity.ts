@@ -84,6 +84,25 @@ export interface StoreActivity {
   uptimeMs: number;
   /** The keyspaces that keep a change log on this store. */
   changeLogs: ChangeLogUse[];
+  /** Absent if the store is of version 4 or older. Placement then never marks it as slow. */
+  delays?: StoreDelays | undefined;
+}
+
+/** StoreDelays has further measurements by which placement finds slow stores. */
+export interface StoreDelays {
+  /** The mean duration of the point reads that missed the value cache. Absent if there was none. */
+  engineReadUs?: number | undefined;
+  /** The list is truncated in a large cluster. */
+  peers: PeerRoundTrips[];
+}
+
+/** PeerRoundTrips summarizes the round trips of heartbeats to another store. */
+export interface PeerRoundTrips {
+  storeId: number;
+  count: number;
+  /** Those that took much longer than the shortest one, as they do when TCP retransmits a lost packet. */
+  lateCount: number;
+  meanUs: number;
 }
 
 /** ChangeLogUse describes the change log of one keyspace on one store. */
@@ -441,6 +460,7 @@ function createBaseStoreActivity(): StoreActivity {
     residentBytes: 0,
     uptimeMs: 0,
     changeLogs: [],
+    delays: undefined,
   };
 }
 
@@ -494,6 +514,9 @@ export const StoreActivity: MessageFns<StoreActivity> = {
     }
     for (const v of message.changeLogs) {
       ChangeLogUse.encode(v!, writer.uint32(122).fork()).join();
+    }
+    if (message.delays !== undefined) {
+      StoreDelays.encode(message.delays, writer.uint32(130).fork()).join();
     }
     return writer;
   },
@@ -641,6 +664,14 @@ export const StoreActivity: MessageFns<StoreActivity> = {
             message.changeLogs.push(ChangeLogUse.decode(reader, reader.uint32()));
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.delays = StoreDelays.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -674,6 +705,166 @@ export const StoreActivity: MessageFns<StoreActivity> = {
     message.residentBytes = object.residentBytes ?? 0;
     message.uptimeMs = object.uptimeMs ?? 0;
     message.changeLogs = object.changeLogs?.map((e) => ChangeLogUse.fromPartial(e)) || [];
+    message.delays =
+      object.delays !== undefined && object.delays !== null ? StoreDelays.fromPartial(object.delays) : undefined;
+    return message;
+  },
+};
+
+function createBaseStoreDelays(): StoreDelays {
+  return { engineReadUs: undefined, peers: [] };
+}
+
+export const StoreDelays: MessageFns<StoreDelays> = {
+  encode(message: StoreDelays, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.engineReadUs !== undefined) {
+      writer.uint32(8).uint64(message.engineReadUs);
+    }
+    for (const v of message.peers) {
+      PeerRoundTrips.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StoreDelays {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStoreDelays();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.engineReadUs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.peers.push(PeerRoundTrips.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StoreDelays>): StoreDelays {
+    return StoreDelays.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StoreDelays>): StoreDelays {
+    const message = createBaseStoreDelays();
+    message.engineReadUs = object.engineReadUs ?? undefined;
+    message.peers = object.peers?.map((e) => PeerRoundTrips.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBasePeerRoundTrips(): PeerRoundTrips {
+  return { storeId: 0, count: 0, lateCount: 0, meanUs: 0 };
+}
+
+export const PeerRoundTrips: MessageFns<PeerRoundTrips> = {
+  encode(message: PeerRoundTrips, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.storeId !== 0) {
+      writer.uint32(8).uint64(message.storeId);
+    }
+    if (message.count !== 0) {
+      writer.uint32(16).uint32(message.count);
+    }
+    if (message.lateCount !== 0) {
+      writer.uint32(24).uint32(message.lateCount);
+    }
+    if (message.meanUs !== 0) {
+      writer.uint32(32).uint64(message.meanUs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PeerRoundTrips {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePeerRoundTrips();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.storeId = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.count = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.lateCount = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.meanUs = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PeerRoundTrips>): PeerRoundTrips {
+    return PeerRoundTrips.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PeerRoundTrips>): PeerRoundTrips {
+    const message = createBasePeerRoundTrips();
+    message.storeId = object.storeId ?? 0;
+    message.count = object.count ?? 0;
+    message.lateCount = object.lateCount ?? 0;
+    message.meanUs = object.meanUs ?? 0;
     return message;
   },
 };

@@ -224,6 +224,8 @@ export interface Store {
   lastHeartbeatAgeMs: number;
   /** True if the store accepts no new replicas because its disk is nearly full. */
   diskFull: boolean;
+  /** Why placement has marked the store as slow: "cpu", "disk", "reads" or "network". Absent if it has not. */
+  slowCause?: string | undefined;
 }
 
 /** VersionRange is the range of cluster versions that a server supports, both ends included. */
@@ -1209,6 +1211,7 @@ function createBaseStore(): Store {
     engine: '',
     lastHeartbeatAgeMs: 0,
     diskFull: false,
+    slowCause: undefined,
   };
 }
 
@@ -1249,6 +1252,9 @@ export const Store: MessageFns<Store> = {
     }
     if (message.diskFull !== false) {
       writer.uint32(96).bool(message.diskFull);
+    }
+    if (message.slowCause !== undefined) {
+      writer.uint32(106).string(message.slowCause);
     }
     return writer;
   },
@@ -1362,6 +1368,14 @@ export const Store: MessageFns<Store> = {
             message.diskFull = reader.bool();
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.slowCause = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1391,6 +1405,7 @@ export const Store: MessageFns<Store> = {
     message.engine = object.engine ?? '';
     message.lastHeartbeatAgeMs = object.lastHeartbeatAgeMs ?? 0;
     message.diskFull = object.diskFull ?? false;
+    message.slowCause = object.slowCause ?? undefined;
     return message;
   },
 };

@@ -176,6 +176,8 @@ export interface StoreLoad {
   writeBuckets: number[];
   /** The 99th percentile of event loop delay. */
   eventLoopLagP99Us: number;
+  /** The mean event loop delay. Absent if the store is of version 4 or older. */
+  eventLoopLagMeanUs?: number | undefined;
 }
 
 /** ReplicaProgress is a replica's progress, as its leader sees it. */
@@ -1847,7 +1849,7 @@ export const ClockReport: MessageFns<ClockReport> = {
 };
 
 function createBaseStoreLoad(): StoreLoad {
-  return { readsPerS: 0, writesPerS: 0, writeBuckets: [], eventLoopLagP99Us: 0 };
+  return { readsPerS: 0, writesPerS: 0, writeBuckets: [], eventLoopLagP99Us: 0, eventLoopLagMeanUs: undefined };
 }
 
 export const StoreLoad: MessageFns<StoreLoad> = {
@@ -1867,6 +1869,9 @@ export const StoreLoad: MessageFns<StoreLoad> = {
     }
     if (message.eventLoopLagP99Us !== 0) {
       writer.uint32(32).uint32(message.eventLoopLagP99Us);
+    }
+    if (message.eventLoopLagMeanUs !== undefined) {
+      writer.uint32(40).uint32(message.eventLoopLagMeanUs);
     }
     return writer;
   },
@@ -1926,6 +1931,14 @@ export const StoreLoad: MessageFns<StoreLoad> = {
             message.eventLoopLagP99Us = reader.uint32();
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.eventLoopLagMeanUs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1947,6 +1960,7 @@ export const StoreLoad: MessageFns<StoreLoad> = {
     message.writesPerS = object.writesPerS ?? 0;
     message.writeBuckets = object.writeBuckets?.map((e) => e) || [];
     message.eventLoopLagP99Us = object.eventLoopLagP99Us ?? 0;
+    message.eventLoopLagMeanUs = object.eventLoopLagMeanUs ?? undefined;
     return message;
   },
 };

@@ -1,0 +1,203 @@
+import type { RoundTripRow } from '../../src/model/dashboard_responses.js';
+import type { PeerRoundTrips, StoreActivity } from '../../src/net/gen/skerry/v1/activity.js';
+import type { StoreLoad } from '../../src/net/gen/skerry/v1/placement.js';
+import {
+  busyCpuCores,
+  delayMemoryMs,
+  lateShareMin,
+  linkWindowMs,
+  loopPauseMs,
+  outlierFactor,
+  slowAfterMs,
+  slowDiskSyncMs,
+  slowLoopLagMs,
+  slowReadMs,
+  slowSamplesMin,
+  storeWarmUpMs,
+} from '../limits.js';
+import type { SlowCause } from '../state/slow_marks.js';
+
+/** Why a store is an outlier. `evidence` compares its measurement with that of the other stores. */
+export interface Outlier {
+  readonly cause: SlowCause;
+  readonly evidence: string;
+}
+
+/** One report of a store. A measurement is undefined if there was nothing to measure. */
+interface Interval {
+  readonly atMs: number;
+  readonly durationMs: number;
+  readonly cpu: number | undefined;
+  readonly disk: number | undefined;
+  readonly reads: number | undefined;
+  /** True if the store had a whole core, so that its event loop lags because of its own work. */
+  readonly isBusy: boolean;
+  /** True if the event loop paused for long enough to make round trips late. */
+  readonly hasPaused: boolean;
+  readonly peers: readonly PeerRoundTrips[];
+}
+
+/** The round trips between two stores, as measured from both ends. */
+interface Link {
+  readonly ends: readonly [number, number];
+  count: number;
+  lateCount: number;
+}
+
+/** The event loop comes first, because its lag also delays everything else. */
+const timedCauses = [
+  { cause: 'cpu', floorMs: slowLoopLagMs, subject: 'its event loop lags by' },
+  { cause: 'disk', floorMs: slowDiskSyncMs, subject: 'a sync takes' },
+  { cause: 'reads', floorMs: slowReadMs, subject: 'a table read takes' },
+] as const;
+type TimedCause = (typeof timedCauses)[number]['cause'];
+
+/**
+ * Keeps the delays that the stores have recently measured, and finds the outliers among them. An outlier is
+ * above an absolute floor, several times worse than the median of the other stores, and has been so in
+ * several reports. An overload of the whole cluster raises the median, and so has no outliers.
+ */
+export class StoreDelays {
+  /** Oldest first. */
+  readonly #intervals = new Map<number, Interval[]>();
+
+  record(storeId: number, activity: StoreActivity, load: StoreLoad | undefined, nowMs: number): void {
+    // Stores of earlier releases do not measure enough to tell the causes apart.
+    if (activity.delays === undefined) return;
+    const { intervalMs, uptimeMs, cpuUs, syncUs, delays } = activity;
+    const toMs = (us: number | undefined): number | undefined => (us === undefined ? undefined : us / 1_000);
+    const intervals = this.#since(storeId, nowMs - delayMemoryMs);
+    intervals.push({
+      atMs: nowMs,
+      durationMs: intervalMs,
+      cpu: toMs(load?.eventLoopLagMeanUs),
+      disk: toMs(syncUs),
+      reads: toMs(delays.engineReadUs),
+      isBusy: uptimeMs < storeWarmUpMs || cpuUs / 1_000 >= busyCpuCores * intervalMs,
+      hasPaused: (load?.eventLoopLagP99Us ?? 0) / 1_000 >= loopPauseMs,
+      peers: delays.peers,
+    });
+    this.#intervals.set(storeId, intervals);
+  }
+
+  forget(storeId: number): void {
+    this.#intervals.delete(storeId);
+  }
+
+  /** Whether the store has recently measured what `cause` is about. */
+  isMeasured(storeId: number, cause: SlowCause, nowMs: number): boolean {
+    const intervals = this.#since(storeId, nowMs - linkWindowMs);
+    return intervals.some((one) => (cause === 'network' ? one.peers.length > 0 : one[cause] !== undefined));
+  }
+
+  listLinks(storeId: number, nowMs: number): RoundTripRow[] {
+    const sums = new Map<number, { count: number; lateCount: number; sumUs: number }>();
+    for (const peer of this.#since(storeId, nowMs - linkWindowMs).flatMap(({ peers }) => peers)) {
+      const { count, lateCount, sumUs } = sums.get(peer.storeId) ?? { count: 0, lateCount: 0, sumUs: 0 };
+      sums.set(peer.storeId, {
+        count: count + peer.count,
+        lateCount: lateCount + peer.lateCount,
+        sumUs: sumUs + peer.meanUs * peer.count,
+      });
+    }
+    return [...sums].map(([peerId, { count, lateCount, sumUs }]) => ({
+      storeId: peerId,
+      meanMs: sumUs / count / 1_000,
+      lateShare: lateCount / count,
+    }));
+  }
+
+  /** Compares the given stores with each other. `scale` multiplies the thresholds. */
+  findOutliers(storeIds: readonly number[], nowMs: number, scale: number): Map<number, Outlier> {
+    const outliers = new Map<number, Outlier>();
+    for (const { cause, floorMs, subject } of timedCauses) {
+      const measured = storeIds.map((storeId) => ({ storeId, intervals: this.#latest(storeId, cause, nowMs) }));
+      const typical = measured
+        .filter(({ intervals }) => intervals.length > 0)
+        .map(({ storeId, intervals }) => ({ storeId, ms: median(intervals.map((one) => one[cause] ?? 0)) }));
+      for (const { storeId, intervals } of measured) {
+        if (outliers.has(storeId) || !isLongEnough(intervals)) continue;
+        const ownMs = Math.min(...intervals.map((one) => unexplainedMs(one, cause)));
+        if (ownMs < scale * floorMs) continue;
+        const othersMs = median(typical.filter((other) => other.storeId !== storeId).map(({ ms }) => ms));
+        if (ownMs < scale * outlierFactor * othersMs) continue;
+        const evidence = `${subject} ${Math.round(ownMs)} ms, against ${Math.round(othersMs)} ms on the other stores`;
+        outliers.set(storeId, { cause, evidence });
+      }
+    }
+    const links = this.#sumLinks(storeIds, nowMs);
+    for (const storeId of new Set(links.filter((link) => link.lateCount > 0).flatMap(({ ends }) => ends))) {
+      const outlier = outliers.has(storeId) ? null : this.#judgeLinks(storeId, links, nowMs, scale);
+      if (outlier !== null) outliers.set(storeId, outlier);
+    }
+    return outliers;
+  }
+
+  /**
+   * A link has two ends, so a store is blamed only if most of its links are much worse than the links between
+   * the other stores.
+   */
+  #judgeLinks(storeId: number, links: readonly Link[], nowMs: number, scale: number): Outlier | null {
+    const intervals = this.#since(storeId, nowMs - linkWindowMs);
+    const late = intervals.filter(({ peers }) => peers.some(({ lateCount }) => lateCount > 0));
+    if (!isLongEnough(late.slice(intervals.filter(({ hasPaused }) => hasPaused).length))) return null;
+    const shares = (isOwn: boolean): number[] =>
+      links.filter(({ ends }) => ends.includes(storeId) === isOwn).map((link) => link.lateCount / link.count);
+    const sorted = shares(true).sort((a, b) => a - b);
+    const own = sorted[(sorted.length - 1) >> 1] ?? 0;
+    if (own < scale * lateShareMin) return null;
+    const others = median(shares(false));
+    if (own < scale * outlierFactor * others) return null;
+    const percent = (share: number): string => `${Math.round(100 * share)}%`;
+    const evidence = `${percent(own)} of its round trips are late, against ${percent(others)} between the other stores`;
+    return { cause: 'network', evidence };
+  }
+
+  #sumLinks(storeIds: readonly number[], nowMs: number): Link[] {
+    const compared = new Set(storeIds);
+    const links = new Map<string, Link>();
+    for (const storeId of storeIds) {
+      for (const peer of this.#since(storeId, nowMs - linkWindowMs).flatMap(({ peers }) => peers)) {
+        if (!compared.has(peer.storeId)) continue;
+        const ends = [Math.min(storeId, peer.storeId), Math.max(storeId, peer.storeId)] as const;
+        const link = links.get(ends.join()) ?? { ends, count: 0, lateCount: 0 };
+        link.count += peer.count;
+        link.lateCount += peer.lateCount;
+        links.set(ends.join(), link);
+      }
+    }
+    return [...links.values()];
+  }
+
+  /** Returns just enough of the newest intervals with this measurement for a verdict, or all if too few. */
+  #latest(storeId: number, cause: TimedCause, nowMs: number): Interval[] {
+    const latest: Interval[] = [];
+    for (const interval of this.#since(storeId, nowMs - delayMemoryMs).reverse()) {
+      if (isLongEnough(latest)) break;
+      if (interval[cause] !== undefined) latest.push(interval);
+    }
+    return latest;
+  }
+
+  #since(storeId: number, sinceMs: number): Interval[] {
+    return (this.#intervals.get(storeId) ?? []).filter(({ atMs }) => atMs > sinceMs);
+  }
+}
+
+function isLongEnough(intervals: readonly Interval[]): boolean {
+  const durationMs = intervals.reduce((sum, interval) => sum + interval.durationMs, 0);
+  return intervals.length >= slowSamplesMin && durationMs >= slowAfterMs;
+}
+
+/** The part of a measurement that the store's own work does not explain. */
+function unexplainedMs(interval: Interval, cause: TimedCause): number {
+  const lagMs = interval.cpu ?? 0;
+  if (cause === 'cpu') return interval.isBusy ? 0 : lagMs;
+  // A completed call waits for up to one iteration of the event loop, which is twice the mean lag.
+  return (interval[cause] ?? 0) - 2 * lagMs;
+}
+
+/** The upper median. Without values it is infinite, so that nothing stands out. */
+function median(values: number[]): number {
+  return values.sort((a, b) => a - b)[values.length >> 1] ?? Infinity;
+}
