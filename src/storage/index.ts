@@ -1,10 +1,11 @@
 /**
  * The storage engine of a store: an ordered map of byte strings with atomic batches, on RocksDB or in memory.
  *
- * RocksDB runs writes, including stalls and syncs, on the calling thread, so it gets a dedicated storage
- * thread. A message between threads costs tens of microseconds regardless of its contents, so requests are
- * batched: all that arrive while the thread is busy are sent in one message. Keys and values are copied once
- * on the way in (into a shared slab, from which RocksDB makes its own copy) and once on the way out.
+ * RocksDB runs writes, including stalls, on the calling thread, so it gets a dedicated storage thread. Syncs
+ * run in the background (wal_sync.ts). A message between threads costs tens of microseconds regardless of its
+ * contents, so requests are batched: all that arrive while the thread is busy are sent in one message. Keys
+ * and values are copied once on the way in (into a shared slab, from which RocksDB makes its own copy) and
+ * once on the way out.
  *
  *     event loop                                      storage thread
  *     ──────────                                      ──────────────

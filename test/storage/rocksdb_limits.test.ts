@@ -1,4 +1,5 @@
-import { mkdtempSync, rmSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { closeSync, mkdtempSync, openSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Worker } from 'node:worker_threads';
@@ -12,7 +13,7 @@ const codeOf = (error: unknown): string => (error instanceof EngineError ? error
 
 async function withEngine(
   limits: { writeBacklogBytesMax?: number; readBacklogMax?: number },
-  body: (engine: Engine, fatals: Error[]) => Promise<void>,
+  body: (engine: Engine, fatals: Error[], path: string) => Promise<void>,
 ): Promise<void> {
   const path = mkdtempSync(join(tmpdir(), 'skerry-engine-'));
   const fatals: Error[] = [];
@@ -23,7 +24,7 @@ async function withEngine(
     onFatal: (error) => fatals.push(error),
   });
   try {
-    await body(engine, fatals);
+    await body(engine, fatals, path);
   } finally {
     await engine.close();
     rmSync(path, { recursive: true });
@@ -165,5 +166,23 @@ void t.test('the first calls of a turn share one message, and its later calls sh
     await Promise.all(answers);
     t.equal(posted().length, 1);
     t.equal(answers.length, 1_200);
+  });
+});
+
+void t.test('reads and writes continue while a sync hangs, and its failure is fatal', async (t) => {
+  await withEngine({}, async (engine, fatals, path) => {
+    // A FIFO among the WAL files blocks the sync until it is opened for writing, and cannot be synced then.
+    const fifo = join(path, '999999.log');
+    execFileSync('mkfifo', [fifo]);
+    const sync = engine.sync().then(() => 'synced', codeOf);
+    for (const key of ['a', 'b', 'c']) {
+      await put(engine, key, 1);
+      t.strictSame(await engine.getMany([Buffer.from(key)]), [Buffer.from([1])]);
+    }
+    t.equal(await Promise.race([sync, Promise.resolve('pending')]), 'pending');
+    const writer = openSync(fifo, 'r+');
+    t.equal(await sync, 'io');
+    closeSync(writer);
+    t.strictSame(fatals.map(codeOf), ['io']);
   });
 });

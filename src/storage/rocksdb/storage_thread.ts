@@ -29,6 +29,7 @@ import {
   unpackBuffers,
 } from './rocksdb_protocol.js';
 import { countSlice, RangeReader, RocksdbView } from './rocksdb_reader.js';
+import { syncWalFiles } from './wal_sync.js';
 
 const port = must(parentPort, 'the storage thread has a parent');
 
@@ -56,8 +57,8 @@ const emptyBuffer = Buffer.alloc(0);
  * The storage thread receives batches of requests, handles them in order, and sends replies.
  *
  * Adjacent writes are merged into one native batch, and adjacent getMany calls into one multi-get. Reads and
- * writes are never reordered. All syncs in a message are merged into one sync at its end, which may cover
- * more writes than requested. Only view reads and slow scans may complete out of order.
+ * writes are never reordered. All syncs in a message are merged into one sync that starts at its end, which
+ * may cover more writes than requested. Only syncs, view reads and slow scans may complete out of order.
  */
 class Storage {
   readonly #db: Database;
@@ -79,7 +80,8 @@ class Storage {
   readonly #writes: number[] = [];
   #reads: GetMany[] = [];
   #readKeys = 0;
-  #syncs: number[] = [];
+  readonly #syncs: number[] = [];
+  #isSyncing = false;
 
   constructor(db: Database, directory: string) {
     this.#db = db;
@@ -243,10 +245,25 @@ class Storage {
   }
 
   #flushSyncs(): void {
-    if (this.#syncs.length === 0) return;
-    if (this.#failure === null) this.#guard(() => this.#applier.flush(true));
-    for (const id of this.#syncs) this.#finish(id);
-    this.#syncs = [];
+    if (this.#syncs.length > 0 && !this.#isSyncing) void this.#runSyncs();
+  }
+
+  /** Syncs in the background, between messages. Requests that arrive in the meantime share the next sync. */
+  async #runSyncs(): Promise<void> {
+    this.#isSyncing = true;
+    while (this.#syncs.length > 0) {
+      const ids = this.#syncs.splice(0);
+      try {
+        const isSynced = await syncWalFiles(this.#directory);
+        // Even an empty write reports an error that RocksDB has met in the background.
+        if (this.#failure === null) this.#applier.flush(!isSynced);
+      } catch (error) {
+        if (this.#failure === null) this.#fail(error);
+      }
+      for (const id of ids) this.#finish(id);
+      this.#sendReplies();
+    }
+    this.#isSyncing = false;
   }
 
   /** Runs one step of a write. Any error is fatal for the engine. */
