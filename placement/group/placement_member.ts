@@ -172,6 +172,8 @@ export class PlacementMember {
   /** Loads the state and creates the Raft peer, which sends nothing before start(). */
   static async open(options: PlacementMemberOptions): Promise<PlacementMember> {
     const { memberId, members, engine, log, transport, runtime, logger, disk, stagingDirectory } = options;
+    // A kill can leave an unsynced snapshot, for which the log would discard its entries (INV-27).
+    await engine.sync();
     const machine = await PlacementStateMachine.load(engine);
     const voters = members.map((m) => m.memberId).sort((a, b) => a - b);
     // A joining member has no state until its first snapshot. If it bootstrapped itself, it would form a

@@ -51,6 +51,9 @@ type LoadOptions = StoreParts & { readonly replicas: Replicas };
  */
 export async function loadReplicas(options: LoadOptions): Promise<void> {
   const { engine, raftLog, disk, stagingDirectory, replicas, lostRows = null } = options;
+  // A killed process can leave engine writes that a power cut would still lose. They must be durable before
+  // a log that is behind them discards its entries (INV-28).
+  await engine.sync();
   // Load the sessions of all shards in one scan instead of one scan per shard.
   const allSessions = { start: sessionRange(0).start, end: sessionRange(Number.MAX_SAFE_INTEGER - 1).end };
   const sessions = await loadSessions(engine, allSessions);

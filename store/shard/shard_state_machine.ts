@@ -14,7 +14,7 @@ import type {
   StateSnapshot,
 } from '../../src/consensus/host/host.js';
 import type { ConfChange } from '../../src/consensus/raft/confchange/conf_change.js';
-import type { ConfState, SnapshotMeta } from '../../src/consensus/raft/message.js';
+import type { ConfState, LogEntry, SnapshotMeta } from '../../src/consensus/raft/message.js';
 import type { Command, EntryStamp } from '../../src/net/wire/entry_codec.js';
 import { LeaderClock } from '../clock/leader_clock.js';
 import { TtlIndexer } from '../expiry/ttl_index.js';
@@ -39,6 +39,7 @@ import { ShardWrite } from './shard_write.js';
 import { addKeysToRead } from './write_effects.js';
 import { splitShard } from './split_shard.js';
 import { UnknownCommandError } from './unknown_command.js';
+import { mayApplyUnsynced } from './unsynced_apply.js';
 import type { WriteOutcome } from './write_outcome.js';
 
 /**
@@ -207,6 +208,10 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, WriteTarge
     }
     // Whether a repair has an effect can depend on the entries before it, so it never shares their batch.
     return commands.some(isRepair) ? 'ownPass' : 'any';
+  }
+
+  mayApplyUnsynced(entry: LogEntry): boolean {
+    return mayApplyUnsynced(entry);
   }
 
   keysToRead(commands: readonly Command[], isWhole = false): readonly Buffer[] | null {

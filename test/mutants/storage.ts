@@ -31,7 +31,7 @@ const asyncFaults: readonly Mutant[] = [
     'INV-16: with async storage writes only durable entries are handed out',
     'async_storage',
     'log/core_log',
-    'return this.#allowUnstable ? this.#commitIndex : Math.min(this.#commitIndex, this.stableIndex);',
+    'if (this.#allowUnstable) return this.#commitIndex;',
     'return this.#commitIndex;',
   ),
   mutant(

@@ -85,9 +85,14 @@ t.test('a slow request names its phase and its cause', async (t) => {
     assertMatch(t, await admin.listSlowRequests(), { requests: { length: 0 }, thresholdMs: 100 });
   });
 
-  await world.test(t, 'the disk of the leader, within seconds', async (t, kv) => {
+  await world.test(t, 'the disk of the leader, once the majority needs it', async (t, kv) => {
     leader.slowSyncMs = 300;
     await repeat(world, 5_000, 700, (n) => kv.set('key', n));
+    assertMatch(t, await admin.listSlowRequests(), { requests: { length: 0 } });
+    const absent = must(followers[0], 'a follower');
+    absent.pause();
+    await kv.set('key', 0);
+    absent.resume();
     const request = await newestSlowRequest(world, admin);
     assertMatch(t, request, { operation: 'write', shardId, storeId: leader.storeId, outcome: 'ok' });
     t.equal(request.cause, `slow disk on store ${leader.storeId}`);

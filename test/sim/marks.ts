@@ -17,7 +17,9 @@ export const markNames = [
   'snapshot-overlaps-replica',
   'snapshot-restored',
   // Disks and log recovery
+  'applied-before-sync',
   'disk-stalled',
+  'log-restarts-at-engine',
   'replica-quarantined',
   'replica-starts-with-unapplied-entries',
   'torn-write-truncated',

@@ -144,6 +144,12 @@ export interface StateMachine<Result = unknown> {
    */
   readiness?(commands: readonly Command[]): Readiness;
   /**
+   * Returns true if a leader may apply this committed entry before its own log has synced it (INV-28). The
+   * entry must not create or remove a group, and the server must sync its engine at startup before it adds
+   * its groups. The default is false.
+   */
+  mayApplyUnsynced?(entry: LogEntry): boolean;
+  /**
    * Declares the engine keys that apply() will read for these commands (for example, for compare-and-swap),
    * or returns null if there are none. With `isWhole`, returns only the keys for which it needs more than the
    * first valueHeaderBytes of the value.

@@ -52,9 +52,11 @@
  *
  * ## Ordering and durability
  *
- * - Entries are applied after they are synced locally. Proposers get their outcomes, and reads at that index
- *   are released, as soon as the batch is submitted to the engine, because the engine orders every later read
- *   after it. The durability of an acknowledged write comes from the log on a majority, not from the engine.
+ * - Followers apply entries after they are synced locally. A leader applies most entries as soon as a
+ *   majority has synced them, even if that majority does not include it (INV-28).
+ * - Proposers get their outcomes, and reads at that index are released, as soon as the batch is submitted to
+ *   the engine, because the engine orders every later read after it. The durability of an acknowledged write
+ *   comes from the log on a majority, not from the engine.
  * - turn_writer.ts describes what waits for a log sync (INV-20).
  * - compactor.ts and snapshot_receiver.ts describe when log entries may be discarded (INV-22, INV-26,
  *   INV-27).

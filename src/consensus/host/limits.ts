@@ -34,6 +34,13 @@ export const hostLimits = Object.freeze({
   heldTicks: 10,
   /** Engine batches in flight. At the limit, committed entries wait. */
   applyBatchesInFlight: 2,
+  /**
+   * Unsynced entries of all groups up to which leaders apply what a majority has synced. Above it, committed
+   * entries wait for the local sync. It covers a hung disk under load until its leaders have moved.
+   */
+  applyAheadEntries: 65_536,
+  /** The same limit in bytes. */
+  applyAheadBytes: 128 * 1024 * 1024,
   /** Unsynced bytes in the log. Above it, appends from other hosts are dropped, which slows their leaders. */
   unsyncedBytes: 256 * 1024 * 1024,
   /**
@@ -100,5 +107,6 @@ assert(
   (hostLimits.hostProposalBytes + hostLimits.unsyncedBytes) * 1.5 <= logBytesHardMaxDefault * (1 - nearlyFullShare),
   'the entries in flight still fit when the log starts rejecting proposals',
 );
+assert(hostLimits.applyAheadBytes <= hostLimits.unsyncedBytes, 'leaders that run ahead leave memory for followers');
 assert(engineValueBytesMax <= hostLimits.applyReadBytes, 'any one value can be read');
 assert(hostLimits.entryBytes <= hostLimits.applyBatchBytes, 'a common entry fits an engine batch');

@@ -65,7 +65,7 @@ export interface RaftSettings {
    * ignores vote requests (thesis §6.2, §4.2.3).
    */
   readonly checkQuorum: boolean;
-  /** Lets the work of several Readys overlap. Only durable entries are then delivered as committed. */
+  /** Lets the work of several Readys overlap. A committed entry then waits until it is durable (INV-16). */
   readonly asyncStorageWrites: boolean;
   /**
    * For conformance tests only: requests votes before the term is durable. See mustSyncBeforeVoteRequests().

@@ -59,6 +59,11 @@ export class RawNode {
     return this.#core.log.lastIndex();
   }
 
+  /** The index of the last durable entry. A leader's applied index may be higher (INV-28). */
+  get stableIndex(): number {
+    return this.#core.log.stableIndex;
+  }
+
   /** The configuration of the last applied change. */
   get confState(): ConfState {
     return this.#core.conf;

@@ -23,4 +23,10 @@ export interface RaftStorage {
   entries(lo: number, hi: number, maxBytes: number): readonly LogEntry[] | EntriesUnavailable;
   /** Returns a snapshot to send to a follower, or null if none is ready yet. */
   snapshot(): SnapshotMeta | null;
+  /**
+   * Returns true if the leader may apply this committed entry of its own term before the entry is durable
+   * here (INV-28). After a crash, the host must then restart the log at the applied position. The default is
+   * false.
+   */
+  mayApplyUnsynced?(entry: LogEntry): boolean;
 }

@@ -70,6 +70,15 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
     return new MemoryEngine(this.#options, rows);
   }
 
+  /** Simulates the crash of a process. The new engine has all batches, and unsynced ones stay unsynced. */
+  kill(): MemoryEngine {
+    const next = new MemoryEngine(this.#options, this.#durable.copy());
+    next.contents = this.contents.copy();
+    next.#unsynced.push(...this.#unsynced);
+    this.#dead = true;
+    return next;
+  }
+
   /** Opens a closed engine again, with all of its data, since close() syncs. */
   reopen(): MemoryEngine {
     assert(this.closing !== null && this.failure === null, 'the engine was closed');

@@ -112,7 +112,7 @@ export abstract class Machine {
     if (this.state === 'down') return;
     this.#crash('is killed');
     this.disk.killProcess();
-    this.engine = this.engine.crash(() => 1 - Number.EPSILON);
+    this.engine = this.engine.kill();
   }
 
   /** Pauses the event loop. The clocks keep running. */

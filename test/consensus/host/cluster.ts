@@ -130,6 +130,18 @@ export class Cluster {
     await this.clock.settle();
   }
 
+  /** Blocks all syncs of a host's disk until the returned function is called. */
+  holdSyncs(hostId: number): () => void {
+    let release = (): void => undefined;
+    const gate = new Promise<void>((resolve) => (release = resolve));
+    const { disk } = this.host(hostId);
+    disk.intercept = (operation) => (operation === 'datasync' ? gate : undefined);
+    return () => {
+      disk.intercept = null;
+      release();
+    };
+  }
+
   /** Makes a group with a replica on each of these hosts; replica ids are groupId * 10 + hostId. */
   async addGroup(groupId: number, hostIds: readonly number[] = [1, 2, 3], leader = 0): Promise<void> {
     const voters = hostIds.map((hostId) => groupId * 10 + hostId);

@@ -35,6 +35,8 @@ t.test('a host with a stalled disk transfers its leaderships and does not campai
   const cluster = await ledByFirst();
   const release = holdSyncs(cluster.host(1).disk);
   const { multiRaft } = cluster.host(1);
+  // The write stands for an entry that must wait for the local sync, such as a split.
+  cluster.machine(1, 1).mayApplyUnsynced = () => false;
   const outcome = cluster.set(cluster.group(1, 1), 'a', '1');
   await cluster.clock.advance(1_800);
   t.equal(multiRaft.stats().diskStalled, false);

@@ -7,18 +7,6 @@ import { MsgType, newMessage } from '../../../src/consensus/raft/message.js';
 import { assertMatch, assertRejects } from '../../support/assertions.js';
 import { Cluster } from './cluster.js';
 
-/** Blocks all syncs of a host's disk until the returned function is called. */
-function holdSyncs(cluster: Cluster, hostId: number): () => void {
-  let release = (): void => undefined;
-  const gate = new Promise<void>((resolve) => (release = resolve));
-  const { disk } = cluster.host(hostId);
-  disk.intercept = (operation) => (operation === 'datasync' ? gate : undefined);
-  return () => {
-    disk.intercept = null;
-    release();
-  };
-}
-
 async function quietCluster(): Promise<Cluster> {
   const cluster = await Cluster.start();
   await cluster.addGroup(1, [1, 2, 3], 1);
@@ -35,18 +23,13 @@ t.test('an entry commits when a majority has synced it, without waiting for a sl
     [[3], true],
   ] as const) {
     const cluster = await quietCluster();
-    const releases = slow.map((hostId) => holdSyncs(cluster, hostId));
+    const releases = slow.map((hostId) => cluster.holdSyncs(hostId));
     const outcomes: ProposalOutcome[] = [];
     cluster
       .group(1, 1)
       .propose({ kind: 'write', bytes: Buffer.from('{"op":"set","key":"a","value":"1"}') }, (o) => outcomes.push(o));
     await cluster.clock.advance(300);
-    if (commits && slow[0] === 1) {
-      t.equal(cluster.group(1, 1).status().commit, cluster.group(1, 1).status().lastIndex, 'committed by the others');
-      t.equal(outcomes.length, 0, 'but a leader applies only what is on its own disk');
-    } else {
-      t.equal(outcomes.length, commits ? 1 : 0, `slow: ${slow.join(' ')}`);
-    }
+    t.equal(outcomes.length, commits ? 1 : 0, `slow: ${slow.join(' ')}`);
     for (const release of releases) release();
     await cluster.clock.until(() => outcomes.length > 0, 'it is applied');
     assertMatch(t, outcomes, [{ status: 'applied' }]);
@@ -75,7 +58,7 @@ t.test('the log write starts before the turn’s frames are sent', async (t) => 
 t.test('a vote is sent only after it is synced', async (t) => {
   const cluster = await quietCluster();
   await cluster.crashHost(1);
-  const releases = [2, 3].map((hostId) => holdSyncs(cluster, hostId));
+  const releases = [2, 3].map((hostId) => cluster.holdSyncs(hostId));
   await cluster.clock.advance(1_500);
   t.equal(cluster.leaderHost(1), 0, 'no votes, no leader');
   for (const release of releases) release();

@@ -89,6 +89,10 @@ export class ToyStateMachine implements StateMachine {
     this.snapshotChunkRows = snapshotChunkRows;
   }
 
+  mayApplyUnsynced(): boolean {
+    return true;
+  }
+
   keysToRead(commands: readonly Command[]): readonly Buffer[] | null {
     const keys: Buffer[] = [];
     for (const { bytes } of commands) {

@@ -1,6 +1,12 @@
 import type { SimCluster } from '../cluster.js';
 import { randomAdminRequests } from './admin_scenarios.js';
-import { leaderDiskStalls, memberIsDestroyed, writesAreTorn } from './disk_scenarios.js';
+import {
+  leaderDiskStalls,
+  leaderRunsAhead,
+  majorityRunsBehind,
+  memberIsDestroyed,
+  writesAreTorn,
+} from './disk_scenarios.js';
 import {
   joinerIsCutOff,
   joinerIsRemoved,
@@ -32,6 +38,8 @@ const scenarios = {
   memberIsDestroyed,
   leaderDiskStalls,
   storeLosesPackets,
+  leaderRunsAhead,
+  majorityRunsBehind,
   writesBehindSplit,
   repairAfterWrongTime,
   moveToHungStore,

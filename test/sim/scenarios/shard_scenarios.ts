@@ -8,6 +8,7 @@ import {
   expectRecovery,
   moveLeader,
   orNull,
+  pauseBalancing,
   restartStores,
   splitInTwo,
   type Stage,
@@ -59,6 +60,7 @@ export async function moveToHungStore({ cluster, admin, shard, leader }: Stage):
  */
 export async function mergeWithLostSource(stage: Stage): Promise<void> {
   const { cluster, admin, leader } = stage;
+  await pauseBalancing(stage);
   const { left: target, right: source, follower } = await splitInTwo(stage);
   for (const shard of [target, source]) await moveLeader(cluster, shard, leader);
   // The merge cannot be committed while a replica lacks the source's last entry.

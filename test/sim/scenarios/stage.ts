@@ -65,6 +65,13 @@ export async function splitInTwo({
   };
 }
 
+/** Keeps the leader balancer from undoing moveLeader(). */
+export async function pauseBalancing({ cluster, admin }: Stage): Promise<void> {
+  await cluster.clock.resolve(admin.setSettings({ 'pause.balancing': '10m' }));
+  const countOperators = (): number => [...(cluster.placementLeader()?.leading?.planner.table.running() ?? [])].length;
+  await expectRecovery(cluster, () => (countOperators() > 0 ? 'an operator is still running' : null));
+}
+
 /** Bypasses placement, which runs no other operator on a shard during a merge. */
 export async function moveLeader(cluster: SimCluster, shard: Shard, to: StoreMachine): Promise<void> {
   const { replicaId } = must(replicaOn(shard, to.storeId), 'a replica');

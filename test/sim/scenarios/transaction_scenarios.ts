@@ -16,6 +16,7 @@ import {
   keyspace,
   moveLeader,
   orNull,
+  pauseBalancing,
   restartStores,
   splitInTwo,
   type Stage,
@@ -34,6 +35,7 @@ const crossingRounds = 5;
 export async function commitAcrossPartition(stage: Stage): Promise<void> {
   const { cluster, leader } = stage;
   const { clock, net } = cluster;
+  await pauseBalancing(stage);
   const { left, right, follower } = await splitInTwo(stage);
   await moveLeader(cluster, left, leader);
   await moveLeader(cluster, right, follower);

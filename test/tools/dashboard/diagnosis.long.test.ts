@@ -4,9 +4,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { packageRoot } from '../../../src/base/package_root.js';
-import { type AdminClient, connect } from '../../../src/client/index.js';
+import { connect } from '../../../src/client/index.js';
 import { ended, runSkerry } from '../cli/support/run_skerry.js';
-import { clusterFor, eventually, retryUntilDone, shardId, shardsOf } from '../../cluster/support.js';
+import { clusterFor, eventually, shardsOf } from '../../cluster/support.js';
 import { assertMatch } from '../../support/assertions.js';
 import { findBrowser, startBrowser } from './support/browser.js';
 import { slowDiskEnvironment, toggleSlowDisk } from './support/slow_disk.js';
@@ -21,12 +21,13 @@ const skipTerminal = spawnSync('script', ['--version']).error !== undefined && '
 const hotKey = '["product", 42]';
 
 t.test('a hot key and a slow disk are found on real processes', async (t) => {
-  // Without balancing and evictions, the slow store keeps leading its shard.
+  // Without balancing, the slow store keeps its shard.
   const cluster = await clusterFor(t, {
     storeEnvironment: slowDiskEnvironment(400),
     placementFlags: ['--balance=false'],
   });
-  await cluster.createKeyspace('default', { splitKeys: ['b', 'c'] });
+  // With more replicas, a fast majority would hide the slow disk from the requests.
+  await cluster.createKeyspace('default', { splitKeys: ['b', 'c'], replicas: 1 });
   const kv = await connect({ ...cluster.connection, timeoutMs: 60_000 });
   await kv.set(['product', 42], { price: 5 });
   const env = cluster.environment;
@@ -35,17 +36,12 @@ t.test('a hot key and a slow disk are found on real processes', async (t) => {
     if (code !== 0) throw new Error(`skerry ${args.join(' ')} failed: ${stderr}`);
     return stdout.toString();
   };
-  const slowId = 1;
+  const slowId = await eventually('the first shard has a leader', async () => {
+    const [first] = await cluster.withAdmin((admin) => shardsOf(admin, 'default'));
+    const storeId = first?.route?.leaderStoreId ?? 0;
+    return storeId === 0 ? null : storeId;
+  });
   const slowStore = must(cluster.stores[slowId - 1], 'a store');
-  /** Makes the slow store the leader of the first shard, which any election can undo. */
-  const leadFirstShard = (admin: AdminClient): Promise<unknown> =>
-    retryUntilDone('the slow store leads the first shard', async () => {
-      const first = must((await shardsOf(admin, 'default'))[0], 'a shard');
-      if (first.route?.leaderStoreId === slowId) return true;
-      return admin.transferLeader({ shardId: shardId(first), storeId: slowId, wait: true });
-    });
-  await cluster.withAdmin((admin) => admin.setSettings({ 'pause.evictions': 'true' }));
-  await cluster.withAdmin(leadFirstShard);
 
   let isRunning = true;
   const repeat = async (step: (n: number) => Promise<unknown>): Promise<void> => {
@@ -61,7 +57,6 @@ t.test('a hot key and a slow disk are found on real processes', async (t) => {
   const cause = `slow disk on store ${slowId}`;
   await eventually('placement knows both causes', () =>
     cluster.withAdmin(async (admin) => {
-      await leadFirstShard(admin);
       const activity = await admin.getActivity();
       // The sync time is a mean over a window, which still holds fast syncs when the finding first appears.
       if ((activity.stores.find(({ storeId }) => storeId === slowId)?.syncMs ?? 0) < 250) return null;
@@ -128,8 +123,7 @@ t.test('a hot key and a slow disk are found on real processes', async (t) => {
       .filter({ hasText: slowDisk })
       .getByRole('link', { name: `store ${slowId}` })
       .click();
-    await page.getByText('marked as slow: its disk is slow').waitFor();
-    await page.getByRole('region', { name: 'Round trips' }).getByRole('row').nth(2).waitFor();
+    await page.getByText('its disk is slow').waitFor();
     t.match(await page.locator('.figures').innerText(), /Version\s+\d.*Uptime\s+\d.*CPU\s+\d+%.*Memory\s+\d/s);
     await page.getByRole('link', { name: 'Its slow requests' }).click();
     await page.getByRole('region', { name: 'Slow requests' }).getByText(cause).first().waitFor();

@@ -1,4 +1,5 @@
 import { assert, must } from '../../../base/assert.js';
+import { markReached } from '../../../base/coverage_marks.js';
 import type { HardState } from '../../raft/message.js';
 import type { RaftLog } from '../../log/raft_log.js';
 import type { GroupLog } from '../../log/segmented_group.js';
@@ -34,8 +35,9 @@ const zero: HardState = Object.freeze({ term: 0, vote: 0, commit: 0 });
  * - If the log has no record of the group, a bootstrapped or empty replica starts its log at the applied
  *   position. For any other replica, it throws ReplicaDataLostError.
  * - If the applied index is beyond the log or has a different term there, the process crashed between
- *   installing a snapshot and resetting the log, so the log is reset now. The discarded entries are either
- *   covered by the snapshot, or conflict with it and were never committed.
+ *   installing a snapshot and resetting the log, or as a leader that was ahead of its own sync (INV-28). The
+ *   engine's state is committed in both cases, so it serves as a snapshot and the log is reset. The discarded
+ *   entries are either covered by that state, or conflict with it and were never committed.
  * - If the applied index is before the start of the log, the entries in between are lost, and it throws
  *   ReplicaDataLostError.
  *
@@ -59,6 +61,7 @@ export function prepareLog(raftLog: RaftLog, spec: GroupSpec): PreparedLog {
     throw new ReplicaDataLostError(groupId, `entries ${from} to ${to} are neither applied nor in the Raft log`);
   }
   if (applied.index > log.lastIndex() || log.term(applied.index) !== applied.term) {
+    markReached('log-restarts-at-engine');
     return reset(raftLog, groupId, applied, log.hardState ?? zero);
   }
   return { log, synced: Promise.resolve() };

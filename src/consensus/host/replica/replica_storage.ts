@@ -73,6 +73,10 @@ export class ReplicaStorage implements RaftStorage {
     return index === 0 || !this.#parts.sender.hasCapacity ? null : { index, term, confState };
   }
 
+  mayApplyUnsynced(entry: LogEntry): boolean {
+    return this.#parts.writer.mayApplyAhead && this.#peer.stateMachine.mayApplyUnsynced?.(entry) === true;
+  }
+
   #load(lo: number, hi: number, maxBytes: number): void {
     this.#loading ??= new Set();
     if (this.#loading.has(lo) || this.#loading.size >= groupLogLoadsMax) return;

@@ -79,8 +79,8 @@ export class Compactor {
   /** Returns the index to compact up to (INV-22). A value below the log's first index means no compaction. */
   #compactIndex(peer: AnyPeer, nowMs: number, log: RaftLogStats): number {
     const options = this.#host.options.compaction;
-    // Entries committed by other members may be applied here before a full log has accepted them.
-    const applied = Math.min(peer.appliedIndex, peer.log.lastIndex());
+    // A leader may have applied entries that its log has not synced, or not even accepted (INV-28).
+    const applied = Math.min(peer.appliedIndex, peer.core.stableIndex, peer.log.lastIndex());
     if (log.underPressure) return applied;
     const first = peer.log.firstIndex();
     if (applied !== peer.observedApplied) {

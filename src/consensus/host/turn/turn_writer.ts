@@ -36,6 +36,8 @@ interface TurnWrite {
 export class TurnWriter implements LogWatcher {
   /** The bytes of entries that are written or held, but not yet synced. */
   unsyncedBytes = 0;
+  /** The number of those entries. */
+  #unsyncedEntries = 0;
   readonly #host: HostContext;
   /** The jobs added to the log since the last flush. */
   #jobs: AppendJob[] = [];
@@ -58,6 +60,12 @@ export class TurnWriter implements LogWatcher {
     return this.#held.length > 0 ? this.#heldSinceMs : this.#host.log.pendingSinceMs;
   }
 
+  /** True while the disk is close enough behind for leaders to apply entries before their sync (INV-28). */
+  get mayApplyAhead(): boolean {
+    const { applyAheadBytes, applyAheadEntries } = this.#host.options.limits;
+    return this.unsyncedBytes <= applyAheadBytes && this.#unsyncedEntries <= applyAheadEntries;
+  }
+
   /**
    * Adds a group's records, with the Ready that depends on them and on all earlier ones. There may be no
    * records, for example if only the commit index changed.
@@ -70,6 +78,7 @@ export class TurnWriter implements LogWatcher {
     peer.unsyncedWrites++;
     const job = { peer, records, ready, bytes: recordBytes(records) };
     this.unsyncedBytes += job.bytes;
+    this.#unsyncedEntries += ready.entries.length;
     if (this.#held.length === 0) {
       if (this.#submit(job)) return;
       this.#beginHolding();
@@ -102,6 +111,7 @@ export class TurnWriter implements LogWatcher {
     for (const { jobs } of done) {
       for (const { peer, ready } of jobs) {
         peer.unsyncedWrites--;
+        this.#unsyncedEntries -= ready.entries.length;
         peer.synced(ready);
       }
     }

@@ -1,7 +1,8 @@
-import { assert } from '../../../base/assert.js';
+import { assert, must } from '../../../base/assert.js';
+import { markReached } from '../../../base/coverage_marks.js';
 import { appendCompact } from '../../../base/short_list.js';
 import { entryOverheadBytes } from '../limits.js';
-import { entriesBytes, noEntries, type LogEntry, type SnapshotMeta } from '../message.js';
+import { entriesBytes, EntryType, noEntries, type LogEntry, type SnapshotMeta } from '../message.js';
 import type { RaftStorage } from '../storage.js';
 
 /**
@@ -18,6 +19,11 @@ import type { RaftStorage } from '../storage.js';
  * `applying` is the last entry delivered to the state machine. `commit` never decreases (INV-7).
  */
 export class CoreLog {
+  /**
+   * The term in which this replica leads, or 0. Only entries of this term may be applied before they are
+   * durable, because the replica synced the term and its whole earlier log to win the election (INV-28).
+   */
+  leadingTerm = 0;
   #unstable: LogEntry[] = [];
   #offset: number;
   #handedOut: number;
@@ -25,7 +31,7 @@ export class CoreLog {
   #snapshotHandedOut = false;
   readonly #storage: RaftStorage;
   readonly #applyingBytesMax: number;
-  /** False with async storage writes, where only durable entries are delivered as committed (INV-16). */
+  /** False with async storage writes, where a committed entry normally waits until it is durable (INV-16). */
   readonly #allowUnstable: boolean;
   #commitIndex: number;
   #applyingIndex: number;
@@ -227,7 +233,16 @@ export class CoreLog {
 
   /** Returns the last index that may be delivered to the state machine. */
   #appliableIndex(): number {
-    return this.#allowUnstable ? this.#commitIndex : Math.min(this.#commitIndex, this.stableIndex);
+    if (this.#allowUnstable) return this.#commitIndex;
+    let index = Math.min(this.#commitIndex, Math.max(this.stableIndex, this.#applyingIndex));
+    while (index < this.#commitIndex && this.#mayApplyUnsynced(index + 1)) index++;
+    return index;
+  }
+
+  #mayApplyUnsynced(index: number): boolean {
+    const entry = must(this.#unstable[index - this.#offset], 'an entry that is not durable');
+    if (entry.term !== this.leadingTerm || entry.type !== EntryType.EntryNormal) return false;
+    return this.#storage.mayApplyUnsynced?.(entry) === true;
   }
 
   hasNextCommitted(): boolean {
@@ -247,6 +262,7 @@ export class CoreLog {
     }
     const last = found[found.length - 1];
     assert(last !== undefined && last.index > this.#applyingIndex, 'raft: committed entries are handed out once');
+    if (!this.#allowUnstable && last.index > this.stableIndex) markReached('applied-before-sync');
     this.#applyingIndex = last.index;
     this.#applyingBytes += entriesBytes(found);
     // If the page ended early, the remaining budget is smaller than the next entry.

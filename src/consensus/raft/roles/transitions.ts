@@ -27,6 +27,7 @@ function leaveRole(core: Core): void {
   // Do this before the term changes, because followers accept responses only from their term's leader.
   if (core.leadership !== null) failLeaderReads(core, core.leadership);
   core.leadership = null;
+  core.log.leadingTerm = 0;
   core.votes = null;
   core.leaderId = none;
 }
@@ -100,6 +101,7 @@ export function becomeLeader(core: Core): void {
     appendsDue: false,
   };
   core.leadership = leadership;
+  log.leadingTerm = core.term;
   const self = leadership.peers.find(core.id);
   if (self !== null) {
     self.match = log.stableIndex;

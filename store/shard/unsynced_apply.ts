@@ -1,0 +1,28 @@
+import type { LogEntry } from '../../src/consensus/raft/message.js';
+import { decodeEntryPayload, hasAdminCommand } from '../../src/net/wire/entry_codec.js';
+import { decodeAdmin } from './own_proposals.js';
+
+/**
+ * Whether the leader may apply an entry before its own log has synced it (INV-28). Splits, merges and time
+ * repairs wait, because they involve other replicas of the store or work outside the log.
+ */
+export function mayApplyUnsynced({ data }: LogEntry): boolean {
+  if (!hasAdminCommand(data)) return true;
+  return decodeEntryPayload(data).every(({ kind, bytes }) => kind === 'write' || isSelfContained(bytes));
+}
+
+function isSelfContained(adminCommand: Buffer): boolean {
+  switch (decodeAdmin(adminCommand).$case) {
+    case 'checksum':
+    case 'expireSessions':
+    case 'history':
+      return true;
+    case 'split':
+    case 'prepareMerge':
+    case 'commitMerge':
+    case 'forbidMerge':
+    case 'rollbackMerge':
+    case 'repairTime':
+      return false;
+  }
+}
