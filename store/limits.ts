@@ -40,6 +40,11 @@ export const sessionExpiriesPerSweepMax = 256;
  */
 export const sessionSequencesMax = 4_096;
 /**
+ * Low watermarks by key range that a session keeps through merges until its client's next write. Each has a
+ * key. Above this, the highest one applies to all keys.
+ */
+export const sessionKeyWatermarksMax = 16;
+/**
  * Mutation results kept per session for retries, at most 16 bytes each. Above this, the low watermark rises.
  * The session's row must fit in a snapshot chunk, even after a merge.
  */

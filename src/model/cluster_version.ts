@@ -8,6 +8,7 @@
  *   2  expiry time is separate from revisions; log entries carry their cluster version
  *   3  range locks, large transactions, session expiry, history, and the catalog for placement recovery
  *   4  storage quotas and request rate limits of keyspaces
+ *   5  a merge keeps the session watermarks of both shards
  *
  * Placement raises the version in two steps (placement/leader/version_upgrade.ts). First it makes the version
  * required, and every server records that on disk in a form that older binaries refuse to open. When all
@@ -28,7 +29,7 @@ export interface ClusterVersion {
 }
 
 /** The cluster versions that this binary supports. */
-export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 4 });
+export const supportedVersions: VersionRange = Object.freeze({ min: 1, max: 5 });
 
 /** The first version in which a shard's expiry time is separate from its revisions. */
 export const shardTimeVersion = 2;
@@ -53,6 +54,9 @@ export const redisLayoutVersion = 3;
 
 /** The first version in which a keyspace can have a storage quota and a request rate limit. */
 export const keyspaceLimitsVersion = 4;
+
+/** The first version in which a merged shard keeps the session watermarks of both former shards. */
+export const mergedSessionsVersion = 5;
 
 /** The version of a cluster that has never been raised. */
 export const initialClusterVersion: ClusterVersion = Object.freeze({ active: 1, required: 1 });

@@ -36,7 +36,7 @@ export function followingCommands(
     if (!mayFollow(previous, write)) {
       const message =
         'a write run allows only sets, deletes and counter operations on the same keys, ' +
-        'of one session and in sequence order';
+        'of one session and shard version, and in sequence order';
       return invalidArgument('following_writes', 'MALFORMED', message);
     }
     if (!isAcceptable(write)) break;
@@ -49,6 +49,8 @@ export function followingCommands(
 function mayFollow({ command: previous }: ShardWrite, { command }: ShardWrite): boolean {
   if (!mayBeInRun(previous.mutations, previous) || !mayBeInRun(command.mutations, command)) return false;
   if (!writesSameKeys(previous.mutations, command.mutations)) return false;
+  // A merge must reject all later writes of a run if it rejects one.
+  if (command.shardVersion !== previous.shardVersion) return false;
   return command.sessionId === previous.sessionId && command.sequence > previous.sequence;
 }
 

@@ -1,4 +1,6 @@
 import { must } from '../../src/base/assert.js';
+import { mergedSessionsVersion } from '../../src/model/cluster_version.js';
+import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
 import { lockKey, type RowRange } from '../../src/storage/keys.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
 import type { MutationResult } from '../../src/net/wire/kv_codec.js';
@@ -7,6 +9,7 @@ import { applyIdempotentStep, lockRanges, prepare, recordCommit, type StepTarget
 import { highestStepRevision, isIdempotent } from '../transactions/keyed_step.js';
 import { findWriteBlocker } from '../transactions/lock_conflicts.js';
 import type { AppliedChanges } from './applied_changes.js';
+import { isRoutedBeforeMerge } from './merge_rules.js';
 import type { ShardInstant } from './shard_clock.js';
 import type { ShardKeys } from './shard_keys.js';
 import type { ShardState } from './shard_state.js';
@@ -18,6 +21,7 @@ const noKey: Buffer = Buffer.alloc(0);
 
 /** The state of a shard that a write reads and changes. */
 export interface WriteTarget {
+  readonly shard: Shard;
   readonly shardKeys: ShardKeys;
   readonly isMerging: boolean;
   readonly state: ShardState;
@@ -32,6 +36,9 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
   const { clock, sessions, locks } = shard.state;
   // The clock must not advance either, because stores absorb the shard at different log positions (INV-46).
   if (shard.isMerging) return { kind: 'keyNotInShard', key: noKey };
+  if (ctx.stamp.clusterVersion >= mergedSessionsVersion && isRoutedBeforeMerge(shard.shard, command.shardVersion)) {
+    return { kind: 'keyNotInShard', key: noKey };
+  }
   clock.tick(ctx.stamp);
   const ranges = write.rangesIn(shard.shardKeys);
   if ('kind' in ranges) return ranges;
@@ -39,7 +46,7 @@ export function applyWrite(shard: WriteTarget, index: number, write: ShardWrite,
     clock.advancePast(highestStepRevision(step));
     if (isIdempotent(step)) return applyIdempotentStep(step, clock, ctx, stepTarget(shard, ctx));
   } else if (command.after !== undefined && mayPass(clock, command.after)) clock.advancePast(command.after);
-  const verdict = sessions.deduplicate(command);
+  const verdict = sessions.deduplicate(command, write);
   if (verdict === 'duplicate') return { kind: 'written', ...sessions.toAppliedWrite(command) };
   if (verdict === 'expired') return { kind: 'sessionExpired', sessionId: command.sessionId };
   if (step !== null || !locks.isEmpty) {

@@ -2,6 +2,7 @@ import { isLeftNeighbour, type MergePrecondition, unmetMergePrecondition } from 
 import type { CommitMergeCommand, PrepareMergeCommand } from '../../src/net/gen/skerry/v1/kv.js';
 import type { MergedShard, MergingInto, Shard } from '../../src/net/gen/skerry/v1/meta.js';
 import { getEpoch, sameEpoch } from './descriptor.js';
+import type { MergeBoundary } from './key_watermarks.js';
 import { mergedShardsMax } from '../limits.js';
 
 /**
@@ -107,6 +108,20 @@ export function commitMerge(
     merge: { into: undefined, merged: merged.sort((a, b) => a.version - b.version).slice(-mergedShardsMax) },
   };
   return { shard, source, into };
+}
+
+export function findBoundary(source: Shard, target: Shard): MergeBoundary {
+  const isSourceLeft = isLeftNeighbour(source, target);
+  return { key: Buffer.from((isSourceLeft ? target : source).startKey), isSourceLeft };
+}
+
+/**
+ * Whether a write was routed by a version of the shard that preceded its last merge. Its low watermark then
+ * ignores the client's outstanding writes to the absorbed keys. The leader checks the version too, but it may
+ * do so before it has applied a merge that is earlier in the log.
+ */
+export function isRoutedBeforeMerge(shard: Shard, shardVersion: number | undefined): boolean {
+  return shardVersion !== undefined && shardVersion < (shard.merge?.merged.at(-1)?.version ?? 0);
 }
 
 /** Returns the source to service if it is waiting for a merge at this epoch. */

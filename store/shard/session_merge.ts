@@ -1,21 +1,34 @@
 import { assert } from '../../src/base/assert.js';
 import type { SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
+import { sessionKeyWatermarksMax, sessionResultsMax, sessionSequencesMax } from '../limits.js';
+import { findWatermark, joinWatermarks, type MergeBoundary } from './key_watermarks.js';
 import { SessionOwners } from './session_owners.js';
-import { SessionTable } from './session_table.js';
+import { emptyRecord, SessionTable } from './session_table.js';
 
 /**
  * Merges the sessions of a source into those of its target, at a log index of the target. The result may
  * exceed the session limit, in which case later writes evict some.
  *
- * A sequence that either shard has recorded stays recorded (INV-44). The higher low watermark wins, because
- * one of the shards may have forgotten sequences below it. A write that was waiting for the other shard can
- * therefore find its sequence expired. If no attempt can have been applied, the client retries with a new
- * sequence. Otherwise it reports an unknown outcome.
+ * A sequence that either shard has recorded stays recorded (INV-44), and each former shard's keys keep their
+ * low watermark. For example, write 50 to the source has an unknown outcome, and later writes have raised the
+ * target's watermark to 60. The retry of 50 must be compared with the source's watermark, or it would be
+ * expired. A delayed attempt of 55 must still be compared with the target's, which has forgotten it.
+ *
+ * The client's next writes raise the watermark of all keys. That is correct only if the client knows of the
+ * merge, so the shard rejects the writes that were routed before it (merge_rules.ts, isRoutedBeforeMerge).
  *
  * A session may be known to only one shard. If its id shows that the other may have evicted it
- * (session_table.ts), it counts as evicted in the merged shard.
+ * (session_table.ts), only the retries that are recorded are safe.
+ *
+ * `boundary` is null before cluster version 5. The higher watermark then applies to all keys, and a session
+ * that either shard may have evicted is evicted.
  */
-export function mergeSessions(target: SessionTable, source: SessionTable, index: number): SessionTable {
+export function mergeSessions(
+  target: SessionTable,
+  source: SessionTable,
+  index: number,
+  boundary: MergeBoundary | null = null,
+): SessionTable {
   const ours = new Map(target.rows());
   const theirs = new Map(source.rows());
   const [ourIds, theirIds] = [target.forgottenIds(), source.forgottenIds()];
@@ -32,11 +45,14 @@ export function mergeSessions(target: SessionTable, source: SessionTable, index:
       (other === undefined && theirDropped.mayHaveDropped(sessionId));
     const expiredBefore =
       mayHaveExpired(sessionId, existing, expired) || mayHaveExpired(sessionId, other, theirExpired) || undefined;
-    if (isLost) lost.push(sessionId);
+    if (isLost && boundary === null) {
+      lost.push(sessionId);
+      continue;
+    }
+    const session = mergeSession(existing ?? emptyRecord, other ?? emptyRecord, boundary);
     // The source's log indexes mean nothing in this log.
-    else if (other !== undefined)
-      merged.set(sessionId, { ...mergeSession(existing ?? other, other), lastIndex: index, expiredBefore });
-    else if (existing !== undefined) merged.set(sessionId, { ...existing, expiredBefore });
+    const lastIndex = other === undefined ? session.lastIndex : index;
+    merged.set(sessionId, { ...session, lastIndex, expiredBefore, droppedBefore: session.droppedBefore || isLost });
   }
   const expiredUpTo = new SessionOwners([...ourIds.expiredUpTo, ...theirIds.expiredUpTo]).droppedIds();
   return SessionTable.load(merged, { droppedUpTo: new SessionOwners(lost).droppedIds(), expiredUpTo });
@@ -46,8 +62,28 @@ function mayHaveExpired(sessionId: number, record: SessionRecord | undefined, ex
   return record === undefined ? expired.mayHaveDropped(sessionId) : record.expiredBefore === true;
 }
 
-function mergeSession(target: SessionRecord, source: SessionRecord): SessionRecord {
-  const ackedBelow = Math.max(target.ackedBelow, source.ackedBelow);
+function mergeSession(target: SessionRecord, source: SessionRecord, boundary: MergeBoundary | null): SessionRecord {
+  if (boundary !== null) {
+    const [left, right] = boundary.isSourceLeft ? [source, target] : [target, source];
+    const keyWatermarks = joinWatermarks(left, right, boundary.key);
+    const lowest = Math.min(...keyWatermarks.map(({ ackedBelow }) => ackedBelow));
+    const session = { ...mergeAbove(lowest, target, source), keyWatermarks };
+    if (keyWatermarks.length === 1) return { ...session, keyWatermarks: [] };
+    if (isWithinLimits(session)) return session;
+  }
+  return mergeAbove(Math.max(findWatermark(target), findWatermark(source)), target, source);
+}
+
+function isWithinLimits({ keyWatermarks, applied, refused, reports }: SessionRecord): boolean {
+  return (
+    keyWatermarks.length <= sessionKeyWatermarksMax &&
+    Math.max(applied.length, refused.length) <= sessionSequencesMax &&
+    reports.reduce((sum, { findings }) => sum + findings.length, 0) <= sessionResultsMax
+  );
+}
+
+/** Merges what two records know of the sequences at or above a watermark. */
+function mergeAbove(ackedBelow: number, target: SessionRecord, source: SessionRecord): SessionRecord {
   const ascending = (sequences: Iterable<number>): number[] =>
     [...new Set(sequences)].filter((sequence) => sequence >= ackedBelow).sort((x, y) => x - y);
   const revisions = new Map([...appliedRevisions(source), ...appliedRevisions(target)]);
@@ -57,6 +93,7 @@ function mergeSession(target: SessionRecord, source: SessionRecord): SessionReco
   return {
     ...target,
     ackedBelow,
+    keyWatermarks: [],
     applied,
     revisions: applied.map((sequence) => revisions.get(sequence) ?? 0),
     reports: reports.filter(({ sequence }) => sequence >= ackedBelow),

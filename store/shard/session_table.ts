@@ -4,6 +4,7 @@ import { appendCompact } from '../../src/base/short_list.js';
 import { type Finding as StoredFinding, SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
 import type { MutationResult, WriteCommand } from '../../src/net/wire/kv_codec.js';
 import { sessionResultsMax, sessionSequencesMax, shardSessionsMax } from '../limits.js';
+import { findWatermark, type WriteKeys } from './key_watermarks.js';
 import { SessionOwners } from './session_owners.js';
 import type { ClockRecord } from './shard_clock.js';
 
@@ -14,6 +15,7 @@ import type { ClockRecord } from './shard_clock.js';
  * index of its last use.
  *
  *   ackedBelow   the low watermark: every sequence below it has been acknowledged or forgotten
+ *                (after a merge, some keys may have a higher one: session_merge.ts)
  *   applied      sequences at or above the watermark that were applied
  *   refused      sequences at or above the watermark that were not applied and must never be
  *
@@ -123,7 +125,7 @@ export class SessionTable {
   }
 
   /** Decides whether to apply a write. Session id 0 means no session, and such writes are always applied. */
-  deduplicate({ sessionId, sequence, retry, isRecent = false, partOf }: SessionWrite): WriteVerdict {
+  deduplicate({ sessionId, sequence, retry, isRecent = false, partOf }: SessionWrite, keys?: WriteKeys): WriteVerdict {
     if (sessionId === 0) return 'apply';
     const session = this.#sessions.get(sessionId);
     if (session === undefined) {
@@ -132,11 +134,12 @@ export class SessionTable {
       return mayBeForgotten ? 'expired' : 'apply';
     }
     const mayHaveForgotten = session.droppedBefore || (!isRecent && session.expiredBefore === true);
+    const watermark = findWatermark(session, keys);
     for (const whole of partOf) {
-      const verdict = deduplicateIn(session, whole, mayHaveForgotten);
+      const verdict = deduplicateIn(session, watermark, whole, mayHaveForgotten);
       if (verdict === 'duplicate' || verdict === 'expired') return verdict;
     }
-    return deduplicateIn(session, sequence, retry && mayHaveForgotten);
+    return deduplicateIn(session, watermark, sequence, retry && mayHaveForgotten);
   }
 
   /** Returns the result of the first attempt of a write that deduplicate() found to be a duplicate. */
@@ -218,7 +221,7 @@ export class SessionTable {
 
   /** Adds a session. It copies the lists of the record, because decoded arrays have spare capacity. */
   #begin(sessionId: number, record: SessionRecord): Session {
-    const { ackedBelow, lastIndex, droppedBefore, reports } = record;
+    const { ackedBelow, lastIndex, droppedBefore, reports, keyWatermarks } = record;
     const session: Session = {
       ackedBelow,
       applied: [...record.applied],
@@ -229,6 +232,11 @@ export class SessionTable {
       lastIndex,
       droppedBefore,
       expiredBefore: record.expiredBefore,
+      // The keys are copied, because they may be views of a row.
+      keyWatermarks:
+        keyWatermarks.length === 0
+          ? emptyRecord.keyWatermarks
+          : keyWatermarks.map((one) => ({ ...one, startKey: Buffer.from(one.startKey) })),
     };
     if (this.#sessions === noSessions) this.#sessions = new Map();
     (this.#owners ??= new SessionOwners()).add(sessionId);
@@ -312,6 +320,7 @@ function toRecord(session: Session): SessionRecord {
     mayExpire,
     droppedUpTo,
     history: undefined,
+    keyWatermarks: session.keyWatermarks,
   };
 }
 
@@ -323,8 +332,8 @@ function copyResults(findings: readonly StoredFinding[]): MutationResult[] {
   });
 }
 
-function deduplicateIn(session: Session, sequence: number, mayBeForgotten: boolean): WriteVerdict {
-  if (sequence < session.ackedBelow) return 'expired';
+function deduplicateIn(session: Session, watermark: number, sequence: number, mayBeForgotten: boolean): WriteVerdict {
+  if (sequence < watermark) return 'expired';
   if (has(session.applied, sequence)) {
     markReached('write-deduplicated');
     return 'duplicate';
@@ -336,6 +345,7 @@ function deduplicateIn(session: Session, sequence: number, mayBeForgotten: boole
 function raiseWatermark(session: Session, watermark: number): void {
   if (watermark <= session.ackedBelow) return;
   session.ackedBelow = watermark;
+  if (findWatermark(session) === watermark) session.keyWatermarks = emptyRecord.keyWatermarks;
   const forgotten = findIndex(session.applied, watermark);
   if (forgotten > 0) {
     dropFirst(session.applied, forgotten);

@@ -4,6 +4,7 @@ import type { ShardHistory } from '../../src/net/gen/skerry/v1/history.js';
 import type { SessionRecord } from '../../src/net/gen/skerry/v1/kv.js';
 import { mergeHistories, type ShardProgress, splitHistory } from '../history/shard_history.js';
 import { LockTable, type LockSplit } from '../transactions/lock_table.js';
+import type { MergeBoundary } from './key_watermarks.js';
 import { initialPosition } from './replica_records.js';
 import { mergeSessions } from './session_merge.js';
 import { emptyRecord, type RowChange, type SessionLimits, SessionTable, type ShardStateRow } from './session_table.js';
@@ -120,7 +121,13 @@ export class ShardState {
    * Absorbs the state of a neighbour at a log index of this shard (INV-46). Returns the rows to write, which
    * include the changes that were not taken yet. Lock rows stay where they are.
    */
-  merge(shardId: number, source: ShardState, sourceId: number, index: number): RowChange[] {
+  merge(
+    shardId: number,
+    source: ShardState,
+    sourceId: number,
+    index: number,
+    boundary: MergeBoundary | null,
+  ): RowChange[] {
     assert(source !== this && sourceId !== shardId, 'a shard is not merged into itself');
     const earlierRows = [...this.takeChanges(), ...this.rows()];
     const timeUs = Math.max(this.#clock.timeUs, source.#clock.timeUs);
@@ -129,7 +136,7 @@ export class ShardState {
     assert(this.#clock.timeMs === Math.floor(timeUs / 1000), 'INV-48: a merged shard has the later of the two times');
     this.#storedRevision = this.#clock.revision;
     this.#mayExpire ||= source.#mayExpire;
-    this.#sessions = mergeSessions(this.#sessions, source.#sessions, index);
+    this.#sessions = mergeSessions(this.#sessions, source.#sessions, index, boundary);
     if (!source.locks.isEmpty) markReached('merge-inherits-locks');
     this.locks.take(source.locks);
     const changes = new Map<number, SessionRecord | null>(earlierRows.map(([rowId]) => [rowId, null]));

@@ -1,5 +1,5 @@
 import { assert } from '../../src/base/assert.js';
-import { describeVersionRange, supportedVersions } from '../../src/model/cluster_version.js';
+import { describeVersionRange, mergedSessionsVersion, supportedVersions } from '../../src/model/cluster_version.js';
 import { lockKey, replicaKey, sessionKey } from '../../src/storage/keys.js';
 import type { ChecksumCommand, CommitMergeCommand, SplitCommand } from '../../src/net/gen/skerry/v1/kv.js';
 import { ConfChangeContext, ReplicaState } from '../../src/net/gen/skerry/v1/kv.js';
@@ -27,7 +27,14 @@ import { applyRepair, findRepair, isRepair } from './apply_repair.js';
 import { applyWrite, type WriteTarget } from './apply_write.js';
 import { RowChanges } from './row_changes.js';
 import { acceptableChange, getEpoch, toReplicas, sameEpoch } from './descriptor.js';
-import { commitMerge, forbidMerge, type MergeRejection, prepareMerge, rollbackMerge } from './merge_rules.js';
+import {
+  commitMerge,
+  findBoundary,
+  forbidMerge,
+  type MergeRejection,
+  prepareMerge,
+  rollbackMerge,
+} from './merge_rules.js';
 import { decodeAdmin, tryDecode } from './own_proposals.js';
 import { addReplica, tombstoneReplica, dropRows } from './replica_records.js';
 import { encodeReplicaRecord, encodeSessionRecord, recordAt } from './replica_records.js';
@@ -429,7 +436,9 @@ export class ShardStateMachine implements StateMachine<WriteOutcome>, WriteTarge
     if (typeof merge === 'string') return { kind: 'refused', reason: merge };
     assert(!this.isMerging, 'INV-46: a shard that waits for its own merge absorbs no other');
     const source = this.#host.merges.takeSource(merge.source, merge.into);
-    this.#writeState(ctx, this.#state.merge(this.shardId, source.state, source.shardId, this.#appliedIndex));
+    const boundary =
+      ctx.stamp.clusterVersion >= mergedSessionsVersion ? findBoundary(merge.source, this.#current) : null;
+    this.#writeState(ctx, this.#state.merge(this.shardId, source.state, source.shardId, this.#appliedIndex, boundary));
     tombstoneReplica(ctx.batch, source.shard, source.replicaId);
     ctx.after(() => this.#host.merges.done(this.shardId, source));
     return this.#changeTo(merge.shard);

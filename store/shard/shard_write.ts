@@ -1,6 +1,8 @@
 import { must } from '../../src/base/assert.js';
 import { markReached } from '../../src/base/coverage_marks.js';
-import type { RowRange } from '../../src/storage/keys.js';
+import type { KeySpan } from '../../src/model/encoded_key.js';
+import { type RowRange, toEncodedKey } from '../../src/storage/keys.js';
+import { asBuffer } from '../../src/net/wire/generated_messages.js';
 import type { Command } from '../../src/net/wire/entry_codec.js';
 import type { Check, Mutation, WriteCommand } from '../../src/net/wire/kv_codec.js';
 import { decodeWriteCommand, WireError } from '../../src/net/wire/kv_codec.js';
@@ -12,6 +14,7 @@ import { decodeStep, type KeyedStep } from '../transactions/keyed_step.js';
 const noChecks: readonly Check[] = [];
 const noKeys: readonly Buffer[] = [];
 const noRanges: readonly RowRange[] = [];
+const zeroByte = Buffer.alloc(1);
 
 /**
  * A decoded client write with the engine key of each mutation. It is cached on the command, so a replica
@@ -50,6 +53,20 @@ export class ShardWrite {
 
   keyAt(at: number): Buffer {
     return must(this.keys[at], 'every mutation has its key');
+  }
+
+  /** The keys and ranges that the write changes, checks or locks. */
+  encodedSpans(): KeySpan[] {
+    const content = this.step?.content;
+    const locked = content?.$case === 'lockRanges' ? content.value.ranges : [];
+    return [
+      ...[...this.keys, ...this.checkKeys, ...(this.step?.keys ?? [])].map(toEncodedKey).map((startKey) => ({
+        startKey,
+        endKey: Buffer.concat([startKey, zeroByte]),
+      })),
+      ...this.mutations.flatMap((one) => (one.kind === 'deleteRange' ? [{ startKey: one.key, endKey: one.end }] : [])),
+      ...locked.map(({ startKey, endKey }) => ({ startKey: asBuffer(startKey), endKey: asBuffer(endKey) })),
+    ];
   }
 
   /** Returns the ranges that the write deletes, or a keyNotInShard outcome if a key is outside the shard. */

@@ -57,7 +57,7 @@ await phase('kill -9 of all stores at once loses no acknowledged write', async (
 });
 
 await busyPhase('shards are split, and clients follow', splitShards);
-await busyPhase('shards are merged, which fails no write except with UNDETERMINED', mergeShards);
+await busyPhase('shards are merged, which fails no write', mergeShards);
 await busyPhase('a fourth store takes its share', addFourthStore);
 await busyPhase("a leader's replica moves to the requested store", moveReplicas);
 await busyPhase('a fourth voter is added and removed', addAndRemoveReplica);
@@ -66,15 +66,13 @@ await busyPhase('a store is drained while the placement leader is killed', drain
 await busyPhase('with five stores, shards get five replicas, and three again', changeReplicationFactor);
 await busyPhase('each placement member is killed, and another one leads', killEachMember);
 
-await phase('shards are merged automatically, which fails no write except with UNDETERMINED', (t) =>
-  registers.duringMerges(async () => {
-    const shortOutages = ['--store-disconnect-ms', '5000', '--store-down-ms', '5000'];
-    await t.test('cached routes work while all members are down', (t) =>
-      killAllMembers(t, scenario, [...smallShardFlags, ...shortOutages]),
-    );
-    await t.test('shards split as rows are added, and merge as they are deleted', (t) => growAndShrink(t, scenario));
-  }),
-);
+await phase('shards are merged automatically, which fails no write', async (t) => {
+  const shortOutages = ['--store-disconnect-ms', '5000', '--store-down-ms', '5000'];
+  await t.test('cached routes work while all members are down', (t) =>
+    killAllMembers(t, scenario, [...smallShardFlags, ...shortOutages]),
+  );
+  await t.test('shards split as rows are added, and merge as they are deleted', (t) => growAndShrink(t, scenario));
+});
 await phase('the replicas of a store that stays down are rebuilt elsewhere', loseStore);
 await phase('all replicas are equal', async (t) => {
   for (const keyspace of ['default', 'watched', 'shop', 'small']) await compareReplicas(t, cluster, keyspace);

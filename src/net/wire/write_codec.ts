@@ -46,6 +46,8 @@ export interface WriteCommand {
   readonly after?: number;
   /** The number of the session's reservation (ReserveStep in kv.proto). Absent or 0 if there is none. */
   readonly reservation?: number;
+  /** The version of the shard for whose keys `ackedBelow` was computed. Absent or 0 if it is not stated. */
+  readonly shardVersion?: number;
 }
 
 /** Empty lists that all writes share. */
@@ -66,11 +68,12 @@ const rangeEndTag = (10 << 3) | 2;
 const afterTag = (11 << 3) | 0;
 const isRecentTag = (15 << 3) | 0;
 const reservationTag = (12 << 3) | 0;
+const shardVersionTag = (13 << 3) | 0;
 
 /** Encodes a WriteCommand as it is stored in a Raft entry. */
 export function encodeWriteCommand(command: WriteCommand): Buffer {
   const { checks = noChecks, report = false, transaction = null, rangeEnd = null, after = 0 } = command;
-  const { reservation = 0 } = command;
+  const { reservation = 0, shardVersion = 0 } = command;
   let size =
     numberFieldSize(command.sessionId) +
     numberFieldSize(command.sequence) +
@@ -82,7 +85,8 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
     optionalBytesFieldSize(transaction) +
     optionalBytesFieldSize(rangeEnd) +
     numberFieldSize(after) +
-    numberFieldSize(reservation);
+    numberFieldSize(reservation) +
+    numberFieldSize(shardVersion);
   for (const mutation of command.mutations) size += bytesFieldSize(mutationSize(mutation));
   for (const check of checks) size += bytesFieldSize(checkSize(check));
   const writer = new Writer(size);
@@ -106,6 +110,7 @@ export function encodeWriteCommand(command: WriteCommand): Buffer {
   writer.optionalBytesField(rangeEndTag, rangeEnd);
   writer.numberField(afterTag, after);
   writer.numberField(reservationTag, reservation);
+  writer.numberField(shardVersionTag, shardVersion);
   return writer.finish();
 }
 
@@ -125,6 +130,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
   let rangeEnd: Buffer | undefined;
   let after = 0;
   let reservation = 0;
+  let shardVersion = 0;
   while (reader.more()) {
     const tag = reader.tag();
     if (tag === sessionIdTag) sessionId = reader.varint();
@@ -140,6 +146,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
     else if (tag === rangeEndTag) rangeEnd = reader.bytes();
     else if (tag === afterTag) after = reader.varint();
     else if (tag === reservationTag) reservation = reader.varint();
+    else if (tag === shardVersionTag) shardVersion = reader.varint();
     else reader.skip(tag);
   }
   // A spread would be slow here, because V8 copies one in the middle of an object property by property.
@@ -153,6 +160,7 @@ export function decodeWriteCommand(body: Buffer): WriteCommand {
     checks: checks ?? noChecks,
     report,
   };
+  if (shardVersion !== 0) command.shardVersion = shardVersion;
   if (isRecent) command.isRecent = true;
   if (transaction !== undefined) command.transaction = transaction;
   if (rangeEnd !== undefined) command.rangeEnd = rangeEnd;

@@ -24,6 +24,9 @@ import {
   encodeWriteResult,
   ResultKind,
 } from '../../../src/net/wire/kv_codec.js';
+import { findBoundary } from '../../../store/shard/merge_rules.js';
+import { ShardKeys } from '../../../store/shard/shard_keys.js';
+import { ShardWrite } from '../../../store/shard/shard_write.js';
 import { mergeSessions } from '../../../store/shard/session_merge.js';
 import { SessionTable } from '../../../store/shard/session_table.js';
 
@@ -141,6 +144,7 @@ class World {
 
   /** Checks that the outcome that the client reports for a write or a part is true. */
   #check(keys: readonly Buffer[], number: number, error: SkerryError | null, revision: number): void {
+    if (error?.details['kind'] === 'sessionExpired') this.wrong.push(`the retry of write ${number} had expired`);
     for (const key of keys.map((one) => one.toString())) {
       const effect = `${key}=${number}`;
       if (error === null) {
@@ -251,7 +255,7 @@ class World {
   /** Returns the revision, or 0 if the sequence has expired. */
   #applyCommand(held: HeldShard, command: WriteCommand): number {
     const { sessions } = held;
-    const verdict = sessions.deduplicate(command);
+    const verdict = sessions.deduplicate(command, new ShardWrite(command, new ShardKeys(held.shard)));
     if (verdict === 'duplicate') return sessions.toAppliedWrite(command).revision;
     if (verdict !== 'apply') return 0;
     const revision = ++this.#revision;
@@ -310,7 +314,12 @@ class World {
     const [target, source] = this.#prng.chance(0.5) ? [below, above] : [above, below];
     const versions = [below, above].map(({ shard }) => must(shard.epoch, 'an epoch').version);
     const epoch = { confVer: 1, version: Math.max(...versions) + 1 };
-    target.sessions = mergeSessions(target.sessions, source.sessions, ++target.index);
+    target.sessions = mergeSessions(
+      target.sessions,
+      source.sessions,
+      ++target.index,
+      findBoundary(source.shard, target.shard),
+    );
     target.shard = { ...target.shard, epoch, startKey: below.shard.startKey, endKey: above.shard.endKey };
     this.#shards.delete(source.shard.shardId);
   }

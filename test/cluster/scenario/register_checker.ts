@@ -1,14 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
-import { type SkerryClient, SkerryError } from '../../../src/client/index.js';
+import type { SkerryClient } from '../../../src/client/index.js';
 import type { Checker } from './checker.js';
 import { type StepResult, Workers } from './workers.js';
 
 const pauseMs = 2_000;
 /** Reads are faster than writes, and would otherwise take the CPU while the writers wait for an election. */
 const readIntervalMs = 50;
-/** The share of the writers that may fail during merges. Each needs a leader change just before a merge. */
-const undeterminedShareMax = 0.5;
 
 interface Register {
   readonly key: string;
@@ -24,7 +22,7 @@ interface Register {
  * Checks linearizability. Each register has one reader and one writer, which writes 1, 2, 3 and so on in
  * sequence. A read that starts after write n was acknowledged, or after another read returned n, must return
  * at least n. It must never return a number whose write has not started (Herlihy and Wing 1990, section 3).
- * No call may fail, except as duringMerges() describes.
+ * No call may fail.
  */
 export class RegisterChecker implements Checker {
   readonly writers = new Workers(pauseMs);
@@ -32,8 +30,6 @@ export class RegisterChecker implements Checker {
   readonly #client: SkerryClient;
   readonly #registers: readonly Register[];
   readonly #violations: string[] = [];
-  #isMerging = false;
-  #undetermined = 0;
 
   constructor(client: SkerryClient, count: number) {
     this.#client = client;
@@ -62,20 +58,6 @@ export class RegisterChecker implements Checker {
     await Promise.all([this.writers.advance(5), this.#readers.advance(2)]);
   }
 
-  /**
-   * A merge drops deduplication state, so the retry of a write whose outcome was unknown can fail with
-   * UNDETERMINED (docs/shards.md). A limited number of these failures is accepted while `merge` runs.
-   */
-  async duringMerges(merge: () => Promise<void>): Promise<void> {
-    this.#isMerging = true;
-    try {
-      await merge();
-      await this.writers.advance(1);
-    } finally {
-      this.#isMerging = false;
-    }
-  }
-
   async check(t: Test): Promise<void> {
     await this.advance();
     this.#assertCorrect(t);
@@ -88,7 +70,7 @@ export class RegisterChecker implements Checker {
       await Promise.all(this.#registers.map((register) => this.#read(register, client)));
     }
     this.#assertCorrect(t);
-    t.comment(`${this.writers.steps} writes, ${this.#readers.steps} reads, ${this.#undetermined} undetermined`);
+    t.comment(`${this.writers.steps} writes, ${this.#readers.steps} reads`);
   }
 
   async stop(): Promise<void> {
@@ -102,16 +84,7 @@ export class RegisterChecker implements Checker {
 
   async #write(register: Register): Promise<StepResult> {
     const value = ++register.invoked;
-    try {
-      await this.#client.set(register.key, String(value));
-    } catch (error) {
-      const isDropped =
-        error instanceof SkerryError && error.code === 'UNDETERMINED' && error.details['kind'] === 'sessionExpired';
-      if (!this.#isMerging || !isDropped) throw error;
-      if (++this.#undetermined > this.#registers.length * undeterminedShareMax) throw error;
-      // The outcome is unknown, and the write may still be applied after a later one.
-      return 'stop';
-    }
+    await this.#client.set(register.key, String(value));
     register.acked = value;
     return 'done';
   }

@@ -59,13 +59,12 @@ export async function splitShards(t: Test, scenario: Scenario): Promise<void> {
 export async function mergeShards(t: Test, scenario: Scenario): Promise<void> {
   const { admin, registers } = scenario;
   const before = (await shardsOf(admin, 'default')).sort((a, b) => startOf(a).compare(startOf(b)));
-  await registers.duringMerges(async () => {
-    for (let at = 0; at < 8; at += 2) {
-      const [targetShardId = 0, id = 0] = before.slice(at, at + 2).map(shardId);
-      await retryUntilDone('a merge', () => admin.mergeShards({ shardId: id, targetShardId, wait: true }));
-    }
-    await untilCount(t, scenario, 'default', before.length - 4);
-  });
+  for (let at = 0; at < 8; at += 2) {
+    const [targetShardId = 0, id = 0] = before.slice(at, at + 2).map(shardId);
+    await retryUntilDone('a merge', () => admin.mergeShards({ shardId: id, targetShardId, wait: true }));
+  }
+  await untilCount(t, scenario, 'default', before.length - 4);
+  await registers.advance();
 }
 
 /**
@@ -145,13 +144,11 @@ export async function growAndShrink(t: Test, scenario: Scenario): Promise<void> 
   const small = new RegisterChecker(client, 12);
   t.teardown(() => small.stop());
   const keys = Array.from({ length: 6_000 }, (_, at) => `row/${at}`);
-  await small.duringMerges(async () => {
-    await client.batchWrite(keys.map((key) => ({ type: 'set', key, value: key })));
-    const most = await untilShards(scenario, 'the keyspace has split', 'small', ({ length }) => length >= 6);
-    t.comment(`${most.length} shards on ${new Set(most.map((shard) => storesOf(shard).join())).size} sets of stores`);
-    await client.batchWrite(keys.map((key) => ({ type: 'delete', key })));
-    await untilCount(t, scenario, 'small', 2);
-  });
+  await client.batchWrite(keys.map((key) => ({ type: 'set', key, value: key })));
+  const most = await untilShards(scenario, 'the keyspace has split', 'small', ({ length }) => length >= 6);
+  t.comment(`${most.length} shards on ${new Set(most.map((shard) => storesOf(shard).join())).size} sets of stores`);
+  await client.batchWrite(keys.map((key) => ({ type: 'delete', key })));
+  await untilCount(t, scenario, 'small', 2);
   await untilCount(t, scenario, 'default', shardCount);
   await Promise.all([small.check(t), registers.advance()]);
   t.equal((await shardsOf(admin, 'small')).length, 2, 'the shards are not split again');

@@ -5,10 +5,11 @@ import { AdminCommand, ReplicaState } from '../../../src/net/gen/skerry/v1/kv.js
 import type { Shard } from '../../../src/net/gen/skerry/v1/meta.js';
 import { ReplicaRole, Shard as ShardMessage } from '../../../src/net/gen/skerry/v1/meta.js';
 import type { Command } from '../../../src/net/wire/entry_codec.js';
+import type { Mutation } from '../../../src/net/wire/kv_codec.js';
 import { mergedShardsMax } from '../../../store/limits.js';
 import { commitMerge, findMergeOutcome, prepareMerge } from '../../../store/shard/merge_rules.js';
 import { assertMatch } from '../../support/assertions.js';
-import { MachineDriver, recordOf, stateOf, set, testShard, write } from '../support/machine_driver.js';
+import { MachineDriver, recordOf, stateOf, delRange, set, testShard, write } from '../support/machine_driver.js';
 import { sessionsIn } from '../support/session_writes.js';
 
 /** Shard 1 has the keys below 'm', shard 2 the others; both on stores 1, 2, 3. */
@@ -127,6 +128,61 @@ t.test('the target absorbs the rows and sessions and writes the source’s tombs
     [{ kind: 'refused', reason: 'epoch' }],
     'a second one finds another epoch',
   );
+});
+
+/** The right shard, with the watermark 60, absorbs the left one, which has applied only write 40. */
+async function mergedWithSessions(clusterVersion: number): Promise<MachineDriver> {
+  const engine = new MemoryEngine();
+  const source = new MachineDriver(engine, left);
+  const target = Object.assign(new MachineDriver(engine, right), { clusterVersion });
+  await source.entry(write([set('a', '40')], { sessionId: 5, sequence: 40, ackedBelow: 40 }));
+  await target.entry(write([set('x', '60')], { sessionId: 5, sequence: 60, ackedBelow: 60 }));
+  await source.entry(admin({ $case: 'prepareMerge', value: { epoch: left.epoch, target: right } }));
+  target.host.merges.source = source.machine;
+  await target.entry(admin({ $case: 'commitMerge', value: { source: source.machine.shard } }));
+  return Object.assign(await target.restarted(), { clusterVersion });
+}
+
+function retried(sequence: number, ...mutations: Mutation[]): Command {
+  return write(mutations, { sessionId: 5, sequence, ackedBelow: 40, retry: true });
+}
+
+t.test('a retry after a merge is compared with the low watermark of its former shard', async (t) => {
+  const merged = await mergedWithSessions(5);
+  const outcomes = await merged.entry(
+    retried(40, set('a', 'again')),
+    retried(50, set('b', '50')),
+    retried(51, delRange('c', 'm')),
+    retried(39, set('a', 'late')),
+    retried(55, set('m', 'late')),
+    retried(56, set('a', 'late'), set('x', 'late')),
+    retried(57, delRange('c', '')),
+  );
+  t.strictSame(
+    outcomes.map(({ kind }) => kind),
+    [...Array<string>(3).fill('written'), ...Array<string>(4).fill('sessionExpired')],
+  );
+  t.strictSame(await Promise.all(['a', 'b', 'm', 'x'].map((key) => merged.get(key))), ['40', '50', null, '60']);
+});
+
+t.test('a write that was routed before a merge does not raise the watermark of the absorbed keys', async (t) => {
+  const merged = await mergedWithSessions(5);
+  const next = { sessionId: 5, sequence: 61, ackedBelow: 61 };
+  const shardVersion = must(merged.machine.shard.epoch, 'an epoch').version;
+  assertMatch(t, await merged.entry(write([set('x', '61')], { ...next, shardVersion: 1 })), [
+    { kind: 'keyNotInShard' },
+  ]);
+  assertMatch(t, await merged.entry(retried(50, set('b', '50'))), [{ kind: 'written' }]);
+  assertMatch(t, await merged.entry(write([set('x', '61')], { ...next, shardVersion })), [{ kind: 'written' }]);
+  assertMatch(t, await merged.entry(retried(52, set('b', 'late'))), [{ kind: 'sessionExpired' }]);
+  t.strictSame(new Map(merged.machine.state.sessions.rows()).get(5)?.keyWatermarks, []);
+});
+
+t.test('before cluster version 5, a merge and later writes are applied as earlier releases do', async (t) => {
+  const merged = await mergedWithSessions(4);
+  assertMatch(t, await merged.entry(retried(50, set('b', '50'))), [{ kind: 'sessionExpired' }]);
+  const routedEarlier = write([set('x', '61')], { sessionId: 5, sequence: 61, shardVersion: 1 });
+  assertMatch(t, await merged.entry(routedEarlier), [{ kind: 'written' }]);
 });
 
 /** The state as it appears in a snapshot of the shard. */

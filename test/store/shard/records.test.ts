@@ -36,6 +36,7 @@ t.test('the session encoder writes every field exactly as the generated code doe
     expiredUpTo: fc.array(number, { maxLength: 5 }),
     droppedUpTo: fc.array(number, { maxLength: 5 }),
     history: fc.constant(undefined),
+    keyWatermarks: fc.array(fc.record({ startKey: counter, ackedBelow: number }, plain), { maxLength: 1 }),
   });
   fc.assert(
     fc.property(record, (fields) => {

@@ -1,5 +1,6 @@
 import t from 'tap';
 import { sessionIdFor } from '../../../src/access/session_owner.js';
+import { sessionKeyWatermarksMax } from '../../../store/limits.js';
 import { mergeSessions } from '../../../store/shard/session_merge.js';
 import { SessionTable } from '../../../store/shard/session_table.js';
 import { first, retry, sessionsIn, took } from '../support/session_writes.js';
@@ -30,7 +31,7 @@ t.test('each part of a write that a split separated is applied once, even after 
   }
 });
 
-t.test('sequences below the higher low watermark of the two shards are expired', async (t) => {
+t.test('before version 5, sequences below the higher low watermark of the two shards are expired', async (t) => {
   const source = new SessionTable();
   const target = new SessionTable();
   source.record(first(5, 40, 40), 10, took);
@@ -41,7 +42,7 @@ t.test('sequences below the higher low watermark of the two shards are expired',
   }
 });
 
-t.test('a session that either shard may have evicted counts as evicted', async (t) => {
+t.test('before version 5, a session that either shard may have evicted counts as evicted', async (t) => {
   const target = new SessionTable({ sessions: 1, sequences: 4 });
   target.record(first(of(7), 1, 1), 10, took);
   target.record(first(of(8), 1, 1), 11, took);
@@ -74,4 +75,56 @@ t.test('the results of a write are kept once, whichever shards had them', async 
   t.equal(reportsOf(parent), 1);
   t.equal(reportsOf(merge(parent, parent.copyFor(5))), 1, 'both, from before a split');
   t.equal(reportsOf(merge(new SessionTable(), parent)), 1, 'the source alone');
+});
+
+/** Merges at a key of one byte. The source is on the right. */
+function mergeAt(key: number, target: SessionTable, source: SessionTable): SessionTable {
+  return mergeSessions(target, source, 20, { key: Buffer.of(key), isSourceLeft: false });
+}
+
+function withWatermark(watermark: number): SessionTable {
+  const table = new SessionTable();
+  table.record(first(5, watermark, watermark), 10, took);
+  return table;
+}
+
+function verdictAt(table: SessionTable, key: number, sequence: number): string {
+  const span = { startKey: Buffer.of(key), endKey: Buffer.of(key, 0) };
+  return table.deduplicate(retry(5, sequence), { encodedSpans: () => [span] });
+}
+
+t.test('a retry to a shard that never saw its session is applied after a merge', async (t) => {
+  const merged = mergeAt(9, withWatermark(60), new SessionTable());
+  t.strictSame([verdictAt(merged, 8, 50), verdictAt(merged, 9, 50)], ['expired', 'apply']);
+});
+
+t.test('the watermarks of several merges are kept up to a limit, and then the highest applies', async (t) => {
+  let merged = withWatermark(10);
+  for (let key = 1; key < sessionKeyWatermarksMax; key++) merged = mergeAt(key, merged, withWatermark(10 + 10 * key));
+  t.strictSame(
+    [verdictAt(merged, 0, 15), verdictAt(merged, 1, 15), verdictAt(merged, 1, 25)],
+    ['apply', 'expired', 'apply'],
+  );
+  t.equal(verdictAt(merge(merged, new SessionTable()), 1, 25), 'expired', 'a leader that is still at version 4');
+  merged = mergeAt(sessionKeyWatermarksMax, merged, withWatermark(1_000));
+  t.strictSame([verdictAt(merged, 0, 999), verdictAt(merged, 0, 1_000)], ['expired', 'duplicate']);
+});
+
+t.test('the watermarks that a split has copied do not apply to the keys of another shard', async (t) => {
+  const left = mergeAt(5, withWatermark(10), withWatermark(60));
+  const merged = mergeAt(3, left, withWatermark(20));
+  t.strictSame(
+    [verdictAt(merged, 2, 15), verdictAt(merged, 3, 15), verdictAt(merged, 6, 25)],
+    ['apply', 'expired', 'apply'],
+  );
+});
+
+t.test('a session that one shard may have evicted keeps what the other has recorded', async (t) => {
+  const target = new SessionTable({ sessions: 1, sequences: 4 });
+  target.record(first(of(7), 1, 1), 10, took);
+  target.record(first(of(8), 1, 1), 11, took);
+  const source = new SessionTable();
+  source.record(first(of(7), 2, 1), 10, took);
+  const merged = mergeAt(9, target, source);
+  t.strictSame([merged.deduplicate(retry(of(7), 1)), merged.deduplicate(retry(of(7), 2))], ['expired', 'duplicate']);
 });

@@ -244,6 +244,7 @@ export class WriteOperation extends Operation {
       sessionId: session.id,
       sequence,
       ackedBelow,
+      shardVersion: this.version,
       retry: this.maybeApplied,
       isRecent: this.maybeApplied && session.isRecent(this.sessionEntry),
       mutations: this.mutations,

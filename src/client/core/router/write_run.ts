@@ -49,6 +49,7 @@ export class WriteRun implements AttemptRun {
     for (const batched of batchedWrites) {
       batched.isBatched = true;
       batched.shardId = first.shardId;
+      batched.version = first.version;
       batched.attempts++;
       batched.encode(writes.session);
     }

@@ -322,6 +322,11 @@ export interface WriteCommand {
    * It has no effect on how the write is applied.
    */
   reservation?: number | undefined;
+  /**
+   * The `version` of the shard for whose keys acked_below was computed. From cluster version 5, a shard that
+   * has absorbed another one since then rejects the write with EpochNotMatch.
+   */
+  shardVersion?: number | undefined;
 }
 
 /** TransactionStep is one step of the two-phase commit of a cross-shard write. See docs/protocol.md. */
@@ -682,6 +687,17 @@ export interface SessionRecord {
   timeEpoch: number;
   /** Only in the row of session 2^63, which exists while the shard keeps a change log (cluster version 3). */
   history: ShardHistory | undefined;
+  /**
+   * After a merge, the low watermarks of the former shards while any is above acked_below, in key order
+   * (cluster version 5).
+   */
+  keyWatermarks: KeyWatermark[];
+}
+
+/** KeyWatermark is a session's low watermark for the encoded keys from start_key up to the next KeyWatermark. */
+export interface KeyWatermark {
+  startKey: Uint8Array;
+  ackedBelow: number;
 }
 
 /** KeptReport holds the mutation results of a write, to be returned to its retries. */
@@ -2706,6 +2722,7 @@ function createBaseWriteCommand(): WriteCommand {
     rangeEnd: undefined,
     after: 0,
     reservation: undefined,
+    shardVersion: undefined,
   };
 }
 
@@ -2753,6 +2770,9 @@ export const WriteCommand: MessageFns<WriteCommand> = {
     }
     if (message.reservation !== undefined) {
       writer.uint32(96).uint64(message.reservation);
+    }
+    if (message.shardVersion !== undefined) {
+      writer.uint32(104).uint64(message.shardVersion);
     }
     return writer;
   },
@@ -2884,6 +2904,14 @@ export const WriteCommand: MessageFns<WriteCommand> = {
             message.reservation = longToNumber(reader.uint64());
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.shardVersion = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2917,6 +2945,7 @@ export const WriteCommand: MessageFns<WriteCommand> = {
     message.rangeEnd = object.rangeEnd ?? undefined;
     message.after = object.after ?? 0;
     message.reservation = object.reservation ?? undefined;
+    message.shardVersion = object.shardVersion ?? undefined;
     return message;
   },
 };
@@ -5467,6 +5496,7 @@ function createBaseSessionRecord(): SessionRecord {
     timeMs: 0,
     timeEpoch: 0,
     history: undefined,
+    keyWatermarks: [],
   };
 }
 
@@ -5536,6 +5566,9 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     }
     if (message.history !== undefined) {
       ShardHistory.encode(message.history, writer.uint32(122).fork()).join();
+    }
+    for (const v of message.keyWatermarks) {
+      KeyWatermark.encode(v!, writer.uint32(130).fork()).join();
     }
     return writer;
   },
@@ -5723,6 +5756,14 @@ export const SessionRecord: MessageFns<SessionRecord> = {
             message.history = ShardHistory.decode(reader, reader.uint32());
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.keyWatermarks.push(KeyWatermark.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5756,6 +5797,74 @@ export const SessionRecord: MessageFns<SessionRecord> = {
     message.timeEpoch = object.timeEpoch ?? 0;
     message.history =
       object.history !== undefined && object.history !== null ? ShardHistory.fromPartial(object.history) : undefined;
+    message.keyWatermarks = object.keyWatermarks?.map((e) => KeyWatermark.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseKeyWatermark(): KeyWatermark {
+  return { startKey: new Uint8Array(0), ackedBelow: 0 };
+}
+
+export const KeyWatermark: MessageFns<KeyWatermark> = {
+  encode(message: KeyWatermark, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.startKey.length !== 0) {
+      writer.uint32(10).bytes(message.startKey);
+    }
+    if (message.ackedBelow !== 0) {
+      writer.uint32(16).uint64(message.ackedBelow);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KeyWatermark {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error('protobuf decode recursion limit exceeded');
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKeyWatermark();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.startKey = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.ackedBelow = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<KeyWatermark>): KeyWatermark {
+    return KeyWatermark.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<KeyWatermark>): KeyWatermark {
+    const message = createBaseKeyWatermark();
+    message.startKey = object.startKey ?? new Uint8Array(0);
+    message.ackedBelow = object.ackedBelow ?? 0;
     return message;
   },
 };
