@@ -59,10 +59,7 @@ export async function startSkerrySubject(disk: SlowDisk, load: Load, isCold: boo
       const pages = await Promise.all(stores.slice(1).map(({ ready }) => scrape(ready.metrics ?? '')));
       return pages.reduce((sum, page) => sum + (page.get('skerry_leaders') ?? 0), 0) >= shards;
     },
-    slowCauses: async () =>
-      (await admin.listStores())
-        .map((store) => String((store as { slowCause?: string }).slowCause ?? ''))
-        .filter((cause) => cause !== ''),
+    slowCauses: async () => (await admin.listStores()).flatMap(({ slowCause }) => slowCause ?? []),
     async [Symbol.asyncDispose]() {
       admin.close();
       cluster.local.killNow();
