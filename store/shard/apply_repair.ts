@@ -4,7 +4,7 @@ import type { RepairTimeCommand } from '../../src/net/gen/skerry/v1/kv.js';
 import type { ApplyContext } from '../../src/consensus/host/host.js';
 import type { Command } from '../../src/net/wire/entry_codec.js';
 import { decodeRow, encodeRowHeader } from '../../src/net/wire/row_codec.js';
-import { rowWriter, type WriteTarget } from './apply_write.js';
+import { RevisionWriter, type WriteTarget } from './apply_write.js';
 import { decodeAdmin } from './own_proposals.js';
 
 export function isRepair({ kind, bytes }: Command): boolean {
@@ -32,7 +32,7 @@ export function applyRepair(shard: WriteTarget, timeMs: number, rows: readonly R
   const { clock } = shard.state;
   const aheadMs = clock.timeMs - timeMs;
   clock.setBack(timeMs);
-  const writer = rowWriter(shard.changes, clock.revision, ctx);
+  const writer = new RevisionWriter(shard.changes, clock.revision, ctx);
   for (const row of must(rows, 'a replica is prepared before it applies a repair')) {
     const { tag, revision, expiresAtMs, value } = decodeRow(row.value);
     writer.put(row.key, value, encodeRowHeader(tag, revision, expiresAtMs - aheadMs));

@@ -79,14 +79,14 @@ function applyMutations(
   if (step?.content.$case === 'lockRanges') lockRanges(step.content.value, clock, stepTarget(shard, ctx));
   const { report = false } = write.command;
   const findings: MutationResult[] = [];
-  let rows = rowWriter(shard.changes, revision, ctx);
+  let rows = new RevisionWriter(shard.changes, revision, ctx);
   let range = 0;
   for (let at = 0; at < mutations.length; at++) {
     const mutation = must(mutations[at], 'a mutation');
     if (mutation.kind === 'deleteRange') {
       const { start, end } = must(ranges[range], 'a range');
       shard.changes.apply({ kind: 'deleteRange', start, end, revision, rangesBefore: range }, ctx.batch);
-      rows = rowWriter(shard.changes, revision, ctx, ++range);
+      rows = new RevisionWriter(shard.changes, revision, ctx, ++range);
     } else {
       const mutationResult = applyToRow(mutation, write.keyAt(at), clock, report, ctx, rows);
       if (report) findings.push(mutationResult);
@@ -97,25 +97,37 @@ function applyMutations(
   return findings;
 }
 
-/** Returns a writer that applies row changes with this revision. */
-export function rowWriter(
-  changes: AppliedChanges,
-  revision: number,
-  { batch }: ApplyContext,
-  rangesBefore = 0,
-): RowWriter {
-  return {
-    put: (key, value, head, previousExpiryMs = 0) =>
-      changes.apply({ kind: 'set', key, head, value, revision, rangesBefore, previousExpiryMs }, batch),
-    delete: (key) => changes.apply({ kind: 'delete', key, revision, rangesBefore }, batch),
-  };
+/** Applies row changes with one revision. It is a class because closures would be allocated for every put. */
+export class RevisionWriter implements RowWriter {
+  readonly #changes: AppliedChanges;
+  readonly #revision: number;
+  readonly #batch: ApplyContext['batch'];
+  readonly #rangesBefore: number;
+
+  constructor(changes: AppliedChanges, revision: number, { batch }: ApplyContext, rangesBefore = 0) {
+    this.#changes = changes;
+    this.#revision = revision;
+    this.#batch = batch;
+    this.#rangesBefore = rangesBefore;
+  }
+
+  put(key: Buffer, value: Buffer, head: Buffer, previousExpiryMs = 0): void {
+    const revision = this.#revision;
+    const rangesBefore = this.#rangesBefore;
+    this.#changes.apply({ kind: 'set', key, head, value, revision, rangesBefore, previousExpiryMs }, this.#batch);
+  }
+
+  delete(key: Buffer): void {
+    const revision = this.#revision;
+    this.#changes.apply({ kind: 'delete', key, revision, rangesBefore: this.#rangesBefore }, this.#batch);
+  }
 }
 
 function stepTarget(shard: WriteTarget, ctx: ApplyContext): StepTarget {
   return {
     shardKeys: shard.shardKeys,
     locks: shard.state.locks,
-    rowsAt: (revision) => rowWriter(shard.changes, revision, ctx),
+    rowsAt: (revision) => new RevisionWriter(shard.changes, revision, ctx),
     writeLocks: (key, value) => {
       shard.changes.apply({ kind: 'internal', key: lockKey(key), value }, ctx.batch);
       shard.locksChanged();

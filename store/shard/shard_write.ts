@@ -32,11 +32,11 @@ export class ShardWrite {
   /** `keys` may be from any epoch of the shard, because the key encoding never changes. @throws WireError */
   constructor(command: WriteCommand, keys: ShardKeys) {
     this.command = command;
-    this.keys = command.mutations.map((mutation) =>
-      mutation.kind === 'deleteRange' ? keys.fromEncoded(mutation.key) : keys.engineKey(mutation.key),
-    );
-    const { checks = noChecks } = command;
-    this.checkKeys = checks.length === 0 ? noKeys : checks.map((check) => keys.engineKey(check.key));
+    const { mutations, checks = noChecks } = command;
+    const only = mutations.length === 1 ? mutations[0] : undefined;
+    // Every replica runs this for every put, so the common case allocates no closure.
+    this.keys = only === undefined ? engineKeysOf(mutations, keys) : [engineKeyOf(only, keys)];
+    this.checkKeys = checks.length === 0 ? noKeys : engineKeysOf(checks, keys);
     this.step = command.transaction === undefined ? null : decodeStep(command.transaction, keys);
   }
 
@@ -84,10 +84,20 @@ export class ShardWrite {
       if (range === null) return { kind: 'keyNotInShard', key };
       (ranges ??= []).push(range);
     }
-    const isOutside = (key: Buffer): boolean => !shard.contains(key);
-    const outside = this.checkKeys.find(isOutside) ?? (this.step === null ? undefined : shard.firstOutside(this.step));
+    for (const key of this.checkKeys) {
+      if (!shard.contains(key)) return { kind: 'keyNotInShard', key: shard.userKey(key) };
+    }
+    const outside = this.step === null ? undefined : shard.firstOutside(this.step);
     return outside === undefined ? (ranges ?? noRanges) : { kind: 'keyNotInShard', key: shard.userKey(outside) };
   }
+}
+
+function engineKeyOf(part: Mutation | Check, keys: ShardKeys): Buffer {
+  return 'kind' in part && part.kind === 'deleteRange' ? keys.fromEncoded(part.key) : keys.engineKey(part.key);
+}
+
+function engineKeysOf(parts: readonly (Mutation | Check)[], keys: ShardKeys): Buffer[] {
+  return parts.map((part) => engineKeyOf(part, keys));
 }
 
 function decode(bytes: Buffer, keys: ShardKeys): ShardWrite {
