@@ -58,6 +58,8 @@ export const hostLimits = Object.freeze({
   forwardsOutstanding: 16_384,
   /** Forwarded requests being served. Further ones are dropped, and their senders time out. */
   forwardsServing: 16_384,
+  /** Awake groups above which leaders send half as many heartbeats, which then take much of the CPU. */
+  frequentHeartbeatGroups: 1_024,
   /** Early campaigns per tick after a host failure, to avoid an election storm (INV-65). */
   earlyCampaignsPerTick: 512,
   /** Groups woken per tick after a host failure, for the same reason (INV-65). */

@@ -11,7 +11,7 @@ import { HostLeaseClock } from './liveness/lease_clock.js';
 import { DiskHealthMonitor } from './liveness/disk_health_monitor.js';
 import { completeOptions } from './options.js';
 import { Peer } from './replica/peer.js';
-import { coreSettings, type PeerParts } from './replica/peer_parts.js';
+import { coreSettings, heartbeatTicksFor, type PeerParts } from './replica/peer_parts.js';
 import { prepareLog } from './replica/prepare_log.js';
 import type { Replica } from './replica/replica.js';
 import { Compactor } from './snapshots/compactor.js';
@@ -88,6 +88,7 @@ export class MultiRaft<Result = unknown> {
     try {
       this.#host.tick++;
       this.#host.leaseClock.tickBegins();
+      this.#parts.settings.heartbeatTick = heartbeatTicksFor(this.#host, this.#parts.awake.size);
       for (const peer of this.#parts.awake) peer.tick();
       for (const part of this.#ticking) part.tick();
     } catch (error) {

@@ -80,6 +80,29 @@ t.test('the frame rate of idle hosts does not depend on the number of groups', a
   t.equal(many, few);
 });
 
+t.test('a host with many awake groups sends fewer heartbeats, and keeps its leaders and leases', async (t) => {
+  const groupIds = Array.from({ length: 40 }, (_, at) => at + 1);
+  const bytesSent = async (frequentHeartbeatGroups: number): Promise<number> => {
+    const cluster = await Cluster.start({ options: { hibernateAfterTicks: 0, limits: { frequentHeartbeatGroups } } });
+    for (const groupId of groupIds) await cluster.addGroup(groupId, [1, 2, 3], 1);
+    for (const groupId of groupIds) await cluster.waitForLeader(groupId);
+    await cluster.clock.advance(3_000);
+    const groups = groupIds.map((groupId) => cluster.leaderGroup(groupId));
+    const before = cluster.host(1).transport.stats()[0]?.bytesSent ?? 0;
+    let withoutLease = 0;
+    for (let waitedMs = 0; waitedMs < 4_000; waitedMs += 50) {
+      await cluster.clock.advance(50);
+      withoutLease += groups.filter((group) => !group.readsNow()).length;
+    }
+    const after = cluster.host(1).transport.stats()[0]?.bytesSent ?? 0;
+    t.equal(withoutLease, 0);
+    await cluster.close();
+    return after - before;
+  };
+  const [frequent, halved] = [await bytesSent(40), await bytesSent(39)];
+  t.ok(halved < 0.7 * frequent, `${halved} bytes against ${frequent}`);
+});
+
 t.test('a compare-and-swap sees the entries and commands before it in the same batch', async (t) => {
   const cluster = await Cluster.start();
   await cluster.addGroup(1, [1, 2, 3], 1);

@@ -10,10 +10,13 @@ import type { Turn } from '../turn/turn.js';
 import type { TurnWriter } from '../turn/turn_writer.js';
 import type { Replica } from './replica.js';
 
+/** The host changes the heartbeat interval of all its groups together (heartbeatTicksFor). */
+type HostRaftSettings = Omit<RaftSettings, 'heartbeatTick'> & { heartbeatTick: number };
+
 /** The host components that a peer delegates its work to. */
 export interface PeerParts {
   readonly host: HostContext;
-  readonly settings: RaftSettings;
+  readonly settings: HostRaftSettings;
   readonly turn: Turn;
   readonly writer: TurnWriter;
   readonly outbox: Outbox;
@@ -28,7 +31,10 @@ export interface PeerParts {
 }
 
 /** Creates the core's settings. All groups of a host share one such object. */
-export function coreSettings(host: Pick<HostContext, 'options' | 'leaseClock'>, random: () => number): RaftSettings {
+export function coreSettings(
+  host: Pick<HostContext, 'options' | 'leaseClock'>,
+  random: () => number,
+): HostRaftSettings {
   const { options, leaseClock } = host;
   return {
     electionTick: options.electionTicks,
@@ -44,4 +50,14 @@ export function coreSettings(host: Pick<HostContext, 'options' | 'leaseClock'>, 
     leaseClock,
     random,
   };
+}
+
+/**
+ * Returns the heartbeat interval of a host's groups. With many awake groups it is doubled, if two heartbeats
+ * still fit in an election timeout, so that leases last and the time to detect a failure does not change.
+ */
+export function heartbeatTicksFor({ options }: Pick<HostContext, 'options'>, awakeGroups: number): number {
+  const doubled = 2 * options.heartbeatTicks;
+  const isCrowded = awakeGroups > options.limits.frequentHeartbeatGroups;
+  return isCrowded && 2 * doubled < options.electionTicks ? doubled : options.heartbeatTicks;
 }
