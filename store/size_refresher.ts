@@ -22,11 +22,11 @@ interface SizeRefresherOptions {
  * Next come those with the most new writes, so that a growing shard splits on time however many shards the
  * store has. The refresh then continues a round-robin pass over all shards.
  *
- * The busiest shards that the store only follows are measured too, but not reported. Until the engine has
- * counted a shard, it takes every overwrite for a new row, and a new leader would report far too much.
+ * The busiest shards that the store only follows are measured too, but not reported. The engine corrects
+ * and saves its estimates only when it is asked for one, and a new leader needs them to be right.
  *
- * The engine must count the rows of a shard once after every start, which takes many estimates. They are made
- * one at a time and within a time budget, so that counting does not slow down the reads of clients.
+ * An engine that has no saved sizes must count the rows of each shard once, which takes many estimates. They
+ * are made one at a time and within a time budget, so that counting does not slow down the reads of clients.
  */
 export class SizeRefresher {
   readonly #options: SizeRefresherOptions;

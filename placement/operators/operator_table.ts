@@ -28,6 +28,8 @@ export class OperatorTable {
   readonly #reshapeCooldowns = new Map<number, number>();
   /** When the shorter cooldown ends after which such a shard may be split because it has grown. */
   readonly #growthCooldowns = new Map<number, number>();
+  /** The same, only for shards whose split or merge has failed. */
+  readonly #retryCooldowns = new Map<number, number>();
   /** The cooldown of a shard after a split or merge. */
   reshapeCooldownMs: number;
 
@@ -104,6 +106,11 @@ export class OperatorTable {
     return this.#blocker(shardId, this.#growthCooldowns, nowMs);
   }
 
+  /** Like growthBlocker(), but only a failed split or merge has a cooldown. */
+  retryBlocker(shardId: number, nowMs: number): BlockingReason | null {
+    return this.#blocker(shardId, this.#retryCooldowns, nowMs);
+  }
+
   #blocker(shardId: number, cooldowns: ReadonlyMap<number, number>, nowMs: number): BlockingReason | null {
     const operator = this.#byShard.get(shardId);
     if (operator !== undefined) return { kind: 'operatorRunning', operatorId: operator.operatorId };
@@ -114,7 +121,8 @@ export class OperatorTable {
   /** Removes expired cooldowns. */
   prune(nowMs: number): void {
     const manual = [this.#manualReplicas, this.#manualLeaders];
-    for (const cooldowns of [...manual, this.#moveCooldowns, this.#transferCooldowns, this.#growthCooldowns]) {
+    const splits = [this.#growthCooldowns, this.#retryCooldowns];
+    for (const cooldowns of [...manual, ...splits, this.#moveCooldowns, this.#transferCooldowns]) {
       // The map is in order of expiry, because all cooldowns of one kind have the same length.
       for (const [shardId, untilMs] of cooldowns) {
         if (untilMs > nowMs) break;
@@ -161,7 +169,10 @@ export class OperatorTable {
     for (const shardId of shardIds) {
       this.#reshapeCooldowns.set(shardId, untilMs);
       this.#growthCooldowns.delete(shardId);
-      this.#growthCooldowns.set(shardId, Math.min(untilMs, nowMs + growingCooldownMs));
+      const growsAtMs = Math.min(untilMs, nowMs + growingCooldownMs);
+      this.#growthCooldowns.set(shardId, growsAtMs);
+      this.#retryCooldowns.delete(shardId);
+      if (state !== 'success') this.#retryCooldowns.set(shardId, growsAtMs);
     }
   }
 }

@@ -51,8 +51,8 @@ export interface PlanningSettings {
 /** Early splits stop at this many shards per keyspace, regardless of the number of stores. */
 export const growingShardsMax = 32;
 /**
- * The cooldown before an early split or a split by size, in milliseconds. It gives the halves of the previous
- * split time to report their sizes.
+ * The cooldown before an early split for load, in milliseconds. It gives the halves of the previous split
+ * time to measure their load. A split by size waits this long after a failure, and below freshSizesVersion.
  */
 export const growingCooldownMs = 10_000;
 

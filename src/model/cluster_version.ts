@@ -55,6 +55,9 @@ export const redisLayoutVersion = 3;
 /** The first version in which a keyspace can have a storage quota and a request rate limit. */
 export const keyspaceLimitsVersion = 4;
 
+/** The first version in which no store reports the size that a shard had before its last split or merge. */
+export const freshSizesVersion = 4;
+
 /** The first version in which a merged shard keeps the session watermarks of both former shards. */
 export const mergedSessionsVersion = 5;
 

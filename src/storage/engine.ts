@@ -101,8 +101,9 @@ export interface RangeSize {
   readonly bytes: number;
   readonly keys: number;
   /**
-   * True if the whole range has been counted since the engine was opened. Otherwise the figures are a lower
-   * bound that grows with each call. A small range is complete and exact on the first call.
+   * True if the figures cover the whole range. Otherwise they are a lower bound that grows with each call. A
+   * small range is complete on the first call. A thorough estimate does not rely on sizes from before the
+   * engine was opened.
    */
   readonly complete: boolean;
   /**

@@ -49,7 +49,7 @@
  *
  * Limitations:
  *
- * - The binding cannot estimate sizes from RocksDB's file metadata. size_map.ts counts rows instead, and
- *   starts from scratch each time the engine is opened.
+ * - The binding cannot estimate sizes from RocksDB's file metadata. size_map.ts samples writes and counts
+ *   rows instead.
  * - The write buffer size can be set only together with compression, because the binding couples the two.
  */

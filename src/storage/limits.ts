@@ -66,8 +66,12 @@ export const scanHoldMs = 2;
 /** The rows and bytes that a scan reads in one iterator step. Such a step takes a fraction of slowStepMs. */
 export const scanStepRows = 32;
 export const scanStepBytes = 64 * 1024;
-/** An iterator step that takes this long is assumed to have skipped many tombstones. */
+/**
+ * An iterator step that takes this long is assumed to have skipped many tombstones. The threshold rises up to
+ * the maximum while many steps exceed it, as they do on a slow disk.
+ */
 export const slowStepMs = 1;
+export const slowStepMsMax = 32;
 /** The maximum number of remembered iterator steps that were slow once. */
 export const slowStepsMax = 256;
 /** The bytes written per step of a flush with nxtedition: a few milliseconds of the storage thread. */
@@ -83,6 +87,20 @@ export const reclaimCooldownCalls = 12;
 export const sizeSliceRows = 2_000;
 /** The maximum bytes that one size estimate counts. */
 export const sizeSliceBytes = 512 * 1024;
+/** The share of the storage thread's time in which sizes that are already known are recounted. */
+export const sizeCountShare = 0.01;
+/** The counting time that can be saved up, so that a quiet store has exact sizes soon after a change. */
+export const sizeCountBurstMs = 300;
+/** The most time that one estimate is charged. More than this is usually a pause of the whole thread. */
+export const sizeCountChargeMsMax = 25;
+/** The time that lookups may add to the average put, and again to each KiB of its value, in milliseconds. */
+export const sizeLookupMsPerPut = 0.000_25;
+/** However slow lookups are, one in this many small puts makes one. */
+export const sizeLookupStrideMax = 2_048;
+/** The minimum interval between two saves of the size map. A crash loses the changes since the last one. */
+export const sizeSaveIntervalMs = 5_000;
+/** The share of the storage thread's time that saving may take. A large map is saved less often. */
+export const sizeSaveShare = 0.002;
 /** Tombstones split a slice into pieces of scanHoldMs each. Counting stops after this many pieces. */
 export const sizePiecesMax = 8;
 /** Each estimate also recounts up to sizeSmallBucketsMax buckets that have at most this many keys. */

@@ -12,6 +12,7 @@ import {
   sizeSmallKeys,
   sizeTrackedPutBytes,
 } from './limits.js';
+import { CountBudget, LookupSampler } from './size_budgets.js';
 
 /** A counted part of a range. `next` is where to continue, or null at the end of the range. */
 export interface CountedSlice {
@@ -20,17 +21,34 @@ export interface CountedSlice {
   readonly next: Buffer | null;
 }
 
-/** Counts from `start` on, up to `slices` times the rows and bytes of a slice. */
-export type CountSlice = (start: Buffer, end: Buffer, slices: 1 | 2) => CountedSlice;
+/** The rows whose size is estimated. */
+export interface SizeSource {
+  /** Counts from `start` on, up to `slices` times the rows and bytes of a slice. */
+  countSlice(start: Buffer, end: Buffer, slices: 1 | 2): CountedSlice;
+  /** Returns the length of a key's value, undefined if the key is absent, or null if it cannot be read. */
+  readValueLength(key: Buffer): number | undefined | null;
+  nowMs(): number;
+}
+
+/** What is kept of a bucket across a restart. It extends to the start of the next one. */
+export interface SavedBucket {
+  readonly start: Buffer;
+  readonly keys: number;
+  readonly bytes: number;
+  /** False if the figures are only a lower bound. */
+  readonly complete: boolean;
+}
 
 /**
- * How well a bucket's size is known:
+ * How well a bucket's size is known, from worst to best:
  *
- * - `unseen`: it was not counted since the engine was opened, so only later writes are known;
- * - `guessed`: it has an estimated share of a larger bucket that was counted;
+ * - `unseen`: it was never counted, so only later writes are known;
+ * - `restored`: it has the size that was saved before a restart, which may lack the last writes;
+ * - `guessed`: it has an estimated share of a larger bucket;
  * - `counted`: it was counted, and later writes are tracked.
  */
-type Accuracy = 'unseen' | 'guessed' | 'counted';
+const accuracies = ['unseen', 'restored', 'guessed', 'counted'] as const;
+type Accuracy = (typeof accuracies)[number];
 
 interface Bucket {
   /** The bucket extends from this key to the start of the next bucket. */
@@ -43,6 +61,9 @@ interface Bucket {
   putKeys: number;
   putBytes: number;
   deletedKeys: number;
+  /** What the puts since the last count have added to the totals, extrapolated from lookups. */
+  addedKeys: number;
+  addedBytes: number;
   /** The factor by which the next recount is delayed, because earlier recounts matched the estimate. */
   recountFactor: number;
   /** The engine-wide write count at the last count. If it is unchanged, the count is still exact. */
@@ -53,6 +74,7 @@ interface Bucket {
 }
 
 const emptyBuffer = Buffer.alloc(0);
+const totals = ['keys', 'bytes', 'putKeys', 'putBytes', 'deletedKeys', 'addedKeys', 'addedBytes'] as const;
 
 /** A bucket is recounted once its writes exceed this share of its content. */
 const churnShareMax = 0.25;
@@ -62,8 +84,6 @@ const thoroughChurnShareMax = 0.05;
 const deviationMin = 0.1;
 /** The maximum factor by which recounts are delayed. */
 const recountFactorMax = 16;
-/** The minimum number of puts needed to estimate the fraction that create new keys. */
-const samplePutsMin = 256;
 /** In a smaller range, the errors of single buckets would place the middle too inaccurately. */
 const middleBytesMin = 8 * sizeBucketGrowthBytes;
 /** The largest share of a range that may lie before its reported middle. */
@@ -75,14 +95,16 @@ const middleShareMax = 0.65;
  *
  * The key space is divided into buckets at the bounds of requested ranges and at the ends of counted slices.
  *
- * - Each estimate counts one slice of the least certain bucket in its range: unseen buckets first, then
- *   guessed ones, then counted ones with many later writes. For the last kind it counts a double slice, since
- *   they may have grown.
+ * - Writes keep the sizes current. A random sample of the puts looks up the row that each one replaces, which
+ *   tells new rows from overwrites without bias. Another sample, of about one in sizeSampleStride writes,
+ *   tracks deletes and how much of a bucket has changed. Its intervals are random so that a regular pattern
+ *   cannot bias it.
+ * - Counting corrects the errors of sampling. It gets a small share of the thread (size_budgets.ts), except
+ *   for unseen buckets and thorough estimates, whose callers set the pace.
+ * - An estimate counts one slice of the least certain bucket in its range: those that are not counted first,
+ *   then those with many later writes. For the last kind it counts a double slice, since they may have grown.
  * - It then recounts some small buckets. This is cheap, and a few sampled writes can make them look many
  *   times too large, which would needlessly split a shard that has many of them.
- * - Between counts, a bucket tracks its writes by sampling about one in sizeSampleStride. The intervals are
- *   random so that a regular pattern cannot bias the sample. Recounts calibrate the fraction of puts that
- *   create new keys.
  * - A bucket that grows faster than it is counted is divided at a written key. Nothing shows where inside a
  *   bucket its rows are, so this bounds the error at the ends of a range, such as a shard after a split.
  * - Sampling is unreliable for small buckets: deleting 90 rows may produce one sample or none. They are
@@ -90,35 +112,73 @@ const middleShareMax = 0.65;
  * - Storage quotas need thorough estimates. From the first of those on, all deletes and large puts are
  *   tracked without sampling, and such an estimate recounts any bucket in which a key was deleted.
  *
- * A counted range without writes costs nothing, and one whose keys are only overwritten costs little.
+ * A counted range without writes costs nothing. The buckets outlast a restart (saved_sizes.ts).
  */
 export class SizeMap {
-  #buckets: Bucket[] = [emptyBucket(emptyBuffer, 'unseen')];
-  readonly #countSlice: CountSlice;
-  #newShare = 1;
+  #buckets: Bucket[];
+  readonly #source: SizeSource;
+  readonly #budget: CountBudget;
+  readonly #lookups = new LookupSampler();
   readonly #prng = new Prng(1);
   #untilSample = 1;
   #writes = 0;
+  #counts = 0;
   /** The write count at the first thorough estimate, or null if there has been none. */
   #trackedSince: number | null = null;
 
-  constructor(countSlice: CountSlice) {
-    this.#countSlice = countSlice;
+  constructor(source: SizeSource, saved: readonly SavedBucket[] = []) {
+    this.#source = source;
+    this.#budget = new CountBudget(source.nowMs());
+    this.#buckets = saved.map(({ start, keys, bytes, complete }) => ({
+      ...emptyBucket(start, complete ? 'restored' : 'unseen'),
+      keys,
+      bytes,
+    }));
+    if (saved.length === 0) this.#buckets.push(emptyBucket(emptyBuffer, 'unseen'));
+    assert(this.#buckets[0]?.start.length === 0, 'the buckets cover all keys');
+  }
+
+  /** Increases whenever the result of save() may have changed. */
+  get changeCount(): number {
+    return this.#writes + this.#counts;
+  }
+
+  save(): SavedBucket[] {
+    return this.#buckets.map((bucket) => ({
+      start: bucket.start,
+      keys: estimateKeys(bucket),
+      bytes: estimateBytes(bucket),
+      complete: bucket.accuracy !== 'unseen',
+    }));
   }
 
   get bucketCount(): number {
     return this.#buckets.length;
   }
 
+  /** Must be called before the row is written. */
   notePut(key: Buffer, value: Buffer): void {
     this.#writes++;
+    const lookupWeight = this.#lookups.sample(value.length);
+    if (lookupWeight > 0) this.#addGrowth(key, value, lookupWeight);
     const isTracked = this.#trackedSince !== null && value.length >= sizeTrackedPutBytes;
     if (!isTracked && !this.#shouldSample()) return;
     const weight = isTracked ? 1 : sizeSampleStride;
     const bucket = this.#findBucket(key);
     bucket.putKeys += weight;
     bucket.putBytes += weight * (key.length + value.length);
-    if (this.#newKeyShare(bucket) * bucket.putBytes <= sizeBucketGrowthBytes) return;
+  }
+
+  /** Looks up the row that a put replaces, and adds the difference for the `weight` puts that it represents. */
+  #addGrowth(key: Buffer, value: Buffer, weight: number): void {
+    const beganMs = this.#source.nowMs();
+    const oldLength = this.#source.readValueLength(key);
+    this.#lookups.noteDuration(this.#source.nowMs() - beganMs);
+    if (oldLength === null) return;
+    const bucket = this.#findBucket(key);
+    if (oldLength === undefined) bucket.addedKeys += weight;
+    bucket.addedBytes += weight * (oldLength === undefined ? key.length + value.length : value.length - oldLength);
+    if (bucket.addedBytes <= sizeBucketGrowthBytes) return;
     if (this.#buckets.length >= sizeBucketsMax) this.#coarsen();
     this.#cutAt(key);
   }
@@ -144,22 +204,38 @@ export class SizeMap {
   estimate(start: Buffer, end: Buffer, thorough = false): RangeSize {
     if (end.length > 0 && Buffer.compare(start, end) >= 0) return { bytes: 0, keys: 0, complete: true };
     if (thorough) this.#trackedSince ??= this.#writes;
-    let small = this.#recountWorst(start, end, Infinity, thorough) ? sizeSmallBucketsMax : 0;
-    while (small > 0 && this.#recountWorst(start, end, sizeSmallKeys, false)) small--;
-    this.#recheckSmall(start, end);
+    if (thorough || this.#hasUnseen(start, end)) {
+      this.#count(start, end, thorough);
+    } else if (this.#budget.admits(this.#source.nowMs())) {
+      const beganMs = this.#source.nowMs();
+      this.#count(start, end, false);
+      this.#budget.spend(this.#source.nowMs() - beganMs);
+    }
     const { first, last } = this.#cutOut(start, end);
     let bytes = 0;
     let keys = 0;
     let complete = true;
     for (let i = first; i < last; i++) {
       const bucket = must(this.#buckets[i], 'a bucket');
-      bytes += this.#estimateBytes(bucket);
-      keys += this.#estimateKeys(bucket);
-      if (bucket.accuracy === 'unseen') complete = false;
+      bytes += estimateBytes(bucket);
+      keys += estimateKeys(bucket);
+      if (bucket.accuracy === 'unseen' || (thorough && bucket.accuracy === 'restored')) complete = false;
     }
     const size = { bytes: Math.round(bytes), keys: Math.round(keys), complete };
     const middle = bytes < middleBytesMin ? null : this.#findMiddle(first, last, bytes);
     return middle === null ? size : { ...size, middle };
+  }
+
+  #hasUnseen(start: Buffer, end: Buffer): boolean {
+    const { first, last } = this.#cutOut(start, end);
+    return this.#buckets.slice(first, last).some(({ accuracy }) => accuracy === 'unseen');
+  }
+
+  /** Does the counting of one estimate. */
+  #count(start: Buffer, end: Buffer, thorough: boolean): void {
+    let small = this.#recountWorst(start, end, Infinity, thorough) ? sizeSmallBucketsMax : 0;
+    while (small > 0 && this.#recountWorst(start, end, sizeSmallKeys, false)) small--;
+    this.#recheckSmall(start, end);
   }
 
   /** Returns the first bucket boundary that has about half of `totalBytes` before it, or null. */
@@ -168,7 +244,7 @@ export class SizeMap {
     for (let i = first; i < last; i++) {
       const bucket = must(this.#buckets[i], 'a bucket');
       if (bytes >= totalBytes / 2) return bytes <= totalBytes * middleShareMax ? bucket.start : null;
-      bytes += this.#estimateBytes(bucket);
+      bytes += estimateBytes(bucket);
     }
     return null;
   }
@@ -226,9 +302,9 @@ export class SizeMap {
   /** Returns the priority of recounting a bucket, or 0 if its estimate is good enough. */
   #estimateUncertainty(bucket: Bucket, thorough: boolean): number {
     if (bucket.accuracy === 'unseen') return Number.MAX_VALUE;
-    if (bucket.accuracy === 'guessed') return Number.MAX_SAFE_INTEGER + this.#estimateBytes(bucket);
+    if (bucket.accuracy !== 'counted') return Number.MAX_SAFE_INTEGER + estimateBytes(bucket);
     const rowBytes = bucket.keys === 0 ? 0 : bucket.bytes / bucket.keys;
-    const churn = bucket.putBytes + bucket.deletedKeys * rowBytes;
+    const churn = Math.max(bucket.putBytes, Math.abs(bucket.addedBytes)) + bucket.deletedKeys * rowBytes;
     if (!thorough) return churn > bucket.bytes * churnShareMax * bucket.recountFactor ? churn : 0;
     // Sampling may have missed the writes from before the tracking began.
     if (bucket.writesAtCount < (this.#trackedSince ?? 0)) return churn + 1;
@@ -238,9 +314,9 @@ export class SizeMap {
   /** Counts a slice of buckets [first, last) and replaces the covered part with one counted bucket. */
   #recount(first: number, last: number): void {
     const { start, accuracy } = must(this.#buckets[first], 'a bucket');
-    const slice = this.#countSlice(start, this.#bucketEnd(last - 1), accuracy === 'counted' ? 2 : 1);
+    this.#counts++;
+    const slice = this.#source.countSlice(start, this.#bucketEnd(last - 1), accuracy === 'counted' ? 2 : 1);
     const covered = this.#buckets.slice(first, slice.next === null ? last : this.#indexOf(slice.next) + 1);
-    if (accuracy === 'counted') this.#learn(must(covered[0], 'a bucket'), slice);
     const recountFactor = accuracy === 'counted' && slice.next === null ? this.#nextRecountFactor(covered, slice) : 1;
     const recheckInterval =
       recountFactor === 1 ? 1 : Math.min(sizeRecheckEstimatesMax, 2 * must(covered[0], 'a bucket').recheckInterval);
@@ -249,38 +325,17 @@ export class SizeMap {
     this.#buckets.splice(first, covered.length, counted);
     if (slice.next === null) return;
     // Estimate the rest of the last bucket as the expected total minus what was counted.
-    const rest = emptyBucket(slice.next, covered.at(-1)?.accuracy === 'unseen' ? 'unseen' : 'guessed');
-    rest.keys = Math.max(0, covered.reduce((sum, bucket) => sum + this.#estimateKeys(bucket), 0) - slice.keys);
-    rest.bytes = Math.max(0, covered.reduce((sum, bucket) => sum + this.#estimateBytes(bucket), 0) - slice.bytes);
+    const rest = emptyBucket(slice.next, worseOf(must(covered.at(-1), 'a bucket').accuracy, 'guessed'));
+    rest.keys = Math.max(0, covered.reduce((sum, bucket) => sum + estimateKeys(bucket), 0) - slice.keys);
+    rest.bytes = Math.max(0, covered.reduce((sum, bucket) => sum + estimateBytes(bucket), 0) - slice.bytes);
     this.#buckets.splice(first + 1, 0, rest);
   }
 
   /** Returns the delay factor for the next recount, based on the accuracy of the last estimate. */
   #nextRecountFactor([bucket, ...others]: readonly Bucket[], { bytes }: CountedSlice): number {
     if (bucket === undefined || others.length > 0) return 1;
-    const isEstimateOff = Math.abs(this.#estimateBytes(bucket) - bytes) > deviationMin * bytes;
+    const isEstimateOff = Math.abs(estimateBytes(bucket) - bytes) > deviationMin * bytes;
     return isEstimateOff ? 1 : Math.min(recountFactorMax, bucket.recountFactor * 2);
-  }
-
-  #learn(bucket: Bucket, slice: CountedSlice): void {
-    if (bucket.putKeys < samplePutsMin || bucket.keys === 0) return;
-    const share = Math.min(1, Math.max(0, (slice.keys - bucket.keys + bucket.deletedKeys) / bucket.putKeys));
-    // A slice that ended early missed some new keys, so it can only raise the estimated fraction.
-    if (slice.next === null || share > this.#newShare) this.#newShare += (share - this.#newShare) / 8;
-  }
-
-  #estimateKeys(bucket: Bucket): number {
-    return Math.max(0, bucket.keys + this.#newKeyShare(bucket) * bucket.putKeys - bucket.deletedKeys);
-  }
-
-  #estimateBytes(bucket: Bucket): number {
-    const keys = bucket.keys + bucket.putKeys;
-    const rowBytes = keys === 0 ? 0 : (bucket.bytes + bucket.putBytes) / keys;
-    return Math.max(0, bucket.bytes + this.#newKeyShare(bucket) * bucket.putBytes - bucket.deletedKeys * rowBytes);
-  }
-
-  #newKeyShare(bucket: Bucket): number {
-    return bucket.keys === 0 ? 1 : this.#newShare;
   }
 
   /** Returns the buckets that cover exactly [start, end), splitting those that cross its bounds. */
@@ -294,9 +349,9 @@ export class SizeMap {
     const at = this.#indexOf(key);
     const bucket = must(this.#buckets[at], 'a bucket');
     if (bucket.start.equals(key)) return at;
-    const accuracy = bucket.accuracy === 'unseen' ? 'unseen' : 'guessed';
+    const accuracy = worseOf(bucket.accuracy, 'guessed');
     const right = emptyBucket(Buffer.from(key), accuracy);
-    for (const field of ['keys', 'bytes', 'putKeys', 'putBytes', 'deletedKeys'] as const) {
+    for (const field of totals) {
       right[field] = bucket[field] / 2;
       bucket[field] /= 2;
     }
@@ -313,9 +368,8 @@ export class SizeMap {
       const right = this.#buckets[i + 1];
       joined.push(left);
       if (right === undefined) continue;
-      for (const field of ['keys', 'bytes', 'putKeys', 'putBytes', 'deletedKeys'] as const) left[field] += right[field];
-      if (right.accuracy === 'unseen') left.accuracy = 'unseen';
-      else if (right.accuracy === 'guessed' && left.accuracy === 'counted') left.accuracy = 'guessed';
+      for (const field of totals) left[field] += right[field];
+      left.accuracy = worseOf(left.accuracy, right.accuracy);
     }
     assert(joined.length < this.#buckets.length, 'fewer buckets than before');
     this.#buckets = joined;
@@ -337,8 +391,21 @@ export class SizeMap {
   }
 }
 
+function estimateKeys(bucket: Bucket): number {
+  return Math.max(0, bucket.keys + bucket.addedKeys - bucket.deletedKeys);
+}
+
+function estimateBytes(bucket: Bucket): number {
+  const keys = bucket.keys + bucket.addedKeys;
+  return keys === 0 ? 0 : (Math.max(0, bucket.bytes + bucket.addedBytes) * estimateKeys(bucket)) / keys;
+}
+
+function worseOf(a: Accuracy, b: Accuracy): Accuracy {
+  return accuracies.indexOf(a) < accuracies.indexOf(b) ? a : b;
+}
+
 function emptyBucket(start: Buffer, accuracy: Accuracy): Bucket {
-  const notes = { putKeys: 0, putBytes: 0, deletedKeys: 0 };
+  const notes = { putKeys: 0, putBytes: 0, deletedKeys: 0, addedKeys: 0, addedBytes: 0 };
   return {
     start,
     accuracy,

@@ -8,7 +8,7 @@ import type { Database } from '../../src/storage/rocksdb/rocksdb_binding.js';
 import { deleteRangePointsMax } from '../../src/storage/limits.js';
 import { OpBatch, RowSlabs } from '../../src/storage/op_batch.js';
 import { EmptySpans } from '../../src/storage/empty_spans.js';
-import { countSlice, RangeReader } from '../../src/storage/rocksdb/rocksdb_reader.js';
+import { RangeReader, toSizeSource } from '../../src/storage/rocksdb/rocksdb_reader.js';
 import { SizeMap } from '../../src/storage/size_map.js';
 import { loadTestedBinding } from './tested_binding.js';
 import { wrapDatabase } from './wrapped_database.js';
@@ -75,7 +75,7 @@ function crashingAt(n: number, db: Database): Database {
 
 function applierOf(db: Database, stretches = new EmptySpans()): BatchApplier {
   const reader = new RangeReader(db, stretches, () => 0);
-  const sizes = new SizeMap((start, end, slices) => countSlice(reader, start, end, slices));
+  const sizes = new SizeMap(toSizeSource(db, reader));
   return new BatchApplier(db, sizes, stretches);
 }
 

@@ -260,3 +260,35 @@ t.test('a scan reads in batches again after a pause has made one batch slow', (t
   t.ok(counts.filter((count) => count === 1).length < 2 * scanStepRows);
   t.end();
 });
+
+t.test('a slow disk is not mistaken for tombstones, which are still found on it', (t) => {
+  const rows = new TombstoneDatabase(200_000);
+  const spans = new EmptySpans();
+  let [cursors, diskMs] = [0, 0];
+  const openCursor = (options: CursorOptions): RowCursor => {
+    const cursor = rows.openCursor(options);
+    cursors++;
+    const read: RowCursor['read'] = (count) => {
+      diskMs += 1.5;
+      const steps = Array.from({ length: count }, () => cursor.read(1));
+      return { rows: steps.flatMap((step) => step.rows), finished: steps.some((step) => step.finished) };
+    };
+    return { ...cursor, read };
+  };
+  const reader = new RangeReader({ openCursor }, spans, () => diskMs + rows.passed / passedPerMs);
+  const list = (from: number): number =>
+    reader.read({ ...everything, start: keyOf(from), limit: 50, reverse: false }).rows.length;
+  const lists = 200;
+  let found = 0;
+  for (let i = 0; i < lists; i++) found += list(50 * (i % 20));
+  t.equal(found, 50 * lists);
+  t.ok(cursors < 1.2 * lists, `${cursors} cursors`);
+  t.ok(spans.count < 10, `${spans.count} spans`);
+
+  for (let i = 100_000; i < 199_999; i++) rows.delete(i);
+  t.equal(list(100_000) + list(100_000), 2);
+  const before = rows.passed;
+  t.equal(list(100_000), 1);
+  t.equal(rows.passed, before);
+  t.end();
+});

@@ -1,27 +1,48 @@
 import t from 'tap';
 import { Prng } from '../../src/base/prng.js';
 import type { RangeSize } from '../../src/storage/engine.js';
-import { sizeBucketsMax, sizeRecheckKeys, sizeRecheckEstimatesMax } from '../../src/storage/limits.js';
-import { type CountedSlice, SizeMap } from '../../src/storage/size_map.js';
+import {
+  sizeBucketsMax,
+  sizeCountBurstMs,
+  sizeCountShare,
+  sizeRecheckKeys,
+  sizeRecheckEstimatesMax,
+} from '../../src/storage/limits.js';
+import { type CountedSlice, SizeMap, type SizeSource } from '../../src/storage/size_map.js';
 import { SortedMap } from '../../src/storage/memory/memory_engine.js';
 
 const none = Buffer.alloc(0);
 const sliceRows = 400;
+const zeros = Buffer.alloc(16_384);
 
 /** A SizeMap over in-memory rows, with a count of the rows that it has scanned. */
 class Rows {
   readonly map = new SortedMap();
-  readonly sizes: SizeMap;
   counted = 0;
+  lookups = 0;
+  /** The clock, and what a slice and a lookup add to it. */
+  nowMs = 0;
+  sliceMs = 0;
+  lookupMs = 0;
+  readonly #source: SizeSource = {
+    countSlice: (start, end, slices) => this.#count(start, end, slices),
+    readValueLength: (key) => {
+      this.lookups++;
+      this.nowMs += this.lookupMs;
+      return this.map.get(key)?.length;
+    },
+    nowMs: () => this.nowMs,
+  };
+  sizes = new SizeMap(this.#source);
 
-  constructor() {
-    this.sizes = new SizeMap((start, end, slices) => this.#count(start, end, slices));
+  restart(): void {
+    this.sizes = new SizeMap(this.#source, this.sizes.save());
   }
 
   put(key: string, valueBytes: number): void {
-    const value = Buffer.alloc(valueBytes);
-    this.map.put(Buffer.from(key), value);
+    const value = zeros.subarray(0, valueBytes);
     this.sizes.notePut(Buffer.from(key), value);
+    this.map.put(Buffer.from(key), value);
   }
 
   delete(key: string): void {
@@ -56,6 +77,7 @@ class Rows {
       reverse: false,
     });
     const bytes = page.rows.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
+    this.nowMs += this.sliceMs;
     this.counted += page.rows.length + 1;
     const last = page.rows.at(-1);
     return {
@@ -112,7 +134,7 @@ void t.test('overlapping ranges share their counts', (t) => {
   t.end();
 });
 
-void t.test('estimates include new rows, and recounts learn to distinguish overwrites', (t) => {
+void t.test('estimates include new rows, but not overwrites', (t) => {
   const rows = filled(4_000);
   rows.settle();
   const { counted } = rows;
@@ -143,7 +165,7 @@ void t.test('recounts of overwritten rows back off, and resume after an unexpect
     }
     return (rows.counted - before) / 301;
   };
-  t.equal(countsOf(8), 8, 'it has to learn first that these are no new rows');
+  t.ok(countsOf(8) >= 2, 'the first estimates are verified');
   countsOf(64);
   const trusting = countsOf(32);
   t.ok(trusting <= 32 / 4, `one count for several times the range's own bytes of writes, not ${trusting}`);
@@ -285,15 +307,87 @@ void t.test('rows that arrive faster than they are counted are attributed to the
   };
   for (const [name, position] of Object.entries(orders)) {
     const rows = new Rows();
-    const value = Buffer.alloc(valueBytes);
-    for (let i = 0; i < count; i++) {
-      rows.map.put(Buffer.from(key(position(i))), value);
-      rows.sizes.notePut(Buffer.from(key(position(i))), value);
-    }
+    for (let i = 0; i < count; i++) rows.put(key(position(i)), valueBytes);
     t.comment(name);
     near(t, Number(rows.ask().middle?.toString().slice(1, 7)), count / 2);
     near(t, rows.ask('', key(count / 4)).keys, count / 4);
     near(t, rows.ask(key(count / 4), '').keys, (count * 3) / 4);
   }
+  t.end();
+});
+
+void t.test('without any count, sizes follow inserts, overwrites and shrinking values in adjacent ranges', (t) => {
+  const rows = new Rows();
+  rows.deleteRange('', '');
+  const count = 10_000;
+  for (const prefix of 'ab') for (let i = 0; i < count; i++) rows.put(prefix + key(i), 4_096);
+  for (let i = 0; i < 3 * count; i++) {
+    rows.put(`a${key(i % count)}`, 4_096);
+    rows.put(`b${key(i % count)}`, 3_072);
+    rows.put(`c${key(i)}`, 4_096);
+  }
+  const saved = rows.sizes.save();
+  const sum = (field: 'keys' | 'bytes'): number => saved.reduce((total, bucket) => total + bucket[field], 0);
+  const truth = rows.map.measure(none, none);
+  near(t, sum('keys'), truth.keys);
+  near(t, sum('bytes'), truth.bytes);
+  t.equal(rows.counted, 0);
+  near(t, rows.ask('a', 'b').keys, count);
+  near(t, rows.ask('c', 'd').keys, 3 * count);
+  t.end();
+});
+
+void t.test('under steady writes, counting keeps to its share of the time and reaches every range', (t) => {
+  const rows = filled(6_400);
+  const bounds = Array.from({ length: 16 }, (_, i) => [key(400 * i), key(400 * (i + 1))] as const);
+  for (const range of bounds) rows.settle(...range);
+  rows.sliceMs = 10;
+  const prng = new Prng(3);
+  const seconds = 300;
+  const countedLate = new Set<string>();
+  for (let second = 0; second < seconds; second++) {
+    for (let i = 0; i < 2_000; i++) rows.put(key(prng.int(0, 6_399)), prng.int(1, 2_000));
+    rows.nowMs += 1_000;
+    for (const range of bounds) {
+      const { counted } = rows;
+      rows.ask(...range);
+      if (rows.counted > counted && second > 30) countedLate.add(range[0]);
+    }
+  }
+  const countingMs = rows.nowMs - seconds * 1_000;
+  t.ok(countingMs <= sizeCountBurstMs + rows.nowMs * sizeCountShare + 3 * rows.sliceMs, `${countingMs} ms`);
+  t.equal(countedLate.size, bounds.length);
+  t.end();
+});
+
+void t.test('slow lookups are made rarely, and the estimate still follows the inserts', (t) => {
+  const rows = new Rows();
+  rows.deleteRange('', '');
+  rows.lookupMs = 1;
+  const count = 400_000;
+  for (let i = 0; i < count; i++) rows.sizes.notePut(Buffer.from(key(i)), zeros.subarray(0, 1_024));
+  t.ok(rows.lookups < count / 500, `${rows.lookups} lookups`);
+  const keys = rows.sizes.save().reduce((sum, bucket) => sum + bucket.keys, 0);
+  near(t, keys, count);
+  t.end();
+});
+
+void t.test('saved sizes are complete after a restart, and counts correct what a crash has lost', (t) => {
+  const rows = filled(8_000);
+  rows.settle();
+  for (let i = 4_000; i < 8_000; i++) rows.map.delete(Buffer.from(key(i)));
+  rows.restart();
+  t.strictSame(rows.ask(), { keys: 8_000, bytes: 800_000, complete: true });
+  t.equal(rows.sizes.estimate(none, none, true).complete, false, 'a quota does not rely on them');
+  rows.settle();
+  t.strictSame(rows.sizes.estimate(none, none, true), { keys: 4_000, bytes: 400_000, complete: true });
+  t.end();
+});
+
+void t.test('a range that was never counted remains incomplete after a restart', (t) => {
+  const rows = filled(4_000);
+  rows.ask();
+  rows.restart();
+  t.strictSame(rows.ask(), { keys: 800, bytes: 80_000, complete: false });
   t.end();
 });

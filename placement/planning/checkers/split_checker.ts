@@ -1,6 +1,8 @@
+import { freshSizesVersion } from '../../../src/model/cluster_version.js';
 import { replicaOn } from '../../../src/model/shard_rules.js';
 import { Partitioning } from '../../../src/net/gen/skerry/v1/meta.js';
 import type { ShardStatus } from '../../view/cluster_view.js';
+import type { BlockingReason } from '../blocking_reason.js';
 import type { ShardSizes } from '../planning_settings.js';
 import type { ShardRecord } from '../../state/state_records.js';
 import type { PlanningContext } from '../planning_context.js';
@@ -18,22 +20,21 @@ const tokensPerSlot = 4;
  * values.
  *
  * A split for load has a long cooldown, because it does not help if the load is on one key. A shard that has
- * grown waits only briefly: with ascending keys, the last shard receives all writes and is soon full again.
+ * grown waits only until it reports its new size: with ascending keys, the last shard receives all writes and
+ * is soon full again.
  */
 export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckResult {
-  const { view, operators, sizes } = context;
+  const { view, sizes } = context;
   const status = view.status(shard.shardId);
   const share = Math.min(1, view.state.shards.countShards(shard.keyspaceId) / context.targetShardCount(shard));
   if (status === undefined) return healthy;
-  const excessSize = status.sizeKnown ? describeExcessSize(status, sizes, share) : null;
+  const isSizeFresh = status.sizeKnown && status.version === shard.epoch.version;
+  const excessSize = isSizeFresh ? describeExcessSize(status, sizes, share) : null;
   const reason = excessSize ?? describeExcessLoad(status, sizes, share);
   if (reason === null || maxParts(shard) < 2) return healthy;
   const desired = { kind, reason };
   if (context.isPaused('splits')) return { kind: 'deferred', desired, blocker: { kind: 'paused' } };
-  const blocker =
-    excessSize !== null || share < 1
-      ? operators.growthBlocker(shard.shardId, view.nowMs)
-      : operators.reshapeBlocker(shard.shardId, view.nowMs);
+  const blocker = findCooldown(context, shard, excessSize !== null, share < 1);
   if (blocker !== null) return { kind: 'deferred', desired, blocker };
   // Every store must apply the split. An unreachable store would later receive messages for a shard that it
   // does not know.
@@ -49,6 +50,18 @@ export function checkSplit(context: PlanningContext, shard: ShardRecord): CheckR
       version: shard.epoch.version,
     },
   ]);
+}
+
+function findCooldown(
+  { view, operators }: PlanningContext,
+  { shardId }: ShardRecord,
+  isForSize: boolean,
+  isEarly: boolean,
+): BlockingReason | null {
+  if (isForSize && view.state.clusterVersion.active >= freshSizesVersion)
+    return operators.retryBlocker(shardId, view.nowMs);
+  if (isForSize || isEarly) return operators.growthBlocker(shardId, view.nowMs);
+  return operators.reshapeBlocker(shardId, view.nowMs);
 }
 
 /** Describes the size threshold that the shard exceeds, or returns null if there is none. */

@@ -76,6 +76,7 @@ export class BatchApplier {
   /** Writes one batch that has range deletes. Any merged operations must be flushed first. */
   writeWithRanges(parts: readonly Buffer[]): void {
     assert(!this.dirty, 'a batch with range deletes is applied alone');
+    visitAll(parts, this.#noteSize);
     if (this.#addAsPoints(parts)) {
       this.flush(false);
     } else {
@@ -85,7 +86,7 @@ export class BatchApplier {
       this.#runRanges(parts);
       this.largeRanges++;
     }
-    visitAll(parts, this.#note);
+    visitAll(parts, this.#noteSpan);
   }
 
   /** Completes a batch that a crash interrupted. Call it once, before any other method. */
@@ -154,19 +155,23 @@ export class BatchApplier {
 
   readonly #mergePoint = (kind: number, key: Buffer, value: Buffer): void => {
     this.#visitPoint(kind, key, value);
-    this.#note(kind, key, value);
+    this.#noteSize(kind, key, value);
+    this.#noteSpan(kind, key, value);
   };
 
-  readonly #note = (kind: number, key: Buffer, value: Buffer): void => {
+  readonly #noteSize = (kind: number, key: Buffer, value: Buffer): void => {
+    if (kind === putOp) this.#sizes.notePut(key, value);
+    else if (kind === deleteRangeOp) this.#sizes.noteRange(key, value);
+    else this.#sizes.noteDelete(key);
+  };
+
+  readonly #noteSpan = (kind: number, key: Buffer, value: Buffer): void => {
     if (kind === putOp) {
-      this.#sizes.notePut(key, value);
       this.#emptySpans.notePut(key);
     } else if (kind === deleteRangeOp) {
-      this.#sizes.noteRange(key, value);
       const { start, end } = rowBounds(key, value);
       this.#emptySpans.noteRange(start, end);
     } else {
-      this.#sizes.noteDelete(key);
       this.#emptySpans.noteDelete(key);
     }
   };

@@ -1,3 +1,4 @@
+import { AssertionError } from '../../base/assert.js';
 import { isBelow, keyAfter } from '../../model/encoded_key.js';
 import type { EmptySpans } from '../empty_spans.js';
 import type { RangePage, RangeScan, Row } from '../engine.js';
@@ -10,17 +11,21 @@ import {
   sizeSliceBytes,
   sizeSliceRows,
   slowStepMs,
+  slowStepMsMax,
   viewSliceBytes,
   viewSliceRows,
 } from '../limits.js';
 import { measure, PageRows } from '../scan_options.js';
-import type { CountedSlice } from '../size_map.js';
+import type { CountedSlice, SizeSource } from '../size_map.js';
 import type { CursorRows, Database, ViewCursor } from './rocksdb_binding.js';
 
 const emptyBuffer = Buffer.alloc(0);
 const noop = (): void => undefined;
 /** The assumed minimum read throughput for values, so that large values are not mistaken for tombstones. */
 const valueBytesPerMs = 256 * 1024;
+/** How a slow and a fast step change the threshold. It settles where one step in about 200 is slow. */
+const slowStepRise = 1.5;
+const slowStepDecay = 0.998;
 
 interface RangeSlice {
   readonly rows: readonly Row[];
@@ -36,6 +41,7 @@ export class RangeReader {
   readonly #db: Pick<Database, 'openCursor'>;
   readonly #emptySpans: EmptySpans;
   readonly #nowMs: () => number;
+  #slowStepMs = slowStepMs;
 
   constructor(db: Pick<Database, 'openCursor'>, emptySpans: EmptySpans, nowMs: () => number) {
     this.#db = db;
@@ -61,7 +67,7 @@ export class RangeReader {
     let slowBatches = 0;
     const foundNone = (to: Buffer, valueBytes: number): void => {
       const tookMs = nowMs - fromMs - valueBytes / valueBytesPerMs;
-      if (isWide || tookMs >= slowStepMs)
+      if (isWide || this.#isSlowStep(tookMs))
         this.#emptySpans.recordEmpty(reverse ? to : from, reverse ? from : to, tookMs, isWide);
       if (isWide) lostMs += tookMs;
       isWide = false;
@@ -85,7 +91,7 @@ export class RangeReader {
         for (let count = 1; ; count = singleRows-- > 0 ? 1 : Math.min(page.rowsLeft + 1, scanStepRows)) {
           const { rows: flat, finished } = cursor.read(count);
           nowMs = this.#nowMs();
-          wasSlow = count > 1 && nowMs - fromMs - sumLengths(flat) / valueBytesPerMs >= slowStepMs;
+          wasSlow = count > 1 && this.#isSlowStep(nowMs - fromMs - sumLengths(flat) / valueBytesPerMs);
           const [first, firstValue = emptyBuffer] = flat;
           if (wasSlow || first === undefined) break;
           if (count === 1) foundNone(reverse ? keyAfter(first) : first, firstValue.length);
@@ -116,6 +122,18 @@ export class RangeReader {
       else start = high;
     }
   }
+
+  /**
+   * Decides whether a step took long enough to have skipped a run of tombstones. The binding does not say
+   * where the time went, but such runs are rare and are skipped once found, whereas a slow disk delays step
+   * after step. The threshold therefore adapts until only the slowest few steps exceed it.
+   */
+  #isSlowStep(tookMs: number): boolean {
+    const isSlow = tookMs >= this.#slowStepMs;
+    const adapted = this.#slowStepMs * (isSlow ? slowStepRise : slowStepDecay);
+    this.#slowStepMs = Math.min(slowStepMsMax, Math.max(slowStepMs, adapted));
+    return isSlow;
+  }
 }
 
 function sumLengths(buffers: CursorRows['rows']): number {
@@ -136,6 +154,23 @@ export function countSlice(reader: RangeReader, start: Buffer, end: Buffer, slic
     ({ next } = read);
   }
   return { ...measure(rows), next };
+}
+
+/** Gives a SizeMap access to the live data. */
+export function toSizeSource(db: Pick<Database, 'getMany'>, reader: RangeReader): SizeSource {
+  return {
+    countSlice: (start, end, slices) => countSlice(reader, start, end, slices),
+    readValueLength: (key) => {
+      try {
+        return db.getMany([key])[0]?.length;
+      } catch (error) {
+        if (error instanceof AssertionError) throw error;
+        // An unreadable row must not fail the write that replaces it. Reads and counts report the error.
+        return null;
+      }
+    },
+    nowMs: () => performance.now(),
+  };
 }
 
 /** Rows buffered from a cursor. The page for [start, end) continues with them at index `from`. */

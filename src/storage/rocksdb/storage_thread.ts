@@ -1,4 +1,4 @@
-import { mkdirSync } from 'node:fs';
+import { existsSync, mkdirSync } from 'node:fs';
 import { parentPort, workerData } from 'node:worker_threads';
 import { AssertionError, must } from '../../base/assert.js';
 import { errorMessage } from '../../base/thrown.js';
@@ -28,7 +28,8 @@ import {
   type StorageOpenError,
   unpackBuffers,
 } from './rocksdb_protocol.js';
-import { countSlice, RangeReader, RocksdbView } from './rocksdb_reader.js';
+import { RangeReader, RocksdbView, toSizeSource } from './rocksdb_reader.js';
+import { readSavedSizes, SizeSaver } from './saved_sizes.js';
 import { syncWalFiles } from './wal_sync.js';
 
 const port = must(parentPort, 'the storage thread has a parent');
@@ -65,6 +66,7 @@ class Storage {
   readonly #directory: string;
   readonly #applier: BatchApplier;
   readonly #sizes: SizeMap;
+  readonly #sizeSaver: SizeSaver;
   readonly #emptySpans = new EmptySpans();
   readonly #reader: RangeReader;
   /** The scans that are skipping many tombstones, and the scans queued behind them. */
@@ -83,11 +85,13 @@ class Storage {
   readonly #syncs: number[] = [];
   #isSyncing = false;
 
-  constructor(db: Database, directory: string) {
+  constructor(db: Database, directory: string, isNew: boolean) {
     this.#db = db;
     this.#directory = directory;
     this.#reader = new RangeReader(db, this.#emptySpans, () => performance.now());
-    this.#sizes = new SizeMap((start, end, slices) => countSlice(this.#reader, start, end, slices));
+    this.#sizes = new SizeMap(toSizeSource(db, this.#reader), readSavedSizes(directory));
+    if (isNew) this.#sizes.noteRange(emptyBuffer, emptyBuffer);
+    this.#sizeSaver = new SizeSaver(this.#sizes, directory, () => performance.now());
     this.#applier = new BatchApplier(db, this.#sizes, this.#emptySpans);
     this.#reclaimer = new SpaceReclaimer(db, this.#applier, () => freeBytes(directory));
     try {
@@ -159,6 +163,7 @@ class Storage {
       case 'size':
         this.#read(id, () => {
           const { bytes, keys, complete, middle } = this.#sizes.estimate(start, end, call.thorough);
+          this.#sizeSaver.saveIfDue();
           return { numbers: [bytes, keys, Number(complete)], packed: packBuffers([middle ?? null]) };
         });
         return;
@@ -416,6 +421,7 @@ class Storage {
   /** Closes the database. This request arrives only after all others have completed. */
   async #handleClose(id: number): Promise<void> {
     await Promise.all(Array.from(this.#views.values(), (view) => view.close()));
+    if (this.#failure === null) this.#sizeSaver.save();
     await this.#db.close().then(
       () => this.#reply(id, done),
       // After a fatal error, which has been reported, closing is expected to fail too.
@@ -459,7 +465,8 @@ async function open(): Promise<Storage> {
   const { binding } = await loadBinding(settings.binding === undefined ? bindingNames : [settings.binding]);
   await rebuildIfCorrupt(settings.path, (path) => binding.open({ ...settings, path }));
   mkdirSync(settings.path, { recursive: true });
-  return new Storage(await binding.open(settings), settings.path);
+  const isNew = !existsSync(`${settings.path}/CURRENT`);
+  return new Storage(await binding.open(settings), settings.path, isNew);
 }
 
 open().then(

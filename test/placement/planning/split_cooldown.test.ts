@@ -3,6 +3,7 @@ import { newOperator, transition } from '../../../placement/operators/operator.j
 import { checkSplit } from '../../../placement/planning/checkers/split_checker.js';
 import { growingCooldownMs, shardSizesDefault } from '../../../placement/planning/planning_settings.js';
 import { must } from '../../../src/base/assert.js';
+import { freshSizesVersion } from '../../../src/model/cluster_version.js';
 import { Shard } from '../../../src/net/gen/skerry/v1/meta.js';
 import { ShardReport } from '../../../src/net/gen/skerry/v1/placement.js';
 import { fixedView, nowMs, type ShardSpec } from '../support/fixed_view.js';
@@ -11,8 +12,15 @@ const { splitBytes, splitKeys, splitWork, restMs } = shardSizesDefault;
 const replicas = { 1: 'v', 2: 'v', 3: 'v' };
 
 /** Returns what the checker decides for a shard whose last split ended `agoMs` ago. */
-function decide(status: Omit<ShardSpec, 'replicas'>, agoMs: number, perStore = 0, succeeded = true): string {
+function decide(
+  status: Omit<ShardSpec, 'replicas'>,
+  agoMs: number,
+  perStore = 0,
+  succeeded = true,
+  version = freshSizesVersion,
+): string {
   const view = fixedView({ stores: [{}, {}, {}], shards: [{ replicas, ...status }] });
+  t.intercept(view.state, 'clusterVersion', { value: { active: version, required: version } });
   const context = view.context({ perStore });
   const shard = must(view.shards[0], 'a shard');
   const first = checkSplit(context, shard);
@@ -25,11 +33,26 @@ function decide(status: Omit<ShardSpec, 'replicas'>, agoMs: number, perStore = 0
   return isResting ? `wait ${result.blocker.untilMs - nowMs}` : result.kind;
 }
 
-t.test('a shard that outgrows its limits again, as with ascending keys, waits only briefly', async (t) => {
-  for (const status of [{ bytes: splitBytes + 1 }, { keys: splitKeys + 1 }]) {
-    t.equal(decide(status, growingCooldownMs - 1), 'wait 1');
-    t.equal(decide(status, growingCooldownMs), 'plan');
+const oversized = [{ bytes: splitBytes + 1 }, { keys: splitKeys + 1 }];
+
+t.test('a shard that outgrows its limits again, as with ascending keys, is split at once', async (t) => {
+  for (const status of oversized) t.equal(decide(status, 0), 'plan');
+});
+
+t.test('a split by size waits briefly after a failure, and while stores may report outdated sizes', async (t) => {
+  for (const status of oversized) {
+    t.equal(decide(status, growingCooldownMs - 1, 0, false), 'wait 1');
+    t.equal(decide(status, growingCooldownMs, 0, false), 'plan');
+    t.equal(decide(status, growingCooldownMs - 1, 0, true, freshSizesVersion - 1), 'wait 1');
+    t.equal(decide(status, growingCooldownMs, 0, true, freshSizesVersion - 1), 'plan');
   }
+});
+
+t.test('a shard whose last report predates its descriptor is not split', async (t) => {
+  const { shards, context } = fixedView({ stores: [{}, {}, {}], shards: [{ replicas, bytes: 2 * splitBytes }] });
+  const shard = must(shards[0], 'a shard');
+  const epoch = { ...shard.epoch, version: shard.epoch.version + 1 };
+  t.equal(checkSplit(context(), { ...shard, epoch }).kind, 'healthy');
 });
 
 t.test('a shard that is still busy after a split waits for the full cooldown', async (t) => {
