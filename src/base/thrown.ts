@@ -33,3 +33,8 @@ export function errorMessage(thrown: unknown): string {
 export function hasCode(thrown: unknown, code: string): boolean {
   return isError(thrown) && 'code' in thrown && thrown.code === code;
 }
+
+/** Returns true for an error of the operating system, such as a missing file or a full disk. */
+export function isSystemError(error: unknown): boolean {
+  return error instanceof Error && 'syscall' in error;
+}

@@ -4,7 +4,9 @@ export function directoryBytes(directory: string): number {
   let bytes = 0;
   for (const name of readdirSync(directory)) {
     // A compaction may have deleted the file since the directory was listed.
-    bytes += statSync(`${directory}/${name}`, { throwIfNoEntry: false })?.size ?? 0;
+    const stats = statSync(`${directory}/${name}`, { throwIfNoEntry: false });
+    // RocksDB's log may begin with a hole (rocksdb/info_log.ts).
+    if (stats !== undefined) bytes += name === 'LOG' ? Math.min(stats.size, stats.blocks * 512) : stats.size;
   }
   return bytes;
 }

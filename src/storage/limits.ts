@@ -50,8 +50,13 @@ export const harperDeleteSliceKeys = 512;
 export const harperDeferredRangesMax = 4_096;
 /** Keys per multi-get of the harper binding, which has no bound on bytes: 256 MiB of the largest values. */
 export const harperGetSliceKeys = 32;
-/** Bytes of one of RocksDB's own LOG files with the harper binding, which keeps five. */
-export const harperInfoLogBytes = 1024 * 1024;
+
+/** The size above which RocksDB's own LOG file is rotated. */
+export const infoLogBytesMax = 1024 * 1024;
+/** The rotated LOG files that are kept with nxtedition. harper keeps as many. */
+export const oldInfoLogsMax = 4;
+/** The interval at which the size of the LOG file is checked with nxtedition, in milliseconds. */
+export const infoLogCheckMs = 10_000;
 
 /** One in this many deleted keys becomes a scan checkpoint. Skipping that many takes under 1 ms. */
 export const scanCheckpointStride = 512;

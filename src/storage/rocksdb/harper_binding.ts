@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { hasCode, errorMessage, toError } from '../../base/thrown.js';
 import type { Row } from '../engine.js';
 import { afterAllKeys, fillKey, type RowRange } from '../keys.js';
-import { harperDeferredRangesMax, harperDeleteSliceKeys, harperGetSliceKeys, harperInfoLogBytes } from '../limits.js';
+import { harperDeferredRangesMax, harperDeleteSliceKeys, harperGetSliceKeys, infoLogBytesMax } from '../limits.js';
 import { keyAfter } from '../../model/encoded_key.js';
 import { readCompactionState } from './compaction_state.js';
 import { DeferredRanges, type RowWrite, type StoredRows, visibleParts } from './deferred_ranges.js';
@@ -80,7 +80,7 @@ function openDatabase(harper: HarperModule, settings: StorageSettings): Database
       maxWriteBufferSizeToMaintain: 1,
       parallelismThreads: backgroundJobs,
       infoLogLevel: infoLogLevelWarn,
-      maxLogFileSize: harperInfoLogBytes,
+      maxLogFileSize: infoLogBytesMax,
     });
     useOwnBuffers(database);
     return new Connection(harper, database, release);

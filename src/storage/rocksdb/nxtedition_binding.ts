@@ -1,7 +1,9 @@
 import { errorMessage, hasCode } from '../../base/thrown.js';
 import { callAsync } from '../call_async.js';
 import type { RowRange } from '../keys.js';
+import { infoLogCheckMs } from '../limits.js';
 import { readCompactionState } from './compaction_state.js';
+import { trimInfoLogs } from './info_log.js';
 import { flushByFilling } from './nxtedition_flush.js';
 import type { NativeBatch, NativeDatabase, NativeIterator, NxteditionModule } from './nxtedition_module.js';
 import {
@@ -22,22 +24,30 @@ import {
  *
  * - Snapshots. A view is a long-lived iterator without bounds.
  * - A flush (nxtedition_flush.ts).
+ * - A limit on RocksDB's log (info_log.ts).
  */
 export function nxteditionBinding(native: NxteditionModule): RocksdbBinding {
   return {
     open: async (settings) => {
       const { path, compression, cacheBytes, writeBufferBytes, backgroundJobs } = withDefaults(settings);
       const db = native.db_init(path);
+      // The package allows six memtables of a quarter of its budget each.
+      const memtableMemoryBudget = Math.ceil((writeBufferBytes * 4) / 6);
       const options = {
         createIfMissing: true,
         compression,
         walCompression: false,
         cacheSize: cacheBytes,
         parallelism: backgroundJobs,
-        ...(compression ? ({ compaction: 'level', memtableMemoryBudget: writeBufferBytes } as const) : {}),
+        infoLogLevel: 'warn' as const,
+        ...(compression ? ({ compaction: 'level', memtableMemoryBudget } as const) : {}),
       };
-      await callAsync((done) => native.db_open(db, options, done)).catch(rethrow);
-      return new NxteditionDatabase(native, db);
+      const trimLogs = (): void => trimInfoLogs(path, Date.now());
+      // An attempt that fails starts a new log too.
+      await callAsync((done) => native.db_open(db, options, done))
+        .catch(rethrow)
+        .finally(trimLogs);
+      return new NxteditionDatabase(native, db, setInterval(trimLogs, infoLogCheckMs).unref());
     },
   };
 }
@@ -45,8 +55,10 @@ export function nxteditionBinding(native: NxteditionModule): RocksdbBinding {
 class NxteditionDatabase implements Database {
   readonly #native: NxteditionModule;
   readonly #db: NativeDatabase;
+  readonly #logTimer: NodeJS.Timeout;
 
-  constructor(native: NxteditionModule, db: NativeDatabase) {
+  constructor(native: NxteditionModule, db: NativeDatabase, logTimer: NodeJS.Timeout) {
+    this.#logTimer = logTimer;
     this.#native = native;
     this.#db = db;
   }
@@ -108,6 +120,7 @@ class NxteditionDatabase implements Database {
   }
 
   close(): Promise<void> {
+    clearInterval(this.#logTimer);
     return callAsync((done) => this.#native.db_close(this.#db, done)).catch(rethrow);
   }
 

@@ -45,6 +45,8 @@ interface OpenOptions {
   walCompression: boolean;
   /** Block cache bytes; an unsigned 32-bit integer. */
   cacheSize: number;
+  /** Without a level, RocksDB's log is discarded. */
+  infoLogLevel: 'warn';
   /** 'level' uses zstd on all levels except L0 and the base level, and respects memtableMemoryBudget. */
   compaction?: 'level' | 'universal';
   memtableMemoryBudget?: number;

@@ -1,5 +1,6 @@
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { crc32 } from 'node:zlib';
+import { isSystemError } from '../../base/thrown.js';
 import { sizeSaveIntervalMs, sizeSaveShare } from '../limits.js';
 import type { SavedBucket, SizeMap } from '../size_map.js';
 
@@ -53,10 +54,6 @@ function encodeBuckets(buckets: readonly SavedBucket[]): Buffer {
   }
   file.writeUInt32LE(crc32(file.subarray(checksumBytes)));
   return file;
-}
-
-function isSystemError(error: unknown): boolean {
-  return error instanceof Error && 'syscall' in error;
 }
 
 export class SizeSaver {
