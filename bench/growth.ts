@@ -2,13 +2,15 @@ import { join } from 'node:path';
 import { createHistogram } from 'node:perf_hooks';
 import { must } from '../src/base/assert.js';
 import type { AdminClient, SkerryClient } from '../src/client/index.js';
+import type { CompactionStats } from '../src/storage/engine.js';
 import { BenchCluster, keyspace, pause } from './support/bench_cluster.js';
 import { keepOutstanding, keepRate, type LoadOutcome } from './support/drive.js';
 import { GrowingData } from './support/growing_data.js';
-import { rebalanceMsMax, writableMsMax } from './support/limits.js';
-import { directoryBytes, peakRssBytes } from './support/process_meters.js';
+import { compactionMsMax, rebalanceMsMax, writableMsMax } from './support/limits.js';
+import { whileEvicting } from './support/page_cache.js';
+import { cpuSeconds, directoryBytes, diskReadBytes, peakRssBytes } from './support/process_meters.js';
 import type { Figures } from './support/report.js';
-import { workload } from './support/workload.js';
+import { parseSelection, workload } from './support/workload.js';
 
 const specs = {
   gb: { kind: 'number', about: 'data per store, in GB', default: 10, min: 0.01, max: 1_000 },
@@ -16,6 +18,11 @@ const specs = {
   stores: { kind: 'integer', about: 'stores, each with a replica of every shard', default: 3, min: 1, max: 3 },
   value: { kind: 'integer', about: 'bytes per value', default: 1_024, min: 16, max: 65_536 },
   seconds: { kind: 'integer', about: 'duration of the gets and of the moves', default: 30, min: 1, max: 3_600 },
+  phases: {
+    kind: 'text',
+    about: 'what follows the load and the restart: some of compacted,evicted,moves',
+    default: 'moves',
+  },
 } as const;
 
 const callers = 256;
@@ -35,8 +42,14 @@ interface Setup {
  * `npm run bench -- growth --gb 10 --order ascending` fills an ordered keyspace that starts as one shard,
  * with default settings and incompressible values. At a tenth of the size and at the full size, it reports
  * the load so far, the restart of a killed store, uniform gets, and puts while replicas move to a new store.
+ *
+ * `--phases compacted,evicted` repeats the gets once compaction has caught up, and again while the table
+ * files are evicted from the page cache (Linux only).
  */
-export const run = workload('growth', specs, async ({ gb, order, stores, value, seconds }, report) => {
+export const run = workload('growth', specs, async ({ gb, order, stores, value, seconds, phases }, report) => {
+  const laterPhases = { compacted: getCompacted, evicted: getEvicted, moves: move };
+  const selected = parseSelection('phases', phases, Object.keys(laterPhases));
+  const later = Object.entries(laterPhases).flatMap(([name, phase]) => (selected.includes(name) ? [phase] : []));
   await using cluster = await BenchCluster.start({ stores });
   await cluster.local.createKeyspace(keyspace, { splitKeys: [], replicas: stores });
   const client = await cluster.connect({ timeoutMs: writableMsMax });
@@ -45,8 +58,8 @@ export const run = workload('growth', specs, async ({ gb, order, stores, value, 
     const setup = { cluster, admin, client, data, seconds };
     for (const [name, rows] of Object.entries({ tenth: Math.round(data.rows / 10), full: data.rows })) {
       const figures: Record<string, number> = {};
-      for (const measure of [() => load(setup, rows), () => restart(setup), () => move(setup)]) {
-        const measured = await measure();
+      for (const measure of [() => load(setup, rows), restart, ...later]) {
+        const measured = await measure(setup);
         console.log(name, measured);
         Object.assign(figures, measured);
       }
@@ -85,21 +98,63 @@ async function load({ cluster, admin, client, data }: Setup, rows: number): Prom
 }
 
 /** Kills and restarts a store, and compares the gets directly afterwards with the gets that follow. */
-async function restart({ cluster, client, data, seconds }: Setup): Promise<Figures> {
-  const store = must(cluster.local.stores[0], 'a store');
-  const get = async (): Promise<unknown> => must(await client.get(data.randomLoadedKey()), 'a loaded value');
+async function restart(setup: Setup): Promise<Figures> {
+  const store = must(setup.cluster.local.stores[0], 'a store');
   await store.kill();
   const startMs = performance.now();
   await store.start();
-  await Promise.all(Array.from({ length: callers }, get));
-  const restartMs = performance.now() - startMs;
-  const first = requireSuccess(await keepOutstanding(callers, seconds, get));
-  const later = requireSuccess(await keepOutstanding(callers, seconds, get));
+  await Promise.all(Array.from({ length: callers }, () => getRandom(setup)));
   return {
-    'restart s': restartMs / 1_000,
-    'gets after the restart/s': first.done / first.seconds,
-    'gets/s': later.done / later.seconds,
-    'get p99 ms': p99Ms([later]),
+    'restart s': (performance.now() - startMs) / 1_000,
+    ...(await measureGets(setup, ' after the restart')),
+    ...(await measureGets(setup, '')),
+  };
+}
+
+async function getCompacted(setup: Setup): Promise<Figures> {
+  const startMs = performance.now();
+  while ((await readCompaction(setup)).debtBytes > 0) {
+    if (performance.now() > startMs + compactionMsMax) throw new Error(`compaction took over ${compactionMsMax} ms`);
+    await pause(500);
+  }
+  return {
+    'wait for compaction s': (performance.now() - startMs) / 1_000,
+    ...(await measureGets(setup, ' compacted')),
+  };
+}
+
+function getEvicted(setup: Setup): Promise<Figures> {
+  return whileEvicting(setup.cluster.local.dataDir, () => measureGets(setup, ' evicted'));
+}
+
+async function getRandom({ client, data }: Setup): Promise<unknown> {
+  return must(await client.get(data.randomLoadedKey()), 'a loaded value');
+}
+
+/** Measures uniform gets. The stores' CPU time and disk reads include those of compactions. */
+async function measureGets(setup: Setup, label: string): Promise<Figures> {
+  const stores = setup.cluster.local.stores.filter((store) => store.running);
+  const total = (meter: (pid: number) => number): number => stores.reduce((sum, { pid }) => sum + meter(pid), 0);
+  const { debtBytes, level0Files } = await readCompaction(setup);
+  const [readBefore, cpuBefore] = [total(diskReadBytes), total(cpuSeconds)];
+  const outcome = requireSuccess(await keepOutstanding(callers, setup.seconds, () => getRandom(setup)));
+  return {
+    [`gets${label}/s`]: outcome.done / outcome.seconds,
+    [`get p99${label} ms`]: p99Ms([outcome]),
+    [`disk KiB per get${label}`]: (total(diskReadBytes) - readBefore) / 1_024 / outcome.done,
+    [`store µs per get${label}`]: ((total(cpuSeconds) - cpuBefore) * 1e6) / outcome.done,
+    [`compaction debt${label} MiB`]: debtBytes / mebibyte,
+    [`level 0 files${label}`]: level0Files,
+  };
+}
+
+/** Returns the largest values among the stores, which update them every few seconds. */
+async function readCompaction({ cluster }: Setup): Promise<CompactionStats> {
+  const stores = await cluster.storeMetrics();
+  const largest = (name: string): number => Math.max(...stores.map((metrics) => must(metrics.get(name), name)));
+  return {
+    debtBytes: largest('skerry_engine_compaction_debt_bytes'),
+    level0Files: largest('skerry_engine_level0_files'),
   };
 }
 

@@ -201,6 +201,12 @@ function serviceMetrics({ counter, gauge, histogram }: Meter, store: Store): voi
   );
   const { engine } = store.replicas;
   gauge('engine_write_backlog_bytes', 'Bytes waiting to be written to the engine.', () => engine.writeBacklogBytes);
+  gauge(
+    'engine_compaction_debt_bytes',
+    'Estimated bytes that RocksDB still has to compact.',
+    () => engine.compactionStats.debtBytes,
+  );
+  gauge('engine_level0_files', 'Table files in level 0 of RocksDB.', () => engine.compactionStats.level0Files);
   const cache = (): CacheStats => engine.cacheStats ?? noCache;
   counter('value_cache_hits_total', 'Values read from the in-process cache.', () => cache().hits);
   counter('value_cache_misses_total', 'Values read from the engine.', () => cache().misses);

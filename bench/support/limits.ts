@@ -26,3 +26,7 @@ export const pageLinesMax = 240;
 /** The intervals at which a failover and the marking of a slow store are polled for, in milliseconds. */
 export const failoverPollMs = 50;
 export const slowMarkPollMs = 250;
+/** How long compaction may take to catch up after a load. */
+export const compactionMsMax = 30 * 60_000;
+/** The pause between two evictions of the table files from the page cache. */
+export const evictionPauseMs = 500;

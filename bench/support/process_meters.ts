@@ -49,6 +49,12 @@ function readStatusBytes(pid: number, field: string): number {
   return Number(new RegExp(`^${field}:\\s+(\\d+) kB$`, 'm').exec(readFileSync(file, 'utf8'))?.[1] ?? NaN) * 1024;
 }
 
+/** Returns the bytes that a process has read from the disk, or NaN if /proc or the process does not exist. */
+export function diskReadBytes(pid: number): number {
+  const file = `/proc/${pid}/io`;
+  return existsSync(file) ? Number(/^read_bytes: (\d+)$/m.exec(readFileSync(file, 'utf8'))?.[1] ?? NaN) : NaN;
+}
+
 /** Returns the total size of the files in a directory and its subdirectories. */
 export function directoryBytes(directory: string): number {
   const names = readdirSync(directory, { recursive: true, encoding: 'utf8' });

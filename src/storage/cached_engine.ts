@@ -2,6 +2,7 @@ import { assert, must } from '../base/assert.js';
 import { inRange } from '../model/encoded_key.js';
 import type {
   CacheStats,
+  CompactionStats,
   EncodedPage,
   EncodedScan,
   Engine,
@@ -53,6 +54,10 @@ export class CachedEngine implements Engine {
 
   get usable(): boolean {
     return this.#inner.usable;
+  }
+
+  get compactionStats(): CompactionStats {
+    return this.#inner.compactionStats;
   }
 
   get cacheStats(): CacheStats {

@@ -20,6 +20,8 @@ export interface Engine {
   readonly usable: boolean;
   /** Statistics of the value cache, or null if this engine has none. */
   readonly cacheStats: CacheStats | null;
+  /** The state of compaction as of the last diskBytes(). */
+  readonly compactionStats: CompactionStats;
   newBatch(): EngineBatch;
   /**
    * The bytes of batches whose write() has not settled. Callers that do not await their writes must apply
@@ -94,6 +96,13 @@ export interface CacheStats {
   readonly misses: number;
   readonly entries: number;
   readonly bytes: number;
+}
+
+export interface CompactionStats {
+  /** RocksDB's estimate of the bytes that compactions must rewrite until no level exceeds its target. */
+  readonly debtBytes: number;
+  /** A read may have to search every file in level 0. */
+  readonly level0Files: number;
 }
 
 export interface RangeSize {

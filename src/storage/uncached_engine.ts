@@ -1,5 +1,6 @@
 import { encodePage } from './encoded_page.js';
 import {
+  type CompactionStats,
   type EncodedPage,
   type EncodedScan,
   type EngineBatch,
@@ -18,6 +19,7 @@ import { packPage, unpackPage } from './rocksdb/rocksdb_protocol.js';
 /** The base class of engines that have no value cache. */
 export abstract class UncachedEngine {
   readonly cacheStats = null;
+  compactionStats: CompactionStats = { debtBytes: 0, level0Files: 0 };
   writeBacklogBytes = 0;
   /** The first fatal failure: every later call is rejected with it (INV-24). */
   protected failure: EngineError | null = null;

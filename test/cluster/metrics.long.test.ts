@@ -29,6 +29,7 @@ const storeMetrics = [
   ...['event_loop_lag_seconds', 'operations_in_flight', 'operations_in_flight_bytes', 'engine_write_backlog_bytes'],
   ...['busy_rejections_total', 'admission_refusals_total', 'deadlines_expired_total', 'raft_messages_dropped_total'],
   ...['disk_total_bytes', 'disk_free_bytes', 'disk_used_bytes', 'write_seconds', 'build_info'],
+  ...['engine_compaction_debt_bytes', 'engine_level0_files'],
   ...['disk_stalled', 'disk_full', 'placement_session_up', 'quarantined_replicas'],
   ...['read_seconds', 'lock_wait_seconds', 'conflicts_total', 'slow_requests_total', 'request_errors_total'],
 ];

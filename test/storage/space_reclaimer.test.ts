@@ -70,7 +70,7 @@ t.test('each flush adds a file to level 0, even if nothing was written', async (
   for (const level0Files of [1, 2]) {
     for (const step = db.prepareFlush(); step(););
     while (db.compactionState().isBusy) await setTimeout(5);
-    t.strictSame(db.compactionState(), { isBusy: false, bufferedDeletes: 0, level0Files });
+    t.strictSame(db.compactionState(), { isBusy: false, bufferedDeletes: 0, debtBytes: 0, level0Files });
   }
 });
 

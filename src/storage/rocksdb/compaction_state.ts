@@ -13,6 +13,7 @@ export function readCompactionState(getProperty: (name: string) => string | unde
   return {
     isBusy: busyProperties.some((name) => count(name) > 0),
     bufferedDeletes: count('num-deletes-active-mem-table') + count('num-deletes-imm-mem-tables'),
+    debtBytes: count('estimate-pending-compaction-bytes'),
     level0Files: count('num-files-at-level0'),
   };
 }

@@ -1,4 +1,4 @@
-import { EngineError, type EngineErrorCode } from '../engine.js';
+import { type CompactionStats, EngineError, type EngineErrorCode } from '../engine.js';
 import type { RowRange } from '../keys.js';
 
 /**
@@ -72,12 +72,11 @@ export interface ViewCursor {
   close(): void;
 }
 
-export interface CompactionState {
+export interface CompactionState extends CompactionStats {
   /** True while a flush, a compaction or the deletion of a range is running or due. */
   readonly isBusy: boolean;
   /** The point tombstones that have not been flushed. */
   readonly bufferedDeletes: number;
-  readonly level0Files: number;
 }
 
 /** The settings for opening a database. */

@@ -200,7 +200,14 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   }
 
   diskBytes(): Promise<number> {
-    return this.#request({ kind: 'diskBytes' }, null, ({ numbers }) => numbers?.[0] ?? 0);
+    return this.#request(
+      { kind: 'diskBytes' },
+      null,
+      ({ numbers: [bytes = 0, debtBytes = 0, level0Files = 0] = [] }) => {
+        this.compactionStats = { debtBytes, level0Files };
+        return bytes;
+      },
+    );
   }
 
   async reclaimSpace(isSpaceLow: boolean): Promise<void> {

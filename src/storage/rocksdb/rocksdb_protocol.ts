@@ -52,8 +52,10 @@ export type StorageCall =
   | { readonly kind: 'closeView'; readonly view: number }
   /** Returns numbers [more], which is 1 if there is more to do. */
   | { readonly kind: 'reclaim'; readonly isSpaceLow: boolean }
-  /** The id of an openView request becomes the view's id. diskBytes returns numbers [bytes]. */
-  | { readonly kind: 'openView' | 'diskBytes' | 'sync' | 'close' };
+  /** Returns numbers [bytes, debtBytes, level0Files]. */
+  | { readonly kind: 'diskBytes' }
+  /** The id of an openView request becomes the view's id. */
+  | { readonly kind: 'openView' | 'sync' | 'close' };
 
 export interface StorageReply {
   readonly id: number;

@@ -168,7 +168,10 @@ class Storage {
         });
         return;
       case 'diskBytes':
-        this.#read(id, () => ({ numbers: [directoryBytes(this.#directory)] }));
+        this.#read(id, () => {
+          const { debtBytes, level0Files } = this.#db.compactionState();
+          return { numbers: [directoryBytes(this.#directory), debtBytes, level0Files] };
+        });
         return;
       case 'reclaim':
         this.#handleReclaim(id, call.isSpaceLow);
