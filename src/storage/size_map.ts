@@ -169,7 +169,7 @@ export class SizeMap {
     bucket.putBytes += weight * (key.length + value.length);
   }
 
-  /** Looks up the row that a put replaces, and adds the difference for the `weight` puts that it represents. */
+  /** Looks up the row that a put replaces, and adds the difference for the `weight` puts it represents. */
   #addGrowth(key: Buffer, value: Buffer, weight: number): void {
     const beganMs = this.#source.nowMs();
     const oldLength = this.#source.readValueLength(key);
