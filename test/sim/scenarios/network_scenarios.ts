@@ -1,6 +1,6 @@
 import { healthyAfterMs, healthyAfterMsMax } from '../../../placement/limits.js';
 import { LivenessError } from '../verdict.js';
-import { expectRecovery, moveLeader, type Stage } from './stage.js';
+import { expectRecovery, moveLeader, type Stage, waitTimeoutMs } from './stage.js';
 
 /** The leader's store loses packets. It must lose its leaders, and get some again only once it has healed. */
 export async function storeLosesPackets({ cluster, admin, kv, shard, leader }: Stage): Promise<void> {
@@ -18,6 +18,9 @@ export async function storeLosesPackets({ cluster, admin, kv, shard, leader }: S
   await cluster.createKeyspace('lossy', { splitKeys: ['b', 'c', 'd', 'e', 'f', 'g'], replicas: 3 });
   await moveLeader(cluster, shard, leader);
   net.setPacketLoss(leader.name, 0.1);
+  // Balancing or an election may take its leaders before it is marked.
+  const markedByMs = clock.nowMs + waitTimeoutMs;
+  while ((await findCause()) === undefined && clock.nowMs < markedByMs) await clock.advance(500);
   await expectRecovery(cluster, () => (countLeaders() === 0 ? null : `the lossy ${leader.name} still leads`));
   for (let second = 0; second < (2 * healthyAfterMs) / 1_000; second++) {
     await clock.resolve(kv.set('first', second));
