@@ -93,9 +93,9 @@ const measure = workload('slow-store', specs, async (options, report) => {
 
 /**
  * `npm run bench -- slow-store` injects a fault into one of three stores, and into the leader of three etcd
- * members. Half of the calls are puts and half are gets, in an open loop at half of the measured capacity. Each
- * fault gets a new cluster, whose calm phase is the baseline. `--healthy 15` also counts how often a store is
- * marked as slow in 15 minutes without a fault.
+ * members. Half of the calls are puts and half are gets, in an open loop at half of the measured capacity.
+ * Each fault gets a new cluster, whose calm phase is the baseline. `--healthy 15` also counts how often a
+ * store is marked as slow in 15 minutes without a fault.
  */
 export const run: Workload = (args) => (hasPrivateNetwork() ? measure(args) : rerunInPrivateNetwork());
 

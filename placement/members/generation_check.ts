@@ -124,7 +124,9 @@ export class GenerationCheck {
     return stores.length === 0 || 2 * confirming.length > stores.length;
   }
 
-  /** Asks the stores that do not report, in rotation. A result is true if its store has a later generation. */
+  /**
+   * Asks the stores that do not report, in rotation. A result is true if its store has a later generation.
+   */
   #askStores(): Promise<boolean>[] {
     const { runtime, dialStore, state } = this.#options;
     const silent = this.#stores().filter(({ storeId }) => !this.#isReporting(storeId));

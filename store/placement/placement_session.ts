@@ -73,7 +73,8 @@ export class PlacementSession {
     this.#timers = [
       runtime.every(reportIntervalMs, () => {
         reports.checkProgress();
-        // The store's report describes the shards that it leads, so placement must know of their changes first.
+        // The store's report describes the shards that it leads, so placement must know of their changes
+        // first.
         this.#flush();
         this.#send({ store: storeReport(), activity: activity.take() });
       }),

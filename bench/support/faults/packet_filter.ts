@@ -4,8 +4,9 @@ import { networkInterfaces } from 'node:os';
 import { UsageError } from '../workload.js';
 
 /**
- * Network faults on the loopback interface of a private network namespace. nftables tells the servers apart by
- * the group id that each was started with, and marks their connections so that a rule covers both directions.
+ * Network faults on the loopback interface of a private network namespace. nftables tells the servers apart
+ * by the group id that each was started with, and marks their connections so that a rule covers both
+ * directions.
  */
 
 /** A server as the packet filter sees it. */
