@@ -22,6 +22,7 @@ const workloads: Readonly<Record<string, string>> = {
   groups: 'the cost of active and idle shards',
   failover: 'the time from kill -9 of a store until all shards accept writes',
   'slow-store': 'one store with a slow disk, network or CPU, compared with etcd',
+  'slow-disk': 'reads and conditional writes of a store with 1 ms per disk read',
   rebalance: 'adding one store and draining another',
   growth: 'throughput, latency, memory and restart time as a store fills',
   restart: 'the startup time of a store with many shards',

@@ -22,6 +22,7 @@ const workloads: Readonly<Record<string, string>> = {
   application: 'application --length short',
   random: 'growth --order random --stores 1 --value 16384 --seconds 10',
   ascending: 'growth --order ascending --stores 1 --value 16384 --seconds 10',
+  slowDisk: 'slow-disk --against 317fdd80',
   active: 'groups --active 16,4096 --idle= --warmup 10 --seconds 5 --runs 2',
   idle: 'groups --active= --idle 16,10000 --warmup 15 --seconds 10 --runs 1',
   snapshot: 'snapshot --mib 256 --rounds 2',

@@ -12,6 +12,7 @@ const programs = {
   'skerry-placement': 'dist/placement/run_placement.js',
   // Threads and child processes are started by the name of a file next to the running one.
   storage_thread: 'dist/src/storage/rocksdb/storage_thread.js',
+  reader_thread: 'dist/src/storage/rocksdb/reader_thread.js',
   script_worker: 'dist/src/frontends/redis/scripts/script_worker.js',
   job_watchdog: 'dist/src/tools/cli/job_watchdog.js',
 };

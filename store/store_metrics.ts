@@ -207,6 +207,11 @@ function serviceMetrics({ counter, gauge, histogram }: Meter, store: Store): voi
     () => engine.compactionStats.debtBytes,
   );
   gauge('engine_level0_files', 'Table files in level 0 of RocksDB.', () => engine.compactionStats.level0Files);
+  gauge(
+    'engine_reader_threads',
+    'Threads that read concurrently because the disk is slow.',
+    () => engine.readerThreads,
+  );
   const cache = (): CacheStats => engine.cacheStats ?? noCache;
   counter('value_cache_hits_total', 'Values read from the in-process cache.', () => cache().hits);
   counter('value_cache_misses_total', 'Values read from the engine.', () => cache().misses);

@@ -66,6 +66,10 @@ export class CachedEngine implements Engine {
     return { hits, misses, entries: this.#cache.size, bytes: this.#cache.bytes };
   }
 
+  get readerThreads(): number {
+    return this.#inner.readerThreads;
+  }
+
   get writeBacklogBytes(): number {
     return this.#inner.writeBacklogBytes;
   }

@@ -14,5 +14,6 @@ export function encodePage(page: RangePage, { reverse, userKeyAt }: EncodedScan)
   return {
     body: encodeRowsResult({ rows, more: last !== undefined, nextKey }),
     mayExpire: rows.some(({ row }) => mayExpire(row)),
+    ...(page.isLate && { isLate: true }),
   };
 }

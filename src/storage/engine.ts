@@ -5,7 +5,7 @@ import type { RowRange } from './keys.js';
  *
  * Ordering: calls on one engine take effect in the order in which they are made. A read issued after write()
  * sees that write even if its promise has not settled, so a turn's applies and reads need not wait for each
- * other.
+ * other. Reads may settle in any order, but only a scan can see a later write.
  *
  * Durability: write() resolves when the batch is visible and atomic with respect to a process crash, but
  * before it is on disk. sync() resolves when all earlier writes are on disk. A failed write or sync is fatal:
@@ -22,6 +22,8 @@ export interface Engine {
   readonly cacheStats: CacheStats | null;
   /** The state of compaction as of the last diskBytes(). */
   readonly compactionStats: CompactionStats;
+  /** The threads that read while the disk is slow, as of the latest reply. */
+  readonly readerThreads: number;
   newBatch(): EngineBatch;
   /**
    * The bytes of batches whose write() has not settled. Callers that do not await their writes must apply
@@ -56,8 +58,8 @@ export interface Engine {
    */
   getMany(keys: readonly Buffer[], bytesMax?: number): Promise<(Buffer | null)[]>;
   /**
-   * Returns one consistent page of [start, end). An empty `end` means unbounded. A scan that skips many
-   * tombstones lets later calls run first, and may see their writes.
+   * Returns one consistent page of [start, end). An empty `end` means unbounded. A scan that waits for
+   * the disk or skips many tombstones lets later calls run first, and may see their writes (`isLate`).
    */
   scan(options: RangeScan): Promise<RangePage>;
   /**
@@ -150,6 +152,8 @@ export interface RangeScan extends RowRange {
   readonly reverse: boolean;
   /** Truncates each value to this many bytes. 0 returns only keys. By default, values are not truncated. */
   readonly valueBytesMax?: number;
+  /** Makes later calls wait for the disk reads of this scan, so that only tombstones can make it late. */
+  readonly inOrder?: boolean;
 }
 
 export interface Row {
@@ -161,6 +165,8 @@ export interface RangePage {
   readonly rows: readonly Row[];
   /** True if there may be more rows. The next page may still be empty. */
   readonly more: boolean;
+  /** Present if the page may include writes that were issued after the scan. */
+  readonly isLate?: true;
 }
 
 export interface EncodedScan extends RangeScan {
@@ -168,7 +174,7 @@ export interface EncodedScan extends RangeScan {
   readonly userKeyAt: number;
 }
 
-export interface EncodedPage {
+export interface EncodedPage extends Pick<RangePage, 'isLate'> {
   /** A RowsResult (src/net/wire/read_codec.ts). It includes expired rows. */
   readonly body: Buffer;
   /** True if a row of the page has an expiry. */

@@ -15,10 +15,13 @@
  *     RocksdbEngine  (rocksdb_engine.ts)
  *       write, getMany, scan, sync … become requests    adjacent writes ─▶ one RocksDB batch
  *       (rocksdb_protocol.ts) as they are called
- *       └─ one message per turn, at most two in         adjacent getMany calls ─▶ one multi-get
- *          flight; other requests queue ───────────▶    scans and views (rocksdb_reader.ts)
+ *       └─ one message per turn, at most two in         gets (point_reads.ts) and scans
+ *          flight; other requests queue ───────────▶      (live_scans.ts), here or in readers
+ *                                                       views (rocksdb_reader.ts)
  *                                                       range sizes (size_map.ts)
  *       promises settle  ◀──────────────────────────    └─ replies, with values in transferred memory
+ *
+ * While reads wait for the disk, the storage thread passes them to reader threads (reader_pool.ts).
  *
  * An engine has these states:
  *
@@ -35,7 +38,7 @@
  * - rocksdb/ is the default engine: both sides of the storage thread, their protocol, the rebuild of a
  *   corrupt database (rebuild.ts), and an adapter for each of the two production bindings
  *   (rocksdb_binding.ts, load_binding.ts). It uses nxtedition where that loads, and harper elsewhere. It does
- *   not interpret keys or values. Binding calls block, so only code on the storage thread makes them.
+ *   not interpret keys or values. Binding calls block, so only the storage and reader threads make them.
  * - memory/ is a deterministic engine for tests and the simulator, built on a copy-on-write sorted map. It
  *   has no I/O, clock or randomness of its own. crash() simulates a machine crash.
  * - dev/ is the development engine, for systems on which neither production binding loads. It runs only if
@@ -49,6 +52,7 @@
  *
  * Limitations:
  *
+ * - The seeks of views block the storage thread, and so do their reads with the harper binding.
  * - The binding cannot estimate sizes from RocksDB's file metadata. size_map.ts samples writes and counts
  *   rows instead.
  * - The write buffer size can be set only together with compression, because the binding couples the two.

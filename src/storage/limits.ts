@@ -44,6 +44,31 @@ export const viewSliceBytes = 512 * 1024;
 /** The maximum number of rows in such a slice. */
 export const viewSliceRows = 4_096;
 
+/** Gets go to reader threads once a key takes this long on average. A handoff costs a fraction of it. */
+export const slowGetMs = 0.2;
+/** Scans go to reader threads once finding the first row takes this long on average. */
+export const slowSeekMs = 0.6;
+/** The assumed minimum read throughput for values, so that large values are not mistaken for delays. */
+export const readBytesPerMs = 256 * 1024;
+/** The keys that the storage thread reads at once. It bounds the stall when the disk turns slow. */
+export const inlineGetKeysMax = 32;
+/** The share of the storage thread that reads keys itself to notice that the disk is fast again. */
+export const getProbeShare = 0.02;
+/** The maximum number of reader threads, and therefore of concurrent disk reads. */
+export const readerThreadsMax = 24;
+/** The reader threads that start at the same time. Each keeps a processor busy while it loads its code. */
+export const readerStartsMax = 2;
+/** The reader threads that may run scans. The others stay available for gets. */
+export const readerScansMax = 16;
+/** The maximum number of keys in one job. A read that arrives when all threads are busy waits for one job. */
+export const readerJobKeysMax = 8;
+/** A reader thread exits after it has been idle for between once and twice this time. */
+export const readerIdleMs = 60_000;
+/** The young generation of a reader thread's heap, in MiB. A job allocates little, and keeps nothing. */
+export const readerYoungHeapMb = 4;
+/** The view reads that may occupy libuv's pool. The Raft log needs the rest of its four threads. */
+export const pooledViewReadsMax = 2;
+
 /** Keys that the harper binding deletes in one background step: a few milliseconds of the storage thread. */
 export const harperDeleteSliceKeys = 512;
 /** Ranges that the harper binding deletes in the background. Above this, a write waits until one is done. */
@@ -161,5 +186,6 @@ assert(keyBytesMax + 64 <= engineKeyBytesMax, 'a user key with its prefix fits a
 assert(valueBytesMax + 1024 <= engineValueBytesMax, 'a user value with its framing fits an engine value');
 assert(scanBytesMax + valueBytesMax <= getManyBytesMax, 'a scan page is within the limits of getMany');
 assert(frameBytesMax <= writeBacklogBytesMax / 8, 'several of the largest frames fit the write backlog');
+assert(readerScansMax < readerThreadsMax, 'scans leave reader threads for gets');
 assert(cacheBytesMin <= cacheBytesDefault, 'the default cache is large enough');
 assert(2 * heldBytesMax <= freeSlabsMax * rowSlabBytes, 'consecutive batches reuse the free slabs');

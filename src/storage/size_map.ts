@@ -21,6 +21,16 @@ export interface CountedSlice {
   readonly next: Buffer | null;
 }
 
+/** A slice that an estimate needs. See SizeSource.countSlice(). */
+export interface SliceRequest {
+  readonly start: Buffer;
+  readonly end: Buffer;
+  readonly slices: 1 | 2;
+}
+
+/** Yields the slices that it needs. Each count must be current when it is passed back. */
+export type Counting<Result> = Generator<SliceRequest, Result, CountedSlice>;
+
 /** The rows whose size is estimated. */
 export interface SizeSource {
   /** Counts from `start` on, up to `slices` times the rows and bytes of a slice. */
@@ -202,13 +212,22 @@ export class SizeMap {
   }
 
   estimate(start: Buffer, end: Buffer, thorough = false): RangeSize {
+    const counting = this.estimateInSteps(start, end, thorough);
+    for (let step = counting.next(); ;) {
+      if (step.done === true) return step.value;
+      step = counting.next(this.#source.countSlice(step.value.start, step.value.end, step.value.slices));
+    }
+  }
+
+  /** Like estimate(), but the caller counts the slices. Writes and other estimates may run in between. */
+  *estimateInSteps(start: Buffer, end: Buffer, thorough: boolean): Counting<RangeSize> {
     if (end.length > 0 && Buffer.compare(start, end) >= 0) return { bytes: 0, keys: 0, complete: true };
     if (thorough) this.#trackedSince ??= this.#writes;
     if (thorough || this.#hasUnseen(start, end)) {
-      this.#count(start, end, thorough);
+      yield* this.#count(start, end, thorough);
     } else if (this.#budget.admits(this.#source.nowMs())) {
       const beganMs = this.#source.nowMs();
-      this.#count(start, end, false);
+      yield* this.#count(start, end, false);
       this.#budget.spend(this.#source.nowMs() - beganMs);
     }
     const { first, last } = this.#cutOut(start, end);
@@ -232,10 +251,10 @@ export class SizeMap {
   }
 
   /** Does the counting of one estimate. */
-  #count(start: Buffer, end: Buffer, thorough: boolean): void {
-    let small = this.#recountWorst(start, end, Infinity, thorough) ? sizeSmallBucketsMax : 0;
-    while (small > 0 && this.#recountWorst(start, end, sizeSmallKeys, false)) small--;
-    this.#recheckSmall(start, end);
+  *#count(start: Buffer, end: Buffer, thorough: boolean): Counting<void> {
+    let small = (yield* this.#recountWorst(start, end, Infinity, thorough)) ? sizeSmallBucketsMax : 0;
+    while (small > 0 && (yield* this.#recountWorst(start, end, sizeSmallKeys, false))) small--;
+    yield* this.#recheckSmall(start, end);
   }
 
   /** Returns the first bucket boundary that has about half of `totalBytes` before it, or null. */
@@ -259,7 +278,7 @@ export class SizeMap {
    * Counts a slice of the least certain bucket in [start, end). A finite `keysMax` restricts this to buckets
    * that had at most that many keys at their last count. Returns false if nothing was counted.
    */
-  #recountWorst(start: Buffer, end: Buffer, keysMax: number, thorough: boolean): boolean {
+  *#recountWorst(start: Buffer, end: Buffer, keysMax: number, thorough: boolean): Counting<boolean> {
     const { first, last } = this.#cutOut(start, end);
     let worst = -1;
     let worstScore = 0;
@@ -282,12 +301,12 @@ export class SizeMap {
     if (this.#buckets[worst]?.accuracy !== 'counted') {
       while (to < last && this.#buckets[to]?.accuracy !== 'counted') to++;
     }
-    this.#recount(worst, to);
+    yield* this.#recount(worst, to);
     return true;
   }
 
   /** Recounts one small bucket if one is due, because its few samples may have missed large changes. */
-  #recheckSmall(start: Buffer, end: Buffer): void {
+  *#recheckSmall(start: Buffer, end: Buffer): Counting<void> {
     const { first, last } = this.#cutOut(start, end);
     let due = -1;
     for (let i = first; i < last; i++) {
@@ -296,7 +315,7 @@ export class SizeMap {
         continue;
       if (++bucket.estimates >= bucket.recheckInterval && due < 0) due = i;
     }
-    if (due >= 0) this.#recount(due, due + 1);
+    if (due >= 0) yield* this.#recount(due, due + 1);
   }
 
   /** Returns the priority of recounting a bucket, or 0 if its estimate is good enough. */
@@ -312,10 +331,13 @@ export class SizeMap {
   }
 
   /** Counts a slice of buckets [first, last) and replaces the covered part with one counted bucket. */
-  #recount(first: number, last: number): void {
-    const { start, accuracy } = must(this.#buckets[first], 'a bucket');
+  *#recount(from: number, to: number): Counting<void> {
+    const { start, accuracy } = must(this.#buckets[from], 'a bucket');
+    const end = this.#bucketEnd(to - 1);
+    const slice = yield { start, end, slices: accuracy === 'counted' ? 2 : 1 };
     this.#counts++;
-    const slice = this.#source.countSlice(start, this.#bucketEnd(last - 1), accuracy === 'counted' ? 2 : 1);
+    // The buckets may have been divided or merged while the slice was counted.
+    const { first, last } = this.#cutOut(start, end);
     const covered = this.#buckets.slice(first, slice.next === null ? last : this.#indexOf(slice.next) + 1);
     const recountFactor = accuracy === 'counted' && slice.next === null ? this.#nextRecountFactor(covered, slice) : 1;
     const recheckInterval =

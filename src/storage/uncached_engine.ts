@@ -20,6 +20,7 @@ import { packPage, unpackPage } from './rocksdb/rocksdb_protocol.js';
 export abstract class UncachedEngine {
   readonly cacheStats = null;
   compactionStats: CompactionStats = { debtBytes: 0, level0Files: 0 };
+  readerThreads = 0;
   writeBacklogBytes = 0;
   /** The first fatal failure: every later call is rejected with it (INV-24). */
   protected failure: EngineError | null = null;

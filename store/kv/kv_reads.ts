@@ -1,4 +1,5 @@
 import { must } from '../../src/base/assert.js';
+import { markReached } from '../../src/base/coverage_marks.js';
 import type { Runtime } from '../../src/base/runtime.js';
 import { Consistency } from '../../src/net/gen/skerry/v1/kv.js';
 import type { Group } from '../../src/consensus/host/host.js';
@@ -115,14 +116,21 @@ export class KvReads {
       machine.timeEpoch === timeEpoch;
     const locks = op.consistency === Consistency.STALE ? null : machine.locks;
     const range = { ...scan, prefix: machine.shardKeys.hashed ? scan.prefix : Buffer.alloc(0) };
-    this.#startRead(
+    let inOrder = false;
+    const read: ShardRead = this.#startRead(
       call,
       [],
       async (_found, filter, retry) => {
-        const result = unchanged() ? await scanShardEncoded(this.#replicas.engine, shard, filter, scan, locks) : null;
+        const result = unchanged()
+          ? await scanShardEncoded(this.#replicas.engine, shard, filter, scan, locks, inOrder)
+          : null;
         if (filter.isClockBehind) retry();
         else if (result === null || !unchanged()) call.fail(epochError(this.#replicas, machine));
-        else if (Buffer.isBuffer(result)) call.complete(ResultKind.rows, result);
+        else if (result === 'overtaken') {
+          markReached('scan-overtaken');
+          inOrder = true;
+          this.#batcher.run(read);
+        } else if (Buffer.isBuffer(result)) call.complete(ResultKind.rows, result);
         else retry(result);
       },
       range,
@@ -154,7 +162,7 @@ export class KvReads {
     engineKeys: readonly Buffer[],
     response: (found: Rows, filter: ExpiryFilter, retry: (conflict?: LockConflict) => void) => void | Promise<void>,
     range?: ShardRead['range'],
-  ): void {
+  ): ShardRead {
     let leaderTimeMs = leaderTimeFor(call.op, call.machine);
     const retry = (conflict?: LockConflict): void => {
       if (conflict !== undefined) this.#batcher.waitForLock(read, conflict);
@@ -177,6 +185,7 @@ export class KvReads {
     this.#countConsistency(call.op);
     if (call.op.consistency === Consistency.STALE) this.#batcher.run(read);
     else this.#batcher.add(read);
+    return read;
   }
 
   /**

@@ -184,7 +184,7 @@ export class ReadBatcher {
     if (!this.#mayRead(read)) return;
     const { timeUs } = read.call.machine;
     try {
-      const bounds = { limit: 1, maxBytes: 1, valueBytesMax: rowHeaderBytesMax };
+      const bounds = { limit: 1, maxBytes: 1, valueBytesMax: rowHeaderBytesMax, inOrder: true };
       const { rows } = await this.#replicas.engine.scan({ start, end: keyAfter(start), reverse: false, ...bounds });
       await this.#finish(read, [rows[0]?.value ?? null], timeUs);
     } catch (error) {

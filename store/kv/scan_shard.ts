@@ -4,13 +4,20 @@ import { toEncodedKey } from '../../src/storage/keys.js';
 import type { Shard } from '../../src/net/gen/skerry/v1/meta.js';
 import type { KeyRow, RowsResult, ScanOp } from '../../src/net/wire/kv_codec.js';
 import { countRowsBelow, decodeRowsResult, encodeRowsResult } from '../../src/net/wire/kv_codec.js';
-import { rowHeaderBytesMax, sliceRowHeader } from '../../src/net/wire/row_codec.js';
+import { mayExpire, rowHeaderBytesMax, sliceRowHeader } from '../../src/net/wire/row_codec.js';
 import { scanBytesMax, scanRowsDefault, scanRowsMax } from '../../src/base/limits.js';
 import type { ExpiryFilter } from './expiry_filter.js';
 import { scanStepRowsMax, scanVisitedRowsMax } from '../limits.js';
 import { ShardKeys } from '../shard/shard_keys.js';
 import type { LockConflict, LockTable } from '../transactions/lock_table.js';
 import { findRangeBlocker } from '../transactions/visibility.js';
+
+/**
+ * A page that includes later writes is the shard's state at some moment during the scan, but the locks and
+ * the time were captured before it. It is valid only if neither can matter: no lock was taken meanwhile, and
+ * no row has an expiry. Otherwise the result is `overtaken`, and the scan must be repeated with `inOrder`.
+ */
+export type Overtaken = 'overtaken';
 
 /**
  * Returns the encoded result of scanShard(), or the lock that blocks it. If no row has to be examined, the
@@ -22,20 +29,23 @@ export async function scanShardEncoded(
   expiry: ExpiryFilter,
   scan: ScanOp,
   locks: LockTable | null,
-): Promise<Buffer | LockConflict> {
+  inOrder: boolean,
+): Promise<Buffer | LockConflict | Overtaken> {
   const keys = new ShardKeys(shard);
   const { start, end } = keys.scanRange(scan);
   const { reverse, keysOnly, countOnly = false, countBelow } = scan;
   const isFiltered = keys.hashed && scan.prefix.length > 0;
   if (keysOnly || countOnly || isFiltered || locks?.isEmpty === false || Buffer.compare(start, end) >= 0) {
-    const page = await scanShard(engine, shard, expiry, scan, locks);
-    if (!('rows' in page)) return page;
+    const page = await scanShard(engine, shard, expiry, scan, locks, inOrder);
+    if (page === 'overtaken' || !('rows' in page)) return page;
     return encodeRowsResult(countOnly ? { ...page, rows: [], count: countRowsBelow(page.rows, countBelow) } : page);
   }
   const limit = Math.min(pageRows(scan), scanStepRowsMax);
-  const options = { start, end, limit, maxBytes: scanBytesMax, reverse, userKeyAt: keys.userKeyAt };
-  const { body, mayExpire } = await engine.scanEncoded(options);
-  if (!mayExpire) return body;
+  const options = { start, end, limit, maxBytes: scanBytesMax, reverse, userKeyAt: keys.userKeyAt, inOrder };
+  const lockPuts = locks?.putCount;
+  const { body, mayExpire: hasExpiry, isLate } = await engine.scanEncoded(options);
+  if (isLate && (hasExpiry || locks?.putCount !== lockPuts)) return 'overtaken';
+  if (!hasExpiry) return body;
   const page = decodeRowsResult(body);
   const rows = page.rows.filter(({ row }) => !expiry.hasExpired(row));
   return rows.length === page.rows.length ? body : encodeRowsResult({ ...page, rows });
@@ -61,7 +71,8 @@ export async function scanShard(
   expiry: ExpiryFilter,
   scan: ScanOp,
   locks: LockTable | null,
-): Promise<RowsResult | LockConflict> {
+  inOrder = false,
+): Promise<RowsResult | LockConflict | Overtaken> {
   const keys = new ShardKeys(shard);
   let { start, end } = keys.scanRange(scan);
   const limit = pageRows(scan);
@@ -76,15 +87,19 @@ export async function scanShard(
     const rowsMax = Math.min(rowLimit, scanStepRowsMax);
     // Capture the locks at the same point in time as the rows.
     const lockSnapshot = locks === null || locks.isEmpty ? null : locks.snapshot();
+    const lockPuts = locks?.putCount;
     const page = await engine.scan({
       start,
       end,
       limit: rowsMax,
       maxBytes: scanBytesMax - bytes,
       reverse: scan.reverse,
+      inOrder,
       // The row header is needed to check the expiry.
       ...(scan.keysOnly ? { valueBytesMax: rowHeaderBytesMax } : {}),
     });
+    if (page.isLate && (locks?.putCount !== lockPuts || page.rows.some(({ value }) => mayExpire(value))))
+      return 'overtaken';
     more = page.more;
     const visitedBefore = visited;
     for (const [at, { key, value: row }] of page.rows.entries()) {

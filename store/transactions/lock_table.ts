@@ -69,6 +69,7 @@ export class LockTable {
   #bytes = 0;
   #rangeCount = 0;
   #rangeBytes = 0;
+  #putCount = 0;
   /** Callbacks of local requests that wait for a lock, or null if there are none. They are not replicated. */
   #waiters: Set<() => void> | null = null;
 
@@ -89,6 +90,11 @@ export class LockTable {
   /** Whether a transaction has locked a key or a range. Commit records do not count. */
   get hasLocks(): boolean {
     return this.#lockCount + this.#rangeCount > 0;
+  }
+
+  /** Increases whenever a lock may have been taken. It is local to this table and is not replicated. */
+  get putCount(): number {
+    return this.#putCount;
   }
 
   /** The number of locks and commit records. */
@@ -324,6 +330,7 @@ export class LockTable {
     assert(isNew, 'a key has one lock row');
     if (ranges.length > 0) (this.#rangeRows ??= new BTree()).set(toMapKey(key), row);
     this.#account(row, 1);
+    this.#putCount++;
   }
 
   #drop(row: LockRow): void {

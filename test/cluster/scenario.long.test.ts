@@ -19,6 +19,7 @@ import {
   killEachStore,
   loseStore,
   minutes,
+  onSlowDisk,
 } from './scenario/store_phases.js';
 
 /*
@@ -49,7 +50,9 @@ const busyPhase = (title: string, run: Phase): Promise<void> =>
   phase(title, (t) => registers.atFullSpeed(run(t, scenario)));
 
 await phase('orders on one item complete while the store that leads it is killed', killDuringRush);
-await phase('each store is killed during splits and leader transfers, and catches up', killEachStore);
+await phase('each store is killed during splits and leader transfers, and catches up on a slow disk', (t) =>
+  onSlowDisk(t, scenario, () => killEachStore(t, scenario)),
+);
 await phase('kill -9 of all stores at once loses no acknowledged write', async (t) => {
   await killAllStores(t, cluster);
   await untilHealthy(scenario);

@@ -57,6 +57,7 @@ export class Faults {
   }
 
   async begin(): Promise<void> {
+    for (const machine of this.#cluster.machines) machine.slowReadMs = this.#plan.readMs;
     await this.#cluster.clock.resolve(this.#connected());
   }
 
@@ -98,6 +99,7 @@ export class Faults {
     net.resetConditions();
     for (const machine of machines) {
       machine.slowSyncMs = 0;
+      machine.slowReadMs = 0;
       machine.disk.totalBytes = diskBytes;
       machine.expectedFaults.delete('fullDisk');
       machine.resume();
@@ -219,8 +221,12 @@ export class Faults {
   slowSync(): boolean {
     const machine = this.#anyOf(this.#cluster.machines);
     machine.slowSyncMs = [30, 300, 2_000][this.#prng.int(0, 2)] ?? 30;
-    this.#note(`syncs of ${machine.name} take ${machine.slowSyncMs} ms and more`);
-    this.#later(this.#prng.int(500, 6_000), () => (machine.slowSyncMs = 0));
+    machine.slowReadMs = machine.slowSyncMs / 10;
+    this.#note(`syncs of ${machine.name} take ${machine.slowSyncMs} ms and more, and reads a tenth of that`);
+    this.#later(this.#prng.int(500, 6_000), () => {
+      machine.slowSyncMs = 0;
+      machine.slowReadMs = this.#plan.readMs;
+    });
     return true;
   }
 

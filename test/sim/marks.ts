@@ -32,6 +32,9 @@ export const markNames = [
   // Sessions
   'write-deduplicated',
   'write-outside-shard',
+  // Slow reads
+  'apply-pass-suspended',
+  'scan-overtaken',
   // Lock resolution
   'close-awaits-lock-resolution',
   'commit-after-deadline',

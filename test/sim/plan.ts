@@ -37,6 +37,8 @@ export interface Plan {
   /** Seeds which machines are suspended and for how long. */
   readonly sleepSeed: number;
   readonly lossSeed: number;
+  /** The mean delay of every machine's reads while there are faults. */
+  readonly readMs: number;
   /** The number of watching clients. */
   readonly watchers: number;
   readonly watcherSeed: number;
@@ -223,6 +225,7 @@ export function planOf(seed: number, change: PlanChange = {}): Plan {
     addressSeed: addresses.nextU32(),
     sleepSeed: sleeps.nextU32(),
     lossSeed: losses.nextU32(),
+    readMs: seed % 6 === 0 ? 3 : 0,
     watchers: watchers.chance(0.6) ? watchers.int(1, 3) : 0,
     watcherSeed: watchers.nextU32(),
     transactors: transactors.chance(0.6) ? transactors.int(2, 4) : 0,

@@ -28,6 +28,11 @@ export const hostLimits = Object.freeze({
   /** Bytes of values that one apply pass reads. Above it, the pass evaluates fewer entries. */
   applyReadBytes: 64 * 1024 * 1024,
   /**
+   * Passes that wait for uncached values while later ones go on. Together they read at most another
+   * applyReadBytes. Above it, the next such pass makes all groups wait.
+   */
+  suspendedPasses: 32,
+  /**
    * The number of ticks for which the engine may hold an unwritten batch of client commands. After a crash,
    * the held entries are applied again from the log.
    */

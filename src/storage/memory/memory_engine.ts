@@ -21,6 +21,11 @@ export interface MemoryEngineOptions {
    * run immediately. Calls take effect right away, except for sync(), which takes effect when it settles.
    */
   readonly settle?: (run: () => void) => void;
+  /**
+   * Lets a read of the live data complete out of order, as on a slow disk. It returns false for a read that
+   * settles as usual, and otherwise calls `complete` later. A delayed scan sees the writes up to that moment.
+   */
+  readonly delayRead?: (complete: () => void) => boolean;
   /** As in the RocksDB engine. It is needed together with failWrites(). */
   readonly onFatal?: (error: Error) => void;
 }
@@ -45,6 +50,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
   #failNext: EngineError | null = null;
   readonly #corruptKeys: Buffer[] = [];
   #dead = false;
+  #writeCount = 0;
 
   constructor(options: MemoryEngineOptions = {}, rows: SortedMap = new SortedMap()) {
     super(memorySlabBytes, false, (error) => options.onFatal?.(error));
@@ -102,6 +108,7 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
     if (error !== null) return this.#reject(error);
     const written = copyBatch(batch);
     applyTo(this.contents, written);
+    this.#writeCount++;
     this.#unsynced.push(written);
     if (this.#unsynced.length > unsyncedBatchesMax) applyTo(this.#durable, must(this.#unsynced.shift(), 'a batch'));
     this.writeBacklogBytes += written.bytes;
@@ -123,12 +130,13 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
 
   getMany(keys: readonly Buffer[], bytesMax = getManyBytesMax): Promise<(Buffer | null)[]> {
     assert(keys.length <= getManyKeysMax, 'a getMany has at most getManyKeysMax keys');
-    return this.read(() => {
+    const found = this.read(() => {
       this.#checkCorruption((corruptKey) => keys.some((key) => key.equals(corruptKey)));
       const values = keys.map((key) => this.contents.get(key));
       checkTotalSize(values, bytesMax);
       return values;
     });
+    return this.#maybeDelay(found, (values) => values);
   }
 
   approximateSize(start: Buffer, end: Buffer): Promise<RangeSize> {
@@ -155,10 +163,28 @@ export class MemoryEngine extends LocalEngine<SortedMap> implements Engine {
 
   protected page(view: SortedMap | null, options: RangeScan): Promise<RangePage> {
     assertScan(options);
-    return this.read(() => {
+    const page = this.read(() => {
       this.#checkCorruption((key) => inRange(key, options.start, options.end));
       return (view ?? this.contents).page(options);
     });
+    if (view !== null || options.inOrder === true) return page;
+    const writeCount = this.#writeCount;
+    const kept = { ...options, start: Buffer.from(options.start), end: Buffer.from(options.end) };
+    return this.#maybeDelay(page, (early) =>
+      writeCount === this.#writeCount ? early : { ...this.contents.page(kept), isLate: true },
+    );
+  }
+
+  /** A delayed read settles with `late` of its result, but never earlier than it would have without delay. */
+  #maybeDelay<T>(read: Promise<T>, late: (result: T) => T): Promise<T> {
+    const { delayRead } = this.#options;
+    if (delayRead === undefined) return read;
+    let complete = (): void => undefined;
+    const due = new Promise<void>((resolve) => (complete = resolve));
+    const isDelayed = delayRead(() => {
+      if (!this.#dead) complete();
+    });
+    return isDelayed ? read.then((result) => due.then(() => late(result))) : read;
   }
 
   protected runInOrder<T>(work: () => T | Promise<T>): Promise<T> {

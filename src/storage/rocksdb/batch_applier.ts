@@ -24,8 +24,8 @@ import type { SizeMap } from '../size_map.js';
  *
  * After a crash between steps 1 and 3, redo() repeats steps 2 and 3 when the database is opened. This is safe
  * because the operations are idempotent. Intermediate states are never visible, because the same thread
- * serves reads and opens views, either before step 1 or after step 3. A crash before step 1 is durable leaves
- * the old state.
+ * serves reads and opens views, either before step 1 or after step 3, and discards what reader threads may
+ * have seen in between. A crash before step 1 is durable leaves the old state.
  *
  * RocksDB recovers a prefix of its WAL, so the steps need no sync between them.
  */

@@ -59,6 +59,11 @@ export class DeferredRanges {
     return this.#ranges.length > 0 && this.#indexOf(key) !== -1;
   }
 
+  overlaps({ start, end }: RowRange): boolean {
+    const range = this.#ranges[firstEndingAfter(this.#ranges, start)];
+    return range !== undefined && isBefore(range.start, end);
+  }
+
   /** Deletes a range that is not empty and holds none of the engine's own keys. */
   add({ start, end }: RowRange): void {
     const ranges = this.#ranges;

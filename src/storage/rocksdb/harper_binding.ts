@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { assert } from '../../base/assert.js';
 import { hasCode, errorMessage, toError } from '../../base/thrown.js';
 import type { Row } from '../engine.js';
 import { afterAllKeys, fillKey, type RowRange } from '../keys.js';
@@ -41,7 +42,18 @@ import {
  * does, so no write is acknowledged after one that failed.
  */
 export function harperBinding(harper: HarperModule): RocksdbBinding {
-  return { open: (settings) => runLater(() => openDatabase(harper, settings)) };
+  return {
+    open: (settings) => runLater(() => openDatabase(harper, settings)),
+    attach: (handle) => {
+      assert(typeof handle === 'object', 'the handle is from this binding');
+      const database = connect(harper, handle);
+      return {
+        getMany: (keys, bytesMax) => getVisible(harper, database, keys, bytesMax, () => false),
+        openCursor: (options) => openVisibleRows(database, [], options),
+        detach: () => database.close(),
+      };
+    },
+  };
 }
 
 /** The longest key that the package's multi-get accepts. */
@@ -55,7 +67,7 @@ const noBytes = Buffer.alloc(0);
 const lockName = 'OPEN.lock';
 
 function openDatabase(harper: HarperModule, settings: StorageSettings): Database {
-  const { path, cacheBytes, compression, writeBufferBytes, backgroundJobs } = withDefaults(settings);
+  const { path, cacheBytes } = withDefaults(settings);
   const lock = harper.tryFileLock(join(path, lockName));
   if (lock === 0) throw new DatabaseError('locked', 'the database is already open');
   let database: HarperDatabase | undefined;
@@ -68,29 +80,37 @@ function openDatabase(harper: HarperModule, settings: StorageSettings): Database
   };
   try {
     harper.RocksDatabase.config({ blockCacheSize: cacheBytes });
-    database = harper.RocksDatabase.open(path, {
-      encoding: 'binary',
-      keyEncoding: 'binary',
-      compression: compression ? 'zstd' : 'none',
-      // There is one writer. Its locks never wait, whereas optimistic commits search the write buffer.
-      pessimistic: true,
-      writeBufferSize: compression ? Math.ceil(writeBufferBytes / 4) : writeBufferBytesDefault,
-      maxWriteBufferNumber: compression ? 4 : 2,
-      // Keep as few flushed write buffers in memory as possible. The value 0 would select the maximum.
-      maxWriteBufferSizeToMaintain: 1,
-      parallelismThreads: backgroundJobs,
-      infoLogLevel: infoLogLevelWarn,
-      maxLogFileSize: infoLogBytesMax,
-    });
-    useOwnBuffers(database);
-    return new Connection(harper, database, release);
+    database = connect(harper, settings);
+    return new Connection(harper, database, settings, release);
   } catch (error) {
     release();
     throw error;
   }
 }
 
+/** Opens the database, or joins the thread that has it open. */
+function connect(harper: HarperModule, settings: StorageSettings): HarperDatabase {
+  const { path, compression, writeBufferBytes, backgroundJobs } = withDefaults(settings);
+  const database = harper.RocksDatabase.open(path, {
+    encoding: 'binary',
+    keyEncoding: 'binary',
+    compression: compression ? 'zstd' : 'none',
+    // There is one writer. Its locks never wait, whereas optimistic commits search the write buffer.
+    pessimistic: true,
+    writeBufferSize: compression ? Math.ceil(writeBufferBytes / 4) : writeBufferBytesDefault,
+    maxWriteBufferNumber: compression ? 4 : 2,
+    // Keep as few flushed write buffers in memory as possible. The value 0 would select the maximum.
+    maxWriteBufferSizeToMaintain: 1,
+    parallelismThreads: backgroundJobs,
+    infoLogLevel: infoLogLevelWarn,
+    maxLogFileSize: infoLogBytesMax,
+  });
+  useOwnBuffers(database);
+  return database;
+}
+
 class Connection implements Database {
+  readonly handle: StorageSettings;
   readonly #harper: HarperModule;
   readonly #database: HarperDatabase;
   readonly #release: () => void;
@@ -102,7 +122,8 @@ class Connection implements Database {
   #failure: Error | null = null;
   #onTombstone: (key: Buffer) => void = () => undefined;
 
-  constructor(harper: HarperModule, database: HarperDatabase, release: () => void) {
+  constructor(harper: HarperModule, database: HarperDatabase, settings: StorageSettings, release: () => void) {
+    this.handle = settings;
     this.#harper = harper;
     this.#database = database;
     this.#release = release;
@@ -134,22 +155,12 @@ class Connection implements Database {
     };
   }
 
-  /** Reads in slices, and returns null for the keys after the slice that exceeded `bytesMax`. */
-  getMany(keys: readonly Uint8Array[], bytesMax = Infinity): (Buffer | undefined | null)[] {
-    const values: (Buffer | undefined | null)[] = [];
-    let bytes = 0;
-    while (values.length < keys.length && bytes <= bytesMax) {
-      const slice = keys.slice(values.length, values.length + harperGetSliceKeys);
-      const isDeleted = slice.map((key) => this.#deferred.covers(key));
-      const stored = translateErrors(() => this.#getSlice(slice.filter((_, i) => isDeleted[i] === false)));
-      for (const deleted of isDeleted) {
-        const value = deleted ? undefined : stored.shift();
-        values.push(value);
-        bytes += value?.length ?? 0;
-      }
-    }
-    while (values.length < keys.length) values.push(null);
-    return values;
+  getMany(keys: readonly Uint8Array[], bytesMax?: number): (Buffer | undefined | null)[] {
+    return getVisible(this.#harper, this.#database, keys, bytesMax, (key) => this.#deferred.covers(key));
+  }
+
+  hidesRows(range: RowRange): boolean {
+    return this.#deferred.overlaps(range);
   }
 
   newBatch(): DatabaseBatch {
@@ -172,9 +183,7 @@ class Connection implements Database {
   }
 
   openCursor(options: CursorOptions): RowCursor {
-    const cursor = new VisibleRows(this.#database, this.#deferred.current, options, true);
-    cursor.seek(options.start, options.end);
-    return cursor;
+    return openVisibleRows(this.#database, this.#deferred.current, options);
   }
 
   openView(stepBytes: number): ViewCursor {
@@ -275,15 +284,50 @@ class Connection implements Database {
       throw error;
     }
   }
+}
 
-  #getSlice(keys: readonly Uint8Array[]): (Buffer | undefined)[] {
-    const database = this.#database;
-    if (keys.length > 1 && keys.every((key) => key.length <= multiGetKeyBytesMax)) {
-      return database.getManyBinarySync(keys);
+/** Reads in slices, and returns null for the keys after the slice that exceeded `bytesMax`. */
+function getVisible(
+  harper: HarperModule,
+  database: HarperDatabase,
+  keys: readonly Uint8Array[],
+  bytesMax: number | undefined,
+  isHidden: (key: Uint8Array) => boolean,
+): (Buffer | undefined | null)[] {
+  const values: (Buffer | undefined | null)[] = [];
+  let bytes = 0;
+  while (values.length < keys.length && bytes <= (bytesMax ?? Infinity)) {
+    const slice = keys.slice(values.length, values.length + harperGetSliceKeys);
+    const isDeleted = slice.map(isHidden);
+    const stored = translateErrors(() =>
+      getSlice(
+        harper,
+        database,
+        slice.filter((_, i) => isDeleted[i] === false),
+      ),
+    );
+    for (const deleted of isDeleted) {
+      const value = deleted ? undefined : stored.shift();
+      values.push(value);
+      bytes += value?.length ?? 0;
     }
-    // The package's own get() would pass the whole enlarged key buffer as the key.
-    return keys.map((key) => database.store.db.getSync(key, this.#harper.constants.ALWAYS_CREATE_NEW_BUFFER_FLAG));
   }
+  while (values.length < keys.length) values.push(null);
+  return values;
+}
+
+function getSlice(harper: HarperModule, database: HarperDatabase, keys: readonly Uint8Array[]): (Buffer | undefined)[] {
+  if (keys.length > 1 && keys.every((key) => key.length <= multiGetKeyBytesMax)) {
+    return database.getManyBinarySync(keys);
+  }
+  // The package's own get() would pass the whole enlarged key buffer as the key.
+  return keys.map((key) => database.store.db.getSync(key, harper.constants.ALWAYS_CREATE_NEW_BUFFER_FLAG));
+}
+
+function openVisibleRows(database: HarperDatabase, deferred: readonly RowRange[], options: CursorOptions): RowCursor {
+  const cursor = new VisibleRows(database, deferred, options, true);
+  cursor.seek(options.start, options.end);
+  return cursor;
 }
 
 /**

@@ -1,7 +1,8 @@
+import { assert } from '../../base/assert.js';
 import { errorMessage, hasCode } from '../../base/thrown.js';
 import { callAsync } from '../call_async.js';
 import type { RowRange } from '../keys.js';
-import { infoLogCheckMs } from '../limits.js';
+import { infoLogCheckMs, pooledViewReadsMax } from '../limits.js';
 import { readCompactionState } from './compaction_state.js';
 import { trimInfoLogs } from './info_log.js';
 import { flushByFilling } from './nxtedition_flush.js';
@@ -49,18 +50,35 @@ export function nxteditionBinding(native: NxteditionModule): RocksdbBinding {
         .finally(trimLogs);
       return new NxteditionDatabase(native, db, setInterval(trimLogs, infoLogCheckMs).unref());
     },
+    attach: (handle) => {
+      assert(typeof handle === 'bigint', 'the handle is from this binding');
+      const db = new NxteditionDatabase(native, native.db_init(handle), undefined);
+      return { getMany: db.getMany.bind(db), openCursor: db.openCursor.bind(db), detach: () => undefined };
+    },
   };
 }
 
 class NxteditionDatabase implements Database {
   readonly #native: NxteditionModule;
   readonly #db: NativeDatabase;
-  readonly #logTimer: NodeJS.Timeout;
+  /** Only the thread that opened the database has one. */
+  readonly #logTimer: NodeJS.Timeout | undefined;
+  /** The view reads that are running in libuv's pool, and those that wait for one of them to end. */
+  #pooledReads = 0;
+  readonly #waitingReads: (() => void)[] = [];
 
-  constructor(native: NxteditionModule, db: NativeDatabase, logTimer: NodeJS.Timeout) {
+  constructor(native: NxteditionModule, db: NativeDatabase, logTimer: NodeJS.Timeout | undefined) {
     this.#logTimer = logTimer;
     this.#native = native;
     this.#db = db;
+  }
+
+  get handle(): bigint {
+    return this.#native.db_get_handle(this.#db);
+  }
+
+  hidesRows(): boolean {
+    return false;
   }
 
   getMany(keys: readonly Uint8Array[], bytesMax?: number): (Buffer | undefined | null)[] {
@@ -104,7 +122,7 @@ class NxteditionDatabase implements Database {
     });
     return {
       seek: (start) => translateErrors(() => native.iterator_seek(iterator, start)),
-      read: (rowsMax) => callAsync<CursorRows>((done) => native.iterator_nextv(iterator, rowsMax, done)).catch(rethrow),
+      read: (rowsMax) => this.#readInPool(iterator, rowsMax).catch(rethrow),
       close: () => native.iterator_close(iterator),
     };
   }
@@ -122,6 +140,18 @@ class NxteditionDatabase implements Database {
   close(): Promise<void> {
     clearInterval(this.#logTimer);
     return callAsync((done) => this.#native.db_close(this.#db, done)).catch(rethrow);
+  }
+
+  async #readInPool(iterator: NativeIterator, rowsMax: number): Promise<CursorRows> {
+    if (this.#pooledReads < pooledViewReadsMax) this.#pooledReads++;
+    else await new Promise<void>((resolve) => this.#waitingReads.push(resolve));
+    try {
+      return await callAsync<CursorRows>((done) => this.#native.iterator_nextv(iterator, rowsMax, done));
+    } finally {
+      const next = this.#waitingReads.shift();
+      if (next === undefined) this.#pooledReads--;
+      else next();
+    }
   }
 
   #openIterator(options: Parameters<NxteditionModule['iterator_init']>[1]): NativeIterator {

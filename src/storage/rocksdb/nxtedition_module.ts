@@ -6,7 +6,9 @@ import type { CursorRows } from './rocksdb_binding.js';
  * the database.
  */
 export interface NxteditionModule {
-  db_init(path: string): NativeDatabase;
+  /** With a handle, it refers to a database that another thread has opened and will close. */
+  db_init(pathOrHandle: string | bigint): NativeDatabase;
+  db_get_handle(db: NativeDatabase): bigint;
   db_open(db: NativeDatabase, options: OpenOptions, done: (error: Error | null) => void): void;
   /** Causes a segmentation fault if anything of the database is still in use, or is used afterwards. */
   db_close(db: NativeDatabase, done: (error: Error | null) => void): void;

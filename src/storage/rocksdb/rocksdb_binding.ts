@@ -9,18 +9,29 @@ import type { RowRange } from '../keys.js';
 export interface RocksdbBinding {
   /** Opens or creates the database in a directory. */
   open(settings: StorageSettings): Promise<Database>;
+  /** Lets another thread read an open database. It must detach before the database is closed. */
+  attach(handle: DatabaseHandle): DatabaseReader & { detach(): void };
 }
 
-export interface Database {
+/** Identifies an open database to the other threads of the process. */
+export type DatabaseHandle = bigint | StorageSettings;
+
+export interface DatabaseReader {
   /** A value is undefined if its key is absent, and null if the values before it exceed `bytesMax`. */
   getMany(keys: readonly Uint8Array[], bytesMax?: number): (Buffer | undefined | null)[];
+  openCursor(options: CursorOptions): RowCursor;
+}
+
+export interface Database extends DatabaseReader {
+  readonly handle: DatabaseHandle;
+  /** True if the range has deleted rows that only this thread knows to skip. */
+  hidesRows(range: RowRange): boolean;
   newBatch(): DatabaseBatch;
   /**
    * Deletes a range immediately, outside any batch, without a sync. An adapter without range tombstones later
    * writes a tombstone for each key, and reports each to the latest `onTombstone`.
    */
   deleteRange(range: RowRange, onTombstone: (key: Buffer) => void): void;
-  openCursor(options: CursorOptions): RowCursor;
   /** One read of the view stops once it has more than `stepBytes`. */
   openView(stepBytes: number): ViewCursor;
   /**

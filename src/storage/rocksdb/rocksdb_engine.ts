@@ -48,15 +48,17 @@ export interface RocksdbEngineOptions extends StorageSettings {
   readonly writeBacklogBytesMax?: number;
   /** Default readBacklogMax. */
   readonly readBacklogMax?: number;
+  /** Uses the reader threads however fast the disk is. For tests. */
+  readonly alwaysUsesReaders?: boolean;
   /** Called once, when a write or sync failed or the storage thread died. The store must exit. */
   onFatal(error: Error): void;
 }
 
 /** Rejects with EngineError `locked`, `corruption`, `unsupported` or `io`. */
 export async function openRocksdbEngine(options: RocksdbEngineOptions): Promise<Engine> {
-  const { binding, path, cacheBytes, writeBufferBytes, compression, backgroundJobs } = options;
+  const { binding, path, cacheBytes, writeBufferBytes, compression, backgroundJobs, alwaysUsesReaders } = options;
   const worker = new Worker(new URL('./storage_thread.js', import.meta.url), {
-    workerData: { binding, path, cacheBytes, writeBufferBytes, compression, backgroundJobs },
+    workerData: { binding, path, cacheBytes, writeBufferBytes, compression, backgroundJobs, alwaysUsesReaders },
     name: 'skerry-storage',
   });
   await waitUntilOpen(worker, path);
@@ -116,7 +118,8 @@ class RocksdbEngine extends UncachedEngine implements Engine {
     super(rowSlabBytes, true, (error) => options.onFatal(error));
     this.#worker = worker;
     this.#options = options;
-    worker.on('message', ({ replies, isHandled }: Replies) => {
+    worker.on('message', ({ replies, isHandled, readerThreads }: Replies) => {
+      this.readerThreads = readerThreads;
       for (const reply of replies) this.#handleReply(reply);
       if (isHandled) this.#inFlight--;
       this.#flush();
@@ -159,9 +162,10 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   scanEncoded(options: EncodedScan): Promise<EncodedPage> {
     assertScan(options);
     const { start, end, ...limits } = options;
-    return this.#request({ kind: 'scanEncoded', limits }, [start, end], ({ numbers, packed }) => ({
+    return this.#request({ kind: 'scanEncoded', limits }, [start, end], ({ numbers, packed, isLate }) => ({
       body: Buffer.from(must(packed, 'the body of a page')),
       mayExpire: numbers?.[0] === 1,
+      ...(isLate && { isLate }),
     }));
   }
 
@@ -230,12 +234,12 @@ class RocksdbEngine extends UncachedEngine implements Engine {
   #scanView(view: number, options: RangeScan): Promise<RangePage> {
     assertScan(options);
     const { start, end, ...limits } = options;
-    return this.#request({ kind: 'scan', view, limits }, [start, end], ({ numbers, packed }) => {
+    return this.#request({ kind: 'scan', view, limits }, [start, end], ({ numbers, packed, isLate }) => {
       const buffers = unpackBuffers(packed);
       const rows: Row[] = [];
       for (let i = 0; i < buffers.length; i += 2)
         rows.push({ key: buffers[i] ?? emptyBuffer, value: buffers[i + 1] ?? emptyBuffer });
-      return { rows, more: numbers?.[0] === 1 };
+      return { rows, more: numbers?.[0] === 1, ...(isLate && { isLate }) };
     });
   }
 

@@ -61,6 +61,7 @@ export interface StorageReply {
   readonly id: number;
   readonly numbers?: readonly number[];
   readonly packed?: ArrayBufferLike;
+  readonly isLate?: true;
   readonly error?: Pick<EngineError, 'fatal' | 'code' | 'message'>;
 }
 
@@ -68,6 +69,7 @@ export interface Replies {
   readonly replies: readonly StorageReply[];
   /** True if the thread has finished the oldest message in flight, so another may be sent. */
   readonly isHandled: boolean;
+  readonly readerThreads: number;
 }
 
 /** The storage thread's first message is this error if it cannot open the database, and null otherwise. */

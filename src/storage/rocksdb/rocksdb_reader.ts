@@ -4,6 +4,7 @@ import type { EmptySpans } from '../empty_spans.js';
 import type { RangePage, RangeScan, Row } from '../engine.js';
 import { rowBounds, type RowRange } from '../keys.js';
 import {
+  readBytesPerMs,
   scanHoldMs,
   scanStepBytes,
   scanStepRows,
@@ -21,8 +22,6 @@ import type { CursorRows, Database, ViewCursor } from './rocksdb_binding.js';
 
 const emptyBuffer = Buffer.alloc(0);
 const noop = (): void => undefined;
-/** The assumed minimum read throughput for values, so that large values are not mistaken for tombstones. */
-const valueBytesPerMs = 256 * 1024;
 /** How a slow and a fast step change the threshold. It settles where one step in about 200 is slow. */
 const slowStepRise = 1.5;
 const slowStepDecay = 0.998;
@@ -66,7 +65,7 @@ export class RangeReader {
     let singleRows = 0;
     let slowBatches = 0;
     const foundNone = (to: Buffer, valueBytes: number): void => {
-      const tookMs = nowMs - fromMs - valueBytes / valueBytesPerMs;
+      const tookMs = nowMs - fromMs - valueBytes / readBytesPerMs;
       if (isWide || this.#isSlowStep(tookMs))
         this.#emptySpans.recordEmpty(reverse ? to : from, reverse ? from : to, tookMs, isWide);
       if (isWide) lostMs += tookMs;
@@ -91,7 +90,7 @@ export class RangeReader {
         for (let count = 1; ; count = singleRows-- > 0 ? 1 : Math.min(page.rowsLeft + 1, scanStepRows)) {
           const { rows: flat, finished } = cursor.read(count);
           nowMs = this.#nowMs();
-          wasSlow = count > 1 && this.#isSlowStep(nowMs - fromMs - sumLengths(flat) / valueBytesPerMs);
+          wasSlow = count > 1 && this.#isSlowStep(nowMs - fromMs - sumLengths(flat) / readBytesPerMs);
           const [first, firstValue = emptyBuffer] = flat;
           if (wasSlow || first === undefined) break;
           if (count === 1) foundNone(reverse ? keyAfter(first) : first, firstValue.length);

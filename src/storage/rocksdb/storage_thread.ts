@@ -3,22 +3,23 @@ import { parentPort, workerData } from 'node:worker_threads';
 import { AssertionError, must } from '../../base/assert.js';
 import { errorMessage } from '../../base/thrown.js';
 import { directoryBytes, freeBytes } from '../directory_space.js';
-import { EmptySpans, type ScanProgress } from '../empty_spans.js';
-import { encodePage } from '../encoded_page.js';
-import { EngineError, type RangePage, type RangeScan } from '../engine.js';
-import { rowBounds } from '../keys.js';
-import { getManyKeysMax, openLoadersMax, openViewsMax } from '../limits.js';
+import { EmptySpans } from '../empty_spans.js';
+import { EngineError, type RangePage, type RangeScan, type RangeSize } from '../engine.js';
+import { getManyKeysMax, openLoadersMax, openViewsMax, slowGetMs, slowSeekMs } from '../limits.js';
+import { putOp, visitAll } from '../op_batch.js';
 import { rowLoader, type RowUnpacker } from '../packed_rows.js';
-import { checkTotalSize } from '../scan_options.js';
 import { SizeMap } from '../size_map.js';
 import { SpaceReclaimer } from '../space_reclaimer.js';
 import { BatchApplier } from './batch_applier.js';
+import { LiveScans } from './live_scans.js';
 import { type BindingName, bindingNames, loadBinding } from './load_binding.js';
+import { type GetRequest, PointReads } from './point_reads.js';
+import { type PageFormat, toPageReply } from './reader_jobs.js';
+import { ReaderPool } from './reader_pool.js';
 import { markCorrupt, rebuildIfCorrupt } from './rebuild.js';
 import { type Database, DatabaseError, type StorageSettings, toErrorCode } from './rocksdb_binding.js';
 import {
   type StorageCall,
-  toEncodedReply,
   transferList,
   packBuffers,
   packPage,
@@ -28,24 +29,16 @@ import {
   type StorageOpenError,
   unpackBuffers,
 } from './rocksdb_protocol.js';
-import { RangeReader, RocksdbView, toSizeSource } from './rocksdb_reader.js';
+import { RocksdbView, toSizeSource } from './rocksdb_reader.js';
 import { readSavedSizes, SizeSaver } from './saved_sizes.js';
+import { estimateInReaders } from './size_estimates.js';
 import { syncWalFiles } from './wal_sync.js';
 
 const port = must(parentPort, 'the storage thread has a parent');
 
-/** A getMany that is waiting to be merged with adjacent ones. */
-interface GetMany {
-  readonly id: number;
-  readonly keys: readonly Buffer[];
-  readonly bytesMax: number;
-}
-
-interface Scan {
-  readonly id: number;
-  readonly options: RangeScan;
-  readonly progress: ScanProgress;
-  readonly toReply: (page: RangePage) => ReplyBody;
+interface ThreadSettings extends StorageSettings {
+  readonly binding: BindingName | undefined;
+  readonly alwaysUsesReaders: boolean | undefined;
 }
 
 type ReplyBody = Omit<StorageReply, 'id'>;
@@ -57,9 +50,9 @@ const emptyBuffer = Buffer.alloc(0);
 /**
  * The storage thread receives batches of requests, handles them in order, and sends replies.
  *
- * Adjacent writes are merged into one native batch, and adjacent getMany calls into one multi-get. Reads and
- * writes are never reordered. All syncs in a message are merged into one sync that starts at its end, which
- * may cover more writes than requested. Only syncs, view reads and slow scans may complete out of order.
+ * Adjacent writes are merged into one native batch, and adjacent getMany calls are read together. All syncs
+ * in a message are merged into one sync that starts at its end, which may cover more writes than requested.
+ * Syncs and reads may complete out of order (point_reads.ts, live_scans.ts).
  */
 class Storage {
   readonly #db: Database;
@@ -68,28 +61,36 @@ class Storage {
   readonly #sizes: SizeMap;
   readonly #sizeSaver: SizeSaver;
   readonly #emptySpans = new EmptySpans();
-  readonly #reader: RangeReader;
-  /** The scans that are skipping many tombstones, and the scans queued behind them. */
-  readonly #slowScans: Scan[] = [];
+  readonly #readers: ReaderPool;
+  readonly #gets: PointReads;
+  readonly #scans: LiveScans;
   readonly #reclaimer: SpaceReclaimer;
   readonly #views = new Map<number, RocksdbView>();
   readonly #loaders = new Map<number, RowUnpacker>();
   #replies: StorageReply[] = [];
+  #isSendPlanned = false;
   #isMarkedCorrupt = false;
   #failure: NonNullable<StorageReply['error']> | null = null;
 
   /** The merged writes waiting for flushWrites(). Either this list or `reads` is always empty. */
   readonly #writes: number[] = [];
-  #reads: GetMany[] = [];
+  #reads: GetRequest[] = [];
   #readKeys = 0;
   readonly #syncs: number[] = [];
   #isSyncing = false;
 
-  constructor(db: Database, directory: string, isNew: boolean) {
+  constructor(
+    db: Database,
+    readers: ReaderPool,
+    { path: directory, alwaysUsesReaders = false }: ThreadSettings,
+    isNew: boolean,
+  ) {
     this.#db = db;
     this.#directory = directory;
-    this.#reader = new RangeReader(db, this.#emptySpans, () => performance.now());
-    this.#sizes = new SizeMap(toSizeSource(db, this.#reader), readSavedSizes(directory));
+    this.#readers = readers;
+    this.#gets = new PointReads(db, readers, alwaysUsesReaders ? 0 : slowGetMs);
+    this.#scans = new LiveScans(db, this.#emptySpans, readers, alwaysUsesReaders ? 0 : slowSeekMs);
+    this.#sizes = new SizeMap(toSizeSource(db, this.#scans.reader), readSavedSizes(directory));
     if (isNew) this.#sizes.noteRange(emptyBuffer, emptyBuffer);
     this.#sizeSaver = new SizeSaver(this.#sizes, directory, () => performance.now());
     this.#applier = new BatchApplier(db, this.#sizes, this.#emptySpans);
@@ -104,6 +105,7 @@ class Storage {
   }
 
   handleMessage(requests: readonly StorageRequest[]): void {
+    this.#isSendPlanned = true;
     for (const request of requests) this.#handleRequest(request);
     this.#flushReads();
     this.#flushWrites();
@@ -121,21 +123,17 @@ class Storage {
         return;
       case 'getMany':
         this.#flushWrites();
-        this.#reads.push({ id, keys: buffers, bytesMax: call.bytesMax });
-        this.#readKeys += buffers.length;
-        if (this.#readKeys >= getManyKeysMax) this.#flushReads();
+        this.#queueGet(id, buffers, call.bytesMax);
         return;
       case 'scan': {
         const options = { ...call.limits, start, end };
-        if (call.view === 0) this.#handleScan(id, options, toPageReply);
+        if (call.view === 0) this.#handleScan(id, options, { kind: 'rows' });
         else this.#readView(id, call.view, options, toPageReply);
         return;
       }
-      case 'scanEncoded': {
-        const options = { ...call.limits, start, end };
-        this.#handleScan(id, options, (page) => toEncodedReply(encodePage(page, options)));
+      case 'scanEncoded':
+        this.#handleScan(id, { ...call.limits, start, end }, { kind: 'encoded', userKeyAt: call.limits.userKeyAt });
         return;
-      }
       case 'pack':
         this.#readView(id, call.view, { ...call.limits, start, end, reverse: false }, (page) =>
           packPage(page, call.limits),
@@ -161,11 +159,7 @@ class Storage {
         this.#handleCloseView(id, call.view);
         return;
       case 'size':
-        this.#read(id, () => {
-          const { bytes, keys, complete, middle } = this.#sizes.estimate(start, end, call.thorough);
-          this.#sizeSaver.saveIfDue();
-          return { numbers: [bytes, keys, Number(complete)], packed: packBuffers([middle ?? null]) };
-        });
+        this.#read(id, () => this.#estimateSize(id, start, end, call.thorough));
         return;
       case 'diskBytes':
         this.#read(id, () => {
@@ -192,11 +186,25 @@ class Storage {
     if (this.#failure !== null) return;
     const packed = parts.map(({ memory, start, end }) => Buffer.from(memory, start, end - start));
     this.#guard(() => {
+      if (this.#gets.isWaiting || this.#scans.isWaiting) {
+        visitAll(packed, (kind, key, value) => this.#beforeWrite(kind, key, value, !hasRanges));
+      }
       if (hasRanges) this.#applier.writeWithRanges(packed);
       else this.#applier.merge(packed);
     });
     if (hasRanges || this.#applier.full) this.#flushWrites();
   }
+
+  /** Tells the reads that are still running about an operation that overtakes them. */
+  #beforeWrite(kind: number, key: Buffer, value: Buffer, isAtomic: boolean): void {
+    this.#gets.beforeWrite(kind, key, value);
+    this.#scans.beforeWrite(kind, key, value, isAtomic);
+  }
+
+  readonly #loadRow = (key: Buffer, value: Buffer): void => {
+    this.#beforeWrite(putOp, key, value, true);
+    this.#applier.put(key, value);
+  };
 
   #openLoader(id: number, call: StorageCall & { readonly kind: 'openLoader' }, bounds: readonly Buffer[]): ReplyBody {
     if (this.#loaders.size >= openLoadersMax) throw new EngineError('busy', `${openLoadersMax} loaders are open`);
@@ -204,7 +212,7 @@ class Storage {
       const [prefix = emptyBuffer, start = emptyBuffer, end = emptyBuffer] = bounds.slice(3 * i);
       return { ...target, prefix, start, end };
     });
-    this.#loaders.set(id, rowLoader(targets, this.#applier.put));
+    this.#loaders.set(id, rowLoader(targets, this.#loadRow));
     return done;
   }
 
@@ -293,74 +301,56 @@ class Storage {
     };
   }
 
+  #queueGet(id: number, keys: readonly Buffer[], bytesMax: number): void {
+    if (this.#failure !== null) {
+      this.#finish(id);
+      return;
+    }
+    const done: GetRequest['done'] = (found) =>
+      this.#completeRead(id, found instanceof Error ? found : { packed: packBuffers(found) });
+    this.#reads.push({ keys, bytesMax, done });
+    this.#readKeys += keys.length;
+    if (this.#readKeys >= getManyKeysMax) this.#flushReads();
+  }
+
   #flushReads(): void {
     if (this.#reads.length === 0) return;
     const reads = this.#reads;
     this.#reads = [];
     this.#readKeys = 0;
-    if (this.#failure === null && reads.length > 1 && this.#readBatch(reads)) return;
-    for (const { id, keys, bytesMax } of reads) {
-      this.#read(id, () => ({ packed: packBuffers(this.#multiGet(keys, bytesMax)) }));
-    }
+    this.#gets.read(reads);
   }
 
-  /**
-   * Serves all calls with one multi-get. Returns false on failure, and each call must then run separately.
-   */
-  #readBatch(reads: readonly GetMany[]): boolean {
-    let values: (Buffer | undefined)[];
-    try {
-      const keys = reads.flatMap((read) => read.keys);
-      values = this.#multiGet(keys, Math.min(...reads.map(({ bytesMax }) => bytesMax)));
-    } catch {
-      // The error can be ignored, because each call is retried separately and reports its own failure.
-      return false;
-    }
-    let from = 0;
-    for (const { id, keys } of reads) {
-      this.#reply(id, { packed: packBuffers(values.slice(from, from + keys.length)) });
-      from += keys.length;
-    }
-    return true;
+  #handleScan(id: number, options: RangeScan, format: PageFormat): void {
+    this.#read(id, () => {
+      this.#scans.scan({
+        options,
+        format,
+        done: (page) => this.#completeRead(id, page instanceof Error ? page : page.reply),
+      });
+      return null;
+    });
   }
 
-  #multiGet(keys: readonly Buffer[], bytesMax: number): (Buffer | undefined)[] {
-    const values = this.#db.getMany(keys, bytesMax);
-    // RocksDB returns null for a value only after the preceding values have reached the limit.
-    checkTotalSize(values, bytesMax, bytesMax);
-    return values as (Buffer | undefined)[];
-  }
-
-  #handleScan(id: number, options: RangeScan, toReply: Scan['toReply']): void {
-    const { start, end } = rowBounds(options.start, options.end);
-    const from = options.reverse ? end : start;
-    const scan = { id, options, toReply, progress: { reverse: options.reverse, from, next: from } };
-    this.#read(id, () => (this.#slowScans.length === 0 ? this.#continueScan(scan) : this.#postpone(scan)));
-  }
-
-  /** Returns the scan's result, or postpones it behind other requests and returns null. */
-  #continueScan({ id, options, progress, toReply }: Scan): ReplyBody | null {
-    const rest = options.reverse ? { ...options, end: progress.next } : { ...options, start: progress.next };
-    const { rows, next } = this.#reader.read(rest);
-    if (rows.length > 0 || next === null) return toReply({ rows, more: next !== null });
-    return this.#postpone({ id, options, toReply, progress: { ...progress, next } });
-  }
-
-  #postpone(scan: Scan): null {
-    this.#emptySpans.pausedScans.add(scan.progress);
-    if (this.#slowScans.push(scan) === 1) setImmediate(() => this.#resumeScans());
+  #estimateSize(id: number, start: Buffer, end: Buffer, thorough: boolean): ReplyBody | null {
+    const toReply = ({ bytes, keys, complete, middle }: RangeSize): ReplyBody => {
+      this.#sizeSaver.saveIfDue();
+      return { numbers: [bytes, keys, Number(complete)], packed: packBuffers([middle ?? null]) };
+    };
+    if (!this.#scans.usesReaders()) return toReply(this.#sizes.estimate(start, end, thorough));
+    estimateInReaders(this.#sizes.estimateInSteps(start, end, thorough), this.#scans, this.#scans.reader, (size) =>
+      this.#completeRead(id, size instanceof Error ? size : toReply(size)),
+    );
     return null;
   }
 
-  /**
-   * Runs one step of one slow scan. Messages that arrive in the meantime are handled before the next step.
-   */
-  #resumeScans(): void {
-    const scan = must(this.#slowScans.shift(), 'a paused scan');
-    if (this.#slowScans.length > 0) setImmediate(() => this.#resumeScans());
-    this.#emptySpans.pausedScans.delete(scan.progress);
-    this.#read(scan.id, () => this.#continueScan(scan));
-    this.#sendReplies();
+  /** Replies to a read that may complete between messages. Reads that complete together share a message. */
+  #completeRead(id: number, result: ReplyBody | Error): void {
+    if (result instanceof Error && this.#failure === null) this.#replyWithError(id, result);
+    else this.#finish(id, result instanceof Error ? done : result);
+    if (this.#isSendPlanned) return;
+    this.#isSendPlanned = true;
+    setImmediate(() => this.#sendReplies());
   }
 
   #openView(id: number): ReplyBody {
@@ -372,7 +362,7 @@ class Storage {
   }
 
   /** Reads a page of a view concurrently with other requests. */
-  #readView(id: number, viewId: number, options: RangeScan, toReply: Scan['toReply']): void {
+  #readView(id: number, viewId: number, options: RangeScan, toReply: (page: RangePage) => ReplyBody): void {
     const view = this.#views.get(viewId);
     if (this.#failure !== null) this.#finish(id);
     else if (view === undefined) this.#replyWithError(id, new EngineError('closed', 'the view is closed'));
@@ -423,6 +413,7 @@ class Storage {
 
   /** Closes the database. This request arrives only after all others have completed. */
   async #handleClose(id: number): Promise<void> {
+    await this.#readers.close();
     await Promise.all(Array.from(this.#views.values(), (view) => view.close()));
     if (this.#failure === null) this.#sizeSaver.save();
     await this.#db.close().then(
@@ -452,24 +443,25 @@ class Storage {
   #sendReplies(isHandled = false): void {
     const replies = this.#replies;
     this.#replies = [];
+    this.#isSendPlanned = false;
     if (replies.length === 0 && !isHandled) return;
-    port.postMessage({ replies, isHandled } satisfies Replies, transferList(replies));
+    port.postMessage(
+      { replies, isHandled, readerThreads: this.#readers.size } satisfies Replies,
+      transferList(replies),
+    );
   }
 }
 
-function toPageReply({ rows, more }: RangePage): ReplyBody {
-  const buffers: Buffer[] = [];
-  for (const { key, value } of rows) buffers.push(key, value);
-  return { numbers: [Number(more)], packed: packBuffers(buffers) };
-}
-
 async function open(): Promise<Storage> {
-  const settings = workerData as StorageSettings & { readonly binding: BindingName | undefined };
-  const { binding } = await loadBinding(settings.binding === undefined ? bindingNames : [settings.binding]);
+  const settings = workerData as ThreadSettings;
+  const { name, binding } = await loadBinding(settings.binding === undefined ? bindingNames : [settings.binding]);
   await rebuildIfCorrupt(settings.path, (path) => binding.open({ ...settings, path }));
   mkdirSync(settings.path, { recursive: true });
   const isNew = !existsSync(`${settings.path}/CURRENT`);
-  return new Storage(await binding.open(settings), settings.path, isNew);
+  const db = await binding.open(settings);
+  const readers = new ReaderPool({ binding: name, handle: db.handle });
+  if (settings.alwaysUsesReaders === true) await readers.start();
+  return new Storage(db, readers, settings, isNew);
 }
 
 open().then(

@@ -57,6 +57,8 @@ export abstract class Machine {
   readonly expectedFaults = new Set<'failedSync' | 'fullDisk' | 'corruption' | 'joining'>();
   /** The minimum duration of each sync, in ms. */
   slowSyncMs = 0;
+  /** The mean delay of the engine's reads, in ms. With a delay, they complete out of order. */
+  slowReadMs = 0;
   /**
    * How far the machine's wall clock is ahead. Unlike a step of the runtime's clock, it survives a restart.
    */
@@ -236,7 +238,16 @@ export abstract class Machine {
   }
 
   protected newEngine(): MemoryEngine {
-    return new MemoryEngine({ settle: (run) => this.runtime?.after(operationMs, run) });
+    return new MemoryEngine({
+      settle: (run) => this.runtime?.after(operationMs, run),
+      delayRead: (complete) => this.#delayRead(complete),
+    });
+  }
+
+  #delayRead(complete: () => void): boolean {
+    if (this.slowReadMs === 0) return false;
+    this.runtime?.after(this.slowReadMs * (0.5 + this.prng.random()), complete);
+    return true;
   }
 
   #latencyMs(operation: DiskOperation): number {

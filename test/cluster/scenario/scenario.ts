@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
+import { SlowDisk } from '../../../bench/support/faults/slow_disk.js';
 import { must } from '../../../src/base/assert.js';
 import { AdminClient, connect, type Kv, SkerryClient } from '../../../src/client/index.js';
 import { KeyCodec } from '../../../src/client/kv/key_codec.js';
@@ -36,6 +37,10 @@ export interface Scenario {
   readonly cluster: LocalCluster;
   /** The additional flags with which a placement member starts the next time. */
   readonly placementFlags: string[];
+  /** The same for a store. */
+  readonly storeFlags: string[];
+  /** The disk of all stores, or null on a system where it cannot be slowed down. */
+  readonly disk: SlowDisk | null;
   readonly admin: AdminClient;
   /** A client of `default`. */
   readonly client: SkerryClient;
@@ -56,7 +61,10 @@ export interface Scenario {
 
 export async function startScenario(t: Test): Promise<Scenario> {
   const placementFlags: string[] = [];
-  const cluster = await clusterFor(t, { tls: true, placements: 3, placementFlags });
+  const storeFlags: string[] = [];
+  const disk = process.platform === 'linux' ? new SlowDisk() : null;
+  const storeEnvironment = disk?.environment();
+  const cluster = await clusterFor(t, { tls: true, placements: 3, placementFlags, storeFlags, storeEnvironment });
   const connection = { ...cluster.connection, timeoutMs: opTimeoutMaxMs, connectTimeoutMs: hangMs };
   const admin = await AdminClient.connect({ ...cluster.connection, timeoutMs: hangMs });
   t.teardown(() => admin.close());
@@ -93,7 +101,7 @@ export async function startScenario(t: Test): Promise<Scenario> {
   });
   const checkers = new Set<Checker>([registers, bank, watches, orders, queue, feed]);
   const parts = { registers, bank, watches, orders, queue, feed, checkers };
-  return { cluster, placementFlags, admin, client, archive, open, openTyped, ...parts };
+  return { cluster, placementFlags, storeFlags, disk, admin, client, archive, open, openTyped, ...parts };
 }
 
 function startArchiver(t: Test, { dataDir, environment }: LocalCluster): Scenario['archive'] {

@@ -1,11 +1,23 @@
 import type { Test } from 'tap';
+import { scrape } from '../../../bench/support/prometheus_text.js';
+import { nodeRuntime } from '../../../src/base/node_runtime.js';
+import { TlsFiles } from '../../../src/net/tls/tls_files.js';
 import { must } from '../../../src/base/assert.js';
 import { Prng } from '../../../src/base/prng.js';
 import { parsePolicy } from '../../../src/tools/cli/placement_policy.js';
 import type { ShardStatus } from '../../../src/net/gen/skerry/v1/admin.js';
 import { eventually, readKnob, reasonOf, shardId, shardsOf, storesOf } from '../support.js';
 import { killPlacementLeader } from './placement_phases.js';
-import { advanceLoad, idOf, isHealthy, type Scenario, storeOf, untilHealthy, untilShards } from './scenario.js';
+import {
+  advanceLoad,
+  checkAll,
+  idOf,
+  isHealthy,
+  type Scenario,
+  storeOf,
+  untilHealthy,
+  untilShards,
+} from './scenario.js';
 
 /* The phases in which stores fail, join and leave. */
 
@@ -32,6 +44,32 @@ export async function killEachStore(t: Test, scenario: Scenario): Promise<void> 
     t.pass(`${victim.name} has caught up`);
     await bank.check(t);
   }
+}
+
+/** Runs a phase that restarts all stores. They come back without caches, on a disk with slow reads. */
+export async function onSlowDisk(t: Test, scenario: Scenario, restartStores: () => Promise<void>): Promise<void> {
+  const { cluster, disk, storeFlags, registers, bank } = scenario;
+  storeFlags.push('--engine-value-cache-bytes', '0', '--engine-cache-bytes', '1');
+  disk?.set({ readMs: 1 });
+  await restartStores();
+  await registers.atFullSpeed(bank.tellers.atFullSpeed(advanceLoad(scenario)));
+  if (disk === null) t.comment('the disk cannot be slowed down on this system');
+  else {
+    const pages = await Promise.all(
+      cluster.stores.map(({ ready }) => scrape(ready.metrics ?? '', tlsOptionsOf(cluster))),
+    );
+    t.ok(
+      pages.some((page) => (page.get('skerry_engine_reader_threads') ?? 0) > 0),
+      'reader threads were used',
+    );
+  }
+  await checkAll(t, scenario);
+  disk?.set({});
+  storeFlags.length = 0;
+}
+
+function tlsOptionsOf({ connection: { tls } }: Scenario['cluster']): Parameters<typeof scrape>[1] {
+  return typeof tls === 'object' ? new TlsFiles(tls, nodeRuntime(), () => undefined).current().options : undefined;
 }
 
 async function startRandomChanges({ admin }: Scenario, prng: Prng): Promise<void> {

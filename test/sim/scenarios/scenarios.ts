@@ -23,6 +23,7 @@ import {
   coordinatorStalls,
   frontendCloses,
   locksFromTheFuture,
+  scanIsOvertaken,
   transactionsCross,
 } from './transaction_scenarios.js';
 
@@ -49,6 +50,7 @@ const scenarios = {
   locksFromTheFuture,
   coordinatorStalls,
   transactionsCross,
+  scanIsOvertaken,
   watcherMissesDelete,
   restartDuringRepair,
   leaderClockLags,

@@ -111,6 +111,32 @@ export async function frontendCloses(stage: Stage): Promise<void> {
   if (listLocks(cluster, [left, right]).length > 0) throw new SafetyError('a graceful shutdown left locks behind');
 }
 
+/**
+ * While scans wait for the disk, a transaction commits and later writes follow it. A page with one of those
+ * must also have the transaction's write, although that is still a lock, and was not when the scan began.
+ */
+export async function scanIsOvertaken(stage: Stage): Promise<void> {
+  const { cluster, client } = stage;
+  const { clock, stores } = cluster;
+  const { left, right } = await splitInTwo(stage);
+  const skerry = await clock.resolve(connectRaw(client));
+  const listKeys = async (prefix: string): Promise<string[]> => {
+    const found: string[] = [];
+    for await (const { key } of skerry.scan({ prefix })) found.push(key.toString());
+    return found;
+  };
+  await clock.resolve(Promise.all(keys.map(listKeys)));
+  for (const machine of stores) machine.slowReadMs = transactionMsMax / 2;
+  const pages = Promise.all(keys.map(listKeys));
+  await clock.advance(transactionMsMax / 20);
+  for (const machine of stores) machine.slowReadMs = 0;
+  await crashAfterCommit(stage, [left, right]);
+  await clock.resolve(Promise.all(keys.map((key) => skerry.set(`${key}-later`, ''))));
+  for (const page of await clock.resolve(pages)) {
+    if (page.length === 1) throw new SafetyError(`a scan returned ${page.join()} without the write before it`);
+  }
+}
+
 /** Writes `keys` in a transaction, and kills its coordinator before it has resolved the locks. */
 async function crashAfterCommit({ cluster, client }: Stage, shards: readonly Shard[]): Promise<void> {
   const coordinator = new SimClient('coordinator', client.number + 1, cluster.environment, client.prng.nextU32());

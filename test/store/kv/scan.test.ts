@@ -43,7 +43,7 @@ t.test('a prefix scan in a hash keyspace takes few steps, even with a small limi
     const bounds = { startKey: none, endKey: none, reverse: false, keysOnly: false };
     const request = { ...bounds, limit, prefix: Buffer.from(prefix) };
     const page = await scanShard(engine, shard, new ExpiryFilter(0, null), request, null);
-    return 'rows' in page ? page.rows.length : -1;
+    return page !== 'overtaken' && 'rows' in page ? page.rows.length : -1;
   };
   t.equal(await scan('rare', 1), 1);
   t.ok(engine.steps < 12 + count / scanStepRowsMax, `${engine.steps} steps`);

@@ -15,6 +15,7 @@ import { RawNode } from '../../raft/raw_node.js';
 import type { Ready, Role } from '../../raft/ready.js';
 import type { GroupLog } from '../../log/segmented_group.js';
 import { HeartbeatFlag, type GroupHeartbeat } from '../../../net/wire/heartbeat_codec.js';
+import { Stopwatch } from '../turn/stopwatch.js';
 import type { ApplyPass } from '../turn/apply_pass.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import type { Group, GroupSpec, GroupStatus, StagedForInstall, StateMachine } from '../host.js';
@@ -63,6 +64,7 @@ export class Peer<Result> implements Group<Result>, Replica {
   inPass = false;
   inOpenBatch = false;
   applyJobs = 0;
+  #readWait: Stopwatch | null = null;
   unsyncedWrites = 0;
   appliedIndex: number;
   appliedTerm: number;
@@ -144,7 +146,7 @@ export class Peer<Result> implements Group<Result>, Replica {
 
   /** Returns the proposal queue. If the replica is stopped, rejects the proposal and returns null. */
   #proposalsFor(done: ProposalDone<never>): Proposals<Result> | null {
-    this.#proposals ??= new Proposals(this.#host, this.core, this.stateMachine);
+    this.#proposals ??= new Proposals(this.#host, this.core, this.stateMachine, this.readWait);
     if (this.#isOpen()) {
       this.#use();
       return this.#proposals;
@@ -310,6 +312,11 @@ export class Peer<Result> implements Group<Result>, Replica {
   #stayAwake(notifyLeader = true): void {
     this.usedTick = this.#host.tick;
     this.hibernation.interrupt(notifyLeader);
+  }
+
+  /** Created on first use, because most replicas are idle. */
+  get readWait(): Stopwatch {
+    return (this.#readWait ??= new Stopwatch());
   }
 
   get hasWaiters(): boolean {

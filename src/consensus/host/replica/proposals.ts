@@ -7,6 +7,7 @@ import type { ProposeResult } from '../../raft/ready.js';
 import { EntryType, type LogEntry } from '../../raft/message.js';
 import { Budget, type HostContext } from '../host_context.js';
 import type { DropReason, ProposalOutcome, StateMachine } from '../host.js';
+import type { Stopwatch } from '../turn/stopwatch.js';
 import { type PendingEntry, type ProposalDone, ProposalWaiters } from './proposal_waiters.js';
 
 /** Delivers the outcome of a proposed entry. It is called after the batch is submitted to the engine. */
@@ -29,6 +30,7 @@ export class Proposals<Result> {
   readonly #host: HostContext;
   readonly #core: RawNode;
   readonly #stateMachine: Pick<StateMachine, 'stamp'>;
+  readonly #readWait: Stopwatch;
   readonly #waiters = new ProposalWaiters<Result>();
   #commands: Command[] = [];
   #callbacks: ProposalDone<Result>[] = [];
@@ -38,7 +40,8 @@ export class Proposals<Result> {
   /** Counts the pending commands, both queued and proposed. */
   readonly #accepted: Budget;
 
-  constructor(host: HostContext, core: RawNode, stateMachine: Pick<StateMachine, 'stamp'>) {
+  constructor(host: HostContext, core: RawNode, stateMachine: Pick<StateMachine, 'stamp'>, readWait: Stopwatch) {
+    this.#readWait = readWait;
     this.#stateMachine = stateMachine;
     this.#host = host;
     this.#core = core;
@@ -193,8 +196,13 @@ export class Proposals<Result> {
 
   /** Called when the entries up to `index` are passed to the apply loop. */
   committed(index: number): void {
-    const { leaseClock, engineWait } = this.#host;
-    this.#waiters.committed(index, leaseClock.stampMs, engineWait.read(leaseClock.stampMs));
+    const { stampMs } = this.#host.leaseClock;
+    this.#waiters.committed(index, stampMs, this.#readEngineWait(stampMs));
+  }
+
+  /** The total time that this group has waited for the engine, together with all groups or by itself. */
+  #readEngineWait(nowMs: number): number {
+    return this.#host.engineWait.read(nowMs) + this.#readWait.read(nowMs);
   }
 
   /** Returns the commands of a locally proposed entry, or null for other entries and membership changes. */
@@ -229,7 +237,7 @@ export class Proposals<Result> {
     assert(outcome.length === callbacks.length, 'a state machine returns one result per command');
     this.#release(callbacks.length, bytes);
     entry.appliedMs = nowMs;
-    entry.engineMs = this.#host.engineWait.read(nowMs) - entry.engineMs;
+    entry.engineMs = this.#readEngineWait(nowMs) - entry.engineMs;
     let at = 0;
     for (const result of outcome) callbacks[at++]?.({ status: 'applied', index, result }, entry);
   }

@@ -5,6 +5,7 @@ import type { HeartbeatFlag } from '../../../net/wire/heartbeat_codec.js';
 import type { Command } from '../../../net/wire/entry_codec.js';
 import type { Group, GroupSpec, StagedForInstall } from '../host.js';
 import type { SnapshotPins } from '../snapshots/snapshot_pins.js';
+import type { Stopwatch } from '../turn/stopwatch.js';
 import type { ApplyPass } from '../turn/apply_pass.js';
 
 /** The interface of a running replica to the host's components. Peer implements it. */
@@ -34,6 +35,8 @@ export interface Replica extends Pick<Group, 'groupId' | 'replicaId' | 'stateMac
   readonly hasWaiters: boolean;
   /** The number of apply jobs that are queued but not yet evaluated. */
   applyJobs: number;
+  /** The time that its entries have waited in suspended apply passes. */
+  readonly readWait: Stopwatch;
   /** The number of log writes that are not synced yet. */
   unsyncedWrites: number;
 

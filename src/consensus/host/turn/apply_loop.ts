@@ -1,4 +1,5 @@
 import { assert, must } from '../../../base/assert.js';
+import { markReached } from '../../../base/coverage_marks.js';
 import { appendCompact } from '../../../base/short_list.js';
 import { isCorruptionError } from '../../../storage/engine.js';
 import { entriesBytes, type LogEntry, EntryType } from '../../raft/message.js';
@@ -11,7 +12,7 @@ import {
 } from '../../../net/wire/entry_codec.js';
 import { ApplyBatches } from './apply_batches.js';
 import { ApplyPass, overlayKey, type Overlay } from './apply_pass.js';
-import { readHeads, readKeys } from './prefetch.js';
+import { readCached, readHeads, readKeys } from './prefetch.js';
 import { isRunning, type HostContext } from '../host_context.js';
 import type { Readiness } from '../host.js';
 import type { Replica } from '../replica/replica.js';
@@ -26,6 +27,8 @@ interface ApplyJob {
   commands: (readonly Command[])[];
   /** True if the job's only entry needs its own pass. */
   needsOwnPass: boolean;
+  /** Set if its values exceeded the share of a suspended pass. */
+  readsMuch?: true;
 }
 
 /** The keys that a group's state machine has declared that it will read. */
@@ -40,6 +43,12 @@ interface Prepared {
   readonly overlay: Overlay;
 }
 
+/** A suspended pass whose read has completed. The overlay is null if the values were too large. */
+interface Resumable {
+  readonly jobs: readonly ApplyJob[];
+  readonly overlay: Overlay | null;
+}
+
 /** The stage of the current pass. Only `reading` lasts beyond the current call. */
 type Stage = 'idle' | 'reading' | 'evaluating';
 
@@ -49,7 +58,7 @@ const blocked = -1;
 /**
  * Applies the committed entries of all groups, in passes:
  *
- *     queue ─▶ take (bounded) ─▶ [one getMany of all declared keys] ─▶ evaluate into one engine batch
+ *     queue ─▶ take (bounded) ─▶ [read the declared keys] ─▶ evaluate into one engine batch
  *           ─▶ hold or write the batch (not awaited)
  *           ─▶ outcomes, reads, the core's applied index, effects
  *
@@ -59,6 +68,11 @@ const blocked = -1;
  * Passes run one at a time, in queue order, so each group's entries are evaluated in log order. A pass sees
  * the writes of earlier passes because the engine preserves the order of calls. A pass is synchronous from
  * evaluation to effects, so an applied index is never visible before the engine has its writes.
+ *
+ * Groups whose client commands need uncached values leave the pass and form a suspended one, which reads
+ * while other passes go on. Their later entries wait behind it. The values stay valid, because only a group's
+ * own entries change its keys. A pass with other commands or with very large values makes all groups wait
+ * instead.
  *
  * Passes that contain only client commands share an engine batch (apply_batches.ts). A pass with any other
  * command gets its own batch.
@@ -72,6 +86,10 @@ export class ApplyLoop {
   #deferredBytes = 0;
   /** Jobs of groups whose next entry has to wait for something outside the group. */
   readonly #blocked = new Map<Replica, ApplyJob[]>();
+  /** The groups of suspended passes, each with its later jobs. */
+  readonly #suspended = new Map<Replica, ApplyJob[]>();
+  #suspendedPasses = 0;
+  readonly #resumable: Resumable[] = [];
   readonly #batches: ApplyBatches;
   #stage: Stage = 'idle';
 
@@ -85,7 +103,7 @@ export class ApplyLoop {
     peer.applyJobs++;
     this.#host.counters.entriesCommitted += entries.length;
     const job: ApplyJob = { peer, entries, commands: [], needsOwnPass: false };
-    const waiting = this.#blocked.get(peer);
+    const waiting = this.#blocked.get(peer) ?? this.#suspended.get(peer);
     if (waiting !== undefined) waiting.push(job);
     else if (!peer.hasWaiters && entries.every(hasOnlyClientCommands)) this.#defer(job);
     else {
@@ -128,25 +146,99 @@ export class ApplyLoop {
     this.#host.wake();
   }
 
-  /** Runs one pass, if there is something to do and the engine is not behind. */
+  /** Runs the resumable passes and a new one, if there is something to do and the engine is not behind. */
   run(): void {
-    if (this.#queue.length === 0 || this.#stage !== 'idle') return;
-    const { engineWait, leaseClock } = this.#host;
-    if (this.#batches.isBacklogged) {
-      engineWait.start(leaseClock.stampMs);
-      return;
-    }
-    engineWait.stop(leaseClock.stampMs);
-    const jobs = this.#take();
-    if (jobs.length === 0) return;
-    const isClientOnly = jobs.every(({ commands }) => commands.every(areClientCommands)) && jobs.every(hasOnlyNormal);
+    this.#resumePasses();
+    if (this.#queue.length === 0 || !this.#mayEvaluate()) return;
+    const taken = this.#take();
+    if (taken.length === 0) return;
+    const isClientOnly = taken.every(isClientJob);
     // Write the shared batch before a state machine sees commands that need a batch of their own.
     if (!isClientOnly) this.#batches.flush();
-    const keysToRead = this.#collectKeysToRead(jobs);
-    if (keysToRead.length === 0) {
-      this.#evaluate(jobs, null, isClientOnly);
+    const declared = this.#collectKeysToRead(taken);
+    if (declared.length === 0) {
+      this.#evaluate(taken, null, isClientOnly);
       return;
     }
+    const overlay: Overlay = new Map();
+    const cold = this.#findColdGroups(declared, overlay);
+    const suspended = this.#suspend(taken, declared, cold);
+    const jobs = taken.filter(({ peer }) => !suspended.has(peer));
+    const keysToRead = declared.filter(({ peer }) => !suspended.has(peer));
+    if (jobs.length === 0) this.#wakeIfQueued();
+    else if (cold.size === suspended.size) this.#evaluate(jobs, keysToRead.length === 0 ? null : overlay, isClientOnly);
+    else this.#readAndEvaluate(jobs, keysToRead, isClientOnly);
+  }
+
+  #mayEvaluate(): boolean {
+    if (this.#stage !== 'idle') return false;
+    const { engineWait, leaseClock } = this.#host;
+    const { isBacklogged } = this.#batches;
+    if (isBacklogged) engineWait.start(leaseClock.stampMs);
+    else engineWait.stop(leaseClock.stampMs);
+    return !isBacklogged;
+  }
+
+  /** Puts the cached values into the overlay, and returns the groups that need others. */
+  #findColdGroups(declared: readonly KeysToRead[], overlay: Overlay): Set<Replica> {
+    const cold = new Set<Replica>();
+    let bytesLeft = this.#host.options.limits.applyReadBytes;
+    for (const { peer, keys } of declared) {
+      const bytes = cold.has(peer) ? null : readCached(this.#host, keys, bytesLeft, overlay);
+      if (bytes === null) cold.add(peer);
+      else bytesLeft -= bytes;
+    }
+    return cold;
+  }
+
+  /** Starts a suspended pass for those cold groups that may have one, and returns them. */
+  #suspend(taken: readonly ApplyJob[], declared: readonly KeysToRead[], cold: ReadonlySet<Replica>): Set<Replica> {
+    const { applyReadBytes, suspendedPasses } = this.#host.options.limits;
+    const peers = new Set(this.#suspendedPasses < suspendedPasses ? cold : []);
+    for (const job of taken) if (job.readsMuch || !isClientJob(job)) peers.delete(job.peer);
+    if (peers.size === 0) return peers;
+    const nowMs = this.#host.runtime.nowMs();
+    for (const peer of peers) {
+      this.expedite(peer);
+      this.#suspended.set(peer, []);
+      peer.readWait.start(nowMs);
+    }
+    for (const job of this.#queue) this.#suspended.get(job.peer)?.push(job);
+    this.#queue = this.#queue.filter(({ peer }) => !peers.has(peer));
+    this.#suspendedPasses++;
+    markReached('apply-pass-suspended');
+    const jobs = taken.filter(({ peer }) => peers.has(peer));
+    const keysToRead = declared.filter(({ peer }) => peers.has(peer));
+    const bytesMax = Math.floor(applyReadBytes / suspendedPasses);
+    this.#read(keysToRead, (keys) => readKeys(this.#host, keys, bytesMax))
+      .then((overlay) => {
+        if (!isRunning(this.#host)) return;
+        this.#resumable.push({ jobs, overlay });
+        this.#resumePasses();
+      })
+      .catch((error: unknown) => this.#host.fail(error));
+    return peers;
+  }
+
+  #resumePasses(): void {
+    while (this.#resumable.length > 0 && this.#mayEvaluate()) {
+      const { jobs, overlay } = must(this.#resumable.shift(), 'a resumable pass');
+      this.#suspendedPasses--;
+      if (overlay === null) for (const job of jobs) this.#queue.push({ ...job, readsMuch: true });
+      const nowMs = this.#host.runtime.nowMs();
+      for (const { peer } of jobs) {
+        peer.readWait.stop(nowMs);
+        for (const later of this.#suspended.get(peer) ?? []) this.#queue.push(later);
+        this.#suspended.delete(peer);
+      }
+      if (overlay === null) this.#wakeIfQueued();
+      else this.#evaluate(jobs, overlay, true);
+    }
+  }
+
+  /** Runs a pass for which all groups wait. */
+  #readAndEvaluate(jobs: readonly ApplyJob[], keysToRead: readonly KeysToRead[], isClientOnly: boolean): void {
+    const { engineWait } = this.#host;
     this.#stage = 'reading';
     engineWait.start(this.#host.runtime.nowMs());
     this.#prepare(jobs, keysToRead).then(
@@ -338,7 +430,7 @@ export class ApplyLoop {
   }
 
   #wakeIfQueued(): void {
-    if (this.#queue.length > 0) this.#host.wake();
+    if (this.#queue.length > 0 || this.#resumable.length > 0) this.#host.wake();
   }
 
   #evaluateJob(job: ApplyJob, pass: ApplyPass): void {
@@ -373,9 +465,9 @@ function hasOnlyClientCommands({ type, data }: LogEntry): boolean {
   return type === EntryType.EntryNormal && !hasAdminCommand(data);
 }
 
-function hasOnlyNormal({ entries }: ApplyJob): boolean {
+function isClientJob({ entries, commands }: ApplyJob): boolean {
   for (const { type } of entries) if (type !== EntryType.EntryNormal) return false;
-  return true;
+  return commands.every(areClientCommands);
 }
 
 function checkReadiness(peer: Replica, commands: readonly Command[]): Readiness {

@@ -24,6 +24,25 @@ export async function readKeys(from: Source, keys: readonly Buffer[], bytesMax: 
   return overlay;
 }
 
+/** Adds the values to the overlay and returns their bytes. Returns null unless all are cached and fit. */
+export function readCached(
+  { engine }: Source,
+  keys: readonly Buffer[],
+  bytesMax: number,
+  overlay: Overlay,
+): number | null {
+  const values = engine.getNow(keys, bytesMax);
+  if (values === null) return null;
+  let bytes = 0;
+  for (const [at, key] of keys.entries()) {
+    const value = values[at] ?? null;
+    // Copy the value, because the cache reuses its memory.
+    overlay.set(overlayKey(key), value && Buffer.from(value));
+    bytes += value?.length ?? 0;
+  }
+  return bytes;
+}
+
 /**
  * Reads any number of values, at most `bytesMax` at a time. It keeps only the first valueHeaderBytes of each
  * value, except for the keys in `whole`.

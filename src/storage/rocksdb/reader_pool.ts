@@ -1,0 +1,176 @@
+import { Worker } from 'node:worker_threads';
+import { assert } from '../../base/assert.js';
+import { hasCode } from '../../base/thrown.js';
+import { readerIdleMs, readerScansMax, readerStartsMax, readerThreadsMax, readerYoungHeapMb } from '../limits.js';
+import type { BindingName } from './load_binding.js';
+import type { ReaderJob, ReaderResult } from './reader_jobs.js';
+import { DatabaseError, type DatabaseHandle } from './rocksdb_binding.js';
+
+export interface ReaderSettings {
+  readonly binding: BindingName;
+  readonly handle: DatabaseHandle;
+}
+
+/** A reader's first message is empty and says that it is ready. Each later one answers a job. */
+export interface ReaderMessage extends ReaderResult {
+  readonly error?: { readonly isCorruption: boolean; readonly message: string };
+}
+
+export interface ReaderTask {
+  readonly job: ReaderJob;
+  readonly done: (result: ReaderResult | Error) => void;
+}
+
+/** Returns the next task when a thread is free for it, or null if it has nothing left to read. */
+export type TaskSource = () => ReaderTask | null;
+
+interface Reader {
+  readonly worker: Worker;
+  task: ReaderTask | null;
+  idleSinceMs: number;
+}
+
+/**
+ * Threads that read the database while the storage thread goes on. They are worker threads rather than those
+ * of libuv's pool, so no number of slow reads can delay a write of the Raft log. They start a few at a time
+ * while tasks are waiting, and exit when they have been idle for readerIdleMs.
+ */
+export class ReaderPool {
+  readonly #settings: ReaderSettings;
+  /** All threads that have not exited. */
+  readonly #workers = new Set<Worker>();
+  /** The most recently used reader is last and is used first, so that surplus ones stay idle. */
+  readonly #idle: Reader[] = [];
+  /** A source goes to the back after each task, so that a read of many keys does not delay small ones. */
+  readonly #gets: TaskSource[] = [];
+  readonly #scans: TaskSource[] = [];
+  #readyCount = 0;
+  #scansRunning = 0;
+  #prefersScan = false;
+  #startingCount = 0;
+  #nextStartMs = 0;
+  #idleTimer: NodeJS.Timeout | null = null;
+  #isClosed = false;
+
+  constructor(settings: ReaderSettings) {
+    this.#settings = settings;
+  }
+
+  get size(): number {
+    return this.#readyCount;
+  }
+
+  /** Returns true if tasks may be added. Otherwise it starts a thread, and the caller reads by itself. */
+  prepare(): boolean {
+    if (this.#readyCount + this.#startingCount === 0) void this.start();
+    return this.#readyCount > 0;
+  }
+
+  add(kind: ReaderJob['kind'], source: TaskSource): void {
+    assert(this.#readyCount > 0, 'a reader is running');
+    (kind === 'get' ? this.#gets : this.#scans).push(source);
+    this.#dispatch();
+  }
+
+  /** Starts another thread if that is allowed. Resolves when it is ready or has failed to start. */
+  async start(): Promise<void> {
+    if (this.#startingCount >= readerStartsMax || this.#isClosed || this.#workers.size >= readerThreadsMax) return;
+    if (performance.now() < this.#nextStartMs) return;
+    this.#startingCount++;
+    try {
+      const reader = await this.#startReader();
+      this.#readyCount++;
+      this.#idleTimer ??= setInterval(() => this.#retireIdle(), readerIdleMs).unref();
+      this.#idle.push(reader);
+    } catch (error) {
+      // The process has no thread or descriptor to spare. Reads work without more readers, only slower.
+      if (!hasCode(error, 'ERR_WORKER_INIT_FAILED')) throw error;
+      this.#nextStartMs = performance.now() + readerIdleMs;
+    }
+    this.#startingCount--;
+    if (!this.#isClosed) this.#dispatch();
+  }
+
+  /** Resolves when no reader uses the database any more. Running jobs finish first. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    if (this.#idleTimer !== null) clearInterval(this.#idleTimer);
+    const exits = Array.from(this.#workers, (worker) => new Promise((resolve) => worker.once('exit', resolve)));
+    for (const worker of this.#workers) worker.postMessage(null);
+    await Promise.all(exits);
+  }
+
+  #startReader(): Promise<Reader> {
+    return new Promise((resolve, reject) => {
+      const worker = new Worker(new URL('./reader_thread.js', import.meta.url), {
+        workerData: this.#settings,
+        name: 'skerry-reader',
+        resourceLimits: { maxYoungGenerationSizeMb: readerYoungHeapMb },
+      });
+      const reader: Reader = { worker, task: null, idleSinceMs: performance.now() };
+      this.#workers.add(worker);
+      worker.once('exit', () => this.#workers.delete(worker));
+      worker.once('error', reject);
+      worker.once('message', () => {
+        // From here on, an error of the reader is unhandled and ends the storage thread.
+        worker.off('error', reject);
+        worker.on('message', (message: ReaderMessage) => this.#complete(reader, message));
+        resolve(reader);
+      });
+    });
+  }
+
+  #dispatch(): void {
+    for (let reader = this.#idle.at(-1); reader !== undefined; reader = this.#idle.at(-1)) {
+      reader.task = this.#takeTask();
+      if (reader.task === null) return;
+      this.#idle.pop();
+      reader.worker.postMessage(reader.task.job);
+    }
+    if (this.#gets.length > 0 || this.#mayStartScan) void this.start();
+  }
+
+  get #mayStartScan(): boolean {
+    return this.#scans.length > 0 && this.#scansRunning < readerScansMax;
+  }
+
+  /** Alternates between gets and scans, so that neither starves the other. */
+  #takeTask(): ReaderTask | null {
+    for (;;) {
+      const isScan = this.#mayStartScan && (this.#prefersScan || this.#gets.length === 0);
+      const sources = isScan ? this.#scans : this.#gets;
+      const source = sources.shift();
+      if (source === undefined) return null;
+      const task = source();
+      if (task === null) continue;
+      if (isScan) this.#scansRunning++;
+      else sources.push(source);
+      this.#prefersScan = !isScan;
+      return task;
+    }
+  }
+
+  #complete(reader: Reader, message: ReaderMessage): void {
+    const { task } = reader;
+    assert(task !== null, 'a result belongs to a task');
+    if (task.job.kind === 'scan') this.#scansRunning--;
+    reader.task = null;
+    reader.idleSinceMs = performance.now();
+    this.#idle.push(reader);
+    if (this.#isClosed) return;
+    this.#dispatch();
+    const { error } = message;
+    if (error === undefined) task.done(message);
+    else task.done(error.isCorruption ? new DatabaseError('corruption', error.message) : new Error(error.message));
+  }
+
+  #retireIdle(): void {
+    const nowMs = performance.now();
+    const count = this.#idle.findLastIndex(({ idleSinceMs }) => nowMs - idleSinceMs >= readerIdleMs) + 1;
+    for (const { worker } of this.#idle.splice(0, count)) worker.postMessage(null);
+    this.#readyCount -= count;
+    if (this.#readyCount > 0 || this.#idleTimer === null) return;
+    clearInterval(this.#idleTimer);
+    this.#idleTimer = null;
+  }
+}

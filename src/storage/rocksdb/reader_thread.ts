@@ -1,0 +1,34 @@
+import { parentPort, workerData } from 'node:worker_threads';
+import { AssertionError, must } from '../../base/assert.js';
+import { errorMessage } from '../../base/thrown.js';
+import { loadBinding } from './load_binding.js';
+import { type ReaderJob, runJob } from './reader_jobs.js';
+import type { ReaderMessage, ReaderSettings } from './reader_pool.js';
+import { toErrorCode } from './rocksdb_binding.js';
+
+/* A reader thread runs the jobs of a ReaderPool in order, until it receives null. */
+
+const port = must(parentPort, 'a reader thread has a parent');
+const settings = workerData as ReaderSettings;
+const { binding } = await loadBinding([settings.binding]);
+const db = binding.attach(settings.handle);
+
+function run(job: ReaderJob): ReaderMessage {
+  try {
+    return runJob(db, job);
+  } catch (error) {
+    if (error instanceof AssertionError) throw error;
+    return { error: { isCorruption: toErrorCode(error) === 'corruption', message: errorMessage(error) } };
+  }
+}
+
+port.on('message', (job: ReaderJob | null) => {
+  if (job === null) {
+    db.detach();
+    port.close();
+    return;
+  }
+  const result = run(job);
+  port.postMessage(result, result.packed instanceof ArrayBuffer ? [result.packed] : []);
+});
+port.postMessage({} satisfies ReaderMessage);

@@ -1,0 +1,75 @@
+import t from 'tap';
+import type { ProposalOutcome } from '../../../src/consensus/host/host.js';
+import type { MultiRaftOptionsInput } from '../../../src/consensus/host/options.js';
+import { Cluster } from './cluster.js';
+
+/** Host 1 leads three groups, and its engine completes reads only when the test calls `heldReads`. */
+async function startCluster(options: MultiRaftOptionsInput = {}) {
+  const cluster = await Cluster.start({ options, cached: true });
+  for (const groupId of [1, 2, 3]) {
+    await cluster.addGroup(groupId, [1, 2, 3], 1);
+    await cluster.waitForLeader(groupId);
+  }
+  const { engine } = cluster.host(1);
+  const getMany = engine.getMany.bind(engine);
+  const heldReads: (() => void)[] = [];
+  engine.getMany = (keys, bytesMax) => {
+    const values = getMany(keys, bytesMax);
+    return Promise.allSettled([values, new Promise<void>((resolve) => heldReads.push(resolve))]).then(() => values);
+  };
+  const applied: string[] = [];
+  const propose = async (name: string, proposal: Promise<ProposalOutcome>): Promise<void> => {
+    void proposal.then(({ status }) => applied.push(status === 'applied' ? name : `${name} ${status}`));
+    await cluster.clock.advance(20);
+  };
+  const release = async (at: number): Promise<void> => {
+    heldReads.splice(at, 1)[0]?.();
+    await cluster.clock.advance(20);
+  };
+  return { cluster, applied, propose, release, group: (groupId: number) => cluster.group(1, groupId) };
+}
+
+t.test('an uncached read suspends only its own group, whose entries stay in order', async (t) => {
+  const { cluster, applied, propose, release, group } = await startCluster();
+  await propose('cold 1', cluster.cas(group(1), 'a', null, 'first'));
+  await propose('put 1', cluster.set(group(1), 'a', 'second'));
+  await propose('cold 2', cluster.cas(group(2), 'a', null, 'first'));
+  await propose('put 3', cluster.set(group(3), 'a', 'first'));
+  await propose('cached 3', cluster.cas(group(3), 'a', 'first', 'second'));
+  t.strictSame(applied.splice(0), ['put 3', 'cached 3']);
+  await release(1);
+  t.strictSame(applied.splice(0), ['cold 2']);
+  await release(0);
+  t.strictSame(applied, ['cold 1', 'put 1']);
+  const values = [1, 2, 3].map((groupId) => cluster.read(1, groupId, 'a'));
+  t.strictSame(await cluster.clock.resolve(Promise.all(values)), ['second', 'first', 'second']);
+  await cluster.close();
+});
+
+t.test('above the limit of suspended passes, all groups wait for the next uncached read', async (t) => {
+  const { cluster, applied, propose, release, group } = await startCluster({ limits: { suspendedPasses: 1 } });
+  await propose('cold 1', cluster.cas(group(1), 'a', null, 'first'));
+  await propose('cold 2', cluster.cas(group(2), 'a', null, 'first'));
+  await propose('put 3', cluster.set(group(3), 'a', 'first'));
+  await release(0);
+  t.strictSame(applied, []);
+  await release(0);
+  t.strictSame(applied, ['cold 2', 'cold 1', 'put 3']);
+  await cluster.close();
+});
+
+t.test('values above the share of a suspended pass are read while all groups wait', async (t) => {
+  const { cluster, applied, propose, release, group } = await startCluster({ limits: { applyReadBytes: 64_000 } });
+  // The value is too large for the cache.
+  const large = 'x'.repeat(20_000);
+  await propose('put 1', cluster.set(group(1), 'a', large));
+  await propose('cold 1', cluster.cas(group(1), 'a', large, 'small'));
+  await propose('later 1', cluster.set(group(1), 'b', 'first'));
+  await release(0);
+  await propose('put 2', cluster.set(group(2), 'a', 'first'));
+  t.strictSame(applied.splice(0), ['put 1']);
+  await release(0);
+  t.strictSame(applied, ['cold 1', 'later 1', 'put 2']);
+  t.equal(await cluster.clock.resolve(cluster.read(1, 1, 'a')), 'small');
+  await cluster.close();
+});
