@@ -1,4 +1,4 @@
-import { randomInt } from 'node:crypto';
+import { randomBytes, randomInt } from 'node:crypto';
 import { pause } from './support/bench_cluster.js';
 import { keepOutstanding, keepRate, type LoadOutcome, repeat } from './support/drive.js';
 import { limitCpu } from './support/faults/cpu_limit.js';
@@ -65,8 +65,12 @@ const value = Buffer.alloc(256, 'v');
 const outstanding = 256;
 
 /** Gets read other keys than puts write, so that they are not served from memtables. */
-const load = (target: Pick<Target, 'put'>): Promise<void> =>
-  repeat(keys, outstanding, (number) => target.put(`read/${number}`, value));
+function load(target: Pick<Target, 'put'>, loaded = value): Promise<void> {
+  return repeat(keys, outstanding, (number) => target.put(`read/${number}`, loaded));
+}
+
+/** With these values, the data does not fit in the smallest block cache. */
+const loadCold = (target: Pick<Target, 'put'>): Promise<void> => load(target, randomBytes(4_096));
 
 const measure = workload('slow-store', specs, async (options, report) => {
   const disk = new SlowDisk();
@@ -75,13 +79,14 @@ const measure = workload('slow-store', specs, async (options, report) => {
   for (let run = 0; run < options.runs; run++) {
     for (const name of names) {
       for (const system of run % 2 === 0 ? systems : systems.toReversed()) {
-        if (system === 'etcd' && name === 'slow-reads') {
+        const isCold = name === 'slow-reads';
+        if (system === 'etcd' && isCold) {
           report.note('etcd is not measured with slow reads, because it maps its file into memory.');
           continue;
         }
         await using subject = await (system === 'etcd'
           ? startEtcdSubject(disk, load)
-          : startSkerrySubject(disk, load, name === 'slow-reads'));
+          : startSkerrySubject(disk, isCold ? loadCold : load, isCold));
         report.add(`${name}, ${system}`, await measureFault(subject, faults[name], disk, options));
       }
     }
@@ -115,6 +120,8 @@ async function measureFault(
   const full = await keepOutstanding(outstanding, 2, call);
   const rate = full.done / full.seconds / 2;
   const calm = await keepRate(rate, options.calm, call);
+  const causes = await subject.slowCauses();
+  if (causes.length > 0) throw new Error(`the run is invalid: a store was marked before the fault (${causes.join()})`);
 
   const end = fault.begin(subject, disk);
   const { graceSeconds, measuredSeconds, isFailover } = fault;

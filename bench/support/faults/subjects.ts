@@ -59,7 +59,10 @@ export async function startSkerrySubject(disk: SlowDisk, load: Load, isCold: boo
       const pages = await Promise.all(stores.slice(1).map(({ ready }) => scrape(ready.metrics ?? '')));
       return pages.reduce((sum, page) => sum + (page.get('skerry_leaders') ?? 0), 0) >= shards;
     },
-    slowCauses: async () => (await admin.listStores()).flatMap(({ slowCause }) => slowCause ?? []),
+    slowCauses: async () =>
+      (await admin.listStores()).flatMap(({ storeId, slowCause }) =>
+        slowCause === undefined ? [] : `${slowCause} of store ${storeId}`,
+      ),
     async [Symbol.asyncDispose]() {
       admin.close();
       cluster.local.killNow();
