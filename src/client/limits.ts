@@ -89,10 +89,10 @@ export const retryDelays: DelayBounds = { firstMs: 10, maxMs: 250 };
 /** The number of redirects followed without backoff. More than that suggests that the leader is changing. */
 export const redirectsMax = 3;
 /**
- * How long a write waits at a store before it is retried at the shard's new leader. After a leadership
+ * How long an operation waits at a store before it is retried at the shard's new leader. After a leadership
  * transfer the old leader responds sooner, and its response is better than a retry, because it is certain.
  */
-export const strandedWriteMs = 250;
+export const strandedOperationMs = 250;
 /** The backoff between attempts to reconnect to a store. Meanwhile, operations go to other stores. */
 export const reconnectFirstMs: number = 250;
 export const reconnectMaxMs = 2_000;

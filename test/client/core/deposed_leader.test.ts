@@ -34,3 +34,20 @@ for (const hasPlacement of [true, false]) {
     t.equal((await world.resolve(client.get('counter')))?.readBigInt64BE(), 4n, 'each was applied once');
   });
 }
+
+for (const fault of ['pause', 'kill'] as const) {
+  t.test(`after a ${fault} of the leader, all waiting calls continue as soon as its successor is known`, async (t) => {
+    const world = await SimWorld.start({});
+    const { clock } = world;
+    const client = await world.connect();
+    t.teardown(() => client.close());
+    await world.resolve(client.set('key', ''));
+    world.leaderOf(must(world.shardIds()[0], 'a shard'))[fault]();
+    const calls = Array.from({ length: 40 }, (_, at) =>
+      (at % 2 === 0 ? client.set(`key/${at}`, '') : client.get('key')).then(() => clock.nowMs),
+    );
+    const times = await world.resolve(Promise.all(calls));
+    const spreadMs = Math.max(...times) - Math.min(...times);
+    t.ok(spreadMs < 60, `they completed within ${spreadMs} ms`);
+  });
+}

@@ -28,7 +28,7 @@ import type { Session } from './session.js';
 import { SessionWrites } from './session_writes.js';
 import { ShardCache } from './shard_cache.js';
 import { StoreChoice } from './store_choice.js';
-import { StrandedWrites } from './stranded_writes.js';
+import { StrandedOperations } from './stranded_operations.js';
 import { SuspendableWrite, type SuspendingRouter } from './suspendable_write.js';
 import { WritePolicy } from './write_policy.js';
 import { TimingWheel } from '../../../base/timing_wheel.js';
@@ -59,7 +59,7 @@ export class Router implements SuspendingRouter {
   readonly #idempotentPolicy: OperationPolicy;
   readonly #writePolicy: WritePolicy;
   readonly #routeLookups: RouteLookups;
-  readonly #stranded: StrandedWrites;
+  readonly #stranded: StrandedOperations;
   /** Creates the error for new operations. It is null while the router is open. */
   #closedError: (() => SkerryError) | null = null;
   #retries = 0;
@@ -72,7 +72,7 @@ export class Router implements SuspendingRouter {
     this.#runtime = runtime;
     this.#load = new LoadControl(limits.inFlightOps);
     this.stores = new StoreChoice((storeId) => port.connect(storeId));
-    this.#stranded = new StrandedWrites(this.cache, this.stores, port);
+    this.#stranded = new StrandedOperations(this.cache, this.stores, port);
     this.#wheel = new TimingWheel(runtime.nowMs());
     const callbacks = {
       start: (operation: Operation) => this.#start(operation),
@@ -322,13 +322,13 @@ export class Router implements SuspendingRouter {
         return;
       case 'redirect':
         if (canRetryImmediately(this.cache, this.stores, operation, kind)) this.#dispatch(operation);
-        else this.#backOff(operation, 0, namesUnknownLeader(operation, reply));
+        else this.#awaitLeader(operation, namesUnknownLeader(operation, reply));
         return;
       case 'refresh':
         if (operation.pinnedStoreId !== 0) this.#fail(operation, finalError(operation, code, reply, message));
         else if (canRetryImmediately(this.cache, this.stores, operation, kind)) this.#dispatch(operation);
         else if (operation.attemptsSinceBackoff <= redirectsMax && reply !== null) this.#lookUp(operation);
-        else this.#backOff(operation, 0, true);
+        else this.#awaitLeader(operation, true);
         return;
       case 'backOff':
       case 'rotate':
@@ -342,6 +342,12 @@ export class Router implements SuspendingRouter {
           this.#waitForStore(operation, reply.detail.value);
         }
     }
+  }
+
+  /** Backs off, but only until another leader of the operation's shard becomes known. */
+  #awaitLeader(operation: Operation, needsRouteLookup: boolean): void {
+    this.#stranded.backoffStarted(operation);
+    this.#backOff(operation, 0, needsRouteLookup);
   }
 
   /**
@@ -437,21 +443,28 @@ export class Router implements SuspendingRouter {
       }
       this.#wheel.add(operation, operation.deadlineMs);
       if (operation.state !== 'backoff') return;
+      this.#stranded.backoffEnded(operation);
       if (operation.needsRouteLookup) this.#lookUp(operation);
       else this.#dispatch(operation);
     });
-    for (const write of this.#stranded.find(nowMs)) this.#retryAtNewLeader(write);
+    for (const operation of this.#stranded.find(nowMs)) this.#retryAtNewLeader(operation);
     // New routes may have released an abandoned write, which unblocks the next write to its key.
     this.#admissionControl.admitQueued();
   }
 
-  /**
-   * The old leader's attempt may still commit. The retry has the same sequence number, so only one applies.
-   */
-  #retryAtNewLeader(write: Operation): void {
-    this.#port.withdraw(write.storeId, write);
-    write.written = false;
-    this.#handle(write, 'undetermined', null, 'the store lost the leadership before it responded');
+  #retryAtNewLeader(operation: Operation): void {
+    if (operation.state === 'backoff') {
+      this.#stranded.backoffEnded(operation);
+      this.#wheel.remove(operation);
+      this.#wheel.add(operation, operation.deadlineMs);
+      operation.needsRouteLookup = false;
+      this.#dispatch(operation);
+    } else if (operation.state === 'sent' && operation.written) {
+      // The old leader's attempt may still commit. A retried write has the same sequence number.
+      this.#port.withdraw(operation.storeId, operation);
+      operation.written = false;
+      this.#handle(operation, 'undetermined', null, 'the store lost the leadership before it responded');
+    }
   }
 
   abort(operation: Operation, reason: unknown): void {
@@ -482,6 +495,7 @@ export class Router implements SuspendingRouter {
     operation.detach?.();
     this.#wheel.remove(operation);
     this.#routeLookups.forget(operation);
+    this.#stranded.backoffEnded(operation);
     this.#policyFor(operation).release(operation, isAbandoned);
     this.#admissionControl.admitQueued();
   }

@@ -184,8 +184,11 @@ export class ShardCache {
   applyLeader(shardId: number, leaderStoreId: number, term: number): boolean {
     const shard = this.#byId.get(shardId);
     if (shard === undefined || term < shard.term) return false;
-    if (leaderStoreId === 0 || (term === shard.term && shard.leaderStoreId !== 0)) {
+    if (term === shard.term && shard.leaderStoreId !== 0) return false;
+    if (leaderStoreId === 0) {
+      // The leader of an earlier term must not be taken for that of this one.
       shard.term = term;
+      shard.leaderStoreId = 0;
       return false;
     }
     if (!shard.replicas.some((r) => r.storeId === leaderStoreId)) return false;
