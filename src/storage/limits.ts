@@ -186,6 +186,6 @@ assert(keyBytesMax + 64 <= engineKeyBytesMax, 'a user key with its prefix fits a
 assert(valueBytesMax + 1024 <= engineValueBytesMax, 'a user value with its framing fits an engine value');
 assert(scanBytesMax + valueBytesMax <= getManyBytesMax, 'a scan page is within the limits of getMany');
 assert(frameBytesMax <= writeBacklogBytesMax / 8, 'several of the largest frames fit the write backlog');
-assert(readerScansMax < readerThreadsMax, 'scans leave reader threads for gets');
+assert(readerThreadsMax - readerScansMax > 0, 'scans leave reader threads for gets');
 assert(cacheBytesMin <= cacheBytesDefault, 'the default cache is large enough');
 assert(2 * heldBytesMax <= freeSlabsMax * rowSlabBytes, 'consecutive batches reuse the free slabs');

@@ -82,7 +82,10 @@ class Bench {
         options: all(options),
         format: { kind: 'rows' },
         done: (result) => {
-          if (result instanceof Error) return reject(result);
+          if (result instanceof Error) {
+            reject(result);
+            return;
+          }
           const { packed, numbers, isLate } = result.reply;
           const keys = unpackBuffers(packed).filter((_, at) => at % 2 === 0);
           resolve(`${keys.join('')}${numbers?.[0] === 1 ? '…' : ''}${isLate ? '!' : ''}`);

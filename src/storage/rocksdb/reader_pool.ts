@@ -88,7 +88,7 @@ export class ReaderPool {
       this.#nextStartMs = performance.now() + readerIdleMs;
     }
     this.#startingCount--;
-    if (!this.#isClosed) this.#dispatch();
+    this.#dispatch();
   }
 
   /** Resolves when no reader uses the database any more. Running jobs finish first. */
@@ -121,6 +121,7 @@ export class ReaderPool {
   }
 
   #dispatch(): void {
+    if (this.#isClosed) return;
     for (let reader = this.#idle.at(-1); reader !== undefined; reader = this.#idle.at(-1)) {
       reader.task = this.#takeTask();
       if (reader.task === null) return;
