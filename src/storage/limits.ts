@@ -76,6 +76,12 @@ export const harperDeferredRangesMax = 4_096;
 /** Keys per multi-get of the harper binding, which has no bound on bytes: 256 MiB of the largest values. */
 export const harperGetSliceKeys = 32;
 
+/**
+ * Index and filter blocks take about 1% of the table files, and are kept in the block cache. A database that
+ * is opened with more than this many times the cache's size keeps them outside it. They would not fit, and
+ * most gets would read a whole index, since nxtedition cannot partition them.
+ */
+export const tableBytesPerCacheByteMax = 64;
 /** The size above which RocksDB's own LOG file is rotated. */
 export const infoLogBytesMax = 1024 * 1024;
 /** The rotated LOG files that are kept with nxtedition. harper keeps as many. */

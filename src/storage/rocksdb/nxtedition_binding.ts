@@ -1,8 +1,10 @@
+import { existsSync } from 'node:fs';
 import { assert } from '../../base/assert.js';
 import { errorMessage, hasCode } from '../../base/thrown.js';
 import { callAsync } from '../call_async.js';
+import { directoryBytes } from '../directory_space.js';
 import type { RowRange } from '../keys.js';
-import { infoLogCheckMs, pooledViewReadsMax } from '../limits.js';
+import { infoLogCheckMs, pooledViewReadsMax, tableBytesPerCacheByteMax } from '../limits.js';
 import { readCompactionState } from './compaction_state.js';
 import { trimInfoLogs } from './info_log.js';
 import { flushByFilling } from './nxtedition_flush.js';
@@ -39,6 +41,7 @@ export function nxteditionBinding(native: NxteditionModule): RocksdbBinding {
         compression,
         walCompression: false,
         cacheSize: cacheBytes,
+        cacheIndexAndFilterBlocks: !existsSync(path) || directoryBytes(path) <= cacheBytes * tableBytesPerCacheByteMax,
         parallelism: backgroundJobs,
         infoLogLevel: 'warn' as const,
         ...(compression ? ({ compaction: 'level', memtableMemoryBudget } as const) : {}),

@@ -47,6 +47,8 @@ interface OpenOptions {
   walCompression: boolean;
   /** Block cache bytes; an unsigned 32-bit integer. */
   cacheSize: number;
+  /** Otherwise the index and filter of every table file stay in memory, outside the block cache. */
+  cacheIndexAndFilterBlocks: boolean;
   /** Without a level, RocksDB's log is discarded. */
   infoLogLevel: 'warn';
   /** 'level' uses zstd on all levels except L0 and the base level, and respects memtableMemoryBudget. */
